@@ -91,6 +91,8 @@ pub(crate) mod server;
 pub(crate) mod set;
 #[cfg(feature = "control")]
 pub(crate) mod site;
+#[cfg(feature = "control")]
+mod snapshot_import;
 pub(crate) mod spans;
 #[cfg(feature = "control")]
 pub(crate) mod status;

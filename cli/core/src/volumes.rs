@@ -2,7 +2,9 @@
 
 use dhow_api::table::since;
 use dhow_api::{Tree, meta};
-use dhow_replication::{PromotionError, RECORD_ANNOTATION, REPORTS_ANNOTATION, RESTORED_ANNOTATION, Record, Reports};
+use dhow_replication::{
+    PromotionError, RECORD_ANNOTATION, REPORTS_ANNOTATION, RESTORED_ANNOTATION, Record, Reports, aside,
+};
 use dhow_types::{ColdSort, NodeName, Time};
 
 /// The reason why a copy cannot be promoted.
@@ -14,20 +16,29 @@ pub enum PromoteError {
     Refused(PromotionError),
 }
 
-/// Returns a heading, and a row for each copy of each volume that has a claim in `namespace`, or in any if that is `None`.
+/// Returns a heading, and a row for each copy of each volume that has a claim in `namespace`. If that is `None`,
+/// all copies have a row, also those without a claim or a volume.
 pub fn rows(volumes: &[Tree], nodes: &[Tree], namespace: Option<&str>) -> Vec<Vec<String>> {
+    let in_use = volumes.iter().flat_map(|volume| copies(volume, nodes).into_iter().map(move |copy| (volume, copy)));
+    let set_aside = nodes.iter().flat_map(|node| {
+        aside::parse(meta::annotation(node, aside::ANNOTATION)).into_iter().map(move |copy| {
+            let volume = volumes.iter().find(|volume| meta::text(volume, "spec.csi.volumeHandle") == copy.volume);
+            let since = copy.since.map(|at| format!(" since {}", Time::from_secs(at).to_rfc3339())).unwrap_or_default();
+            (volume.unwrap_or(&Tree::Null), (meta::name(node).to_owned(), format!("set aside as {}{since}", copy.name)))
+        })
+    });
     let mut rows = Vec::new();
-    for volume in volumes {
-        let text = |path| meta::text(volume, path).to_owned();
-        let of = text("spec.claimRef.namespace");
-        if of.is_empty() || namespace.is_some_and(|namespace| namespace != of) {
-            continue;
-        }
-        for (node, state) in copies(volume, nodes) {
-            let claim = [text("spec.claimRef.name"), text("metadata.name"), text("spec.storageClassName")];
-            rows.push(
-                [of.clone()].into_iter().chain(claim).chain([text("spec.capacity.storage"), node, state]).collect(),
-            );
+    for (volume, (node, state)) in in_use.chain(set_aside) {
+        let text = |path| Some(meta::text(volume, path)).filter(|it| !it.is_empty()).unwrap_or("<none>").to_owned();
+        let paths = [
+            "spec.claimRef.namespace",
+            "spec.claimRef.name",
+            "metadata.name",
+            "spec.storageClassName",
+            "spec.capacity.storage",
+        ];
+        if namespace.is_none_or(|namespace| namespace == text(paths[0])) {
+            rows.push(paths.map(text).into_iter().chain([node, state]).collect());
         }
     }
     rows.cold_sort_by(|a: &Vec<String>, b| a[..2].cmp(&b[..2]));
@@ -68,7 +79,10 @@ pub fn promotion_loss(volume: &Tree, nodes: &[Tree], node: &NodeName, now: Time)
     lines.extend(reports.fault(node).map(|fault| format!("Its node reports: {fault}.")));
     let others = list(record.members.iter().filter(|member| *member != node));
     if !others.is_empty() {
-        lines.push(format!("The copies on {others} are overwritten with it as soon as they can be reached."));
+        lines.push(format!(
+            "The copies on {others} are overwritten with it as soon as they can be reached. One that has \
+             newer data is set aside first."
+        ));
     }
     Ok(lines.join("\n"))
 }
@@ -149,6 +163,21 @@ mod tests {
         assert_eq!(lines(Some("shop")), want);
         assert_eq!(lines(Some("other")), want[..1]);
         assert_eq!(lines(None)[1], "shop db pv replicated 1Gi a primary");
+    }
+
+    #[test]
+    fn copies_that_are_set_aside_and_volumes_without_a_claim_have_rows() {
+        let (mut retained, mut nodes) = (volume(&json!({})), ready(&["a", "b", "c"]));
+        retained["spec"] = json!({"csi": {"volumeHandle": "h"}});
+        let listed = json!([{"name": "h.60", "volume": "h", "since": 60}, {"name": "x", "volume": "x"}, {"name": "$(y)", "volume": "h"}]);
+        meta::set_annotation(&mut nodes[1], aside::ANNOTATION, &listed.to_string());
+        let lines: Vec<String> =
+            rows(&[retained], &nodes, None).iter().map(|row| row.join(" ").replace("<none>", "-")).collect();
+        assert_eq!(lines[1], "- - pv - - a primary");
+        assert_eq!(
+            lines[4..],
+            ["- - pv - - b set aside as h.60 since 1970-01-01T00:01:00Z", "- - - - - b set aside as x"]
+        );
     }
 
     #[test]

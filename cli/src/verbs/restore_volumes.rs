@@ -1,14 +1,13 @@
 //! `dhow restore --volumes`: sends the volumes of a backup to a running cluster.
 
 use super::backup_place::Input;
+use super::snapshot_import::Import;
 use crate::output;
 use anyhow::{Context as _, anyhow, bail};
 use dhow_api::status::Reason;
 use dhow_api::{Tree, meta};
-use dhow_client::{Client, SessionEvent, SessionInput, SessionOutput, escape, resource_path};
-use dhow_controllers::SNAPSHOT_GROUP;
+use dhow_client::{Client, SessionEvent, SessionInput, SessionOutput, escape};
 use dhow_server::{VolumeName, VolumePart, VolumeReader};
-use serde_json::json;
 use std::io::Read;
 use tokio::task::block_in_place;
 
@@ -89,27 +88,10 @@ async fn as_snapshot(
     archive: &mut impl Read,
 ) -> anyhow::Result<String> {
     anyhow::ensure!(!name.claim.is_empty(), "it had no claim, so it belongs to no namespace");
-    let (api_version, snapshot_name) = (format!("{SNAPSHOT_GROUP}/v1"), format!("{}-{suffix}", name.claim));
-    let mut snapshot = json!({
-        "apiVersion": api_version, "kind": "VolumeSnapshot", "metadata": {"name": snapshot_name},
-        "spec": {"source": {"volumeSnapshotContentName": "none"}},
-    });
-    let snapshots = resource_path(SNAPSHOT_GROUP, "v1", "volumesnapshots", Some(&name.namespace), None);
-    // A name that is taken or invalid must show before the data is on a node.
-    let tried = client.create(&format!("{snapshots}?dryRun=All"), &snapshot).await?;
-    let content_name = format!("backup-{}", meta::uid(&tried));
-    meta::set(&mut snapshot, "spec.source.volumeSnapshotContentName", content_name.as_str());
-    let status = upload(client.session(&path(args, "snapshot", &content_name)).await?, archive).await?;
-    let content = json!({
-        "apiVersion": api_version, "kind": "VolumeSnapshotContent", "metadata": {"name": content_name},
-        "spec": {
-            "driver": "dhow.dev/local", "deletionPolicy": "Delete", "sourceVolumeMode": "Filesystem",
-            "source": {"snapshotHandle": status["snapshotHandle"]},
-            "volumeSnapshotRef": {"namespace": name.namespace, "name": snapshot_name},
-        },
-    });
-    client.create(&resource_path(SNAPSHOT_GROUP, "v1", "volumesnapshotcontents", None, None), &content).await?;
-    client.create(&snapshots, &snapshot).await?;
+    let snapshot_name = format!("{}-{suffix}", name.claim);
+    let import = Import::check(client, &name.namespace, &snapshot_name, "backup").await?;
+    let status = upload(client.session(&path(args, "snapshot", &import.content)).await?, archive).await?;
+    import.create(client, meta::text(&status, "snapshotHandle")).await?;
     Ok(format!("created VolumeSnapshot {snapshot_name} on node {}", meta::text(&status, "node")))
 }
 

@@ -1,5 +1,7 @@
-//! `dhow volume`: shows the copies of persistent volumes, moves a volume, and promotes a stale copy.
+//! `dhow volume`: shows the copies of persistent volumes, moves a volume, promotes a stale copy, and recovers or
+//! deletes a copy that is set aside.
 
+use super::snapshot_import::Import;
 use crate::kube::{Global, Session, escape, items};
 use crate::{clock, output};
 use anyhow::{Context as _, bail};
@@ -7,6 +9,8 @@ use clap::Subcommand;
 use dhow_api::{Tree, meta};
 use dhow_cli_core::volumes;
 use dhow_client::PatchType;
+use dhow_replication::aside::{self, Order};
+use dhow_replication::transfer::SnapshotHandle;
 use dhow_replication::{MOVE_ANNOTATION, PROMOTE_ANNOTATION};
 use dhow_types::NodeName;
 use serde_json::json;
@@ -29,7 +33,7 @@ enum Action {
     /// List the copies of the claims' volumes, with their nodes and states
     #[command(visible_alias = "ls")]
     List {
-        /// List the claims of all namespaces
+        /// List the claims of all namespaces, and volumes and copies without a claim
         #[arg(short = 'A', long)]
         all_namespaces: bool,
     },
@@ -54,6 +58,26 @@ enum Action {
         /// The node with the copy
         node: String,
         /// Give up the writes that the copy lacks
+        #[arg(long)]
+        accept_data_loss: bool,
+    },
+    /// Create a VolumeSnapshot from a copy that is set aside. The copy stays until it is deleted
+    Recover {
+        /// The node with the copy
+        node: String,
+        /// The copy's name, as `dhow volume list` shows it
+        copy: String,
+        /// The name of the new VolumeSnapshot in the current namespace
+        #[arg(long, value_name = "NAME")]
+        snapshot: String,
+    },
+    /// Delete a copy that is set aside
+    Delete {
+        /// The node with the copy
+        node: String,
+        /// The copy's name, as `dhow volume list` shows it
+        copy: String,
+        /// Give up the data that only this copy has
         #[arg(long)]
         accept_data_loss: bool,
     },
@@ -91,6 +115,24 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             }
             target.promote(&node).await?;
             output::line(format!("copy of claim \"{claim}\" on node {node} promoted"));
+        }
+        Action::Recover { node, copy, snapshot } => {
+            let import = Import::check(&session.client, &session.namespace, &snapshot, "recovered").await?;
+            let handle = SnapshotHandle { node: node.clone(), name: import.content.clone() };
+            let order = Order { node, name: copy, action: aside::Action::Recover(handle.name.clone()) };
+            session.client.create(aside::ROUTE, &json!(order)).await?;
+            import.create(&session.client, &handle.to_string()).await?;
+            output::line(format!("VolumeSnapshot \"{snapshot}\" created; use it as the dataSource of a new claim"));
+        }
+        Action::Delete { accept_data_loss: false, .. } => {
+            bail!(
+                "the copy may have data that no volume has: to delete it, repeat the command with --accept-data-loss"
+            );
+        }
+        Action::Delete { node, copy, .. } => {
+            let order = Order { node, name: copy, action: aside::Action::Delete };
+            session.client.create(aside::ROUTE, &json!(order)).await?;
+            output::line(format!("copy \"{}\" on node {} deleted", order.name, order.node));
         }
     }
     Ok(())

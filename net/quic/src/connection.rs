@@ -190,6 +190,11 @@ impl Connection {
         frames.stream + frames.ping + frames.immediate_ack
     }
 
+    /// Counts the peer's acknowledgements, which show that packets pass in both directions.
+    pub(crate) fn acknowledgements(&self) -> u64 {
+        self.0.connection.stats().frame_rx.acks
+    }
+
     /// Counts the packets that the peer has missed.
     pub(crate) fn lost(&self) -> u64 {
         self.0.connection.stats().path.lost_packets

@@ -81,6 +81,7 @@ struct Inner {
     switch: Switch,
     kubelet: mpsc::Sender<KubeletStream>,
     volumes: OnceLock<mpsc::Sender<volumes::VolumeStream>>,
+    control_links: Mutex<Vec<Connection>>,
     peers: Mutex<BTreeMap<NodeName, Arc<Peer>>>,
     roster: Roster,
     /// How the peers are linked that are.
@@ -176,6 +177,7 @@ impl Fabric {
             switch: switch.clone(),
             kubelet,
             volumes: OnceLock::new(),
+            control_links: Mutex::default(),
             peers: Mutex::default(),
             roster: Roster::default(),
             paths: watch::Sender::new(BTreeMap::new()),
@@ -192,7 +194,12 @@ impl Fabric {
 
     /// Serves what comes in on a connection to the control node until it ends, and says why it did.
     pub fn serve(&self, connection: Connection) -> BoxFuture<QuicError> {
-        Box::pin(serve(self.0.clone(), connection, Trust::Control))
+        let listed = volumes::ControlLink::new(self.0.clone(), connection.clone());
+        let served = serve(self.0.clone(), connection, Trust::Control);
+        Box::pin(async move {
+            let _listed = listed;
+            served.await
+        })
     }
 
     /// Sets whether this node must expect to be cut off. If so, Services prefer the nodes that it has steady links to,

@@ -829,7 +829,8 @@ async fn a_volume_stream_names_its_sender_by_its_certificate() {
 
     let (sender, mut streams) = mpsc::channel(1);
     n2.fabric.accept_volumes(sender);
-    let mut stream = n1.fabric.open_volume(&to, "pvc-1", 7).await.unwrap();
+    let (mut stream, has_lineages) = n1.fabric.open_volume(&to, "pvc-1", 7).await.unwrap();
+    assert!(has_lineages);
     let mut offer = streams.recv().await.unwrap();
     assert_eq!((offer.peer.as_str(), offer.volume.as_str(), offer.epoch), ("n1", "pvc-1", 7));
     stream.write_u8(42).await.unwrap();

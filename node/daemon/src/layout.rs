@@ -15,6 +15,7 @@
 //! snapshots/<name>/                               snapshots of those volumes
 //! transfers/<n>/                                  unfinished copies of volumes and snapshots
 //! volumes/.replication/copies/<handle>/           copies of volumes whose primary is another node
+//! volumes/.replication/set-aside/<handle>.<time>/ copies that only an administrator deletes
 //! volumes/.replication/states/<handle>            the last known record of each replicated volume
 //! pods/<uid>/containers/<container>/<n>/          private files of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.log  output of attempt n
@@ -260,6 +261,12 @@ impl Layout {
     #[cfg(feature = "replication")]
     pub(crate) fn replication_states(&self) -> PathBuf {
         self.local_volumes().join(".replication/states")
+    }
+
+    /// The directory of the copies that had to make way for other data of their volume.
+    #[cfg(feature = "replication")]
+    pub(crate) fn set_aside_copies(&self) -> PathBuf {
+        self.local_volumes().join(".replication/set-aside")
     }
 
     /// A volume that outlives pods; `None` if a name could leave the directory.

@@ -51,12 +51,28 @@ pub enum Bug {
     SkippedVolumeChange,
     /// A new primary keeps acknowledging the stream of the old one.
     UnfencedStream,
+    /// A claim that had no volume in a restored backup gets a new record without a search.
+    UnmarkedClaim,
+    /// A deleted node leaves the record without a replacement, and removes its copy without asking the primary.
+    UncheckedRemoval,
+    /// A copy catches up without comparing its position with the primary's lineage.
+    UncomparedCatchUp,
+    /// A primary assumes that its own network works.
+    UntestedNetwork,
 }
 
 impl Bug {
     /// The bugs for [`Scenario::Volumes`](crate::Scenario::Volumes).
-    pub const OF_VOLUMES: [Bug; 4] =
-        [Bug::UnsyncedCopy, Bug::UnnoticedWipe, Bug::SkippedVolumeChange, Bug::UnfencedStream];
+    pub const OF_VOLUMES: [Bug; 8] = [
+        Bug::UnsyncedCopy,
+        Bug::UnnoticedWipe,
+        Bug::SkippedVolumeChange,
+        Bug::UnfencedStream,
+        Bug::UnmarkedClaim,
+        Bug::UncheckedRemoval,
+        Bug::UncomparedCatchUp,
+        Bug::UntestedNetwork,
+    ];
 
     /// The bugs for [`Scenario::Agents`](crate::Scenario::Agents).
     pub const OF_AGENTS: [Bug; 6] = [

@@ -21,9 +21,12 @@
 //! certificate is valid, and every Pod runs or has completed, as its stored status says.
 //!
 //! [`Scenario::Volumes`] runs the members of one replicated volume, against a model of the control plane. Nodes crash,
-//! pause, lose power or their disks, and are cut off; the cluster is restored from backups. Checked after every step:
-//! confirmed data is on every node that could lead; each copy is a prefix of its primary's history; two epochs never
-//! both confirm. Checked at the end: the volume recovers, and needs an administrator only if a disk was lost.
+//! pause, lose power or their disks, and are cut off; an operator restores backups, rolls disks back and promotes
+//! copies. Checked after every step: no node gives up confirmed data for data that lacks it; each copy is a prefix of
+//! its primary's history; and, unless the operator has forked the history, confirmed data is on every node that could
+//! lead and two epochs never both confirm. Checked at the end: the volume recovers, and needs an administrator only
+//! after a lost disk or a fork. It then survives one lasting fault of a disk or a network, a rollback, or a node that
+//! is drained, deleted or removed.
 //!
 //! [`Bug`]s can be planted in the driver to prove that the checks detect them.
 //!

@@ -2,13 +2,14 @@
 //!
 //! The members and the record's transitions are production code. A volume's content is the list of its changes. In the
 //! fault phase the controller takes any transition that the record allows, at any time, so safety does not depend on
-//! its judgment.
+//! its judgment. A [trial](trials) with the production controller follows.
 
 mod checks;
 mod control;
 mod faults;
 mod links;
 mod node;
+mod trials;
 
 use crate::trace::Trace;
 use crate::{Bug, Report, Violation};
@@ -77,8 +78,14 @@ struct Cluster {
     /// The record in the last backup.
     backup: Record,
     generation: u64,
-    /// True if this run loses and damages disks, or else restores backups.
-    loses_disks: bool,
+    hazard: faults::Hazard,
+    /// True if the operator may have made the volume continue without some confirmed data, which must then be set aside.
+    is_forked: bool,
+    /// True once the production controller is in charge.
+    is_managed: bool,
+    trial: Option<trials::Trial>,
+    /// Only a change made after this time shows that the volume works.
+    fresh_from: Time,
     history: History,
     trace: Trace,
     report: Report,
@@ -97,7 +104,11 @@ pub(crate) fn run(seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Viola
     let mut rng = Rng::new(seed);
     let record = Record::new(name(0), (1..2 + rng.below(2) as usize).map(name), 1 + rng.below(2) as usize, 0);
     let mut cluster = Cluster {
-        loses_disks: rng.chance(1, 2),
+        hazard: faults::HAZARDS[rng.below(faults::HAZARDS.len() as u64) as usize],
+        is_forked: false,
+        is_managed: false,
+        trial: None,
+        fresh_from: CALM_AT,
         rng,
         bug,
         now: Time::from_ms(0),
@@ -130,16 +141,17 @@ impl Cluster {
         }
         self.after(1, Event::Controller);
         self.after(1, Event::Fault);
-        self.run_until(RECOVERED_AT)?;
+        self.run_until(RECOVERED_AT, Self::has_recovered)?;
         if !self.has_recovered() {
             self.promote_by_hand()?;
-            self.run_until(END_AT)?;
+            self.run_until(END_AT, Self::has_recovered)?;
         }
-        self.has_recovered().then_some(()).ok_or_else(|| format!("the volume has not recovered: {:?}", self.record))
+        self.has_recovered().then_some(()).ok_or_else(|| format!("the volume has not recovered: {:?}", self.record))?;
+        self.run_trial()
     }
 
-    fn run_until(&mut self, end: Time) -> Checked {
-        while self.now < end && !self.has_recovered() {
+    fn run_until(&mut self, end: Time, is_done: impl Fn(&Self) -> bool) -> Checked {
+        while self.now < end && !is_done(self) {
             let ((at, _), event) = self.queue.pop_first().expect("guests and the controller never stop");
             self.now = at;
             self.report.steps += 1;
@@ -192,6 +204,16 @@ impl Cluster {
     /// Returns the remaining time of a cut.
     fn cut_ms(&self, from: usize, to: usize) -> u64 {
         self.cuts.get(&(from, to)).map_or(0, |until| until.ms_since(self.now))
+    }
+
+    /// Returns the time for which UDP does not pass.
+    fn udp_cut_ms(&self, from: usize, to: usize) -> u64 {
+        let is_blocked = [from, to].iter().any(|node| self.suffers(*node, &[trials::Kind::NoUdp]));
+        if is_blocked { u32::MAX.into() } else { self.cut_ms(from, to) }
+    }
+
+    fn has_round_trip(&self, from: usize, to: usize) -> bool {
+        self.udp_cut_ms(from, to) == 0 && self.udp_cut_ms(to, from) == 0
     }
 
     fn any_node(&mut self) -> usize {

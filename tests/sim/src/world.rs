@@ -126,6 +126,8 @@ pub struct Report {
     pub agent_restarts: usize,
     /// Containers that completed.
     pub completions: usize,
+    /// Copies of a volume that were set aside.
+    pub set_aside: usize,
 }
 
 impl Report {
@@ -151,6 +153,7 @@ impl Report {
         self.renewals += other.renewals;
         self.agent_restarts += other.agent_restarts;
         self.completions += other.completions;
+        self.set_aside += other.set_aside;
     }
 }
 

@@ -15,14 +15,23 @@ fn no_seed_violates_a_property() {
         }));
     }
     // A simulation in which little happens would pass any check.
-    let counts = [sum.acknowledged / 10, sum.failovers, sum.changes, sum.crashes, sum.images, sum.wipes * 4];
+    let counts =
+        [sum.acknowledged / 10, sum.failovers, sum.changes, sum.crashes, sum.images, sum.wipes * 4, sum.set_aside * 10];
     assert!(counts.iter().all(|count| *count > SEEDS as usize), "{sum:?}");
 }
 
 #[test]
 fn each_planted_bug_is_detected_by_its_check() {
-    let symptoms =
-        ["confirmed data is missing", "confirmed data is missing", "not a prefix", "two epochs both confirm"];
+    let symptoms = [
+        "confirmed data is missing",
+        "confirmed data is missing",
+        "not a prefix",
+        "two epochs both confirm",
+        "confirmed data is missing",
+        "destroys the confirmed change",
+        "destroys the confirmed change",
+        "one faulty node stops the volume",
+    ];
     for (bug, symptom) in Bug::OF_VOLUMES.into_iter().zip(symptoms) {
         let shows =
             |seed| World::try_seed(Scenario::Volumes, seed, bug, false).is_err_and(|it| it.what.contains(symptom));

@@ -59,6 +59,7 @@ pub(crate) static CONTROLLERS: &[Controller] = &[
     nodes::taint_eviction::CONTROLLER,
     storage::persistent_volume::CONTROLLER,
     storage::replication::CONTROLLER,
+    storage::set_aside::CONTROLLER,
     network::ingress::CONTROLLER,
     network::load_balancer::CONTROLLER,
     network::gateway::CONTROLLER,

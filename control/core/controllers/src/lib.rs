@@ -26,7 +26,6 @@ mod machine;
 mod metrics;
 mod plan;
 mod queue;
-pub mod replication;
 mod scheduler;
 mod views;
 

@@ -1,15 +1,18 @@
-//! Applies the requests and reports of nodes to the record of a replicated volume.
+//! Applies the requests and reports of nodes to the record of a replicated volume, and passes on the orders of
+//! administrators about copies that are set aside.
 
 use crate::admission::Admission;
 use crate::protocol::body::{RequestBody, read_body};
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::Store;
+use crate::streams::{Streams, transfer};
 use dhow_api::kinds::Kinds;
-use dhow_api::status::ApiError;
+use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
 use dhow_controllers::restored_record;
 use dhow_gate::User;
 use dhow_gate::write::{self as plan, Name};
+use dhow_replication::aside::Order;
 use dhow_replication::{Answer, Call, RECORD_ANNOTATION, REPORTS_ANNOTATION, ROUTE, Record, Reports, Request};
 use dhow_types::NodeName;
 use serde_json::json;
@@ -47,6 +50,15 @@ pub(crate) async fn call(
     });
     written.await?;
     Ok(response::tree(200, &json!(answer), Style::PLAIN))
+}
+
+/// POST `/dhow/v1/volumes/set-aside`.
+pub(crate) async fn order(streams: &Streams, body: RequestBody) -> Result<ApiResponse, ApiError> {
+    let Order { node, name, action } = serde_json::from_slice(&read_body(body).await?)
+        .map_err(|error| ApiError::bad_request(format!("error decoding the order about a copy: {error}")))?;
+    let outcome = transfer::ask(streams, &node, &dhow_replication::transfer::Request::SetAside { name, action }).await;
+    outcome.map_err(|why| ApiError::new(409, Reason::Conflict, why))?;
+    Ok(response::tree(200, &json!({"status": "Success"}), Style::PLAIN))
 }
 
 fn apply(volume: &mut Tree, node: &NodeName, call: &Call) -> Result<Answer, ApiError> {

@@ -112,6 +112,7 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
         (&Method::POST, "join") => agents::join(&app.membership, user, body).await,
         (&Method::POST, "volumes") => volumes::mark_created(&app.admission, user, body).await,
         (&Method::POST, "volumes/replication") => replication::call(&app.store, &app.admission, user, body).await,
+        (&Method::POST, "volumes/set-aside") => replication::order(&app.volumes().streams, body).await,
         (&Method::POST, "statuses") => statuses::write(&app.admission, user, body).await,
         (&Method::GET, "certificates") => {
             app.store.barrier().await?;

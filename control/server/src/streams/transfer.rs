@@ -91,7 +91,8 @@ async fn send(
     write_frame(session, Channel::Close, &[Channel::Stdin as u8]).await.map_err(|error| lost(node, &error))
 }
 
-async fn ask(streams: &Streams, node: &str, request: &Request) -> Result<Outcome, String> {
+/// Sends a request that has neither input nor output.
+pub(crate) async fn ask(streams: &Streams, node: &str, request: &Request) -> Result<Outcome, String> {
     outcome(&mut open(streams, node, request).await?, node).await
 }
 

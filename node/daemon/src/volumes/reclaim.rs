@@ -23,6 +23,12 @@ const RETRY: Duration = Duration::from_secs(5);
 /// Maximum directories that one event names.
 const ORPHANS_NAMED_MAX: usize = 10;
 
+const ORPHANS_ADVICE: &str = if cfg!(feature = "snapshots") {
+    "see `dhow volume list -A`, and recover or delete them"
+} else {
+    "move the files to a new claim, or delete them"
+};
+
 /// Watches volumes until told to stop.
 pub(crate) async fn reclaim_volumes(shared: Arc<Shared>, stop: Stop) {
     let mut volumes = shared.feed.watch_as::<PersistentVolume>("/api/v1/persistentvolumes", |volume| {
@@ -94,7 +100,7 @@ async fn report_orphans(shared: &Shared) {
     let names: Vec<String> = entries.filter(|entry| !is_known(entry)).filter_map(name).collect();
     if !names.is_empty() {
         let message = format!(
-            "no PersistentVolume names {} of the directories in {}: {}; move the files to a new claim, or delete them",
+            "no PersistentVolume names {} of the directories in {}: {}; {ORPHANS_ADVICE}",
             names.len(),
             shared.layout.local_volumes().display(),
             names[..names.len().min(ORPHANS_NAMED_MAX)].join(", ")

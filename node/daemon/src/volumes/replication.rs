@@ -7,8 +7,11 @@
 //! | [`sender`] | link from a primary | the member reconnects |
 //! | [`receiver`] | stream to a copy | the primary reconnects |
 
+pub(crate) mod aside;
 mod disk;
 mod driver;
+mod lineages;
+mod position;
 mod receiver;
 mod sender;
 mod state_file;
@@ -18,7 +21,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use dhow_agent::volumes::PersistentVolume;
+use dhow_agent::volumes::{PersistentVolume, size};
 use dhow_client::Event;
 use dhow_quic::{Fabric, VolumeStream};
 use dhow_replication::Record;
@@ -68,6 +71,8 @@ enum Failure {
     Link(#[from] io::Error),
     #[error(transparent)]
     Data(#[from] CopyError),
+    #[error("the copy has data that the primary lacks")]
+    Objection,
 }
 
 /// The way to a volume's task.
@@ -97,13 +102,16 @@ pub(crate) async fn run(shared: Arc<Shared>, fabric: Fabric, stop: Stop) {
         Vec::new()
     });
     fabric.accept_volumes(accepted);
-    let mut drivers = Drivers { shared, fabric, stop: stop.clone(), handles: BTreeMap::new(), tasks: JoinSet::new() };
+    let mut listing = std::pin::pin!(aside::publish(&shared));
+    let mut drivers =
+        Drivers { shared: shared.clone(), fabric, stop: stop.clone(), handles: BTreeMap::new(), tasks: JoinSet::new() };
     for (handle, settings) in saved {
         drivers.start(handle, settings, View::Unknown);
     }
     loop {
         tokio::select! {
             () = stop.stopped() => break,
+            () = &mut listing => {}
             event = volumes.next() => drivers.observe(event),
             Some(stream) = streams.recv() => drivers.route(stream),
             Some(_) = drivers.tasks.join_next() => drivers.handles.retain(|_, handle| !handle.view.is_closed()),
@@ -114,6 +122,7 @@ pub(crate) async fn run(shared: Arc<Shared>, fabric: Fabric, stop: Stop) {
 
 impl Drivers {
     fn observe(&mut self, event: Event<PersistentVolume>) {
+        self.note_use(&event);
         match event {
             Event::Restarted(list) => {
                 let listed: Vec<_> = list.iter().filter_map(PersistentVolume::replication).collect();
@@ -128,6 +137,28 @@ impl Drivers {
         }
     }
 
+    fn note_use(&self, event: &Event<PersistentVolume>) {
+        let node = &self.shared.node;
+        let name = |volume: &PersistentVolume| volume.metadata.name.clone().unwrap_or_default();
+        let handle = |volume: &PersistentVolume| {
+            let record = volume.replication().and_then(|source| Record::parse(source.record).ok());
+            let is_needed = record.is_none_or(|record| record.members.contains(node) || record.restore.is_some());
+            size(volume, node.as_str()).filter(|_| is_needed).map(|(handle, _)| handle)
+        };
+        self.shared.replication.used.send_if_modified(|used| match (event, used) {
+            (Event::Restarted(list), used) => {
+                *used = Some(list.iter().filter_map(|volume| Some((name(volume), handle(volume)?))).collect());
+                true
+            }
+            (Event::Applied(volume), Some(used)) => match handle(volume) {
+                Some(handle) => used.insert(name(volume), handle).is_none(),
+                None => used.remove(&name(volume)).is_some(),
+            },
+            (Event::Deleted(volume), Some(used)) => used.remove(&name(volume)).is_some(),
+            (_, None) => false,
+        });
+    }
+
     fn apply(&mut self, volume: &PersistentVolume) {
         let Some(source) = volume.replication() else { return };
         let name = volume.metadata.name.clone().unwrap_or_default();
@@ -138,7 +169,9 @@ impl Drivers {
         let node = &self.shared.node;
         let is_awaited = record.restore.as_ref().is_some_and(|restore| restore.awaited.contains(node));
         let is_needed = is_awaited || record.members.contains(node);
-        let view = source.removal.map_or(View::Live(Box::new(record)), |remove| View::Deleted { remove });
+        // The data of any other node is set aside, and is not the volume that the user has deleted.
+        let removal = source.removal.map(|remove| remove && record.members.contains(node));
+        let view = removal.map_or(View::Live(Box::new(record)), |remove| View::Deleted { remove });
         match self.handles.get(source.handle).filter(|handle| !handle.view.is_closed()) {
             Some(handle) => _ = handle.view.send_replace(view),
             None if is_needed => {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use dhow_agent::eviction::Signal;
 use dhow_quic::channels::{Channel, read_frame, write_frame};
+use dhow_replication::aside::Action;
 use dhow_replication::transfer::{Outcome, Request};
 use dhow_tasks::Tasks;
 use hyper::body::Incoming;
@@ -19,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::node::host;
 use crate::shared::Shared;
+use crate::volumes::replication::aside;
 use directories::Directories;
 
 /// Pieces of an archive that wait between the disk and the network; then the faster side waits.
@@ -96,6 +98,12 @@ impl Transfers {
         };
         let output = io::BufWriter::with_capacity(PIECE_BYTES, output);
         let outcome = match serde_json::from_slice::<Request>(request) {
+            Ok(Request::SetAside { name, action: Action::Delete }) => {
+                aside::take(&self.shared, &name, true).map(|_| Outcome::Done)
+            }
+            Ok(Request::SetAside { name, action: Action::Recover(snapshot) }) => {
+                aside::take(&self.shared, &name, false).and_then(|dir| self.directories.recover(&dir, snapshot, &room))
+            }
             Ok(request) => self.directories.run(&request, &room, input, output),
             Err(err) => Err(format!("the request is not supported; upgrade the agent: {err}")),
         };

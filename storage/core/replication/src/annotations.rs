@@ -13,8 +13,8 @@ pub const REPORTS_ANNOTATION: &str = "dhow.dev/replication-reports";
 pub const MOVE_ANNOTATION: &str = "dhow.dev/move-to";
 /// The annotation that names the node whose stale copy is to lead. It is removed when it has been handled.
 pub const PROMOTE_ANNOTATION: &str = "dhow.dev/promote-copy";
-/// The annotation with the cluster's generation, which a restore sets on each local volume without a record. The
-/// volume may have got a record after the backup, which its nodes still know.
+/// The annotation with the cluster's generation, which a restore sets on each local volume without a record and on each
+/// claim without a volume. Either may have got one after the backup, which the nodes still know.
 pub const RESTORED_ANNOTATION: &str = "dhow.dev/restored-generation";
 /// The fault of a node that a restored record has missed. Its copy is kept until an administrator promotes one.
 pub const DIVERGED: &str = "it has newer data than the restored cluster knows of";
@@ -55,6 +55,11 @@ impl Reports {
         self.of(node)?.fault.as_deref()
     }
 
+    /// Tells whether a member does not answer the primary.
+    pub fn is_unreachable(&self, record: &Record, node: &NodeName) -> bool {
+        self.of(&record.primary).is_some_and(|report| report.unreachable.contains(node))
+    }
+
     /// Returns the members that have newer data than a restored record knows of.
     pub fn diverged(&self) -> impl Iterator<Item = &NodeName> {
         self.0.iter().filter(|(_, report)| report.fault.as_deref() == Some(DIVERGED)).map(|(node, _)| node)
@@ -93,6 +98,7 @@ impl Reports {
                 .take_if(|fault| fault == DIVERGED && record.restored_from.is_none() && record.restore.is_none());
             report.copies.retain(|copy, _| *node == record.primary && record.members.contains(copy));
             report.silent.retain(|copy| *node == record.primary && record.in_sync.contains(copy));
+            report.unreachable.retain(|copy| *node == record.primary && record.members.contains(copy));
             report.blocked.take_if(|_| *node != record.primary);
             record.members.contains(node) && *report != Report::default()
         });
@@ -102,13 +108,14 @@ impl Reports {
     pub fn describe(&self, record: &Record, node: &NodeName) -> String {
         let of_primary = self.of(&record.primary);
         let progress = of_primary.and_then(|report| report.copies.get(node)).copied().unwrap_or_default();
-        if record.leader() == Some(node) {
+        if let Some(fault) = self.fault(node).filter(|_| record.in_sync.contains(node)) {
+            format!("{}, but has failed ({fault})", if *node == record.primary { "primary" } else { "in sync" })
+        } else if record.leader() == Some(node) {
             "primary".to_owned()
         } else if record.in_sync.contains(node) && of_primary.is_some_and(|report| report.silent.contains(node)) {
-            match (self.fault(node), progress.rebuild_percent) {
-                (Some(fault), _) => format!("in sync, but has failed ({fault})"),
-                (None, Some(percent)) => format!("in sync, but still being compared ({percent}%)"),
-                (None, None) => "in sync, but not responding".to_owned(),
+            match progress.rebuild_percent {
+                Some(percent) => format!("in sync, but still being compared ({percent}%)"),
+                None => "in sync, but not responding".to_owned(),
             }
         } else if record.in_sync.contains(node) {
             match progress.lag_bytes {

@@ -24,7 +24,7 @@ pub struct StreamId(pub u64);
 pub enum Content {
     /// There is none. The node never leads.
     Missing,
-    /// A checksum does not match. The node leads only if an administrator forces it to.
+    /// A checksum does not match, or the disk was rolled back. The node leads only if an administrator forces it to.
     Damaged,
     /// The data is what a power cut or a failed `fsync` left of a primary's directory, which has no log. The node leads
     /// only if no other is in sync.
@@ -65,9 +65,17 @@ pub enum In {
     Acked { link: LinkId, seq: Seq },
     /// A link has failed or was refused.
     LinkClosed(LinkId),
+    /// A copy has sent [`Out::Object`], which ends its link.
+    Objected(LinkId),
+    /// A control node has answered an [`Out::Probe`].
+    Reachable,
 
     /// A node has opened a connection as the primary of an epoch. Its name comes from its certificate.
     Hello { stream: StreamId, from: NodeName, epoch: u64 },
+    /// The lineage of an accepted stream does not cover the node's data. Nothing of the stream has reached the disk.
+    Uncovered { stream: StreamId, can_fail_over: bool },
+    /// The result of an [`Out::Compare`].
+    Compared { version: u64, is_covered: bool },
     /// The copy has caught up on this stream, and durably equals the primary's volume after this change.
     Durable { stream: StreamId, seq: Seq },
 }
@@ -86,9 +94,15 @@ pub enum Out {
     Create,
     /// Deletes the node's data, but not its stored state.
     Remove,
+    /// Moves the node's data to a place from which only an administrator deletes it.
+    SetAside,
+    /// Asks a node for its lineage, and answers with [`In::Compared`] if that node serves the volume.
+    Compare { version: u64, with: NodeName },
+    /// Tests this node's own network, with a round trip to a control node by the protocol of the links.
+    Probe,
 
-    /// Turns the data into a directory for Pods, which is fenced at first.
-    Lead,
+    /// Begins a run of the [`Lineage`](crate::Lineage), and turns the data into a directory for Pods, fenced at first.
+    Lead { is_proven: bool },
     /// Lets guests read and write.
     Unfence,
     /// Fails the reads, writes and syncs of guests until [`Out::Unfence`].
@@ -104,8 +118,11 @@ pub enum Out {
     /// Completes the syncs up to this change.
     Confirm { epoch: u64, seq: Seq },
 
-    /// Turns the data into a copy, and lets the stream write to it. The old data stays until the copy has caught up.
+    /// Turns the data into a copy, and lets the stream write to it unless it is [`In::Uncovered`]. The old data stays
+    /// until the copy has caught up.
     Accept(StreamId),
+    /// Tells the primary that it lacks data that this copy has.
+    Object(StreamId),
     /// Refuses or ends a stream. Nothing more of it reaches the disk.
     Close(StreamId),
     /// Acknowledges the changes up to this one.

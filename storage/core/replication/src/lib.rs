@@ -9,18 +9,22 @@
 //! - Only the primary adds nodes to those in sync, and only one of them becomes the next primary. So the old primary
 //!   needs an acknowledgement of the new one, which stores its epoch and closes the old stream before it leads.
 //! - A node whose data is missing or damaged never leads, so it never overwrites another copy.
+//! - A node replaces or removes its data only if the primary's [`Lineage`] covers it. Otherwise it sets it aside.
 //! - Clocks decide when to give up on a node, never what is safe.
 //!
 //! Nothing here sees the data: the driver carries it, and reports how far each copy has got.
 
 mod annotations;
+pub mod aside;
 mod io;
 mod last_copy;
+mod lineage;
 mod member;
 mod parameters;
 mod primary;
 mod record;
 mod report;
+pub mod steps;
 #[cfg(test)]
 mod tests;
 pub mod transfer;
@@ -30,6 +34,7 @@ pub use annotations::{
 };
 pub use io::{Content, In, LinkId, Out, Seq, Stored, StreamId};
 pub use last_copy::LastCopy;
+pub use lineage::{Lineage, Point, RUNS_MAX};
 pub use member::{Member, RETRY_MS};
 pub use parameters::{ParameterError, Parameters, REPLICATED_DRIVER};
 pub use primary::{FENCE_MS, HEARTBEAT_MS, SILENCE_MS};

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use dhow_types::{Machine, NodeName, Time};
 
 use crate::primary::Primary;
-use crate::{Content, In, Out, Record, Request, Seq, Stored, StreamId};
+use crate::{Content, DIVERGED, In, Out, Record, Request, Seq, Stored, StreamId};
 
 /// The delay before a request is repeated.
 pub const RETRY_MS: i64 = 1000;
+/// The delay before a node that is no longer a member asks the primary again whether its data is still needed.
+const COMPARE_MS: i64 = 5000;
 
 /// The state machine of one volume on one node.
 #[derive(Debug)]
@@ -30,6 +32,14 @@ pub struct Member {
     is_diverged: bool,
     /// The number of links that earlier primaries of this process have opened.
     links: u64,
+    /// True if a primary has brought the data level during this process, so that it is not from an older disk.
+    is_proven: bool,
+    /// True if the data has been found older than the record or a copy says.
+    is_rolled_back: bool,
+    /// True if the node is no member and has given up its data.
+    is_released: bool,
+    /// The time of the next [`Out::Compare`].
+    compare_at: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -46,6 +56,8 @@ impl Member {
     pub fn new(node: NodeName, stored: Option<Stored>, found: Content) -> Self {
         let state = stored.clone().map(|stored| Stored { content: stored.content.min(found), ..stored });
         let role = Role::None;
+        let is_member = stored.as_ref().is_some_and(|stored| stored.record.members.contains(&node));
+        let is_released = found == Content::Missing && !is_member;
         Self {
             node,
             found,
@@ -57,6 +69,10 @@ impl Member {
             restored: 0,
             is_diverged: false,
             links: 0,
+            is_proven: false,
+            is_rolled_back: false,
+            is_released,
+            compare_at: None,
         }
     }
 
@@ -70,10 +86,16 @@ impl Member {
         self.state.as_ref().map_or(self.found, |state| state.content)
     }
 
-    /// Tells whether the node has data that a restored cluster does not know of. It keeps that data and takes no role,
-    /// until an administrator promotes a copy.
-    pub fn is_diverged(&self) -> bool {
-        self.is_diverged
+    /// Returns the fault that the node must report. A [`DIVERGED`] node keeps its data and takes no role, until an
+    /// administrator promotes a copy.
+    pub fn fault(&self) -> Option<&'static str> {
+        match &self.role {
+            _ if self.is_diverged => Some(DIVERGED),
+            Role::Primary(primary) => primary.is_cut_off().then_some("it cannot reach other nodes over UDP"),
+            _ => self
+                .is_rolled_back
+                .then_some("its disk has older data than it should; was it restored or mounted late?"),
+        }
     }
 
     /// Tells whether another Pod may mount the volume. The driver then sends [`In::Busy`] before any other input.
@@ -124,8 +146,15 @@ impl Member {
             {
                 return (self.greeting, self.is_diverged) = (None, true);
             }
+            Some(Stored { record: own, content, .. })
+                if record.in_sync.contains(&self.node) && record.stored_epochs.get(&self.node) > Some(&own.epoch) =>
+            {
+                self.is_rolled_back = true;
+                Content::Damaged.min(*content)
+            }
             Some(state) => state.content,
         };
+        self.is_proven &= self.record().is_some_and(|own| own.generation == record.generation);
         self.state = Some(Stored { record, asked: BTreeSet::new(), content });
         (self.greeting, self.is_diverged) = (None, false);
     }
@@ -148,14 +177,47 @@ impl Member {
     }
 
     fn durable(&mut self, stream: StreamId, seq: Seq, out: &mut Vec<Out>) {
-        if matches!(self.role, Role::Copy { stream: current, .. } if current == stream) {
+        if self.receives(stream) {
             self.set_content(Content::Whole);
+            (self.is_proven, self.is_rolled_back) = (true, false);
             out.push(Out::Ack { stream, seq });
+        }
+    }
+
+    fn receives(&self, stream: StreamId) -> bool {
+        matches!(self.role, Role::Copy { stream: current, .. } if current == stream)
+    }
+
+    /// Keeps data that the primary lacks. A node in sync has all confirmed data, so it is the primary that gives way.
+    fn keep_data(&mut self, stream: StreamId, can_fail_over: bool, out: &mut Vec<Out>) {
+        if !(can_fail_over && self.record().is_some_and(|record| record.in_sync.contains(&self.node))) {
+            self.degrade(Content::Missing, out);
+            return out.push(Out::SetAside);
+        }
+        if self.content() == Content::Whole {
+            out.push(Out::Object(stream));
+        }
+        self.end_role(out);
+    }
+
+    /// Has a node that is no longer a member compare its data with the primary's, until that succeeds.
+    fn offer_release(&mut self, now: Time, out: &mut Vec<Out>) {
+        let Some(Stored { record, .. }) = &self.state else { return };
+        let is_member = record.members.contains(&self.node);
+        self.is_released &= !is_member;
+        match record.leader().filter(|_| !is_member && !self.is_released) {
+            None => self.compare_at = None,
+            Some(_) if self.compare_at > Some(now) => {}
+            Some(leader) => {
+                self.compare_at = Some(now.shifted(COMPARE_MS));
+                out.push(Out::Compare { version: record.version, with: leader.clone() });
+            }
         }
     }
 
     fn degrade(&mut self, content: Content, out: &mut Vec<Out>) {
         self.set_content(self.content().min(content));
+        self.is_proven = false;
         self.end_role(out);
     }
 
@@ -178,11 +240,7 @@ impl Member {
         let is_leader = record.leader() == Some(&self.node) && !self.is_diverged;
         let leads = is_leader && is_usable(state);
         let creates = is_leader && !record.created && state.content == Content::Missing;
-        // After a restore, a node outside the record may hold the only current data: an administrator decides.
-        let is_dismissed = !record.members.contains(&self.node)
-            && self.stored.as_ref().is_some_and(|before| {
-                before.record.generation == record.generation && before.record.members.contains(&self.node)
-            });
+        let is_proven = self.is_proven && !record.forced;
         let stays = match &self.role {
             Role::None => false,
             Role::Creating => creates,
@@ -192,24 +250,23 @@ impl Member {
         if stays {
             return;
         }
-        let primary = leads.then(|| Primary::new(self.node.clone(), record, self.links, now));
+        let primary = leads.then(|| Primary::new(self.node.clone(), record, is_proven, self.links, now));
         self.end_role(out);
         if let Some(primary) = primary {
             self.set_content(Content::Whole);
             self.role = Role::Primary(Box::new(primary));
-            out.push(Out::Lead);
+            self.is_rolled_back = false;
+            out.push(Out::Lead { is_proven });
         } else if creates {
             self.role = Role::Creating;
             out.push(Out::Create);
-        } else if is_dismissed {
-            self.set_content(Content::Missing);
-            out.push(Out::Remove);
         }
     }
 
     /// Derives all actions from the current state. `out[start..]` are those of the current input.
     fn act(&mut self, now: Time, start: usize, out: &mut Vec<Out>) {
         self.choose_role(now, out);
+        self.offer_release(now, out);
         let wanted = match (&mut self.role, &self.state) {
             (Role::Primary(primary), Some(state)) => primary.act(now, state, out),
             _ if self.is_diverged => None,
@@ -274,6 +331,21 @@ impl Machine for Member {
                 self.hello(stream, from, epoch, out);
             }
             In::Durable { stream, seq } => self.durable(stream, seq, out),
+            In::Uncovered { stream, can_fail_over } if self.receives(stream) => {
+                self.keep_data(stream, can_fail_over, out)
+            }
+            In::Compared { version, is_covered }
+                if self.compare_at.is_some() && self.record().is_some_and(|record| record.version == version) =>
+            {
+                self.degrade(Content::Missing, out);
+                (self.is_released, self.is_rolled_back) = (true, false);
+                out.push(if is_covered { Out::Remove } else { Out::SetAside });
+            }
+            In::Objected(link) if matches!((&self.role, self.record()), (Role::Primary(it), Some(record)) if it.is_in_sync(link, record)) =>
+            {
+                self.is_rolled_back = true;
+                self.degrade(Content::Suspect, out);
+            }
             input => {
                 if let Role::Primary(primary) = &mut self.role {
                     primary.handle(now, &input);
@@ -288,7 +360,7 @@ impl Machine for Member {
             Role::Primary(primary) => primary.next_wake(),
             _ => None,
         };
-        primary.into_iter().chain(self.pending.as_ref().map(|(_, repeat)| *repeat)).min()
+        primary.into_iter().chain(self.pending.as_ref().map(|(_, repeat)| *repeat)).chain(self.compare_at).min()
     }
 
     fn wake(&mut self, now: Time, out: &mut Vec<Out>) {

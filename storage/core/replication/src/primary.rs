@@ -12,6 +12,10 @@ pub const HEARTBEAT_MS: i64 = 1000;
 pub const SILENCE_MS: i64 = 3000;
 /// The time after which a primary fences the volume, if both a copy in sync and the control plane are silent.
 pub const FENCE_MS: i64 = 5000;
+/// The silence of a copy after which the primary tests its own network. It drops the copy only if that works.
+const DOUBT_MS: i64 = 2000;
+/// The time for which that test fails, although requests are answered, before the primary reports a fault.
+const CUT_OFF_MS: i64 = 4000;
 /// The delay between connections to a copy. The first is short because the copy may not have seen the record yet.
 const RECONNECT: Backoff = Backoff::from_ms(25, 5000);
 
@@ -33,7 +37,20 @@ pub(crate) struct Primary {
     control_heard: Option<Time>,
     /// True if a new volume still waits for its first copies, so that its first writes are replicated too.
     is_new: bool,
+    /// True while Pods wait for the copies in sync to compare their data with a disk that may have been rolled back.
+    is_unchecked: bool,
+    /// The time of the last [`In::Reachable`].
+    reached: Option<Time>,
+    doubt: Option<Doubt>,
     is_fenced: bool,
+}
+
+/// The state while a copy is silent, and the fault may be in this node's network.
+#[derive(Debug)]
+struct Doubt {
+    probe_at: Time,
+    /// The first answer to a request meanwhile.
+    answered: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -80,7 +97,7 @@ impl Peer {
 }
 
 impl Primary {
-    pub(crate) fn new(node: NodeName, record: &Record, links: u64, now: Time) -> Self {
+    pub(crate) fn new(node: NodeName, record: &Record, is_proven: bool, links: u64, now: Time) -> Self {
         Self {
             node,
             epoch: record.epoch,
@@ -93,6 +110,9 @@ impl Primary {
             idle_at: None,
             control_heard: None,
             is_new: !record.created,
+            is_unchecked: !is_proven,
+            reached: None,
+            doubt: None,
             is_fenced: true,
         }
     }
@@ -105,7 +125,7 @@ impl Primary {
     }
 
     pub(crate) fn may_mount(&self, record: &Record) -> bool {
-        !self.is_fenced && !self.is_new && record.successor.is_none()
+        !self.is_fenced && !self.is_new && !self.is_unchecked && record.successor.is_none()
     }
 
     pub(crate) fn silent(&self, record: &Record) -> BTreeSet<NodeName> {
@@ -115,6 +135,18 @@ impl Primary {
 
     pub(crate) fn control_answered(&mut self, now: Time) {
         self.control_heard = Some(now);
+        if let Some(doubt) = &mut self.doubt {
+            doubt.answered.get_or_insert(now);
+        }
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        let answered = self.doubt.as_ref().and_then(|doubt| doubt.answered);
+        answered.is_some_and(|at| self.control_heard >= Some(at.shifted(CUT_OFF_MS)))
+    }
+
+    pub(crate) fn is_in_sync(&self, link: LinkId, record: &Record) -> bool {
+        self.peers.iter().any(|(node, peer)| peer.id() == Some(link) && record.in_sync.contains(node))
     }
 
     pub(crate) fn handle(&mut self, now: Time, input: &In) {
@@ -131,7 +163,8 @@ impl Primary {
                 peer.heard = Some(now);
                 peer.backoff.reset();
             }
-            In::LinkClosed(id) => self.peer_of(id).into_iter().for_each(|peer| peer.set_down(now)),
+            In::Reachable => self.reached = Some(now),
+            In::LinkClosed(id) | In::Objected(id) => self.peer_of(id).into_iter().for_each(|peer| peer.set_down(now)),
             _ => {}
         }
     }
@@ -150,12 +183,14 @@ impl Primary {
         }
         self.keep_links(record, out);
         self.is_new &= record.in_sync != record.members && now < self.since.shifted(SILENCE_MS);
+        self.is_unchecked &= !self.hears_copies(state, SILENCE_MS) && now < self.since.shifted(SILENCE_MS);
+        self.probe(record, out);
         self.fence(state, out);
         self.confirm(state, out);
 
         let nodes = self.plan_in_sync(record);
         // An unanswered request can still be applied, until another one has raised the version.
-        if nodes != record.in_sync || !asked.is_empty() || record.forced {
+        if nodes != record.in_sync || !asked.is_empty() || record.forced || record.lost.is_some() {
             return Some(Request::SetInSync { version, nodes });
         }
         let successor = record.successor.as_ref().and_then(|node| record.in_sync.get(node));
@@ -197,6 +232,23 @@ impl Primary {
         }
     }
 
+    fn probe(&mut self, record: &Record, out: &mut Vec<Out>) {
+        if !self.peers.iter().any(|(node, peer)| record.in_sync.contains(node) && self.is_in_doubt(peer)) {
+            return self.doubt = None;
+        }
+        let doubt = self.doubt.get_or_insert(Doubt { probe_at: self.now, answered: None });
+        if doubt.probe_at <= self.now {
+            doubt.probe_at = self.now.shifted(HEARTBEAT_MS);
+            out.push(Out::Probe);
+        }
+    }
+
+    /// Tells whether a copy is silent, and nothing shows that this node's own network has worked since.
+    fn is_in_doubt(&self, peer: &Peer) -> bool {
+        let from = peer.heard.unwrap_or(self.since).shifted(DOUBT_MS);
+        from <= self.now && self.reached < Some(from)
+    }
+
     /// Stops guests from reading stale data when another node may have taken over.
     fn fence(&mut self, state: &Stored, out: &mut Vec<Out>) {
         let is_fenced = !self.hears_copies(state, FENCE_MS) && !is_recent(self.control_heard, FENCE_MS, self.now);
@@ -225,7 +277,9 @@ impl Primary {
         let is_current = |peer: &Peer| peer.acked().is_some() && peer.acked() >= self.confirmed;
         let is_awaited = |node: &NodeName, peer: &Peer| {
             let start = Some(self.since).filter(|_| record.lost.as_ref() != Some(node));
-            record.in_sync.contains(node) && is_recent(peer.heard.or(start), SILENCE_MS, self.now)
+            let heard = peer.heard.or(start);
+            record.in_sync.contains(node)
+                && (is_recent(heard, SILENCE_MS, self.now) || (heard.is_some() && self.is_in_doubt(peer)))
         };
         let kept = self.peers.iter().filter(|(node, peer)| is_current(peer) || is_awaited(node, peer));
         let mut nodes: BTreeSet<_> = kept.map(|(node, _)| node).chain([&self.node]).cloned().collect();
@@ -257,9 +311,16 @@ impl Primary {
                 Link::CatchingUp(_) => None,
                 Link::Level { flushed_at, .. } => Some(flushed_at.shifted(HEARTBEAT_MS)),
             };
-            [link, peer.heard.map(|at| at.shifted(SILENCE_MS)), peer.heard.map(|at| at.shifted(FENCE_MS))]
+            [DOUBT_MS, SILENCE_MS, FENCE_MS]
+                .map(|ms| Some(peer.heard.unwrap_or(self.since).shifted(ms)))
+                .into_iter()
+                .chain([link])
         };
-        let own = [Some(self.since.shifted(SILENCE_MS)), self.control_heard.map(|at| at.shifted(FENCE_MS))];
+        let own = [
+            Some(self.since.shifted(SILENCE_MS)),
+            self.control_heard.map(|at| at.shifted(FENCE_MS)),
+            self.doubt.as_ref().map(|doubt| doubt.probe_at),
+        ];
         self.peers.values().flat_map(of_peer).chain(own).flatten().filter(|at| *at > self.now).min()
     }
 }

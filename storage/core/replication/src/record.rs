@@ -1,6 +1,6 @@
 //! The cluster's record of a replicated volume, and the only transitions that may change it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dhow_types::NodeName;
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,9 @@ pub struct Record {
     pub members: BTreeSet<NodeName>,
     /// The members that have all confirmed data.
     pub in_sync: BTreeSet<NodeName>,
+    /// For nodes in sync, an epoch that they are known to have stored. A disk with an earlier one was rolled back.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stored_epochs: BTreeMap<NodeName, u64>,
     /// The size of `in_sync` below which nothing is confirmed.
     pub min_copies: usize,
     /// True if the volume can hold data. From then on, no node creates an empty one.
@@ -116,6 +119,7 @@ impl Record {
             epoch: 1,
             members: copies.into_iter().chain([primary.clone()]).collect(),
             in_sync: BTreeSet::from([primary.clone()]),
+            stored_epochs: BTreeMap::new(),
             primary,
             min_copies,
             created: false,
@@ -143,14 +147,28 @@ impl Record {
         self.in_sync.get(&self.primary)
     }
 
-    /// Marks a record of an earlier generation as restored. The control plane calls this on every record that it reads,
-    /// before any transition, and stores the result if it differs.
+    /// Marks a record of an earlier generation as restored. A restore calls this on every record in the backup.
     #[must_use]
     pub fn in_generation(mut self, generation: u64) -> Self {
         if self.restore.as_ref().map_or(self.generation, |restore| restore.generation) < generation {
-            self.restore = Some(Restore { generation, awaited: self.witnesses(), heard: BTreeSet::new() });
+            // A backup may be taken while the search for a restored claim has found nothing yet.
+            let unfinished = self.restore.take().filter(|_| self.version == 1);
+            let mut awaited = self.witnesses();
+            awaited.extend(unfinished.into_iter().flat_map(|search| search.awaited.into_iter().chain(search.heard)));
+            self.restore = Some(Restore { generation, awaited, heard: BTreeSet::new() });
         }
         self
+    }
+
+    /// Marks the new record of a claim that had no volume in a restored backup. It may have got one since, on any of
+    /// `nodes`. If so, the search finds that volume's record.
+    #[must_use]
+    pub fn of_restored_claim(self, generation: u64, nodes: impl IntoIterator<Item = NodeName>) -> Self {
+        let mut record = self.in_generation(generation);
+        if let Some(restore) = &mut record.restore {
+            restore.awaited.extend(nodes);
+        }
+        record
     }
 
     /// Adds a member, to which the primary then copies the volume. Refuses before the volume is created: the new node
@@ -164,7 +182,7 @@ impl Record {
         next.check().map(|()| next)
     }
 
-    /// Removes a member, which then deletes its copy. Refuses while the volume has no leader, and if fewer than
+    /// Removes a member, which then gives up its copy. Refuses while the volume has no leader, and if fewer than
     /// `min_copies` would stay in sync.
     pub fn remove_member(&self, node: &NodeName) -> Result<Self, Refusal> {
         let mut next = self.next()?;
@@ -195,17 +213,19 @@ impl Record {
         } else if !self.in_sync.contains(to) {
             return Err(Refusal::NotInSync(to.clone()));
         }
+        next.forced = self.forced;
         next.lost = self.leader().filter(|old| *old != to).cloned();
         Ok(next)
     }
 
-    /// Declares a node's data to be the volume, on an administrator's word. All other copies are overwritten with it,
-    /// so confirmed data that it lacks is lost. A node without any data still does not lead.
+    /// Declares a node's data to be the volume, on an administrator's word. Other copies that have more are set aside,
+    /// so the volume loses confirmed data. A node without any data still does not lead.
     pub fn force(&self, to: &NodeName) -> Result<Self, Refusal> {
         let mut next = self.clone().settled().next()?.led_by(to);
         next.members.insert(to.clone());
         next.in_sync = BTreeSet::from([to.clone()]);
         (next.forced, next.restored_from) = (true, None);
+        next.stored_epochs.clear();
         next.check().map(|()| next)
     }
 
@@ -226,6 +246,9 @@ impl Record {
                 if !nodes.contains(caller) {
                     return Err(Refusal::Needed(caller.clone()));
                 }
+                let known = nodes.difference(&self.in_sync).chain([caller]);
+                next.stored_epochs.retain(|node, _| nodes.contains(node));
+                next.stored_epochs.extend(known.map(|node| (node.clone(), self.epoch)));
                 (next.in_sync, next.created, next.lost, next.forced) = (nodes.clone(), true, None, false);
             }
             Request::Leave { version } => {
@@ -313,7 +336,7 @@ impl Record {
     }
 
     fn check(&self) -> Result<(), Refusal> {
-        if self.members.len() > MEMBERS_MAX {
+        if self.members.len().max(self.stored_epochs.len()) > MEMBERS_MAX {
             return Err(Refusal::TooManyMembers);
         }
         if !(1..=MEMBERS_MAX).contains(&self.min_copies) {

@@ -47,6 +47,9 @@ pub struct Report {
     /// The nodes in sync from which the primary has had no acknowledgement for [`SILENCE_MS`](crate::SILENCE_MS).
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<NodeName>,
+    /// The members that have not answered the primary for some time, so that nothing is being copied to them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unreachable: BTreeSet<NodeName>,
     /// The reason why the primary cannot send the volume to a copy, such as its size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,

@@ -110,7 +110,7 @@ fn a_primary_leads_only_with_the_best_data() {
         (Content::Missing, "a", false),
     ] {
         let out = feed(&mut member('a', &record("ab", in_sync), content), 0, []);
-        assert_eq!(out.contains(&Out::Lead), leads, "{content:?} {in_sync}");
+        assert_eq!(out.contains(&Out::Lead { is_proven: false }), leads, "{content:?} {in_sync}");
         assert!(leads || out == [Out::Request(Request::Leave { version: 1 })], "{out:?}");
     }
 }
@@ -135,7 +135,7 @@ fn a_cut_off_primary_confirms_nothing_and_fences_until_it_is_heard() {
     let record = record("ab", "ab");
     let mut primary = member('a', &record, Content::Whole);
     assert!(feed(&mut primary, 0, [acked(0)]).contains(&Out::Unfence), "a healthy set needs no control plane");
-    let out = feed(&mut primary, SILENCE_MS, [In::Sync(1)]);
+    let out = feed(&mut primary, SILENCE_MS, [In::Reachable, In::Sync(1)]);
     assert!(!confirms(&out) && out.contains(&Out::Request(set_in_sync(&record, "a"))), "{out:?}");
     assert!(feed(&mut primary, FENCE_MS, []).contains(&Out::Fence) && !primary.may_mount());
     let out = feed(&mut primary, FENCE_MS, [applied(&record, 'a', &set_in_sync(&record, "a"))]);
@@ -181,9 +181,9 @@ fn a_restore_finds_the_newest_record_or_leaves_newer_data_alone() {
     let missed = record("ab", "a").in_generation(1).apply(&node('a'), &recall(None)).unwrap();
     let (mut copy, stream) = (member('b', &Record { version: 5, ..backup }, Content::Whole), StreamId(1));
     let out = feed(&mut copy, 0, [In::Record(missed.clone()), In::Hello { stream, from: node('a'), epoch: 1 }]);
-    assert!(out == [Out::Close(stream)] && copy.is_diverged(), "{out:?}");
+    assert!(out == [Out::Close(stream)] && copy.fault() == Some(DIVERGED), "{out:?}");
     let promoted = missed.force(&node('b')).unwrap();
-    assert!(feed(&mut copy, 0, [In::Record(promoted.clone())]).contains(&Out::Lead));
+    assert!(feed(&mut copy, 0, [In::Record(promoted.clone())]).contains(&Out::Lead { is_proven: false }));
 
     let mut reports = Reports::default();
     reports.set(&node('b'), Report { fault: Some(DIVERGED.to_owned()), ..Report::default() });
@@ -191,4 +191,14 @@ fn a_restore_finds_the_newest_record_or_leaves_newer_data_alone() {
         reports.prune(record);
         assert_eq!(reports.diverged().count(), diverged);
     }
+}
+
+#[test]
+fn a_node_whose_disk_is_older_than_the_record_knows_does_not_lead() {
+    let old = record("ab", "a");
+    let later = Record { epoch: 3, ..old.clone() };
+    let (mut primary, mut out) = (member('a', &old, Content::Whole), Vec::new());
+    primary.handle(Time::from_ms(0), applied(&later, 'a', &set_in_sync(&later, "a")), &mut out);
+    assert!(matches!(&out[..], [Out::Store(_), Out::Request(Request::Leave { .. })]), "{out:?}");
+    assert!(primary.fault().unwrap().contains("older data"));
 }

@@ -53,6 +53,11 @@ pub enum Request {
     Export(Source),
     Import(Place),
     RemoveSnapshot(String),
+    /// Recovers or deletes a copy that is set aside.
+    SetAside {
+        name: String,
+        action: crate::aside::Action,
+    },
 }
 
 /// The result of a request.

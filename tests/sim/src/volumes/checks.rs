@@ -1,9 +1,11 @@
 //! The properties of a replicated volume.
 
 use super::node::Changes;
-use super::{CALM_AT, Checked, Cluster, index};
+use super::trials::Kind;
+use super::{Checked, Cluster, index};
 use dhow_replication::{Content, Seq};
 use dhow_types::Time;
+use std::collections::BTreeSet;
 
 /// The changes that guests have made and seen confirmed.
 #[derive(Default)]
@@ -12,6 +14,8 @@ pub(super) struct History {
     of_primaries: Vec<Changes>,
     /// The longest content that was confirmed.
     confirmed: Changes,
+    /// All changes that were ever confirmed, also those that the volume has continued without.
+    ever_confirmed: BTreeSet<u64>,
     /// The time of each change, by its number.
     made_at: Vec<Time>,
 }
@@ -42,7 +46,10 @@ impl Cluster {
         let is_missed =
             (0..self.nodes.len()).any(|other| is_later(other) && !self.nodes[other].changes().starts_with(changes));
         let confirmed = &mut self.history.confirmed;
-        if is_missed || !(changes.starts_with(confirmed) || confirmed.starts_with(changes)) {
+        self.history.ever_confirmed.extend(changes);
+        if self.is_forked {
+            *confirmed = changes.to_vec();
+        } else if is_missed || !(changes.starts_with(confirmed) || confirmed.starts_with(changes)) {
             return Err(format!("two epochs both confirm: n{node} confirms {changes:?} in epoch {epoch}"));
         }
         if changes.len() > confirmed.len() {
@@ -50,6 +57,15 @@ impl Cluster {
             *confirmed = changes.to_vec();
         }
         Ok(())
+    }
+
+    /// A node gives up its data only for data that has all of its confirmed changes.
+    pub(super) fn check_replacement(&self, node: usize, by: &[u64]) -> Checked {
+        let own = self.nodes[node].changes();
+        let shared = own.iter().zip(by).take_while(|(own, other)| own == other).count();
+        let is_lost = |change: &&u64| self.history.ever_confirmed.contains(change) && !by.contains(change);
+        let lost = own[shared..].iter().find(is_lost);
+        lost.map_or(Ok(()), |change| Err(format!("n{node} destroys the confirmed change {change}")))
     }
 
     pub(super) fn has_confirmed(&self, node: usize) -> bool {
@@ -64,8 +80,10 @@ impl Cluster {
                 return Err(format!("the copy on n{index} is not a prefix of the primary's history"));
             }
         }
-        let candidates = self.record.in_sync.iter().filter(|_| self.record.restore.is_none()).map(index);
-        let mut intact = candidates.filter(|node| self.nodes[*node].content() == Content::Whole);
+        let candidates =
+            self.record.in_sync.iter().filter(|_| self.record.restore.is_none() && !self.is_forked).map(index);
+        let mut intact = candidates
+            .filter(|node| self.nodes[*node].content() == Content::Whole && !self.suffers(*node, &[Kind::RollBack]));
         match intact.find(|node| !self.has_confirmed(*node)) {
             Some(node) => Err(format!("confirmed data is missing on n{node}, which is in sync")),
             None => Ok(()),
@@ -75,7 +93,7 @@ impl Cluster {
     /// Checks that all members are in sync, and that a change made after the faults has been confirmed.
     pub(super) fn has_recovered(&self) -> bool {
         let last = self.history.confirmed.last().and_then(|change| self.history.made_at.get(*change as usize));
-        last.is_some_and(|at| *at > CALM_AT)
+        last.is_some_and(|at| *at > self.fresh_from)
             && self.record.restore.is_none()
             && self.record.in_sync == self.record.members
             && self.record.members.iter().all(|node| self.has_confirmed(index(node)))

@@ -1,6 +1,8 @@
 //! Simulates the control plane: the record, the nodes' requests and watches, a controller and an administrator.
 
+use super::node::Data;
 use super::{CONTROL, Checked, Cluster, Event, NODES, index, name};
+use crate::Bug;
 use dhow_replication::{Content, In, Record, Request};
 
 impl Cluster {
@@ -10,7 +12,7 @@ impl Cluster {
     }
 
     /// Sends a message that may be lost, late or repeated.
-    fn transmit(&mut self, from: usize, to: usize, event: impl Fn() -> Event) {
+    pub(super) fn transmit(&mut self, from: usize, to: usize, event: impl Fn() -> Event) {
         let copies = if self.is_stormy() && self.rng.chance(1, 8) { 2 * self.rng.below(2) } else { 1 };
         for _ in 0..if self.cut_ms(from, to) > 0 { 0 } else { copies } {
             let delay_ms = self.delay_ms();
@@ -49,6 +51,9 @@ impl Cluster {
         // Watches start again after an interruption.
         let other = self.any_node();
         self.announce(other);
+        if self.is_managed {
+            return self.manage();
+        }
         let (other, is_stormy) = (name(self.any_node()), self.is_stormy());
         let record = &self.record;
         // Dropping a copy is safe only if the primary has the data, and the controller cannot know of a lost disk.
@@ -67,8 +72,41 @@ impl Cluster {
         self.store(next);
     }
 
+    /// Promotes a node, whatever it lacks. If it has nothing, an empty volume is restored there first.
+    pub(super) fn promote(&mut self, node: usize) {
+        self.is_forked = true;
+        if self.nodes[node].data.is_none() {
+            self.nodes[node].data = Some(Data::foreign());
+        }
+        // The driver notices a directory before the record that promotes it.
+        let life = self.nodes[node].life;
+        self.after(0, Event::Input { node, life, input: Box::new(In::Created) });
+        self.store(self.record.force(&name(node)).ok());
+    }
+
+    /// Restores the last backup, or one in which the claim had no volume yet.
+    pub(super) fn restore(&mut self, primary: usize) {
+        self.generation += 1;
+        let new = Record::new(name(primary), [name((primary + 1) % NODES)], self.record.min_copies, 0);
+        let record = match self.rng.below(4) {
+            0 if self.bug == Bug::UnmarkedClaim => new,
+            0 => {
+                // If the search finds nothing, earlier backups describe another volume.
+                self.backup = new.of_restored_claim(self.generation, (0..NODES).map(name));
+                self.backup.clone()
+            }
+            _ => self.backup.clone().in_generation(self.generation),
+        };
+        self.store(Some(record));
+    }
+
     /// Promotes a node that has all confirmed changes. Only a lost or damaged disk may make that necessary.
     pub(super) fn promote_by_hand(&mut self) -> Checked {
+        if self.is_forked {
+            let largest = (0..NODES).max_by_key(|node| self.nodes[*node].data.as_ref().map(|data| data.changes.len()));
+            self.promote(largest.expect("there are nodes"));
+            return Ok(());
+        }
         if self.report.wipes == 0 {
             return Err(format!("the volume has not recovered, although no disk was lost: {:?}", self.record));
         }

@@ -4,7 +4,18 @@ use super::{CONTROL, Checked, Cluster, Event, NODES, index};
 use dhow_replication::{Content, In};
 
 /// The longest cut or pause. It is longer than every timeout of a member.
-const OUTAGE_MS_MAX: u64 = 9000;
+pub(super) const OUTAGE_MS_MAX: u64 = 9000;
+
+/// What a run does beside crashes, pauses and cuts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hazard {
+    LostDisks,
+    Restores,
+    /// Restores, disks that are rolled back or mounted late, and promotions of any copy.
+    Repairs,
+}
+
+pub(super) const HAZARDS: [Hazard; 3] = [Hazard::LostDisks, Hazard::Restores, Hazard::Repairs];
 
 impl Cluster {
     pub(super) fn fault(&mut self) -> Checked {
@@ -15,7 +26,9 @@ impl Cluster {
         self.after(pause_ms, Event::Fault);
         let node = if self.rng.chance(1, 2) { index(&self.record.primary) } else { self.any_node() };
         let until = self.now.shifted(self.rng.below(OUTAGE_MS_MAX).cast_signed());
-        let (kind, other) = (self.rng.below(12), self.rng.below(CONTROL as u64 + 1) as usize);
+        let loses_disks = self.hazard == Hazard::LostDisks;
+        let kinds = if self.hazard == Hazard::Repairs { 17 } else { 12 };
+        let (kind, other) = (self.rng.below(kinds), self.rng.below(CONTROL as u64 + 1) as usize);
         self.trace.note(self.now, format_args!("  fault {kind} of n{node}"));
         match kind {
             0 => self.crash(node),
@@ -26,13 +39,16 @@ impl Cluster {
             5 => self.cuts.extend([((node, other), until)]),
             6 => self.cuts.extend([((other, node), until)]),
             7 => self.cuts.extend([((node, CONTROL), until), ((CONTROL, node), until)]),
-            8 if self.loses_disks && self.has_spare(node) => self.wipe(node),
-            9 if self.loses_disks && self.has_spare(node) => return self.damage(node),
-            8 | 9 if !self.loses_disks => self.backup = self.record.clone(),
-            10 if !self.loses_disks => {
-                self.generation += 1;
-                self.store(Some(self.backup.clone().in_generation(self.generation)));
+            8 if loses_disks && self.has_spare(node) => self.wipe(node),
+            9 if loses_disks && self.has_spare(node) => return self.damage(node),
+            8 | 9 if !loses_disks => self.backup = self.record.clone(),
+            10 if !loses_disks => self.restore(other % NODES),
+            12 | 13 => (0..NODES).for_each(|node| self.take_image(node)),
+            14 | 15 => {
+                self.is_forked = true;
+                self.roll_back(node);
             }
+            16 if self.nodes[node].data.is_some() => self.promote(node),
             _ => {}
         }
         Ok(())
@@ -43,12 +59,14 @@ impl Cluster {
         self.crash(node);
         let Some(data) = &mut self.nodes[node].data else { return };
         let mut unsynced = data.changes.split_off(data.durable);
+        let made = unsynced.len();
         if data.is_directory {
             unsynced.retain(|_| self.rng.chance(1, 2));
             (data.fault, data.source) = (data.fault.or(Some(Content::Suspect)), None);
         } else {
             unsynced.truncate(self.rng.below(unsynced.len() as u64 + 1) as usize);
         }
+        data.point.seq -= (made - unsynced.len()) as u64;
         data.changes.extend(unsynced);
         self.nodes[node].sync();
     }
@@ -60,12 +78,26 @@ impl Cluster {
         in_sync().all(|other| is_whole(&other)) && in_sync().any(|other| other != node)
     }
 
-    fn wipe(&mut self, node: usize) {
+    pub(super) fn take_image(&mut self, node: usize) {
+        let node = &mut self.nodes[node];
+        node.image = (node.stored.clone(), node.lineage.clone(), node.data.clone());
+    }
+
+    /// Exchanges a node's disk for its image, which is empty at first. Doing so twice is a late mount.
+    pub(super) fn roll_back(&mut self, node: usize) {
+        self.crash(node);
+        let image = std::mem::take(&mut self.nodes[node].image);
+        self.take_image(node);
+        let node = &mut self.nodes[node];
+        (node.stored, node.lineage, node.data) = image;
+    }
+
+    pub(super) fn wipe(&mut self, node: usize) {
         self.crash(node);
         self.report.wipes += 1;
         self.nodes[node].data = None;
         if self.rng.chance(1, 2) {
-            self.nodes[node].stored = None;
+            (self.nodes[node].stored, self.nodes[node].lineage) = Default::default();
         }
     }
 

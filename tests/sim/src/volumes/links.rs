@@ -1,9 +1,10 @@
 //! Simulates the connections from a primary to its copies. Each keeps its messages in order, and may break.
 
 use super::node::{Changes, Data};
+use super::trials::Kind;
 use super::{Checked, Cluster, Event, name};
 use crate::Bug;
-use dhow_replication::{In, LinkId, Seq, StreamId};
+use dhow_replication::{In, Lineage, LinkId, Point, Seq, StreamId};
 use std::collections::VecDeque;
 
 #[derive(Clone, Copy, Debug)]
@@ -15,7 +16,9 @@ pub(super) enum Direction {
 pub(super) enum Message {
     Hello { epoch: u64 },
     Manifest,
-    CatchUp { history: usize, changes: Changes },
+    Offer(Lineage),
+    Objection,
+    CatchUp { history: usize, changes: Changes, point: Point },
     Change(u64),
     Flush,
     Ack(Seq),
@@ -51,6 +54,7 @@ impl Cluster {
         let (primary, copy) = (End { node, is_open: true }, End { node: to, is_open: false });
         self.links.push(Link { id, primary, copy, is_sending: false, queues: Default::default() });
         self.send(self.links.len() - 1, Direction::ToCopy, Message::Hello { epoch });
+        self.send(self.links.len() - 1, Direction::ToCopy, Message::Offer(self.nodes[node].lineage.clone()));
     }
 
     fn open_links_of(&self, node: usize) -> Vec<usize> {
@@ -87,6 +91,10 @@ impl Cluster {
         self.send(link as usize, Direction::ToPrimary, Message::Manifest);
     }
 
+    pub(super) fn object(&mut self, StreamId(link): StreamId) {
+        self.send(link as usize, Direction::ToPrimary, Message::Objection);
+    }
+
     pub(super) fn close(&mut self, StreamId(link): StreamId) {
         let link = link as usize;
         if self.bug != Bug::UnfencedStream || !self.links[link].is_sending {
@@ -120,8 +128,8 @@ impl Cluster {
     pub(super) fn deliver(&mut self, index: usize, direction: Direction) -> Checked {
         let Link { primary, copy, .. } = &self.links[index];
         let held_ms = match direction {
-            Direction::ToCopy => self.cut_ms(primary.node, copy.node),
-            Direction::ToPrimary => self.cut_ms(copy.node, primary.node),
+            Direction::ToCopy => self.udp_cut_ms(primary.node, copy.node),
+            Direction::ToPrimary => self.udp_cut_ms(copy.node, primary.node),
         };
         if held_ms > 0 {
             self.after(held_ms, Event::Deliver { link: index, direction });
@@ -141,14 +149,18 @@ impl Cluster {
         match message {
             Message::Manifest => {
                 link.is_sending = true;
-                let state = Message::CatchUp { history: lead.history, changes: self.nodes[node].changes().to_vec() };
+                let Data { changes, point, .. } = self.nodes[node].data.clone().ok_or("a primary has no data")?;
+                let state = Message::CatchUp { history: lead.history, changes, point };
                 self.send(index, Direction::ToCopy, state);
                 Ok(())
             }
             Message::Ack(seq) => self.feed(node, In::Acked { link: id, seq: *seq }),
             _ => {
                 link.primary.is_open = false;
-                self.feed(node, In::LinkClosed(id))
+                self.feed(
+                    node,
+                    if matches!(message, Message::Objection) { In::Objected(id) } else { In::LinkClosed(id) },
+                )
             }
         }
     }
@@ -156,6 +168,13 @@ impl Cluster {
     fn at_copy(&mut self, index: usize, message: Message) -> Checked {
         let (link, stream) = (&self.links[index], StreamId(index as u64));
         let (at, from) = (link.copy.node, name(link.primary.node));
+        if self.suffers(at, &[Kind::FullDisk, Kind::FailingDisk]) {
+            self.close(stream);
+            return Ok(());
+        }
+        if let (Message::CatchUp { changes, .. }, true) = (&message, link.copy.is_open) {
+            self.check_replacement(at, changes)?;
+        }
         let node = &mut self.nodes[at];
         match message {
             Message::Hello { epoch } if node.member.is_some() => {
@@ -167,8 +186,13 @@ impl Cluster {
                 return Ok(());
             }
             _ if !link.copy.is_open => return Ok(()),
-            Message::CatchUp { history, changes } => {
-                node.data = Some(Data { changes, source: Some(history), ..Data::default() });
+            Message::Offer(lineage) if node.is_covered_by(&lineage) || self.bug == Bug::UncomparedCatchUp => {
+                node.lineage.follow(node.data.as_ref().map(|data| data.point), &lineage);
+                return Ok(());
+            }
+            Message::Offer(_) => return self.feed(at, In::Uncovered { stream, can_fail_over: true }),
+            Message::CatchUp { history, changes, point } => {
+                node.data = Some(Data { changes, point, source: Some(history), ..Data::default() });
                 node.sync();
                 self.report.images += 1;
             }
@@ -178,7 +202,7 @@ impl Cluster {
                 return Ok(());
             }
             Message::Change(change) => {
-                node.data.iter_mut().for_each(|data| data.changes.push(change));
+                node.data.iter_mut().for_each(|data| data.push(change));
                 return Ok(());
             }
             _ if self.bug == Bug::UnsyncedCopy => {}

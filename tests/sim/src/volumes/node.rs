@@ -1,9 +1,10 @@
 //! Drives the member of a simulated node, with its disk and its guest.
 
 use super::links::Message;
-use super::{Checked, Cluster, Event, name};
+use super::trials::Kind;
+use super::{CONTROL, Checked, Cluster, Event, name};
 use crate::Bug;
-use dhow_replication::{Content, In, Member, Out, Seq, Stored};
+use dhow_replication::{Content, In, Lineage, Member, Out, Point, Seq, Stored};
 use dhow_types::{Machine, Time};
 
 /// A volume's content: the unique numbers of its changes, in order.
@@ -18,11 +19,15 @@ pub(super) struct Node {
     wake_at: Option<Time>,
     pub(super) stored: Option<Stored>,
     pub(super) data: Option<Data>,
+    pub(super) lineage: Lineage,
     pub(super) lead: Option<Lead>,
+    /// Another disk of this node.
+    pub(super) image: (Option<Stored>, Lineage, Option<Data>),
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Data {
+    pub(super) point: Point,
     pub(super) changes: Changes,
     /// The number of changes that survive a power cut.
     pub(super) durable: usize,
@@ -31,6 +36,17 @@ pub(super) struct Data {
     pub(super) fault: Option<Content>,
     /// The primary's history to which it last caught up.
     pub(super) source: Option<usize>,
+}
+
+impl Data {
+    pub(super) fn foreign() -> Self {
+        Self { point: Point::FOREIGN, ..Self::default() }
+    }
+
+    pub(super) fn push(&mut self, change: u64) {
+        self.changes.push(change);
+        self.point.seq += 1;
+    }
 }
 
 /// The state between `Lead` and `Resign`.
@@ -56,6 +72,10 @@ impl Node {
 
     pub(super) fn last(&self) -> Seq {
         self.changes().len() as Seq
+    }
+
+    pub(super) fn is_covered_by(&self, primary: &Lineage) -> bool {
+        self.data.as_ref().is_none_or(|data| primary.covers(data.point, &self.lineage))
     }
 
     pub(super) fn sync(&mut self) {
@@ -132,12 +152,27 @@ impl Cluster {
             Out::Store(stored) => node.stored = Some(*stored),
             Out::Request(request) => self.request(index, request),
             Out::Create => {
-                node.data.get_or_insert_default();
+                node.data.get_or_insert_with(Data::foreign);
                 return Ok(Some(In::Created));
             }
             Out::Remove => node.data = None,
-            Out::Lead => {
+            Out::SetAside => {
+                node.data = None;
+                self.report.set_aside += 1;
+            }
+            Out::Compare { version, with } => self.compare(index, version, super::index(&with))?,
+            Out::Probe if self.bug == Bug::UntestedNetwork => return Ok(Some(In::Reachable)),
+            Out::Probe => {
+                if self.has_round_trip(index, CONTROL) {
+                    self.answer(CONTROL, index, &In::Reachable);
+                }
+            }
+            Out::Object(stream) => self.object(stream),
+            Out::Lead { is_proven } => {
                 let data = node.data.as_mut().ok_or_else(|| format!("n{index} leads without data"))?;
+                let record = &node.stored.as_ref().ok_or("a node leads without a record")?.record;
+                data.point =
+                    Point { run: node.lineage.begin(data.point, record, is_proven, self.rng.next_u64()), seq: 0 };
                 let history = self.history.begin(&data.changes);
                 (data.is_directory, data.fault, data.source) = (true, None, Some(history));
                 node.lead = Some(Lead { history, is_fenced: true, is_mounted: false });
@@ -162,10 +197,29 @@ impl Cluster {
         Ok(None)
     }
 
+    fn compare(&mut self, node: usize, version: u64, with: usize) -> Checked {
+        let (primary, is_unchecked) = (&self.nodes[with], self.bug == Bug::UncheckedRemoval);
+        let serves = primary.lead.as_ref().is_some_and(|lead| !lead.is_fenced) && self.has_round_trip(node, with);
+        if serves || is_unchecked {
+            let is_covered = is_unchecked || self.nodes[node].is_covered_by(&primary.lineage);
+            if is_covered {
+                self.check_replacement(node, primary.changes())?;
+            }
+            self.answer(with, node, &In::Compared { version, is_covered });
+        }
+        Ok(())
+    }
+
+    fn answer(&mut self, from: usize, node: usize, input: &In) {
+        let life = self.nodes[node].life;
+        self.transmit(from, node, || Event::Input { node, life, input: Box::new(input.clone()) });
+    }
+
     /// Mounts, writes, syncs or unmounts.
     pub(super) fn guest(&mut self, index: usize) -> Checked {
         let pause_ms = 1 + self.rng.below(400);
         self.after(pause_ms, Event::Guest(index));
+        let is_full = self.suffers(index, &[Kind::FullDisk]);
         let node = &mut self.nodes[index];
         let (Some(lead), Some(data), Some(member)) = (&mut node.lead, &mut node.data, &node.member) else {
             return Ok(());
@@ -179,11 +233,11 @@ impl Cluster {
             let last = node.last();
             return self.feed(index, In::Idle(last));
         }
-        if lead.is_fenced {
+        if lead.is_fenced || is_full {
             return Ok(());
         }
         let change = self.history.append(lead.history, self.now);
-        data.changes.push(change);
+        data.push(change);
         self.send_to_copies(index, change);
         if self.rng.chance(1, 2) {
             self.nodes[index].sync();

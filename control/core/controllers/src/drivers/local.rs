@@ -19,11 +19,12 @@ pub(crate) static DRIVER: Driver =
 
 fn provision(_: &Cache, request: &Request<'_>) -> Result<Provisioned, String> {
     let node = request.node.ok_or("no node was selected")?;
+    let restored = request.claim.restored_generation().map(|it| (RESTORED_ANNOTATION.to_owned(), it.to_string()));
     Ok(Provisioned {
         attributes: size_attributes(request.class),
+        annotations: restored.into_iter().collect(),
         affinity: Some(affinity(&node.object.key.name)),
         finalizer: Some(DATA_FINALIZER),
-        ..Provisioned::default()
     })
 }
 

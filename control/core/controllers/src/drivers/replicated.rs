@@ -4,6 +4,7 @@ mod placement;
 
 use super::{DATA_FINALIZER, Driver, ONE_NODE, Provisioned, Request};
 use crate::cache::Cache;
+use crate::views::Node;
 use dhow_replication::{Parameters, RECORD_ANNOTATION, REPLICATED_DRIVER, Record};
 use dhow_types::NodeName;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,8 @@ pub(crate) use placement::{Scope, with_home};
 
 /// The feature of agents that can hold copies.
 pub(crate) const FEATURE: &str = "replication";
+/// Maximum nodes that are asked for the volume of a claim that had none in a backup. Data on others is set aside.
+const SEARCHED_MAX: usize = 128;
 
 pub(crate) static DRIVER: Driver =
     Driver { name: REPLICATED_DRIVER, modes: ONE_NODE, feature: Some(FEATURE), on_node_disk: true, provision };
@@ -35,8 +38,16 @@ fn provision(cache: &Cache, request: &Request<'_>) -> Result<Provisioned, String
         ));
     }
     // A restore raises the generation of every record, so a new one can start at zero.
-    let record =
+    let mut record =
         Record { created: request.claim.source.is_some(), ..Record::new(primary, members, parameters.min_copies, 0) };
+    if let Some(generation) = request.claim.restored_generation() {
+        let handle = request.claim.volume_to_make();
+        let nodes = cache.all::<Node>("").filter(|node| scope.admits(node) && node.supports(FEATURE));
+        let (likely, others): (Vec<_>, Vec<_>) =
+            nodes.partition(|node| node.set_aside.iter().any(|it| it.volume == handle));
+        let asked = likely.into_iter().chain(others).take(SEARCHED_MAX);
+        record = record.of_restored_claim(generation, asked.map(|node| node.name()));
+    }
     Ok(Provisioned {
         attributes: request.class.parameters.clone(),
         annotations: BTreeMap::from([(RECORD_ANNOTATION.to_owned(), record.to_json())]),

@@ -5,6 +5,7 @@ use super::taints::blocking_taints;
 use crate::conditions::condition;
 use dhow_api::{Tree, meta};
 use dhow_net_types::{Cidr, INGRESS_NODE_LABEL, is_ingress_node};
+use dhow_replication::aside;
 use dhow_routes::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 use dhow_state::Object;
 use dhow_types::{NodeName, Time};
@@ -81,6 +82,7 @@ pub(crate) struct Node {
     pub(crate) images: BTreeSet<String>,
     /// The value of [`VOLUME_FEATURES`].
     pub(crate) volume_features: String,
+    pub(crate) set_aside: Vec<aside::SetAside>,
 }
 
 /// Where the world can come in by a node.
@@ -200,6 +202,7 @@ impl Node {
                 .filter_map(|name| name.as_str().map(str::to_owned))
                 .collect(),
             volume_features: volume_features(&tree).to_owned(),
+            set_aside: aside::parse(meta::annotation(&tree, aside::ANNOTATION)),
             pod_cidr: (!cidr.is_empty()).then(|| cidr.to_owned()),
             has_one_range: meta::annotation(&tree, "dhow.dev/quic-address").is_some()
                 && meta::annotation(&tree, "dhow.dev/key-id").is_none(),

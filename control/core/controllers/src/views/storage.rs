@@ -71,6 +71,11 @@ impl Claim {
     pub(crate) fn volume_to_make(&self) -> String {
         format!("pvc-{}", self.uid())
     }
+
+    /// Returns the cluster's generation if the claim had no volume in a backup that was restored.
+    pub(crate) fn restored_generation(&self) -> Option<u64> {
+        meta::annotation(&self.object.metadata(), dhow_replication::RESTORED_ANNOTATION)?.parse().ok()
+    }
 }
 
 /// The claim that a volume is for.

@@ -1,6 +1,7 @@
 //! Replicated volumes and moves, with simulated nodes that change the record as agents do.
 
 mod placement;
+mod repairs;
 
 use crate::scheduling::why_not;
 use crate::world::{World, deployment, pod, reason, template};

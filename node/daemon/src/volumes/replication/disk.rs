@@ -4,12 +4,15 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
-use dhow_replication::{Content, Seq, StreamId};
+use dhow_replication::{Content, Point, Seq, StreamId};
 use dhow_volume::{CopyError, Frame, Limits, Position, Replica, Scrub};
 
+use super::position;
 use super::state_file::State;
+use super::status::Stopwatch;
 use crate::layout::Layout;
 use crate::volumes::reclaim::{if_there, remove_dir};
 
@@ -23,12 +26,19 @@ pub(super) struct Paths {
     pub(super) plain: PathBuf,
     pub(super) copy: PathBuf,
     pub(super) state: PathBuf,
+    /// The path of data that is set aside, without the time that ends it.
+    pub(super) aside: PathBuf,
 }
 
 impl Paths {
     pub(super) fn new(layout: &Layout, handle: &str) -> Option<Self> {
         let plain = layout.local_volume(handle).filter(|_| !handle.starts_with('.'))?;
-        Some(Self { plain, copy: layout.volume_copies().join(handle), state: layout.replication_states().join(handle) })
+        Some(Self {
+            plain,
+            copy: layout.volume_copies().join(handle),
+            state: layout.replication_states().join(handle),
+            aside: layout.set_aside_copies().join(handle),
+        })
     }
 }
 
@@ -49,24 +59,28 @@ pub(super) struct Disk {
     ceiling: u64,
     /// True if the stream has caught up.
     is_level: bool,
+    /// The device and inode of the state file. They change if a disk is mounted or unmounted while the agent runs.
+    state_file: Option<(u64, u64)>,
 }
 
 /// The result of a periodic look at the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Inspection {
     Missing,
+    /// The disk is not the one that was examined.
+    Replaced,
     Directory,
     Copy(Scrub),
 }
 
 impl Disk {
     pub(super) fn new(paths: Paths, space: impl Fn() -> Space + Send + 'static) -> Self {
-        Self { paths, space: Box::new(space), replica: None, ceiling: 0, is_level: false }
+        Self { paths, space: Box::new(space), replica: None, ceiling: 0, is_level: false, state_file: None }
     }
 
     /// Judges the data that an earlier process has left.
     pub(super) fn examine(&mut self, state: Option<&State>, boot: &str) -> Result<Content, CopyError> {
-        self.replica = None;
+        (self.replica, self.state_file) = (None, None);
         if self.paths.plain.try_exists()? {
             let Some(state) = state.filter(|state| !state.settings.is_local) else {
                 // Only a `local` or restored volume has a directory before it has a state.
@@ -76,8 +90,10 @@ impl Disk {
             let lost_power = state.dirty_boot.as_ref().is_some_and(|dirty| dirty != boot || boot.is_empty());
             // An empty directory may have replaced the real one. If it has not, taking a copy's word costs nothing.
             let is_empty = fs::read_dir(&self.paths.plain)?.next().is_none();
-            return Ok(if lost_power || is_empty { Content::Suspect } else { Content::Whole });
+            let (_, is_replaced) = position::read(&self.paths)?;
+            return Ok(if lost_power || is_empty || is_replaced { Content::Suspect } else { Content::Whole });
         }
+        self.forget_position()?;
         if !self.paths.copy.try_exists()? {
             return Ok(Content::Missing);
         }
@@ -87,6 +103,46 @@ impl Disk {
             Err(CopyError::Damaged(_)) => Ok(Content::Damaged),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns the position of the data, or `None` if there is none that can be read.
+    pub(super) fn position(&mut self) -> Result<Option<Point>, CopyError> {
+        if self.paths.plain.try_exists()? {
+            return Ok(Some(position::read(&self.paths)?.0));
+        } else if !self.paths.copy.try_exists()? {
+            return Ok(None);
+        }
+        let durable = self.with_replica(|replica| match replica.sync() {
+            Ok(_) | Err(CopyError::Damaged(_)) => Ok(replica.position()),
+            Err(error) => Err(error),
+        });
+        match durable {
+            Err(CopyError::Damaged(_)) => Ok(None),
+            durable => Ok(durable?.map(|at| Point { run: at.epoch, seq: at.seq })),
+        }
+    }
+
+    /// Returns the position of the data, and writes it where it survives a promotion.
+    pub(super) fn keep_position(&mut self) -> Result<Point, CopyError> {
+        let point = self.position()?.unwrap_or(Point::FOREIGN);
+        Ok(position::write(&self.paths, point).map(|()| point)?)
+    }
+
+    /// Makes sure that a directory that appears later does not get the position of an earlier one.
+    fn forget_position(&self) -> io::Result<()> {
+        position::write(&self.paths, Point::FOREIGN)
+    }
+
+    /// Moves the data out of the way, as a plain directory. Returns its new path.
+    pub(super) fn set_aside(&mut self, now_s: i64) -> Result<PathBuf, CopyError> {
+        self.promote(true)?;
+        let Paths { plain, aside, .. } = &self.paths;
+        let mut names = (now_s..).map(|at| PathBuf::from(format!("{}.{at}", aside.display())));
+        let to = names.find(|path| !path.exists()).expect("there are more numbers than directories");
+        to.parent().map(fs::create_dir_all).transpose()?;
+        fs::rename(plain, &to)?;
+        to.ancestors().skip(1).take(3).try_for_each(dhow_files::sync_directory)?;
+        Ok(self.forget_position().map(|()| to)?)
     }
 
     /// Turns the data into a plain directory. Never creates an empty one.
@@ -107,7 +163,9 @@ impl Disk {
         let Paths { plain, copy, .. } = &self.paths;
         if plain.try_exists()? {
             self.replica = None;
-            self.replica = Some(Replica::demote(plain, copy, Position::default(), NO_GROWTH)?);
+            let (Point { run, seq }, _) = position::read(&self.paths)?;
+            self.replica = Some(Replica::demote(plain, copy, Position { epoch: run, seq }, NO_GROWTH)?);
+            self.forget_position()?;
         }
         if content <= Content::Damaged && matches!(self.replica(), Err(CopyError::Damaged(_))) {
             Replica::remove(&self.paths.copy)?;
@@ -137,7 +195,10 @@ impl Disk {
 
     /// Checks that the data is still there, and the next part of a copy if `scrub`.
     pub(super) fn inspect(&mut self, scrub: bool) -> Result<Inspection, CopyError> {
-        if self.paths.plain.try_exists()? {
+        let file = self.paths.state.metadata().ok().map(|meta| (meta.dev(), meta.ino()));
+        if std::mem::replace(&mut self.state_file, file).is_some_and(|before| file != Some(before)) {
+            Ok(Inspection::Replaced)
+        } else if self.paths.plain.try_exists()? {
             Ok(Inspection::Directory)
         } else if !self.paths.copy.try_exists()? {
             self.replica = None;
@@ -152,7 +213,8 @@ impl Disk {
     pub(super) fn remove(&mut self) -> io::Result<()> {
         self.replica = None;
         Replica::remove(&self.paths.copy)?;
-        remove_dir(&self.paths.plain)
+        remove_dir(&self.paths.plain)?;
+        self.forget_position()
     }
 
     /// Ends the replication of a deleted volume. Unless `remove`, the data stays as a plain directory.
@@ -191,26 +253,32 @@ pub(super) struct SharedDisk {
     pub(super) disk: parking_lot::Mutex<Disk>,
     /// The only stream that may write. Cancelling a task does not stop the work that it has given to a thread.
     pub(super) writer: parking_lot::Mutex<Option<StreamId>>,
+    pub(super) busy: Stopwatch,
 }
 
 impl SharedDisk {
+    pub(super) fn with<T>(&self, work: impl FnOnce(&mut Disk) -> T) -> T {
+        let mut disk = self.disk.lock();
+        self.busy.time(|| work(&mut disk))
+    }
+
     /// Runs `work` unless the stream has been closed.
     pub(super) fn write<T>(
         &self,
         stream: StreamId,
         work: impl FnOnce(&mut Disk) -> Result<T, CopyError>,
     ) -> Result<T, CopyError> {
-        let mut disk = self.disk.lock();
-        if *self.writer.lock() != Some(stream) {
-            return Err(CopyError::Refused("the stream was closed"));
-        }
-        work(&mut disk)
+        self.with(|disk| {
+            if *self.writer.lock() != Some(stream) {
+                return Err(CopyError::Refused("the stream was closed"));
+            }
+            work(disk)
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt as _;
     use std::sync::Arc;
     use std::sync::atomic::AtomicU64;
     use std::sync::atomic::Ordering::Relaxed;
@@ -294,6 +362,7 @@ mod tests {
                 stored: Stored { record, asked: [].into(), content: Content::Whole },
                 dirty_boot: dirty_boot.map(str::to_owned),
                 synced_at: None,
+                lineage: Default::default(),
             };
             assert_eq!(disk.examine(Some(&state), "this").unwrap(), Content::Missing);
             fs::create_dir_all(&disk.paths.plain).unwrap();
@@ -301,6 +370,26 @@ mod tests {
                 fs::write(disk.paths.plain.join("file"), "x").unwrap();
             }
             assert_eq!(disk.examine(Some(&state), "this").unwrap(), expected, "{has_file} {dirty_boot:?} {is_local}");
+        }
+    }
+
+    #[test]
+    fn data_keeps_its_position_in_both_forms_and_is_set_aside_as_plain_files() {
+        let root = tempfile::tempdir().unwrap();
+        let (mut disk, point) = (disk(root.path()), Point { run: u64::MAX, seq: 7 });
+        let Paths { plain, state, .. } = disk.paths.clone();
+        fs::create_dir_all(state.parent().unwrap()).unwrap();
+        for name in ["pvc-1.5", "pvc-1.6"] {
+            fs::create_dir(&plain).unwrap();
+            fs::write(plain.join("file"), name).unwrap();
+            assert_eq!(disk.position().unwrap(), Some(Point::FOREIGN));
+            fs::write(&state, "").unwrap();
+            position::write(&disk.paths, point).unwrap();
+            disk.follow(Content::Whole).unwrap();
+            assert_eq!(disk.position().unwrap(), Some(point));
+            let aside = disk.set_aside(5).unwrap();
+            assert!(aside.ends_with(name) && disk.position().unwrap().is_none());
+            assert_eq!(fs::read_to_string(aside.join("file")).unwrap(), name);
         }
     }
 
@@ -315,7 +404,8 @@ mod tests {
     #[test]
     fn a_closed_stream_cannot_demote_the_directory() {
         let root = tempfile::tempdir().unwrap();
-        let shared = SharedDisk { disk: disk(root.path()).into(), writer: Some(StreamId(2)).into() };
+        let shared =
+            SharedDisk { disk: disk(root.path()).into(), writer: Some(StreamId(2)).into(), busy: Stopwatch::default() };
         let plain = shared.disk.lock().paths.plain.clone();
         fs::create_dir_all(&plain).unwrap();
         fs::write(plain.join("file"), "kept").unwrap();

@@ -1,7 +1,9 @@
 //! Runs one volume's [`Member`]: gives it the events of the node, and has its actions carried out.
 
 mod actions;
+mod comparisons;
 mod reports;
+mod watchdog;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,20 +12,21 @@ use std::time::Duration;
 
 use dhow_agent::eviction::Signal;
 use dhow_quic::{BiStream, Fabric, VolumeStream};
-use dhow_replication::{Content, In, LinkId, Member, Request, Seq, Stored, StreamId};
+use dhow_replication::{Content, In, LinkId, Member, Out, Request, Seq, Stored, StreamId};
 use dhow_tasks::{Stop, boxed};
-use dhow_types::{Backoff, Machine as _, Time};
+use dhow_types::{Backoff, Machine as _, NodeName, Time};
 use dhow_volume::{CopyError, Limits, Scrub, Volume};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use self::reports::Reporter;
+use self::reports::Facts;
 use super::disk::{Disk, Inspection, Paths, SharedDisk, Space};
+use super::receiver::{Offer, Reply};
 use super::state_file::{State, StateFile};
-use super::status::Status;
-use super::{Settings, View, blocking};
+use super::status::{Status, Stopwatch};
+use super::{Settings, View, blocking, lineages};
 use crate::node::host;
 use crate::shared::Shared;
 use crate::volumes::gates::Gate;
@@ -39,10 +42,14 @@ const COPY_REST: Backoff = Backoff::from_ms(5_000, 60_000);
 const SPARE_MARGIN_BYTES: u64 = 64 << 20;
 /// The fault of a copy that has used up its [`Space`].
 const NO_SPACE: &str = "the volume is larger than its claim, and the disk has no room for the rest";
+/// The error that ends a life whose disk was replaced.
+const REPLACED: std::io::ErrorKind = std::io::ErrorKind::StaleNetworkFileHandle;
 /// The rest between two scrubs of a copy. The first starts with the agent.
 const SCRUB_REST: Duration = Duration::from_secs(24 * 60 * 60);
 /// The interval at which a current copy stores the time, for the message of a forced promotion.
 const SYNCED_AT_EVERY_S: i64 = 600;
+/// The time without a link after which a copy is reported as unreachable. It is longer than the rest between attempts.
+const UNREACHABLE: Duration = Duration::from_secs(10);
 /// Acknowledgements that wait for the member. Then their links wait.
 const INPUTS_QUEUED_MAX: usize = 64;
 
@@ -59,6 +66,9 @@ pub(super) struct Context {
     gate: Arc<watch::Sender<Gate>>,
     /// Identifies the kernel's page cache. A directory that was written to during another boot may have lost data.
     boot: String,
+    facts: Mutex<Facts>,
+    /// Times the writes of the state file.
+    saving: Stopwatch,
 }
 
 impl Context {
@@ -68,10 +78,11 @@ impl Context {
             Limits::new(u64::try_from(shared.allocatable_storage).ok().filter(|bytes| *bytes > 0).unwrap_or(u64::MAX));
         let (node, own) = (shared.clone(), paths.clone());
         let disk = Mutex::new(Disk::new(paths.clone(), move || space(&node, &own)));
-        let disk = Arc::new(SharedDisk { disk, writer: Mutex::default() });
-        let (status, gate) = (shared.replication.add(&settings.volume), shared.gates.get(&handle));
+        let disk = Arc::new(SharedDisk { disk, writer: Mutex::default(), busy: Stopwatch::default() });
+        let (status, gate) = (shared.replication.add(&settings.volume, &handle, &disk), shared.gates.get(&handle));
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned();
-        Self { shared, fabric, handle, limits, status, settings, paths, disk, gate, boot }
+        let (facts, saving) = Default::default();
+        Self { shared, fabric, handle, limits, status, settings, paths, disk, gate, boot, facts, saving }
     }
 
     async fn on_disk<T: Send + 'static>(
@@ -79,7 +90,7 @@ impl Context {
         work: impl FnOnce(&mut Disk) -> Result<T, CopyError> + Send + 'static,
     ) -> Result<T, CopyError> {
         let disk = self.disk.clone();
-        blocking(move || work(&mut disk.disk.lock())).await
+        blocking(move || disk.with(work)).await
     }
 
     fn set_access(&self, access: Result<(), String>) {
@@ -102,14 +113,19 @@ pub(super) async fn run(
     stop: Stop,
 ) {
     let context = Arc::new(context);
-    let (mut reporter, mut trust) = (Reporter::new(context.clone()), Content::Whole);
+    let (watched, mut trust) = (views.clone(), Content::Whole);
+    let mut monitor =
+        boxed(async { tokio::join!(reports::run(&context, &watched), watchdog::run(&context, &watched)) });
     context.set_access(Err("the volume is starting on this node".to_owned()));
     while !stop.is_stopped() {
         let view = views.borrow_and_update().clone();
         let result = match view {
             View::Unknown | View::Live(_) => {
-                let driver = Driver::start(context.clone(), &mut reporter, trust);
-                async { driver.await?.run(&mut views, &mut streams, &stop, &mut trust).await }.await
+                let driver = Driver::start(context.clone(), trust);
+                tokio::select! {
+                    ended = async { driver.await?.run(&mut views, &mut streams, &stop, &mut trust).await } => ended,
+                    _ = &mut monitor => return,
+                }
             }
             View::Orphaned => {
                 context.set_access(Err("the cluster does not know the volume".to_owned()));
@@ -122,15 +138,15 @@ pub(super) async fn run(
                     failed = offer => failed,
                 }
             }
-            View::Deleted { remove } => match stop.or(release(&context, &mut reporter, remove)).await {
+            View::Deleted { remove } => match stop.or(release(&context, remove)).await {
                 None | Some(Ok(())) => return,
                 Some(failed) => failed,
             },
         };
         if let Err(error) = result {
             context.set_access(Err(format!("the volume has failed on this node: {error}")));
-            reporter.set_fault(Some(error.to_string()));
-            stop.or(async { tokio::join!(reporter.send_fault(), tokio::time::sleep(FAULT_REST)) }).await;
+            context.set_fault(Some(error.to_string()));
+            stop.or(tokio::time::timeout(FAULT_REST, &mut monitor)).await;
         }
     }
 }
@@ -148,19 +164,19 @@ async fn offer_record(context: &Context) -> Result<(), CopyError> {
     Ok(())
 }
 
-async fn release(context: &Context, reporter: &mut Reporter, remove: bool) -> Result<(), CopyError> {
+async fn release(context: &Context, remove: bool) -> Result<(), CopyError> {
     context.set_access(Err("the volume is being deleted".to_owned()));
     drop(context.gate.subscribe().wait_for(|gate| gate.users == 0).await);
     context.on_disk(move |disk| disk.release(remove)).await?;
     tracing::info!(volume = context.settings.volume, remove, "released a deleted volume");
-    reporter.send_removed().await;
+    context.shared.replication.list_copies_again();
+    reports::send_removed(context).await;
     Ok(())
 }
 
 /// One life of a member, from the state on disk to a failure or the end.
-struct Driver<'a> {
+struct Driver {
     context: Arc<Context>,
-    reporter: &'a mut Reporter,
     member: Member,
     began: Instant,
     file: StateFile,
@@ -177,12 +193,16 @@ struct Driver<'a> {
     scrub_at: Instant,
     is_inspecting: bool,
     inputs: (mpsc::Sender<In>, mpsc::Receiver<In>),
+    offers: (mpsc::Sender<Offer>, mpsc::Receiver<Offer>),
     tasks: JoinSet<Event>,
 }
 
 /// The volume while this node is its primary.
 struct Leading {
     volume: Arc<Volume>,
+    run: u64,
+    /// The other members without a link, and since when.
+    unlinked: BTreeMap<NodeName, Instant>,
     wanted: watch::Receiver<Option<Seq>>,
     failure: watch::Receiver<Option<String>>,
     /// The last [`In::Busy`] or [`In::Idle`].
@@ -193,7 +213,7 @@ struct Leading {
 struct Receiving {
     id: StreamId,
     task: AbortHandle,
-    acks: watch::Sender<Seq>,
+    replies: watch::Sender<Reply>,
 }
 
 enum Event {
@@ -205,12 +225,12 @@ enum Event {
     Inspected(Result<Inspection, CopyError>),
     CopyFailed(CopyError),
     DirectoryFailed(String),
-    Reported(reports::Sent),
+    Offer(Offer),
 }
 
-impl<'a> Driver<'a> {
+impl Driver {
     /// `trust` is the best that the data can be, given how the previous life has ended.
-    async fn start(context: Arc<Context>, reporter: &'a mut Reporter, trust: Content) -> Result<Self, CopyError> {
+    async fn start(context: Arc<Context>, trust: Content) -> Result<Self, CopyError> {
         let (path, boot) = (context.paths.state.clone(), context.boot.clone());
         let examine = move |disk: &mut Disk| {
             let (file, state) = StateFile::open(&path)?;
@@ -221,7 +241,6 @@ impl<'a> Driver<'a> {
         Ok(Self {
             member: Member::new(context.shared.node.clone(), stored, found.min(trust)),
             context,
-            reporter,
             began: Instant::now(),
             file,
             synced_at: state.as_ref().and_then(|state| state.synced_at),
@@ -234,6 +253,7 @@ impl<'a> Driver<'a> {
             scrub_at: Instant::now(),
             is_inspecting: false,
             inputs: mpsc::channel(INPUTS_QUEUED_MAX),
+            offers: mpsc::channel(1),
             tasks: JoinSet::new(),
         })
     }
@@ -248,6 +268,8 @@ impl<'a> Driver<'a> {
         let served = self.serve(views, streams, stop).await;
         *trust = match &served {
             Err(CopyError::Damaged(_)) => Content::Damaged,
+            // What the member knew was about another disk.
+            Err(CopyError::Io(error)) if error.kind() == REPLACED => Content::Suspect,
             // A degradation may not have been stored.
             _ => self.member.content(),
         };
@@ -271,6 +293,7 @@ impl<'a> Driver<'a> {
             event = tokio::select! {
                 () = stop.stopped() => None,
                 Some(input) = self.inputs.1.recv() => Some(Event::Input(input)),
+                Some(offer) = self.offers.1.recv() => Some(Event::Offer(offer)),
                 event = guest_event(self.leading.as_mut()) => Some(event),
                 Ok(()) = views.changed() => event_of(&views.borrow_and_update()),
                 Some(stream) = streams.recv() => Some(Event::Stream(stream)),
@@ -291,21 +314,25 @@ impl<'a> Driver<'a> {
             Event::Wake => None,
             Event::Input(input) => Some(input),
             Event::Tick => return self.tick().await,
+            Event::Stream(VolumeStream { epoch: lineages::QUESTION, stream, .. }) => {
+                self.answer_question(stream);
+                None
+            }
             Event::Stream(_) if self.rests_until.is_some_and(|until| Instant::now() < until) => None,
             Event::Stream(VolumeStream { peer, epoch, stream, .. }) => {
                 self.offered = (self.offered.0 + 1, Some(stream));
                 Some(In::Hello { stream: StreamId(self.offered.0), from: peer, epoch })
             }
+            Event::Inspected(Ok(Inspection::Replaced)) => {
+                return Err(std::io::Error::new(REPLACED, "its disk was mounted, unmounted or replaced").into());
+            }
             Event::Inspected(found) => self.inspected(found),
             Event::CopyFailed(error) => self.copy_failed(&error),
             Event::DirectoryFailed(why) => {
-                self.reporter.set_fault(Some(why));
+                self.context.set_fault(Some(why));
                 Some(In::Degraded(Content::Suspect))
             }
-            Event::Reported(sent) => {
-                self.reporter.sent(sent);
-                None
-            }
+            Event::Offer(offer) => self.judge(offer).await?,
         };
         // A restored directory precedes the record that promotes it. Unnoticed, the node would leave those in sync.
         let is_forced = matches!(&input, Some(In::Record(record) | In::Answer { record, .. }) if record.forced);
@@ -340,6 +367,13 @@ impl<'a> Driver<'a> {
             }
             false
         });
+        // The actions before the resignation may wait for the disk.
+        if let Some(leading) = self.leading.as_ref().filter(|_| actions.contains(&Out::Resign)) {
+            self.set_fenced(&leading.volume, true);
+        }
+        if let Some(fault) = self.member.fault() {
+            self.context.set_fault(Some(fault.to_owned()));
+        }
         for action in actions {
             self.perform(action).await?;
         }
@@ -366,14 +400,23 @@ impl<'a> Driver<'a> {
     }
 
     async fn tick(&mut self) -> Result<(), CopyError> {
-        if self.member.is_diverged() {
-            self.reporter.set_fault(Some(dhow_replication::DIVERGED.to_owned()));
+        if self.leading.is_some() && self.member.fault().is_none() {
+            self.context.forget_fault_later();
         }
         let (content, node) = (self.member.content(), &self.context.shared.node);
         let Some(record) = self.member.record().filter(|record| record.members.contains(node)) else { return Ok(()) };
         let status = &self.context.status;
         status.blocked.lock().retain(|copy, _| self.leading.is_some() && record.members.contains(copy));
-        let is_in_sync = record.in_sync.contains(node);
+        let unreachable = self.leading.as_mut().map(|Leading { unlinked, .. }| {
+            let copies = record.members.iter().filter(|copy| *copy != node && !status.reaches(copy));
+            *unlinked = copies.map(|it| (it.clone(), unlinked.get(it).copied().unwrap_or_else(Instant::now))).collect();
+            unlinked.iter().filter(|(_, since)| since.elapsed() >= UNREACHABLE).map(|(it, _)| it.clone()).collect()
+        });
+        {
+            let mut facts = self.context.facts.lock();
+            (facts.silent, facts.unreachable) = (self.member.silent(), unreachable.unwrap_or_default());
+            facts.synced_at = self.synced_at.filter(|_| !record.in_sync.contains(node));
+        }
         if !std::mem::replace(&mut self.is_inspecting, true) {
             let (context, scrub) = (self.context.clone(), content == Content::Whole && self.scrub_at <= Instant::now());
             self.tasks
@@ -381,9 +424,6 @@ impl<'a> Driver<'a> {
         }
         if self.leading.as_ref().is_some_and(|leading| leading.volume.check().is_ok()) {
             self.note_current();
-        }
-        if let Some(report) = self.reporter.due(self.member.silent(), self.synced_at.filter(|_| !is_in_sync)) {
-            self.tasks.spawn(boxed(async move { Event::Reported(report.await) }));
         }
         let stored_at = self.state.as_ref().and_then(|state| state.synced_at).unwrap_or(0);
         if self.synced_at.is_some_and(|at| at - stored_at >= SYNCED_AT_EVERY_S) {
@@ -401,7 +441,7 @@ impl<'a> Driver<'a> {
         match (found, self.member.content()) {
             (Ok(Inspection::Directory), Content::Missing) => Some(In::Created),
             (Ok(Inspection::Missing), content) if content != Content::Missing && self.is_missing() => {
-                self.reporter.set_fault(Some("its data has disappeared from the disk".to_owned()));
+                self.context.set_fault(Some("its data has disappeared from the disk".to_owned()));
                 Some(In::Degraded(Content::Missing))
             }
             (Ok(Inspection::Copy(Scrub::Done)), _) => {
@@ -420,7 +460,7 @@ impl<'a> Driver<'a> {
     }
 
     fn copy_failed(&mut self, error: &CopyError) -> Option<In> {
-        self.reporter.set_fault(Some(match error {
+        self.context.set_fault(Some(match error {
             CopyError::TooLarge { unit: "bytes", .. } => NO_SPACE.to_owned(),
             _ => error.to_string(),
         }));
@@ -453,7 +493,7 @@ async fn guest_event(leading: Option<&mut Leading>) -> Event {
     }
 }
 
-impl Drop for Driver<'_> {
+impl Drop for Driver {
     fn drop(&mut self) {
         *self.context.disk.writer.lock() = None;
         self.leading.iter().for_each(|leading| self.set_fenced(&leading.volume, true));

@@ -1,25 +1,26 @@
 //! The copy's end of a link: sends its manifest, stores frames, and acknowledges them.
 //!
 //! Each answer starts with a tag. [`MANIFEST`] is followed by a length in four bytes and the manifest, [`ACK`] by the
-//! number of a change in eight bytes, and [`ALIVE`] by nothing.
+//! number of a change in eight bytes, and [`ALIVE`] and [`OBJECTION`] by nothing.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, BufMut as _, BytesMut};
 use dhow_quic::BiStream;
-use dhow_replication::{Content, In, Seq, StreamId};
+use dhow_replication::{Content, In, Lineage, Point, Seq, StreamId};
 use dhow_volume::{CopyError, FRAME_BYTES_MAX, Frame};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::disk::SharedDisk;
-use super::{Failure, blocking};
+use super::{Failure, blocking, lineages};
 
 pub(super) const ALIVE: u8 = 0;
 pub(super) const MANIFEST: u8 = 1;
 pub(super) const ACK: u8 = 2;
+pub(super) const OBJECTION: u8 = 3;
 
 /// The time without another message after which [`ALIVE`] is sent. A catch-up of a large volume takes minutes.
 const ALIVE_EVERY: Duration = Duration::from_secs(2);
@@ -33,23 +34,52 @@ pub(super) struct Receiver {
     /// The state of the data when the stream was accepted.
     pub(super) content: Content,
     pub(super) inputs: mpsc::Sender<In>,
+    pub(super) offers: mpsc::Sender<Offer>,
+}
+
+/// A primary's lineage. No frame of its stream is stored before the driver has consented.
+pub(super) struct Offer {
+    pub(super) stream: StreamId,
+    pub(super) lineage: Lineage,
+    /// The position of this node's data.
+    pub(super) own: Option<Point>,
+    pub(super) consent: oneshot::Sender<()>,
+}
+
+/// An answer that the member has decided on.
+#[derive(Clone, Copy)]
+pub(super) enum Reply {
+    Ack(Seq),
+    Objection,
 }
 
 impl Receiver {
-    /// Runs the stream until it fails. Only numbers from `acks` are acknowledged.
-    pub(super) async fn run(self, stream: BiStream, acks: watch::Receiver<Seq>) -> Result<(), Failure> {
+    /// Runs the stream until it fails. Only `replies` acknowledges changes.
+    pub(super) async fn run(self, stream: BiStream, replies: watch::Receiver<Reply>) -> Result<(), Failure> {
         let ((reader, writer), (manifest, made)) = (tokio::io::split(stream), oneshot::channel());
         tokio::select! {
             stored = self.store(reader, manifest) => stored,
-            answered = answer(writer, made, acks) => Ok(answered?),
+            answered = answer(writer, made, replies) => Ok(answered?),
         }
     }
 
     async fn store(&self, mut reader: ReadHalf<BiStream>, manifest: oneshot::Sender<Vec<u8>>) -> Result<(), Failure> {
         let (disk, id, content) = (self.disk.clone(), self.id, self.content);
-        let made = blocking(move || disk.write(id, |disk| disk.follow(content))).await?;
+        let (made, own) =
+            blocking(move || disk.write(id, |disk| Ok((disk.follow(content)?, disk.position()?)))).await?;
         manifest.send(made).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
         let mut buffer = BytesMut::new();
+        match reader.read_u32().await? {
+            lineages::MARK => {
+                let (lineage, (consent, consented)) = (lineages::read(&mut reader).await?, oneshot::channel());
+                self.offers.send(Offer { stream: id, lineage, own, consent }).await.map_err(io::Error::other)?;
+                if consented.await.is_err() {
+                    return std::future::pending().await;
+                }
+            }
+            // A primary of a release without lineages.
+            len => buffer.put_u32(len),
+        }
         loop {
             buffer.reserve(READ_BYTES);
             if reader.read_buf(&mut buffer).await? == 0 {
@@ -70,7 +100,7 @@ impl Receiver {
 async fn answer(
     mut writer: WriteHalf<BiStream>,
     mut manifest: oneshot::Receiver<Vec<u8>>,
-    mut acks: watch::Receiver<Seq>,
+    mut replies: watch::Receiver<Reply>,
 ) -> io::Result<()> {
     loop {
         let message = tokio::select! {
@@ -78,13 +108,21 @@ async fn answer(
                 let made = made.map_err(io::Error::other)?;
                 [&[MANIFEST], &u32::try_from(made.len()).map_err(io::Error::other)?.to_be_bytes()[..], &made].concat()
             }
-            changed = acks.changed() => {
+            changed = replies.changed() => {
                 changed.map_err(io::Error::other)?;
-                [&[ACK], &acks.borrow_and_update().to_be_bytes()[..]].concat()
+                match *replies.borrow_and_update() {
+                    Reply::Ack(seq) => [&[ACK], &seq.to_be_bytes()[..]].concat(),
+                    Reply::Objection => vec![OBJECTION],
+                }
             }
             () = tokio::time::sleep(ALIVE_EVERY) => vec![ALIVE],
         };
         writer.write_all(&message).await?;
+        if message == [OBJECTION] {
+            // Dropping the stream resets it, which may discard the message.
+            tokio::time::sleep(ALIVE_EVERY).await;
+            return Ok(());
+        }
     }
 }
 

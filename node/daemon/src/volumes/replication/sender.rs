@@ -1,5 +1,6 @@
 //! The primary's end of a link: catches the copy up, then sends each change.
 //!
+//! The link begins with the [lineage](lineages).
 //! Each frame follows its length in four bytes, and a length of zero asks for an acknowledgement. See
 //! [`receiver`](super::receiver) for the answers.
 
@@ -9,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use dhow_quic::BiStream;
-use dhow_replication::{In, LinkId};
+use dhow_replication::{In, Lineage, LinkId};
 use dhow_types::NodeName;
 use dhow_volume::{Change, CopyError, Frame, MANIFEST_BYTES_MAX, Position, Subscription, Volume};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, WriteHalf};
@@ -17,9 +18,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, timeout};
 
 use super::driver::Context;
-use super::receiver::{ACK, ALIVE, MANIFEST};
+use super::receiver::{ACK, ALIVE, MANIFEST, OBJECTION};
 use super::status::LinkStatus;
-use super::{Failure, blocking};
+use super::{Failure, blocking, lineages};
 
 /// The longest time without a message from the copy, or without room to send. Then the link is closed.
 const STALL: Duration = Duration::from_secs(10);
@@ -39,6 +40,9 @@ pub(super) struct Sender {
     pub(super) volume: Arc<Volume>,
     pub(super) id: LinkId,
     pub(super) epoch: u64,
+    /// The current run, which the copy stores in its position.
+    pub(super) run: u64,
+    pub(super) lineage: Lineage,
     pub(super) flush: Arc<Notify>,
     pub(super) status: Arc<LinkStatus>,
     pub(super) inputs: mpsc::Sender<In>,
@@ -48,9 +52,14 @@ impl Sender {
     /// Runs the link until it fails.
     pub(super) async fn run(&self, to: &NodeName) -> Result<(), Failure> {
         let Context { fabric, handle, .. } = &*self.context;
-        let stream = fabric.open_volume(to, handle, self.epoch).await.map_err(io::Error::other)?;
+        let (stream, has_lineages) = fabric.open_volume(to, handle, self.epoch).await.map_err(io::Error::other)?;
         let (reader, mut writer) = tokio::io::split(stream);
+        self.status.is_open.store(true, Relaxed);
+        if has_lineages {
+            timeout(STALL, lineages::write(&mut writer, &self.lineage)).await.map_err(io::Error::from)??;
+        }
         let mut reader = BufReader::new(reader);
+        read_tag(&mut reader, MANIFEST).await?;
         let manifest = read_manifest(&mut reader).await?;
         let send = async {
             let subscription = self.catch_up(manifest, &mut writer).await?;
@@ -58,14 +67,13 @@ impl Sender {
         };
         tokio::select! {
             sent = send => sent,
-            read = self.read_acks(&mut reader, to) => Ok(read?),
+            read = self.read_acks(&mut reader, to) => read,
         }
     }
 
     async fn catch_up(&self, manifest: Vec<u8>, writer: &mut WriteHalf<BiStream>) -> Result<Subscription, Failure> {
         let (frames, mut queue) = mpsc::channel(FRAMES_QUEUED_MAX);
-        let (volume, status, epoch, limits) =
-            (self.volume.clone(), self.status.clone(), self.epoch, self.context.limits);
+        let (volume, status, epoch, limits) = (self.volume.clone(), self.status.clone(), self.run, self.context.limits);
         let scan = blocking(move || {
             let bytes = dhow_volume::Usage::of(volume.dir()).map_or(0, |usage| usage.allocated);
             status.rebuild_bytes.store(bytes.max(1), Relaxed);
@@ -144,7 +152,7 @@ impl Sender {
         write(writer, buffer).await
     }
 
-    async fn read_acks(&self, reader: &mut (impl AsyncRead + Unpin), to: &NodeName) -> io::Result<()> {
+    async fn read_acks(&self, reader: &mut (impl AsyncRead + Unpin), to: &NodeName) -> Result<(), Failure> {
         loop {
             read_tag(reader, ACK).await?;
             let seq = reader.read_u64().await?;
@@ -157,7 +165,6 @@ impl Sender {
 }
 
 async fn read_manifest(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    read_tag(reader, MANIFEST).await?;
     let (len, mut manifest) = (timeout(STALL, reader.read_u32()).await?? as usize, Vec::new());
     if len > MANIFEST_BYTES_MAX {
         return Err(io::Error::other("the copy's manifest is too large"));
@@ -168,12 +175,13 @@ async fn read_manifest(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<
 }
 
 /// Waits for the copy's next message, while it shows that it is working.
-async fn read_tag(reader: &mut (impl AsyncRead + Unpin), expected: u8) -> io::Result<()> {
+async fn read_tag(reader: &mut (impl AsyncRead + Unpin), expected: u8) -> Result<(), Failure> {
     loop {
-        match timeout(STALL, reader.read_u8()).await?? {
+        match timeout(STALL, reader.read_u8()).await.map_err(io::Error::from)?? {
+            OBJECTION => return Err(Failure::Objection),
             ALIVE => {}
             tag if tag == expected => return Ok(()),
-            tag => return Err(io::Error::other(format!("unexpected message {tag} from the copy"))),
+            tag => return Err(io::Error::other(format!("unexpected message {tag} from the copy")).into()),
         }
     }
 }

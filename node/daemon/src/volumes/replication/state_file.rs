@@ -1,7 +1,7 @@
 //! The file with a node's state for one replicated volume.
 //!
 //! It has two slots of a fixed size, which are overwritten in turn. So a torn write leaves the previous state, and a
-//! primary with a full disk can still store a record, and its guests can delete files.
+//! primary with a full disk can still store a record, and its guests can delete files. The [`position`] follows them.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -9,16 +9,16 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use dhow_files::Access;
-use dhow_replication::Stored;
+use dhow_replication::{Lineage, Point, Stored};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::Settings;
+use super::{Settings, position};
 use crate::layout::Layout;
 
 const FORMAT: u32 = 1;
-/// Twice the size of a state in which all members have the longest possible names.
-const SLOT_BYTES: usize = 20 << 10;
+/// Room for a state with the longest lineage, in which all members have the longest possible names.
+pub(super) const SLOT_BYTES: usize = 20 << 10;
 const DIGEST_BYTES: usize = 32;
 
 /// The content of the file.
@@ -27,6 +27,8 @@ const DIGEST_BYTES: usize = 32;
 pub(super) struct State {
     pub(super) settings: Settings,
     pub(super) stored: Stored,
+    #[serde(default)]
+    pub(super) lineage: Lineage,
     /// The boot during which the volume's directory was written to, unless it has been synced since.
     pub(super) dirty_boot: Option<String>,
     /// The last time that the data was known to be current, in seconds since 1970.
@@ -81,6 +83,7 @@ impl StateFile {
         if self.number.is_none() {
             self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
             slot.resize(2 * SLOT_BYTES, b' ');
+            slot.extend(position::encode(Point::FOREIGN, 0));
             dhow_files::write(&self.path, &slot, Access::Private)?;
             self.path.ancestors().skip(2).take(3).try_for_each(dhow_files::sync_directory)?;
         } else {
@@ -122,7 +125,17 @@ mod tests {
         let nodes: Vec<_> = (0..MEMBERS_MAX).map(|at| NodeName::new(at.to_string().repeat(253))).collect();
         let mut record = Record::new(nodes[0].clone(), nodes, 1, 0);
         record.in_sync = record.members.clone();
+        record.stored_epochs = record.members.iter().map(|node| (node.clone(), u64::MAX)).collect();
+        (record.generation, record.epoch) = (u64::MAX, u64::MAX);
+        let longest = |first: u64| {
+            let (mut lineage, mut point) = (Lineage::default(), Point { run: 0, seq: u64::MAX });
+            (first..first + 99).for_each(|id| point.run = lineage.begin(point, &record, false, u64::MAX - 2 * id));
+            (lineage, point)
+        };
+        let (mut lineage, point) = longest(0);
+        lineage.follow(Some(point), &longest(100).0);
         let state = |synced_at| State {
+            lineage: lineage.clone(),
             settings: Settings { volume: "v".repeat(253), is_local: false, hold_responses: false },
             stored: Stored { record: record.clone(), asked: record.members.clone(), content: Content::Whole },
             dirty_boot: None,
@@ -133,7 +146,7 @@ mod tests {
         for round in 0..4 {
             StateFile::open(&path).unwrap().0.write(&state(round)).unwrap();
             assert_eq!(read(), Some(state(round)));
-            assert_eq!(fs::metadata(&path).unwrap().len(), 2 * SLOT_BYTES as u64, "it needs no more space");
+            assert_eq!(fs::metadata(&path).unwrap().len(), 2 * SLOT_BYTES as u64 + 24, "it needs no more space");
         }
         let file = OpenOptions::new().write(true).open(&path).unwrap();
         file.write_all_at(b"x", SLOT_BYTES as u64 + 100).unwrap();

@@ -4,18 +4,48 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use dhow_metrics::{Labels, Page};
 use dhow_replication::Progress;
 use dhow_types::NodeName;
 use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::aside::Used;
+use super::disk::SharedDisk;
 
 /// The lag from which a copy is reported. Each report is a write to the cluster's store.
 const LAG_REPORTED_BYTES: u64 = 1 << 20;
 
-/// The volumes by name.
+/// What the volumes of this node share.
 #[derive(Default)]
-pub(crate) struct Statuses(Mutex<BTreeMap<String, Weak<Status>>>);
+pub(crate) struct Statuses {
+    by_name: Mutex<BTreeMap<String, Weak<Status>>>,
+    /// The data that has a driver, by handle.
+    pub(super) disks: Mutex<BTreeMap<String, Weak<SharedDisk>>>,
+    pub(super) used: watch::Sender<Used>,
+    /// The time of the last test of the disk, if it passed. Locked during a test.
+    pub(super) disk_passed_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
+}
+
+/// Shows how long the current one of a series of operations has taken.
+#[derive(Default)]
+pub(super) struct Stopwatch(Mutex<Option<Instant>>);
+
+impl Stopwatch {
+    pub(super) fn time<T>(&self, work: impl FnOnce() -> T) -> T {
+        *self.0.lock() = Some(Instant::now());
+        let result = work();
+        *self.0.lock() = None;
+        result
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        self.0.lock().map_or(Duration::ZERO, |at| at.elapsed())
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Status {
@@ -33,6 +63,7 @@ pub(super) struct Status {
 
 #[derive(Debug, Default)]
 pub(super) struct LinkStatus {
+    pub(super) is_open: AtomicBool,
     pub(super) is_level: AtomicBool,
     pub(super) lag_bytes: AtomicU64,
     /// The size of the volume, once the copy has sent its manifest.
@@ -60,6 +91,12 @@ impl Status {
         links.iter().filter_map(|(node, link)| Some((node.clone(), link.upgrade()?.progress()?))).collect()
     }
 
+    /// Tells whether a copy has a link, or lacks one only because this side cannot send the volume.
+    pub(super) fn reaches(&self, copy: &NodeName) -> bool {
+        let link = self.links.lock().get(copy).and_then(Weak::upgrade);
+        link.is_some_and(|link| link.is_open.load(Relaxed)) || self.blocked.lock().contains_key(copy)
+    }
+
     /// Returns the copies that are catching up or are far behind.
     pub(super) fn behind(&self) -> BTreeMap<NodeName, Progress> {
         let mut copies = self.copies();
@@ -69,8 +106,16 @@ impl Status {
 }
 
 impl Statuses {
-    pub(super) fn add(&self, volume: &str) -> Arc<Status> {
-        let (mut all, status) = (self.0.lock(), Arc::default());
+    /// Has the Node's list of unused copies brought up to date.
+    pub(super) fn list_copies_again(&self) {
+        self.used.send_modify(|_| {});
+    }
+
+    pub(super) fn add(&self, volume: &str, handle: &str, disk: &Arc<SharedDisk>) -> Arc<Status> {
+        let mut disks = self.disks.lock();
+        disks.retain(|_, disk| disk.strong_count() > 0);
+        disks.insert(handle.to_owned(), Arc::downgrade(disk));
+        let (mut all, status) = (self.by_name.lock(), Arc::default());
         all.retain(|_, status| status.strong_count() > 0);
         all.insert(volume.to_owned(), Arc::downgrade(&status));
         status
@@ -80,7 +125,7 @@ impl Statuses {
         let named = |(name, status): (&String, &Weak<Status>)| {
             Some((vec![("persistentvolume", name.clone())], status.upgrade()?))
         };
-        let all: Vec<(Labels, Arc<Status>)> = self.0.lock().iter().filter_map(named).collect();
+        let all: Vec<(Labels, Arc<Status>)> = self.by_name.lock().iter().filter_map(named).collect();
         let numbers = |value: fn(&Status) -> &AtomicU64| {
             all.iter().map(|(labels, status)| (labels.clone(), value(status).load(Relaxed) as f64)).collect()
         };

@@ -88,8 +88,19 @@ impl Directories {
             Request::Import(to) => self.create(to, |new| import(input, new, room)),
             Request::Export(from) => self.export(from, output, room),
             Request::RemoveSnapshot(name) => self.remove(&Place::Snapshot(name.clone())),
+            Request::SetAside { .. } => return Err("the request is not for a volume or snapshot".to_owned()),
         };
         outcome.map_err(|fault| fault.to_string())
+    }
+
+    /// Creates a snapshot of a directory that no volume uses.
+    pub(super) fn recover(&self, dir: &Path, snapshot: String, room: Room<'_>) -> Result<Outcome, String> {
+        let source = Place::Volume(dir.file_name().unwrap_or_default().display().to_string());
+        let fill = |to: &Path| {
+            let _turn = self.copying.lock();
+            Self::read_at(dir, &source, |from| dhow_volume::clone_dir(from, to, Limits::new(room(to))).map(drop))
+        };
+        self.create(&Place::Snapshot(snapshot), fill).map_err(|fault| fault.to_string())
     }
 
     fn check(&self, place: &Place) -> Result<Outcome, Fault> {
@@ -156,14 +167,17 @@ impl Directories {
     /// Reads a directory, and fails if it has left its place meanwhile. Every removal and demotion starts with that
     /// rename, and what was read after it may be incomplete.
     fn read(&self, place: &Place, read: impl FnOnce(&Path) -> Result<(), CopyError>) -> Result<(), Fault> {
-        let dir = self.path(place)?;
+        Self::read_at(&self.path(place)?, place, read)
+    }
+
+    fn read_at(dir: &Path, place: &Place, read: impl FnOnce(&Path) -> Result<(), CopyError>) -> Result<(), Fault> {
         // While it is open, no other directory can get its number.
-        let opened = fs::File::open(&dir).map_err(|error| match error.kind() {
+        let opened = fs::File::open(dir).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Fault::Missing(place.clone()),
             _ => error.into(),
         })?;
-        let (number, result) = (opened.metadata()?.ino(), read(&dir));
-        if !fs::metadata(&dir).is_ok_and(|now| now.ino() == number) {
+        let (number, result) = (opened.metadata()?.ino(), read(dir));
+        if !fs::metadata(dir).is_ok_and(|now| now.ino() == number) {
             return Err(Fault::Moved(place.clone()));
         }
         Ok(result?)

@@ -1,34 +1,31 @@
 //! Carries out the actions of a member.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use dhow_replication::{Call, In, LinkId, Out, Record, Request, StreamId};
+use dhow_replication::{Call, In, LinkId, Out, Point, Request, Seq, StreamId};
 use dhow_tasks::boxed;
 use dhow_types::NodeName;
 use dhow_volume::{CopyError, Replicated, Volume};
 use tokio::sync::{Notify, watch};
 
-use super::super::receiver::Receiver;
+use super::super::receiver::{Receiver, Reply};
 use super::super::sender::Sender;
 use super::super::state_file::State;
 use super::super::status::LinkStatus;
-use super::super::{Failure, blocking};
+use super::super::{Failure, blocking, position};
 use super::{Context, Driver, Event, Leading, Receiving, reports};
 use crate::volumes::local;
 
-impl Driver<'_> {
+impl Driver {
     pub(super) async fn perform(&mut self, action: Out) -> Result<(), CopyError> {
         match action {
             Out::Store(stored) => {
                 let (settings, synced_at) = (self.context.settings.clone(), self.synced_at);
-                let term = |record: &Record| (record.generation, record.epoch);
-                if self.state.as_ref().is_some_and(|state| term(&state.stored.record) != term(&stored.record)) {
-                    self.reporter.repeat();
-                }
-                let dirty_boot = self.state.take().and_then(|state| state.dirty_boot);
-                self.state = Some(State { settings, stored: *stored, dirty_boot, synced_at });
+                let (dirty_boot, lineage) = self.state.take().map(|it| (it.dirty_boot, it.lineage)).unwrap_or_default();
+                self.state = Some(State { settings, stored: *stored, lineage, dirty_boot, synced_at });
                 self.save(|_| {}).await?;
             }
             Out::Request(request) => self.request(request),
@@ -42,17 +39,32 @@ impl Driver<'_> {
             }
             Out::Remove => {
                 self.context.on_disk(|disk| Ok(disk.remove()?)).await?;
-                self.reporter.set_fault(None);
-                self.reporter.repeat();
+                self.context.set_fault(None);
+                self.context.shared.replication.list_copies_again();
                 tracing::info!(volume = self.context.settings.volume, "removed a copy that is no longer needed");
             }
-            Out::Lead => self.lead().await?,
+            Out::SetAside => self.set_aside().await?,
+            Out::Compare { version, with } => self.compare(version, with),
+            Out::Probe => {
+                let fabric = self.context.fabric.clone();
+                self.tasks.spawn(boxed(async move {
+                    if fabric.reaches_control_node().await { Event::Input(In::Reachable) } else { Event::Wake }
+                }));
+            }
+            // The stream's task has no consent to write, and ends once it has sent this.
+            Out::Object(id) => {
+                self.receiving.take_if(|one| one.id == id).map(|one| one.replies.send_replace(Reply::Objection));
+            }
+            Out::Lead { is_proven } => self.lead(is_proven).await?,
             Out::Resign => self.resign().await?,
             Out::Accept(id) => self.accept(id),
             Out::Close(id) => self.close(id),
             Out::Ack { stream, seq } => {
-                self.receiving.iter().filter(|one| one.id == stream).for_each(|one| _ = one.acks.send_replace(seq));
-                self.reporter.set_fault(None);
+                self.receiving
+                    .iter()
+                    .filter(|one| one.id == stream)
+                    .for_each(|one| _ = one.replies.send_replace(Reply::Ack(seq)));
+                self.context.set_fault(None);
                 self.rest.reset();
                 self.note_current();
             }
@@ -95,8 +107,8 @@ impl Driver<'_> {
         let Some(state) = &mut self.state else { return Ok(()) };
         state.synced_at = self.synced_at;
         change(state);
-        let (mut file, state) = (self.file.clone(), state.clone());
-        self.file = blocking(move || file.write(&state).map(|()| file)).await?;
+        let (mut file, state, context) = (self.file.clone(), state.clone(), self.context.clone());
+        self.file = blocking(move || context.saving.time(|| file.write(&state)).map(|()| file)).await?;
         Ok(())
     }
 
@@ -110,18 +122,27 @@ impl Driver<'_> {
         }));
     }
 
-    async fn lead(&mut self) -> Result<(), CopyError> {
+    async fn lead(&mut self, is_proven: bool) -> Result<(), CopyError> {
         let (context, record) = (self.context.clone(), self.member.record());
         let (epoch, is_forced) = record.map_or((0, false), |record| (record.epoch, record.forced));
-        self.save(|state| state.dirty_boot = Some(context.boot.clone())).await?;
+        let (from, mut run) = (context.on_disk(super::Disk::keep_position).await?, 0);
+        self.save(|state| {
+            let random = RandomState::new().hash_one(std::time::SystemTime::now());
+            run = state.lineage.begin(from, &state.stored.record, is_proven, random);
+            state.dirty_boot = Some(context.boot.clone());
+        })
+        .await?;
         let open = move |disk: &mut super::Disk| {
             let Context { shared, settings, paths, .. } = &*context;
             disk.promote(is_forced)?;
+            // A `local` volume does not number all its changes, so no copy is known to have the last.
+            position::write(paths, Point { run, seq: if settings.is_local { Seq::MAX } else { 0 } })?;
             if settings.is_local {
                 return Ok(shared.engine.volumes().open(&paths.plain));
             }
             let options = Replicated { hold_responses: settings.hold_responses };
-            Ok(shared.engine.volumes().open_replicated(&paths.plain, options)?)
+            let volume = shared.engine.volumes().open_replicated(&paths.plain, options)?;
+            Ok(position::track(paths, &volume).map(|()| volume)?)
         };
         let volume = self.context.on_disk(open).await?;
         self.set_fenced(&volume, true);
@@ -129,8 +150,8 @@ impl Driver<'_> {
         let (mut wanted, mut failure) = (volume.wanted(), volume.failure());
         wanted.mark_changed();
         failure.mark_changed();
-        self.leading = Some(Leading { volume, wanted, failure, usage: None, links: [].into() });
-        self.reporter.forget_fault_later();
+        self.leading =
+            Some(Leading { volume, run, unlinked: [].into(), wanted, failure, usage: None, links: [].into() });
         tracing::info!(volume = self.context.settings.volume, epoch, "leading a volume");
         Ok(())
     }
@@ -174,15 +195,22 @@ impl Driver<'_> {
     }
 
     fn connect(&mut self, id: LinkId, to: NodeName, epoch: u64) {
-        let Some(Leading { volume, links, .. }) = &mut self.leading else { return };
+        let lineage = self.lineage();
+        let Some(Leading { volume, run, links, .. }) = &mut self.leading else { return };
         let (flush, status) = (Arc::new(Notify::new()), Arc::new(LinkStatus::default()));
         self.context.status.links.lock().insert(to.clone(), Arc::downgrade(&status));
         let (context, volume, inputs) = (self.context.clone(), volume.clone(), self.inputs.0.clone());
-        let sender = Sender { context, volume, id, epoch, flush: flush.clone(), status, inputs };
+        let sender = Sender { context, volume, id, epoch, run: *run, lineage, flush: flush.clone(), status, inputs };
         let task = self.tasks.spawn(boxed(async move {
             let volume = &sender.context.settings.volume;
             match sender.run(&to).await {
                 Ok(()) => {}
+                // Through the queue, because a finished task counts as a closed link.
+                Err(Failure::Objection) => {
+                    if sender.inputs.send(In::Objected(id)).await.is_ok() {
+                        tokio::time::sleep(super::TICK).await;
+                    }
+                }
                 Err(Failure::Link(error)) => tracing::debug!(volume, copy = %to, %error, "a link to a copy has ended"),
                 Err(Failure::Data(error)) => {
                     if sender.context.status.blocked.lock().insert(to.clone(), error.to_string()).is_none() {
@@ -197,16 +225,17 @@ impl Driver<'_> {
 
     fn accept(&mut self, id: StreamId) {
         let Some(stream) = self.offered.1.take() else { return };
-        let (disk, inputs, (acks, acked)) = (self.context.disk.clone(), self.inputs.0.clone(), watch::channel(0));
+        let (disk, inputs, (replies, replied)) =
+            (self.context.disk.clone(), self.inputs.0.clone(), watch::channel(Reply::Ack(0)));
         *disk.writer.lock() = Some(id);
-        let receiver = Receiver { disk, id, content: self.member.content(), inputs };
+        let receiver = Receiver { disk, id, content: self.member.content(), inputs, offers: self.offers.0.clone() };
         let task = self.tasks.spawn(boxed(async move {
-            match receiver.run(stream, acked).await {
+            match receiver.run(stream, replied).await {
                 Err(Failure::Data(error)) => Event::CopyFailed(error),
-                Ok(()) | Err(Failure::Link(_)) => Event::Wake,
+                Ok(()) | Err(Failure::Link(_) | Failure::Objection) => Event::Wake,
             }
         }));
-        self.receiving = Some(Receiving { id, task, acks });
+        self.receiving = Some(Receiving { id, task, replies });
     }
 
     fn close(&mut self, id: StreamId) {

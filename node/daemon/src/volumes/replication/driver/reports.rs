@@ -1,16 +1,18 @@
 //! Calls to the control plane about one volume, and the pace of its reports.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::convert::Infallible;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use dhow_client::ClientError;
 use dhow_replication::{Answer, Call, ROUTE, Report, Request};
 use dhow_types::{Chain, NodeName};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Context;
+use super::super::View;
+use super::{Context, TICK};
 
 /// The longest wait for an answer. It bounds the calls in flight, because a member repeats its request each second.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,86 +21,83 @@ const REPORT_REST: Duration = Duration::from_secs(5);
 /// The time for which a fault is still reported after the node has started to lead again.
 const FAULT_SHOWN: Duration = Duration::from_secs(10);
 
-/// The report that the control plane has accepted, if it has.
-pub(super) struct Sent(Option<Report>);
-
-/// Reports changes of the node's state.
-pub(super) struct Reporter {
-    context: Arc<Context>,
+/// What the driver and the watchdog have to report.
+#[derive(Default)]
+pub(super) struct Facts {
     fault: Option<String>,
     fault_until: Option<Instant>,
-    accepted: Option<Report>,
-    /// The last attempt.
-    tried: Option<(Instant, Report)>,
+    pub(super) disk_fault: Option<&'static str>,
+    pub(super) silent: BTreeSet<NodeName>,
+    pub(super) unreachable: BTreeSet<NodeName>,
+    pub(super) synced_at: Option<i64>,
 }
 
-impl Reporter {
-    pub(super) fn new(context: Arc<Context>) -> Self {
-        Self { context, fault: None, fault_until: None, accepted: None, tried: None }
-    }
-
-    pub(super) fn set_fault(&mut self, fault: Option<String>) {
-        if let Some(fault) = fault.as_ref().filter(|_| fault != self.fault) {
-            tracing::warn!(volume = self.context.settings.volume, fault, "this node's copy of a volume has failed");
+impl Context {
+    pub(super) fn set_fault(&self, fault: Option<String>) {
+        let mut facts = self.facts.lock();
+        if let Some(fault) = fault.as_ref().filter(|_| fault != facts.fault) {
+            tracing::warn!(volume = self.settings.volume, fault, "this node's copy of a volume has failed");
         }
-        self.context.status.has_fault.store(fault.is_some(), Relaxed);
-        (self.fault, self.fault_until) = (fault, None);
+        (facts.fault, facts.fault_until) = (fault, None);
     }
 
     /// Clears the fault unless it recurs, once the claim has had time to show it.
-    pub(super) fn forget_fault_later(&mut self) {
-        self.fault_until = Some(Instant::now() + FAULT_SHOWN);
+    pub(super) fn forget_fault_later(&self) {
+        self.facts.lock().fault_until.get_or_insert_with(|| Instant::now() + FAULT_SHOWN);
     }
 
-    /// Sends the next report even if it is unchanged. The control plane drops reports when roles change, and a restore
-    /// brings back old ones.
-    pub(super) fn repeat(&mut self) {
-        self.accepted = None;
-    }
-
-    /// Returns the call that sends the current report, if one is due.
-    pub(super) fn due(
-        &mut self,
-        silent: BTreeSet<NodeName>,
-        synced_at: Option<i64>,
-    ) -> Option<impl Future<Output = Sent> + use<>> {
-        if self.fault_until.is_some_and(|until| until <= Instant::now()) {
-            self.set_fault(None);
+    fn report(&self) -> Report {
+        let mut facts = self.facts.lock();
+        if facts.fault_until.is_some_and(|until| until <= Instant::now()) {
+            facts.fault = None;
         }
-        let status = &self.context.status;
-        let blocked =
-            status.blocked.lock().first_key_value().map(|(node, why)| format!("copying to node `{node}`: {why}"));
-        let (fault, copies) = (self.fault.clone(), status.behind());
-        let report = Report { fault, removed: false, copies, silent, blocked, synced_at };
+        let Facts { fault, disk_fault, silent, unreachable, synced_at, .. } = &*facts;
+        let blocked = self.status.blocked.lock();
+        Report {
+            fault: fault.clone().or(disk_fault.map(str::to_owned)),
+            removed: false,
+            copies: self.status.behind(),
+            silent: silent.clone(),
+            unreachable: unreachable.clone(),
+            blocked: blocked.first_key_value().map(|(node, why)| format!("copying to node `{node}`: {why}")),
+            synced_at: *synced_at,
+        }
+    }
+}
+
+/// Reports changes of the node's state. It waits for no disk, so it can report one that hangs.
+pub(super) async fn run(context: &Context, views: &watch::Receiver<View>) -> Infallible {
+    let (mut accepted, mut tried) = (None, None::<(Instant, Report)>);
+    loop {
+        tokio::time::sleep(TICK).await;
+        let report = context.report();
+        context.status.has_fault.store(report.fault.is_some(), Relaxed);
+        // The control plane drops reports when roles change, and a restore brings back old ones.
+        let roles = match &*views.borrow() {
+            View::Live(it) if it.members.contains(&context.shared.node) => {
+                Some((it.generation, it.epoch, it.restore.is_some(), it.members.clone()))
+            }
+            _ => None,
+        };
         let rests = |(at, tried): &(Instant, Report)| {
             at.elapsed() < REPORT_REST
                 && (&tried.fault, &tried.silent) == (&report.fault, &report.silent)
                 && tried.copies.len() <= report.copies.len()
         };
-        if self.accepted.as_ref() == Some(&report) || self.tried.as_ref().is_some_and(rests) {
-            return None;
-        }
-        (self.accepted, self.tried) = (None, Some((Instant::now(), report.clone())));
-        let context = self.context.clone();
-        Some(async move { Sent(send(&context, report.clone()).await.is_ok().then_some(report)) })
-    }
-
-    pub(super) fn sent(&mut self, sent: Sent) {
-        self.accepted = sent.0;
-    }
-
-    /// Reports the fault that keeps the member from running.
-    pub(super) async fn send_fault(&mut self) {
-        if let Some(call) = self.due(BTreeSet::new(), None) {
-            self.sent(call.await);
+        let due = roles.map(|roles| (roles, report.clone()));
+        if due.is_none() {
+            accepted = None;
+        } else if due != accepted && !tried.as_ref().is_some_and(rests) {
+            tried = Some((Instant::now(), report.clone()));
+            accepted = send(context, report).await.ok().and(due);
         }
     }
+}
 
-    /// Reports that the node has released a deleted volume.
-    pub(super) async fn send_removed(&self) {
-        let report = Report { removed: true, ..Report::default() };
-        deliver(&self.context, None, Some(report), &[403, 404]).await;
-    }
+/// Reports that the node has released a deleted volume.
+pub(super) async fn send_removed(context: &Context) {
+    let report = Report { removed: true, ..Report::default() };
+    deliver(context, None, Some(report), &[403, 404]).await;
 }
 
 /// Repeats a call until the control plane answers it, or fails it with one of `final_codes`.

@@ -2,9 +2,10 @@
 
 use super::{IN_TREE, PROVISIONED_BY, PROVISIONER};
 use crate::cache::Cache;
+use crate::controllers::storage::set_aside;
 use crate::controllers::storage::snapshots::restore::{self, Origin};
 use crate::drivers::replicated::Scope;
-use crate::drivers::{Disks, Driver, Provisioned, Request};
+use crate::drivers::{Disks, Driver, Provisioned, Request, local};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Ctx, Plan};
@@ -24,7 +25,8 @@ const BETA_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
 /// Makes a volume for a claim, or says why there is none.
 pub(super) fn provide(ctx: &Ctx<'_>, claim: &Arc<Claim>, class: &Class, plan: &mut Plan) {
     let Some(driver) = class.driver else { return delegate(claim, &class.provisioner, plan) };
-    let origin = match restore::origin(ctx.cache, claim, driver) {
+    let held = (driver.name == local::DRIVER.name).then(|| set_aside::hold(ctx, claim)).flatten();
+    let origin = match held.map_or_else(|| restore::origin(ctx.cache, claim, driver), Err) {
         Ok(origin) => origin,
         Err(note) => {
             plan.notes.push(note);

@@ -5,8 +5,8 @@ use crate::controllers::workloads::pod_gc;
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Ctx, Plan, Planned, disrupt};
-use crate::replication::Health;
 use crate::views::Volume;
+use dhow_replication::steps::Health;
 use dhow_types::Uid;
 use serde_json::json;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) fn end(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
         let must_move = target.is_some_and(|target| target != node) || is_left_behind(user);
         if matches!(health, Health::Lost | Health::Deleted) {
             if node != leader && survey::pin(ctx, user).is_none() && is_fenced(ctx, user) {
-                abandon(ctx, user, plan);
+                abandon(ctx, user, "is lost", plan);
             }
         } else if is_active && must_move && pod.controller.is_some() {
             evict(user, plan);
@@ -44,6 +44,10 @@ pub(super) fn end(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
         {
             let message = format!("The copy of volume {} on node {node} has failed: {fault}", volume.name());
             plan.write_noted(disrupt(&pod.object, None, REASON, &message), Note::warning(&pod.object, REASON, message));
+        } else if !is_active && survey.fault(node).is_some() && survey::pin(ctx, user).is_none() && is_fenced(ctx, user)
+        {
+            // A Pod that waits for a hung disk never ends, and a StatefulSet would wait for it.
+            abandon(ctx, user, "has a failed copy", plan);
         }
     }
 }
@@ -54,8 +58,8 @@ fn is_fenced(ctx: &Ctx<'_>, user: &User<'_>) -> bool {
 }
 
 /// Deletes a Pod without waiting for its node.
-fn abandon(ctx: &Ctx<'_>, user: &User<'_>, plan: &mut Plan) {
-    let message = format!("Node {} is lost, and the Pod's volumes have a current copy on another node", user.node);
+fn abandon(ctx: &Ctx<'_>, user: &User<'_>, state: &str, plan: &mut Plan) {
+    let message = format!("Node {} {state}, and the Pod's volumes have a current copy on another node", user.node);
     let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": REASON, "message": message,
         "lastTransitionTime": ctx.now.to_rfc3339()});
     pod_gc::give_up(user.pod, Some(&condition), plan);

@@ -5,8 +5,8 @@ use crate::conditions::{condition, remove_condition, set_condition};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Ctx, Plan, Planned};
-use crate::replication::Health;
 use dhow_api::{Tree, meta};
+use dhow_replication::steps::Health;
 use dhow_types::NodeName;
 use serde_json::json;
 
@@ -69,7 +69,13 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
     let current = record.in_sync.iter().filter(is_up).filter(responds).count();
     let is_sound = |node: &&NodeName| responds(node) && survey.fault(node).is_none();
     let sound = record.in_sync.iter().filter(is_up).filter(is_sound).count();
-    let is_building = |node: &NodeName| !record.in_sync.contains(node) && volume.reports.fault(node).is_none();
+    let is_stale = |node: &&NodeName| !record.in_sync.contains(*node) && volume.reports.fault(node).is_none();
+    let stale = || record.members.iter().filter(is_up).filter(is_stale);
+    let pinned = || {
+        let mut on_primary = survey.users.iter().filter(|user| *user.node == record.primary);
+        let (pod, why) = on_primary.find_map(|user| Some((&user.pod.object.key.name, survey::pin(ctx, user)?)))?;
+        Some(format!("Pod {pod} {why}. Delete it by force to fail over."))
+    };
     let (reason, advice) = if let Some(doubt) = doubt(survey) {
         doubt
     } else if record.in_sync.is_empty() {
@@ -78,18 +84,20 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
         let nodes = list(&record.in_sync);
         ("NoCurrentCopy", format!("Only these nodes have all data: {nodes}. Start one of them, {PROMOTE}."))
     } else if record.leader().filter(is_up).is_none() {
-        let mut on_primary = survey.users.iter().filter(|user| *user.node == record.primary);
-        let pinned = on_primary.find_map(|user| Some((&user.pod.object.key.name, survey::pin(ctx, user)?)));
-        let advice = pinned.map(|(pod, why)| format!("Pod {pod} {why}. Delete it by force to fail over."));
-        ("PrimaryLost", advice.unwrap_or_else(|| "No node with a current copy is ready.".to_owned()))
+        ("PrimaryLost", pinned().unwrap_or_else(|| "No node with a current copy is ready.".to_owned()))
+    } else if survey.fault(&record.primary).is_some() {
+        let advice = pinned().filter(|_| sound > 0);
+        ("PrimaryFailed", advice.unwrap_or_else(|| "No other copy can take over yet. Repair the primary.".to_owned()))
     } else if sound >= situation.copies {
         survey.misplaced(ctx).map_or(("InSync", String::new()), |advice| ("Misplaced", advice))
     } else if let Some(why) = copy_obstacle(survey) {
         ("CopyBlocked", format!("The primary cannot copy the volume: {why}."))
     } else if current < record.min_copies {
         ("BelowMinimum", format!("No write is confirmed until {} copies are in sync.", record.min_copies))
-    } else if record.members.iter().filter(is_up).any(is_building) {
+    } else if stale().any(|node| !volume.reports.is_unreachable(record, node)) {
         ("Rebuilding", String::new())
+    } else if stale().next().is_some() {
+        ("Degraded", format!("The primary cannot reach these nodes: {}. Check that UDP passes.", list(stale())))
     } else if record.in_sync.iter().filter(is_up).count() > sound {
         ("Degraded", "A copy in sync has a fault, or does not respond to the primary.".to_owned())
     } else if survey.next_overdue_ms.is_some() {

@@ -2,10 +2,10 @@
 
 use crate::drivers::{Disks, replicated};
 use crate::plan::Ctx;
-use crate::replication::{Health, Site, Situation};
 use crate::scheduler::{Fit, Placement};
 use crate::views::{Claim, ConditionStatus, Node, Phase, Pod, Volume, resource, stays_on_lost_node, tolerations};
 use dhow_api::meta;
+use dhow_replication::steps::{Health, Site, Situation};
 use dhow_replication::{Parameters, Record};
 use dhow_state::{Key, Object};
 use dhow_types::{ColdSort, NodeName};
@@ -117,6 +117,7 @@ impl<'a> Survey<'a> {
         let site = Site {
             health,
             is_overdue: left_ms == 0,
+            is_unreachable: self.volume.reports.is_unreachable(self.record, name),
             has_fault: self.volume.reports.fault(name).is_some(),
             is_unsupported: self.volume.local_node.is_none() && !node.supports(replicated::FEATURE),
             is_draining: node.unschedulable,

@@ -3,7 +3,7 @@
 //! The transitions of [`Record`] keep confirmed data safe whatever is decided here. These decisions keep the volume
 //! available: they replace a lost primary, bring the primary to the Pod, and keep the number of copies.
 
-use dhow_replication::{MEMBERS_MAX, Record, Refusal};
+use crate::{MEMBERS_MAX, Record, Refusal};
 use dhow_types::NodeName;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +24,10 @@ pub enum Health {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Site {
     pub health: Health,
-    /// True if it has not been ready for so long that its copy is replaced.
+    /// True if its health has been unchanged for so long that a copy that does not work is replaced.
     pub is_overdue: bool,
+    /// True if it does not answer the primary.
+    pub is_unreachable: bool,
     /// True if it reports that its copy has failed.
     pub has_fault: bool,
     /// True if its agent cannot replicate, as after a rollback. It then reports nothing, and never leaves by itself.
@@ -121,9 +123,9 @@ impl Case<'_> {
         best.cloned().map(Step::FailOver)
     }
 
-    /// Replaces a primary that reports a fault, if a copy without one can take over.
+    /// Replaces a primary that reports a fault, if a copy without one can take over and the Pods can follow.
     fn relieve(&self, leader: &NodeName) -> Option<Step> {
-        let step = self.has_fault(leader).then(|| self.fail_over())?;
+        let step = (self.has_fault(leader) && !self.situation.is_pinned).then(|| self.fail_over())?;
         step.filter(|step| matches!(step, Step::FailOver(node) if !self.has_fault(node)))
     }
 
@@ -143,16 +145,13 @@ impl Case<'_> {
         (next != successor.as_ref()).then(|| Step::SetSuccessor(next.cloned()))
     }
 
-    /// Removes a member whose node was deleted, or the least useful one if enough others are in sync.
+    /// Removes the least useful member if enough others are in sync. Even a deleted node may return with its copy.
     fn shed(&self) -> Option<Step> {
         let in_sync = &self.record.in_sync;
         let current = || in_sync.iter().filter(|node| self.is_ready(node) && self.stays(node));
         let is_spare = |node: &&NodeName| {
             let is_redundant = current().filter(|other| other != node).count() >= self.situation.copies;
-            match in_sync.contains(*node) {
-                true => is_redundant && !self.situation.is_starting,
-                false => is_redundant || self.health(node) == Health::Deleted,
-            }
+            is_redundant && !(in_sync.contains(*node) && self.situation.is_starting)
         };
         let zone = |node: &NodeName| self.site(node).and_then(|site| site.zone.as_deref());
         let has_own_zone = |node: &NodeName| !current().any(|other| other != node && zone(other) == zone(node));
@@ -197,11 +196,14 @@ impl Case<'_> {
         if self.situation.copies == 1 {
             return node == primary;
         }
-        let is_blocked = || in_sync.iter().filter(|node| !self.is_lost(node)).count() < *min_copies;
+        let works = |node: &&NodeName| !self.is_lost(node) && self.site(node).is_some_and(|site| !site.is_unreachable);
+        let is_blocked = || in_sync.iter().filter(works).count() < *min_copies;
         match site.health {
             _ if (site.is_excluded || site.is_unsupported) && node != primary => false,
             // A failed copy stays in sync if `minCopies` forbids dropping it, and then blocks writes.
-            Health::Ready => !site.has_fault || node == primary,
+            Health::Ready => {
+                node == primary || !(site.has_fault || (site.is_unreachable && (site.is_overdue || is_blocked())))
+            }
             Health::NotReady | Health::Lost => node == primary || !(site.is_overdue || is_blocked()),
             Health::Deleted => false,
         }

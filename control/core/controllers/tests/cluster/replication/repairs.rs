@@ -1,0 +1,63 @@
+//! Partial faults, and the states that an operator's repairs lead to.
+
+use super::*;
+use dhow_replication::aside;
+
+#[test]
+fn a_deleted_node_stays_a_member_until_it_is_replaced() {
+    let mut world = running(50, &json!({}));
+    cordon(&mut world, "c");
+    lose(&mut world, "b");
+    world.delete("nodes", "", "b", Propagation::Background);
+    run(&mut world, 1);
+    assert_eq!(state(&world, "data"), "a* b? | a | TooFewNodes");
+}
+
+#[test]
+fn a_copy_that_the_primary_cannot_reach_is_not_rebuilding_and_is_replaced() {
+    let mut world = running(51, &json!({"rebuildAfterSeconds": "10"}));
+    let record = Record { in_sync: [NodeName::new("a")].into(), ..record_of(&volume(&world, "data")).unwrap() };
+    cordon(&mut world, "c");
+    annotate(&mut world, "data", RECORD_ANNOTATION, &record.to_json());
+    annotate(&mut world, "data", REPORTS_ANNOTATION, r#"{"a": {"unreachable": ["b"]}}"#);
+    world.settle();
+    assert_eq!(state(&world, "data"), "a* b? | a | Degraded");
+    world.pass(11_000);
+    world.edit("nodes", "c", |node| meta::set(node, "spec.unschedulable", false));
+    world.settle();
+    assert_eq!(state(&world, "data"), "a* b? c? | a | Rebuilding");
+}
+
+#[test]
+fn a_primary_with_a_fault_is_named_when_no_copy_can_take_over() {
+    let mut world = running(52, &json!({}));
+    lose(&mut world, "b");
+    world.bring_back("b");
+    annotate(&mut world, "data", REPORTS_ANNOTATION, r#"{"a": {"fault": "its disk is full"}}"#);
+    world.settle();
+    assert_eq!(state(&world, "data"), "a* b? | a | PrimaryFailed");
+    assert!(message(&world, "data").contains("a: primary, but has failed (its disk is full)"));
+}
+
+#[test]
+fn a_claim_that_was_pending_in_a_backup_gets_no_empty_volume_in_place_of_its_data() {
+    let mut world = world(53, &["a", "b", "c"], &json!({}));
+    world.create(claim("disk", "local"));
+    for name in ["data", "disk"] {
+        world.edit("persistentvolumeclaims", name, |claim| meta::set_annotation(claim, RESTORED_ANNOTATION, "7"));
+    }
+    let handle = format!("pvc-{}", meta::uid(&world.get("persistentvolumeclaims", "default", "disk").unwrap()));
+    let listed = json!([{"name": handle, "volume": handle}]).to_string();
+    world.edit("nodes", "c", |node| meta::set_annotation(node, aside::ANNOTATION, &listed));
+    let spec = json!({"volumes": mounts(&["data", "disk"]), "nodeSelector": {"kubernetes.io/hostname": "a"}});
+    world.create(pod("db", "db", spec));
+    world.settle();
+    assert!(message(&world, "data").contains("waits for these nodes: a, b, c."), "{}", message(&world, "data"));
+    assert!(message(&world, "disk").contains(&format!("{handle} on node c")), "{}", message(&world, "disk"));
+    assert_eq!(world.list(VOLUMES).len(), 1);
+
+    world.edit("nodes", "c", |node| meta::set_annotation(node, aside::ANNOTATION, "[]"));
+    world.pass(16_000);
+    world.settle();
+    assert_eq!((world.list(VOLUMES).len(), message(&world, "disk")), (2, String::new()));
+}

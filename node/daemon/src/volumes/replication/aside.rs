@@ -1,0 +1,109 @@
+//! Lists the copies that no volume uses in an annotation of the Node, and carries out an administrator's orders.
+//!
+//! A copy that had to make way is in the directory of copies that are set aside. Any other stays in its place, where a
+//! restore of a newer backup or a promotion can still find it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_api::meta;
+use dhow_client::{ClientError, PatchType, resource_path};
+use dhow_replication::aside::{ANNOTATION, LISTED_MAX, SetAside};
+use dhow_types::Chain;
+use serde_json::json;
+
+use crate::layout::Layout;
+use crate::shared::Shared;
+
+/// The time for which a directory must be unused before it is listed. A new volume has its directory first, and a
+/// replaced copy is removed soon.
+const SETTLE: Duration = Duration::from_secs(2);
+/// The interval at which a list with entries is checked again: an administrator may remove directories, or the Node.
+const AGAIN: Duration = Duration::from_secs(60);
+
+/// The handles of the PersistentVolumes that this node holds, by their names. `None` until the watch has listed them.
+pub(super) type Used = Option<BTreeMap<String, String>>;
+
+/// Keeps the annotation current. Never returns.
+pub(super) async fn publish(shared: &Arc<Shared>) {
+    let mut used = shared.replication.used.subscribe();
+    loop {
+        used.mark_unchanged();
+        let before = scan(shared).await;
+        tokio::time::sleep(SETTLE).await;
+        let mut is_settled = true;
+        if let Some((before, now)) = before.zip(scan(shared).await) {
+            let copies: Vec<&SetAside> = now.intersection(&before).take(LISTED_MAX).collect();
+            let result = annotate(shared, &copies).await;
+            let result =
+                result.inspect_err(|error| tracing::debug!(err = %Chain(error), "listing unused copies failed"));
+            is_settled = result.is_ok() && now.is_empty();
+        }
+        tokio::select! {
+            _ = used.changed() => {}
+            () = tokio::time::sleep(AGAIN), if !is_settled => {}
+        }
+    }
+}
+
+async fn annotate(shared: &Shared, copies: &[&SetAside]) -> Result<(), ClientError> {
+    let path = resource_path("", "v1", "nodes", None, Some(shared.node.as_str()));
+    let value = (!copies.is_empty()).then(|| json!(copies).to_string());
+    if meta::annotation(&shared.client.get(&path).await?, ANNOTATION) != value.as_deref() {
+        let patch = json!({"metadata": {"annotations": {ANNOTATION: value}}});
+        shared.client.patch(&path, PatchType::Merge, &patch).await?;
+    }
+    Ok(())
+}
+
+async fn scan(shared: &Arc<Shared>) -> Option<BTreeSet<SetAside>> {
+    let (layout, used) = (shared.layout.clone(), shared.replication.used.borrow().clone()?);
+    dhow_tasks::spawn_blocking(move || list(&layout, &used)).await.ok()
+}
+
+fn list(layout: &Layout, used: &BTreeMap<String, String>) -> BTreeSet<SetAside> {
+    let used: BTreeSet<&String> = used.values().collect();
+    let moved = directories(&layout.set_aside_copies()).filter_map(|name| {
+        let (volume, since) = name.rsplit_once('.')?;
+        Some(SetAside { volume: volume.to_owned(), since: Some(since.parse().ok()?), name })
+    });
+    let in_place = directories(&layout.local_volumes()).chain(directories(&layout.volume_copies()));
+    let unused = in_place.filter(|name| !used.contains(name));
+    moved.chain(unused.map(|name| SetAside { volume: name.clone(), name, since: None })).collect()
+}
+
+fn directories(parent: &Path) -> impl Iterator<Item = String> + use<> {
+    let entries = std::fs::read_dir(parent).into_iter().flatten().flatten();
+    let names = entries.filter(|entry| entry.path().is_dir()).filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| !(name.starts_with('.') || name.ends_with(".deleted") || name == "lost+found"))
+}
+
+/// Deletes an unused copy, or else makes it a plain directory. Returns its path. Blocks.
+#[cfg(feature = "snapshots")]
+pub(crate) fn take(shared: &Shared, name: &str, delete: bool) -> Result<std::path::PathBuf, String> {
+    use super::disk::{Disk, Paths, Space};
+
+    let used = shared.replication.used.borrow().clone().ok_or("the agent is still starting; try again")?;
+    let copy = list(&shared.layout, &used).into_iter().find(|copy| copy.name == name);
+    let copy = copy.ok_or_else(|| format!("no copy \"{name}\" is set aside; see `dhow volume list -A`"))?;
+    let paths = Paths::new(&shared.layout, name).ok_or("the name is invalid")?;
+    let dir = if copy.since.is_some() { paths.aside.clone() } else { paths.plain.clone() };
+    if shared.sandboxes.uses(&dir) {
+        return Err("a Pod on this node still uses it".to_owned());
+    }
+    let work = |disk: &mut Disk| match (copy.since, delete) {
+        (Some(_), true) => Ok(crate::volumes::reclaim::remove_dir(&dir)?),
+        (Some(_), false) => Ok(()),
+        (None, true) => disk.release(true),
+        (None, false) => disk.keep_position().and_then(|_| disk.promote(false)),
+    };
+    let open = shared.replication.disks.lock().get(name).and_then(std::sync::Weak::upgrade);
+    let result = match open {
+        Some(disk) => disk.with(work),
+        None => work(&mut Disk::new(paths, || Space { claimed: 0, spare: 0 })),
+    };
+    shared.replication.list_copies_again();
+    result.map(|()| dir).map_err(|error| error.to_string())
+}
