@@ -2,6 +2,8 @@
 //!
 //! The guest counts visits by appending to a file and syncing it, so a lost write shows as a repeated number.
 
+mod recovery;
+
 use crate::harness::{
     ON_FULL_DISKS, eventually, find_kubectl, get_once, own_address, reserve_processors, signal, text,
 };
@@ -51,18 +53,33 @@ struct Fleet {
 
 impl Fleet {
     fn start(nodes: usize, class: &str) -> Self {
+        let mut fleet = Self::without_guest(nodes);
+        fleet.deploy(&VISITS.replace("CLASS", class));
+        fleet
+    }
+
+    fn without_guest(nodes: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let server = Member::first(dir.path());
         let mut fleet = Self { agents: BTreeMap::new(), server, volume: String::new(), port: 0, visits: 0, dir };
         (1..=nodes).for_each(|number| fleet.start_agent(&format!("n{number}")));
         fleet.server.dhow(&["push", "samples/visits/visits.wasm", "visits:1.0"]);
-        let file = fleet.dir.path().join("visits.yaml");
-        fs::write(&file, VISITS.replace("CLASS", class)).unwrap();
-        fleet.server.dhow(&["apply", "-f", file.to_str().unwrap()]);
-        fleet.port = fleet.get(&["service", "visits"], "{.spec.ports[0].nodePort}").parse().unwrap();
-        fleet.visit();
-        fleet.volume = fleet.get(&["pvc", CLAIM], "{.spec.volumeName}");
         fleet
+    }
+
+    /// Starts the guest, and visits it once.
+    #[track_caller]
+    fn deploy(&mut self, manifest: &str) {
+        self.apply(manifest);
+        self.port = self.get(&["service", "visits"], "{.spec.ports[0].nodePort}").parse().unwrap();
+        self.visit();
+        self.volume = self.get(&["pvc", CLAIM], "{.spec.volumeName}");
+    }
+
+    fn apply(&self, manifest: &str) {
+        let file = self.dir.path().join("manifest.yaml");
+        fs::write(&file, manifest).unwrap();
+        self.server.dhow(&["apply", "-f", file.to_str().unwrap()]);
     }
 
     fn start_agent(&mut self, name: &str) {
