@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus reaches no control node.
-          fix: Run `dhow status`. If it works, check Prometheus' address, token and CA. Otherwise see docs/procedures.md#all-control-nodes-are-lost.
+          fix: Run `dhow status`. If it works, check Prometheus' address, token and CA. Otherwise see docs/operate/procedures.md#all-control-nodes-are-lost.
 
       - alert: DhowNoLeader
         expr: dhow_consensus_has_leader == 0
@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Control node {{ $labels.instance }} has no leader and takes no writes.
-          fix: Start or reconnect a majority of the control nodes. If a majority is lost for good, see docs/procedures.md#most-control-nodes-are-lost.
+          fix: Start or reconnect a majority of the control nodes. If a majority is lost for good, see docs/operate/procedures.md#most-control-nodes-are-lost.
 
       - alert: DhowControlNodeDown
         expr: up{job="apiserver"} == 0
@@ -24,7 +24,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} does not respond.
-          fix: Start it again, or replace it with `dhow member add NAME`. See docs/procedures.md#a-control-node-is-down.
+          fix: Start it again, or replace it with `dhow member add NAME`. See docs/operate/procedures.md#a-control-node-is-down.
 
       # Only the leader reports this. Without `instance`, the alert outlasts a change of leader.
       - alert: DhowMemberLost
@@ -33,7 +33,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.member }} does not respond to the leader.
-          fix: Run `dhow status`, and check that node's process, disk and network. See docs/procedures.md#a-control-node-is-down.
+          fix: Run `dhow status`, and check that node's process, disk and network. See docs/operate/procedures.md#a-control-node-is-down.
 
       - alert: DhowMemberLagging
         expr: >-
@@ -43,7 +43,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.member }} is {{ $value }} log entries behind the leader.
-          fix: Check its disk and its link to the leader; `dhow member list` shows the lag. See docs/clusters.md.
+          fix: Check its disk and its link to the leader; `dhow member list` shows the lag. See docs/reference/clusters.md.
 
       - alert: DhowControlNodeProblem
         expr: dhow_control_node_problems > 0
@@ -51,7 +51,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} reports a problem.
-          fix: Run `dhow status`, which names the problem and its fix. See docs/procedures.md.
+          fix: Run `dhow status`, which names the problem and its fix. See docs/operate/procedures.md.
 
       # The control node itself reports a problem below 128 MiB.
       - alert: DhowControlNodeDiskLow
@@ -60,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left.
-          fix: Free space on the file system of its data directory. See docs/procedures.md#a-control-nodes-disk-is-full.
+          fix: Free space on the file system of its data directory. See docs/operate/procedures.md#a-control-nodes-disk-is-full.
 
       - alert: DhowSlowDisk
         expr: histogram_quantile(0.99, rate(dhow_store_sync_duration_seconds_bucket[5m])) > 0.5
@@ -68,7 +68,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} takes {{ $value | humanizeDuration }} to sync its log.
-          fix: Stop other writers on that disk, or move the data directory to a faster one. See docs/clusters.md.
+          fix: Stop other writers on that disk, or move the data directory to a faster one. See docs/reference/clusters.md.
 
       - alert: DhowBackupStale
         expr: >-
@@ -78,7 +78,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The last backup of {{ $labels.instance }} to {{ $labels.target }} is {{ $value | humanizeDuration }} old.
-          fix: Run `dhow status` for the error, and `dhow backup FILE` for a backup now. See docs/backup.md#automatic-backups.
+          fix: Run `dhow status` for the error, and `dhow backup FILE` for a backup now. See docs/reference/backup.md#automatic-backups.
 
       # The first backup is due ten minutes after the start.
       - alert: DhowBackupMissing
@@ -87,7 +87,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} has never made a backup to {{ $labels.target }}.
-          fix: Run `dhow status` for the error, and `dhow backup FILE` for a backup now. See docs/backup.md#automatic-backups.
+          fix: Run `dhow status` for the error, and `dhow backup FILE` for a backup now. See docs/reference/backup.md#automatic-backups.
 
       # Certificates are renewed at least four months before they expire, so this means that renewal fails.
       - alert: DhowCertificateExpiring
@@ -98,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          fix: Check that machine's clock, and its log for the reason why renewal fails. See docs/procedures.md#a-clock-is-wrong.
+          fix: Check that machine's clock, and its log for the reason why renewal fails. See docs/operate/procedures.md#a-clock-is-wrong.
 
       - alert: DhowClockSkew
         expr: abs(dhow_clock_offset_seconds) > 30 or abs(dhow_node_clock_offset_seconds) > 30
@@ -106,7 +106,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The clocks of {{ $labels.instance }} and {{ or $labels.member "its control node" }} differ by {{ $value | humanizeDuration }}.
-          fix: Run `dhow status` to find the wrong clock, and repair NTP there. See docs/procedures.md#a-clock-is-wrong.
+          fix: Run `dhow status` to find the wrong clock, and repair NTP there. See docs/operate/procedures.md#a-clock-is-wrong.
 
       # CONNECT is left out: proxied requests, such as the scrape of a node that is down, fail through no fault of the API.
       - alert: DhowAPIErrors
@@ -117,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} fails {{ $value | humanizePercentage }} of API requests.
-          fix: Run `dhow status`, and check the webhooks and APIServices of the failing resources. See docs/webhooks.md.
+          fix: Run `dhow status`, and check the webhooks and APIServices of the failing resources. See docs/reference/webhooks.md.
 
   - name: dhow-nodes
     rules:
@@ -129,14 +129,14 @@ groups:
           summary: Node {{ $labels.instance }} does not respond.
           fix: >-
             Check its agent and network, or remove it with `dhow node remove NAME`. If all nodes are down, check the
-            control nodes and the API address in prometheus.yaml. See docs/clusters.md.
+            control nodes and the API address in prometheus.yaml. See docs/reference/clusters.md.
 
       - alert: DhowPodsEvicted
         expr: increase(kubelet_evictions[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has evicted Pods because of {{ $labels.eviction_signal }}.
-          fix: Run `kubectl get events -A` to find the Pods, then free that resource or change their limits. See docs/resources.md#eviction.
+          fix: Run `kubectl get events -A` to find the Pods, then free that resource or change their limits. See docs/reference/resources.md#eviction.
 
       # By default, eviction begins at 5%.
       - alert: DhowNodeDiskLow
@@ -147,4 +147,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left.
-          fix: Free space on the file system of its data directory, before it evicts Pods. See docs/resources.md#eviction.
+          fix: Free space on the file system of its data directory, before it evicts Pods. See docs/reference/resources.md#eviction.

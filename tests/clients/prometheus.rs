@@ -46,7 +46,7 @@ fn every_alert_passes_its_cases() {
     }
     promtool(&["check", "rules", &format!("{SAMPLE}/alerts.yaml")]);
     promtool(&["test", "rules", &format!("{SAMPLE}/alerts.test.yaml")]);
-    let (cases, manual) = (sample("alerts.test.yaml"), sample("../../docs/metrics.md"));
+    let (cases, manual) = (sample("alerts.test.yaml"), sample("../../docs/reference/metrics.md"));
     for alert in sample("alerts.yaml").lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         assert!(cases.contains(&format!("alertname=\"{alert}\"")), "{alert} has no case");
         assert!(manual.contains(&format!("`{alert}`")), "{alert} is not in the manual");
@@ -223,7 +223,7 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    /// Follows the steps of `docs/metrics.md`, with shorter intervals.
+    /// Follows the steps of `docs/reference/metrics.md`, with shorter intervals.
     fn start(dir: &Path, server: &Server) -> Self {
         for key in ["token", "ca.crt"] {
             let value = eventually(|| {

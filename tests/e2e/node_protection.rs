@@ -85,7 +85,7 @@ fn the_size_of_a_claim_is_enforced_if_its_class_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let server = Member::first(dir.path());
     let _agent = plain_agent(&server, &dir.path().join("device"), "device");
-    let docs = include_str!("../../docs/storage.md");
+    let docs = include_str!("../../docs/reference/storage.md");
     apply(&server, docs.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap());
     let script = "head -c 3000000 /dev/zero > /v/big; echo exit $?; wc -c < /v/big";
     for (class, is_enforced) in [("local-enforced", true), ("local", false)] {

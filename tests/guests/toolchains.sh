@@ -171,7 +171,7 @@ for name in "$@"; do
             npm install --no-audit --no-fund --save-exact --loglevel=error --prefix "$tools/templates" @biomejs/biome@2.6.11
             ;;
         *)
-            echo "unknown tool \`$name\`: docs/contributing/testing.md lists the names" >&2
+            echo "unknown tool \`$name\`: docs/internals/testing.md lists the names" >&2
             exit 2
             ;;
     esac

@@ -18,7 +18,7 @@ use std::process::Command;
 /// The version of the workspace, which this crate shares.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The largest binaries that are packaged, in bytes: 5 to 10 % above the sizes in `docs/benchmarks.md`.
+/// The largest binaries that are packaged, in bytes: 5 to 10 % above the sizes in `docs/reference/benchmarks.md`.
 const BINARY_BYTES_MAX: u64 = 88_000_000;
 const AGENT_BYTES_MAX: u64 = 19_300_000;
 
@@ -93,7 +93,7 @@ fn check_size(binary: &Path, bytes_max: u64) -> anyhow::Result<()> {
     ensure!(
         bytes <= bytes_max,
         "`{}` has {bytes} bytes, and the limit is {bytes_max}\n\
-         hint: docs/contributing/build.md explains how to find what grew; the limit is in xtask/src/dist.rs",
+         hint: docs/internals/build.md explains how to find what grew; the limit is in xtask/src/dist.rs",
         binary.display()
     );
     Ok(())

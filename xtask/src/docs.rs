@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-const REFERENCE: &str = "docs/cli.md";
+const REFERENCE: &str = "docs/reference/cli.md";
 
 /// Writes the reference, or with `check` compares it with the committed one.
 pub fn reference(check: bool) -> anyhow::Result<String> {

@@ -27,7 +27,7 @@ enum Task {
         #[arg(long)]
         record: bool,
     },
-    /// Writes the command-line reference (`docs/cli.md`).
+    /// Writes the command-line reference (`docs/reference/cli.md`).
     Docs {
         /// Writes nothing; fails if the committed reference differs.
         #[arg(long)]

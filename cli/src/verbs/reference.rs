@@ -15,7 +15,7 @@ const COMMON: [&str; 3] = ["kubeconfig", "namespace", "help"];
 /// In which form.
 #[derive(clap::Parser)]
 pub(crate) enum Args {
-    /// Print `docs/cli.md`
+    /// Print `docs/reference/cli.md`
     Markdown,
     /// Write man pages to a directory
     Man {
@@ -113,13 +113,13 @@ mod tests {
 
     #[test]
     fn the_reference_in_docs_is_that_of_this_program() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
         let written = std::fs::read_to_string(path).unwrap_or_default();
         let fresh = markdown(&mut command::complete(Cli::command()));
         let differing = fresh.lines().zip(written.lines()).find(|(fresh, written)| fresh != written);
         assert!(
             fresh == written,
-            "docs/cli.md is out of date: run `cargo xtask docs`; first difference: {differing:?}"
+            "docs/reference/cli.md is out of date: run `cargo xtask docs`; first difference: {differing:?}"
         );
     }
 

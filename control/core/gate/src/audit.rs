@@ -296,7 +296,7 @@ mod tests {
     #[test]
     fn the_documented_policy_logs_no_credentials() {
         use dhow_api::decode::{Media, Validation, decode};
-        let mut blocks = include_str!("../../../../docs/security.md").split("```");
+        let mut blocks = include_str!("../../../../docs/reference/security.md").split("```");
         let yaml = blocks.find(|block| block.contains("kind: Policy")).unwrap().trim_start_matches("yaml");
         let policy = policy(decode(yaml.as_bytes(), Media::Yaml, None, Validation::Strict).unwrap().tree);
         assert!(policy.faults().is_empty());

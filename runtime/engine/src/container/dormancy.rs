@@ -2,7 +2,7 @@
 //!
 //! The record keeps the listeners, so clients connect to a dormant container as to any other. Its [`Waker`] waits in
 //! their queues and spawns a task, which builds templates and server from the packed specification. A request to stop
-//! and a command of `exec` wake it too. See `docs/design/dormant-pods.md`.
+//! and a command of `exec` wake it too. See `docs/internals/dormant-pods.md`.
 
 use std::mem;
 use std::sync::Arc;

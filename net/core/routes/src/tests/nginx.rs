@@ -182,7 +182,7 @@ fn external_authentication_has_a_fixed_server_or_closes_the_route() {
 
 #[test]
 fn the_documentation_has_the_status_of_every_annotation() {
-    let page = include_str!("../../../../../docs/ingress-nginx.md");
+    let page = include_str!("../../../../../docs/reference/ingress-nginx.md");
     let rows = page.split_once("\n## All annotations\n").unwrap().1.lines().filter(|line| line.starts_with("| `"));
     let mut documented = BTreeMap::new();
     for cells in rows.map(|row| row.split(" |").collect::<Vec<_>>()) {
