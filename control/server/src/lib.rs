@@ -5,7 +5,7 @@
 //!
 //! # Layers
 //!
-//! A module imports only modules of lower layers; `tests/server/layers.rs` checks that. Each part
+//! A module imports only modules of lower layers; `xtask/tests/repository/modules.rs` checks that. Each part
 //! keeps its own state, and a handler receives only the part that it needs.
 //!
 //! | layer | module | state | purpose |

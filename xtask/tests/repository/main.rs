@@ -2,5 +2,6 @@
 
 mod features;
 mod layers;
+mod modules;
 mod schema;
 mod threat_model;

@@ -15,7 +15,6 @@ mod feeds;
 mod forms;
 mod gateway_api;
 mod identity;
-mod layers;
 mod members;
 mod metrics_adapter;
 mod node_access;

@@ -1,11 +1,16 @@
-//! Checks that the crate's modules import only from lower layers, so that no import cycle crosses a folder.
+//! Checks that the modules of large crates import only from lower layers, so that no import cycle crosses a folder.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The top-level modules, lowest layer first.
-const LAYERS: &[&[&str]] = &[
+/// The top-level modules of a crate, lowest layer first.
+type Layers = &'static [&'static [&'static str]];
+
+/// The checked crates, by folder.
+const CRATES: &[(&str, Layers)] = &[("control/server", SERVER)];
+
+const SERVER: Layers = &[
     &["clock", "error", "protocol"],
     &["store"],
     &["audit", "pki"],
@@ -20,17 +25,20 @@ const LAYERS: &[&[&str]] = &[
 
 #[test]
 fn modules_import_only_from_lower_layers() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let files = sources(&root);
-    assert!(files.len() > LAYERS.concat().len(), "the sources are in {}", root.display());
     let mut all = Vec::new();
-    for file in files {
-        let module = file.strip_prefix(&root).unwrap().with_extension("");
-        let module = module.to_str().unwrap();
-        if module != "lib" {
-            all.extend(
-                violations(module, &fs::read_to_string(&file).unwrap()).iter().map(|to| format!("{module} -> {to}")),
-            );
+    for (folder, layers) in CRATES {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(folder).join("src");
+        let files = sources(&root);
+        for name in layers.concat() {
+            assert!(files.contains(&root.join(name).with_extension("rs")), "{folder} has no module `{name}`");
+        }
+        for file in files {
+            let module = file.strip_prefix(&root).unwrap().with_extension("");
+            let module = module.to_str().unwrap();
+            if module != "lib" {
+                let found = violations(layers, module, &fs::read_to_string(&file).unwrap());
+                all.extend(found.iter().map(|to| format!("{folder}: {module} -> {to}")));
+            }
         }
     }
     assert!(all.is_empty(), "imports that do not point to a lower layer: {all:#?}");
@@ -51,7 +59,7 @@ fn every_form_of_an_upward_import_is_found() {
         ("store", "mod tests { use super::super::router; }", &["router"]),
     ];
     for (module, source, expected) in cases {
-        assert_eq!(violations(module, source), *expected, "{module}: {source}");
+        assert_eq!(violations(SERVER, module, source), *expected, "{module}: {source}");
     }
 }
 
@@ -61,15 +69,12 @@ fn sources(dir: &Path) -> Vec<PathBuf> {
     files.filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
 }
 
-fn layer_of(name: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| layer.contains(&name))
-}
-
 /// Returns the names at the crate's root that `source` may not import. These include the re-exports of `lib.rs`, which
 /// would hide a layer.
-fn violations(module: &str, source: &str) -> Vec<String> {
+fn violations(layers: Layers, module: &str, source: &str) -> Vec<String> {
+    let layer_of = |name: &str| layers.iter().position(|layer| layer.contains(&name));
     let own = module.split('/').next().unwrap();
-    let layer = layer_of(own).unwrap_or_else(|| panic!("`{own}` is missing from LAYERS"));
+    let layer = layer_of(own).unwrap_or_else(|| panic!("`{own}` is missing from its crate's layers"));
     let code: Vec<&str> = source.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
     let code = code.join("\n");
     let (main, tests) = code.split_once("mod tests {").unwrap_or((&code, ""));
