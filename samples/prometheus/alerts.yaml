@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus reaches no control node.
-          fix: Run `dhow status`. If it works, check Prometheus' address, token and CA. Otherwise see docs/operate/procedures.md#all-control-nodes-are-lost.
+          fix: Run `dhow status`. If it works, check Prometheus' address, token and CA. Otherwise see docs/operate/control-node-failures.md#all-control-nodes-are-lost.
 
       - alert: DhowNoLeader
         expr: dhow_consensus_has_leader == 0
@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Control node {{ $labels.instance }} has no leader and takes no writes.
-          fix: Start or reconnect a majority of the control nodes. If a majority is lost for good, see docs/operate/procedures.md#most-control-nodes-are-lost.
+          fix: Start or reconnect a majority of the control nodes. If a majority is lost for good, see docs/operate/control-node-failures.md#most-control-nodes-are-lost.
 
       - alert: DhowControlNodeDown
         expr: up{job="apiserver"} == 0
@@ -24,7 +24,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} does not respond.
-          fix: Start it again, or replace it with `dhow member add NAME`. See docs/operate/procedures.md#a-control-node-is-down.
+          fix: Start it again, or replace it with `dhow member add NAME`. See docs/operate/control-node-failures.md#a-control-node-is-down.
 
       # Only the leader reports this. Without `instance`, the alert outlasts a change of leader.
       - alert: DhowMemberLost
@@ -33,7 +33,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.member }} does not respond to the leader.
-          fix: Run `dhow status`, and check that node's process, disk and network. See docs/operate/procedures.md#a-control-node-is-down.
+          fix: Run `dhow status`, and check that node's process, disk and network. See docs/operate/control-node-failures.md#a-control-node-is-down.
 
       - alert: DhowMemberLagging
         expr: >-
@@ -51,7 +51,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} reports a problem.
-          fix: Run `dhow status`, which names the problem and its fix. See docs/operate/procedures.md.
+          fix: Run `dhow status`, which names the problem and its fix. See docs/operate/control-node-failures.md.
 
       # The control node itself reports a problem below 128 MiB.
       - alert: DhowControlNodeDiskLow
@@ -60,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left.
-          fix: Free space on the file system of its data directory. See docs/operate/procedures.md#a-control-nodes-disk-is-full.
+          fix: Free space on the file system of its data directory. See docs/operate/control-node-failures.md#a-control-nodes-disk-is-full.
 
       - alert: DhowSlowDisk
         expr: histogram_quantile(0.99, rate(dhow_store_sync_duration_seconds_bucket[5m])) > 0.5
@@ -98,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          fix: Check that machine's clock, and its log for the reason why renewal fails. See docs/operate/procedures.md#a-clock-is-wrong.
+          fix: Check that machine's clock, and its log for the reason why renewal fails. See docs/operate/control-node-failures.md#a-clock-is-wrong.
 
       - alert: DhowClockSkew
         expr: abs(dhow_clock_offset_seconds) > 30 or abs(dhow_node_clock_offset_seconds) > 30
@@ -106,7 +106,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The clocks of {{ $labels.instance }} and {{ or $labels.member "its control node" }} differ by {{ $value | humanizeDuration }}.
-          fix: Run `dhow status` to find the wrong clock, and repair NTP there. See docs/operate/procedures.md#a-clock-is-wrong.
+          fix: Run `dhow status` to find the wrong clock, and repair NTP there. See docs/operate/control-node-failures.md#a-clock-is-wrong.
 
       # CONNECT is left out: proxied requests, such as the scrape of a node that is down, fail through no fault of the API.
       - alert: DhowAPIErrors
