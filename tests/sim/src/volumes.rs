@@ -173,6 +173,8 @@ impl Cluster {
             return Ok(());
         }
         match event {
+            // The driver confirms that a directory still exists when it reports it.
+            Event::Input { node, input, .. } if *input == In::Created && self.nodes[node].data.is_none() => {}
             Event::Input { node, life, input } if self.nodes[node].is_in(life) => self.feed(node, *input)?,
             Event::Wake { node, life } if self.nodes[node].is_in(life) => self.wake(node)?,
             Event::Input { .. } | Event::Wake { .. } => {}

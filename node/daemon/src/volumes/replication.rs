@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use dhow_agent::volumes::{PersistentVolume, size};
+use dhow_agent::volumes::PersistentVolume;
 use dhow_client::Event;
 use dhow_quic::{Fabric, VolumeStream};
 use dhow_replication::Record;
@@ -122,7 +122,7 @@ pub(crate) async fn run(shared: Arc<Shared>, fabric: Fabric, stop: Stop) {
 
 impl Drivers {
     fn observe(&mut self, event: Event<PersistentVolume>) {
-        self.note_use(&event);
+        self.shared.replication.used.send_if_modified(|used| aside::note_use(used, &self.shared.node, &event));
         match event {
             Event::Restarted(list) => {
                 let listed: Vec<_> = list.iter().filter_map(PersistentVolume::replication).collect();
@@ -135,28 +135,6 @@ impl Drivers {
                 volume.replication().and_then(|one| self.handles.get(one.handle)).into_iter().for_each(Handle::orphan);
             }
         }
-    }
-
-    fn note_use(&self, event: &Event<PersistentVolume>) {
-        let node = &self.shared.node;
-        let name = |volume: &PersistentVolume| volume.metadata.name.clone().unwrap_or_default();
-        let handle = |volume: &PersistentVolume| {
-            let record = volume.replication().and_then(|source| Record::parse(source.record).ok());
-            let is_needed = record.is_none_or(|record| record.members.contains(node) || record.restore.is_some());
-            size(volume, node.as_str()).filter(|_| is_needed).map(|(handle, _)| handle)
-        };
-        self.shared.replication.used.send_if_modified(|used| match (event, used) {
-            (Event::Restarted(list), used) => {
-                *used = Some(list.iter().filter_map(|volume| Some((name(volume), handle(volume)?))).collect());
-                true
-            }
-            (Event::Applied(volume), Some(used)) => match handle(volume) {
-                Some(handle) => used.insert(name(volume), handle).is_none(),
-                None => used.remove(&name(volume)).is_some(),
-            },
-            (Event::Deleted(volume), Some(used)) => used.remove(&name(volume)).is_some(),
-            (_, None) => false,
-        });
     }
 
     fn apply(&mut self, volume: &PersistentVolume) {

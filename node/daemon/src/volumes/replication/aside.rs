@@ -6,31 +6,66 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use dhow_agent::volumes::{PersistentVolume, size};
 use dhow_api::meta;
-use dhow_client::{ClientError, PatchType, resource_path};
+use dhow_client::{ClientError, Event, PatchType, resource_path};
+use dhow_replication::Record;
 use dhow_replication::aside::{ANNOTATION, LISTED_MAX, SetAside};
-use dhow_types::Chain;
+use dhow_types::{Chain, NodeName};
 use serde_json::json;
 
 use crate::layout::Layout;
 use crate::shared::Shared;
 
-/// The time for which a directory must be unused before it is listed. A new volume has its directory first, and a
-/// replaced copy is removed soon.
+/// The time for which a directory must be unused before it is listed. A new volume has its directory first.
 const SETTLE: Duration = Duration::from_secs(2);
+/// The time that a replaced copy has to compare itself with the primary and be removed, before it is listed.
+const REMOVAL: Duration = Duration::from_secs(30);
 /// The interval at which a list with entries is checked again: an administrator may remove directories, or the Node.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// The handles of the PersistentVolumes that this node holds, by their names. `None` until the watch has listed them.
-pub(super) type Used = Option<BTreeMap<String, String>>;
+/// The directories of the PersistentVolumes, by the volumes' names. `None` until the watch has listed them.
+pub(super) type Used = Option<BTreeMap<String, Use>>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Use {
+    handle: String,
+    /// The time by which the directory should be gone, if the node is not a member of the volume.
+    until: Option<Instant>,
+}
+
+/// Applies an event of the watch, and returns whether anything has changed.
+pub(super) fn note_use(used: &mut Used, node: &NodeName, event: &Event<PersistentVolume>) -> bool {
+    let name = |volume: &PersistentVolume| volume.metadata.name.clone().unwrap_or_default();
+    let use_of = |volume: &PersistentVolume, known: Option<&BTreeMap<String, Use>>| {
+        let record = volume.replication().and_then(|source| Record::parse(source.record).ok());
+        let is_replaced = record.is_some_and(|record| !record.members.contains(node) && record.restore.is_none());
+        let until = known.and_then(|known| known.get(&name(volume))?.until).unwrap_or_else(|| Instant::now() + REMOVAL);
+        size(volume, node.as_str()).map(|(handle, _)| Use { handle, until: is_replaced.then_some(until) })
+    };
+    match (event, used) {
+        (Event::Restarted(list), used) => {
+            *used = Some(list.iter().filter_map(|it| Some((name(it), use_of(it, used.as_ref())?))).collect());
+            true
+        }
+        (Event::Applied(volume), Some(used)) => match use_of(volume, Some(used)) {
+            Some(new) => used.insert(name(volume), new.clone()) != Some(new),
+            None => used.remove(&name(volume)).is_some(),
+        },
+        (Event::Deleted(volume), Some(used)) => used.remove(&name(volume)).is_some(),
+        (_, None) => false,
+    }
+}
 
 /// Keeps the annotation current. Never returns.
 pub(super) async fn publish(shared: &Arc<Shared>) {
     let mut used = shared.replication.used.subscribe();
     loop {
-        used.mark_unchanged();
+        let began = Instant::now();
+        let due =
+            used.borrow_and_update().iter().flatten().filter_map(|(_, it)| it.until).filter(|at| *at > began).min();
         let before = scan(shared).await;
         tokio::time::sleep(SETTLE).await;
         let mut is_settled = true;
@@ -44,6 +79,7 @@ pub(super) async fn publish(shared: &Arc<Shared>) {
         tokio::select! {
             _ = used.changed() => {}
             () = tokio::time::sleep(AGAIN), if !is_settled => {}
+            () = tokio::time::sleep_until(due.unwrap_or(began).into()), if due.is_some() => {}
         }
     }
 }
@@ -63,8 +99,9 @@ async fn scan(shared: &Arc<Shared>) -> Option<BTreeSet<SetAside>> {
     dhow_tasks::spawn_blocking(move || list(&layout, &used)).await.ok()
 }
 
-fn list(layout: &Layout, used: &BTreeMap<String, String>) -> BTreeSet<SetAside> {
-    let used: BTreeSet<&String> = used.values().collect();
+fn list(layout: &Layout, used: &BTreeMap<String, Use>) -> BTreeSet<SetAside> {
+    let used = used.values().filter(|it| it.until.is_none_or(|until| Instant::now() < until));
+    let used: BTreeSet<&String> = used.map(|it| &it.handle).collect();
     let moved = directories(&layout.set_aside_copies()).filter_map(|name| {
         let (volume, since) = name.rsplit_once('.')?;
         Some(SetAside { volume: volume.to_owned(), since: Some(since.parse().ok()?), name })

@@ -439,7 +439,8 @@ impl Driver {
     fn inspected(&mut self, found: Result<Inspection, CopyError>) -> Option<In> {
         self.is_inspecting = false;
         match (found, self.member.content()) {
-            (Ok(Inspection::Directory), Content::Missing) => Some(In::Created),
+            // The directory may have been set aside since the inspection.
+            (Ok(Inspection::Directory), Content::Missing) if self.context.paths.plain.exists() => Some(In::Created),
             (Ok(Inspection::Missing), content) if content != Content::Missing && self.is_missing() => {
                 self.context.set_fault(Some("its data has disappeared from the disk".to_owned()));
                 Some(In::Degraded(Content::Missing))
