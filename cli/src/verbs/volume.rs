@@ -113,7 +113,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             if !accept_data_loss {
                 bail!("nothing was changed: to promote the copy, repeat the command with --accept-data-loss");
             }
-            target.promote(&node).await?;
+            target.promote(&node, volumes::replication(&volume).map_or(0, |(record, _)| record.epoch)).await?;
             output::line(format!("copy of claim \"{claim}\" on node {node} promoted"));
         }
         Action::Recover { node, copy, snapshot } => {
@@ -198,7 +198,8 @@ impl<'a> Target<'a> {
         }
     }
 
-    async fn promote(&self, node: &NodeName) -> anyhow::Result<()> {
+    /// `epoch` is that of the record before the request.
+    async fn promote(&self, node: &NodeName, epoch: u64) -> anyhow::Result<()> {
         self.annotate(PROMOTE_ANNOTATION, Some(node.as_str())).await?;
         let volume = loop {
             if let Some(volume) = self.handled(PROMOTE_ANNOTATION).await? {
@@ -207,6 +208,8 @@ impl<'a> Target<'a> {
         };
         match volumes::replication(&volume) {
             Some((record, _)) if record.leader() == Some(node) => Ok(()),
+            // The copy has already handed the volume over to the node of its Pod.
+            Some((record, _)) if record.epoch > epoch && record.in_sync.contains(node) => Ok(()),
             _ => bail!("the copy on node `{node}` does not lead: see the claim's conditions and events"),
         }
     }
