@@ -72,7 +72,7 @@ fn manages_a_release(major: u32) {
 }
 
 /// Returns the installed `helm3` or `helm4`, or else `helm` if it has this major version.
-fn find_helm(major: u32) -> Option<String> {
+pub fn find_helm(major: u32) -> Option<String> {
     [tool(&format!("helm{major}")), "helm".to_owned()].into_iter().find(|program| {
         let version = Command::new(program).args(["version", "--short"]).output_in_time();
         version.is_ok_and(|output| text(&output.stdout).starts_with(&format!("v{major}.")))

@@ -13,3 +13,4 @@ mod otlp;
 mod printer;
 mod programs;
 mod prometheus;
+mod start_pages;
