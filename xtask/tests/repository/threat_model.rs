@@ -10,8 +10,8 @@ const TABLES_MIN: usize = 5;
 
 #[test]
 fn each_claim_of_the_threat_model_names_an_existing_test() {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs");
-    let page = std::fs::read_to_string(docs.join("reference/threat-model.md")).unwrap();
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs/reference");
+    let page = std::fs::read_to_string(docs.join("threat-model.md")).unwrap();
     let tables: Vec<&str> = page.split("\n| Cannot |").skip(1).collect();
     assert!(tables.len() >= TABLES_MIN, "docs/reference/threat-model.md has only {} `Cannot` tables", tables.len());
     let mut faults = Vec::new();

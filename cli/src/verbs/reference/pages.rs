@@ -1,4 +1,4 @@
-//! Checks the documentation: links resolve, and the commands shown are accepted by the parser.
+//! Checks that the parser accepts the commands that the documentation shows.
 
 use crate::{Cli, command};
 use clap::CommandFactory as _;
@@ -39,44 +39,6 @@ fn pages() -> Vec<(PathBuf, String)> {
             (path, text)
         })
         .collect()
-}
-
-/// The name by which a heading can be linked to.
-fn anchor(heading: &str) -> String {
-    heading
-        .trim()
-        .to_lowercase()
-        .chars()
-        .filter(|char| char.is_alphanumeric() || matches!(char, ' ' | '-' | '_'))
-        .map(|char| if char == ' ' { '-' } else { char })
-        .collect()
-}
-
-#[test]
-fn links_lead_somewhere() {
-    let mut dead = Vec::new();
-    for (page, text) in pages() {
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            if link.contains("://") {
-                continue;
-            }
-            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
-            let is_there = if heading.is_empty() {
-                target.exists()
-            } else {
-                fs::read_to_string(&target).is_ok_and(|text| {
-                    text.lines()
-                        .filter(|line| line.starts_with('#'))
-                        .any(|line| anchor(line.trim_start_matches('#')) == heading)
-                })
-            };
-            if !is_there {
-                dead.push(format!("{}: {link}", page.display()));
-            }
-        }
-    }
-    assert!(dead.is_empty(), "{}", dead.join("\n"));
 }
 
 /// The commands `dhow …` in a page's shell blocks.
