@@ -85,8 +85,9 @@ fn serve(mut client: &TcpStream, port: u16, script: &Script) -> io::Result<()> {
     }
     let (mut server, mut response) = (TcpStream::connect(("127.0.0.1", port))?, Vec::new());
     write!(server, "{}\r\nconnection: close\r\n\r\n", head.join("\r\n"))?;
-    server.write_all(&body)?;
-    server.read_to_end(&mut response)?;
+    // A server that refuses a request answers before it has read the body, and then resets the connection.
+    let _sent = server.write_all(&body);
+    let _received = server.read_to_end(&mut response);
     match fault {
         Some(Fault::FlipResponse) => *response.last_mut().unwrap() ^= 1,
         Some(Fault::LoseResponse) => response.clear(),
