@@ -60,6 +60,11 @@ impl Reports {
         self.of(&record.primary).is_some_and(|report| report.unreachable.contains(node))
     }
 
+    /// Returns the reason why a member cannot serve a Pod.
+    pub fn obstacle(&self, record: &Record, node: &NodeName) -> Option<&str> {
+        self.fault(node).or_else(|| self.is_unreachable(record, node).then_some("the primary cannot reach it"))
+    }
+
     /// Returns the members that have newer data than a restored record knows of.
     pub fn diverged(&self) -> impl Iterator<Item = &NodeName> {
         self.0.iter().filter(|(_, report)| report.fault.as_deref() == Some(DIVERGED)).map(|(node, _)| node)

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 pub(super) struct Copies {
     /// The only node on which the volume can be used now, and the reason that other nodes give.
     pub(super) only: Option<(NodeName, &'static str)>,
-    /// The nodes whose copy has failed.
+    /// The nodes whose copy has failed or is unreachable.
     pub(super) failed: BTreeSet<NodeName>,
     /// The nodes that need no room for a new copy.
     pub(super) members: BTreeSet<NodeName>,
@@ -31,7 +31,7 @@ pub(super) struct Copies {
 
 impl Copies {
     pub(super) fn of(cache: &Cache, assumed: &Assumed, pod: &Pod, claim: &Claim, volume: &Volume) -> Option<Self> {
-        let Record { primary, members, in_sync, successor, .. } = volume.record.as_ref()?;
+        let record @ Record { primary, members, in_sync, successor, .. } = volume.record.as_ref()?;
         let is_ready = |name: &NodeName| {
             cache.named::<Node>(name.as_str()).is_some_and(|node| node.ready == Some(ConditionStatus::True))
         };
@@ -59,7 +59,7 @@ impl Copies {
             only,
             failed: members
                 .iter()
-                .filter(|node| *node != primary && volume.reports.fault(node).is_some())
+                .filter(|node| *node != primary && volume.reports.obstacle(record, node).is_some())
                 .cloned()
                 .collect(),
             members: members.clone(),

@@ -29,6 +29,19 @@ fn a_copy_that_the_primary_cannot_reach_is_not_rebuilding_and_is_replaced() {
 }
 
 #[test]
+fn a_pod_leaves_a_ready_node_that_its_new_primary_cannot_reach() {
+    let mut world = running(54, &json!({}));
+    cordon(&mut world, "c");
+    let record = record_of(&volume(&world, "data")).unwrap().fail_over(&NodeName::new("b")).unwrap();
+    let record = Record { in_sync: [NodeName::new("b")].into(), ..record };
+    annotate(&mut world, "data", RECORD_ANNOTATION, &record.to_json());
+    annotate(&mut world, "data", REPORTS_ANNOTATION, r#"{"b": {"unreachable": ["a"]}}"#);
+    world.pass(5_000);
+    world.settle();
+    assert_eq!(state(&world, "data"), "a? b* | b | Degraded");
+}
+
+#[test]
 fn a_primary_with_a_fault_is_named_when_no_copy_can_take_over() {
     let mut world = running(52, &json!({}));
     lose(&mut world, "b");

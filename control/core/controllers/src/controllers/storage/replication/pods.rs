@@ -39,7 +39,9 @@ pub(super) fn end(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
             }
         } else if is_active && must_move && pod.controller.is_some() {
             evict(user, plan);
-        } else if let Some(fault) = survey.fault(node).filter(|_| is_active && node != leader)
+        } else if is_active
+            && node != leader
+            && let Some(fault) = survey.fault(node).or_else(|| volume.reports.obstacle(record, node))
             && survey::pin(ctx, user).is_none()
         {
             let message = format!("The copy of volume {} on node {node} has failed: {fault}", volume.name());

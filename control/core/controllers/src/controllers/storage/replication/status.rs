@@ -160,7 +160,7 @@ fn moving(survey: &Survey<'_>) -> Option<Verdict> {
     if let Some(why) = copy_obstacle(survey).filter(|_| !record.in_sync.contains(to)) {
         return blocked(format!("The volume cannot be copied to node {to}: {why}."));
     }
-    if record.members.contains(to) && !is_running(survey, to) {
+    if record.members.contains(to) && !is_running(survey, to) || survey.volume.reports.is_unreachable(record, to) {
         return blocked(format!("The volume cannot be copied to node {to}: the node is unreachable."));
     }
     let holder = survey.users.iter().find(|user| *user.node == record.primary);
