@@ -43,7 +43,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.member }} is {{ $value }} log entries behind the leader.
-          fix: Check its disk and its link to the leader; `dhow member list` shows the lag. See docs/reference/clusters.md.
+          fix: Check its disk and its link to the leader; `dhow member list` shows the lag. See docs/operate/high-availability.md.
 
       - alert: DhowControlNodeProblem
         expr: dhow_control_node_problems > 0
@@ -51,7 +51,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} reports a problem.
-          fix: Run `dhow status`, which names the problem and its fix. See docs/operate/control-node-failures.md.
+          fix: Run `dhow status`, which names the problem and its fix. See docs/operate/troubleshooting.md.
 
       # The control node itself reports a problem below 128 MiB.
       - alert: DhowControlNodeDiskLow
@@ -68,7 +68,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Control node {{ $labels.instance }} takes {{ $value | humanizeDuration }} to sync its log.
-          fix: Stop other writers on that disk, or move the data directory to a faster one. See docs/reference/clusters.md.
+          fix: Stop other writers on that disk, or move the data directory to a faster one. See docs/operate/high-availability.md.
 
       - alert: DhowBackupStale
         expr: >-
@@ -98,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          fix: Check that machine's clock, and its log for the reason why renewal fails. See docs/operate/control-node-failures.md#a-clock-is-wrong.
+          fix: Check that machine's clock, and its log for the reason why renewal fails. See docs/operate/troubleshooting.md#a-clock-is-wrong.
 
       - alert: DhowClockSkew
         expr: abs(dhow_clock_offset_seconds) > 30 or abs(dhow_node_clock_offset_seconds) > 30
@@ -106,7 +106,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The clocks of {{ $labels.instance }} and {{ or $labels.member "its control node" }} differ by {{ $value | humanizeDuration }}.
-          fix: Run `dhow status` to find the wrong clock, and repair NTP there. See docs/operate/control-node-failures.md#a-clock-is-wrong.
+          fix: Run `dhow status` to find the wrong clock, and repair NTP there. See docs/operate/troubleshooting.md#a-clock-is-wrong.
 
       # CONNECT is left out: proxied requests, such as the scrape of a node that is down, fail through no fault of the API.
       - alert: DhowAPIErrors
@@ -129,7 +129,7 @@ groups:
           summary: Node {{ $labels.instance }} does not respond.
           fix: >-
             Check its agent and network, or remove it with `dhow node remove NAME`. If all nodes are down, check the
-            control nodes and the API address in prometheus.yaml. See docs/reference/clusters.md.
+            control nodes and the API address in prometheus.yaml. See docs/operate/troubleshooting.md.
 
       - alert: DhowPodsEvicted
         expr: increase(kubelet_evictions[15m]) > 0

@@ -1,5 +1,5 @@
 # Scrapes a cluster from outside. Replace 192.168.1.10:6443, in two places, with the address of the API, and put the
-# files `token` and `ca.crt` next to this one. See docs/reference/metrics.md.
+# files `token` and `ca.crt` next to this one. See docs/operate/monitoring.md.
 global:
   scrape_interval: 30s
   evaluation_interval: 30s

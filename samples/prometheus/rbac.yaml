@@ -1,4 +1,4 @@
-# The identity of a Prometheus outside the cluster. docs/reference/metrics.md shows how to get its token.
+# The identity of a Prometheus outside the cluster. docs/operate/monitoring.md shows how to get its token.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: prometheus, namespace: kube-system}

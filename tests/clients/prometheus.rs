@@ -223,7 +223,7 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    /// Follows the steps of `docs/reference/metrics.md`, with shorter intervals.
+    /// Follows the steps of `docs/operate/monitoring.md`, with shorter intervals.
     fn start(dir: &Path, server: &Server) -> Self {
         for key in ["token", "ca.crt"] {
             let value = eventually(|| {

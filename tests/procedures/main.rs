@@ -1,4 +1,4 @@
-//! Runs the procedures of `docs/operate/control-node-failures.md` with real processes on loopback addresses.
+//! Runs the recovery procedures of `docs/operate` with real processes on loopback addresses.
 #![allow(missing_docs, unreachable_pub, clippy::unwrap_used)]
 
 mod addresses;

@@ -60,7 +60,7 @@ impl Seaweed {
         self.ports[0][0]
     }
 
-    /// Sends a signed request for a key in the bucket, as `docs/operate/control-node-failures.md` does.
+    /// Sends a signed request for a key in the bucket, as `docs/operate/restore.md` does.
     pub fn curl(&self, key: &str, args: &[&str]) -> Result<String, String> {
         let mut command = Command::new("curl");
         command.args(["--disable", "--noproxy", "*", "--silent", "--show-error", "--fail"]);
