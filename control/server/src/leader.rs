@@ -5,9 +5,6 @@ mod alarms;
 pub(crate) mod bootstrap;
 mod conditions;
 mod definitions;
-mod gateway_api;
-mod site_api;
-mod snapshot_api;
 
 use crate::access::Access;
 use crate::admission::Admission;

@@ -5,7 +5,7 @@
 use crate::access::token_keys;
 use crate::aggregation;
 use crate::clock::now;
-use crate::leader::{Leader, definitions, gateway_api, site_api, snapshot_api};
+use crate::leader::{Leader, definitions};
 use crate::membership::encryption;
 use crate::membership::member::Member;
 use dhow_api::kinds::{ENDPOINT_SLICE, Kinds, system_priority_classes};
@@ -293,10 +293,7 @@ async fn define_kinds(leader: Arc<Leader>) -> Result<(), ApiError> {
         let apply = plan::Apply { config: &tree, manager: definitions::MANAGER, force: true, of: plan::Part::Main };
         leader.admission.write(kind, false, |ctx| plan::apply(ctx, kind, name, apply)).await.map(drop)
     };
-    let gateways = definitions::install(&leader, kind, &gateway_api::DEFINITIONS);
-    let snapshots = definitions::install(&leader, kind, &snapshot_api::DEFINITIONS);
-    let sites = definitions::install(&leader, kind, &[site_api::Definition]);
-    try_join!(gateways, snapshots, sites, define(dhow_controllers::spin_app_definition())).map(drop)
+    try_join!(definitions::install(&leader, kind), define(dhow_controllers::spin_app_definition())).map(drop)
 }
 
 /// The class of Ingresses that nodes serve, and of those that name none. Deleted, it comes back with the next leader.
