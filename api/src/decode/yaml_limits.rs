@@ -3,6 +3,9 @@
 //! `serde_yaml` loads a whole document before it checks the depth, and each token costs time in proportion to the
 //! number of open brackets. This module runs the same scanner first and stops it at the limits. Counting brackets in
 //! the text would not work, because only a scanner knows which of them are inside strings and comments.
+//!
+//! The CLI's `saphyr-parser` could enforce the limits without `unsafe`, but it follows YAML 1.2 and refuses documents
+//! that the API accepts: a quoted string or a `[…]` list that continues without indentation, `"x"#comment`, and `[-]`.
 
 use std::marker::PhantomData;
 use std::mem::MaybeUninit;

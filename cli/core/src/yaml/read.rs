@@ -2,6 +2,9 @@
 //! keys are always strings.
 //!
 //! `cases.jsonl` records the output of `sigs.k8s.io/yaml`, the parser that `kubectl` uses, for the same inputs.
+//!
+//! `serde_yaml`, which the server uses, cannot replace this parser. It does not report whether a scalar was quoted, and
+//! it refuses documents that the CLI accepts, such as `{key:}`, `[::1]` and anchors with dots.
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 use serde_json::{Map, Number, Value as Tree};
