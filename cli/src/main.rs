@@ -85,6 +85,9 @@ fn main() -> ExitCode {
     let parsed = parsed.and_then(|matches| Cli::from_arg_matches(&matches));
     let cli = parsed.unwrap_or_else(|err| command::with_advice(err).exit());
     init_logging();
+    if let Some(commit) = option_env!("DHOW_BUILD_COMMIT") {
+        dhow_metrics::process::set_commit(commit);
+    }
     // A node holds a log file per container: the usual soft limit of 1,024 files would be its capacity.
     if let Err(err) = rlimit::increase_nofile_limit(u64::MAX) {
         tracing::warn!(%err, "raising the open file limit failed");

@@ -161,6 +161,9 @@ fn ports_are_forwarded_and_deployments_changed_in_kubectls_words() {
         assert!(err.contains(says), "{err}");
     }
     assert!(cluster.dhow(&["version"]).contains("Server: v1.36"));
+    assert!(
+        cluster.dhow(&["get", "nodes", "-o", "yaml"]).contains(concat!("dhow.dev/build: ", env!("CARGO_PKG_VERSION")))
+    );
     assert_eq!(cluster.dhow(&["delete", target, "--no-wait"]), "deployment.apps \"hello-http\" deleted\n");
 }
 

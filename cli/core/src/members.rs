@@ -4,9 +4,13 @@ use dhow_api::table::human_duration;
 use dhow_types::Time;
 use serde_json::Value as Tree;
 
-/// One row a member: name, API address, role, how many entries it is behind, its version or that nobody reaches it.
+/// Returns a row for each member: its name, API address, role and lag, then its version and commit or its fault.
 pub fn member_rows(answer: &Tree) -> Vec<Vec<String>> {
-    list(&answer["members"]).iter().map(|member| row(member, text(&member["version"]))).collect()
+    let rows = list(&answer["members"]).iter().map(|member| {
+        let commit = member["commit"].as_str().map(|commit| format!(" commit {commit}")).unwrap_or_default();
+        row(member, text(&member["version"]) + &commit)
+    });
+    rows.collect()
 }
 
 /// The cluster's state: a line with the leader's API address first, then one a fact, then one a member.
@@ -123,7 +127,7 @@ mod tests {
                  "version": "0.1.0", "databaseBytes": 3 << 20, "logBytes": 1536},
                 {"id": 2, "name": "b", "address": "https://10.0.0.2:6443", "role": "voter", "reachable": false, "lag": 17},
                 {"id": 3, "name": "w", "address": "https://10.0.0.3:6443", "role": "witness", "reachable": true, "lag": 0,
-                 "version": "0.1.0", "logBytes": 10},
+                 "version": "0.4.0", "commit": "1a2b", "logBytes": 10},
             ],
             "lastBackup": {"time": "2026-05-01T10:00:00Z", "file": "/b/1.dhow", "bytes": 2048},
         })
@@ -136,7 +140,7 @@ mod tests {
             [
                 ["a", "https://10.0.0.1:6443", "leader", "lag 0", "0.1.0"],
                 ["b", "https://10.0.0.2:6443", "voter", "lag 17", "unreachable"],
-                ["w", "https://10.0.0.3:6443", "witness", "lag 0", "0.1.0"],
+                ["w", "https://10.0.0.3:6443", "witness", "lag 0", "0.4.0 commit 1a2b"],
             ]
         );
     }

@@ -20,18 +20,25 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let own = env!("CARGO_PKG_VERSION");
+    let commit = dhow_metrics::process::commit().unwrap_or_default();
     if !args.json {
-        output::line(format!("Client: dhow {own} (Kubernetes API {API})"));
+        output::line(format!("Client: dhow {own} (Kubernetes API {API}){}", suffix(commit)));
     }
     let server = if args.client { None } else { Some(global.session()?.client.get("/version").await?) };
     if args.json {
-        let mut versions = json!({"clientVersion": {"version": own, "kubernetes": API}});
+        let mut versions = json!({"clientVersion": {"version": own, "kubernetes": API, "gitCommit": commit}});
         if let Some(server) = server {
             versions["serverVersion"] = server;
         }
         output::line(versions.to_string());
     } else if let Some(server) = server {
-        output::line(format!("Server: {}", server["gitVersion"].as_str().unwrap_or("unknown")));
+        let version = server["gitVersion"].as_str().unwrap_or("unknown");
+        output::line(format!("Server: {version}{}", suffix(server["gitCommit"].as_str().unwrap_or_default())));
     }
     Ok(())
+}
+
+/// Formats a commit for the end of a line, where it moves no field that scripts read.
+fn suffix(commit: &str) -> String {
+    if commit.is_empty() { String::new() } else { format!(" commit {commit}") }
 }

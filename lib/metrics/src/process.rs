@@ -1,9 +1,29 @@
-//! The metrics that every process of Dhow has.
+//! The version and the metrics that every process of Dhow has.
 
 use crate::{Page, plain};
+use std::sync::OnceLock;
 
 /// The version that nodes and control nodes report: the Kubernetes API's, with Dhow's own as build metadata.
 pub const VERSION: &str = concat!("v1.36.0+dhow.", env!("CARGO_PKG_VERSION"));
+
+static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// Records the commit of this program; only the first call counts. The binary passes it at run time, so that a new
+/// commit recompiles no library.
+pub fn set_commit(commit: &'static str) {
+    COMMIT.get_or_init(|| commit);
+}
+
+/// Returns the abbreviated commit that this program was built from, if it is known.
+pub fn commit() -> Option<&'static str> {
+    COMMIT.get().copied()
+}
+
+/// Returns Dhow's version, with the commit as build metadata if it is known: `0.4.0+1a2b3c4d5e6f`.
+pub fn build() -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    commit().map_or_else(|| version.to_owned(), |commit| format!("{version}+{commit}"))
+}
 
 /// The resident memory of this process.
 pub fn resident_bytes() -> u64 {
@@ -28,6 +48,13 @@ pub fn add_to(page: &mut Page) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_build_includes_a_known_commit() {
+        assert_eq!(build(), env!("CARGO_PKG_VERSION"));
+        set_commit("1a2b");
+        assert_eq!(build(), concat!(env!("CARGO_PKG_VERSION"), "+1a2b"));
+    }
 
     #[test]
     fn this_process_uses_something() {

@@ -151,7 +151,8 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
     }
     let version = request.settings.version.clone();
     let names = if witness { request.names.clone() } else { Vec::new() };
-    let take_in = |id| Member { witness, version, names, key_id: Some(key), ..Member::new(id, name, address) };
+    let take_in =
+        |id| Member { witness, version, commit: None, names, key_id: Some(key), ..Member::new(id, name, address) };
     let member = record(membership, take_in, former.as_ref(), token).await?;
     let certificate = membership
         .certs

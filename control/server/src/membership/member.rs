@@ -71,9 +71,12 @@ pub(crate) struct Member {
     /// It votes and holds the tail of the log, but no objects.
     #[serde(default)]
     pub(crate) witness: bool,
-    /// Which version of the program it runs.
+    /// The version that it runs. A witness cannot update its record, which keeps the version that it joined with.
     #[serde(default)]
     pub(crate) version: String,
+    /// The commit of its build, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) commit: Option<String>,
     /// The additional names of its API server. The others put them into a witness's certificate, and keep them out of
     /// those of nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -90,7 +93,8 @@ impl Member {
     /// A member that stores objects and runs this version.
     pub(crate) fn new(id: u64, name: &str, address: SocketAddr) -> Member {
         let (name, version) = (name.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
-        Member { id, name, address, witness: false, version, names: Vec::new(), host: None, key_id: None }
+        let commit = dhow_metrics::process::commit().map(str::to_owned);
+        Member { id, name, address, witness: false, version, commit, names: Vec::new(), host: None, key_id: None }
     }
 
     /// `https://ip:port`

@@ -57,7 +57,7 @@ pub(crate) fn problems(membership: &Membership, status: Option<&Status>) -> Vec<
 pub(crate) async fn about_self(membership: &Membership) -> Tree {
     let mut about = json!({
         "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),
-        "lastBackup": (membership.backups)().last,
+        "commit": membership.member.commit, "lastBackup": (membership.backups)().last,
     });
     let ca = membership.certs.ca();
     if ca.has_issued(&membership.certs.identity()) && !witness::has_outdated_admin(membership) {
@@ -79,8 +79,8 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
     let leader = status.leader;
     let progress_of = |member: &Member| status.progress.iter().find(|progress| progress.member == member.id);
     let is_active = |member: &Member| progress_of(member).is_some_and(|progress| progress.active);
-    // A member that consensus does not hear may still be able to say why.
-    let asked = |member: &Member| whole || !is_active(member);
+    // A member that consensus does not hear may still be able to say why. The record of a witness misses its upgrades.
+    let asked = |member: &Member| whole || member.witness || !is_active(member);
     let told = join_all(
         members.iter().map(async |member| if asked(member) { ask(membership, member).await } else { Tree::Null }),
     )
@@ -103,7 +103,8 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
             "role": role_of(member, status),
             "reachable": reachable,
             "lag": lag,
-            "version": member.version,
+            "version": about["version"].as_str().unwrap_or(&member.version),
+            "commit": if about.is_null() { member.commit.as_deref() } else { about["commit"].as_str() },
             "problems": if about.is_null() { clock_problem(membership, member) } else { about["problems"].clone() },
         });
         if whole {

@@ -186,7 +186,7 @@ fn version() -> Tree {
         "minCompatibilityMajor": "1",
         "minCompatibilityMinor": "35",
         "gitVersion": dhow_metrics::process::VERSION,
-        "gitCommit": "",
+        "gitCommit": dhow_metrics::process::commit().unwrap_or_default(),
         "gitTreeState": "clean",
         "buildDate": "1970-01-01T00:00:00Z",
         "goVersion": "none",

@@ -242,6 +242,7 @@ async fn a_lost_members_place_is_for_a_token_of_its_name() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_keeps_two_going_and_shows_no_objects() {
+    dhow_metrics::process::set_commit("1a2b");
     let dirs: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let first = Server::start(config(dirs[0].path(), "m1", anywhere())).await.unwrap();
     let second = join(&first, dirs[1].path(), "m2", false).await.unwrap();
@@ -251,6 +252,8 @@ async fn a_witness_keeps_two_going_and_shows_no_objects() {
     trio.until(0, "all vote", both_vote).await;
     let list = trio.until(2, "the witness tells of all", both_vote).await;
     assert_eq!(list["members"][2]["role"], "witness", "{list}");
+    trio.until(0, "all report their commit", |list| (0..3).all(|at| list["members"][at]["commit"] == "1a2b")).await;
+    assert_eq!(admin(trio.server(0)).get("/version").await.unwrap()["gitCommit"], "1a2b");
     let refused = admin(trio.server(2)).get(CONFIG_MAPS).await.unwrap_err();
     assert!(
         refused.is(503) && refused.to_string().contains("is a witness and stores no objects: use https://"),

@@ -220,6 +220,7 @@ impl Registration {
         let mut annotations =
             json!({"dhow.dev/quic-address": self.quic.borrow().to_string(), KEY_ANNOTATION: self.key});
         annotations[features::FEATURES_ANNOTATION] = json!(self.volume_features);
+        annotations["dhow.dev/build"] = dhow_metrics::process::build().into();
         for (name, ports) in &*self.host_ports.borrow() {
             annotations[*name] = json!(ports);
         }
