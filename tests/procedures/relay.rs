@@ -60,11 +60,17 @@ impl Drop for Relay {
     }
 }
 
+/// Returns the lines before a body, and the length of that body.
+fn read_head(input: &mut BufReader<&TcpStream>) -> (Vec<String>, Option<usize>) {
+    let head: Vec<_> = input.lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let length = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+    (head, length)
+}
+
 fn serve(mut client: &TcpStream, port: u16, script: &Script) -> io::Result<()> {
     let mut input = BufReader::new(client);
-    let head: Vec<_> = input.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let (head, length) = read_head(&mut input);
     let Some(first) = head.first() else { return Ok(()) };
-    let length = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     input.read_exact(&mut body)?;
     let fault = {
@@ -83,11 +89,15 @@ fn serve(mut client: &TcpStream, port: u16, script: &Script) -> io::Result<()> {
         }
         _ => {}
     }
-    let (mut server, mut response) = (TcpStream::connect(("127.0.0.1", port))?, Vec::new());
+    let mut server = TcpStream::connect(("127.0.0.1", port))?;
     write!(server, "{}\r\nconnection: close\r\n\r\n", head.join("\r\n"))?;
-    // A server that refuses a request answers before it has read the body, and then resets the connection.
+    // SeaweedFS refuses a request before it has read the body. Then it resets the connection, or keeps it open.
     let _sent = server.write_all(&body);
-    let _received = server.read_to_end(&mut response);
+    let mut output = BufReader::new(&server);
+    let (answer, length) = read_head(&mut output);
+    let length = if first.starts_with("HEAD") { 0 } else { length.unwrap_or(usize::MAX) };
+    let mut response = format!("{}\r\n\r\n", answer.join("\r\n")).into_bytes();
+    output.take(length as u64).read_to_end(&mut response)?;
     match fault {
         Some(Fault::FlipResponse) => *response.last_mut().unwrap() ^= 1,
         Some(Fault::LoseResponse) => response.clear(),
