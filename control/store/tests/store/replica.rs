@@ -540,7 +540,7 @@ async fn a_flipped_byte_in_the_object_database_is_never_served() {
             Err(OpenError::Damaged { .. } | OpenError::Newer { .. }) => refused += 1,
             Err(error) => panic!("{error}"),
         }
-        fs::remove_dir_all(&target).unwrap();
+        // The copy stays: a load that timed out may still create files in it.
     }
     assert!(refused > 0, "no flipped byte was in use");
 }
