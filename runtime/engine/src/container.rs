@@ -103,8 +103,6 @@ pub(crate) struct Shared {
     commands: AtomicU32,
     cpu: Arc<Cpu>,
     accounts: Accounts,
-    /// Threads of its own, while it runs.
-    aside: Mutex<Option<Arc<FileThreads>>>,
     requests: Requests,
     /// Where the lines of a logged container go.
     log: Option<Arc<LogPipe>>,
@@ -445,12 +443,12 @@ pub(crate) fn start(
     let (cpu, accounts) = match within {
         Some(Container { shared }) => (shared.cpu.clone(), shared.accounts.clone()),
         None => {
-            let handle = aside.as_ref().ok().and_then(Option::as_ref).map(|aside| aside.handle().clone());
+            let file_threads = aside.as_ref().ok().and_then(Option::as_ref).map(Arc::downgrade);
             let pod = engine.pods().open(&spec.pod_uid, spec.pod_limits);
             let memory = pod.as_ref().map(|pod| pod.memory.clone());
             let files = FileAccount::new(engine.quotas(), &spec.size_limits).with_volumes(engine.volumes().clone());
             let accounts = Accounts::new(engine.memory(), memory_terms(&spec.bounds), memory, files);
-            (Cpu::new((spec.bounds.cpu_request_m, spec.bounds.cpu_limit_m), pod, handle), accounts)
+            (Cpu::new((spec.bounds.cpu_request_m, spec.bounds.cpu_limit_m), pod, file_threads), accounts)
         }
     };
     let (ports, serving, core_dump) = (spec.http_ports.clone(), spec.http, spec.core_dump.clone());
@@ -477,7 +475,6 @@ pub(crate) fn start(
         commands: AtomicU32::new(0),
         cpu,
         accounts,
-        aside: Mutex::new(aside.clone().ok().flatten()),
         requests: Requests::default(),
         log: match &sink {
             Sink::Log { pipe, .. } => Some(pipe.clone()),
@@ -533,9 +530,9 @@ fn aside(
         return Ok(None);
     }
     match within {
-        Some(Container { shared }) if !spec.foreign_files => Ok(shared.aside.lock().clone()),
+        Some(Container { shared }) if !spec.foreign_files => Ok(shared.cpu.file_threads()),
         Some(Container { shared }) => {
-            let aside = shared.aside.lock().clone();
+            let aside = shared.cpu.file_threads();
             aside.map(Some).ok_or_else(|| "the container has exited".to_owned())
         }
         None => {
@@ -640,7 +637,6 @@ impl Drop for EndGuard {
     fn drop(&mut self) {
         let message = "the node stopped running the container".to_owned();
         self.shared.end(End { code: CODE_KILLED, reason: ExitReason::Killed, message });
-        self.shared.aside.lock().take();
         self.engine.unregister(self.id);
     }
 }

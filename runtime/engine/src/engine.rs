@@ -15,7 +15,7 @@ use dhow_switch::PodNet;
 use dhow_volume::Volumes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::runtime::{Handle, Runtime};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::compile::cache::Cache;
@@ -34,6 +34,7 @@ use crate::cpu::priority::request_short_slices;
 use crate::cpu::ticker::Ticker;
 use crate::host_file_threads::FileThreadsByDirectory;
 use crate::io::logs::LogWriter;
+use crate::owned_runtime::OwnedRuntime;
 use crate::serve::connection_timeouts::begin_turn;
 use crate::serve::instance_slots::InstanceSlots;
 
@@ -150,8 +151,7 @@ struct Inner {
     ticker: Arc<Ticker>,
     lane: Arc<Lane>,
     logs: LogWriter,
-    handle: Handle,
-    runtime: Mutex<Option<Runtime>>,
+    runtime: Arc<OwnedRuntime>,
 }
 
 /// The containers that have not ended, by their ids.
@@ -197,6 +197,7 @@ impl Engine {
             .enable_all()
             .build()
             .map_err(failed)?;
+        let runtime = Arc::new(OwnedRuntime::new(runtime));
         let engine = Engine {
             inner: Arc::new(Inner {
                 loader: Loader::new(cache, runtime.handle().clone()),
@@ -217,10 +218,9 @@ impl Engine {
                 interfaces,
                 spans,
                 ticker,
-                lane: Lane::start(workers, runtime.handle()).map_err(failed)?,
+                lane: Lane::start(workers, &runtime).map_err(failed)?,
                 logs: LogWriter::start().map_err(failed)?,
-                handle: runtime.handle().clone(),
-                runtime: Mutex::new(Some(runtime)),
+                runtime,
             }),
         };
         engine.runtime().spawn(keep_balance(Arc::downgrade(&engine.inner), engine.ticker().clone()));
@@ -285,7 +285,7 @@ impl Engine {
         let command = container::start(self, (program, spec), Vec::new(), io, net, Some(within));
         let (within, ends) = (within.clone(), command.clone());
         // It ends with the command.
-        self.inner.handle.spawn(async move {
+        self.runtime().spawn(async move {
             tokio::select! {
                 _exit = within.wait() => ends.kill(),
                 _exit = ends.wait() => {}
@@ -351,7 +351,7 @@ impl Engine {
     }
 
     pub(crate) fn runtime(&self) -> &Handle {
-        &self.inner.handle
+        self.inner.runtime.handle()
     }
 
     pub(crate) fn api_access(&self) -> Option<&Arc<dyn ApiAccess>> {
@@ -420,10 +420,6 @@ impl Drop for Inner {
         self.loader.cancel_optimization();
         self.ticker.stop();
         self.lane.stop();
-        if let Some(runtime) = self.runtime.lock().take() {
-            // The last handle may be dropped by a task, where waiting for threads is not allowed.
-            runtime.shutdown_background();
-        }
     }
 }
 
@@ -440,7 +436,7 @@ async fn keep_balance(engine: Weak<Inner>, ticker: Arc<Ticker>) {
             let accounts = containers.awake.values().filter(|cpu| seen.insert(Arc::as_ptr(cpu)));
             accounts.cloned().collect()
         };
-        balance.look(&engine.handle.metrics(), &engine.lane, containers);
+        balance.look(&engine.runtime.handle().metrics(), &engine.lane, containers);
     }
 }
 

@@ -11,9 +11,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Handle};
 
 use crate::cpu::priority::request_short_slices;
+use crate::owned_runtime::OwnedRuntime;
 
 /// Threads for the file operations of one start of such a container; more operations wait for these.
 const THREADS_MAX: usize = 8;
@@ -37,8 +38,7 @@ struct Threads {
 
 /// The threads of one start of a container. Dropped, they end as soon as they can.
 pub(crate) struct FileThreads {
-    /// Nothing once it is on its way out.
-    runtime: Option<Runtime>,
+    runtime: OwnedRuntime,
     threads: Weak<Threads>,
 }
 
@@ -76,14 +76,14 @@ impl FileThreadsByDirectory {
             .build()
             .map_err(|error| format!("cannot start threads for the directories that the Pod mounts: {error}"))?;
         all.push((dirs, threads.clone()));
-        Ok(FileThreads { runtime: Some(runtime), threads })
+        Ok(FileThreads { runtime: OwnedRuntime::new(runtime), threads })
     }
 }
 
 impl FileThreads {
-    /// What finds itself in this runtime has its blocking operations done here.
+    /// Returns the runtime to enter. Keep `self` alive while polling anything that was created in it.
     pub(crate) fn handle(&self) -> &Handle {
-        self.runtime.as_ref().expect("the value is present until drop").handle()
+        self.runtime.handle()
     }
 }
 
@@ -91,9 +91,6 @@ impl Drop for FileThreads {
     fn drop(&mut self) {
         if let Some(threads) = self.threads.upgrade() {
             threads.are_left.store(true, Ordering::Relaxed);
-        }
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
         }
     }
 }

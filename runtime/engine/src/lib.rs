@@ -18,6 +18,7 @@
 //!   CPU requests. A guest that spins, floods its log or traps delays other guests by one tick, once, and does not
 //!   delay the rest of the node.
 //! * A hung file operation blocks only its own container, and does not prevent it from exiting (`host_file_threads`).
+//! * A runtime outlives every poll of a guest that may hold its timers (`owned_runtime`).
 //! * Every container ends with exactly one [`Exit`](dhow_runtime_contract::Exit), whatever happens to it.
 //! * Code is loaded only from files that this node wrote, with output from its own compiler or from a trusted control
 //!   node (`remote_compiler`). Without the `compiler` feature only the latter is possible.
@@ -30,6 +31,7 @@ mod cpu;
 mod engine;
 mod host_file_threads;
 mod io;
+mod owned_runtime;
 mod serve;
 mod trap;
 mod triggers;

@@ -50,6 +50,7 @@ use crate::cpu::lane::Lane;
 use crate::cpu::meter::Metered;
 use crate::cpu::ticker::Ticker;
 use crate::engine::Engine;
+use crate::host_file_threads::FileThreads;
 use crate::io::output::Sink;
 use client_requests::OpenRequest;
 use clients::{Guests, InlineHandler};
@@ -333,6 +334,8 @@ struct Server {
     lane: Arc<Lane>,
     /// Places for streams of HTTP/2.
     streams: Arc<Semaphore>,
+    /// Connections poll the response bodies that guests pass on, and those hold timers of this runtime.
+    _file_threads: Option<Arc<FileThreads>>,
 }
 
 /// Programs that share a container.
@@ -359,6 +362,7 @@ impl Server {
             ticker: engine.ticker().clone(),
             lane: engine.lane().clone(),
             streams: Arc::new(Semaphore::new(http2::STREAMS_MAX)),
+            _file_threads: shared.cpu().file_threads(),
         })
     }
 

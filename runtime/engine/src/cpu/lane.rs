@@ -15,13 +15,13 @@ use std::thread;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::cpu::fair_queue::{CpuShare, FairQueue, Ticket};
 use crate::cpu::meter::{Cpu, LANE_TURN_NS, Slice, slice};
 use crate::cpu::priority::lower_priority;
 use crate::cpu::ticker::Ticker;
+use crate::owned_runtime::OwnedRuntime;
 
 /// What wakes a guest that is or was in the lane.
 pub(crate) struct Signal {
@@ -90,14 +90,14 @@ pub(crate) enum LaneReturn<F: Future> {
 }
 
 impl Lane {
-    /// Starts as many threads as there are workers. `handle` is what guests find as their runtime.
-    pub(crate) fn start(threads: usize, handle: &Handle) -> std::io::Result<Arc<Self>> {
+    /// Starts as many threads as there are workers. Each keeps the guests' runtime alive until its last poll.
+    pub(crate) fn start(threads: usize, runtime: &Arc<OwnedRuntime>) -> std::io::Result<Arc<Self>> {
         let lane = Arc::new(Self { state: Mutex::default(), work: Condvar::new(), waited_ns: AtomicU64::new(0) });
         for number in 0..threads.max(1) {
-            let (lane, handle) = (lane.clone(), handle.clone());
+            let (lane, runtime) = (lane.clone(), runtime.clone());
             thread::Builder::new().name(format!("dhow-slow-{number}")).spawn(move || {
                 lower_priority();
-                let _entered = handle.enter();
+                let _entered = runtime.handle().enter();
                 lane.run();
             })?;
         }

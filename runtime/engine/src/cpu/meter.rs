@@ -5,12 +5,11 @@ use std::cell::Cell;
 use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
-use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
@@ -21,6 +20,7 @@ use crate::cpu::limit::{CpuLimit, PAUSE_MAX, Throttling};
 use crate::cpu::pods::PodUsage;
 use crate::cpu::priority::yield_to_workers;
 use crate::cpu::ticker::Ticker;
+use crate::host_file_threads::FileThreads;
 
 /// What it costs to let a guest go on after a pause: a timer, some threads that wake each other, the first tick. The
 /// kernel counts it as this process', so the container pays it, or a small limit would be exceeded by a twentieth.
@@ -64,24 +64,29 @@ pub(crate) struct Cpu {
     /// While the container has to pause, its guests go on in the order in which they came. Some are let to its account at a
     /// time, so that it gets all the processors that it may have.
     turns: Semaphore,
-    /// Where the blocking operations of its guests are done, if not where those of all are.
-    aside: Option<Handle>,
+    /// The container's dedicated runtime, if it has one. It is weak, because the counters outlive the container.
+    file_threads: Option<Weak<FileThreads>>,
 }
 
 impl Cpu {
     pub(crate) fn new(
         (request_m, limit_m): (Option<u32>, Option<u32>),
         pod: Option<Arc<PodUsage>>,
-        aside: Option<Handle>,
+        file_threads: Option<Weak<FileThreads>>,
     ) -> Arc<Self> {
         // As in Kubernetes, who states a limit only requests as much.
         let share = Arc::new(CpuShare::new(request_m.or(limit_m)));
         let (limit, held) = (OnceLock::new(), OnceLock::new());
         let [used_ns, seen_ns, cool_at_ns] = [0; 3].map(AtomicU64::new);
         let turns = Semaphore::new(TURNS_AT_A_TIME);
-        let cpu = Self { used_ns, share, cool_at_ns, limit, pod, held, seen_ns, turns, aside };
+        let cpu = Self { used_ns, share, cool_at_ns, limit, pod, held, seen_ns, turns, file_threads };
         cpu.set_limit(limit_m, clock_ns());
         Arc::new(cpu)
+    }
+
+    /// Returns the container's dedicated runtime, unless it has none or has exited.
+    pub(crate) fn file_threads(&self) -> Option<Arc<FileThreads>> {
+        self.file_threads.as_ref()?.upgrade()
     }
 
     /// The limits that its pod states, its own first.
@@ -306,7 +311,12 @@ pub(crate) fn slice<F: Future>(
     ticker: &Ticker,
     cx: &mut Context<'_>,
 ) -> Slice<F::Output> {
-    let _entered = cpu.aside.as_ref().map(Handle::enter);
+    let file_threads = cpu.file_threads();
+    if cpu.file_threads.is_some() && file_threads.is_none() {
+        // The container has exited, and the guest's task is about to be aborted. Its timers would panic.
+        return Slice { result: Poll::Pending, pause: None, cut: false, spent_ns: 0, waited_ns: 0 };
+    }
+    let _entered = file_threads.as_ref().map(|threads| threads.handle().enter());
     let began_ns = clock_ns();
     TURN.set((began_ns + turn_ns, false));
     let reading = READING.get().renewed(began_ns, thread_cpu_ns);
@@ -459,6 +469,7 @@ mod tests {
     use dhow_host::MemoryTally;
 
     use super::*;
+    use crate::host_file_threads::FileThreadsByDirectory;
 
     const MS: u64 = 1_000_000;
 
@@ -538,6 +549,28 @@ mod tests {
         assert_eq!(poll(0, 1), (Poll::Pending, true));
         assert_eq!(poll(60_000 * MS, 3), (Poll::Ready(()), false), "ticks alone do not cut it off");
         assert_eq!(poll(0, 0), (Poll::Ready(()), false), "nor does its turn's end without one");
+        ticker.stop();
+    }
+
+    #[tokio::test]
+    async fn a_guest_is_polled_only_while_its_runtime_is_alive() {
+        let threads = Arc::new(FileThreadsByDirectory::default().open(Vec::new()).unwrap());
+        let (cpu, ticker) = (Cpu::new((None, None), None, Some(Arc::downgrade(&threads))), Ticker::start().unwrap());
+        let mut guest = std::pin::pin!(async {
+            // The container exits during the first poll.
+            drop(threads);
+            assert!(cpu.file_threads().is_some(), "the poll keeps the runtime alive");
+            sleep(Duration::from_secs(3600)).await;
+        });
+        // The shutdown fires the timer, which wakes this task for the second poll.
+        let mut polls = 0;
+        std::future::poll_fn(|cx| {
+            assert!(slice(guest.as_mut(), TURN_NS, &cpu, &ticker, cx).result.is_pending());
+            assert!(cpu.file_threads().is_none(), "a waiting guest does not keep the threads");
+            polls += 1;
+            if polls == 2 { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
         ticker.stop();
     }
 
