@@ -8,7 +8,8 @@ mod calls;
 
 use std::sync::Arc;
 
-use dhow_host::{Notes, Source, Template, open_sources};
+use dhow_host::{Notes, Template};
+use dhow_interfaces::{Source, open_sources};
 use dhow_runtime_contract::HttpServing;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};

@@ -1,5 +1,7 @@
 //! Interface to the API server for guests that call it through `dhow:kubernetes`. The embedder implements it.
 
+pub(crate) mod caller;
+
 use std::fmt;
 use std::pin::Pin;
 

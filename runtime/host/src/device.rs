@@ -2,6 +2,8 @@
 //!
 //! Parameter and result types are derived from the program's imports; no WIT is needed at run time.
 
+pub(crate) mod serial;
+
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,8 +11,7 @@ use std::sync::Arc;
 use wasmtime::component::types::{ComponentFunc, Type};
 use wasmtime::component::{Linker, Val};
 
-use crate::guest::Guest;
-use crate::serial::{self, SERIAL_RESOURCE_PREFIX};
+use serial::SERIAL_RESOURCE_PREFIX;
 
 /// A value that goes between a program and its device.
 #[derive(Clone, Debug, PartialEq)]
@@ -120,7 +121,12 @@ impl HostInterface {
         parts(&self.name) == parts(import)
     }
 
-    pub(crate) fn add_to_linker(&self, linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    /// Links the functions. `granted` returns the counted interfaces that the caller's container has requested.
+    pub(crate) fn add_to_linker<T: Send + 'static>(
+        &self,
+        linker: &mut Linker<T>,
+        granted: fn(&T) -> &[Self],
+    ) -> wasmtime::Result<()> {
         if self.serial.is_some() {
             // Every linker has that interface.
             return Ok(());
@@ -129,7 +135,7 @@ impl HostInterface {
         for (name, call) in &self.functions {
             let (call, resource) = (call.clone(), self.resource.clone());
             instance.func_new_async(name, move |store, ty, params, results| {
-                let granted = &store.data().services.hardware;
+                let granted = granted(store.data());
                 let call = match &resource {
                     Some((name, _)) if !granted.iter().any(|interface| interface.resource == resource) => {
                         Err(format!("access denied: add `{name}: 1` to the container's `resources.limits`"))

@@ -1,6 +1,11 @@
 //! Opens the directories that a guest sees (preopens). Volumes are opened before the guest starts, so that errors
 //! surface early. Scratch directories, which few programs use, are opened on first use.
 
+pub(crate) mod api_access;
+pub(crate) mod claims;
+mod reader;
+pub(crate) mod view;
+
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -10,14 +15,12 @@ use std::sync::{Arc, OnceLock};
 use dhow_files::Found;
 use dhow_runtime_contract::{Mount, Scratch};
 use dhow_volume::Volume;
-use wasmtime::component::{HasData, Resource};
-use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystemCtx, WasiFilesystemView};
-use wasmtime_wasi::p2::bindings::filesystem::preopens;
+use wasmtime_wasi::filesystem::WasiFilesystemCtx;
 use wasmtime_wasi::{FsPerms, WasiCtxBuilder};
 
 use crate::accounts::file_account::FileAccount;
-use crate::api_access::AccessDir;
-use crate::guest::{Guest, SetupError};
+use crate::error::SetupError;
+use crate::files::api_access::AccessDir;
 
 /// What a root directory of a container's own has at first: directories that programs of other systems count on.
 const ROOT_DIRS: [&str; 6] = ["home", "opt", "root", "usr/share", "var/lib", "var/log"];
@@ -26,7 +29,7 @@ const ROOT_DIRS: [&str; 6] = ["home", "opt", "root", "usr/share", "var/lib", "va
 #[derive(Clone)]
 pub(crate) struct Files {
     mounted: WasiFilesystemCtx,
-    mounts: Arc<[Mount]>,
+    pub(crate) mounts: Arc<[Mount]>,
     /// The volume of each mount, if any of them is a claim.
     claims: Option<Arc<[Option<Arc<Volume>>]>>,
     late: Option<Arc<Late>>,
@@ -114,7 +117,7 @@ impl Files {
     }
 
     /// The container's own directories. Volumes are not opened again for them: what they lead to might have changed.
-    fn own(&self) -> Option<WasiFilesystemCtx> {
+    pub(crate) fn own(&self) -> Option<WasiFilesystemCtx> {
         let late = self.late.as_ref()?;
         // Directories that exist are tried again: a shortage of descriptors may pass.
         if late.opened.get().is_none() && late.is_made.load(Ordering::Relaxed) {
@@ -200,52 +203,6 @@ fn open(mounts: &[Mount]) -> Result<WasiFilesystemCtx, SetupError> {
         builder.preopened_dir(found.path(), &mount.guest, perms).map_err(|e| failed(e.root_cause().to_string()))?;
     }
     Ok(builder.build().filesystem().clone())
-}
-
-/// What the interface `preopens` acts on.
-pub(crate) struct Preopens<'a>(&'a mut Guest);
-
-impl Guest {
-    pub(crate) fn preopens(&mut self) -> Preopens<'_> {
-        Preopens(self)
-    }
-}
-
-impl Preopens<'_> {
-    /// The directories that the guest sees, each time with new handles.
-    pub(crate) fn directories(&mut self) -> wasmtime::Result<Vec<(Resource<Descriptor>, String)>> {
-        let own = self.0.files.own();
-        let access = self.0.files.access.clone();
-        let mut view = self.0.filesystem();
-        let mut directories = preopens::Host::get_directories(&mut view)?;
-        if let Some(own) = own {
-            let mounted = std::mem::replace(view.ctx, own);
-            let found = preopens::Host::get_directories(&mut view);
-            *view.ctx = mounted;
-            directories.extend(found?);
-        }
-        if let Some(access) = access {
-            let (dir, path) = access.preopened()?;
-            directories.push((view.table.push(dir)?, path.to_owned()));
-        }
-        // The mounts come first.
-        for (at, (fd, _)) in directories.iter().enumerate() {
-            self.0.claims.set(fd, self.0.files.claims().get(at).cloned().flatten());
-        }
-        Ok(directories)
-    }
-}
-
-impl preopens::Host for Preopens<'_> {
-    fn get_directories(&mut self) -> wasmtime::Result<Vec<(Resource<Descriptor>, String)>> {
-        self.directories()
-    }
-}
-
-pub(crate) struct Directories;
-
-impl HasData for Directories {
-    type Data<'a> = Preopens<'a>;
 }
 
 #[cfg(test)]

@@ -1,49 +1,42 @@
 //! The data of one Wasmtime store (`Guest`), and the per-container template that creates it.
 
+pub(crate) mod preopens;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use dhow_runtime_contract::{Mount, Scratch, SpinComponent};
-use dhow_spin::{AllowedHosts, HostError, VARIABLE_PREFIX, Variables};
-#[cfg(feature = "keyvalue")]
-use dhow_switch::PodIdentity;
+use dhow_spin::{AllowedHosts, VARIABLE_PREFIX, Variables};
 use dhow_switch::PodNet;
 use dhow_volume::Volume;
 use parking_lot::Mutex;
-use wasmtime::component::{HasData, Resource, ResourceTable};
+use wasmtime::component::ResourceTable;
 use wasmtime_wasi::cli::{StdinStream, StdoutStream};
 use wasmtime_wasi::filesystem::WasiFilesystemCtxView;
-#[cfg(feature = "logging")]
 use wasmtime_wasi::p2::OutputStream;
-use wasmtime_wasi::p2::bindings::sockets::network;
-use wasmtime_wasi::p2::{Network, SocketError};
 use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use crate::accounts::file_account::FileAccount;
 use crate::accounts::memory::{Charge, MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory};
-use crate::api_access::{AccessDir, ApiAccess};
-use crate::claims::Claims;
 use crate::cluster::ClusterBuckets;
 use crate::cluster_api::ClusterApi;
+use crate::cluster_api::caller::Caller;
+use crate::descriptors::Descriptors;
 use crate::device::HostInterface;
-#[cfg(feature = "keyvalue")]
-use crate::drafts::keyvalue::Shared;
-#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
-use crate::drafts::stores::Stores;
-use crate::environment::Environment;
+use crate::dial::Dialer;
+use crate::error::SetupError;
 use crate::files::Files;
+use crate::files::api_access::{AccessDir, ApiAccess};
+use crate::files::claims::Claims;
+use crate::files::view::FilesystemView;
+use crate::grants::{Grants, Notes};
 use crate::http::local::LocalCalls;
 use crate::http::{HttpClient, Outgoing};
-use crate::kubernetes::Caller;
-use crate::p1::Descriptors;
-use crate::p2::filesystem::FilesystemView;
-use crate::pod::{PodInfo, StopNotice};
-use crate::services::dial::Dialer;
-use crate::services::grants::Grants;
-use crate::services::state::State;
+use crate::pod::{Environment, PodInfo, StopNotice};
+use crate::socket::SocketsView;
+use crate::state::{Slot, State};
 use crate::tls::Trust;
 
 /// Handles that one instance may have open: sockets, streams, files, pollables. A program that needs more than 64 Ki
@@ -52,9 +45,6 @@ const HANDLES_MAX: usize = 65_536;
 
 /// The part of a Spin component's variables and allowed hosts that does not count toward the container's memory.
 const SETTINGS_FREE_BYTES: usize = 16 << 10;
-
-/// Writes a line from the host to a container's log.
-pub type Notes = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// What a container grants its guests.
 #[derive(Clone)]
@@ -113,33 +103,6 @@ impl Accounts {
     }
 }
 
-/// A container that cannot be set up.
-#[derive(Debug, thiserror::Error)]
-pub enum SetupError {
-    /// A mount's host side cannot be opened as a directory. Where that lies is not for the Pod's owner to know.
-    #[error("mounting `{guest}` failed: its directory on the node cannot be opened: {detail}")]
-    Mount {
-        /// The path in the guest.
-        guest: String,
-        /// What the host said.
-        detail: String,
-    },
-    /// The variables or allowed hosts of a Spin component cannot be resolved.
-    #[error("the component `{id}` cannot start: {problem}")]
-    Component {
-        /// The component's name.
-        id: String,
-        /// The cause.
-        problem: HostError,
-    },
-    /// The variables and allowed hosts of a Spin component exceed the container's memory.
-    #[error("the variables and allowed hosts of the component `{id}` do not fit into the container's memory limit")]
-    SettingsTooLarge {
-        /// The component's name.
-        id: String,
-    },
-}
-
 /// What every instance of one container has in common.
 #[derive(Clone)]
 pub struct Template {
@@ -149,10 +112,6 @@ pub struct Template {
     net: PodNet,
     about: Arc<PodInfo>,
     caller: Option<Arc<Caller>>,
-    #[cfg(any(feature = "keyvalue", feature = "blobstore"))]
-    stores: Arc<Stores>,
-    #[cfg(feature = "keyvalue")]
-    shared: Option<Arc<Shared>>,
     stop: Arc<StopNotice>,
     accounts: Accounts,
     services: Arc<Services>,
@@ -170,22 +129,28 @@ pub struct History {
 }
 
 /// State that the host services of one container share.
-pub(crate) struct Services {
-    pub(crate) dialer: Dialer,
+pub struct Services {
+    pub dialer: Dialer,
     /// The counted interfaces and serial ports that the container may use.
     pub(crate) hardware: Vec<HostInterface>,
     /// The variables of a Spin component.
-    pub(crate) variables: Option<Box<Variables>>,
+    pub variables: Option<Box<Variables>>,
     /// Covers these and its allowed hosts, because templates can expand a small manifest a thousandfold.
     _settings: Charge,
-    #[cfg(feature = "otel")]
-    pub(crate) spans: dhow_spans::Tracer,
-    #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis", feature = "s3"))]
-    pub(crate) memory: Arc<MemoryAccount>,
+    pub spans: dhow_spans::Tracer,
+    pub memory: Arc<MemoryAccount>,
+    /// See [`Setup::stores`].
+    pub stores_dir: Option<PathBuf>,
+    /// See [`Setup::buckets`].
+    pub buckets: Option<Arc<dyn ClusterBuckets>>,
+    /// The container's local stores. Unlike `state`, this does not delay dormancy.
+    pub stores: Slot,
+    /// The container's client for `buckets`. It does not delay dormancy either.
+    pub bucket_client: Slot,
     /// Connection pools and the like.
-    pub(crate) state: State,
+    pub state: State,
     /// The labels of the databases whose migrations have been applied since the container started.
-    pub(crate) migrated: Arc<Mutex<BTreeSet<String>>>,
+    pub migrated: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Template {
@@ -209,12 +174,6 @@ impl Template {
             spans,
             accounts,
         } = setup;
-        #[cfg(not(feature = "otel"))]
-        drop(spans);
-        #[cfg(not(any(feature = "keyvalue", feature = "blobstore")))]
-        drop(stores);
-        #[cfg(not(feature = "keyvalue"))]
-        drop(buckets);
         let mut variables = last_of_each_name(env);
         let mut settings = MemoryMeter::new(accounts.memory.clone()).charge();
         let (spin_variables, grants) = match spin {
@@ -229,7 +188,7 @@ impl Template {
         let caller = cluster_api.map(|cluster| Arc::new(Caller::new(cluster, net.identity().uid.clone())));
         let access = api_access.map(|(path, node)| Arc::new(AccessDir::new(path, net.identity().uid.clone(), node)));
         let trust = Trust::new(&variables, &mounts, access.as_ref());
-        let age_max = crate::services::route::age_max(&variables);
+        let age_max = crate::dial::route::age_max(&variables);
         let dialer = Dialer { net: net.clone(), trust: trust.clone(), grants: grants.clone(), age_max };
         Ok(Self {
             has_large_settings: settings.bytes() > 0,
@@ -239,24 +198,19 @@ impl Template {
                 hardware,
                 variables: spin_variables,
                 _settings: settings,
-                #[cfg(feature = "otel")]
                 spans,
-                #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis", feature = "s3"))]
                 memory: accounts.memory.clone(),
                 state: State::default(),
+                stores_dir: stores,
+                buckets,
+                stores: Slot::default(),
+                bucket_client: Slot::default(),
                 migrated: Arc::default(),
             }),
             environment: Arc::new(Environment {
                 args: args.into(),
                 variables,
                 working_dir: working_dir.map(Into::into),
-            }),
-            #[cfg(any(feature = "keyvalue", feature = "blobstore"))]
-            stores: Arc::new(Stores::new(&mounts, stores, accounts.files.clone())),
-            #[cfg(feature = "keyvalue")]
-            shared: buckets.map(|cluster| {
-                let PodIdentity { namespace, uid, .. } = net.identity();
-                Arc::new(Shared::new(cluster, namespace.clone(), uid.clone()))
             }),
             files: Files::open(mounts, scratch, access)?.with_claims(&accounts.files),
             net,
@@ -331,18 +285,18 @@ impl Template {
         &self.net
     }
 
-    #[cfg(any(feature = "messaging", feature = "redis"))]
-    pub(crate) fn services(&self) -> &Arc<Services> {
+    /// Returns the state that the optional interfaces share.
+    pub fn services(&self) -> &Arc<Services> {
         &self.services
     }
 
-    #[cfg(feature = "messaging")]
-    pub(crate) fn variables(&self) -> &[(String, String)] {
+    /// Returns the environment variables.
+    pub fn variables(&self) -> &[(String, String)] {
         &self.environment.variables
     }
 
-    #[cfg(feature = "messaging")]
-    pub(crate) fn container_name(&self) -> &str {
+    /// Returns the container's name.
+    pub fn container_name(&self) -> &str {
         &self.about.container
     }
 
@@ -359,7 +313,6 @@ impl Template {
         stdout: impl StdoutStream + 'static,
         stderr: impl StdoutStream + 'static,
     ) -> Guest {
-        #[cfg(feature = "logging")]
         let log = stderr.p2_stream();
         let mut wasi = WasiCtxBuilder::new().stdin(stdin).stdout(stdout).stderr(stderr).build();
         *wasi.filesystem() = self.files.mounted();
@@ -376,14 +329,9 @@ impl Template {
             claims: Claims::default(),
             file_account: self.accounts.files.clone(),
             environment: self.environment.clone(),
-            #[cfg(feature = "logging")]
             log,
             about: self.about.clone(),
             caller: self.caller.clone(),
-            #[cfg(any(feature = "keyvalue", feature = "blobstore"))]
-            stores: self.stores.clone(),
-            #[cfg(feature = "keyvalue")]
-            shared: self.shared.clone(),
             stop: self.stop.clone(),
             services: self.services.clone(),
             state: State::default(),
@@ -427,27 +375,21 @@ pub struct Guest {
     pub(crate) descriptors: Descriptors,
     wasi: WasiCtx,
     http: WasiHttpCtx,
-    pub(crate) outgoing: Outgoing,
+    pub outgoing: Outgoing,
     net: PodNet,
     pub(crate) files: Files,
     pub(crate) claims: Claims,
-    pub(crate) file_account: Arc<FileAccount>,
-    pub(crate) environment: Arc<Environment>,
-    /// Where `wasi:logging` writes to.
-    #[cfg(feature = "logging")]
-    pub(crate) log: Box<dyn OutputStream>,
-    pub(crate) about: Arc<PodInfo>,
+    pub file_account: Arc<FileAccount>,
+    pub environment: Arc<Environment>,
+    /// The standard error stream, for `wasi:logging`.
+    pub log: Box<dyn OutputStream>,
+    pub about: Arc<PodInfo>,
     /// What it calls the API server by, if it may.
     pub(crate) caller: Option<Arc<Caller>>,
-    #[cfg(any(feature = "keyvalue", feature = "blobstore"))]
-    pub(crate) stores: Arc<Stores>,
-    /// What it needs for the buckets of its namespace.
-    #[cfg(feature = "keyvalue")]
-    pub(crate) shared: Option<Arc<Shared>>,
     pub(crate) stop: Arc<StopNotice>,
-    pub(crate) services: Arc<Services>,
+    pub services: Arc<Services>,
     /// State that host services keep for this instance.
-    pub(crate) state: State,
+    pub state: State,
     /// Created when the guest first uses `wasi:tls`.
     #[cfg(feature = "tls")]
     pub(crate) tls: Option<wasmtime_wasi_tls::WasiTlsCtx>,
@@ -456,7 +398,8 @@ pub struct Guest {
 }
 
 impl Guest {
-    pub(crate) fn table(&mut self) -> &mut ResourceTable {
+    /// Returns the instance's resources.
+    pub fn table(&mut self) -> &mut ResourceTable {
         &mut self.table
     }
 
@@ -470,7 +413,13 @@ impl Guest {
         }
     }
 
-    pub(crate) fn net(&self) -> &PodNet {
+    /// Returns the container's mounts, each with the claim that it had when the container started.
+    pub fn mounts(&self) -> impl Iterator<Item = (&Mount, Option<Arc<Volume>>)> {
+        self.files.mounts.iter().enumerate().map(|(at, mount)| (mount, self.files.claims().get(at).cloned().flatten()))
+    }
+
+    /// Returns the Pod's network.
+    pub fn net(&self) -> &PodNet {
         &self.net
     }
 
@@ -502,38 +451,10 @@ impl WasiHttpView for Guest {
     }
 }
 
-/// What the socket interfaces act on.
-pub(crate) struct SocketsView<'a> {
-    pub(crate) table: &'a mut ResourceTable,
-    pub(crate) net: &'a PodNet,
-    pub(crate) grants: &'a Grants,
-}
-
-impl network::Host for SocketsView<'_> {
-    fn convert_error_code(&mut self, error: SocketError) -> wasmtime::Result<network::ErrorCode> {
-        error.downcast()
-    }
-
-    fn network_error_code(&mut self, error: Resource<wasmtime::Error>) -> wasmtime::Result<Option<network::ErrorCode>> {
-        Ok(self.table.get(&error)?.downcast_ref::<io::Error>().map(network::ErrorCode::from))
-    }
-}
-
-impl network::HostNetwork for SocketsView<'_> {
-    fn drop(&mut self, this: Resource<Network>) -> wasmtime::Result<()> {
-        self.table.delete(this)?;
-        Ok(())
-    }
-}
-
-pub(crate) struct Sockets;
-
-impl HasData for Sockets {
-    type Data<'a> = SocketsView<'a>;
-}
-
 #[cfg(test)]
 mod tests {
+    mod claims;
+
     use super::*;
 
     #[test]

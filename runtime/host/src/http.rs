@@ -6,7 +6,6 @@ mod connections;
 mod failures;
 mod governed;
 pub(crate) mod local;
-#[cfg(any(feature = "llm", feature = "otel", feature = "s3"))]
 mod services;
 
 use std::net::SocketAddr;
@@ -28,7 +27,7 @@ use wasmtime_wasi_http::p2::bindings::http::types::ErrorCode;
 use wasmtime_wasi_http::p3::bindings::http::types::ErrorCode as ErrorCodeP3;
 use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, Error, RequestOptions, WasiBody, WasiHttpHooks};
 
-use crate::services::grants::Grants;
+use crate::grants::Grants;
 use crate::tls::{self, Trust};
 use connections::{Connections, Destination, Duplex, Lease, SendFailure, repeated};
 use failures::{FailureLog, Origin};
@@ -65,7 +64,7 @@ impl HttpClient {
 }
 
 /// Sends the requests of one guest.
-pub(crate) struct Outgoing {
+pub struct Outgoing {
     client: Arc<HttpClient>,
     /// The trace that the guest works for (<https://www.w3.org/TR/trace-context/>), for requests that name none.
     trace: Vec<(HeaderName, HeaderValue)>,

@@ -1,6 +1,6 @@
-//! The list of interfaces that a guest may import.
+//! The list of interfaces that every build links.
 
-use wasmtime::component::{HasData, Linker, ResourceTable};
+use wasmtime::component::Linker;
 use wasmtime_wasi::WasiView;
 use wasmtime_wasi::cli::{WasiCli, WasiCliView};
 use wasmtime_wasi::clocks::{WasiClocks, WasiClocksView};
@@ -9,12 +9,15 @@ use wasmtime_wasi::random::WasiRandom;
 use wasmtime_wasi::sockets::{WasiSockets, WasiSocketsView};
 use wasmtime_wasi_io::bindings::wasi::io;
 
-use crate::device::HostInterface;
-use crate::files::Directories;
-use crate::guest::{Guest, Sockets};
+use crate::device::{HostInterface, serial};
+use crate::dhow::{self, kubernetes, pod};
+use crate::files::view::Filesystem;
+use crate::guest::Guest;
+use crate::guest::preopens::Directories;
 use crate::p2::bindings::wasi::sockets as ours;
-use crate::p2::filesystem::Filesystem;
-use crate::{environment, kubernetes, optional, p2, p3, pod, serial};
+use crate::p2::streams::Io;
+use crate::socket::Sockets;
+use crate::{p2, p3};
 
 /// Which WASI a program is made for. That of 0.3 includes that of 0.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,22 +87,16 @@ fn wasi_of(version: &str) -> Option<Wasi> {
 }
 
 impl Wasi {
-    /// The WASI version that an engine needs for this interface; `None` if any will do.
+    /// The WASI version that this interface belongs to; `None` for drafts and other namespaces.
     pub fn of(interface: &str) -> Option<Self> {
-        if optional::find(interface).is_some_and(|row| row.wasi == Self::P3) {
-            return Some(Self::P3);
-        }
         let (_, version) = released_name(interface).strip_prefix("wasi:")?.split_once('@')?;
         wasi_of(version)
     }
 }
 
-/// Whether the host has something behind an import such as `wasi:cli/exit@0.2.3`. Versions of one minor line are
+/// Whether this crate implements an import such as `wasi:cli/exit@0.2.3`. Versions of one minor line are
 /// compatible, as the linker itself sees it.
-pub fn is_known_import(name: &str) -> bool {
-    if optional::find(name).is_some() {
-        return true;
-    }
+pub fn is_core_import(name: &str) -> bool {
     let (interface, version) = released_name(name).split_once('@').unwrap_or((name, "0.2.0"));
     match wasi_of(version) {
         Some(Wasi::P2) => INTERFACES.contains(&interface),
@@ -123,13 +120,7 @@ pub fn imports_lifecycle<'a>(mut imports: impl Iterator<Item = &'a str>) -> bool
 
 /// Links what the machine itself offers.
 pub fn add_interfaces_to_linker(linker: &mut Linker<Guest>, interfaces: &[HostInterface]) -> wasmtime::Result<()> {
-    interfaces.iter().try_for_each(|interface| interface.add_to_linker(linker))
-}
-
-pub(crate) struct Io;
-
-impl HasData for Io {
-    type Data<'a> = &'a mut ResourceTable;
+    interfaces.iter().try_for_each(|interface| interface.add_to_linker(linker, |guest| &guest.services.hardware))
 }
 
 /// Links every interface that a container of WASI 0.2 may import. The list is spelled out, so that an interface nobody thought of
@@ -147,7 +138,7 @@ pub fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     wasi::random::insecure::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
     wasi::random::insecure_seed::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
     wasi::cli::exit::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
-    environment::add_to_linker(l)?;
+    p2::environment::add_to_linker(l)?;
     wasi::cli::stdin::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::stdout::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
@@ -168,52 +159,8 @@ pub fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     ours::udp_create_socket::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     ours::udp::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     ours::ip_name_lookup::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
-    optional::add_to_linker(l, Wasi::P2)?;
     pod::add_to_linker(l)?;
     kubernetes::add_to_linker(l)?;
-    serial::add_to_linker(l)?;
+    dhow::serial::add_to_linker(l)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(l)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn imports_are_known_by_name_and_minor_version() {
-        for name in [
-            "wasi:cli/exit@0.2.0",
-            "wasi:cli/exit@0.2.99",
-            "wasi:http/types@0.2.12",
-            "wasi:sockets/tcp@0.2.3",
-            "wasi:cli/exit@0.3.0",
-            "dhow:pod/lifecycle@0.1.7",
-            "dhow:kubernetes/client@0.1.0",
-            "dhow:serial/ports@0.1.0",
-            "wasi:logging/logging",
-            "wasi:keyvalue/store@0.2.0-draft2",
-            "wasi:http/client@0.3.2",
-            "wasi:http/client@0.3.0-rc-2026-03-15",
-            "wasi:io/poll@0.2.0-rc-2023-11-10",
-        ] {
-            assert!(is_known_import(name), "{name}");
-        }
-        for name in [
-            "wasi:cli/exit@0.4.0",
-            "wasi:http/client@0.2.0",
-            "wasi:nn/graph@0.2.0",
-            "env",
-            "wasi:cli/exit@0.2.0-rc-2023",
-            "wasi:io/poll@0.2.0-rc-2023-10-18",
-            "acme:x/y@1.0.0",
-            "dhow:kubernetes/client@0.2.0",
-            "dhow:kubernetes/server@0.1.0",
-        ] {
-            assert!(!is_known_import(name), "{name}");
-        }
-        let of = |name| Wasi::of(name);
-        assert_eq!(of("wasi:cli/run@0.2.3"), Some(Wasi::P2));
-        assert_eq!(of("wasi:http/handler@0.3.0"), Some(Wasi::P3));
-        assert_eq!([of("wasi:keyvalue/store@0.2.0-draft"), of("acme:x/y@0.3.0"), of("wasi:cli/run")], [None; 3]);
-    }
 }

@@ -1,7 +1,7 @@
 //! WASI preview 1 for core modules.
 //!
 //! `wasmtime-wasi` supplies the ABI: the types and the decoding of arguments. Its implementation is not used, because it
-//! accesses files directly. Every file operation here goes through [`FilesystemView`](crate::p2::filesystem), so that
+//! accesses files directly. Every file operation here goes through [`FilesystemView`](crate::files::view), so that
 //! modules and components have the same mounts, quotas, timeouts and accounting.
 //!
 //! All state is on the host. A module's memory is accessed only where a call points, which runtimes that manage all of
@@ -19,7 +19,6 @@ use wasmtime_wasi::p1::{types, wasi_snapshot_preview1};
 use wiggle::{GuestMemory, GuestPtr};
 
 use crate::guest::Guest;
-pub(crate) use descriptors::Descriptors;
 
 /// The longest path, as on Linux. A longer one fails with `ENAMETOOLONG` before it is copied.
 const PATH_BYTES_MAX: u32 = 4096;

@@ -1,7 +1,6 @@
-//! WASI 0.2: files with limits, and sockets and name lookup of the Pod's network.
+//! WASI 0.2: the environment, streams, and the sockets and name lookup of the Pod's network.
 
-mod file_reader;
-pub(crate) mod filesystem;
+pub(crate) mod environment;
 pub(crate) mod lookup;
 pub(crate) mod streams;
 pub(crate) mod tcp;

@@ -17,11 +17,11 @@ use wasmtime_wasi::p3::bindings as wasi;
 use wasmtime_wasi::random::WasiRandom;
 use wasmtime_wasi::{TrappableError, WasiView};
 
-use crate::files::{Directories, Preopens};
-use crate::guest::{Guest, Sockets, SocketsView};
-use crate::p2::filesystem::Filesystem;
+use crate::files::view::Filesystem;
+use crate::guest::Guest;
+use crate::guest::preopens::{Directories, Preopens};
 use crate::p2::lookup::NAME_BYTES_MAX;
-use crate::socket::SocketFamily;
+use crate::socket::{SocketFamily, Sockets, SocketsView};
 use bindings::wasi::sockets::ip_name_lookup::{self, ErrorCode as LookupError};
 use bindings::wasi::sockets::types::{self, ErrorCode, IpAddress, IpAddressFamily, IpSocketAddress};
 use bindings::wasi::sockets::types::{Ipv4SocketAddress, Ipv6SocketAddress};
@@ -90,7 +90,7 @@ pub fn add_to_linker(l: &mut Linker<Guest>) -> wasmtime::Result<()> {
     wasi::random::insecure::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
     wasi::random::insecure_seed::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
     wasi::cli::exit::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
-    crate::environment::add_p3_to_linker(l)?;
+    crate::p2::environment::add_p3_to_linker(l)?;
     wasi::cli::stdin::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::stdout::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
@@ -101,7 +101,6 @@ pub fn add_to_linker(l: &mut Linker<Guest>) -> wasmtime::Result<()> {
     wasi::cli::terminal_stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     types::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     ip_name_lookup::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
-    crate::optional::add_to_linker(l, crate::link::Wasi::P3)?;
     wasmtime_wasi_http::p3::add_to_linker(l)
 }
 

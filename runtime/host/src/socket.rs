@@ -1,5 +1,7 @@
 //! Shared parts of TCP and UDP sockets: address families, options, error codes.
 
+mod view;
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
@@ -7,6 +9,8 @@ use dhow_switch::{KeepAlive, NetError, PodNet, Stream};
 use dhow_types::Rng;
 use wasmtime_wasi::p2::SocketResult;
 use wasmtime_wasi::p2::bindings::sockets::network::{ErrorCode, IpAddressFamily};
+
+pub(crate) use view::{Sockets, SocketsView};
 
 /// The buffer size that a guest reads back until it sets one; the pipes' sizes are fixed.
 const BUFFER_BYTES_DEFAULT: u64 = 64 * 1024;

@@ -16,7 +16,7 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
-use crate::api_access::AccessDir;
+use crate::files::api_access::AccessDir;
 
 /// The environment variable by which programs everywhere name a bundle of their own.
 const VARIABLE: &str = "SSL_CERT_FILE";
@@ -31,13 +31,13 @@ static OF_NODE: Mutex<Option<Loaded>> = Mutex::new(None);
 
 /// Whom a container trusts.
 #[derive(Clone)]
-pub(crate) enum Trust {
+pub enum Trust {
     Node,
     Own(Arc<OwnBundle>),
 }
 
 /// A bundle among the container's files.
-pub(crate) struct OwnBundle {
+pub struct OwnBundle {
     /// As the container names it.
     name: String,
     /// The directory of the host that it lies below; none if the container sees no such file.
@@ -76,7 +76,7 @@ impl Trust {
     }
 
     /// The settings for a new connection, or why there are none.
-    pub(crate) async fn client_config(&self) -> Result<Arc<ClientConfig>, String> {
+    pub async fn client_config(&self) -> Result<Arc<ClientConfig>, String> {
         let load: Box<dyn FnOnce() -> _ + Send> = match self {
             Self::Node => Box::new(of_node),
             Self::Own(bundle) => {
@@ -144,7 +144,7 @@ fn latest(
     Ok(config)
 }
 
-pub(crate) fn trusting(roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
+pub fn trusting(roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
     let mut config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)

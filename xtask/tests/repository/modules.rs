@@ -8,7 +8,28 @@ use std::path::{Path, PathBuf};
 type Layers = &'static [&'static [&'static str]];
 
 /// The checked crates, by folder.
-const CRATES: &[(&str, Layers)] = &[("control/server", SERVER)];
+const CRATES: &[(&str, Layers)] =
+    &[("control/server", SERVER), ("runtime/host", HOST), ("runtime/interfaces", INTERFACES)];
+
+const HOST: Layers = &[
+    &["accounts", "cluster", "cluster_api", "descriptors", "device", "error", "grants", "pod", "state"],
+    &["files", "socket"],
+    &["tls"],
+    &["dial", "http"],
+    &["guest"],
+    &["dhow", "p1", "p2", "wasi_tls"],
+    &["p3"],
+    &["link"],
+];
+
+const INTERFACES: Layers = &[
+    &["calls", "row", "stores"],
+    &["events", "origins"],
+    &["services"],
+    &["drafts"],
+    &["handlers", "optional"],
+    &["stubs"],
+];
 
 const SERVER: Layers = &[
     &["clock", "error", "protocol"],

@@ -17,7 +17,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
 
-use dhow_host::{Guest, Handlers};
+use dhow_host::Guest;
+use dhow_interfaces::Handlers;
 use dhow_runtime_contract::EntryPoint;
 use parking_lot::Mutex;
 use wasmtime::component::{Component, Linker};
@@ -304,7 +305,7 @@ impl Cache {
             }
         }
         let component = component.map_err(|error| LoadError::Unfit { detail: format!("{error:#}") })?;
-        let pre = dhow_host::instantiate_pre(linker, &component).map_err(|error| LoadError::Compile {
+        let pre = dhow_interfaces::instantiate_pre(linker, &component).map_err(|error| LoadError::Compile {
             detail: format!("an import differs from the node's; rebuild it with a current SDK: {error:#}"),
         })?;
         let entered = Handlers::find(&pre).and_then(|handlers| Ok((Pre::new(pre, family)?, handlers)));

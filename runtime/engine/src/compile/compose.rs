@@ -7,7 +7,7 @@ mod imports;
 
 use std::borrow::Cow;
 
-use dhow_host::denied_name;
+use dhow_interfaces::denied_name;
 use dhow_runtime_contract::bundle::Inherits;
 use wasm_encoder::{ComponentBuilder, ComponentExportKind};
 use wasmparser::component_types::ComponentEntityType;

@@ -213,7 +213,7 @@ impl DedicatedPool {
         let component = map(&linker, &self.code)?;
         let needs = component.resources_required().ok_or_else(|| wasmtime::Error::msg("it imports a core module"))?;
         let instances_max = (MEMORIES_MAX / needs.num_memories.max(1)).min(TABLES_MAX / needs.num_tables.max(1));
-        let pre = ProxyPre::new(dhow_host::instantiate_pre(&linker, &component)?, self.family.wasi)?;
+        let pre = ProxyPre::new(dhow_interfaces::instantiate_pre(&linker, &component)?, self.family.wasi)?;
         Ok(PooledProgram { pre, instances_max: instances_max as usize, _place: place })
     }
 }

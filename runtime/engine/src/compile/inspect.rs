@@ -69,7 +69,7 @@ pub fn describe(wasm: &[u8]) -> Result<Description, LoadError> {
 
 /// Whether an import is an interface that a device or another container may provide: one of no known origin.
 fn may_be_of_a_device(import: &str) -> bool {
-    import.split_once(':').is_some_and(|(_, rest)| rest.contains('/')) && dhow_host::origin_of(import).is_none()
+    import.split_once(':').is_some_and(|(_, rest)| rest.contains('/')) && dhow_interfaces::origin_of(import).is_none()
 }
 
 impl Description {

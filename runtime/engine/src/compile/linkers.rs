@@ -215,10 +215,7 @@ pub(crate) fn link_imports(
 ) -> wasmtime::Result<Linker<Guest>> {
     ticker.add(engine.weak());
     let mut linker = Linker::new(engine);
-    dhow_host::add_to_linker(&mut linker)?;
-    if wasi == Wasi::P3 {
-        dhow_host::add_p3_to_linker(&mut linker)?;
-    }
+    dhow_interfaces::add_to_linker(&mut linker, wasi)?;
     dhow_host::add_interfaces_to_linker(&mut linker, interfaces)?;
     Ok(linker)
 }

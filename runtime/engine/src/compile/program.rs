@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use dhow_host::{
-    Guest, Handlers, HostInterface, SpinHandlerPre, Wasi, event_export, imports_lifecycle, is_known_import,
-    is_stubbed_import, origin_of, released_name,
+use dhow_host::{Guest, HostInterface, Wasi, imports_lifecycle, released_name};
+use dhow_interfaces::{
+    Handlers, SpinHandlerPre, event_export, is_known_import, is_stubbed_import, origin_of, required_wasi,
 };
 use dhow_runtime_contract::EntryPoint;
 use wasi_preview1_component_adapter_provider::{
@@ -384,7 +384,7 @@ impl ImportsExports {
     }
 
     fn imported_wasi(&self) -> Wasi {
-        self.imports.iter().filter_map(|name| Wasi::of(name)).max().unwrap_or(Wasi::P2)
+        self.imports.iter().filter_map(|name| required_wasi(name)).max().unwrap_or(Wasi::P2)
     }
 
     /// Reads a file that may be anything.

@@ -1,6 +1,7 @@
 //! The exports through which a program can handle HTTP requests.
 
-use dhow_host::{Guest, SpinHandler, SpinHandlerPre, Wasi};
+use dhow_host::{Guest, Wasi};
+use dhow_interfaces::{SpinHandler, SpinHandlerPre};
 use wasmtime::Store;
 use wasmtime::component::InstancePre;
 use wasmtime_wasi_http::{p2::bindings as p2, p3::bindings as p3};

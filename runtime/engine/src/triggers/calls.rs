@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use dhow_host::{Event, Handler, OutOfMemory, Template};
+use dhow_host::{OutOfMemory, Template};
+use dhow_interfaces::{Event, Handler};
 use dhow_runtime_contract::FaultReason;
 use tokio::time::timeout;
 use wasmtime::Trap;

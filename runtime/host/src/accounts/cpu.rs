@@ -7,10 +7,9 @@ thread_local! {
 }
 
 /// Charges the guest that this thread is polling.
-#[cfg(feature = "sqlite")]
 // A guest moves between threads, so the thread-local's address must not be reused by the caller.
 #[inline(never)]
-pub(crate) fn add_delegated_cpu_ns(spent_ns: u64) {
+pub fn add_delegated_cpu_ns(spent_ns: u64) {
     DELEGATED_NS.set(DELEGATED_NS.get().saturating_add(spent_ns));
 }
 

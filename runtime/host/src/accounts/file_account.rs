@@ -71,7 +71,7 @@ impl FileAccount {
     }
 
     /// What bounds a file, or the files of a directory, beyond their disk. Fails if it lies so deep that nobody can tell.
-    pub(crate) fn quota(&self, of: &impl AsRawFd) -> io::Result<Option<Arc<Quota>>> {
+    pub fn quota(&self, of: &impl AsRawFd) -> io::Result<Option<Arc<Quota>>> {
         if self.quotas.is_empty() {
             return Ok(None);
         }
@@ -80,7 +80,7 @@ impl FileAccount {
     }
 
     /// Returns the quota of a claim, which holds for its files at any depth.
-    pub(crate) fn claim_quota(&self, volume: &Volume) -> Option<Arc<Quota>> {
+    pub fn claim_quota(&self, volume: &Volume) -> Option<Arc<Quota>> {
         self.quotas.iter().find(|(dir, _)| dir == volume.dir()).map(|(_, quota)| quota.clone())
     }
 
@@ -95,14 +95,14 @@ impl FileAccount {
         }
     }
 
-    pub(crate) fn count_read(&self, bytes: usize) {
+    pub fn count_read(&self, bytes: usize) {
         if bytes > 0 {
             self.reads.fetch_add(1, Ordering::Relaxed);
             self.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
     }
 
-    pub(crate) fn count_written(&self, bytes: usize) {
+    pub fn count_written(&self, bytes: usize) {
         if bytes > 0 {
             self.writes.fetch_add(1, Ordering::Relaxed);
             self.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -114,7 +114,7 @@ impl FileAccount {
     }
 
     /// Room for one more open file; `None` if there are too many.
-    pub(crate) fn room(self: &Arc<Self>) -> Option<FilePermit> {
+    pub fn room(self: &Arc<Self>) -> Option<FilePermit> {
         let mut open = self.open();
         if open.files.len() + open.coming >= OPEN_FILES_MAX {
             open.files.retain(|file| file.strong_count() > 0);
@@ -130,7 +130,7 @@ impl FileAccount {
 
 /// A reserved slot for a file that is being opened.
 #[derive(Debug)]
-pub(crate) struct FilePermit(Arc<FileAccount>);
+pub struct FilePermit(Arc<FileAccount>);
 
 impl FilePermit {
     /// The file is open, for as long as somebody holds it.
@@ -139,7 +139,7 @@ impl FilePermit {
     }
 
     /// The same for a file that the host has opened for the guest.
-    pub(crate) fn hold(self, file: &Arc<File>) {
+    pub fn hold(self, file: &Arc<File>) {
         self.0.open().files.push(Arc::downgrade(file));
     }
 }

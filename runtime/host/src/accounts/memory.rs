@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, SetOnce};
 use wasmtime::ResourceLimiterAsync;
 
-pub(crate) use charge::Charge;
+pub use charge::Charge;
 
 /// Bytes that one table element takes in this host.
 const TABLE_ELEMENT_BYTES: u64 = size_of::<usize>() as u64;
@@ -407,7 +407,7 @@ impl MemoryMeter {
     }
 
     /// An empty meter on the same account, for a buffer that the host holds for this Store.
-    pub(crate) fn for_buffer(&self) -> Self {
+    pub fn for_buffer(&self) -> Self {
         let mut meter = Self::new(self.account.clone());
         meter.lasting = self.lasting;
         meter

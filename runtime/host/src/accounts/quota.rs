@@ -58,7 +58,7 @@ impl Quotas {
 
 /// An operation that takes space in a volume.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum SpaceNeeded {
+pub enum SpaceNeeded {
     /// So many bytes in a file.
     Bytes(usize),
     /// A file, or another name of one.
@@ -71,7 +71,7 @@ pub(crate) enum SpaceNeeded {
 
 impl SpaceNeeded {
     /// Returns the most that a write can take. In a hole, two bytes can take two pages.
-    pub(crate) fn write(at: Offset, len: usize) -> Self {
+    pub fn write(at: Offset, len: usize) -> Self {
         let offset = if let Offset::At(offset) = at { offset } else { PAGE_BYTES - 1 };
         Self::Bytes(pages_of(offset, len).count() * PAGE_BYTES as usize)
     }
@@ -79,7 +79,7 @@ impl SpaceNeeded {
 
 /// The room of one volume.
 #[derive(Debug, Default)]
-pub(crate) struct Quota {
+pub struct Quota {
     dir: PathBuf,
     /// How much it may hold, as the container knows it that was started last.
     max: AtomicU64,
@@ -109,7 +109,7 @@ impl Quota {
     }
 
     /// Takes room; `false` if there is none.
-    pub(crate) async fn take(self: Arc<Self>, need: SpaceNeeded) -> bool {
+    pub async fn take(self: Arc<Self>, need: SpaceNeeded) -> bool {
         if self.take_known(need) {
             return true;
         }
@@ -123,7 +123,7 @@ impl Quota {
     }
 
     /// The same. Blocks while it counts, which takes as long as there are files.
-    pub(crate) fn take_counted(&self, need: SpaceNeeded) -> bool {
+    pub fn take_counted(&self, need: SpaceNeeded) -> bool {
         self.take_known(need) || {
             let _counting = self.counting.lock();
             // Somebody else may have counted meanwhile.

@@ -2,16 +2,14 @@
 
 use super::{Outgoing, TRACE};
 
-#[cfg(any(feature = "llm", feature = "s3"))]
 impl Outgoing {
     /// The container's client, for requests that belong to no single instance.
-    #[cfg(feature = "s3")]
-    pub(crate) fn without_trace(&self) -> Self {
+    pub fn without_trace(&self) -> Self {
         Self::new(self.client.clone())
     }
 
     /// Sends a request to an address from the Pod's configuration, which `allowed_outbound_hosts` need not cover.
-    pub(crate) fn send_configured(
+    pub fn send_configured(
         &self,
         mut request: http::Request<super::WasiBody>,
     ) -> impl Future<Output = Result<http::Response<super::WasiBody>, super::Error>> + Send + use<> {
@@ -28,24 +26,21 @@ impl Outgoing {
             Ok(sent?.0)
         }
     }
-}
 
-#[cfg(feature = "otel")]
-impl Outgoing {
     /// The span that outgoing requests name as their parent.
-    pub(crate) fn parent_span(&self) -> Option<dhow_spans::Context> {
+    pub fn parent_span(&self) -> Option<dhow_spans::Context> {
         dhow_spans::Context::parse(self.trace.first()?.1.to_str().ok()?)
     }
 
     /// Replaces that span with another of the same trace.
-    pub(crate) fn set_parent_span(&mut self, span: dhow_spans::Context) {
+    pub fn set_parent_span(&mut self, span: dhow_spans::Context) {
         if let (Some(first), Ok(value)) = (self.trace.first_mut(), span.to_string().try_into()) {
             *first = (TRACE[0].clone(), value);
         }
     }
 
     /// The trace's `tracestate` header.
-    pub(crate) fn trace_state(&self) -> Option<&str> {
+    pub fn trace_state(&self) -> Option<&str> {
         self.trace.get(1)?.1.to_str().ok()
     }
 }

@@ -1,60 +1,18 @@
-//! The file descriptors of a module.
+//! Looks up, opens and closes a module's file descriptors.
 
 use wasmtime::component::Resource;
 use wasmtime_wasi::cli::WasiCliView;
 use wasmtime_wasi::filesystem::Descriptor;
 use wasmtime_wasi::p1::types::{Errno, Error, Fd, Fdflags, Lookupflags, Oflags, Rights};
 use wasmtime_wasi::p2::bindings::cli::{stderr, stdin, stdout, terminal_stderr, terminal_stdin, terminal_stdout};
-use wasmtime_wasi::p2::bindings::filesystem::types::{DescriptorFlags, DirectoryEntry, HostDescriptor};
-use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
+use wasmtime_wasi::p2::bindings::filesystem::types::{DescriptorFlags, HostDescriptor};
 
 use super::Result;
+use crate::descriptors::{Directory, Entry, File, Handle};
 use crate::guest::Guest;
 
 /// The number of the first preopened directory, after the standard streams.
 const FIRST_PREOPEN: usize = 3;
-
-/// Descriptors by number. The container's limit on open files bounds the table.
-#[derive(Default)]
-pub(crate) struct Descriptors {
-    /// Empty until the module first uses a descriptor.
-    pub(super) entries: Vec<Option<Entry>>,
-    /// Preopens are added on first use, because that creates the container's scratch directories.
-    has_preopens: bool,
-}
-
-/// The target of a descriptor.
-pub(super) enum Entry {
-    Input { stream: DynInputStream, is_terminal: bool },
-    Output { stream: DynOutputStream, is_terminal: bool },
-    File(File),
-    Directory(Directory),
-}
-
-pub(super) struct File {
-    pub(super) handle: Handle,
-    pub(super) position: u64,
-    /// `APPEND` and `NONBLOCK`. As in POSIX, the latter has no effect on a file.
-    pub(super) flags: Fdflags,
-}
-
-pub(super) struct Directory {
-    pub(super) handle: Handle,
-    /// The guest's path of a preopened directory.
-    pub(super) preopen: Option<String>,
-    /// The entries that the cookies of `fd_readdir` refer to.
-    pub(super) listing: Option<Vec<DirectoryEntry>>,
-}
-
-/// A file or directory in the instance's resource table, owned by its [`Entry`].
-#[derive(Clone, Copy)]
-pub(super) struct Handle(u32);
-
-impl Handle {
-    pub(super) fn borrow(self) -> Resource<Descriptor> {
-        Resource::new_borrow(self.0)
-    }
-}
 
 /// The arguments of `path_open` that say how to open.
 pub(super) struct OpenOptions {

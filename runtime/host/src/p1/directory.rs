@@ -8,9 +8,9 @@ use wasmtime_wasi::p2::bindings::filesystem::types::{
 };
 use wiggle::{GuestMemory, GuestPtr};
 
-use super::descriptors::{Directory, Entry};
 use super::metadata::filetype;
 use super::{Result, write_truncated};
+use crate::descriptors::{Directory, Entry};
 use crate::guest::Guest;
 
 /// Entries that an instance keeps in the listings of other directories than the one it starts to read: at most 20 MB.

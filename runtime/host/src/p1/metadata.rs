@@ -7,7 +7,7 @@ use wasmtime_wasi::p2::bindings::filesystem::types::{
 };
 
 use super::Result;
-use super::descriptors::Entry;
+use crate::descriptors::Entry;
 use crate::guest::Guest;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;

@@ -14,7 +14,8 @@ use wasmtime_wasi::p2::bindings::clocks::{monotonic_clock, wall_clock};
 use wiggle::{GuestMemory, GuestPtr};
 
 use super::Result;
-use super::descriptors::{Entry, index};
+use super::descriptors::index;
+use crate::descriptors::Entry;
 use crate::guest::Guest;
 
 /// Subscriptions of one call: enough to read and write every file that a container may have open, twice. More fail with

@@ -10,7 +10,7 @@ use wasmtime_wasi::p2::bindings::filesystem::types::HostDescriptor;
 use wiggle::{GuestMemory, GuestPtr};
 
 use super::Result;
-use super::descriptors::{Entry, Handle};
+use crate::descriptors::{Entry, Handle};
 use crate::guest::Guest;
 
 /// Bytes that the host holds of a transfer at a time. It is also the most that one read of a file returns.

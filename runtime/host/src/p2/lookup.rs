@@ -10,8 +10,8 @@ use wasmtime::component::Resource;
 use wasmtime_wasi::p2::bindings::sockets::network::{ErrorCode, IpAddress, Network};
 use wasmtime_wasi::p2::{DynPollable, Pollable, SocketError, subscribe};
 
-use crate::guest::SocketsView;
 use crate::p2::bindings::wasi::sockets::ip_name_lookup::{Host, HostResolveAddressStream};
+use crate::socket::SocketsView;
 
 /// The longest name that DNS allows.
 pub(crate) const NAME_BYTES_MAX: usize = 253;

@@ -4,16 +4,21 @@
 //! its thread.
 
 use wasmtime::StoreContextMut;
-use wasmtime::component::{Linker, Resource, WasmList};
+use wasmtime::component::{HasData, Linker, Resource, ResourceTable, WasmList};
 use wasmtime_wasi::WasiView;
 use wasmtime_wasi_io::bindings::wasi::io::streams::{self, Host, HostOutputStream, OutputStream, StreamError};
 
 use crate::guest::Guest;
-use crate::link::Io;
 
 /// The version must be the one that Wasmtime links.
 const INTERFACE: &str = "wasi:io/streams@0.2.12";
 const WRITE: &str = "[method]output-stream.write";
+
+pub(crate) struct Io;
+
+impl HasData for Io {
+    type Data<'a> = &'a mut ResourceTable;
+}
 
 pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     streams::add_to_linker::<Guest, Io>(linker, |guest| guest.ctx().table)?;

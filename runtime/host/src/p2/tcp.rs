@@ -16,9 +16,9 @@ use wasmtime_wasi::p2::{
     StreamResult, subscribe,
 };
 
-use crate::guest::SocketsView;
 use crate::p2::bindings::wasi::sockets::tcp::{Host, HostTcpSocket, ShutdownType};
 use crate::p2::bindings::wasi::sockets::tcp_create_socket;
+use crate::socket::SocketsView;
 use crate::socket::{BACKLOG_MAX, SocketFamily, TcpOptions, destination, error_code, positive_options, set_positive};
 
 /// The most that one read hands to a guest: one full pipe.

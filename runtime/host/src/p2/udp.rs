@@ -10,12 +10,12 @@ use wasmtime::component::Resource;
 use wasmtime_wasi::p2::bindings::sockets::network::{ErrorCode, IpAddressFamily, IpSocketAddress, Network};
 use wasmtime_wasi::p2::{DynPollable, Pollable, SocketError, SocketResult, subscribe};
 
-use crate::guest::SocketsView;
+use crate::grants::Grants;
 use crate::p2::bindings::wasi::sockets::udp::{
     Host, HostIncomingDatagramStream, HostOutgoingDatagramStream, HostUdpSocket, IncomingDatagram, OutgoingDatagram,
 };
 use crate::p2::bindings::wasi::sockets::udp_create_socket;
-use crate::services::grants::Grants;
+use crate::socket::SocketsView;
 use crate::socket::{SocketFamily, Tunables, destination, error_code, local_towards, positive_options, set_positive};
 
 /// Datagrams that one call hands over in either direction.

@@ -13,9 +13,9 @@ use wasmtime::component::{Destination, StreamProducer, StreamResult, VecBuffer};
 use wasmtime_wasi::p3::bindings::filesystem::types::{DescriptorType, DirectoryEntry, ErrorCode};
 
 use super::filesystem::{Ended, report_end};
-use crate::api_access::AccessDir;
+use crate::files::api_access::AccessDir;
+use crate::files::view::OPERATION_MAX;
 use crate::guest::Guest;
-use crate::p2::filesystem::OPERATION_MAX;
 
 /// The directory that is listed.
 pub(super) enum Listed {

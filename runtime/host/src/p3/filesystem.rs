@@ -1,4 +1,4 @@
-//! `wasi:filesystem` of 0.3, with the same limits as that of 0.2 ([`crate::p2::filesystem`]), whose streams it wraps.
+//! `wasi:filesystem` of 0.3, with the same limits as that of 0.2 ([`crate::files::view`]), whose streams it wraps.
 
 use std::fs::File;
 use std::pin::Pin;
@@ -25,9 +25,9 @@ use wasmtime_wasi::p3::filesystem::{FilesystemError, FilesystemResult};
 
 use super::directory::{Listed, Listing};
 use crate::accounts::quota::SpaceNeeded;
-use crate::claims::{Claimed, open_of, times_of};
+use crate::files::claims::{Claimed, open_of, times_of};
+use crate::files::view::{self, Filesystem, FilesystemView, OPERATION_MAX, compared};
 use crate::guest::Guest;
-use crate::p2::filesystem::{self, Filesystem, FilesystemView, OPERATION_MAX, compared};
 
 /// How much of a file is read or written at a time.
 const PIECE_BYTES_MAX: usize = 64 * 1024;
@@ -256,7 +256,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
 async fn told_apart(done: FilesystemResult<()>, dirs: [Arc<File>; 2]) -> FilesystemResult<()> {
     let Err(error) = done else { return Ok(()) };
     Err(match error.downcast() {
-        Ok(ErrorCode::Io) if filesystem::on_different_filesystems(dirs).await => ErrorCode::CrossDevice.into(),
+        Ok(ErrorCode::Io) if view::on_different_filesystems(dirs).await => ErrorCode::CrossDevice.into(),
         Ok(code) => code.into(),
         Err(trap) => FilesystemError::trap(trap),
     })
@@ -292,7 +292,7 @@ async fn take(
     need: SpaceNeeded,
 ) -> FilesystemResult<()> {
     let quota = store.with(|mut access| access.get().quota(dir))??;
-    Ok(filesystem::take(quota, need).await?)
+    Ok(view::take(quota, need).await?)
 }
 
 /// A stream of 0.2, or why there is none, in the words of 0.3.

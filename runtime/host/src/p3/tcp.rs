@@ -22,9 +22,9 @@ use super::bindings::wasi::sockets::types::{
     ErrorCode, HostTcpSocket, HostTcpSocketWithStore, IpAddressFamily, IpSocketAddress,
 };
 use super::{SocketError, SocketResult, destination, error_code, set_positive, unmapped};
-use crate::guest::{Sockets, SocketsView};
 use crate::p2::tcp::READ_BYTES_MAX;
 use crate::socket::{BACKLOG_MAX, SocketFamily, TcpOptions, positive_options};
+use crate::socket::{Sockets, SocketsView};
 
 /// A guest's TCP socket.
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]

@@ -13,7 +13,7 @@ use super::bindings::wasi::sockets::types::{
     ErrorCode, HostUdpSocket, HostUdpSocketWithStore, IpAddressFamily, IpSocketAddress,
 };
 use super::{SocketError, SocketResult, destination, error_code, set_positive, unmapped};
-use crate::guest::{Sockets, SocketsView};
+use crate::socket::{Sockets, SocketsView};
 use crate::socket::{Tunables, local_towards, positive_options};
 
 /// A guest's UDP socket.

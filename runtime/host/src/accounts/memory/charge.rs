@@ -7,14 +7,14 @@ use super::{MemoryAccount, MemoryMeter};
 
 /// Bytes that count toward the limits of a container, its Pod and the node until this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Charge {
+pub struct Charge {
     account: Arc<MemoryAccount>,
     bytes: u64,
 }
 
 impl MemoryMeter {
     /// An empty charge on the account of this meter. Handlers under a limit share a second account for their charges.
-    pub(crate) fn charge(&self) -> Charge {
+    pub fn charge(&self) -> Charge {
         let account = if self.lasting || !self.account.is_limited() {
             &self.account
         } else {
@@ -26,18 +26,17 @@ impl MemoryMeter {
 
 impl Charge {
     /// Another, empty charge on the same account.
-    #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
-    pub(crate) fn another(&self) -> Self {
+    pub fn another(&self) -> Self {
         Self { account: self.account.clone(), bytes: 0 }
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes as usize
     }
 
     /// Changes the amount. Returns `false`, without waiting, if there is no room for it.
     #[must_use]
-    pub(crate) fn resize(&mut self, bytes: usize) -> bool {
+    pub fn resize(&mut self, bytes: usize) -> bool {
         let (bytes, node) = (bytes as u64, &self.account.node);
         if bytes > self.bytes {
             let more = bytes - self.bytes;

@@ -1,0 +1,49 @@
+//! The descriptor table of a preview 1 module. `p1` implements the operations on it.
+
+use wasmtime::component::Resource;
+use wasmtime_wasi::filesystem::Descriptor;
+use wasmtime_wasi::p1::types::Fdflags;
+use wasmtime_wasi::p2::bindings::filesystem::types::DirectoryEntry;
+use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
+
+/// Descriptors by number. The container's limit on open files bounds the table.
+#[derive(Default)]
+pub(crate) struct Descriptors {
+    /// Empty until the module first uses a descriptor.
+    pub(crate) entries: Vec<Option<Entry>>,
+    /// Preopens are added on first use, because that creates the container's scratch directories.
+    pub(crate) has_preopens: bool,
+}
+
+/// The target of a descriptor.
+pub(crate) enum Entry {
+    Input { stream: DynInputStream, is_terminal: bool },
+    Output { stream: DynOutputStream, is_terminal: bool },
+    File(File),
+    Directory(Directory),
+}
+
+pub(crate) struct File {
+    pub(crate) handle: Handle,
+    pub(crate) position: u64,
+    /// `APPEND` and `NONBLOCK`. As in POSIX, the latter has no effect on a file.
+    pub(crate) flags: Fdflags,
+}
+
+pub(crate) struct Directory {
+    pub(crate) handle: Handle,
+    /// The guest's path of a preopened directory.
+    pub(crate) preopen: Option<String>,
+    /// The entries that the cookies of `fd_readdir` refer to.
+    pub(crate) listing: Option<Vec<DirectoryEntry>>,
+}
+
+/// A file or directory in the instance's resource table, owned by its [`Entry`].
+#[derive(Clone, Copy)]
+pub(crate) struct Handle(pub(crate) u32);
+
+impl Handle {
+    pub(crate) fn borrow(self) -> Resource<Descriptor> {
+        Resource::new_borrow(self.0)
+    }
+}

@@ -1,0 +1,636 @@
+//! `wasi:filesystem` with the limits of a container: open files, timeouts, bytes read and written, quotas of volumes in
+//! memory. `wasmtime-wasi` does the work, except for changes to claims ([`crate::files::claims`]).
+
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dhow_volume::{Flush, Offset, Volume};
+use rustix::fs::fstat;
+use rustix::io::Errno;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout, timeout_at};
+use wasmtime::component::{HasData, Resource, ResourceTableError};
+use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystemCtxView};
+use wasmtime_wasi::p2::bindings::filesystem::types::{
+    Advice, DescriptorFlags, DescriptorStat, DescriptorType, DirectoryEntry, DirectoryEntryStream, ErrorCode, Filesize,
+    Host, HostDescriptor, HostDirectoryEntryStream, MetadataHashValue, NewTimestamp, OpenFlags, PathFlags,
+};
+use wasmtime_wasi::p2::{
+    DynInputStream, DynOutputStream, FsError, FsResult, InputStream, OutputStream, Pollable, StreamError, StreamResult,
+};
+
+use crate::accounts::file_account::{FileAccount, file_of};
+use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
+use crate::files::api_access::AccessDir;
+use crate::files::claims::{Claimed, Claims, Pair, open_of, times_of};
+use crate::files::reader::FileReader;
+
+/// How long one operation on a file may take. A disk that hangs, or a pipe that nobody writes to, is then an error that
+/// the guest sees; ordinary disks answer a thousand times as fast.
+pub(crate) const OPERATION_MAX: Duration = Duration::from_secs(30);
+
+/// What `wasi:filesystem` acts on.
+pub(crate) struct Filesystem;
+
+impl HasData for Filesystem {
+    type Data<'a> = FilesystemView<'a>;
+}
+
+/// The files of one instance.
+pub(crate) struct FilesystemView<'a> {
+    pub(crate) inner: WasiFilesystemCtxView<'a>,
+    pub(crate) account: Arc<FileAccount>,
+    pub(crate) access: Option<Arc<AccessDir>>,
+    pub(crate) claims: &'a mut Claims,
+}
+
+/// Ends an operation that hangs. Its thread stays with it until it comes back; nobody waits for that.
+async fn bounded<T, E: Into<FsError>>(operation: impl Future<Output = Result<T, E>>) -> FsResult<T> {
+    timeout(OPERATION_MAX, operation).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
+}
+
+/// Bounds a rename or link in a claim. `wasmtime-wasi` would report `EXDEV` as an I/O error.
+async fn crossed(operation: impl Future<Output = io::Result<()>>) -> FsResult<()> {
+    let is_apart = |error: &io::Error| error.kind() == io::ErrorKind::CrossesDevices;
+    let convert = |error| if is_apart(&error) { ErrorCode::CrossDevice.into() } else { FsError::from(error) };
+    bounded(async { operation.await.map_err(convert) }).await
+}
+
+/// Ends a comparison that hangs. It has no error that a guest could be told, and a wrong answer may cost it a file: so it
+/// is a trap.
+pub(crate) async fn compared(comparison: impl Future<Output = wasmtime::Result<bool>>) -> wasmtime::Result<bool> {
+    let hangs = |_| wasmtime::Error::msg(format!("`is-same-object` did not finish within {OPERATION_MAX:?}"));
+    timeout(OPERATION_MAX, comparison).await.map_err(hangs)?
+}
+
+impl Host for FilesystemView<'_> {
+    fn convert_error_code(&mut self, error: FsError) -> wasmtime::Result<ErrorCode> {
+        self.inner.convert_error_code(error)
+    }
+
+    fn filesystem_error_code(&mut self, error: Resource<wasmtime::Error>) -> wasmtime::Result<Option<ErrorCode>> {
+        self.inner.filesystem_error_code(error)
+    }
+}
+
+/// Operations that are `wasmtime-wasi`'s but for their end, and for what they need first. In a claim, those that
+/// change something pass its volume.
+macro_rules! bounded {
+    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, needs $need:ident)? $(, changes $change:ident $with:tt)?;)*) => {$(
+        async fn $name(&mut self, fd: Resource<Descriptor>, $($arg: $ty),*) -> FsResult<$ret> {
+            self.look(&fd).await?;
+            $(self.take(&fd, SpaceNeeded::$need).await?;)?
+            $(if let Some(claimed) = self.claimed(&fd)? {
+                return bounded(claimed.$change $with).await;
+            })?
+            bounded(self.inner.$name(fd, $($arg),*)).await
+        }
+    )*};
+}
+
+impl HostDescriptor for FilesystemView<'_> {
+    bounded! {
+        advise(offset: Filesize, len: Filesize, advice: Advice) -> ();
+        sync_data() -> (), changes sync(Flush::Data);
+        set_size(size: Filesize) -> (), changes set_size(size);
+        set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
+        read_directory() -> Resource<DirectoryEntryStream>;
+        sync() -> (), changes sync(Flush::All);
+        create_directory_at(path: String) -> (), needs Directory, changes create_dir(path);
+        stat() -> DescriptorStat;
+        stat_at(flags: PathFlags, path: String) -> DescriptorStat;
+        set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
+            changes set_times_at(flags.contains(PathFlags::SYMLINK_FOLLOW), path, times_of!(accessed, modified));
+        readlink_at(path: String) -> String;
+        remove_directory_at(path: String) -> (), changes remove_dir(path);
+        symlink_at(target: String, path: String) -> (), needs Link, changes symlink(target, path);
+        unlink_file_at(path: String) -> (), changes remove_file(path);
+        metadata_hash() -> MetadataHashValue;
+        metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue;
+    }
+
+    async fn get_flags(&mut self, fd: Resource<Descriptor>) -> FsResult<DescriptorFlags> {
+        bounded(self.inner.get_flags(fd)).await
+    }
+
+    async fn get_type(&mut self, fd: Resource<Descriptor>) -> FsResult<DescriptorType> {
+        bounded(self.inner.get_type(fd)).await
+    }
+
+    async fn open_at(
+        &mut self,
+        fd: Resource<Descriptor>,
+        path_flags: PathFlags,
+        path: String,
+        open_flags: OpenFlags,
+        flags: DescriptorFlags,
+    ) -> FsResult<Resource<Descriptor>> {
+        self.look(&fd).await?;
+        // WASI has no name for "too many open files"; this is the one for what the host has no more of.
+        let room = self.account.room().ok_or(ErrorCode::InsufficientMemory)?;
+        if open_flags.contains(OpenFlags::CREATE) && self.take(&fd, SpaceNeeded::Name).await.is_err() {
+            // What is there already can be opened all the same, also to be emptied.
+            let there = self.stat_at(Resource::new_borrow(fd.rep()), path_flags, path.clone()).await;
+            there.map_err(|_| ErrorCode::InsufficientSpace)?;
+        }
+        let (open, volume) = (open_of!(path_flags, open_flags, flags), self.claims.volume(&fd).cloned());
+        let opened = match self.claimed(&fd)?.filter(|_| open.changes()) {
+            Some(claimed) => self.inner.table.push(bounded(claimed.open(path, open)).await?)?,
+            None => bounded(self.inner.open_at(fd, path_flags, path, open_flags, flags)).await?,
+        };
+        self.claims.set(&opened, volume);
+        room.take(self.inner.table.get(&opened)?);
+        Ok(opened)
+    }
+
+    async fn link_at(
+        &mut self,
+        fd: Resource<Descriptor>,
+        flags: PathFlags,
+        path: String,
+        to: Resource<Descriptor>,
+        new_path: String,
+    ) -> FsResult<()> {
+        self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
+        self.take(&to, SpaceNeeded::Name).await?;
+        if let Some(pair) = self.pair(&fd, &to)? {
+            return crossed(pair.link(flags.contains(PathFlags::SYMLINK_FOLLOW), path, new_path)).await;
+        }
+        let dirs = self.files(&fd, &to)?;
+        told_apart(bounded(self.inner.link_at(fd, flags, path, to, new_path)).await, dirs).await
+    }
+
+    async fn rename_at(
+        &mut self,
+        fd: Resource<Descriptor>,
+        path: String,
+        to: Resource<Descriptor>,
+        new_path: String,
+    ) -> FsResult<()> {
+        self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
+        if let Some(pair) = self.pair(&fd, &to)? {
+            return crossed(pair.rename(path, new_path)).await;
+        }
+        let dirs = self.files(&fd, &to)?;
+        told_apart(bounded(self.inner.rename_at(fd, path, to, new_path)).await, dirs).await
+    }
+
+    async fn read(&mut self, fd: Resource<Descriptor>, len: Filesize, offset: Filesize) -> FsResult<(Vec<u8>, bool)> {
+        self.claims.check(&fd)?;
+        let read = bounded(self.inner.read(fd, len, offset)).await?;
+        self.account.count_read(read.0.len());
+        Ok(read)
+    }
+
+    async fn write(&mut self, fd: Resource<Descriptor>, buffer: Vec<u8>, offset: Filesize) -> FsResult<Filesize> {
+        let (quota, claimed) = (self.quota(&fd)??, self.claimed(&fd)?);
+        let write = async {
+            if let Some(quota) = quota
+                && !quota.take(SpaceNeeded::write(Offset::At(offset), buffer.len())).await
+            {
+                return Err(ErrorCode::InsufficientSpace.into());
+            }
+            match claimed {
+                Some(claimed) => Ok(claimed.write(buffer.into(), offset).await?),
+                None => self.inner.write(fd, buffer, offset).await,
+            }
+        };
+        let written = bounded(write).await?;
+        self.account.count_written(usize::try_from(written).unwrap_or(usize::MAX));
+        Ok(written)
+    }
+
+    fn read_via_stream(&mut self, fd: Resource<Descriptor>, offset: Filesize) -> FsResult<Resource<DynInputStream>> {
+        let Descriptor::File(file) = self.inner.table.get(&fd)? else { return Err(ErrorCode::IsDirectory.into()) };
+        let reader: DynInputStream = Box::new(FileReader::new(file.file.clone(), offset));
+        let volume = self.claims.volume(&fd).cloned();
+        let stream: DynInputStream = Box::new(Guarded { volume, ..Guarded::new(reader, &self.account) });
+        Ok(self.inner.table.push(stream)?)
+    }
+
+    fn write_via_stream(&mut self, fd: Resource<Descriptor>, offset: Filesize) -> FsResult<Resource<DynOutputStream>> {
+        self.output(fd, Offset::At(offset))
+    }
+
+    fn append_via_stream(&mut self, fd: Resource<Descriptor>) -> FsResult<Resource<DynOutputStream>> {
+        self.output(fd, Offset::End)
+    }
+
+    async fn is_same_object(&mut self, a: Resource<Descriptor>, b: Resource<Descriptor>) -> wasmtime::Result<bool> {
+        compared(self.inner.is_same_object(a, b)).await
+    }
+
+    fn drop(&mut self, fd: Resource<Descriptor>) -> wasmtime::Result<()> {
+        self.claims.set(&fd, None);
+        HostDescriptor::drop(&mut self.inner, fd)
+    }
+}
+
+impl FilesystemView<'_> {
+    /// What bounds a file, or the files of a directory.
+    pub(crate) fn quota(
+        &self,
+        fd: &Resource<Descriptor>,
+    ) -> Result<io::Result<Option<Arc<Quota>>>, ResourceTableError> {
+        Ok(match self.claims.volume(fd) {
+            Some(volume) => Ok(self.account.claim_quota(volume)),
+            None => self.account.quota(file_of(self.inner.table.get(fd)?)),
+        })
+    }
+
+    /// Returns the writer for a descriptor in a claim.
+    pub(crate) fn claimed(&self, fd: &Resource<Descriptor>) -> Result<Option<Claimed>, ResourceTableError> {
+        Ok(self.claims.get(fd, self.inner.table.get(fd)?))
+    }
+
+    /// Returns the writer for a rename or link, if either directory is in a claim.
+    pub(crate) fn pair(
+        &self,
+        from: &Resource<Descriptor>,
+        to: &Resource<Descriptor>,
+    ) -> Result<Option<Pair>, ResourceTableError> {
+        let end = |fd| Ok::<_, ResourceTableError>((self.claimed(fd)?, self.inner.table.get(fd)?));
+        Ok(Pair::new([end(from)?, end(to)?]))
+    }
+
+    /// Sees to it that there are files behind a directory that the node fills only for those who look. Guests ask for the type
+    /// and flags of each directory when they begin: that is no look.
+    async fn look(&mut self, fd: &Resource<Descriptor>) -> FsResult<()> {
+        self.claims.check(fd)?;
+        if let Some(access) = self.access.clone()
+            && access.is(self.inner.table.get(fd)?)
+        {
+            let (dir, _) = access.open().await?;
+            *self.inner.table.get_mut(fd)? = Descriptor::Dir(dir);
+        }
+        Ok(())
+    }
+
+    /// Takes room in the volume of a directory.
+    async fn take(&mut self, dir: &Resource<Descriptor>, need: SpaceNeeded) -> FsResult<()> {
+        Ok(take(self.quota(dir)??, need).await?)
+    }
+
+    /// Fails with `apart` if no file may go from one directory to the other. All volumes in memory lie on one file system; but as
+    /// each has a bound, they are to a guest what they are elsewhere: file systems of their own.
+    pub(crate) fn one_volume<E: From<ResourceTableError>>(
+        &self,
+        one: &Resource<Descriptor>,
+        other: &Resource<Descriptor>,
+        apart: E,
+    ) -> Result<(), E> {
+        match (self.quota(one)?, self.quota(other)?) {
+            (Ok(one), Ok(other)) if one.as_ref().map(Arc::as_ptr) == other.as_ref().map(Arc::as_ptr) => Ok(()),
+            _ => Err(apart),
+        }
+    }
+
+    /// What stands behind two descriptors.
+    pub(crate) fn files(
+        &self,
+        one: &Resource<Descriptor>,
+        other: &Resource<Descriptor>,
+    ) -> Result<[Arc<File>; 2], ResourceTableError> {
+        Ok([file_of(self.inner.table.get(one)?).clone(), file_of(self.inner.table.get(other)?).clone()])
+    }
+
+    fn output(&mut self, fd: Resource<Descriptor>, at: Offset) -> FsResult<Resource<DynOutputStream>> {
+        let quota = self.quota(&fd)??;
+        let stream = match (self.claimed(&fd)?, at) {
+            (Some(claimed), at) => self.inner.table.push(claimed.stream(at)?)?,
+            (None, Offset::At(offset)) => self.inner.write_via_stream(fd, offset)?,
+            (None, Offset::End) => self.inner.append_via_stream(fd)?,
+        };
+        let slot = self.inner.table.get_mut(&stream)?;
+        let inner = std::mem::replace(slot, Box::new(wasmtime_wasi::p2::pipe::ClosedOutputStream));
+        let inner = match quota {
+            Some(quota) => Box::new(Bounded::new(inner, quota, at)),
+            None => inner,
+        };
+        *slot = Box::new(Guarded::new(inner, &self.account));
+        Ok(stream)
+    }
+}
+
+/// `wasmtime-wasi` has no code for a move from one file system to another, which programs answer by copying. It tells of an I/O
+/// error: this gives that its own code.
+async fn told_apart(done: FsResult<()>, dirs: [Arc<File>; 2]) -> FsResult<()> {
+    let Err(error) = done else { return Ok(()) };
+    Err(match error.downcast() {
+        Ok(ErrorCode::Io) if on_different_filesystems(dirs).await => ErrorCode::CrossDevice.into(),
+        Ok(code) => code.into(),
+        Err(trap) => FsError::trap(trap),
+    })
+}
+
+/// Whether two directories are on different file systems, as far as can be determined before the timeout.
+pub(crate) async fn on_different_filesystems([one, other]: [Arc<File>; 2]) -> bool {
+    let compare = spawn_blocking(move || Ok::<_, Errno>(fstat(&one)?.st_dev != fstat(&other)?.st_dev));
+    matches!(timeout(OPERATION_MAX, compare).await, Ok(Ok(Ok(true))))
+}
+
+/// Takes room in a volume, if that is bounded.
+pub(crate) async fn take(quota: Option<Arc<Quota>>, need: SpaceNeeded) -> io::Result<()> {
+    let taken = match quota {
+        Some(quota) => quota.take(need).await,
+        None => true,
+    };
+    if taken { Ok(()) } else { Err(Errno::NOSPC.into()) }
+}
+
+impl HostDirectoryEntryStream for FilesystemView<'_> {
+    async fn read_directory_entry(
+        &mut self,
+        stream: Resource<DirectoryEntryStream>,
+    ) -> FsResult<Option<DirectoryEntry>> {
+        self.inner.read_directory_entry(stream).await
+    }
+
+    fn drop(&mut self, stream: Resource<DirectoryEntryStream>) -> wasmtime::Result<()> {
+        HostDirectoryEntryStream::drop(&mut self.inner, stream)
+    }
+}
+
+/// A file's stream that is counted, and given up when it hangs.
+struct Guarded<S> {
+    inner: S,
+    account: Arc<FileAccount>,
+    /// Until when the operation that is waited for has to be done.
+    deadline: Option<Instant>,
+    overdue: bool,
+    /// The claim that is being read, whose fence ends the stream.
+    volume: Option<Arc<Volume>>,
+}
+
+impl<S> Guarded<S> {
+    fn new(inner: S, account: &Arc<FileAccount>) -> Self {
+        Self { inner, account: account.clone(), deadline: None, overdue: false, volume: None }
+    }
+
+    /// Fails once an operation was given up: what it does is not known.
+    fn check(&self) -> StreamResult<()> {
+        if self.overdue {
+            return Err(overdue());
+        }
+        let fenced = self.volume.as_ref().map_or(Ok(()), |volume| volume.check());
+        fenced.map_err(|error| StreamError::LastOperationFailed(error.into()))
+    }
+}
+
+fn overdue() -> StreamError {
+    StreamError::LastOperationFailed(io::Error::from(io::ErrorKind::TimedOut).into())
+}
+
+impl<S: Pollable> Guarded<S> {
+    async fn wait(&mut self) {
+        if self.overdue {
+            return;
+        }
+        // Who waits may be dropped and come again; the operation has been going on meanwhile.
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + OPERATION_MAX);
+        self.overdue = timeout_at(deadline, self.inner.ready()).await.is_err();
+        self.deadline = None;
+    }
+}
+
+#[async_trait::async_trait]
+impl Pollable for Guarded<DynInputStream> {
+    async fn ready(&mut self) {
+        self.wait().await;
+    }
+}
+
+#[async_trait::async_trait]
+impl Pollable for Guarded<DynOutputStream> {
+    async fn ready(&mut self) {
+        self.wait().await;
+    }
+}
+
+#[async_trait::async_trait]
+impl InputStream for Guarded<DynInputStream> {
+    fn read(&mut self, size: usize) -> StreamResult<Bytes> {
+        self.check()?;
+        let bytes = self.inner.read(size)?;
+        self.account.count_read(bytes.len());
+        Ok(bytes)
+    }
+
+    async fn blocking_read(&mut self, size: usize) -> StreamResult<Bytes> {
+        self.check()?;
+        let Ok(read) = timeout(OPERATION_MAX, self.inner.blocking_read(size)).await else {
+            self.overdue = true;
+            return Err(overdue());
+        };
+        let bytes = read?;
+        self.account.count_read(bytes.len());
+        Ok(bytes)
+    }
+
+    async fn cancel(&mut self) {
+        if !self.overdue {
+            // What does not end has nobody waiting for it.
+            let _ended = timeout(OPERATION_MAX, self.inner.cancel()).await;
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl OutputStream for Guarded<DynOutputStream> {
+    fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
+        self.check()?;
+        let len = bytes.len();
+        self.inner.write(bytes)?;
+        self.account.count_written(len);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> StreamResult<()> {
+        self.check()?;
+        self.inner.flush()
+    }
+
+    fn check_write(&mut self) -> StreamResult<usize> {
+        self.check()?;
+        self.inner.check_write()
+    }
+
+    async fn blocking_write_and_flush(&mut self, bytes: Bytes) -> StreamResult<()> {
+        self.check()?;
+        let len = bytes.len();
+        let Ok(written) = timeout(OPERATION_MAX, self.inner.blocking_write_and_flush(bytes)).await else {
+            self.overdue = true;
+            return Err(overdue());
+        };
+        written?;
+        self.account.count_written(len);
+        Ok(())
+    }
+
+    async fn cancel(&mut self) {
+        if !self.overdue {
+            // What does not end has nobody waiting for it.
+            let _ended = timeout(OPERATION_MAX, self.inner.cancel()).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::accounts::quota::Quotas;
+    use crate::files::Files;
+    use dhow_runtime_contract::Mount;
+    use std::os::unix::fs::MetadataExt;
+    use std::path::PathBuf;
+    use wasmtime::component::ResourceTable;
+    use wasmtime_wasi::p2::bindings::filesystem::preopens;
+
+    #[tokio::test]
+    async fn a_volume_keeps_its_files_and_holds_no_more_than_it_may() {
+        let root = tempfile::tempdir().unwrap();
+        let mount = |name: &str| {
+            let host = root.path().join(name);
+            std::fs::create_dir(&host).unwrap();
+            Mount { host, below: PathBuf::new(), guest: name.to_owned(), read_only: false, volume: None }
+        };
+        let mounts = ["a", "b", "c"].map(mount).into();
+        std::fs::write(root.path().join("a/f"), "text").unwrap();
+        let account =
+            Arc::new(FileAccount::new(&Quotas::default(), &["a", "b"].map(|name| (root.path().join(name), 1 << 20))));
+        let (mut ctx, mut table) = (Files::open(mounts, Vec::new(), None).unwrap().mounted(), ResourceTable::new());
+        let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
+        let dirs = preopens::Host::get_directories(&mut inner).unwrap();
+        let dir = |number: usize| Resource::new_borrow(dirs[number].0.rep());
+        let mut view = FilesystemView { inner, account, access: None, claims: &mut Claims::default() };
+        let refused =
+            |done: FsResult<()>| matches!(done.map_err(|e| e.downcast().unwrap()), Err(ErrorCode::CrossDevice));
+        for (from, to, stays) in [(0, 1, true), (0, 2, true), (2, 0, true), (0, 0, false)] {
+            let flags = PathFlags::empty();
+            let linked = view.link_at(dir(from), flags, "f".to_owned(), dir(to), "g".to_owned()).await;
+            let renamed = view.rename_at(dir(from), "f".to_owned(), dir(to), "h".to_owned()).await;
+            assert_eq!((refused(linked), refused(renamed)), (stays, stays), "{from} {to}");
+        }
+        assert!(root.path().join("a/g").exists() && root.path().join("a/h").exists());
+        // Links that lead far take more than their names.
+        let (far, mut links) = ("x".repeat(1000), 0);
+        while view.symlink_at(dir(0), far.clone(), links.to_string()).await.is_ok() {
+            links += 1;
+            assert!(links < 1 << 20, "a volume of 1 MiB cannot hold this many links");
+        }
+        let entries = std::fs::read_dir(root.path().join("a")).unwrap().map(|entry| entry.unwrap().metadata().unwrap());
+        let held: u64 = entries.filter(|meta| meta.is_symlink()).map(|meta| 1024 + meta.blocks() * 512).sum();
+        assert!(links > 100 && held <= 1 << 20, "{links} links in {held} bytes");
+    }
+
+    #[tokio::test]
+    async fn a_claim_fills_to_its_size_at_any_depth_and_in_any_shape() {
+        const SIZE: u64 = 1 << 20;
+        for shape in ["write", "stream", "append", "directories"] {
+            let root = tempfile::tempdir().unwrap();
+            let host = root.path().to_owned();
+            let volume = dhow_volume::Volumes::default().open_replicated(&host, Default::default()).unwrap();
+            let account = Arc::new(FileAccount::new(&Quotas::default(), &[(host.clone(), SIZE)]));
+            let mount = Mount { host, below: PathBuf::new(), guest: "x".to_owned(), read_only: false, volume: None };
+            let (mut ctx, mut table) =
+                (Files::open(vec![mount], Vec::new(), None).unwrap().mounted(), ResourceTable::new());
+            let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
+            let mut dir = preopens::Host::get_directories(&mut inner).unwrap()[0].0.rep();
+            let mut view = FilesystemView { inner, account, access: None, claims: &mut Claims::default() };
+            let (fd, name, plain) = (Resource::<Descriptor>::new_borrow, "n".repeat(255), PathFlags::empty());
+            view.claims.set(&fd(dir), Some(volume.clone()));
+            for _ in 0..110 {
+                view.create_directory_at(fd(dir), name.clone()).await.unwrap();
+                dir = view
+                    .open_at(fd(dir), plain, name.clone(), OpenFlags::DIRECTORY, DescriptorFlags::READ)
+                    .await
+                    .unwrap()
+                    .rep();
+            }
+            let file =
+                view.open_at(fd(dir), plain, name, OpenFlags::CREATE, DescriptorFlags::WRITE).await.unwrap().rep();
+            // Each write puts one byte into each of two pages.
+            for offset in (1..2000).map(|index| (index << 30) - 1) {
+                view.set_size(fd(file), offset).await.unwrap();
+                let fits = match shape {
+                    "write" => view.write(fd(file), vec![1; 2], offset).await.is_ok(),
+                    "directories" => view.create_directory_at(fd(dir), offset.to_string()).await.is_ok(),
+                    _ => {
+                        let stream =
+                            view.output(fd(file), if shape == "append" { Offset::End } else { Offset::At(offset) });
+                        let mut stream = view.inner.table.delete(stream.unwrap()).unwrap();
+                        stream.blocking_write_and_flush(vec![1; 2].into()).await.is_ok()
+                    }
+                };
+                if !fits {
+                    break;
+                }
+            }
+            let size = dhow_volume::Usage::of(root.path()).unwrap().size();
+            assert!(size.abs_diff(SIZE) <= 16 << 10, "{shape}: {size}");
+            assert!(!volume.take_disk_full(), "a full claim is not a full disk");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_move_to_another_file_system_says_so() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap()];
+        std::fs::write(dirs[0].path().join("f"), "text").unwrap();
+        let mount = |dir: &tempfile::TempDir| Mount {
+            host: dir.path().to_owned(),
+            below: PathBuf::new(),
+            guest: "x".to_owned(),
+            read_only: false,
+            volume: None,
+        };
+        let mounts = dirs.iter().map(mount).collect();
+        let (mut ctx, mut table) = (Files::open(mounts, Vec::new(), None).unwrap().mounted(), ResourceTable::new());
+        let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
+        let found = preopens::Host::get_directories(&mut inner).unwrap();
+        let mut view = FilesystemView { inner, account: Arc::default(), access: None, claims: &mut Claims::default() };
+        let dir = |number: usize| Resource::new_borrow(found[number].0.rep());
+        let moved = view.rename_at(dir(0), "f".to_owned(), dir(1), "g".to_owned()).await;
+        assert_eq!(moved.unwrap_err().downcast().unwrap(), ErrorCode::CrossDevice);
+        let linked = view.link_at(dir(0), PathFlags::empty(), "f".to_owned(), dir(1), "g".to_owned()).await;
+        assert_eq!(linked.unwrap_err().downcast().unwrap(), ErrorCode::CrossDevice);
+    }
+
+    /// A disk that never answers.
+    struct Hung;
+
+    #[async_trait::async_trait]
+    impl Pollable for Hung {
+        async fn ready(&mut self) {
+            std::future::pending().await
+        }
+    }
+
+    impl InputStream for Hung {
+        fn read(&mut self, _: usize) -> StreamResult<Bytes> {
+            Ok(Bytes::new())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_hangs_is_given_up_and_fails_from_then_on() {
+        let began = Instant::now();
+        let hung = || Guarded::new(Box::new(Hung) as DynInputStream, &Arc::default());
+        let mut stream = hung();
+        assert!(matches!(stream.blocking_read(1).await, Err(StreamError::LastOperationFailed(_))));
+        assert_eq!(began.elapsed(), OPERATION_MAX);
+        assert!(matches!(stream.read(1), Err(StreamError::LastOperationFailed(_))));
+        // Who asks again and again gets no more time.
+        let (mut stream, began) = (hung(), Instant::now());
+        for _ in 0..10 {
+            if timeout(OPERATION_MAX / 4, stream.ready()).await.is_ok() {
+                break;
+            }
+        }
+        assert_eq!(began.elapsed(), OPERATION_MAX);
+        assert!(matches!(stream.read(1), Err(StreamError::LastOperationFailed(_))));
+        assert!(compared(std::future::pending()).await.is_err());
+    }
+}

@@ -1,0 +1,159 @@
+//! Spin's cron trigger. Expressions are parsed by `croner`, as in Spin's plugin; the syntax of CronJobs has no seconds
+//! and combines the two day fields differently.
+
+use std::cmp::Ordering;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use croner::errors::CronError;
+use croner::parser::{CronParser, Seconds};
+use croner::{CivilDate, CivilDateTime, CivilTime, Cron, CronDateTime, Resolution, Weekday};
+use dhow_host::{Notes, Wasi};
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
+use jiff::{SignedDuration, Timestamp};
+use tokio::sync::mpsc;
+use wasmtime::component::{ComponentType, Lift, Lower};
+
+use super::{Event, Export, Kind, Source, call_blocking, typecheck};
+use crate::row::Row;
+
+/// Runs of one schedule that may overlap. One more waits, and further ones are skipped.
+const RUNS_MAX: usize = 8;
+/// The longest sleep before the wall clock is read again, in case it was set.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
+
+const TYPES: &str = "fermyon:spin-cron/cron-types@2.0.0";
+pub(crate) const FUNCTION: &str = "handle-cron-event";
+
+pub(crate) const ROWS: &[Row] =
+    &[Row { names: &[TYPES], wasi: Wasi::P2, add_to_linker: |linker| linker.instance(TYPES).map(drop) }];
+
+pub(crate) const EXPORTS: &[Export] = &[Export {
+    kind: Kind::Cron,
+    interface: None,
+    function: FUNCTION,
+    wasi: Wasi::P2,
+    typecheck: typecheck::<(Metadata,), Error>,
+    call: |store, func, _| {
+        let metadata = Metadata { timestamp: now().as_second().try_into().unwrap_or_default() };
+        Box::pin(call_blocking::<_, Error>(store, func, (metadata,)))
+    },
+}];
+
+#[derive(ComponentType, Lower)]
+#[component(record)]
+struct Metadata {
+    timestamp: u64,
+}
+
+#[derive(ComponentType, Lift, Debug, thiserror::Error)]
+#[component(variant)]
+enum Error {
+    #[component(name = "other")]
+    #[error("{0}")]
+    Other(String),
+}
+
+/// Produces an event at each time of the expression, in UTC.
+pub(crate) fn schedule(expression: &str, log: Notes) -> Result<Source, String> {
+    let cron = parse(expression)?;
+    let name = format!("cron schedule `{expression}`");
+    let mut due = next(&cron, now()).ok_or_else(|| format!("{name} has no time in the future"))?;
+    let (sender, events) = mpsc::channel(1);
+    Ok(Source::new(name.clone(), RUNS_MAX, events, |stop| async move {
+        let run = async {
+            loop {
+                while let Ok(left) = Duration::try_from(due.duration_since(now())) {
+                    tokio::time::sleep(left.min(SLEEP_MAX)).await;
+                }
+                if sender.try_send(Event::default()).is_err() {
+                    log(&format!("{name}: skipped a run, because earlier runs have not ended"));
+                }
+                let Some(later) = next(&cron, due.max(now())) else { return };
+                due = later;
+            }
+        };
+        tokio::select! {
+            () = stop.requested() => {}
+            () = run => log(&format!("{name} has no further runs")),
+        }
+    }))
+}
+
+fn now() -> Timestamp {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Timestamp::UNIX_EPOCH.checked_add(since).unwrap_or(Timestamp::MAX)
+}
+
+fn parse(expression: &str) -> Result<Cron, String> {
+    let parser = CronParser::builder().seconds(Seconds::Required).dom_and_dow(true).sloppy_ranges(true).build();
+    parser.parse(expression).map_err(|error| {
+        format!("the cron expression `{expression}` is invalid (it needs 6 or 7 fields, seconds first): {error}")
+    })
+}
+
+fn next(cron: &Cron, after: Timestamp) -> Option<Timestamp> {
+    let after = Utc(Offset::UTC.to_datetime(Timestamp::from_second(after.as_second()).ok()?));
+    Offset::UTC.to_timestamp(cron.find_next_occurrence(&after, false).ok()?.0).ok()
+}
+
+/// A time for `croner`, whose own support is for another version of `jiff`.
+#[derive(Clone)]
+struct Utc(DateTime);
+
+impl CronDateTime for Utc {
+    fn to_civil(&self) -> CivilDateTime {
+        let Self(at) = self;
+        CivilDateTime::new(
+            CivilDate::from_parts_unchecked(at.year().into(), at.month() as u32, at.day() as u32),
+            CivilTime::from_parts_unchecked(at.hour() as u32, at.minute() as u32, at.second() as u32),
+        )
+    }
+
+    fn civil_weekday(&self) -> Weekday {
+        Weekday::from_days_from_sunday(self.0.weekday().to_sunday_zero_offset() as u32)
+    }
+
+    fn resolve_civil(&self, at: CivilDateTime) -> Result<Resolution<Self>, CronError> {
+        let year = at.year().try_into().map_err(|_| CronError::InvalidDate)?;
+        let [month, day, hour, minute, second] =
+            [at.month(), at.day(), at.hour(), at.minute(), at.second()].map(|field| field as i8);
+        let at = DateTime::new(year, month, day, hour, minute, second, 0).map_err(|_| CronError::InvalidDate)?;
+        Ok(Resolution::Single(Self(at)))
+    }
+
+    fn checked_add_seconds(&self, seconds: i64) -> Option<Self> {
+        self.0.checked_add(SignedDuration::from_secs(seconds)).ok().map(Self)
+    }
+
+    fn cmp_instant(&self, other: &Self) -> Ordering {
+        self.0.cmp(&other.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expressions_have_seconds_first_and_an_optional_year() {
+        // A Thursday.
+        let after: Timestamp = "2026-01-01T00:00:00.5Z".parse().unwrap();
+        for (expression, expected) in [
+            ("* * * * * *", Some("2026-01-01T00:00:01Z")),
+            ("0/15 * * * * *", Some("2026-01-01T00:00:15Z")),
+            ("0 30 9 * * Mon-Wed", Some("2026-01-05T09:30:00Z")),
+            ("0 0 0 * * 0", Some("2026-01-04T00:00:00Z")),
+            ("0 0 0 13 * 5", Some("2026-02-13T00:00:00Z")),
+            ("0 0 0 L 2 * 2028", Some("2028-02-29T00:00:00Z")),
+            ("0 0 0 1 1 * 2020", None),
+            ("0 0 0 31 2 *", None),
+        ] {
+            let found = next(&parse(expression).unwrap(), after).map(|at| at.to_string());
+            assert_eq!(found.as_deref(), expected, "{expression}");
+        }
+        for expression in ["", "* * * * *", "60 * * * * *", "*/0 * * * * *"] {
+            assert!(parse(expression).unwrap_err().contains("6 or 7 fields"), "{expression}");
+        }
+    }
+}

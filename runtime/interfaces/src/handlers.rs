@@ -1,0 +1,144 @@
+//! Finds a program's event handlers and opens their sources. The engine runs the instances.
+
+use dhow_host::{Guest, Notes, Template, Wasi};
+use dhow_runtime_contract::{SpinComponent, SpinTrigger};
+use dhow_tasks::BoxFuture;
+use wasmtime::Store;
+use wasmtime::component::types::ComponentItem;
+use wasmtime::component::{ComponentExportIndex, InstancePre};
+
+use crate::events::{Event, Export, Kind, Outcome, Source, cron};
+use crate::row::is_compatible;
+
+/// In order of preference within a kind.
+const EXPORTS: &[&[Export]] = &[
+    cron::EXPORTS,
+    #[cfg(feature = "redis")]
+    crate::services::redis::trigger::EXPORTS,
+    #[cfg(feature = "messaging")]
+    crate::services::messaging::EXPORTS,
+];
+
+impl Export {
+    fn all() -> impl Iterator<Item = &'static Self> {
+        EXPORTS.iter().copied().flatten()
+    }
+
+    fn name(&self) -> &'static str {
+        self.interface.unwrap_or(self.function)
+    }
+}
+
+/// The WASI version that an export needs, if it is an event handler.
+pub fn event_export(name: &str) -> Option<Wasi> {
+    Export::all().find(|export| export.name() == name || is_compatible(export.name(), name)).map(|export| export.wasi)
+}
+
+/// The event handlers of a program.
+#[derive(Clone)]
+pub struct Handlers {
+    pre: InstancePre<Guest>,
+    found: Vec<(&'static Export, ComponentExportIndex)>,
+}
+
+/// One handler of a program.
+#[derive(Clone)]
+pub struct Handler {
+    pre: InstancePre<Guest>,
+    export: &'static Export,
+    index: ComponentExportIndex,
+}
+
+impl Handlers {
+    /// `None` if the program has none. Fails if one has the wrong type.
+    pub fn find(pre: &InstancePre<Guest>) -> wasmtime::Result<Option<Self>> {
+        let (component, mut found) = (pre.component(), Vec::new());
+        for export in Export::all() {
+            let interface = match export.interface.map(|name| component.get_export_index(None, name)) {
+                Some(None) => continue,
+                interface => interface.flatten(),
+            };
+            if let Some((ComponentItem::ComponentFunc(ty), index)) =
+                component.get_export(interface.as_ref(), export.function)
+            {
+                (export.typecheck)(&ty, pre)?;
+                found.push((export, index));
+            }
+        }
+        Ok((!found.is_empty()).then(|| Self { pre: pre.clone(), found }))
+    }
+
+    /// The handler that corresponds to one in other compiled code of the same program.
+    pub fn same_as(&self, handler: &Handler) -> Option<Handler> {
+        self.get(handler.export.kind)
+    }
+
+    fn get(&self, kind: Kind) -> Option<Handler> {
+        let &(export, index) = self.found.iter().find(|(export, _)| export.kind == kind)?;
+        Some(Handler { pre: self.pre.clone(), export, index })
+    }
+}
+
+impl Handler {
+    /// The engine that its stores must belong to.
+    pub fn engine(&self) -> &wasmtime::Engine {
+        self.pre.engine()
+    }
+
+    /// Creates an instance in the store and calls it. The inner error is the one that the handler returned.
+    pub async fn call(&self, store: &mut Store<Guest>, event: Event) -> Outcome {
+        let instance = self.pre.instantiate_async(&mut *store).await?;
+        let func = instance.get_func(&mut *store, self.index).expect("the export is a function of this component");
+        (self.export.call)(store, func, event).await
+    }
+}
+
+/// Opens all event sources of one program: its Spin triggers, or else its messaging subscriptions. The error says which
+/// one cannot run.
+#[cfg_attr(not(any(feature = "messaging", feature = "redis")), allow(unused_variables))]
+pub fn open_sources<'a>(
+    handlers: Option<&'a Handlers>,
+    template: &'a Template,
+    spin: Option<&'a SpinComponent>,
+    log: &'a Notes,
+) -> BoxFuture<'a, Result<Vec<(Handler, Source)>, String>> {
+    Box::pin(async move {
+        let handler = |kind| handlers.and_then(|handlers| handlers.get(kind));
+        let mut sources = Vec::new();
+        let Some(SpinComponent { id, triggers, .. }) = spin else {
+            #[cfg(feature = "messaging")]
+            if let Some(handler) = handler(Kind::Messaging) {
+                let source = crate::services::messaging::subscribe(template, log.clone()).await?;
+                sources.extend(source.map(|source| (handler, source)));
+            }
+            return Ok(sources);
+        };
+        for trigger in triggers {
+            let missing =
+                |kind, export| format!("component `{id}` has a {kind} trigger but does not export `{export}`");
+            sources.push(match trigger {
+                SpinTrigger::Cron { expression } => (
+                    handler(Kind::Cron).ok_or_else(|| missing("cron", cron::FUNCTION))?,
+                    cron::schedule(expression, log.clone()).map_err(|error| format!("component `{id}`: {error}"))?,
+                ),
+                #[cfg(feature = "redis")]
+                SpinTrigger::Redis { address, channel } => {
+                    let handler = handler(Kind::Redis).ok_or_else(|| missing("Redis", "inbound-redis"))?;
+                    let resolve = |text| template.resolve(text).map_err(|error| error.to_string());
+                    let (services, address) = (template.services().clone(), resolve(address)?);
+                    let source = crate::services::redis::trigger::subscribe(
+                        services,
+                        (&address, resolve(channel)?),
+                        log.clone(),
+                    );
+                    (handler, source.await.map_err(|error| format!("component `{id}`: {error}"))?)
+                }
+                #[cfg(not(feature = "redis"))]
+                SpinTrigger::Redis { .. } => {
+                    return Err(format!("component `{id}` has a Redis trigger, but this node was built without Redis"));
+                }
+            });
+        }
+        Ok(sources)
+    })
+}

@@ -1,0 +1,42 @@
+//! Implements the optional imports of guests: the WASI drafts, and the services of Spin and wasmCloud.
+//!
+//! [`add_to_linker`] links them together with the imports of `dhow-host`. To add an interface, write its module, and give
+//! it a Cargo feature and an entry in `optional.rs` and `origins.rs`.
+//!
+//! A module imports only modules of lower layers; `xtask/tests/repository/modules.rs` checks that.
+//!
+//! | layer | modules | purpose |
+//! |---|---|---|
+//! | 0 | `calls`, `row`, `stores` | limits of calls; the description of an interface; directories for stored data |
+//! | 1 | `events`, `origins` | sources of events; explanations of missing imports |
+//! | 2 | `services` | databases, brokers, variables and secrets |
+//! | 3 | `drafts` | `wasi:keyvalue`, `wasi:blobstore` and the other drafts |
+//! | 4 | `handlers`, `optional` | the tables of exports and imports |
+//! | 5 | `stubs` | imports that trap when they are called |
+//!
+//! Invariants:
+//! * Connections use the Pod's network, so Service names and network policies apply.
+//! * An interface creates its state on first use.
+//! * Release builds optimize this crate for size, so code that every `wasi:http` request runs belongs in `dhow-host`.
+
+#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
+mod calls;
+mod drafts;
+#[cfg_attr(not(all(feature = "messaging", feature = "redis")), allow(dead_code, unused_imports))]
+mod events;
+mod handlers;
+mod optional;
+mod origins;
+mod row;
+mod services;
+#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
+mod stores;
+mod stubs;
+
+pub use events::{Event, Source};
+pub use handlers::{Handler, Handlers, event_export, open_sources};
+pub use optional::{add_to_linker, is_known_import, required_wasi};
+pub use origins::origin_of;
+pub use row::is_compatible;
+pub use services::spin_http::inbound::{SpinHandler, SpinHandlerPre};
+pub use stubs::{denied_name, instantiate_pre, is_stubbed_import};

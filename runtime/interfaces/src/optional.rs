@@ -1,0 +1,121 @@
+//! The table of interfaces beyond WASI. Each row has a module and a Cargo feature.
+
+use dhow_host::{Guest, Wasi};
+use wasmtime::component::Linker;
+
+use crate::row::{Row, is_compatible};
+
+const ROWS: &[&[Row]] = &[
+    crate::services::spin_http::ROWS,
+    #[cfg(feature = "variables")]
+    crate::services::variables::ROWS,
+    #[cfg(feature = "config")]
+    crate::drafts::config::ROWS,
+    #[cfg(feature = "logging")]
+    crate::drafts::logging::ROWS,
+    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    crate::services::sql::rdbms::ROWS,
+    #[cfg(feature = "mysql")]
+    crate::services::mysql::ROWS,
+    #[cfg(feature = "postgres")]
+    crate::services::postgres::ROWS,
+    #[cfg(feature = "keyvalue")]
+    crate::drafts::keyvalue::ROWS,
+    #[cfg(feature = "blobstore")]
+    crate::drafts::blobstore::ROWS,
+    crate::events::cron::ROWS,
+    #[cfg(feature = "messaging")]
+    crate::services::messaging::ROWS,
+    #[cfg(feature = "mqtt")]
+    crate::services::mqtt::ROWS,
+    #[cfg(feature = "redis")]
+    crate::services::redis::ROWS,
+    #[cfg(feature = "llm")]
+    crate::services::llm::ROWS,
+    #[cfg(feature = "otel")]
+    crate::drafts::otel::ROWS,
+    #[cfg(feature = "tls")]
+    crate::drafts::tls::ROWS,
+    #[cfg(feature = "secrets")]
+    crate::services::secrets::ROWS,
+    #[cfg(feature = "sqlite")]
+    crate::services::sqlite::ROWS,
+];
+
+fn rows() -> impl Iterator<Item = &'static Row> {
+    ROWS.iter().copied().flatten()
+}
+
+/// The row that serves an import. An exact match comes first, because a later version may need other engines.
+fn find(import: &str) -> Option<&'static Row> {
+    let exact = rows().find(|row| row.names.contains(&import));
+    exact.or_else(|| rows().find(|row| row.names.iter().any(|name| is_compatible(name, import))))
+}
+
+/// Links all imports of this WASI version, including those of `dhow-host`.
+pub fn add_to_linker(linker: &mut Linker<Guest>, wasi: Wasi) -> wasmtime::Result<()> {
+    dhow_host::add_to_linker(linker)?;
+    add_rows(linker, Wasi::P2)?;
+    if wasi == Wasi::P3 {
+        dhow_host::add_p3_to_linker(linker)?;
+        add_rows(linker, Wasi::P3)?;
+    }
+    Ok(())
+}
+
+fn add_rows(linker: &mut Linker<Guest>, wasi: Wasi) -> wasmtime::Result<()> {
+    rows().filter(|row| row.wasi == wasi).try_for_each(|row| (row.add_to_linker)(linker))
+}
+
+/// Whether this build implements an import such as `wasi:cli/exit@0.2.3`.
+pub fn is_known_import(name: &str) -> bool {
+    find(name).is_some() || dhow_host::is_core_import(name)
+}
+
+/// The WASI version that an engine needs for this interface; `None` if any will do.
+pub fn required_wasi(interface: &str) -> Option<Wasi> {
+    find(interface).map(|row| row.wasi).filter(|wasi| *wasi == Wasi::P3).or_else(|| Wasi::of(interface))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn imports_are_known_by_name_and_minor_version() {
+        for name in [
+            "wasi:cli/exit@0.2.0",
+            "wasi:cli/exit@0.2.99",
+            "wasi:http/types@0.2.12",
+            "wasi:sockets/tcp@0.2.3",
+            "wasi:cli/exit@0.3.0",
+            "dhow:pod/lifecycle@0.1.7",
+            "dhow:kubernetes/client@0.1.0",
+            "dhow:serial/ports@0.1.0",
+            "wasi:logging/logging",
+            "wasi:keyvalue/store@0.2.0-draft2",
+            "wasi:http/client@0.3.2",
+            "wasi:http/client@0.3.0-rc-2026-03-15",
+            "wasi:io/poll@0.2.0-rc-2023-11-10",
+        ] {
+            assert!(is_known_import(name), "{name}");
+        }
+        for name in [
+            "wasi:cli/exit@0.4.0",
+            "wasi:http/client@0.2.0",
+            "wasi:nn/graph@0.2.0",
+            "env",
+            "wasi:cli/exit@0.2.0-rc-2023",
+            "wasi:io/poll@0.2.0-rc-2023-10-18",
+            "acme:x/y@1.0.0",
+            "dhow:kubernetes/client@0.2.0",
+            "dhow:kubernetes/server@0.1.0",
+        ] {
+            assert!(!is_known_import(name), "{name}");
+        }
+        let of = required_wasi;
+        assert_eq!(of("wasi:cli/run@0.2.3"), Some(Wasi::P2));
+        assert_eq!(of("wasi:http/handler@0.3.0"), Some(Wasi::P3));
+        assert_eq!([of("wasi:keyvalue/store@0.2.0-draft"), of("acme:x/y@0.3.0"), of("wasi:cli/run")], [None; 3]);
+    }
+}

@@ -1,0 +1,133 @@
+//! A container's messaging client, over NATS or inside the cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_host::{Notes, Services, Template};
+use tokio::time::timeout;
+
+use super::hub::Hub;
+use super::nats::Nats;
+use super::queues::Queue;
+use super::settings::{Settings, variable};
+use super::subject::is_subject;
+use super::{Failure, PORT};
+use crate::events::{Event, Source};
+use crate::services::broker::Budget;
+
+/// The variable that names a NATS server.
+const NATS_URL: &str = "NATS_URL";
+/// How long a subscriber Pod may take to become an endpoint before its log says that it is none.
+const ENDPOINT_GRACE: Duration = Duration::from_secs(15);
+
+pub(super) struct Client {
+    /// The error is why the container's settings name no usable broker.
+    backend: Result<Backend, String>,
+    pub(super) budget: Arc<Budget>,
+}
+
+enum Backend {
+    Nats(Arc<Nats>),
+    Cluster(Arc<Hub>),
+}
+
+impl Client {
+    /// The client of this container.
+    pub(super) fn of(services: &Services, variables: &[(String, String)]) -> Arc<Self> {
+        let budget = Budget::of(services);
+        services.state.get_or_init(|| {
+            let backend = match variable(variables, NATS_URL) {
+                // Its manifest could not restrict it.
+                _ if services.dialer.grants.is_spin() => Err("Spin components cannot use messaging".to_owned()),
+                Some(address) => (Nats::new(address, services.dialer.clone()).map(|nats| Backend::Nats(nats.into())))
+                    .map_err(|error| format!("`{NATS_URL}` is invalid: {error}")),
+                None => Ok(Backend::Cluster(Hub::of(&services.dialer.net, &services.memory))),
+            };
+            Self { backend, budget }
+        })
+    }
+
+    fn backend(&self) -> Result<&Backend, Failure> {
+        self.backend.as_ref().map_err(|reason| Failure::Settings(reason.clone()))
+    }
+
+    pub(super) async fn publish(&self, message: &Event) -> Result<(), Failure> {
+        match self.send(message).await {
+            Err(Failure::NoResponders(_)) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Returns the first reply.
+    pub(super) async fn request(&self, mut message: Event, wait: Duration) -> Result<Event, Failure> {
+        let inboxes = match self.backend()? {
+            Backend::Nats(nats) => &*nats.inboxes,
+            Backend::Cluster(hub) => &hub.inboxes,
+        };
+        let mut inbox = inboxes.open(self.budget.charge(0)?);
+        message.reply_to = Some(inbox.subject.clone());
+        let exchange = async {
+            self.send(&message).await?;
+            drop(message);
+            inbox.reply().await
+        };
+        timeout(wait, exchange).await.unwrap_or(Err(Failure::TimedOut(wait)))
+    }
+
+    async fn send(&self, message: &Event) -> Result<(), Failure> {
+        match self.backend()? {
+            Backend::Nats(nats) => nats.publish(message).await,
+            Backend::Cluster(hub) => hub.publish(message).await,
+        }
+    }
+}
+
+/// Starts a message that has no body yet.
+pub(super) fn address(subject: String, reply_to: Option<String>) -> Result<Event, Failure> {
+    match is_subject(&subject) && reply_to.as_deref().is_none_or(is_subject) {
+        true => Ok(Event { subject, reply_to, ..Event::default() }),
+        false => Err(Failure::InvalidSubject),
+    }
+}
+
+/// Subscribes as the container's environment says. `None` if it lists no subscriptions.
+pub(crate) async fn subscribe(template: &Template, log: Notes) -> Result<Option<Source>, String> {
+    let (variables, net) = (template.variables(), template.net());
+    let own_group = format!("dhow.{}.{}.{}", net.identity().namespace, net.workload().name, template.container_name());
+    let Some(Settings { subscription, in_flight_max }) = Settings::parse(variables, own_group)? else {
+        log("the messaging handler receives nothing, because the variable `subscriptions` is not set");
+        return Ok(None);
+    };
+    if variable(variables, "admission_wait").is_some() {
+        log("`admission_wait` has no effect: messages wait in the queue until they are handled");
+    }
+    let name = format!("subscription `{}`", subscription.patterns.join(","));
+    let (queue, events) = Queue::new(template.memory(), log.clone());
+    Ok(Some(match Client::of(template.services(), variables).backend.as_ref()? {
+        Backend::Nats(nats) => {
+            let (nats, queue, name) = (nats.clone(), Arc::new(queue), format!("{name} at {}", nats.endpoint));
+            let connection = nats.subscribe(&subscription, &queue).await;
+            let connection = connection.map_err(|error| format!("{name} failed: {error}"))?;
+            Source::new(name.clone(), in_flight_max, events, |stop| async move {
+                nats.maintain((subscription, queue), connection, stop, |text| log(&format!("{name}: {text}"))).await;
+            })
+        }
+        Backend::Cluster(hub) => {
+            let subscribed = hub.subscribe(subscription, queue).map_err(|error| format!("{name} failed: {error}"))?;
+            let net = net.clone();
+            Source::new(name, in_flight_max, events, |stop| async move {
+                let mut stopped = std::pin::pin!(stop.requested());
+                if timeout(ENDPOINT_GRACE, &mut stopped).await.is_err() {
+                    if !net.namespace_endpoints(PORT).iter().any(|ip| net.identity().ips.has(*ip)) {
+                        log(&format!(
+                            "messages from other Pods arrive only while this Pod is a ready endpoint of a Service with \
+                             the target port {PORT}, which it is not"
+                        ));
+                    }
+                    stopped.await;
+                }
+                drop(subscribed);
+            })
+        }
+    }))
+}

@@ -1,0 +1,290 @@
+//! An MQTT 3.1.1 client that only publishes, one message at a time.
+
+use std::io;
+use std::time::Duration;
+
+use dhow_host::{Dialer, Route};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{Error, Qos};
+use crate::services::broker::{Endpoint, Scheme, Wire, is_quiet};
+use crate::services::pool;
+
+/// The time limit for a login, and for a message and its acknowledgments. The connection is then closed.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long after its last message a connection that is being replaced waits for the broker to close it.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+const SCHEMES: &[Scheme] = &[
+    Scheme { name: "mqtt", default_port: 1883, is_tls: false },
+    Scheme { name: "tcp", default_port: 1883, is_tls: false },
+    Scheme { name: "mqtts", default_port: 8883, is_tls: true },
+    Scheme { name: "ssl", default_port: 8883, is_tls: true },
+];
+
+/// Numeric options of Spin's client that have no effect, because this one neither queues nor stores messages. The
+/// argument of `open` replaces `keep_alive_secs`, as in Spin.
+const TUNING_OPTIONS: [&str; 6] = [
+    "inflight_num",
+    "keep_alive_secs",
+    "max_incoming_packet_size_bytes",
+    "max_request_batch_num",
+    "pending_throttle_usecs",
+    "request_channel_capacity_num",
+];
+
+// The first byte of each packet.
+const CONNECT: u8 = 0x10;
+const CONNACK: u8 = 0x20;
+const PUBLISH: u8 = 0x30;
+const PUBACK: u8 = 0x40;
+const PUBREC: u8 = 0x50;
+const PUBREL: u8 = 0x62;
+const PUBCOMP: u8 = 0x70;
+const DISCONNECT: u8 = 0xe0;
+
+/// One message is in flight at a time, so all can have the same identifier.
+const PACKET_ID: [u8; 2] = [0, 1];
+const RELEASE: [u8; 4] = [PUBREL, 2, PACKET_ID[0], PACKET_ID[1]];
+
+/// Everything that a connection is opened with.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Login {
+    pub(super) endpoint: Endpoint,
+    /// Empty if the broker assigns one.
+    pub(super) client_id: String,
+    keep_alive_secs: u16,
+    is_clean: bool,
+    packet_bytes_max: usize,
+}
+
+impl Login {
+    /// Takes the arguments of `open`. The address is `mqtt[s]://host[:port][?options]`.
+    pub(super) fn new(
+        (address, user, password, keep_alive_secs): (String, String, String, u64),
+    ) -> Result<Self, Error> {
+        let (mut endpoint, url) = Endpoint::parse(&address, SCHEMES).map_err(|_| Error::InvalidAddress)?;
+        if !user.is_empty() {
+            (endpoint.user, endpoint.password) = (user, Some(password).filter(|password| !password.is_empty()));
+        }
+        let (mut client_id, mut is_clean, mut packet_bytes_max) = (String::new(), true, usize::MAX);
+        for (name, value) in url.query_pairs() {
+            match (&*name, &*value) {
+                ("client_id", _) => client_id = value.into_owned(),
+                ("clean_session", flag) => is_clean = flag.parse().map_err(|_| Error::InvalidAddress)?,
+                ("max_outgoing_packet_size_bytes", bytes) => {
+                    packet_bytes_max = bytes.parse().map_err(|_| Error::InvalidAddress)?;
+                }
+                (name, _) if TUNING_OPTIONS.contains(&name) => {}
+                _ => return Err(Error::Other(format!("the MQTT option `{name}={value}` is not supported"))),
+            }
+        }
+        if !is_clean && client_id.is_empty() {
+            return Err(Error::Other("`clean_session=false` needs a `client_id`".to_owned()));
+        }
+        let keep_alive_secs = keep_alive_secs.try_into().unwrap_or(u16::MAX);
+        let login = Self { endpoint, client_id, keep_alive_secs, is_clean, packet_bytes_max };
+        login.packet()?;
+        Ok(login)
+    }
+
+    /// The memory that it holds.
+    pub(super) fn size(&self) -> usize {
+        let Endpoint { host, user, password, .. } = &self.endpoint;
+        host.len() + user.len() + password.as_ref().map_or(0, String::len) + self.client_id.len()
+    }
+
+    pub(super) fn check_size(&self, Publication { head, payload, .. }: &Publication) -> Result<(), Error> {
+        let (bytes, max) = (head.len() + payload.len(), self.packet_bytes_max);
+        match bytes <= max {
+            true => Ok(()),
+            false => Err(Error::Other(format!("{bytes} bytes exceed `max_outgoing_packet_size_bytes={max}`"))),
+        }
+    }
+
+    fn packet(&self) -> Result<Vec<u8>, Error> {
+        let user = Some(&self.endpoint.user).filter(|user| !user.is_empty());
+        let password = user.and(self.endpoint.password.as_ref());
+        let flags = u8::from(user.is_some()) << 7 | u8::from(password.is_some()) << 6 | u8::from(self.is_clean) << 1;
+        let mut body = b"\0\x04MQTT\x04".to_vec();
+        body.push(flags);
+        body.extend(self.keep_alive_secs.to_be_bytes());
+        for text in [Some(&self.client_id), user, password].into_iter().flatten() {
+            put_text(&mut body, text)?;
+        }
+        Ok([header(CONNECT, body.len()), body].concat())
+    }
+}
+
+/// A message whose topic is valid.
+pub(super) struct Publication {
+    head: Vec<u8>,
+    payload: Vec<u8>,
+    qos: Qos,
+}
+
+impl Publication {
+    pub(super) fn new(topic: &str, payload: Vec<u8>, qos: Qos) -> Result<Self, Error> {
+        if topic.is_empty() || topic.contains(['+', '#', '\0']) {
+            return Err(Error::Other("a topic must not be empty or contain wildcards".to_owned()));
+        }
+        let mut fields = Vec::new();
+        put_text(&mut fields, topic)?;
+        if qos != Qos::AtMostOnce {
+            fields.extend(PACKET_ID);
+        }
+        let head = [header(PUBLISH | (qos as u8) << 1, fields.len() + payload.len()), fields].concat();
+        Ok(Self { head, payload, qos })
+    }
+}
+
+pub(super) struct Connection {
+    wire: Wire,
+    route: Route,
+    keep_alive: Duration,
+    last_sent: Instant,
+}
+
+impl pool::Connection for Connection {
+    type Key = Login;
+
+    /// Idle connections send no pings, so one is not reused after the time at which the broker expects a ping.
+    async fn is_usable(&mut self) -> bool {
+        let is_alive = self.keep_alive.is_zero() || self.last_sent.elapsed() < self.keep_alive;
+        if is_alive && self.route.is_reusable() && is_quiet(&mut self.wire) {
+            return true;
+        }
+        // Otherwise the next connection could overtake unacknowledged messages, or cut them off by its client ID.
+        let _closed = timeout_at(self.last_sent + CLOSE_TIMEOUT, self.exchange(&[DISCONNECT, 0], DISCONNECT)).await;
+        false
+    }
+}
+
+impl Connection {
+    pub(super) async fn open(dialer: &Dialer, login: &Login) -> Result<Self, Error> {
+        let (wire, route) =
+            login.endpoint.connect(dialer).await.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
+        let keep_alive = Duration::from_secs(login.keep_alive_secs.into());
+        let (mut connection, packet) = (Self { wire, route, keep_alive, last_sent: Instant::now() }, login.packet()?);
+        let [session, code] = limited(connection.exchange(&packet, CONNACK)).await?;
+        if code == 0 && session != 0 {
+            // If the last connection broke during an exchange, the broker would take the next message for a duplicate.
+            limited(connection.exchange(&RELEASE, PUBCOMP)).await?;
+        }
+        let reason = match code {
+            0 => return Ok(connection),
+            1 => "it does not support MQTT 3.1.1",
+            2 => "the `client_id` in the address is missing or invalid",
+            4 => "the user name or password is wrong",
+            5 => "the client is not authorized",
+            _ => "it is unavailable",
+        };
+        Err(Error::ConnectionFailed(format!("{} refused the connection: {reason}", login.endpoint)))
+    }
+
+    /// Returns when the broker has acknowledged the message, as far as its QoS requires.
+    pub(super) async fn publish(&mut self, Publication { head, payload, qos }: &Publication) -> Result<(), Error> {
+        self.last_sent = Instant::now();
+        limited(async {
+            self.wire.write_all(head).await?;
+            self.wire.write_all(payload).await?;
+            match qos {
+                Qos::AtMostOnce => self.wire.flush().await,
+                Qos::AtLeastOnce => self.exchange(&[], PUBACK).await.map(drop),
+                Qos::ExactlyOnce => {
+                    self.exchange(&[], PUBREC).await?;
+                    self.exchange(&RELEASE, PUBCOMP).await.map(drop)
+                }
+            }
+        })
+        .await
+    }
+
+    /// Sends bytes and reads the answer. All answers to a publisher have two bytes of content.
+    async fn exchange(&mut self, bytes: &[u8], expected: u8) -> io::Result<[u8; 2]> {
+        self.wire.write_all(bytes).await?;
+        self.wire.flush().await?;
+        loop {
+            // A connection between Pods never makes its reader yield.
+            tokio::task::coop::consume_budget().await;
+            match (self.wire.read_u8().await?, self.read_length().await?) {
+                (kind, 2) if kind == expected => return Ok(self.wire.read_u16().await?.to_be_bytes()),
+                // Another client has subscribed in this session. Without an acknowledgment, its messages stay there.
+                (kind, length) if kind & 0xf0 == PUBLISH || kind == PUBREL => {
+                    tokio::io::copy(&mut (&mut self.wire).take(length), &mut tokio::io::sink()).await?;
+                }
+                _ => return Err(io::Error::other("the broker sent an unexpected packet")),
+            }
+        }
+    }
+
+    async fn read_length(&mut self) -> io::Result<u64> {
+        let mut length = 0;
+        for shift in [0, 7, 14, 21] {
+            let byte = self.wire.read_u8().await?;
+            length |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok(length);
+            }
+        }
+        Err(io::Error::other("the broker sent a malformed packet"))
+    }
+}
+
+async fn limited<T>(work: impl Future<Output = io::Result<T>>) -> Result<T, Error> {
+    let reason = match timeout(TIMEOUT, work).await {
+        Ok(Ok(done)) => return Ok(done),
+        Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => "the broker closed the connection".to_owned(),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("the broker did not respond within {} s", TIMEOUT.as_secs()),
+    };
+    Err(Error::ConnectionFailed(reason))
+}
+
+/// The fixed header. The memory budget keeps `length` below the protocol's limit of 256 MiB.
+fn header(first: u8, mut length: usize) -> Vec<u8> {
+    let mut bytes = vec![first];
+    while length >= 0x80 {
+        bytes.push(length as u8 | 0x80);
+        length >>= 7;
+    }
+    bytes.push(length as u8);
+    bytes
+}
+
+fn put_text(bytes: &mut Vec<u8>, text: &str) -> Result<(), Error> {
+    let too_long = |_| Error::Other("a topic, user name or password is longer than 65,535 bytes".to_owned());
+    bytes.extend(u16::try_from(text.len()).map_err(too_long)?.to_be_bytes());
+    bytes.extend(text.as_bytes());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::BufReader;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_that_does_not_acknowledge_is_an_error() {
+        for (answer, size, expected) in [
+            (&[PUBACK, 2, 0, 1][..], 1, "Ok"),
+            (&[PUBREC, 2, 0, 1], 1, "unexpected packet"),
+            (&[], 1, "did not respond within 30 s"),
+            (&[PUBACK, 2, 0, 1], 1 << 20, "did not respond within 30 s"),
+        ] {
+            let (client, mut broker) = tokio::io::duplex(1024);
+            broker.write_all(answer).await.unwrap();
+            let wire: Wire = BufReader::new(Box::new(client));
+            let mut connection = Connection {
+                wire,
+                route: crate::services::broker::direct_route(),
+                keep_alive: Duration::ZERO,
+                last_sent: Instant::now(),
+            };
+            let result = connection.publish(&Publication::new("a", vec![0; size], Qos::AtLeastOnce).unwrap()).await;
+            assert!(format!("{result:?}").contains(expected), "{result:?}");
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! A guest's handle to a database, backed by a connection from the container's pool.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_host::{Charge, FileAccount, Grant, Guest};
+use parking_lot::Mutex;
+
+use super::database::{Database, Effects, Rows};
+use super::file::Directory;
+use super::heap::Heap;
+use super::task::Connection;
+use super::threads::Threads;
+use super::{Error, Value, migrations, vfs};
+use crate::services::pool::{self, Exhausted, Holder, Lease, Pool};
+use crate::stores::{Stores, blocking};
+
+/// Connections that a container may have in use: four for each of its 128 concurrent requests. Further callers wait.
+const CONNECTIONS_MAX: usize = 512;
+/// How long a statement may take, including the wait for locks, unless the variable sets another duration.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
+const TIMEOUT_VARIABLE: &str = "DHOW_SQLITE_TIMEOUT";
+
+/// State that the instances of a container share.
+struct Databases {
+    pool: Arc<Pool<Connection>>,
+    stores: Arc<Stores>,
+    files: Arc<FileAccount>,
+    threads: Arc<Threads>,
+    /// `None` if the variable is invalid.
+    timeout: Option<Duration>,
+    /// The labels whose migrations have been applied since the container started.
+    migrated: Arc<Mutex<BTreeSet<String>>>,
+}
+
+impl Databases {
+    fn new(guest: &Guest) -> Self {
+        let timeout = match guest.environment.variables.iter().find(|(name, _)| name == TIMEOUT_VARIABLE) {
+            Some((_, text)) => dhow_types::duration_ms(text).map(Duration::from_millis),
+            None => Some(TIMEOUT),
+        };
+        Self {
+            pool: Arc::new(Pool::new(CONNECTIONS_MAX)),
+            stores: Stores::of(guest),
+            files: guest.file_account.clone(),
+            threads: Arc::new(Threads::new(&guest.services.dialer.net.identity().namespace)),
+            timeout: timeout.filter(|timeout| !timeout.is_zero() && *timeout <= TIMEOUT_MAX),
+            migrated: guest.services.migrated.clone(),
+        }
+    }
+
+    async fn connect(self: Arc<Self>, label: String, charge: Charge, timeout: Duration) -> Result<Connection, Error> {
+        let (this, name) = (self.clone(), label.clone());
+        let find = move || -> Result<_, Error> {
+            vfs::initialize()?;
+            let read_only = this.stores.location(&name).ok_or(Error::NoSuchDatabase)?.read_only;
+            let dir = this.stores.open("sqlite", &name)?.ok_or(Error::NoSuchDatabase)?;
+            let is_migrated = this.migrated.lock().contains(&name);
+            let migrations = if is_migrated { Vec::new() } else { migrations::read(&this.stores, &name)? };
+            Ok((Directory::new(dir, this.files.clone(), read_only)?, migrations))
+        };
+        let (directory, migrations) = blocking(find).await?;
+        if !migrations.is_empty() {
+            // A connection of their own keeps the guest from inheriting their pragmas.
+            let mut connection =
+                Connection::new(directory.clone(), Heap::new(charge.another()), self.threads.clone(), timeout)?;
+            connection
+                .run(move |database| database.open().and_then(|()| migrations::apply(database, &migrations)))
+                .await?;
+            self.migrated.lock().insert(label);
+        }
+        let mut connection = Connection::new(directory, Heap::new(charge), self.threads.clone(), timeout)?;
+        connection.run(Database::open).await?;
+        Ok(connection)
+    }
+}
+
+impl pool::Connection for Connection {
+    type Key = String;
+
+    /// Checks that the file has not been replaced, as by restoring a backup.
+    async fn is_usable(&mut self) -> bool {
+        matches!(self.run(|database| Ok(database.context.is_current()?)).await, Ok(true))
+    }
+}
+
+impl From<Exhausted> for Error {
+    fn from(_: Exhausted) -> Self {
+        Self::Io(format!("all {CONNECTIONS_MAX} connections of the container are in use"))
+    }
+}
+
+/// Dropping it ends its transaction and releases its locks.
+pub(super) struct Session {
+    /// Present until the session is dropped.
+    lease: tokio::sync::Mutex<Option<Lease<Connection>>>,
+    effects: Mutex<Effects>,
+    timeout: Duration,
+}
+
+impl Session {
+    pub(super) fn open(guest: &Guest, label: String) -> impl Future<Output = Result<Arc<Self>, Error>> + Send + use<> {
+        let granted = guest.services.dialer.grants.allows(Grant::Database, &label);
+        let (databases, charge) = (guest.services.state.get_or_init(|| Databases::new(guest)), guest.memory.charge());
+        let holder = Holder::of(guest);
+        async move {
+            if !granted {
+                return Err(Error::AccessDenied);
+            }
+            let invalid = || Error::Io(format!("`{TIMEOUT_VARIABLE}` must be a duration between `1ms` and `24h`"));
+            let timeout = databases.timeout.ok_or_else(invalid)?;
+            let connect = databases.clone().connect(label.clone(), charge, timeout);
+            let lease = databases.pool.hold(&holder, &label, connect).await?;
+            Ok(Arc::new(Self { lease: Some(lease).into(), effects: Mutex::default(), timeout }))
+        }
+    }
+
+    pub(super) async fn execute(&self, sql: String, values: Vec<Value>) -> Result<Rows, Error> {
+        let mut lease = match self.lease.try_lock() {
+            Ok(lease) => lease,
+            // A blocking call suspends the instance's asynchronous ones, so this wait must have an end.
+            Err(_) => tokio::time::timeout(self.timeout, self.lease.lock())
+                .await
+                .map_err(|_| Error::Io("the connection is busy with another statement".to_owned()))?,
+        };
+        let connection = lease.as_mut().ok_or(Error::InvalidConnection)?;
+        let rows = connection.run(move |database| database.execute(&sql, &values)).await;
+        if let Some(database) = connection.database() {
+            *self.effects.lock() = database.effects();
+        }
+        rows
+    }
+
+    pub(super) fn effects(&self) -> Effects {
+        *self.effects.lock()
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if let Some(mut lease) = self.lease.get_mut().take()
+            && lease.database().is_some_and(Database::recycle)
+        {
+            lease.release();
+        }
+    }
+}
