@@ -9,12 +9,14 @@ use wasmtime::component::{ComponentExportIndex, InstancePre};
 
 use crate::events::{Event, Export, Kind, Outcome, Source, cron};
 use crate::row::is_compatible;
+#[cfg(feature = "redis")]
+use crate::services::redis::trigger;
 
 /// In order of preference within a kind.
 const EXPORTS: &[&[Export]] = &[
     cron::EXPORTS,
     #[cfg(feature = "redis")]
-    crate::services::redis::trigger::EXPORTS,
+    trigger::EXPORTS,
     #[cfg(feature = "messaging")]
     crate::services::messaging::EXPORTS,
 ];
@@ -125,12 +127,8 @@ pub fn open_sources<'a>(
                 SpinTrigger::Redis { address, channel } => {
                     let handler = handler(Kind::Redis).ok_or_else(|| missing("Redis", "inbound-redis"))?;
                     let resolve = |text| template.resolve(text).map_err(|error| error.to_string());
-                    let (services, address) = (template.services().clone(), resolve(address)?);
-                    let source = crate::services::redis::trigger::subscribe(
-                        services,
-                        (&address, resolve(channel)?),
-                        log.clone(),
-                    );
+                    let settings = trigger::Trigger { address: resolve(address)?, channel: resolve(channel)? };
+                    let source = trigger::subscribe(template.services().clone(), settings, log.clone());
                     (handler, source.await.map_err(|error| format!("component `{id}`: {error}"))?)
                 }
                 #[cfg(not(feature = "redis"))]

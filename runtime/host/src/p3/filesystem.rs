@@ -323,6 +323,17 @@ fn code_of(error: &wasmtime::Error) -> ErrorCode {
 /// An operation on a stream, which it takes along and gives back.
 type Operation<S, T> = Pin<Box<dyn Future<Output = (S, Result<T, StreamError>)> + Send>>;
 
+/// Ends a stream whose read or write has failed, and reports the outcome to the guest.
+fn end_stream(ended: &mut Option<Ended>, error: StreamError) -> wasmtime::Result<StreamResult> {
+    let outcome = match error {
+        StreamError::Closed => Ok(()),
+        StreamError::LastOperationFailed(error) => Err(code_of(&error)),
+        StreamError::Trap(error) => return Err(error),
+    };
+    report_end(ended, outcome);
+    Ok(StreamResult::Dropped)
+}
+
 /// What a stream does.
 enum Work<S, T> {
     Idle(S),
@@ -368,15 +379,7 @@ impl StreamProducer<Guest> for Reading {
                 destination.set_buffer(bytes);
                 Ok(StreamResult::Completed)
             }
-            Err(StreamError::Closed) => {
-                report_end(&mut this.ended, Ok(()));
-                Ok(StreamResult::Dropped)
-            }
-            Err(StreamError::LastOperationFailed(error)) => {
-                report_end(&mut this.ended, Err(code_of(&error)));
-                Ok(StreamResult::Dropped)
-            }
-            Err(StreamError::Trap(error)) => Err(error),
+            Err(error) => end_stream(&mut this.ended, error),
         })
     }
 }
@@ -449,15 +452,7 @@ impl StreamConsumer<Guest> for Writing {
                 source.mark_read(len);
                 Ok(StreamResult::Completed)
             }
-            Err(StreamError::Closed) => {
-                report_end(&mut this.ended, Ok(()));
-                Ok(StreamResult::Dropped)
-            }
-            Err(StreamError::LastOperationFailed(error)) => {
-                report_end(&mut this.ended, Err(code_of(&error)));
-                Ok(StreamResult::Dropped)
-            }
-            Err(StreamError::Trap(error)) => Err(error),
+            Err(error) => end_stream(&mut this.ended, error),
         })
     }
 }

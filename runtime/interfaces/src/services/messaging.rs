@@ -105,7 +105,8 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     let mut l = linker.instance(CONSUMER)?;
     define(
         &mut l,
-        ("publish", Wasi::P2),
+        "publish",
+        Wasi::P2,
         |guest, (message,): (Message,)| {
             let client = client_of(guest);
             Ok(async move { client.publish(&message.checked(&client)?).await })
@@ -114,7 +115,8 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     )?;
     define(
         &mut l,
-        ("request", Wasi::P2),
+        "request",
+        Wasi::P2,
         |guest, (subject, body, timeout_ms): (String, Vec<u8>, u32)| {
             let (client, message) = (client_of(guest), Message { subject, body, reply_to: None });
             Ok(async move { client.request(message.checked(&client)?, Duration::from_millis(timeout_ms.into())).await })

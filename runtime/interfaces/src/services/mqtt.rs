@@ -12,7 +12,7 @@ use wasmtime::component::{ComponentType, Lift, Linker, Lower, Resource, Resource
 use crate::row::Row;
 use crate::services::broker::{Budget, Charge, OverBudget, define};
 use crate::services::pool::{Exhausted, Pool};
-use connection::{Connection, Login, Publication, TIMEOUT};
+use connection::{Connection, Login, OpenArguments, Publication, TIMEOUT};
 
 const BLOCKING: &str = "fermyon:spin/mqtt@2.0.0";
 const ASYNC: &str = "spin:mqtt/mqtt@3.0.0";
@@ -83,8 +83,11 @@ fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Re
     })?;
     define(
         &mut l,
-        ("[static]connection.open", wasi),
-        |guest, arguments| Ok(ready(Publisher::open(&guest.services, arguments))),
+        "[static]connection.open",
+        wasi,
+        |guest, (address, user, password, keep_alive_secs)| {
+            Ok(ready(Publisher::open(&guest.services, OpenArguments { address, user, password, keep_alive_secs })))
+        },
         |guest, opened| match opened {
             Ok(publisher) => Ok(Ok(guest.table().push(publisher)?)),
             Err(error) => Ok(Err(error)),
@@ -92,7 +95,8 @@ fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Re
     )?;
     define(
         &mut l,
-        ("[method]connection.publish", wasi),
+        "[method]connection.publish",
+        wasi,
         |guest, (handle, topic, payload, qos): (Handle, String, Vec<u8>, Qos)| {
             Ok(guest.table().get(&handle)?.clone().publish(topic, payload, qos))
         },
@@ -102,8 +106,8 @@ fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Re
 
 impl Publisher {
     /// Does not connect yet, as in Spin.
-    fn open(services: &Arc<Services>, arguments: (String, String, String, u64)) -> Result<Arc<Self>, Error> {
-        let address = arguments.0.clone();
+    fn open(services: &Arc<Services>, arguments: OpenArguments) -> Result<Arc<Self>, Error> {
+        let address = arguments.address.clone();
         let login = Login::new(arguments)?;
         let checked = services.dialer.check(login.endpoint.scheme, &login.endpoint.host, login.endpoint.port);
         // Spin's conformance tests expect these words.

@@ -102,7 +102,8 @@ fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Re
     })?;
     define(
         &mut l,
-        ("[static]connection.open", wasi),
+        "[static]connection.open",
+        wasi,
         |guest, (address,): (String,)| Ok(Session::open(guest.services.clone(), Holder::of(guest), address)),
         |guest, opened| match opened {
             Ok(session) => Ok(Ok(guest.table().push(Arc::new(session))?)),
@@ -139,7 +140,7 @@ impl Methods<'_> {
             let session = guest.table().get(&handle)?.clone();
             Ok(async move { decoded(session.call(command).await, decode).map_err(Error::from) })
         };
-        define(&mut self.instance, (&format!("[method]connection.{name}"), self.wasi), start, |_, result| Ok(result))
+        define(&mut self.instance, &format!("[method]connection.{name}"), self.wasi, start, |_, result| Ok(result))
     }
 }
 
@@ -171,7 +172,7 @@ impl Functions<'_> {
             let ((address, command), services, holder) = (encode(params), guest.services.clone(), Holder::of(guest));
             Ok(async move { decoded(Session::open(services, holder, address).await?.call(command).await, decode) })
         };
-        define(&mut self.0, (name, Wasi::P2), start, |_, result| Ok(result.map_err(|_| UnversionedError::Error)))
+        define(&mut self.0, name, Wasi::P2, start, |_, result| Ok(result.map_err(|_| UnversionedError::Error)))
     }
 }
 

@@ -11,7 +11,8 @@ type Work<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 /// Defines a function in three steps: `start` reads the guest's state, its future waits, and `finish` makes the result.
 pub(crate) fn define<P, T, R, W>(
     instance: &mut LinkerInstance<'_, Guest>,
-    (name, wasi): (&str, Wasi),
+    name: &str,
+    wasi: Wasi,
     start: impl Fn(&mut Guest, P) -> wasmtime::Result<W> + Copy + Send + Sync + 'static,
     finish: fn(&mut Guest, T) -> wasmtime::Result<R>,
 ) -> wasmtime::Result<()>

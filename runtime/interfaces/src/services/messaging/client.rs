@@ -109,7 +109,7 @@ pub(crate) async fn subscribe(template: &Template, log: Notes) -> Result<Option<
             let connection = nats.subscribe(&subscription, &queue).await;
             let connection = connection.map_err(|error| format!("{name} failed: {error}"))?;
             Source::new(name.clone(), in_flight_max, events, |stop| async move {
-                nats.maintain((subscription, queue), connection, stop, |text| log(&format!("{name}: {text}"))).await;
+                nats.maintain(subscription, queue, connection, stop, |text| log(&format!("{name}: {text}"))).await;
             })
         }
         Backend::Cluster(hub) => {

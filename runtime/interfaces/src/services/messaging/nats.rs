@@ -154,7 +154,8 @@ impl Nats {
     /// Keeps a subscription alive until it is stopped.
     pub(super) async fn maintain(
         &self,
-        (subscription, queue): (Subscription, Arc<Queue>),
+        subscription: Subscription,
+        queue: Arc<Queue>,
         mut connection: Connection,
         stop: Stop,
         log: impl Fn(&str),

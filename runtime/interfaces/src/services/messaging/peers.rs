@@ -99,12 +99,12 @@ impl Peers {
 impl Peer {
     fn start(hub: &Arc<Hub>, ip: IpAddr) -> Self {
         let ((sender, state), mut task) = (watch::channel(State::Connecting), JoinSet::new());
-        let (hub, net, reading) = (Arc::downgrade(hub), hub.net().clone(), hub.reading.clone());
+        let local = LocalEnd { hub: Arc::downgrade(hub), net: hub.net().clone(), reading: hub.reading.clone() };
         task.spawn(boxed(async move {
             let mut backoff = RECONNECT;
-            while net.namespace_endpoints(PORT).contains(&ip) {
+            while local.net.namespace_endpoints(PORT).contains(&ip) {
                 let started = tokio::time::Instant::now();
-                let reason = run((&hub, &net, &reading), ip, &sender).await;
+                let reason = run(&local, ip, &sender).await;
                 sender.send_replace(State::Unreachable(reason));
                 // A peer that connects and then hangs must not delay publishers again at once.
                 if started.elapsed() > 3 * TIMEOUT {
@@ -117,12 +117,15 @@ impl Peer {
     }
 }
 
+/// The parts of a hub that a peer's task uses without keeping the hub alive.
+struct LocalEnd {
+    hub: Weak<Hub>,
+    net: PodNet,
+    reading: Arc<Semaphore>,
+}
+
 /// Runs one connection, and returns why it ended.
-async fn run(
-    (hub, net, reading): (&Weak<Hub>, &PodNet, &Semaphore),
-    ip: IpAddr,
-    state: &watch::Sender<State>,
-) -> String {
+async fn run(LocalEnd { hub, net, reading }: &LocalEnd, ip: IpAddr, state: &watch::Sender<State>) -> String {
     let (link, driver) = Link::new();
     let handle = |incoming| match (incoming, hub.upgrade()) {
         (Incoming::Info(text), _) => drop(state.send_replace(match Announcement::decode(&text) {

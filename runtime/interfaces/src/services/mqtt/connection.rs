@@ -59,10 +59,18 @@ pub(super) struct Login {
     packet_bytes_max: usize,
 }
 
+/// The arguments of `connection.open`.
+pub(super) struct OpenArguments {
+    /// `mqtt[s]://host[:port][?options]`
+    pub(super) address: String,
+    pub(super) user: String,
+    pub(super) password: String,
+    pub(super) keep_alive_secs: u64,
+}
+
 impl Login {
-    /// Takes the arguments of `open`. The address is `mqtt[s]://host[:port][?options]`.
     pub(super) fn new(
-        (address, user, password, keep_alive_secs): (String, String, String, u64),
+        OpenArguments { address, user, password, keep_alive_secs }: OpenArguments,
     ) -> Result<Self, Error> {
         let (mut endpoint, url) = Endpoint::parse(&address, SCHEMES).map_err(|_| Error::InvalidAddress)?;
         if !user.is_empty() {

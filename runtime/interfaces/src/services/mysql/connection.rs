@@ -8,7 +8,7 @@ use mysql_common::named_params::ParsedNamedParams;
 use mysql_common::packets::{Column, ComStmtClose, ComStmtExecuteRequestBuilder, ComStmtSendLongData, StmtPacket};
 
 use super::address::Address;
-use super::login::{LoggedIn, log_in};
+use super::login::{LoggedIn, Server, log_in};
 use super::packets::{EOF, OK, Packets, parse, serialize};
 use crate::services::sql::wire::{Message, Wire};
 use crate::services::sql::{Backend, COLUMNS_BYTES_MAX, Error, Held, Statement};
@@ -51,7 +51,7 @@ impl Backend for Connection {
     }
 
     async fn connect(address: &Address, dialer: &Dialer, memory: &Held) -> Result<Self, Error> {
-        Self::connect_to(address, (&address.host, address.port), dialer, memory).await
+        Self::connect_to(address, Server { host: &address.host, port: address.port }, dialer, memory).await
     }
 
     fn row_error(error: Error) -> Error {
@@ -123,7 +123,8 @@ impl Backend for Connection {
     async fn cancel(&mut self) -> Result<(), Error> {
         let endpoint = self.packets.route.reached;
         let (host, memory) = (endpoint.ip().to_string(), self.packets.wire.memory().another());
-        let mut other = Self::connect_to(&self.address, (&host, endpoint.port()), &self.dialer, &memory).await?;
+        let server = Server { host: &host, port: endpoint.port() };
+        let mut other = Self::connect_to(&self.address, server, &self.dialer, &memory).await?;
         // Behind a load balancer, the ID could be that of an unrelated connection on another server.
         if self.identity.is_none() || other.identity != self.identity {
             return Err(Error::Connection("the second connection reached another server".to_owned()));
@@ -147,7 +148,7 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    async fn connect_to(address: &Address, to: (&str, u16), dialer: &Dialer, memory: &Held) -> Result<Self, Error> {
+    async fn connect_to(address: &Address, to: Server<'_>, dialer: &Dialer, memory: &Held) -> Result<Self, Error> {
         let LoggedIn { packets, id } = log_in(address, to, dialer, memory).await?;
         let (address, dialer) = (address.clone(), dialer.clone());
         let mut connection = Self { packets, prepared: None, identity: None, id, address, dialer };

@@ -39,10 +39,16 @@ pub(super) struct LoggedIn {
     pub(super) id: u32,
 }
 
-/// Connects to `host` and `port`, which may be one endpoint of the address.
+/// The server to connect to: that of the address, or one of its endpoints.
+pub(super) struct Server<'a> {
+    pub(super) host: &'a str,
+    pub(super) port: u16,
+}
+
+/// Connects, and authenticates with the credentials of the address.
 pub(super) async fn log_in(
     address: &Address,
-    (host, port): (&str, u16),
+    Server { host, port }: Server<'_>,
     dialer: &Dialer,
     memory: &Held,
 ) -> Result<LoggedIn, Error> {

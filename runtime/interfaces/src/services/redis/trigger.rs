@@ -46,15 +46,21 @@ struct Subscription {
     budget: Budget,
 }
 
+/// The settings of a Redis trigger, with their templates filled.
+pub(crate) struct Trigger {
+    pub(crate) address: String,
+    pub(crate) channel: String,
+}
+
 /// Subscribes to a channel. Messages are handled one at a time and in order, as in Spin. Those that wait stay at the
 /// server, which disconnects a subscriber that falls too far behind.
 pub(crate) async fn subscribe(
     services: Arc<Services>,
-    (address, channel): (&str, String),
+    Trigger { address, channel }: Trigger,
     log: Notes,
 ) -> Result<Source, String> {
     let name = format!("Redis channel `{channel}`");
-    let address = Address::parse(address).map_err(|error| format!("subscribing to {name} failed: {error}"))?;
+    let address = Address::parse(&address).map_err(|error| format!("subscribing to {name} failed: {error}"))?;
     let name = format!("{name} at {}", address.endpoint);
     let budget = Budget::new(BUDGET_BYTES, &services.memory);
     let subscription = Subscription { services, address, channel, budget };
