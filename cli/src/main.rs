@@ -10,6 +10,7 @@ mod clock;
 mod cluster;
 mod command;
 mod escape;
+mod flags;
 #[cfg(feature = "control")]
 mod kube;
 #[cfg(feature = "control")]
@@ -65,20 +66,21 @@ enum Verb {
     Cluster(cluster::Verb),
     /// Run a node agent that joins a control node
     #[command(display_order = 2)]
-    Agent(verbs::agent::Args),
+    Agent(verbs::serve::agent::Args),
 }
 
 fn main() -> ExitCode {
     // Before there are threads or files: this process is to have nothing but its one program. It is no verb of the command
     // line, so that neither help nor suggestions name it.
     #[cfg(feature = "compiler")]
-    if std::env::args_os().nth(1).is_some_and(|word| word == verbs::compile_worker::VERB) {
-        let args = verbs::compile_worker::Args::parse_from(std::env::args_os().skip(1));
-        return ExitCode::from(verbs::compile_worker::run(&args));
+    if std::env::args_os().nth(1).is_some_and(|word| word == verbs::serve::compile_worker::VERB) {
+        let args = verbs::serve::compile_worker::Args::parse_from(std::env::args_os().skip(1));
+        return ExitCode::from(verbs::serve::compile_worker::run(&args));
     }
     #[cfg(feature = "control")]
-    if std::env::args_os().nth(1).is_some_and(|word| word == verbs::reference::VERB) {
-        let done = verbs::reference::run(&verbs::reference::Args::parse_from(std::env::args_os().skip(1)));
+    if std::env::args_os().nth(1).is_some_and(|word| word == verbs::about::reference::VERB) {
+        let done =
+            verbs::about::reference::run(&verbs::about::reference::Args::parse_from(std::env::args_os().skip(1)));
         return done.map_or_else(|err| failed(&err), |()| ExitCode::SUCCESS);
     }
     let parsed = command::complete(<Cli as clap::CommandFactory>::command()).try_get_matches();
@@ -121,7 +123,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<()> {
     match cli.verb {
         #[cfg(feature = "control")]
         Verb::Cluster(verb) => cluster::dispatch(verb, &cli.global).await,
-        Verb::Agent(args) => verbs::agent::run(args).await,
+        Verb::Agent(args) => verbs::serve::agent::run(args).await,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::image::Image;
 use super::{Component, MANIFESTS, with_gitignore};
-use crate::verbs::site;
+use crate::verbs::develop::site;
 use crate::{output, signals};
 use anyhow::{Context as _, anyhow, bail};
 use dhow_cli_core::project::ignore::Rules;

@@ -1,7 +1,7 @@
 //! Loads the result of a build, checks that it can run, and pushes it.
 
 use crate::kube::Session;
-use crate::verbs::{push, run, site};
+use crate::verbs::develop::{push, run, site};
 use anyhow::Context as _;
 use dhow_image::{Reference, SpinApp, Upload};
 use dhow_runtime_contract::EntryPoint;

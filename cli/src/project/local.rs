@@ -1,7 +1,7 @@
 //! Connects to the current cluster, starts the default one if it is not running, and recognizes local clusters.
 
 use crate::kube::{Global, Session, items, name_of};
-use crate::verbs::background;
+use crate::verbs::serve::background;
 use crate::{output, paths};
 use anyhow::Context as _;
 use std::net::{IpAddr, TcpListener, UdpSocket};

@@ -2,7 +2,7 @@
 
 use crate::kube::{Discovery, Resource, Session, escape, items, name_of};
 use crate::output;
-use crate::verbs::apply::{self, DryRun};
+use crate::verbs::objects::apply::{self, DryRun};
 use anyhow::{Context as _, anyhow, bail};
 use dhow_cli_core::project::objects::{self, Images};
 use dhow_cli_core::project::rollout::{creation_failure, has_images_of, is_complete, is_workload, pod_failure};

@@ -36,7 +36,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     };
     check_empty(&data_dir)?;
     let (input, size) = backup_place::open(&file).await?;
-    let (state_dir, key_file) = (super::server::state_dir(&data_dir), encryption_key_file.as_deref());
+    let (state_dir, key_file) = (crate::verbs::serve::server::state_dir(&data_dir), encryption_key_file.as_deref());
     let restored = tokio::task::block_in_place(|| dhow_server::restore_from(input, &file, &state_dir, key_file))?;
     let what =
         format!("{} objects of revision {} and {} images", restored.objects, restored.snapshot.0, restored.images);
@@ -70,7 +70,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 /// Refuses a directory with anything in it: an agent's part beside a restored one would belong to another cluster.
 fn check_empty(data_dir: &Path) -> anyhow::Result<()> {
     // An attempt that was cut short is begun anew.
-    let half = dhow_server::unfinished(&super::server::state_dir(data_dir));
+    let half = dhow_server::unfinished(&crate::verbs::serve::server::state_dir(data_dir));
     match std::fs::read_dir(data_dir).map(|entries| entries.flatten().all(|entry| entry.path() == half)) {
         Ok(true) => Ok(()),
         Ok(false) => bail!("`{}` is not empty: specify a new directory, or move its contents", data_dir.display()),

@@ -1,11 +1,13 @@
 //! `dhow up`: runs a whole cluster in this process.
 
+use crate::flags::ingress::IngressArgs;
+use crate::flags::node_logs::NodeLogArgs;
+use crate::flags::spans::SpanArgs;
+use crate::flags::{access, acme, ranges};
 use crate::kube::{Global, items};
-use crate::verbs::ingress::IngressArgs;
-use crate::verbs::node_logs::NodeLogArgs;
-use crate::verbs::server::SchedulerProfile;
-use crate::verbs::spans::SpanArgs;
-use crate::verbs::{access, acme, agent, apply, background, compile_worker, ranges, server};
+use crate::verbs::objects::apply;
+use crate::verbs::serve::server::SchedulerProfile;
+use crate::verbs::serve::{agent, background, compile_worker, server};
 use crate::{kubeconfig, output, paths, signals};
 use anyhow::Context as _;
 use clap::builder::RangedU64ValueParser;
@@ -44,7 +46,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     ingress: IngressArgs,
     #[command(flatten)]
-    pools: super::pools::Args,
+    pools: crate::flags::pools::Args,
     /// An additional name or address for the API server's certificate; can be repeated
     #[arg(long = "tls-san", value_name = "NAME")]
     tls_sans: Vec<String>,

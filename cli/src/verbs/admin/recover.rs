@@ -55,7 +55,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
 
 /// Reads the data directory of a control node that is not running.
 pub(super) fn open(data_dir: &Path, key_file: Option<&Path>) -> anyhow::Result<StoppedNode> {
-    match tokio::task::block_in_place(|| StoppedNode::open(&super::server::state_dir(data_dir), key_file)) {
+    match tokio::task::block_in_place(|| StoppedNode::open(&crate::verbs::serve::server::state_dir(data_dir), key_file))
+    {
         Err(error) if error.is_in_use() => {
             bail!("a control node is running in `{}`: stop it first", data_dir.display())
         }

@@ -3,7 +3,7 @@
 use super::stack::{CLAIMS, DEPLOYMENTS, JOBS, Kind, PODS, POLICIES, POLL_INTERVAL, SERVICES, Stack};
 use super::{logs, ports, volumes};
 use crate::kube::{Discovery, Global, name_of};
-use crate::verbs::apply::{self, DryRun};
+use crate::verbs::objects::apply::{self, DryRun};
 use crate::{clock, output, project, signals};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::compose::status::{self, Progress, service_of};

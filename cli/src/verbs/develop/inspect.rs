@@ -2,7 +2,7 @@
 
 use crate::kube::{Global, Session};
 use crate::output;
-use crate::verbs::push;
+use crate::verbs::develop::push;
 use anyhow::{Context as _, bail};
 use dhow_engine::Description;
 use dhow_image::{Image, Keyring, Registries, Sources, Store};

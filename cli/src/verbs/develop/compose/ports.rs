@@ -2,7 +2,7 @@
 
 use super::stack::{PODS, POLL_INTERVAL, SERVICES, Stack};
 use crate::project;
-use crate::verbs::run;
+use crate::verbs::develop::run;
 use anyhow::{anyhow, bail};
 use dhow_cli_core::compose::status::{holds_port, service_of};
 use dhow_cli_core::compose::{Plan, PublishedPort, Service};

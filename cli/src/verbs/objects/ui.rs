@@ -1,7 +1,7 @@
 //! `dhow ui`: serves the web dashboard on loopback, with the caller's kubeconfig.
 
 use crate::kube::Global;
-use crate::verbs::{inspect, push, run};
+use crate::verbs::develop::{inspect, push, run};
 use crate::{output, signals};
 use anyhow::Context as _;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! Starts and stops `dhow up` as a background process: `dhow up --detach` and `dhow down`.
 
-use crate::verbs::server;
+use crate::verbs::serve::server;
 use crate::{output, paths};
 use anyhow::{Context as _, bail};
 use dhow_files::{Lock, LockError};

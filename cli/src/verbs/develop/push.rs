@@ -2,7 +2,7 @@
 
 use crate::kube::{Global, Session};
 use crate::output;
-use crate::verbs::site;
+use crate::verbs::develop::site;
 use anyhow::{Context as _, bail};
 use dhow_engine::{Description, LoadError};
 use dhow_image::{IMAGE_BYTES_MAX, Reference, SpinApp, Upload};

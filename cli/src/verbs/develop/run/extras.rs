@@ -3,7 +3,7 @@
 
 use crate::kube::{Session, name_of};
 use crate::output;
-use crate::verbs::compose;
+use crate::verbs::develop::compose;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::run::Application;
 use dhow_cli_core::run::extras::{self, Extras, Mount};

@@ -1,10 +1,10 @@
 //! `dhow agent`: runs a node that joins a control node.
 
+use crate::flags::ingress::IngressArgs;
+use crate::flags::node_logs::NodeLogArgs;
+use crate::flags::spans::SpanArgs;
 #[cfg(feature = "compiler")]
-use crate::verbs::compile_worker;
-use crate::verbs::ingress::IngressArgs;
-use crate::verbs::node_logs::NodeLogArgs;
-use crate::verbs::spans::SpanArgs;
+use crate::verbs::serve::compile_worker;
 use crate::{output, paths, signals};
 use anyhow::Context as _;
 use dhow_engine::Code;

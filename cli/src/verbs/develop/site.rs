@@ -1,6 +1,6 @@
 //! Recognizes the directory of a static site, and packs it with the built-in file server.
 
-use crate::verbs::push;
+use crate::verbs::develop::push;
 use dhow_image::{PackError, Upload};
 use std::path::Path;
 

@@ -3,7 +3,7 @@
 use super::stack::{PODS, Stack};
 use crate::kube::name_of;
 use crate::output;
-use crate::verbs::logs::print;
+use crate::verbs::debug::logs::print;
 use anyhow::Context as _;
 use dhow_cli_core::compose::status::{has_ended, has_run, service_of};
 use dhow_client::Event;

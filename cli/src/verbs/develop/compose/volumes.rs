@@ -3,7 +3,7 @@
 use super::stack::{CLAIMS, DEPLOYMENTS, JOBS, Kind, PODS, Stack};
 use crate::kube::{escape, items, name_of};
 use crate::output;
-use crate::verbs::apply::LAST_APPLIED;
+use crate::verbs::objects::apply::LAST_APPLIED;
 use anyhow::Context as _;
 use dhow_api::meta;
 use dhow_cli_core::compose::anonymous::{DETACHED_ANNOTATION, to_detach};

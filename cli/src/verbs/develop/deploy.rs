@@ -3,7 +3,7 @@
 use crate::kube::{Global, Session};
 use crate::project::rollout::{self, Rollout};
 use crate::project::{self, Project, build};
-use crate::verbs::run::SETTLE_TIME;
+use crate::verbs::develop::run::SETTLE_TIME;
 use crate::{output, signals};
 use anyhow::anyhow;
 use dhow_cli_core::project::objects::Images;

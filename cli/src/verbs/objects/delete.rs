@@ -72,7 +72,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             Ok(answer) => {
                 output::line(format!("{} \"{name}\" deleted", resource.singular()));
                 if path.starts_with("/api/v1/nodes/") {
-                    super::node::warn_of_last_copies(&session.client, name).await;
+                    crate::verbs::admin::node::warn_of_last_copies(&session.client, name).await;
                 }
                 pending.push((resource, namespace, name, deleted_uid(&answer)));
             }

@@ -1,8 +1,9 @@
 //! `dhow server`: runs a control node.
 
+use crate::flags::spans::SpanArgs;
+use crate::flags::{access, acme, ranges};
 use crate::kube::Global;
-use crate::verbs::spans::SpanArgs;
-use crate::verbs::{access, acme, compile_worker, ranges};
+use crate::verbs::serve::compile_worker;
 use crate::{kubeconfig, output, paths, signals};
 use anyhow::Context as _;
 use dhow_cli_core::kubeconfig::Current;
@@ -47,7 +48,7 @@ pub(crate) struct Args {
     #[arg(long)]
     witness: bool,
     #[command(flatten)]
-    pools: super::pools::Args,
+    pools: crate::flags::pools::Args,
     /// Hours between automatic backups to the data directory; 0 disables them
     #[arg(long, default_value_t = 24, value_name = "HOURS")]
     backup_hours: u32,

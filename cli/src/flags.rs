@@ -1,0 +1,13 @@
+//! Groups of flags that `dhow up`, `dhow server` and `dhow agent` share.
+
+#[cfg(feature = "control")]
+pub(crate) mod access;
+#[cfg(feature = "control")]
+pub(crate) mod acme;
+pub(crate) mod ingress;
+pub(crate) mod node_logs;
+#[cfg(feature = "control")]
+pub(crate) mod pools;
+#[cfg(feature = "control")]
+pub(crate) mod ranges;
+pub(crate) mod spans;

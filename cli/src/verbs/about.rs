@@ -1,0 +1,5 @@
+//! Commands that describe `dhow` itself.
+
+pub(crate) mod completion;
+pub(crate) mod reference;
+pub(crate) mod version;

@@ -1,0 +1,14 @@
+//! Commands that create, build, publish and run applications.
+
+pub(crate) mod build;
+pub(crate) mod compose;
+pub(crate) mod deploy;
+pub(crate) mod dev;
+pub(crate) mod doctor;
+pub(crate) mod images;
+pub(crate) mod inspect;
+pub(crate) mod new;
+pub(crate) mod push;
+pub(crate) mod run;
+pub(crate) mod site;
+pub(crate) mod wit;
