@@ -4,10 +4,17 @@
 //! `default` fills in the draft, which is then validated by the rules of its kind; `admit` rejects or warns; `claim`
 //! allocates unique values in the object's transaction; `release` frees them.
 
-use super::{
-    Context, Part, approval, classes, images, limits, node, pod, pod_ranges, pod_security, policy, quota, replication,
-    service, storage,
-};
+pub(super) mod approval;
+mod classes;
+mod limits;
+pub(super) mod network;
+mod node;
+pub(super) mod pods;
+mod policy;
+mod quota;
+pub(super) mod volumes;
+
+use super::{Context, Part};
 use crate::access::rbac;
 use crate::policies::{BINDINGS, POLICIES};
 use crate::webhook::CONFIGURATIONS;
@@ -16,9 +23,12 @@ use dhow_api::kinds::{self, DEFINITIONS, Kind};
 use dhow_api::status::ApiError;
 use dhow_state::Op;
 use dhow_types::Rng;
+use network::{external_ips, passwords, pod_ranges, ranges, routes, service};
+use pods::{images, pod, pod_security};
+use volumes::{last_copy, placement, replication, storage};
 
 /// A write as the plugins see it.
-pub(super) struct Attributes<'a> {
+pub(crate) struct Attributes<'a> {
     pub(super) ctx: &'a Context<'a>,
     /// The kind that is stored.
     pub(super) kind: &'a Kind,
@@ -72,7 +82,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["nodes"], default: node::enroll, ..NOTHING },
     Plugin { resources: &["nodes"], default: node::timestamp_taints, claim: pod_ranges::claim, ..NOTHING },
     Plugin { resources: &["nodes"], claim: node::restrict_ingress, ..NOTHING },
-    Plugin { resources: &["nodes"], admit: super::last_copy::admit_cordon, ..NOTHING },
+    Plugin { resources: &["nodes"], admit: last_copy::admit_cordon, ..NOTHING },
     Plugin { resources: &["leases.coordination.k8s.io", "nodes"], admit: node::admit_node_restriction, ..NOTHING },
     Plugin {
         resources: &["persistentvolumeclaims"],
@@ -82,20 +92,15 @@ const ADMISSION: &[Plugin] = &[
     },
     Plugin { resources: &["persistentvolumeclaims"], admit: replication::admit_claim, ..NOTHING },
     Plugin { resources: &["storageclasses.storage.k8s.io"], admit: replication::admit_class, ..NOTHING },
-    Plugin { resources: &["storageclasses.storage.k8s.io"], admit: super::placement::admit_class, ..NOTHING },
+    Plugin { resources: &["storageclasses.storage.k8s.io"], admit: placement::admit_class, ..NOTHING },
     Plugin { resources: &[replication::VOLUMES], admit: replication::admit_volume, ..NOTHING },
     Plugin { resources: &["ingresses.networking.k8s.io"], default: classes::set_ingress_class, ..NOTHING },
-    Plugin {
-        resources: super::routes::RESOURCES,
-        default: super::routes::date_hosts,
-        admit: super::routes::admit,
-        ..NOTHING
-    },
-    Plugin { resources: &["ingresses.networking.k8s.io"], admit: super::passwords::admit_ingress, ..NOTHING },
-    Plugin { resources: &["secrets"], admit: super::passwords::admit_secret, ..NOTHING },
+    Plugin { resources: routes::RESOURCES, default: routes::date_hosts, admit: routes::admit, ..NOTHING },
+    Plugin { resources: &["ingresses.networking.k8s.io"], admit: passwords::admit_ingress, ..NOTHING },
+    Plugin { resources: &["secrets"], admit: passwords::admit_secret, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], claim: accept_names, ..NOTHING },
-    Plugin { resources: &[super::SERVICE_CIDRS], admit: super::ranges::admit, ..NOTHING },
-    Plugin { resources: &["services"], admit: super::external_ips::admit, ..NOTHING },
+    Plugin { resources: &[super::SERVICE_CIDRS], admit: ranges::admit, ..NOTHING },
+    Plugin { resources: &["services"], admit: external_ips::admit, ..NOTHING },
     Plugin {
         resources: &["services"],
         admit: service::annotation_warnings,

@@ -14,7 +14,7 @@ use serde_json::json;
 pub fn delete(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, options: &DeleteOptions) -> Result<Plan, ApiError> {
     let mut plan = plan_deletion(ctx, kind, name, options)?;
     if kind.resource() == "nodes" {
-        plan.warnings.extend(super::last_copy::warning(ctx.view, name.name));
+        plan.warnings.extend(super::admission::volumes::last_copy::warning(ctx.view, name.name));
     }
     Ok(plan)
 }

@@ -1,8 +1,9 @@
 //! Eviction: a deletion that the Pod's disruption budget must allow. The budget is charged in the same transaction, so
 //! two evictions cannot both use the last allowed disruption.
 
+use super::admission::volumes::last_copy;
 use super::consult::{self, SubresourceWrite};
-use super::{Context, Name, Plan, Reply, delete, encode, existing, last_copy};
+use super::{Context, Name, Plan, Reply, delete, encode, existing};
 use crate::options::{self, DeleteOptions, Disruption};
 use crate::request::Query;
 use dhow_api::kinds::{Kind, Subresource};

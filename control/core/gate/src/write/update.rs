@@ -1,10 +1,13 @@
 //! PUT and PATCH of whole objects and of their subresources.
 
-use super::admission::{self, Attributes};
+use super::admission::network::{pod_ranges, routes};
+use super::admission::pods::pod_status;
+use super::admission::volumes::replication;
+use super::admission::{self, Attributes, approval};
 use super::draft::Old;
 use super::{
-    By, Context, Draft, Name, Plan, Reply, approval, consult, create, existing, key_of, managers, pod_status, put,
-    put_parts, rules, settle_form, settle_namespace, settle_type, track, tree_of,
+    By, Context, Draft, Name, Plan, Reply, consult, create, existing, key_of, managers, put, put_parts, rules,
+    settle_form, settle_namespace, settle_type, track, tree_of,
 };
 use crate::access::user::User;
 use crate::dynamic_admission::Operation;
@@ -287,7 +290,7 @@ pub(super) fn plan(
     match part {
         Part::Main => {
             kind.prepare_update(&mut new, old_tree);
-            let moved = super::replication::moved(ctx, &new, old_tree);
+            let moved = replication::moved(ctx, &new, old_tree);
             warnings = rules::check_update(kind, &new, moved.as_ref().unwrap_or(old_tree))?;
             served.check_form(&new, Some(old_tree))?;
             warnings.extend(admission::admit(&attributes, &new)?);
@@ -296,9 +299,9 @@ pub(super) fn plan(
         }
         Part::Status => {
             kind.prepare_status(&mut new, old_tree);
-            super::routes::keep_annotations(&attributes, &mut new);
-            super::pod_ranges::keep_extra(&attributes, &mut new);
-            super::replication::keep_annotations(&attributes, &mut new);
+            routes::keep_annotations(&attributes, &mut new);
+            pod_ranges::keep_extra(&attributes, &mut new);
+            replication::keep_annotations(&attributes, &mut new);
             if kind.has(Subresource::Approval) {
                 approval::timestamp_conditions(&mut new, old_tree, ctx.now);
             }

@@ -78,7 +78,7 @@ fn what_a_service_has_is_claimed_as_long_as_it_has_it() {
     cluster.merge("services", "a", json!({"spec": {"type": "ClusterIP"}})).unwrap();
     assert_eq!(claimed(&cluster), ["service-ip-10.43.0.7"]);
     // A service of a time before there were claims gets its own with the next change of it, and goes without any.
-    for op in super::super::service::release(&context(&cluster.state), service_kind(), &first) {
+    for op in crate::write::admission::network::service::release(&context(&cluster.state), service_kind(), &first) {
         cluster.index += 1;
         cluster.state.apply(cluster.index, &Txn::one(op)).unwrap();
     }

@@ -1,6 +1,6 @@
 //! Admission of CertificateSigningRequests: records the requester, validates the request and timestamps conditions.
 
-use super::admission::Attributes;
+use super::Attributes;
 use crate::access::certificates;
 use crate::access::user::User;
 use dhow_api::field::Fault;
@@ -9,7 +9,7 @@ use dhow_api::{Tree, meta};
 use dhow_types::{Rng, Time};
 
 /// Notes who asks: nobody can say that for somebody else.
-pub(super) fn set_requester(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+pub(crate) fn set_requester(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     if !attributes.is_create() {
         return Ok(());
     }
@@ -24,7 +24,7 @@ pub(super) fn set_requester(attributes: &Attributes<'_>, new: &mut Tree, _: &mut
 }
 
 /// Refuses what is no request, or asks for what no request gives.
-pub(super) fn admit(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
     if !attributes.is_create() {
         return Ok(Vec::new());
     }
@@ -41,7 +41,7 @@ pub(super) fn admit(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<Strin
 }
 
 /// Sets the update and transition times of conditions that lack them.
-pub(super) fn timestamp_conditions(new: &mut Tree, old: &Tree, now: Time) {
+pub(crate) fn timestamp_conditions(new: &mut Tree, old: &Tree, now: Time) {
     let before = meta::list(old, "status.conditions");
     let Some(Tree::Array(conditions)) = meta::at_mut(new, "status.conditions") else { return };
     for condition in conditions {

@@ -1,7 +1,7 @@
 //! Admission of Nodes: timestamps taints that evict Pods, restricts an agent to its own Node, and records that
 //! nodes have been selected for Ingresses.
 
-use super::admission::Attributes;
+use super::Attributes;
 use crate::access::keys;
 use crate::access::user::User;
 use dhow_api::Tree;
@@ -17,7 +17,7 @@ use dhow_types::Rng;
 
 /// Gives the Node that an agent creates the labels and taints of its token. An agent's update leaves those labels as they
 /// are: it sends its `--node-labels` at every start, and a refusal would keep it from running.
-pub(super) fn enroll(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+pub(crate) fn enroll(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     let Some(agent) = attributes.ctx.user.and_then(User::node) else { return Ok(()) };
     let enrollment = keys::enrollment(agent, attributes.ctx.view);
     let Some(old) = attributes.old else {
@@ -35,7 +35,7 @@ pub(super) fn enroll(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -
 }
 
 /// Records when each new evicting taint was added. Tolerations count from that time, and clients do not set it.
-pub(super) fn timestamp_taints(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+pub(crate) fn timestamp_taints(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     const SINCE: &str = "timeAdded";
     let (old, now) = (attributes.old.unwrap_or(&Tree::Null), attributes.ctx.now);
     let Some(Tree::Array(taints)) = meta::at_mut(new, "spec.taints") else { return Ok(()) };
@@ -52,7 +52,7 @@ pub(super) fn timestamp_taints(attributes: &Attributes<'_>, new: &mut Tree, _: &
 }
 
 /// Limits Ingresses and Gateways to the selected Nodes, in the transaction that selects one.
-pub(super) fn restrict_ingress(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
+pub(crate) fn restrict_ingress(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
     let is_selected = |node: &Tree| is_ingress_node(meta::label(node, INGRESS_NODE_LABEL));
     if !is_selected(new) || attributes.old.is_some_and(is_selected) {
         return Ok(Vec::new());
@@ -65,12 +65,12 @@ pub(super) fn restrict_ingress(attributes: &Attributes<'_>, new: &mut Tree, _: &
     let mut tree = namespace.tree();
     meta::set_label(&mut tree, INGRESS_RESTRICTED_LABEL, "selected");
     let (key, expect) = (namespace.key.clone(), Expect::At(namespace.revision));
-    Ok(vec![Op::Put { key, value: super::encode(&tree)?, expect, expires: None }])
+    Ok(vec![Op::Put { key, value: crate::write::encode(&tree)?, expect, expires: None }])
 }
 
 /// Rejects an agent that would create another agent's Node or Lease, or would attract Pods to itself. For updates, the
 /// request path identifies the object.
-pub(super) fn admit_node_restriction(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_node_restriction(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
     let Some(agent) = attributes.ctx.user.and_then(User::node) else { return Ok(Vec::new()) };
     let resource = attributes.kind.resource();
     let why = if attributes.is_create() && agent != meta::name(new) {
@@ -128,7 +128,7 @@ const OWN_LABELS: [&str; 12] = [
 ];
 
 /// Whether only others may set a label of a node: by such labels pods are kept where they are trusted.
-pub(super) fn is_reserved(key: &str) -> bool {
+pub(crate) fn is_reserved(key: &str) -> bool {
     let Some((domain, _)) = key.split_once('/') else { return false };
     let is_below = |root: &str| domain.strip_suffix(root).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     let is_own = is_below("kubelet.kubernetes.io") || is_below("node.kubernetes.io") || OWN_LABELS.contains(&key);

@@ -2,8 +2,8 @@
 //!
 //! The requirements of the `baseline` and `restricted` levels are in [`checks`].
 
-use super::admission::Attributes;
-use super::{Part, View};
+use crate::write::admission::Attributes;
+use crate::write::{Part, View};
 use dhow_api::field::{Fault, Faults, Path};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
@@ -112,7 +112,7 @@ fn details(violations: &Violations) -> String {
 
 /// Refuses a pod that its namespace does not take, or warns of it. Only its containers and their images can make it worse
 /// later.
-pub(super) fn admit_pod(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_pod(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<String>, ApiError> {
     if attributes.old.is_some_and(|old| attributes.part == Part::Resize || images(old) == images(pod)) {
         return Ok(Vec::new());
     }
@@ -126,7 +126,7 @@ pub(super) fn admit_pod(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<S
 }
 
 /// Warns of a workload whose pods will not be taken, or will be warned of.
-pub(super) fn admit_workload(attributes: &Attributes<'_>, workload: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_workload(attributes: &Attributes<'_>, workload: &Tree) -> Result<Vec<String>, ApiError> {
     let template = TEMPLATES.into_iter().find_map(|path| meta::at(workload, path));
     let (Some(policy), Some(template)) = (policy_of(attributes, workload), template) else { return Ok(Vec::new()) };
     Ok(warning(policy.warn, template))
@@ -176,7 +176,7 @@ fn images(pod: &Tree) -> Vec<(&str, &str)> {
 }
 
 /// Refuses labels that cannot be read, and tells which pods of a namespace a stricter level would not take.
-pub(super) fn admit_namespace(attributes: &Attributes<'_>, namespace: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_namespace(attributes: &Attributes<'_>, namespace: &Tree) -> Result<Vec<String>, ApiError> {
     let mut faults = Faults::new();
     let new = policy(namespace, &mut faults);
     let mut before = Faults::new();

@@ -1,7 +1,7 @@
 //! Admission for replicated volumes: checks their classes, and lets only the cluster change a volume's record.
 
-use super::Context;
-use super::admission::Attributes;
+use crate::write::Context;
+use crate::write::admission::Attributes;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_replication::{
@@ -10,12 +10,12 @@ use dhow_replication::{
 };
 use dhow_state::Key;
 
-pub(super) const VOLUMES: &str = "persistentvolumes";
+pub(crate) const VOLUMES: &str = "persistentvolumes";
 const LOCAL_DRIVER: &str = "dhow.dev/local";
 const AFFINITY: &str = "spec.nodeAffinity";
 
 /// Refuses a class of the replicated driver with settings that it would not honour.
-pub(super) fn admit_class(attributes: &Attributes<'_>, class: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_class(attributes: &Attributes<'_>, class: &Tree) -> Result<Vec<String>, ApiError> {
     if meta::text(class, "provisioner") != REPLICATED_DRIVER {
         return Ok(Vec::new());
     }
@@ -28,7 +28,7 @@ pub(super) fn admit_class(attributes: &Attributes<'_>, class: &Tree) -> Result<V
 }
 
 /// Warns about a claim of the class `replicated` if that is a user's own class, which an upgrade leaves in place.
-pub(super) fn admit_claim(attributes: &Attributes<'_>, claim: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_claim(attributes: &Attributes<'_>, claim: &Tree) -> Result<Vec<String>, ApiError> {
     let name = meta::text(claim, "spec.storageClassName");
     if !attributes.is_create() || name != "replicated" {
         return Ok(Vec::new());
@@ -45,7 +45,7 @@ pub(super) fn admit_claim(attributes: &Attributes<'_>, claim: &Tree) -> Result<V
 }
 
 /// Refuses a client's change to the record and the reports, and a request to the controller that cannot be met.
-pub(super) fn admit_volume(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_volume(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
     let Some(user) = attributes.ctx.user else { return Ok(Vec::new()) };
     let refuse = |why: String| Err(ApiError::refused(VOLUMES, meta::name(new), &why));
     let driver = meta::text(new, "spec.csi.driver");
@@ -88,7 +88,7 @@ pub(super) fn admit_volume(attributes: &Attributes<'_>, new: &Tree) -> Result<Ve
 }
 
 /// Keeps these annotations in a write of the status, which passes no admission.
-pub(super) fn keep_annotations(attributes: &Attributes<'_>, new: &mut Tree) {
+pub(crate) fn keep_annotations(attributes: &Attributes<'_>, new: &mut Tree) {
     let Some(old) = attributes.old.filter(|_| attributes.kind.resource() == VOLUMES) else { return };
     for name in [RECORD_ANNOTATION, REPORTS_ANNOTATION, RESTORED_ANNOTATION, MOVE_ANNOTATION, PROMOTE_ANNOTATION] {
         if let Some(value) = meta::annotation(old, name) {
@@ -101,7 +101,7 @@ pub(super) fn keep_annotations(attributes: &Attributes<'_>, new: &mut Tree) {
 
 /// Returns the old volume with the new node affinity, if the cluster itself moves a local volume. Validation compares
 /// with this form, because the affinity is otherwise immutable.
-pub(super) fn moved(ctx: &Context<'_>, new: &Tree, old: &Tree) -> Option<Tree> {
+pub(crate) fn moved(ctx: &Context<'_>, new: &Tree, old: &Tree) -> Option<Tree> {
     let is_local = meta::kind(old) == "PersistentVolume" && meta::text(old, "spec.csi.driver") == LOCAL_DRIVER;
     let affinity = meta::at(new, AFFINITY).filter(|_| ctx.user.is_none() && is_local)?;
     let mut old = old.clone();

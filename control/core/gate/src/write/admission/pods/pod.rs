@@ -1,8 +1,8 @@
 //! Admission of Pods: resolves the ServiceAccount of a new Pod, and binds a Pod to a Node.
 
-use super::admission::Attributes;
-use super::consult::{self, SubresourceWrite};
-use super::{Context, Name, Plan, Reply, existing, put_parts};
+use crate::write::admission::Attributes;
+use crate::write::consult::{self, SubresourceWrite};
+use crate::write::{Context, Name, Plan, Reply, existing, put_parts};
 use dhow_api::Tree;
 use dhow_api::kinds::{Kind, Subresource, api_access};
 use dhow_api::meta;
@@ -16,7 +16,7 @@ use serde_json::json;
 const DEFAULT_ACCOUNT: &str = "default";
 
 /// Rejects a new Pod whose ServiceAccount does not exist. A Pod without pull secrets inherits those of its account.
-pub(super) fn resolve_service_account(
+pub(crate) fn resolve_service_account(
     attributes: &Attributes<'_>,
     tree: &mut Tree,
     rng: &mut Rng,

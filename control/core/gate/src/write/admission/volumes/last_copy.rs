@@ -2,9 +2,9 @@
 //!
 //! The API has no drain, only a cordon and evictions. So only a Pod with the claim can make a drain wait.
 
-use super::admission::Attributes;
 use super::replication::VOLUMES;
 use crate::view::View;
+use crate::write::admission::Attributes;
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
 use dhow_replication::LastCopy;
@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 10;
 
 /// Refuses to evict a Pod from a cordoned node that has the last current copy of one of its replicated claims. Clients
 /// retry after the code 429.
-pub(super) fn check_eviction(view: &dyn View, pod: &Object) -> Result<(), ApiError> {
+pub(crate) fn check_eviction(view: &dyn View, pod: &Object) -> Result<(), ApiError> {
     let node = pod.index.field("spec.nodeName").unwrap_or_default();
     if pod.index.deleting || !node_named(view, node).is_some_and(|node| is_cordoned(&node)) {
         return Ok(());
@@ -36,13 +36,13 @@ pub(super) fn check_eviction(view: &dyn View, pod: &Object) -> Result<(), ApiErr
 }
 
 /// Warns when a node is cordoned, which also covers the volumes that no Pod uses.
-pub(super) fn admit_cordon(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_cordon(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
     let begins = is_cordoned(new) && attributes.old.is_some_and(|old| !is_cordoned(old));
     Ok(begins.then(|| warning(attributes.ctx.view, meta::name(new))).flatten().into_iter().collect())
 }
 
 /// Names the volumes that would be lost with a node's disk.
-pub(super) fn warning(view: &dyn View, node: &str) -> Option<String> {
+pub(crate) fn warning(view: &dyn View, node: &str) -> Option<String> {
     let volumes = view.list(VOLUMES);
     let copies = volumes.iter().filter_map(|volume| LastCopy::on(node, &volume.tree(), |name| node_named(view, name)));
     let mut names: Vec<String> = copies.map(|copy| copy.to_string()).collect();

@@ -1,8 +1,8 @@
 //! LimitRange admission: default resources for containers, and bounds for containers and PersistentVolumeClaims.
 //! Also the bound that a node sets for a resize.
 
-use super::Part;
-use super::admission::Attributes;
+use super::Attributes;
+use crate::write::Part;
 use dhow_api::kinds::pod_requests;
 use dhow_api::quantity::Quantity;
 use dhow_api::quota::{self, Usage};
@@ -23,7 +23,7 @@ fn limits(attributes: &Attributes<'_>, tree: &Tree, types: &[&str]) -> Vec<Tree>
 }
 
 /// Gives the containers of a new pod the default amounts.
-pub(super) fn fill(attributes: &Attributes<'_>, pod: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+pub(crate) fn fill(attributes: &Attributes<'_>, pod: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     if !attributes.is_create() {
         return Ok(());
     }
@@ -86,7 +86,7 @@ impl Asked {
 }
 
 /// Refuses pods whose containers ask for too little or too much.
-pub(super) fn admit_pod(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_pod(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<String>, ApiError> {
     if !attributes.is_create() && attributes.part != Part::Resize {
         return Ok(Vec::new());
     }
@@ -104,7 +104,7 @@ pub(super) fn admit_pod(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<S
 }
 
 /// Refuses a resize that the Pod's node could not grant even if it were empty.
-pub(super) fn admit_resize(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_resize(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<String>, ApiError> {
     let is_resized = attributes.part == Part::Resize && attributes.old.is_some_and(|old| old["spec"] != pod["spec"]);
     let node = is_resized.then(|| attributes.ctx.view.get(&Key::new("nodes", "", meta::text(pod, "spec.nodeName"))));
     let Some(node) = node.flatten() else { return Ok(Vec::new()) };
@@ -126,7 +126,7 @@ pub(super) fn admit_resize(attributes: &Attributes<'_>, pod: &Tree) -> Result<Ve
 }
 
 /// Refuses claims that ask for too little or too much.
-pub(super) fn admit_claim(attributes: &Attributes<'_>, claim: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_claim(attributes: &Attributes<'_>, claim: &Tree) -> Result<Vec<String>, ApiError> {
     let mut faults = Vec::new();
     for limit in limits(attributes, claim, &["PersistentVolumeClaim"]) {
         let asked = Asked { requests: amounts(claim, "spec.resources.requests"), limits: None };

@@ -1,7 +1,8 @@
 //! Validates the addresses in a Pod's status. Services send traffic to them, so a node may report only its own.
 
-use super::{Context, pod_ranges};
 use crate::access::user::User;
+use crate::write::Context;
+use crate::write::admission::network::pod_ranges;
 use dhow_api::field::{Fault, Faults};
 use dhow_api::kinds::{Kind, POD};
 use dhow_api::status::ApiError;
@@ -11,7 +12,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// Checks the addresses that a status write adds, if the object is a Pod. Those that are stored already stay valid.
-pub(super) fn check(ctx: &Context<'_>, kind: &Kind, pod: &Object, new: &Tree, old: &Tree) -> Result<(), ApiError> {
+pub(crate) fn check(ctx: &Context<'_>, kind: &Kind, pod: &Object, new: &Tree, old: &Tree) -> Result<(), ApiError> {
     if *kind != POD {
         return Ok(());
     }

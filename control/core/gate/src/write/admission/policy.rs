@@ -1,10 +1,10 @@
 //! Admission of policies, bindings and webhook configurations: compiles their expressions and checks that the author
 //! may read the parameter objects. Type errors in a policy's expressions are reported in its status.
 
-use super::admission::Attributes;
-use super::{Context, Name};
+use super::Attributes;
 use crate::access::authorize::authorize;
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
+use crate::write::{Context, Name};
 use dhow_api::field::{Fault, Faults, Path};
 use dhow_api::kinds::{DEFINITIONS, Kind, Kinds};
 use dhow_api::status::ApiError;
@@ -30,7 +30,7 @@ fn keeps(attributes: &Attributes<'_>, tree: &Tree, path: &str) -> bool {
 }
 
 /// Refuses a policy whose expressions cannot be compiled, or whose author may not read its parameters.
-pub(super) fn admit_policy(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_policy(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     let mut faults = if keeps(attributes, tree, "spec") { Faults::new() } else { Policy::check(tree) };
     if !keeps(attributes, tree, "spec.paramKind")
         && let Some(kind) = meta::at(tree, "spec.paramKind")
@@ -47,7 +47,7 @@ pub(super) fn admit_policy(attributes: &Attributes<'_>, tree: &Tree) -> Result<V
 }
 
 /// Refuses a binding whose author may not read the parameters that it gives to the policy.
-pub(super) fn admit_binding(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_binding(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     let Some(params) = meta::at(tree, "spec.paramRef").filter(|_| !keeps(attributes, tree, "spec")) else {
         return Ok(Vec::new());
     };
@@ -69,7 +69,7 @@ pub(super) fn admit_binding(attributes: &Attributes<'_>, tree: &Tree) -> Result<
 }
 
 /// Refuses webhooks whose match conditions cannot be compiled.
-pub(super) fn admit_webhooks(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_webhooks(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     let mut faults = Faults::new();
     if !keeps(attributes, tree, "webhooks") {
         let list = Path::root("webhooks");
@@ -106,7 +106,7 @@ fn may(ctx: &Context<'_>, param_kind: Option<&Tree>, verb: Verb, name: Name<'_>)
 }
 
 /// Tells in the status of a policy which of its expressions do not fit the objects that it is about.
-pub(super) fn check_types(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
+pub(crate) fn check_types(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
     let generation = meta::generation(tree);
     if meta::int(tree, "status.observedGeneration") != Some(generation) {
         let warnings = type_warnings(attributes.ctx, tree);

@@ -1,7 +1,7 @@
 //! The ranges from which Service addresses and ports are allocated.
 
-use super::View;
-use super::admission::Attributes;
+use crate::write::View;
+use crate::write::admission::Attributes;
 use dhow_api::field::{Fault, Faults};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
@@ -58,7 +58,7 @@ impl ServiceRanges {
     }
 
     /// The address of the cluster's DNS server: the tenth of the range.
-    pub(super) fn dns_address(&self) -> IpAddr {
+    pub(crate) fn dns_address(&self) -> IpAddr {
         AddressRange(self.first).at(10)
     }
 
@@ -69,7 +69,7 @@ impl ServiceRanges {
     }
 
     /// All ranges of Services and Pods.
-    pub(super) fn cluster_ranges(&self, view: &dyn View) -> Vec<Cidr> {
+    pub(crate) fn cluster_ranges(&self, view: &dyn View) -> Vec<Cidr> {
         let second = self.of_family("IPv6", view).map(|range| range.cidr()).or(self.second);
         let further = view.list(SERVICE_CIDRS).into_iter().flat_map(|object| self.usable(&object.tree()));
         [Some(self.first), second].into_iter().chain(self.pods).flatten().chain(further).collect()
@@ -81,12 +81,12 @@ impl ServiceRanges {
     }
 
     /// The cluster's Pod ranges, IPv4 first.
-    pub(super) fn pod_ranges(&self) -> Vec<Cidr> {
+    pub(crate) fn pod_ranges(&self) -> Vec<Cidr> {
         self.pods.into_iter().flatten().collect()
     }
 
     /// The range of a family; `None` if the cluster has none.
-    pub(super) fn of_family(&self, family: &str, view: &dyn View) -> Option<AddressRange> {
+    pub(crate) fn of_family(&self, family: &str, view: &dyn View) -> Option<AddressRange> {
         if family == "IPv4" {
             return Some(AddressRange(self.first));
         }
@@ -96,7 +96,7 @@ impl ServiceRanges {
     }
 
     /// Returns the ranges that new addresses of a family come from: the default one, then those of further ServiceCIDRs.
-    pub(super) fn allocatable(&self, family: &str, view: &dyn View) -> Vec<AddressRange> {
+    pub(crate) fn allocatable(&self, family: &str, view: &dyn View) -> Vec<AddressRange> {
         let Some(default) = self.of_family(family, view) else { return Vec::new() };
         let all = view.list(SERVICE_CIDRS).into_iter();
         let further = all.filter(|object| !object.index.deleting && *object.key.name != *DEFAULT_SERVICE_CIDR);
@@ -152,7 +152,7 @@ fn cidrs_of(service_cidr: &Tree) -> impl Iterator<Item = Cidr> {
 }
 
 /// Refuses a further ServiceCIDR with a new range that cannot be used.
-pub(super) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     let Attributes { ctx, kind, old, .. } = *attributes;
     if meta::name(tree) != DEFAULT_SERVICE_CIDR && old.is_none_or(|old| old["spec"] != tree["spec"]) {
         kind.verdict(tree, &ctx.services.faults(tree, ctx.view))?;
@@ -167,16 +167,16 @@ fn second_range(text: &str) -> Option<Cidr> {
 
 /// A range of at least four addresses.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct AddressRange(Cidr);
+pub(crate) struct AddressRange(Cidr);
 
 impl AddressRange {
-    pub(super) fn size(&self) -> u128 {
+    pub(crate) fn size(&self) -> u128 {
         let bits = if self.0.first().is_ipv4() { 32 } else { 128 };
         1 << (bits - self.0.prefix())
     }
 
     /// The address at a place, which must be below the size.
-    pub(super) fn at(&self, place: u128) -> IpAddr {
+    pub(crate) fn at(&self, place: u128) -> IpAddr {
         match self.0.first() {
             IpAddr::V4(first) => Ipv4Addr::from_bits(first.to_bits() | place as u32).into(),
             IpAddr::V6(first) => Ipv6Addr::from_bits(first.to_bits() | place).into(),
@@ -184,11 +184,11 @@ impl AddressRange {
     }
 
     /// Whether a service can have the address: the first and the last one stand for the network.
-    pub(super) fn has(&self, ip: IpAddr) -> bool {
+    pub(crate) fn has(&self, ip: IpAddr) -> bool {
         self.0.contains(ip) && ip != self.at(0) && ip != self.at(self.size() - 1)
     }
 
-    pub(super) fn cidr(&self) -> Cidr {
+    pub(crate) fn cidr(&self) -> Cidr {
         self.0
     }
 }

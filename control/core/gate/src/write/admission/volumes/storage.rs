@@ -1,6 +1,6 @@
 //! Admission of PersistentVolumeClaims: sets the default StorageClass and checks that the class allows expansion.
 
-use super::admission::Attributes;
+use crate::write::admission::Attributes;
 use dhow_api::kinds;
 use dhow_api::quantity::Quantity;
 use dhow_api::status::ApiError;
@@ -15,7 +15,7 @@ const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
 /// Gives a new claim that names no class the default one: the youngest that says so of itself. Without any, the claim
 /// gets one when there is one.
-pub(super) fn default_class(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+pub(crate) fn default_class(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     let named = meta::at(tree, "spec.storageClassName").is_some() || meta::annotation(tree, OLD_CLASS).is_some();
     if !attributes.is_create() || named {
         return Ok(());
@@ -30,7 +30,7 @@ pub(super) fn default_class(attributes: &Attributes<'_>, tree: &mut Tree, _: &mu
 }
 
 /// Refuses to let a claim grow whose class does not allow it.
-pub(super) fn check_growth(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn check_growth(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
     let Some(old) = attributes.old else { return Ok(Vec::new()) };
     let size = |tree| Quantity::parse(meta::text(tree, "spec.resources.requests.storage")).unwrap_or(Quantity::ZERO);
     if size(new) <= size(old) {

@@ -1,6 +1,6 @@
 //! Refuses password hashes that would keep the nodes busy, when an Ingress and its Secret are brought together.
 
-use super::admission::Attributes;
+use crate::write::admission::Attributes;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::status::ApiError;
@@ -9,7 +9,7 @@ use dhow_routes::{BCRYPT_COST_MAX, Ingress, Kind, bcrypt_cost};
 use dhow_state::Key;
 
 /// Refuses an Ingress that starts to use a Secret with an expensive hash.
-pub(super) fn admit_ingress(attributes: &Attributes<'_>, ingress: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_ingress(attributes: &Attributes<'_>, ingress: &Tree) -> Result<Vec<String>, ApiError> {
     let name = secret_of(ingress).filter(|name| attributes.old.and_then(secret_of).as_ref() != Some(name));
     let secret = name.and_then(|name| attributes.ctx.view.get(&Key::new("secrets", meta::namespace(ingress), name)));
     match secret.filter(|secret| highest_cost(&secret.tree()) > BCRYPT_COST_MAX) {
@@ -19,7 +19,7 @@ pub(super) fn admit_ingress(attributes: &Attributes<'_>, ingress: &Tree) -> Resu
 }
 
 /// Refuses an expensive hash in a Secret that an Ingress uses, unless the Secret had one as expensive before.
-pub(super) fn admit_secret(attributes: &Attributes<'_>, secret: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_secret(attributes: &Attributes<'_>, secret: &Tree) -> Result<Vec<String>, ApiError> {
     let ingresses = attributes.ctx.view.list_in(&Kind::Ingress.stored(), meta::namespace(secret));
     let is_worse = || highest_cost(secret) > attributes.old.map_or(0, highest_cost).max(BCRYPT_COST_MAX);
     let is_used = || ingresses.iter().any(|one| secret_of(&one.tree()).as_deref() == Some(meta::name(secret)));

@@ -4,8 +4,8 @@
 //! Nodes apply the same rules when they build their tables, which covers concurrent writes and objects of earlier
 //! releases. Agents of earlier releases do not, and depend on this check.
 
-use super::View;
-use super::admission::Attributes;
+use crate::write::View;
+use crate::write::admission::Attributes;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_routes::{Cost, HostSet, Ingress, Kind, Objects, Problem, REPORTED_MAX, Summary};
@@ -14,7 +14,7 @@ use dhow_types::Rng;
 use std::collections::BTreeSet;
 
 /// The resources that name hosts.
-pub(super) const RESOURCES: &[&str] = &[
+pub(crate) const RESOURCES: &[&str] = &[
     "ingresses.networking.k8s.io",
     "gateways.gateway.networking.k8s.io",
     "listenersets.gateway.networking.k8s.io",
@@ -26,7 +26,7 @@ pub(super) const RESOURCES: &[&str] = &[
 ];
 
 /// Records since when the object has named each host that another namespace named first.
-pub(super) fn date_hosts(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+pub(crate) fn date_hosts(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     let Some(kind) = kind_of(attributes) else { return Ok(()) };
     let related = related(attributes.ctx.view, &Summary::read(kind, tree).hosts, tree);
     related.date_hosts(kind, tree, attributes.old, attributes.ctx.now);
@@ -34,7 +34,7 @@ pub(super) fn date_hosts(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut R
 }
 
 /// Refuses the faults that a write introduces. Those that the object had before are warnings, so that it stays updatable.
-pub(super) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     let Some(kind) = kind_of(attributes) else { return Ok(Vec::new()) };
     let (view, summary) = (attributes.ctx.view, Summary::read(kind, tree));
     let refuse = |problem: &Problem| ApiError::refused(&kind.stored(), meta::name(tree), &problem.message);
@@ -55,7 +55,7 @@ pub(super) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<Stri
 
 /// Keeps the annotations that admission depends on. An Ingress's status can be written together with its metadata, and
 /// without admission. Gateways and routes are custom resources, whose status writes ignore the metadata.
-pub(super) fn keep_annotations(attributes: &Attributes<'_>, tree: &mut Tree) {
+pub(crate) fn keep_annotations(attributes: &Attributes<'_>, tree: &mut Tree) {
     let Some(old) = attributes.old.filter(|_| attributes.kind.resource() == RESOURCES[0]) else { return };
     if let Some(annotations) = meta::at_mut(tree, "metadata.annotations").and_then(Tree::as_object_mut) {
         annotations.retain(|key, _| !Ingress::is_admitted_annotation(key) || meta::annotation(old, key).is_some());

@@ -1,13 +1,13 @@
 //! Admission of the `nodeSelector` of a replicated StorageClass: no node may be able to select itself.
 
-use super::admission::Attributes;
-use super::node::is_reserved;
+use crate::write::admission::Attributes;
+use crate::write::admission::node::is_reserved;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta, validate};
 use dhow_replication::{Parameters, REPLICATED_DRIVER};
 
 /// Refuses a label that is invalid, or that an agent can set on its own Node.
-pub(super) fn admit_class(attributes: &Attributes<'_>, class: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_class(attributes: &Attributes<'_>, class: &Tree) -> Result<Vec<String>, ApiError> {
     if meta::text(class, "provisioner") != REPLICATED_DRIVER {
         return Ok(Vec::new());
     }

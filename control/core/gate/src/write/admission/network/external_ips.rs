@@ -3,8 +3,8 @@
 //! Only what a write adds is checked, so that a Service from an earlier release can still be updated. Nodes ignore such
 //! a Service's invalid addresses.
 
-use super::Context;
-use super::admission::Attributes;
+use crate::write::Context;
+use crate::write::admission::Attributes;
 use dhow_api::field::{Fault, Faults};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
@@ -17,7 +17,7 @@ const FIELD: &str = "spec.externalIPs";
 const DEPRECATED: &str = "spec.externalIPs is deprecated and may no longer be implemented in some clusters";
 
 /// Refuses addresses that belong to the host, the cluster or another namespace, and warns about the others.
-pub(super) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     let Attributes { ctx, kind, old, .. } = *attributes;
     if meta::list(tree, FIELD).is_empty() {
         return Ok(Vec::new());

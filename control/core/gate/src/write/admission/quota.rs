@@ -3,8 +3,8 @@
 //!
 //! Deleting an object releases no usage. Instead, the namespace's usage is recomputed before a write is rejected.
 
-use super::admission::Attributes;
-use super::encode;
+use super::Attributes;
+use crate::write::encode;
 use dhow_api::kinds::pod_requests::Amounts as _;
 use dhow_api::quantity::Quantity;
 use dhow_api::quota::{self, Usage};
@@ -16,7 +16,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 /// Adds what the write needs to all quotas that count the object.
-pub(super) fn charge(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
+pub(crate) fn charge(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
     let (ctx, kind) = (attributes.ctx, attributes.kind);
     if !kind.namespaced() {
         return Ok(Vec::new());

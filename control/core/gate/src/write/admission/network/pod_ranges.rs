@@ -1,7 +1,7 @@
 //! Admission of a Node's Pod ranges: they lie in the cluster's ranges and overlap no other Node's.
 
-use super::admission::Attributes;
-use super::claims::claim_key;
+use crate::write::admission::Attributes;
+use crate::write::claims::claim_key;
 use dhow_api::field::Fault;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 const FENCE_MS: u64 = 3_600_000;
 
 /// The valid Pod ranges of a stored Node, including the extra ones.
-pub(super) fn of_node(node: &Object) -> BTreeSet<Cidr> {
+pub(crate) fn of_node(node: &Object) -> BTreeSet<Cidr> {
     let (spec, metadata) = (node.part("spec"), node.metadata());
     parsed(texts(&spec).chain(extra(&metadata)))
 }
@@ -34,7 +34,7 @@ fn texts(spec: &Tree) -> impl Iterator<Item = &str> {
 }
 
 /// Keeps a Node's extra ranges in a write of its status, which [`claim`] does not check.
-pub(super) fn keep_extra(attributes: &Attributes<'_>, node: &mut Tree) {
+pub(crate) fn keep_extra(attributes: &Attributes<'_>, node: &mut Tree) {
     if attributes.kind.resource() != "nodes" {
         return;
     }
@@ -50,7 +50,7 @@ pub(super) fn keep_extra(attributes: &Attributes<'_>, node: &mut Tree) {
 
 /// Checks the ranges that a write adds. An agent may ask for the range that it had before its Node was deleted, so it
 /// may set any free range of a size that the allocator uses.
-pub(super) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
+pub(crate) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
     let Attributes { ctx, kind, old, .. } = *attributes;
     let had: BTreeSet<&str> = old.into_iter().flat_map(|old| texts(&old["spec"]).chain(extra(old))).collect();
     let added: BTreeSet<&str> = texts(&node["spec"]).chain(extra(node)).filter(|text| !had.contains(text)).collect();

@@ -1,11 +1,11 @@
 //! Allocates unique addresses and ports to Services. The kind's own file defines which of them an update keeps.
 //!
 //! Two Services that are planned concurrently may choose the same address. Each claims its allocations
-//! ([`super::claims`]), so the state accepts only one of them.
+//! ([`crate::write::claims`]), so the state accepts only one of them.
 
-use super::admission::Attributes;
 use super::ranges::AddressRange;
-use super::{Context, ServiceRanges, claims};
+use crate::write::admission::Attributes;
+use crate::write::{Context, ServiceRanges, claims};
 use dhow_api::Tree;
 use dhow_api::field::{Fault, Faults};
 use dhow_api::kinds::Kind;
@@ -23,18 +23,18 @@ const HEALTH_PROTOCOL: &str = "TCP";
 
 /// Gives a Service the addresses and ports that it needs and has not, and claims them; refuses what it asks for and cannot
 /// have.
-pub(super) fn claim(attributes: &Attributes<'_>, tree: &mut Tree, rng: &mut Rng) -> Result<Vec<Op>, ApiError> {
+pub(crate) fn claim(attributes: &Attributes<'_>, tree: &mut Tree, rng: &mut Rng) -> Result<Vec<Op>, ApiError> {
     allocate(attributes, tree, rng)?;
     Ok(claims::changes(attributes.ctx, attributes.old.map(needs).unwrap_or_default(), needs(tree), meta::uid(tree)))
 }
 
 /// Returns warnings for traffic annotations that nodes will not understand.
-pub(super) fn annotation_warnings(_: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn annotation_warnings(_: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     Ok(TrafficPolicy::read(tree).1)
 }
 
 /// Gives them back.
-pub(super) fn release(ctx: &Context<'_>, _: &Kind, last: &Tree) -> Vec<Op> {
+pub(crate) fn release(ctx: &Context<'_>, _: &Kind, last: &Tree) -> Vec<Op> {
     claims::changes(ctx, needs(last), BTreeSet::new(), meta::uid(last))
 }
 

@@ -1,6 +1,6 @@
 //! Applies a Pod's PriorityClass and RuntimeClass (overhead and scheduling), and the default IngressClass.
 
-use super::admission::Attributes;
+use super::Attributes;
 use dhow_api::kinds::SYSTEM_PRIORITY_CLASSES;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
@@ -27,7 +27,7 @@ fn is_of_workload(attributes: &Attributes<'_>) -> bool {
 }
 
 /// Gives a new pod the priority of its class, or of the one for pods that name none. Nobody may choose a number.
-pub(super) fn set_priority(attributes: &Attributes<'_>, pod: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+pub(crate) fn set_priority(attributes: &Attributes<'_>, pod: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     const FIELDS: [&str; 2] = ["spec.priority", "spec.preemptionPolicy"];
     if let Some(old) = attributes.old {
         // Clients may leave out what they cannot choose.
@@ -89,7 +89,7 @@ fn default_priority(attributes: &Attributes<'_>) -> Option<Tree> {
 }
 
 /// Gives a new Ingress that names no class the default one: of several, the newest.
-pub(super) fn set_ingress_class(attributes: &Attributes<'_>, ingress: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+pub(crate) fn set_ingress_class(attributes: &Attributes<'_>, ingress: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     let named =
         meta::at(ingress, "spec.ingressClassName").is_some() || meta::annotation(ingress, OLD_INGRESS_CLASS).is_some();
     if !attributes.is_create() || named {
@@ -105,7 +105,7 @@ pub(super) fn set_ingress_class(attributes: &Attributes<'_>, ingress: &mut Tree,
 }
 
 /// Refuses a second class for pods that name none.
-pub(super) fn admit_priority_class(attributes: &Attributes<'_>, class: &Tree) -> Result<Vec<String>, ApiError> {
+pub(crate) fn admit_priority_class(attributes: &Attributes<'_>, class: &Tree) -> Result<Vec<String>, ApiError> {
     let other = default_priority(attributes).filter(|other| meta::name(other) != meta::name(class));
     let Some(other) = other.filter(|_| meta::truth(class, "globalDefault")) else { return Ok(Vec::new()) };
     let why = format!("PriorityClass {} is already marked as default. Only one default can exist", meta::name(&other));
@@ -113,7 +113,7 @@ pub(super) fn admit_priority_class(attributes: &Attributes<'_>, class: &Tree) ->
 }
 
 /// Gives a new pod what its RuntimeClass says of overhead and nodes.
-pub(super) fn set_runtime(attributes: &Attributes<'_>, pod: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+pub(crate) fn set_runtime(attributes: &Attributes<'_>, pod: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     if !attributes.is_create() {
         return Ok(());
     }
