@@ -1,7 +1,7 @@
 //! The access log: one line of JSON for each request, written by its own thread so that no request waits for a disk.
 
-use crate::client::Client;
-use crate::exchange::REQUEST_ID;
+use crate::downstream::client::Client;
+use crate::request::exchange::REQUEST_ID;
 use dhow_routes::Rule;
 use dhow_types::Time;
 use http::{HeaderName, Request, header};

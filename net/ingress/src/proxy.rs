@@ -1,16 +1,16 @@
 //! Reconciles the proxy's listeners and routes with the desired state.
 
-use crate::accept::{self, Acceptor};
-use crate::authorities::Authorities;
-use crate::backend_tls::{Connector, Connectors};
-use crate::datagrams::Datagrams;
-use crate::handshake::Handshakes;
-use crate::hashing::Hashing;
-use crate::keys::Key;
-use crate::mesh::{Mesh, MeshTasks};
-use crate::mirror::Copies;
-use crate::passwords::Passwords;
+use crate::auth::hashing::Hashing;
+use crate::auth::passwords::Passwords;
+use crate::downstream::accept::{self, Acceptor};
+use crate::downstream::datagrams::Datagrams;
+use crate::downstream::mesh::{Mesh, MeshTasks};
+use crate::request::mirror::Copies;
 use crate::settings::{Settings, Shared};
+use crate::tls::authorities::Authorities;
+use crate::tls::backend_tls::{Connector, Connectors};
+use crate::tls::handshake::Handshakes;
+use crate::tls::keys::Key;
 use crate::upstream::{Peer, Upstream};
 use dhow_mesh::{Backends, Proto};
 use dhow_routes::{Frontend, ObjectName, PortRef, Protocol, Source, Table};

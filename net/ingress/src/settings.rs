@@ -1,7 +1,7 @@
 //! The operator's settings for the proxy of a node, and the state that outlives versions of the routes.
 
 use crate::access_log::AccessLog;
-use crate::remote::Remotes;
+use crate::upstream::remote::Remotes;
 use dhow_mesh::Cidr;
 use dhow_routes::Limiter;
 use dhow_types::Time;

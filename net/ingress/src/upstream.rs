@@ -1,19 +1,24 @@
 //! The endpoints of one Service port and their pools of idle connections.
 
-use crate::backend_tls::{Connector, is_untrusted};
-use crate::body::{BodyTimeouts, Progress, RequestBody, ResponseBody, Source};
-use crate::handshake::HTTP_ALPN;
-use crate::http1::{Failure, Http1};
-use crate::http2::Http2;
-use crate::link::Link;
-use crate::remote::Remote;
+pub(crate) mod http1;
+pub(crate) mod http2;
+pub(crate) mod link;
+pub(crate) mod remote;
+
+use crate::request::body::{BodyTimeouts, Progress, RequestBody, ResponseBody, Source};
+use crate::tls::backend_tls::{Connector, is_untrusted};
+use crate::tls::handshake::HTTP_ALPN;
 use crossbeam_queue::ArrayQueue;
 use dhow_mesh::{Backends, LoadGuard, RetryRule};
 use dhow_routes::Protocol;
 use dhow_switch::{NetError, PodNet, Switch};
 use dhow_types::Rng;
 use http::{Request, Response, Uri, Version, header, uri};
+use http1::{Failure, Http1};
+use http2::Http2;
+use link::Link;
 use parking_lot::Mutex;
+use remote::Remote;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;

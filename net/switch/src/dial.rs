@@ -2,18 +2,23 @@
 //!
 //! For a Service, it tries the endpoint that the tables select, then others if that one refuses.
 
+pub(crate) mod held;
+pub(crate) mod intercept;
+pub(crate) mod on_behalf;
+pub(crate) mod reachability;
+
 use crate::dns;
 use crate::error::NetError;
-use crate::held::ServiceWatch;
-use crate::host_stream::HostStream;
 use crate::idle;
 use crate::pod::{Pod, caller_of};
 use crate::policy::Contact;
-use crate::remote_stream::RemoteStream;
+use crate::stream::host_stream::HostStream;
+use crate::stream::remote_stream::RemoteStream;
 use crate::stream::{Ends, Stream};
 use crate::switch::{Duplex, Switch};
 use dhow_mesh::{Backends, Call, Exchange, HOST_IP, LoadGuard, Origin, Pick, Proto, Route};
 use dhow_types::{NodeName, Time};
+use held::ServiceWatch;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;

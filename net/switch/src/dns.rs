@@ -4,7 +4,7 @@
 //! following `/etc/resolv.conf`, and queries for records other than addresses. Names outside the cluster are forwarded
 //! to the host's name servers.
 
-use crate::egress::is_open;
+use crate::policy::egress::is_open;
 use crate::stream::Stream;
 use crate::switch::{ALIASES_MAX, Switch};
 use bytes::{Bytes, BytesMut};

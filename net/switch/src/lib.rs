@@ -14,49 +14,33 @@
 //! HTTP or QUIC.
 
 mod address;
-mod denials;
 mod dial;
 mod dns;
 mod edges;
-mod egress;
 mod error;
-mod held;
-mod host_stream;
 pub mod idle;
-mod intercept;
-mod listener;
-mod loopback;
 mod node_ports;
-mod on_behalf;
-mod owner;
-mod pipe;
 mod pod;
-mod pod_dns;
 mod policy;
-mod ports;
-mod reachability;
-mod remote_stream;
-mod splice;
 mod stream;
 mod switch;
-mod udp;
 
-pub use denials::Denial;
+pub use dial::held::{ServiceWatch, Waiting};
+pub use dial::intercept::{Handler, Interceptor};
 pub use edges::{Edge, EdgeReading, WORKLOAD_NAME_BYTES_MAX, WorkloadName};
-pub use egress::Egress;
 pub use error::{NetError, ReadError, Reset};
-pub use held::{ServiceWatch, Waiting};
-pub use intercept::{Handler, Interceptor};
-pub use listener::Listener;
 pub use node_ports::{
     HostPort, HostPortEvent, HostPorts, NodePort, NodePortEvent, NodePorts, VacantPort, close_on_drop, listen,
     reset_on_drop,
 };
+pub use pod::listener::Listener;
+pub use pod::pod_dns::{DnsPolicy, PodDns};
+pub use pod::udp::UdpSocket;
 pub use pod::{Bound, PodIdentity, PodNet, Traffic};
-pub use pod_dns::{DnsPolicy, PodDns};
 pub use policy::Verifier;
-pub use remote_stream::Accepted;
-pub use splice::splice;
+pub use policy::denials::Denial;
+pub use policy::egress::Egress;
+pub use stream::remote_stream::Accepted;
+pub use stream::splice::splice;
 pub use stream::{KeepAlive, Stream};
 pub use switch::{BoxFuture, Config, Connecting, Duplex, Remote, Resolving, Switch};
-pub use udp::UdpSocket;

@@ -1,22 +1,27 @@
 //! A pod on the network of its node: its address, its sockets, its open connections.
 
+pub(crate) mod listener;
+pub(crate) mod pod_dns;
+pub(crate) mod ports;
+pub(crate) mod udp;
+
 use crate::edges::Edge;
 use crate::error::NetError;
-use crate::listener::{HostIncoming, Incoming, Listener, Queue};
-use crate::pod_dns::PodDns;
 use crate::policy::Contact;
-use crate::ports::Ports;
 use crate::stream::{Breaker, Ends, Stream};
 use crate::switch::{Connecting, NODE_PORTS, Resolving, Switch, connect_any};
-use crate::udp::{Mailbox, UdpSocket};
 use dhow_mesh::{Backends, Conversations, LoadGuard, Proto, Route, Workload};
 use dhow_types::{IpPair, Time, Uid};
+use listener::{HostIncoming, Incoming, Listener, Queue};
 use parking_lot::{Mutex, MutexGuard, RwLock};
+use pod_dns::PodDns;
+use ports::Ports;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use udp::{Mailbox, UdpSocket};
 
 /// Who a pod is. Every connection can be traced to it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,14 +4,19 @@
 //! identity of a remote Pod comes from its node, and counts once the [`Verifier`] has confirmed that the node runs such
 //! a Pod.
 
-use crate::denials::{Denial, Denials};
+pub(crate) mod denials;
+pub(crate) mod egress;
+pub(crate) mod loopback;
+pub(crate) mod owner;
+
 use crate::edges::{Edge, EdgeReading, Edges, WORKLOAD_NAME_BYTES_MAX};
 use crate::error::NetError;
 use crate::pod::Pod;
-use crate::pod_dns::DnsPolicy;
+use crate::pod::pod_dns::DnsPolicy;
 use crate::stream::Stream;
 use crate::switch::{BoxFuture, Switch};
 use bytes::Bytes;
+use denials::{Denial, Denials};
 use dhow_mesh::{ConversationState, Direction, Guard, Peer, Proto, Workload};
 use dhow_types::{NodeName, Time, Uid};
 use parking_lot::Mutex;

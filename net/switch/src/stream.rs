@@ -5,16 +5,21 @@
 //! In the same way, a Pod uses the stream of a link to another node directly. All kinds offer `AsyncRead + AsyncWrite`
 //! and non-blocking byte-level calls.
 
+pub(crate) mod host_stream;
+pub(crate) mod pipe;
+pub(crate) mod remote_stream;
+pub(crate) mod splice;
+
 use crate::edges::Edge;
 use crate::error::{ReadError, Reset};
-use crate::host_stream::HostStream;
-use crate::pipe::Half;
 use crate::pod::Registration;
-use crate::remote_stream::RemoteStream;
 use crate::switch::BoxFuture;
 use bytes::Bytes;
 use dhow_mesh::LoadGuard;
 use dhow_tasks::Share;
+use host_stream::HostStream;
+use pipe::Half;
+use remote_stream::RemoteStream;
 use std::fmt;
 use std::future::poll_fn;
 use std::io;
@@ -395,7 +400,7 @@ impl AsyncWrite for Stream {
 /// Breaks a connection that someone else holds.
 pub(crate) enum Breaker {
     Pipe(std::sync::Weak<Pipe>),
-    Host(std::sync::Weak<crate::host_stream::Socket>),
+    Host(std::sync::Weak<host_stream::Socket>),
     Remote(std::sync::Weak<RemoteStream>),
 }
 

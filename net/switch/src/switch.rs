@@ -1,18 +1,18 @@
 //! The switch: the node's Pods, the service network's tables, and the routes to other nodes and external hosts.
 
 use crate::address::NodeAddress;
+use crate::dial::held::{Held, Waiting};
+use crate::dial::intercept::{self, Interceptor};
 use crate::dial::{Dial, Started, Target};
 use crate::dns;
-use crate::egress::{Egress, is_open};
 use crate::error::NetError;
-use crate::held::{Held, Waiting};
-use crate::intercept::{self, Interceptor};
-use crate::loopback::Loopback;
 use crate::node_ports::{NodePort, OpenPorts, PortKeeper, UdpGate};
+use crate::pod::pod_dns::Question;
 use crate::pod::{Pod, PodIdentity, PodNet};
-use crate::pod_dns::Question;
+use crate::policy::egress::{Egress, is_open};
+use crate::policy::loopback::Loopback;
 use crate::policy::{Contact, PolicyCache};
-use crate::remote_stream::{Accepted, RemoteStream};
+use crate::stream::remote_stream::{Accepted, RemoteStream};
 use crate::stream::{Ends, Stream};
 use bytes::Bytes;
 use dhow_mesh::{

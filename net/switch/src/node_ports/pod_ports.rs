@@ -1,9 +1,9 @@
 //! Host ports of individual Pods (`hostPort`). Each forwards to one Pod and is open for that Pod's lifetime.
 
 use super::{CONNECTIONS_MAX, RETRY, is_address_lost, tcp, udp};
-use crate::listener::HostIncoming;
 use crate::node_ports::service_sockets::ServiceSockets;
 use crate::pod::PodNet;
+use crate::pod::listener::HostIncoming;
 use crate::policy::{Contact, Verdict};
 use crate::switch::Switch;
 use dhow_mesh::{Backends, Proto};

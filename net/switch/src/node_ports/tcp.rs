@@ -3,8 +3,8 @@
 
 use crate::dial::{Dial, Hop, Reached, Target};
 use crate::error::NetError;
-use crate::listener::HostIncoming;
 use crate::node_ports::NodePort;
+use crate::pod::listener::HostIncoming;
 use crate::switch::Switch;
 use dhow_mesh::Proto;
 use dhow_tasks::Share;

@@ -6,8 +6,8 @@
 //! return here.
 
 use crate::dial::Target;
-use crate::egress::is_open;
 use crate::node_ports::NodePort;
+use crate::policy::egress::is_open;
 use crate::policy::{Contact, Verdict};
 use crate::switch::Switch;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! CA certificates from ConfigMaps and Secrets.
 
-use crate::keys::PROVIDER;
+use crate::tls::keys::PROVIDER;
 use dhow_routes::Source;
 use rustls::RootCertStore;
 use rustls::server::WebPkiClientVerifier;

@@ -1,15 +1,15 @@
 //! Serves one client connection.
 
-use crate::answer::answer;
-use crate::balancer::Relayed;
-use crate::body::{BodyError, ResponseBody};
-use crate::exchange::Exchange;
-use crate::handshake::Session;
-use crate::headers::Forwarded;
-use crate::mesh::Caller;
-use crate::mirror::Copies;
+use crate::downstream::balancer::Relayed;
+use crate::downstream::mesh::Caller;
 use crate::proxy::Routing;
+use crate::request::answer::answer;
+use crate::request::body::{BodyError, ResponseBody};
+use crate::request::exchange::Exchange;
+use crate::request::headers::Forwarded;
+use crate::request::mirror::Copies;
 use crate::settings::{Shared, is_within};
+use crate::tls::handshake::Session;
 use crate::upstream::{Peer, Upstream};
 use bytes::Bytes;
 use dhow_routes::Frontend;
@@ -230,7 +230,7 @@ impl Client {
     async fn serve(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response<Counted>, Infallible> {
         let open = Open::new(&self);
         if self.is_http2 {
-            crate::headers::join_cookies(request.headers_mut());
+            crate::request::headers::join_cookies(request.headers_mut());
         }
         let behind = self.is_trusted.then(|| self.behind(&request));
         let client = behind.as_deref().unwrap_or(&self);

@@ -1,12 +1,12 @@
 //! External authentication: asks the server in `auth-url` about a request, with the headers that ingress-nginx sends.
 
-use crate::backend_tls::Connector;
-use crate::body::{RequestBody, ResponseBody};
-use crate::client::Client;
-use crate::handshake::Session;
-use crate::remote::{REQUESTS_MAX, Remote, count_hop};
+use crate::downstream::client::Client;
+use crate::request::body::{RequestBody, ResponseBody};
+use crate::request::{headers, pages};
+use crate::tls::backend_tls::Connector;
+use crate::tls::handshake::Session;
+use crate::upstream::remote::{REQUESTS_MAX, Remote, count_hop};
 use crate::upstream::{AttemptTimeouts, UpstreamError};
-use crate::{headers, pages};
 use dhow_routes::{ExternalAuth, Protocol, Rule, Variables};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};

@@ -4,7 +4,7 @@
 //! part: its caller may never poll again, so the remainder goes to a bounded queue that one task drains.
 
 use crate::error::{ReadError, Reset};
-use crate::pipe::PIPE_BYTES_MAX;
+use crate::stream::pipe::PIPE_BYTES_MAX;
 use crate::stream::{Breaker, KeepAlive};
 use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::Mutex;

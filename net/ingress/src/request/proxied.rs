@@ -1,8 +1,8 @@
 //! Forwards one request to a Service: endpoint selection and retries.
 
-use crate::body::{BodyError, RequestBody, ResponseBody};
-use crate::client::Client;
+use crate::downstream::client::Client;
 use crate::proxy::Routing;
+use crate::request::body::{BodyError, RequestBody, ResponseBody};
 use crate::upstream::{AttemptTimeouts, SelectedEndpoint, Upstream, UpstreamError};
 use bytes::Bytes;
 use dhow_mesh::{Attempts, CallGuard, KEPT_BODY_MAX, Outcome};

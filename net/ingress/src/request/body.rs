@@ -1,9 +1,9 @@
 //! Streaming request and response bodies.
 
-use crate::http1::Http1;
-use crate::http2::StreamPermit;
-use crate::mirror::BodyChunk;
+use crate::request::mirror::BodyChunk;
 use crate::upstream::Peer;
+use crate::upstream::http1::Http1;
+use crate::upstream::http2::StreamPermit;
 use bytes::Bytes;
 use dhow_mesh::{CallGuard, LoadGuard};
 use hyper::body::{Body, Frame, Incoming, SizeHint};

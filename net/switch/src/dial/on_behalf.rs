@@ -4,12 +4,12 @@
 //! The node's own connections pass every network policy. These are judged as those of a Pod of the namespace instead.
 
 use crate::dial::{Dial, Hop, Reached, Target};
-use crate::egress::is_open;
 use crate::error::NetError;
-use crate::host_stream::HostStream;
 use crate::pod::{Pod, PodIdentity};
 use crate::policy::Contact;
+use crate::policy::egress::is_open;
 use crate::stream::Stream;
+use crate::stream::host_stream::HostStream;
 use crate::switch::{Switch, canonical};
 use dhow_mesh::{Answer, Direction, Peer, Proto, ServiceId, Workload};
 use dhow_types::Uid;

@@ -1,11 +1,11 @@
 //! Listening sockets of pods: a bounded queue of connections that wait to be accepted.
 
 use crate::error::NetError;
-use crate::host_stream::HostStream;
 use crate::node_ports::reset_on_drop;
 use crate::pod::{Bound, PodNet};
 use crate::policy::{Contact, Verdict};
 use crate::stream::Stream;
+use crate::stream::host_stream::HostStream;
 use dhow_mesh::{LoadGuard, Proto};
 use dhow_tasks::Share;
 use parking_lot::Mutex;

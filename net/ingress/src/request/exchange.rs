@@ -1,9 +1,9 @@
 //! The state of one request that lasts until the end of its response, and the headers that every exchange gets.
 
 use crate::access_log::Entry;
-use crate::body::ResponseBody;
-use crate::client::Client;
-use crate::external_auth::pass_cookies;
+use crate::auth::external_auth::pass_cookies;
+use crate::downstream::client::Client;
+use crate::request::body::ResponseBody;
 use crate::settings::Shared;
 use dhow_routes::{Admission, ExternalAuth, LimitedClient, Rule};
 use dhow_types::Rng;

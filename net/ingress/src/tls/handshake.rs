@@ -1,9 +1,9 @@
 //! TLS handshakes with clients: the certificate for the server name, and the verification of client certificates.
 
-use crate::authorities::{self, Authorities, verify_handshake_signatures};
-use crate::client::{Client, ClientOrigin};
-use crate::keys::{Key, PROVIDER};
+use crate::downstream::client::{Client, ClientOrigin};
 use crate::proxy::Routes;
+use crate::tls::authorities::{self, Authorities, verify_handshake_signatures};
+use crate::tls::keys::{Key, PROVIDER};
 use dhow_routes::{ClientCheck, ClientMode};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};

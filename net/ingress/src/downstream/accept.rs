@@ -1,12 +1,12 @@
 //! Accepts connections on one host socket.
 
-use crate::balancer;
-use crate::client::{ClientOrigin, ClientProtocol, Via, serve_connection};
-use crate::handshake::{HTTP_ALPN, Handshakes, Session};
-use crate::mirror::Copies;
+use crate::downstream::balancer;
+use crate::downstream::client::{ClientOrigin, ClientProtocol, Via, serve_connection};
+use crate::downstream::stream;
 use crate::proxy::Routing;
+use crate::request::mirror::Copies;
 use crate::settings::is_within;
-use crate::stream;
+use crate::tls::handshake::{HTTP_ALPN, Handshakes, Session};
 use dhow_routes::Frontend;
 use dhow_spans::Tracer;
 use dhow_switch::Switch;

@@ -1,8 +1,8 @@
 //! Routes of whole connections: plain TCP, and TLS that the Service or the node terminates.
 
-use crate::backend_tls::Connector;
-use crate::client::ClientOrigin;
+use crate::downstream::client::ClientOrigin;
 use crate::proxy::Routing;
+use crate::tls::backend_tls::Connector;
 use dhow_routes::Rule;
 use dhow_switch::{ServiceWatch, Stream, close_on_drop, reset_on_drop, splice};
 use rustls::server::Acceptor;

@@ -1,7 +1,7 @@
 //! HTTP/2 connections to an endpoint, each multiplexing many requests.
 
-use crate::body::RequestBody;
-use crate::link::Link;
+use crate::request::body::RequestBody;
+use crate::upstream::link::Link;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! One HTTP/1 connection to an endpoint. It has no task: the caller that awaits the response drives it, which saves a
 //! task wakeup per request.
 
-use crate::body::RequestBody;
-use crate::link::Link;
+use crate::request::body::RequestBody;
+use crate::upstream::link::Link;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use hyper::body::Incoming;

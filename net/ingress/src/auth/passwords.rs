@@ -1,6 +1,6 @@
 //! Verifies passwords against `htpasswd` hashes.
 
-use crate::hashing::{Busy, Hashing};
+use crate::auth::hashing::{Busy, Hashing};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_routes::{BCRYPT_COST_MAX, bcrypt_cost};

@@ -1,7 +1,7 @@
 //! Request mirroring: sends copies to other Services and discards their responses.
 
-use crate::body::RequestBody;
-use crate::client::Client;
+use crate::downstream::client::Client;
+use crate::request::body::RequestBody;
 use crate::upstream::{AttemptTimeouts, Upstream};
 use bytes::Bytes;
 use dhow_tasks::Shares;
@@ -86,7 +86,7 @@ pub(crate) fn send_copies<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::ClientOrigin;
+    use crate::downstream::client::ClientOrigin;
     use crate::upstream::Peer;
     use dhow_mesh::Backends;
     use dhow_routes::Protocol;
@@ -115,7 +115,7 @@ mod tests {
             routing: tokio::sync::watch::channel(Arc::default()).1,
             addr: "192.0.2.1:1".parse().unwrap(),
             port: dhow_routes::Frontend::tcp(80),
-            via: crate::client::Via::Plain,
+            via: crate::downstream::client::Via::Plain,
             real_port: 80,
             balancer_port: None,
             is_tls: false,

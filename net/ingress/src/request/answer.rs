@@ -1,19 +1,19 @@
 //! Handles one request: finds its rule, forwards it and builds the response.
 
-use crate::body::{RequestBody, ResponseBody};
-use crate::client::Client;
-use crate::exchange::Exchange;
-use crate::external_auth::{self, Check, Failure, LOOP};
-use crate::handshake::Session;
-use crate::hashing::Busy;
-use crate::headers;
-use crate::mesh::Routed;
-use crate::mirror::send_copies;
-use crate::pages::{self, RequestTarget};
-use crate::proxied::{ProxiedRequest, TOO_LONG};
+use crate::auth::external_auth::{self, Check, Failure, LOOP};
+use crate::auth::hashing::Busy;
+use crate::downstream::client::Client;
+use crate::downstream::mesh::Routed;
 use crate::proxy::Routing;
-use crate::remote::count_hop;
+use crate::request::body::{RequestBody, ResponseBody};
+use crate::request::exchange::Exchange;
+use crate::request::headers;
+use crate::request::mirror::send_copies;
+use crate::request::pages::{self, RequestTarget};
+use crate::request::proxied::{ProxiedRequest, TOO_LONG};
+use crate::tls::handshake::Session;
 use crate::upstream::AttemptTimeouts;
+use crate::upstream::remote::count_hop;
 use dhow_mesh::TrafficPolicy;
 use dhow_routes::{
     BasicAuth, CorsDialect, Https, PathRewrite, Policy, Refusal, Rule, TARGET_BYTES_MAX, Target, Variables,

@@ -4,7 +4,7 @@
 //! never poll: writes that the link has not taken yet, and input to discard.
 
 use crate::error::{ReadError, Reset};
-use crate::pipe::PIPE_BYTES_MAX;
+use crate::stream::pipe::PIPE_BYTES_MAX;
 use crate::switch::Duplex;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;

@@ -1,8 +1,8 @@
 //! Serves the connections from Pods to Services that are the parents of routes.
 
-use crate::client::{ClientOrigin, Via, serve_connection};
-use crate::mirror::Copies;
+use crate::downstream::client::{ClientOrigin, Via, serve_connection};
 use crate::proxy::Routing;
+use crate::request::mirror::Copies;
 use crate::upstream::Peer;
 use dhow_mesh::{ServiceId, ServicePort};
 use dhow_routes::{Frontend, MeshCall, MeshScope, Protocol};

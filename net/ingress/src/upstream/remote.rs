@@ -1,6 +1,6 @@
 //! Upstreams that a namespace gives by host name: authentication servers and the targets of `ExternalName` Services.
 
-use crate::backend_tls::Connector;
+use crate::tls::backend_tls::Connector;
 use crate::upstream::{Peer, Upstream};
 use dhow_mesh::{Backends, ServiceId, TrafficPolicy};
 use dhow_routes::{PortRef, Protocol};

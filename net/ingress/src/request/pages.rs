@@ -1,6 +1,6 @@
 //! Responses that the proxy generates itself.
 
-use crate::body::ResponseBody;
+use crate::request::body::ResponseBody;
 use bytes::Bytes;
 use dhow_routes::{Cors, CorsDialect, Path, Redirect};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};

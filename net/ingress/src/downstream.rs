@@ -1,0 +1,8 @@
+//! The client side of the proxy: listeners, and the connections and datagrams that arrive at them.
+
+pub(crate) mod accept;
+pub(crate) mod balancer;
+pub(crate) mod client;
+pub(crate) mod datagrams;
+pub(crate) mod mesh;
+pub(crate) mod stream;
