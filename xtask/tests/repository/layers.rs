@@ -1,13 +1,17 @@
 //! Checks the table under `## Layers` in `ARCHITECTURE.md` against `cargo metadata`.
 //!
 //! The table lists every workspace member once, from top to bottom. A crate may depend only on crates that are listed
-//! after it, and no top-level folders may depend on each other. Dev-dependencies and build dependencies are exempt.
+//! after it, and no top-level folders may depend on each other. Only programs may use the crates in `node/` from
+//! outside. Dev-dependencies and build dependencies are exempt.
 
 use dhow_testing::CommandExt as _;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
+
+/// The programs that contain a node. Code that nodes share with control nodes or clients belongs outside `node/`.
+const NODE_PROGRAMS: [&str; 4] = ["dhow", "dhow-benches", "dhow-sim-tests", "greenhouse"];
 
 /// A workspace member.
 struct Member {
@@ -75,6 +79,9 @@ fn faults(listed: &[&str], members: &[Member]) -> Vec<String> {
             }
             if folder != other_folder {
                 folder_edges.insert((folder.as_str(), *other_folder));
+                if *other_folder == "node" && !NODE_PROGRAMS.contains(&name.as_str()) {
+                    faults.push(format!("`{name}` contains no node, but depends on `{dependency}` in `node/`"));
+                }
             }
         }
     }
@@ -96,12 +103,14 @@ fn reaches<'a>(edges: &BTreeSet<(&'a str, &'a str)>, start: &'a str, goal: &str)
 #[test]
 fn planted_faults_are_found() {
     // The listed crates; the members as `folder/name dependency…`; the expected faults.
-    let cases: [(&str, &[&str], &[&str]); 7] = [
+    let cases: [(&str, &[&str], &[&str]); 9] = [
         ("a b c", &["x/a b c serde", "x/b c", "y/c"], &[]),
         ("a", &["x/a b", "x/b"], &["`b` is listed 0 times instead of once"]),
         ("a a", &["x/a"], &["`a` is listed 2 times instead of once"]),
         ("a gone", &["x/a"], &["`gone` is not a workspace member"]),
         ("a b", &["x/a", "x/b a"], &["`b` depends on `a`, which is listed before it"]),
+        ("dhow a b", &["cli/dhow a", "node/a b", "node/b"], &[]),
+        ("a b", &["control/a b", "node/b"], &["`a` contains no node, but depends on `b` in `node/`"]),
         (
             "a b c",
             &["x/a b", "y/b c", "x/c"],
