@@ -122,13 +122,14 @@ pub(crate) struct Routing {
 }
 
 impl Routing {
-    /// Waits for the first pod of a service that has none because nobody has needed it. Gives what is to be tried next;
-    /// `None` if there will be nothing.
+    /// Waits for the first Pod of a Service that is scaled to zero. `at` is the index of `old` in these routes. Returns
+    /// the upstream to try next, if any.
     pub(crate) async fn wake(
         &self,
         switch: &Switch,
         mut latest: watch::Receiver<Arc<Routing>>,
-        (at, old): (usize, &Arc<Upstream>),
+        at: usize,
+        old: &Arc<Upstream>,
         vigil: &mut ServiceWatch,
     ) -> Option<Arc<Upstream>> {
         if !old.backends.wakes {
@@ -390,8 +391,7 @@ impl Keeper {
             };
             sockets.insert(*port, event);
         }
-        let mut events =
-            self.datagrams.reconcile(&routes.table, (&self.switch, &self.config), &self.routing.subscribe());
+        let mut events = self.datagrams.reconcile(&routes.table, &self.switch, &self.config, &self.routing.subscribe());
         for &frontend in routes.table.listeners.keys() {
             let event = match (sockets.get(&self.config.socket_of(frontend)), frontend.address) {
                 (None, _) => continue,

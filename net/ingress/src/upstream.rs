@@ -262,7 +262,7 @@ impl SelectedEndpoint<'_> {
         let SelectedEndpoint { peer, load, backends, tried } = self;
         if peer.protocol != Protocol::Http2 && peer.shared.is_empty() {
             while let Some(connection) = peer.free() {
-                match over_http1((connection, peer), request, times).await {
+                match over_http1(connection, peer, request, times).await {
                     Ok((response, source)) => return Ok(with_body(response, source, times, load)),
                     // It was closed meanwhile.
                     Err(UpstreamError::Unreached(unsent, _)) => request = *unsent,
@@ -271,7 +271,7 @@ impl SelectedEndpoint<'_> {
             }
         }
         while let Some(connection) = peer.shared.pop() {
-            match over_http2((connection, peer), request, times).await {
+            match over_http2(connection, peer, request, times).await {
                 Ok((response, source)) => return Ok(with_body(response, source, times, load)),
                 Err(UpstreamError::Unreached(unsent, _)) => request = *unsent,
                 Err(trouble) => return Err(trouble),
@@ -279,7 +279,7 @@ impl SelectedEndpoint<'_> {
         }
         let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
         let host = host.split(':').next().unwrap_or(host).to_owned();
-        let connect = switch.unless_unreachable((backends, peer.addr, &tried), Box::pin(peer.connect(switch, &host)));
+        let connect = switch.unless_unreachable(backends, peer.addr, &tried, Box::pin(peer.connect(switch, &host)));
         let connected = timeout(times.connect, connect).await;
         let link = match connected.map(|link| link.unwrap_or(Err(NetError::HostUnreachable.into()))) {
             Ok(Ok(link)) => link,
@@ -290,12 +290,12 @@ impl SelectedEndpoint<'_> {
         };
         let sent = if peer.protocol == Protocol::Http2 || link.is_http2() {
             match Http2::open(link).await {
-                Ok(connection) => over_http2((connection, peer), request, times).await,
+                Ok(connection) => over_http2(connection, peer, request, times).await,
                 Err(_) => return Err(UpstreamError::Unreached(Box::new(request), NetError::Reset)),
             }
         } else {
             match Http1::open(link).await {
-                Ok(connection) => over_http1((connection, peer), request, times).await,
+                Ok(connection) => over_http1(connection, peer, request, times).await,
                 Err(_) => return Err(UpstreamError::Unreached(Box::new(request), NetError::Reset)),
             }
         };
@@ -385,7 +385,8 @@ async fn in_time<T>(
 }
 
 async fn over_http1(
-    (connection, peer): (Box<Http1>, &Arc<Peer>),
+    connection: Box<Http1>,
+    peer: &Arc<Peer>,
     request: Request<RequestBody>,
     times: AttemptTimeouts,
 ) -> Result<Received, UpstreamError> {
@@ -400,7 +401,8 @@ async fn over_http1(
 }
 
 async fn over_http2(
-    (mut connection, peer): (Http2, &Arc<Peer>),
+    mut connection: Http2,
+    peer: &Arc<Peer>,
     mut request: Request<RequestBody>,
     times: AttemptTimeouts,
 ) -> Result<Received, UpstreamError> {

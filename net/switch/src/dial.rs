@@ -314,7 +314,7 @@ impl Dial {
         };
         let connect = async { tokio::time::timeout(CONNECT_TIMEOUT, connect).await.unwrap_or(Err(NetError::TimedOut)) };
         let Way::Service(backends) = &self.way else { return connect.await };
-        let reached = self.switch.unless_unreachable((backends, hop.addr, &self.tried), Box::pin(connect)).await;
+        let reached = self.switch.unless_unreachable(backends, hop.addr, &self.tried, Box::pin(connect)).await;
         reached.unwrap_or(Err(NetError::HostUnreachable))
     }
 }

@@ -68,14 +68,14 @@ pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::R
 }
 
 async fn in_place(args: &Args, client: &Client, name: &VolumeName, archive: &mut impl Read) -> anyhow::Result<String> {
-    let session = match client.session(&path(args, "volume", &name.volume)).await {
+    let (input, output) = match client.session(&path(args, "volume", &name.volume)).await {
         Err(error) if error.status().is_some_and(|status| status.reason == Reason::AlreadyExists.as_str()) => {
             return Ok("kept, because a node still has its data".to_owned());
         }
         Err(error) if error.is(404) => bail!("{error}; use --as-snapshots to get its data"),
         session => session?,
     };
-    let status = upload(session, archive).await?;
+    let status = upload(input, output, archive).await?;
     let result = if meta::truth(&status, "kept") { "kept the data that was found" } else { "restored" };
     Ok(format!("{result} on node {}", meta::text(&status, "node")))
 }
@@ -90,7 +90,8 @@ async fn as_snapshot(
     anyhow::ensure!(!name.claim.is_empty(), "it had no claim, so it belongs to no namespace");
     let snapshot_name = format!("{}-{suffix}", name.claim);
     let import = Import::check(client, &name.namespace, &snapshot_name, "backup").await?;
-    let status = upload(client.session(&path(args, "snapshot", &import.content)).await?, archive).await?;
+    let (input, output) = client.session(&path(args, "snapshot", &import.content)).await?;
+    let status = upload(input, output, archive).await?;
     import.create(client, meta::text(&status, "snapshotHandle")).await?;
     Ok(format!("created VolumeSnapshot {snapshot_name} on node {}", meta::text(&status, "node")))
 }
@@ -100,10 +101,7 @@ fn path(args: &Args, kind: &str, name: &str) -> String {
 }
 
 /// Sends an archive, and returns the server's status.
-async fn upload(
-    (mut input, mut output): (SessionInput, SessionOutput),
-    archive: &mut impl Read,
-) -> anyhow::Result<Tree> {
+async fn upload(mut input: SessionInput, mut output: SessionOutput, archive: &mut impl Read) -> anyhow::Result<Tree> {
     let send = async {
         let mut piece = vec![0; PIECE_BYTES];
         loop {

@@ -38,13 +38,13 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         let pod = (session.namespace.as_str(), name.as_str());
         let explanation = explain(&Config::default(), clock::now(), &objects, pod);
         let explanation = explanation.with_context(|| format!("pods \"{name}\" not found"))?;
-        heading(pod, &explanation).iter().for_each(output::line);
+        heading(&session.namespace, name, &explanation).iter().for_each(output::line);
         output::table(&rows(&explanation));
     }
     Ok(())
 }
 
-fn heading((namespace, name): (&str, &str), explanation: &Explanation) -> Vec<String> {
+fn heading(namespace: &str, name: &str, explanation: &Explanation) -> Vec<String> {
     let mut lines = vec![format!("Pod:     {namespace}/{name}")];
     match (&explanation.node, &explanation.refusal) {
         (Some(node), _) => lines.push(format!("Node:    {node}")),
@@ -93,7 +93,7 @@ mod tests {
                 verdict("n2", vec![("NodeResourcesFit", "Insufficient cpu".to_owned())], Vec::new()),
             ],
         };
-        assert_eq!(heading(("shop", "web"), &explanation), ["Pod:     shop/web", "Node:    n1", ""]);
+        assert_eq!(heading("shop", "web", &explanation), ["Pod:     shop/web", "Node:    n1", ""]);
         assert_eq!(
             rows(&explanation)[1..],
             [

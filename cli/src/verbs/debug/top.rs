@@ -67,11 +67,12 @@ impl Common {
         }
     }
 
-    /// What there is of a resource: the one that is named, or all that are selected.
+    /// Fetches the named object, or all that the selector matches.
     async fn fetch(
         &self,
         session: &Session,
-        (group, version, plural): (&str, &str, &str),
+        GroupVersion { group, version }: GroupVersion,
+        plural: &str,
         namespace: Option<&str>,
     ) -> anyhow::Result<Vec<Tree>> {
         if let Some(name) = &self.name {
@@ -91,7 +92,13 @@ impl Common {
     }
 }
 
-const METRICS: (&str, &str) = ("metrics.k8s.io", "v1beta1");
+struct GroupVersion {
+    group: &'static str,
+    version: &'static str,
+}
+
+const CORE: GroupVersion = GroupVersion { group: "", version: "v1" };
+const METRICS: GroupVersion = GroupVersion { group: "metrics.k8s.io", version: "v1beta1" };
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
@@ -102,8 +109,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 }
 
 async fn of_nodes(args: &Common, session: &Session) -> anyhow::Result<()> {
-    let all = args.fetch(session, ("", "v1", "nodes"), None).await?;
-    let metrics = args.fetch(session, (METRICS.0, METRICS.1, "nodes"), None).await?;
+    let all = args.fetch(session, CORE, "nodes", None).await?;
+    let metrics = args.fetch(session, METRICS, "nodes", None).await?;
     if all.is_empty() {
         output::note("No resources found");
         return Ok(());
@@ -116,12 +123,12 @@ async fn of_nodes(args: &Common, session: &Session) -> anyhow::Result<()> {
 async fn of_pods(args: &PodArgs, session: &Session) -> anyhow::Result<()> {
     let namespace = (!args.all_namespaces).then_some(session.namespace.as_str());
     let table = PodTable { namespaces: args.all_namespaces, containers: args.containers, order: args.common.order() };
-    let metrics = args.common.fetch(session, (METRICS.0, METRICS.1, "pods"), namespace).await?;
+    let metrics = args.common.fetch(session, METRICS, "pods", namespace).await?;
     if !metrics.is_empty() {
         args.common.show(table.heading(), table.rows(&metrics));
         return Ok(());
     }
-    if !args.common.fetch(session, ("", "v1", "pods"), namespace).await?.is_empty() {
+    if !args.common.fetch(session, CORE, "pods", namespace).await?.is_empty() {
         bail!("metrics not available yet: a pod's usage is reported a few seconds after it starts");
     }
     match namespace {

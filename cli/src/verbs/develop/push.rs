@@ -37,7 +37,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         false => read(&args.file)?.into(),
     };
     let description = dhow_engine::describe(&upload.program);
-    push(&global.session()?, (&args.file, upload), &args.name).await?;
+    push(&global.session()?, &args.file, upload, &args.name).await?;
     if let Some(warning) = description.ok().and_then(|description| warning(&description)) {
         output::note(format!("warning: {warning}; see `dhow inspect {}`", args.name));
     }
@@ -64,8 +64,8 @@ pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Pushes what was read from a file or a directory, and says what it became.
-pub(crate) async fn push(session: &Session, (file, upload): (&Path, Upload), name: &str) -> anyhow::Result<()> {
+/// Pushes the contents of a file or directory, and prints the resulting image.
+pub(crate) async fn push(session: &Session, file: &Path, upload: Upload, name: &str) -> anyhow::Result<()> {
     let reference: Reference = name.parse().with_context(|| format!("parsing the image name `{name}`"))?;
     // What cannot run is said to whoever built it, not to whoever finds its pods waiting.
     check(&format!("`{}`", file.display()), &upload.program)?;

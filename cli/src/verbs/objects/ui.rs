@@ -122,7 +122,7 @@ async fn upload(global: &Global, namespace: &str, name: &str, program: Bytes) ->
     let description = dhow_engine::describe(&program)?;
     let upload = Upload::from(Vec::from(program));
     let image = format!("{name}:{}", &upload.digest().trim_start_matches("sha256:")[..12]);
-    push::push(&global.session()?, (Path::new(&file), upload), &image).await?;
+    push::push(&global.session()?, Path::new(&file), upload, &image).await?;
     let shape = RunOptions::default();
     let app = Application { name: name.to_owned(), image, shape, env: BTreeMap::new(), restarted_at: None };
     // A new build of a running application keeps its number of replicas and its Service.

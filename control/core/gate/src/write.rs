@@ -279,10 +279,11 @@ fn encode_stored(kind: &Kind, tree: &Tree) -> Result<Bytes, ApiError> {
     encode(&stored)
 }
 
-/// What [`put`] does for an object that has all from another one but the values at some paths, and whose index is known. The
-/// rest stays the text that it is: to make a tree of an object and a text of the tree is most of what a write costs.
+/// Like [`put`], for an object that differs from `from` only in `parts` and whose index is known. It edits the stored
+/// text, because parsing and serializing are most of the cost of a write.
 fn put_parts(
-    (key, expect): (Key, Expect),
+    key: Key,
+    expect: Expect,
     from: &Object,
     parts: &[(&str, &Tree)],
     index: Index,

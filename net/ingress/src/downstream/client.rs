@@ -134,11 +134,12 @@ impl Client {
     pub(crate) async fn wake(
         &self,
         routing: &Routing,
-        old: (usize, &Arc<Upstream>),
+        at: usize,
+        old: &Arc<Upstream>,
         vigil: &mut ServiceWatch,
     ) -> Option<Arc<Upstream>> {
         let latest = self.routing.lock().latest.clone();
-        routing.wake(&self.switch, latest, old, vigil).await
+        routing.wake(&self.switch, latest, at, old, vigil).await
     }
 
     pub(crate) fn new(arrival: ClientOrigin) -> Self {

@@ -23,7 +23,8 @@ impl Datagrams {
     pub(crate) fn reconcile(
         &mut self,
         table: &Table,
-        (switch, config): (&Switch, &Config),
+        switch: &Switch,
+        config: &Config,
         routing: &watch::Receiver<Arc<Routing>>,
     ) -> BTreeMap<Frontend, Event> {
         self.0.retain(|frontend, (event, _)| {
@@ -33,7 +34,7 @@ impl Datagrams {
             self.0.entry(frontend).or_insert_with(|| {
                 let mut result = Err(io::Error::other("no port to listen on"));
                 for real in config.candidates(frontend) {
-                    result = result.or_else(|_| open(switch, frontend, (config.ips_of(frontend), real), routing));
+                    result = result.or_else(|_| open(switch, frontend, config.ips_of(frontend), real, routing));
                 }
                 result.unwrap_or_else(|error| (Event::Failed(error.to_string()), JoinSet::new()))
             });
@@ -58,7 +59,8 @@ impl Datagrams {
 fn open(
     switch: &Switch,
     frontend: Frontend,
-    (mut ips, port): (IpPair, u16),
+    mut ips: IpPair,
+    port: u16,
     routing: &watch::Receiver<Arc<Routing>>,
 ) -> io::Result<(Event, JoinSet<()>)> {
     let serve = |ip| {

@@ -105,7 +105,7 @@ impl Route {
         let mut vigil = ServiceWatch::default();
         loop {
             let Some(chosen) = upstream.choose(&arrival.switch, arrival.addr.ip(), None, &tried) else {
-                let woken = self.routing.wake(&arrival.switch, arrival.routing.clone(), (at, &upstream), &mut vigil);
+                let woken = self.routing.wake(&arrival.switch, arrival.routing.clone(), at, &upstream, &mut vigil);
                 (upstream, tried) = (woken.await?, Vec::new());
                 continue;
             };

@@ -100,7 +100,7 @@ async fn respond(
         return pages::preflight(cors, origin.map(|(_, origin)| origin), request.headers());
     }
     if policy.needs_login(client.addr.ip())
-        && let Some(mut refused) = Box::pin(log_in((client, &routing), &rule, (&host, &request), exchange)).await
+        && let Some(mut refused) = Box::pin(log_in(client, &routing, &rule, &host, &request, exchange)).await
     {
         if let Some((cors, origin)) = origin {
             pages::add_cors_headers(cors, origin, refused.headers_mut());
@@ -240,9 +240,11 @@ fn variables<'a>(client: &Client, host: &'a HeaderValue, request: &'a Request<In
 
 /// Refuses a request that fails basic or external authentication, or with `satisfy: any` both.
 async fn log_in(
-    (client, routing): (&Client, &Routing),
+    client: &Client,
+    routing: &Routing,
     rule: &Rule,
-    (host, request): (&HeaderValue, &Request<Incoming>),
+    host: &HeaderValue,
+    request: &Request<Incoming>,
     exchange: &mut Exchange,
 ) -> Option<Response<ResponseBody>> {
     let policy = &rule.policy;

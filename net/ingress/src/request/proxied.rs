@@ -62,8 +62,7 @@ impl ProxiedRequest<'_> {
         let mut attempts = Attempts::begin(switch.now());
         loop {
             let Some(chosen) = self.choose(&upstream, &tried) else {
-                if let Some(woken) =
-                    self.client.wake(self.routing, (self.backend.upstream, &upstream), &mut vigil).await
+                if let Some(woken) = self.client.wake(self.routing, self.backend.upstream, &upstream, &mut vigil).await
                 {
                     (upstream, tried) = (woken, Tried::default());
                     continue;

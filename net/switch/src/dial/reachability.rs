@@ -41,7 +41,9 @@ impl Switch {
     /// Waits for a connect to an endpoint. Returns `None` as soon as [`Switch::should_leave`] holds.
     pub async fn unless_unreachable<T>(
         &self,
-        (backends, endpoint, tried): (&Backends, SocketAddr, &[SocketAddr]),
+        backends: &Backends,
+        endpoint: SocketAddr,
+        tried: &[SocketAddr],
         connect: impl Future<Output = T>,
     ) -> Option<T> {
         let mut connect = std::pin::pin!(connect);

@@ -124,7 +124,7 @@ fn follow(ctx: &Context<'_>, kind: &Kind, first: &Object, name: &str) -> Result<
     let [of_name, of_uid, created] = [name, &uid, &ctx.now.to_rfc3339()].map(Tree::from);
     let parts = [("metadata.name", &of_name), ("metadata.uid", &of_uid), ("metadata.creationTimestamp", &created)];
     let index = Index { uid, ..first.index.with_field("metadata.name", name) };
-    Plan::write(put_parts((key, Expect::Absent), first, &parts, index)?, Reply::Stored, 201).unless_dry(ctx)
+    Plan::write(put_parts(key, Expect::Absent, first, &parts, index)?, Reply::Stored, 201).unless_dry(ctx)
 }
 
 /// Upstream's store says this as a plain error, which becomes a 500 without a reason.

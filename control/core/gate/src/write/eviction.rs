@@ -79,7 +79,7 @@ fn charge(ctx: &Context<'_>, pod: &Object) -> Result<Option<Op>, ApiError> {
     }
     let allowed = number("status.disruptionsAllowed");
     if allowed <= 0 {
-        return Err(refused(0, why_not(&tree, name, (healthy, desired))));
+        return Err(refused(0, why_not(&tree, name, healthy, desired)));
     }
     if meta::map(&tree, "status.disruptedPods").is_some_and(|pods| pods.len() > DISRUPTED_MAX) {
         let why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
@@ -104,7 +104,7 @@ fn is_ready(status: &Tree) -> bool {
     meta::list(status, "conditions").iter().any(is_ready)
 }
 
-fn why_not(budget: &Tree, name: &str, (healthy, desired): (i64, i64)) -> String {
+fn why_not(budget: &Tree, name: &str, healthy: i64, desired: i64) -> String {
     let conditions = meta::list(budget, "status.conditions").iter();
     let mut told = conditions.filter(|it| meta::text(it, "reason") == "SyncFailed").map(|it| meta::text(it, "message"));
     match told.next() {

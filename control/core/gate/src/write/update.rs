@@ -179,7 +179,7 @@ fn patch_status(ctx: &Context<'_>, kind: &Kind, old: &Arc<Object>, patch: &Patch
     }
     pod_status::check(ctx, kind, old, &new, &old_tree)?;
     let index = index_with_status(kind, &new, &old.index);
-    let first = put_parts((old.key.clone(), Expect::At(old.revision)), old, &[("status", status)], index)?;
+    let first = put_parts(old.key.clone(), Expect::At(old.revision), old, &[("status", status)], index)?;
     Ok(Plan { warnings, ..Plan::write(first, Reply::Stored, 200).unless_dry(ctx)? })
 }
 
@@ -377,7 +377,7 @@ fn store_status(
         return store(ctx, kind, old, &old_tree, whole, Vec::new());
     }
     let index = index_beside_spec(kind, new, &old.index);
-    let first = put_parts((old.key.clone(), Expect::At(old.revision)), old, &parts, index)?;
+    let first = put_parts(old.key.clone(), Expect::At(old.revision), old, &parts, index)?;
     Plan::write(first, Reply::Stored, 200).unless_dry(ctx)
 }
 

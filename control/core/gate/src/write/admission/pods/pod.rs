@@ -115,7 +115,7 @@ pub fn bind(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, binding: &Tree) -> R
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201,
     }));
     let index = old.index.with_field(NODE, node);
-    let first = put_parts((old.key.clone(), Expect::At(old.revision)), &old, &parts, index)?;
+    let first = put_parts(old.key.clone(), Expect::At(old.revision), &old, &parts, index)?;
     Plan::write(first, reply, 201).unless_dry(ctx)
 }
 
