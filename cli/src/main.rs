@@ -5,8 +5,6 @@
 //! cannot compile programs.
 
 #[cfg(feature = "control")]
-mod clock;
-#[cfg(feature = "control")]
 mod cluster;
 mod command;
 mod escape;

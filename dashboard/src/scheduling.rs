@@ -2,12 +2,12 @@
 
 use crate::pod_row::condition;
 use crate::response::{Failure, pod_path, without_nulls};
-use crate::server::now;
 use crate::watch::take_list;
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, resource_path};
 use dhow_controllers::{Config, EXPLAINED_BY, Explanation, NodeVerdict};
 use dhow_gate::Query;
+use dhow_tasks::now;
 use serde_json::json;
 
 /// Returns `Scheduling` of `protocol.ts`.

@@ -10,7 +10,6 @@ use crate::{api, assets, exec, scheduling, streams};
 use dhow_client::Client;
 use dhow_gate::Query;
 use dhow_tasks::{BoxFuture, Tasks};
-use dhow_types::Time;
 use http::HeaderValue;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -20,7 +19,7 @@ use serde_json::json;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
@@ -209,9 +208,4 @@ async fn log_in(shared: &Shared, request: Request) -> Result<Response, Failure> 
     let body = read_body(request.into_body(), LOGIN_BYTES_MAX).await?;
     let Login { token } = serde_json::from_slice(&body).map_err(|error| Failure::bad_request(error.to_string()))?;
     Ok(json(&json!({"session": shared.guard.log_in(&token)?})))
-}
-
-pub(crate) fn now() -> Time {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Time::from_ms(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

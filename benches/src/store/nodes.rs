@@ -21,12 +21,13 @@ use dhow_client::{Client, ClientError, Event, Method, PatchType, jitter, resourc
 use dhow_pki::{Identity, KeyId};
 use dhow_quic::{Endpoint, Tls};
 use dhow_runtime_contract::{Exit, ExitReason};
+use dhow_tasks::now;
 use dhow_types::{Backoff, Machine as _, Time, Uid};
 use serde_json::{Value as Tree, json};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use summary::Summary;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
@@ -196,11 +197,6 @@ async fn settle(client: &Client) -> anyhow::Result<u64> {
 pub(crate) fn is_ready(object: &Tree) -> bool {
     let conditions = object["status"]["conditions"].as_array();
     conditions.into_iter().flatten().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
-}
-
-fn now() -> Time {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Time::from_ms(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
 #[derive(Clone)]

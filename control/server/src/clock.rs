@@ -2,18 +2,11 @@
 
 mod monitor;
 
+pub(crate) use dhow_tasks::now;
 pub(crate) use monitor::ClockMonitor;
 
 use dhow_api::status::ApiError;
-use dhow_types::Time;
 use std::cell::RefCell;
-use std::time::{SystemTime, UNIX_EPOCH};
-
-/// The wall clock: time enters the deciding parts here.
-pub(crate) fn now() -> Time {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Time::from_ms(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
-}
 
 thread_local! {
     /// Drawn from the system some at a time: a system call for each write is much beside what else a write costs.

@@ -1,4 +1,4 @@
-//! Owned tasks, ordered shutdown, and pools that namespaces share ([`Shares`]).
+//! Owned tasks, ordered shutdown, pools that namespaces share ([`Shares`]), and the wall clock ([`now`]).
 //!
 //! Every task that an I/O crate spawns belongs to a [`Tasks`] group; none is detached. To stop, a group signals its
 //! tasks ([`Stop`]), waits until a deadline, then aborts and logs those still running. The owner stops its groups one
@@ -6,9 +6,11 @@
 //!
 //! Invariants: a panic in a task is logged with the task's name and ends only that task.
 
+mod clock;
 mod erased;
 mod shares;
 
+pub use clock::now;
 pub use erased::{Blocking, BoxFuture, boxed, spawn_blocking};
 pub use shares::{Share, Shares};
 

@@ -3,7 +3,6 @@
 use crate::downstream::client::Client;
 use crate::request::exchange::REQUEST_ID;
 use dhow_routes::Rule;
-use dhow_types::Time;
 use http::{HeaderName, Request, header};
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -13,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 /// Lines that wait for the writer. Further ones are dropped, and the node's log reports their number.
 const QUEUED_MAX: usize = 4096;
@@ -57,10 +56,9 @@ impl AccessLog {
     pub(crate) fn begin<B>(&self, client: &Client, request: &Request<B>) -> Box<Entry> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(VALUE_BYTES_MAX)]).into_owned();
         let header = |name: &HeaderName| request.headers().get(name).map(|value| text(value.as_bytes()));
-        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         let uri = request.uri();
         let line = json!({
-            "time": Time::from_ms(now_ms).to_rfc3339_micro(),
+            "time": dhow_tasks::now().to_rfc3339_micro(),
             "client": client.addr.ip().to_canonical().to_string(),
             "method": text(request.method().as_str().as_bytes()),
             "scheme": if client.is_tls { "https" } else { "http" },

@@ -36,7 +36,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let (step, message) = match args.action {
         Action::List => {
             let answer = client.get("/dhow/v1/certificates").await?;
-            output::table(&members::certificate_rows(&answer, crate::clock::now()));
+            output::table(&members::certificate_rows(&answer, dhow_tasks::now()));
             return Ok(());
         }
         Action::RotateCa { finish: false } => (

@@ -13,7 +13,7 @@ pub(crate) struct Args {}
 pub(crate) async fn run(Args {}: Args, global: &Global) -> anyhow::Result<()> {
     let client = global.session()?.client;
     let answer = from_majority(&client, "/dhow/v1/status").await?;
-    let (lines, rows) = members::status_lines(&answer, crate::clock::now());
+    let (lines, rows) = members::status_lines(&answer, dhow_tasks::now());
     lines.iter().for_each(output::line);
     output::line("members:");
     output::table(&rows.into_iter().map(indented).collect::<Vec<_>>());

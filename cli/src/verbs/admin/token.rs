@@ -107,7 +107,7 @@ async fn create(session: &Session, options: Create) -> anyhow::Result<()> {
     let ca = session.client.request(Method::GET, "/cacerts", "*/*", None).await?;
     let ca = std::str::from_utf8(&ca.body).context("the cluster's CA certificate")?;
     let token = JoinToken::random(&dhow_pki::certificate_sha256_hex(ca)?)?;
-    let expiration = crate::clock::now() + u64::from(hours) * 3_600_000;
+    let expiration = dhow_tasks::now() + u64::from(hours) * 3_600_000;
     // A bootstrap token in the form of kubeadm, so that other tools understand it.
     let mut data = json!({
         "token-id": token.id, "token-secret": token.secret, "expiration": expiration.to_rfc3339(),

@@ -3,7 +3,7 @@
 
 use super::snapshot_import::Import;
 use crate::kube::{Global, Session, escape, items};
-use crate::{clock, output};
+use crate::output;
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use dhow_api::{Tree, meta};
@@ -109,7 +109,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         Action::Promote { claim, node, accept_data_loss } => {
             let (target, node) = (Target::find(&session, &claim).await?, NodeName::new(node));
             let (volume, nodes) = tokio::try_join!(session.client.get(&target.volume), session.client.get(NODES))?;
-            volumes::promotion_loss(&volume, items(&nodes), &node, clock::now())?.lines().for_each(output::line);
+            volumes::promotion_loss(&volume, items(&nodes), &node, dhow_tasks::now())?.lines().for_each(output::line);
             if !accept_data_loss {
                 bail!("nothing was changed: to promote the copy, repeat the command with --accept-data-loss");
             }

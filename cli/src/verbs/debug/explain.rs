@@ -3,7 +3,7 @@
 //! Applies the scheduler's own rules to the current objects.
 
 use crate::kube::{Discovery, Global, items, targets};
-use crate::{clock, output};
+use crate::output;
 use anyhow::{Context as _, bail};
 use dhow_controllers::{Config, EXPLAINED_BY, Explanation, NodeVerdict, explain};
 
@@ -36,7 +36,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             output::line("");
         }
         let pod = (session.namespace.as_str(), name.as_str());
-        let explanation = explain(&Config::default(), clock::now(), &objects, pod);
+        let explanation = explain(&Config::default(), dhow_tasks::now(), &objects, pod);
         let explanation = explanation.with_context(|| format!("pods \"{name}\" not found"))?;
         heading(&session.namespace, name, &explanation).iter().for_each(output::line);
         output::table(&rows(&explanation));

@@ -7,7 +7,7 @@ mod up;
 mod volumes;
 
 use crate::kube::Global;
-use crate::{clock, output};
+use crate::output;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::compose::{self, Entry, FILE_BYTES_MAX, Plan, Project, Selection, Sources, status};
 use dhow_cli_core::variables::Variables;
@@ -142,7 +142,7 @@ async fn down(stack: &Stack, removes_volumes: bool, external: &[(&str, String)])
 async fn ps(stack: &Stack, services: &[String]) -> anyhow::Result<()> {
     let mut pods = stack.list(PODS).await?;
     pods.retain(|pod| services.is_empty() || services.iter().any(|name| name == status::service_of(pod)));
-    output::table(&status::rows(&pods, &stack.list(SERVICES).await?, clock::now()));
+    output::table(&status::rows(&pods, &stack.list(SERVICES).await?, dhow_tasks::now()));
     Ok(())
 }
 

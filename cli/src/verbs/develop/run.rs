@@ -85,7 +85,7 @@ pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
         shape,
         env,
         // Whether the registry has something newer under the name is known to the nodes alone.
-        restarted_at: (!program.is_pinned).then(|| crate::clock::now().to_rfc3339()),
+        restarted_at: (!program.is_pinned).then(|| dhow_tasks::now().to_rfc3339()),
     };
     apply(&session, &application, &extras).await?;
     if args.internal {

@@ -1,7 +1,7 @@
 //! `dhow describe`: prints an object in full, with related objects and events.
 
 use crate::kube::{Discovery, Global, Resource, Session, escape, items, name_of, targets};
-use crate::{clock, output};
+use crate::output;
 use dhow_cli_core::describe::{RelatedObjects, describe, related};
 use dhow_client::ClientError;
 use serde_json::Value as Tree;
@@ -67,7 +67,7 @@ async fn around(
         lists.push(list(session, &path).await?);
     }
     let events = if show_events { Some(events(session, resource, object).await?) } else { None };
-    Ok(RelatedObjects { related: lists, events, now: clock::now() })
+    Ok(RelatedObjects { related: lists, events, now: dhow_tasks::now() })
 }
 
 async fn events(session: &Session, resource: &Resource, object: &Tree) -> Result<Vec<Tree>, ClientError> {

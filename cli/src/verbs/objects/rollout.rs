@@ -199,7 +199,7 @@ async fn undo(session: &Session, path: &str, label: &str, to: Option<u64>) -> an
 
 async fn restart(session: &Session, path: &str, label: &str) -> anyhow::Result<()> {
     check_not_paused(&session.client.get(path).await?, label)?;
-    let now = crate::clock::now().to_rfc3339();
+    let now = dhow_tasks::now().to_rfc3339();
     let annotations = json!({"kubectl.kubernetes.io/restartedAt": now});
     let patch = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
     session.client.patch(path, PatchType::Strategic, &patch).await?;

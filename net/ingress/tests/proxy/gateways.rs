@@ -7,11 +7,11 @@ use dhow_pki::{Ca, Identity, San, Subject, Trust, Usage, foreign_client_config, 
 use dhow_routes::gateway::{AssumeResolved, GATEWAY_CONTROLLER, RouteKind};
 use dhow_routes::{Frontend, Kind, ObjectName, Objects, Source};
 use dhow_switch::{PodIdentity, PodNet, Switch};
-use dhow_types::{NodeName, Time, Uid};
+use dhow_tasks::now;
+use dhow_types::{NodeName, Uid};
 use serde_json::{Value as Tree, json};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::SystemTime;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -26,10 +26,6 @@ struct Node {
     ca: Ca,
     /// Each version of the routes has a listener with a port of its own, which shows when it is served.
     version: u16,
-}
-
-fn now() -> Time {
-    Time::from_secs(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs().try_into().unwrap())
 }
 
 fn issue(ca: &Ca, name: &str) -> Identity {

@@ -4,7 +4,7 @@ use super::stack::{CLAIMS, DEPLOYMENTS, JOBS, Kind, PODS, POLICIES, POLL_INTERVA
 use super::{logs, ports, volumes};
 use crate::kube::{Discovery, Global, name_of};
 use crate::verbs::objects::apply::{self, DryRun};
-use crate::{clock, output, project, signals};
+use crate::{output, project, signals};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::compose::status::{self, Progress, service_of};
 use dhow_cli_core::compose::{
@@ -299,7 +299,7 @@ impl Launch<'_> {
     }
 
     fn progress(&mut self, service: &Service, condition: Condition, snapshot: &Snapshot) -> Progress {
-        let of = |workload| status::progress(service, condition, workload, &snapshot.pods, clock::now());
+        let of = |workload| status::progress(service, condition, workload, &snapshot.pods, dhow_tasks::now());
         let workloads = snapshot.workloads.iter().filter(|workload| service_of(workload) == service.name);
         let progress =
             workloads.map(of).find(|it| matches!(it, Progress::Failed(_))).unwrap_or_else(|| of(&Tree::Null));

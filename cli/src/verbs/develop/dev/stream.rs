@@ -76,7 +76,7 @@ async fn events(session: Arc<Session>, namespace: String, objects: watch::Receiv
     let path = resource_path("", "v1", "events", Some(&namespace), None);
     let mut watcher = session.client.watch(&format!("{path}?fieldSelector=type%3DWarning"));
     // Events have times in whole seconds, and the first objects were applied just before.
-    let since = crate::clock::now().as_ms() - 2_000;
+    let since = dhow_tasks::now().as_ms() - 2_000;
     let mut printed = BTreeSet::new();
     loop {
         let event = watcher.next().await;
