@@ -531,22 +531,11 @@ impl<'a> Reader<'a> {
     }
 
     fn varint(&mut self) -> Result<u64, WireError> {
-        let mut number = 0u64;
-        for index in 0..10 {
-            let (&byte, rest) = self.0.split_first().ok_or(WireError::Truncated)?;
-            self.0 = rest;
-            number |= u64::from(byte & 0x7f) << (7 * index);
-            if byte < 0x80 {
-                return Ok(number);
-            }
-        }
-        Err(WireError::Truncated)
+        dhow_types::read_varint(|| self.0.split_off_first().copied()).ok_or(WireError::Truncated)
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8], WireError> {
-        let (taken, rest) = self.0.split_at_checked(len).ok_or(WireError::Truncated)?;
-        self.0 = rest;
-        Ok(taken)
+        self.0.split_off(..len).ok_or(WireError::Truncated)
     }
 }
 

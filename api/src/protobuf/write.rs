@@ -364,11 +364,7 @@ impl Writer {
         self.0[start..].rotate_right(more);
     }
 
-    fn raw_varint(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.0.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.0.push(value as u8);
+    fn raw_varint(&mut self, value: u64) {
+        dhow_types::put_varint(&mut self.0, value);
     }
 }

@@ -1,5 +1,5 @@
 //! Types that all crates share: time, durations, back-off, revisions, identifiers, a seeded random number generator,
-//! a compact sort, and the state machine trait.
+//! a compact sort, varints, and the state machine trait.
 //!
 //! Invariants: nothing here reads a clock, uses system randomness or does I/O. The caller supplies `Time` and the seed
 //! of an [`Rng`]. A type belongs here only if two crates must agree on it.
@@ -14,6 +14,7 @@ mod rng;
 mod share;
 mod sort;
 mod time;
+mod varint;
 
 pub use backoff::Backoff;
 pub use chain::Chain;
@@ -24,6 +25,7 @@ pub use rng::Rng;
 pub use share::is_within_share;
 pub use sort::ColdSort;
 pub use time::{Time, TimeError};
+pub use varint::{put_varint, read_varint};
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -9,7 +9,7 @@
 use crate::io::{ProposalId, ReadId, Refusal};
 use crate::members::ChangeError;
 use crate::tail::{EntryKind, Position};
-use bytes::{BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use protobuf::Message as _;
 use raft::eraftpb;
 
@@ -132,7 +132,7 @@ impl PeerMessage {
                 proposals: rest.list(|rest| {
                     let id = ProposalId(rest.word()?);
                     let kind = if rest.byte()? == 0 { EntryKind::Normal } else { EntryKind::Members };
-                    let len = u32::from_le_bytes(rest.take(4)?.as_ref().try_into().ok()?);
+                    let len = rest.0.try_get_u32_le().ok()?;
                     Some((id, kind, rest.take(len as usize)?))
                 })?,
             }),
@@ -223,11 +223,11 @@ impl Reader {
     }
 
     fn byte(&mut self) -> Option<u8> {
-        self.take(1).map(|bytes| bytes[0])
+        self.0.try_get_u8().ok()
     }
 
     fn word(&mut self) -> Option<u64> {
-        Some(u64::from_le_bytes(self.take(8)?.as_ref().try_into().ok()?))
+        self.0.try_get_u64_le().ok()
     }
 
     /// All that is left.

@@ -1,11 +1,11 @@
 //! Compare-and-set transactions, which are replicated through the log, and their outcomes.
 
 use crate::object::Parsed;
-use crate::wire::{DecodeError, Reader, put_bytes, put_varint};
+use crate::wire::{DecodeError, Reader, put_bytes};
 use crate::{Key, Malformed, Object, Unreadable};
 use bytes::Bytes;
 use dhow_api::index::Index;
-use dhow_types::{Revision, Time};
+use dhow_types::{Revision, Time, put_varint};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

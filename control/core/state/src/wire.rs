@@ -1,6 +1,7 @@
 //! The primitives of our binary encodings: bytes, varints and length-prefixed bytes.
 
 use bytes::{Buf, Bytes};
+use dhow_types::{put_varint, read_varint};
 use std::sync::Arc;
 
 /// Bytes that are not what this version writes.
@@ -23,15 +24,6 @@ pub enum DecodeError {
     Rest(usize),
 }
 
-/// LEB128.
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -49,15 +41,7 @@ impl Reader {
     }
 
     pub(crate) fn varint(&mut self) -> Result<u64, DecodeError> {
-        let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(DecodeError::Short)
+        read_varint(|| self.0.try_get_u8().ok()).ok_or(DecodeError::Short)
     }
 
     pub(crate) fn bytes(&mut self) -> Result<Bytes, DecodeError> {
