@@ -13,9 +13,10 @@ use http::{Method, Request, Uri, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
+use parking_lot::RwLock;
 use serde::Deserialize;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, PoisonError, RwLock};
 use tokio::sync::{Mutex, watch};
 use tokio::task::AbortHandle;
 
@@ -146,12 +147,12 @@ impl Client {
         }
     }
 
-    pub(crate) fn target_mut(&self) -> std::sync::RwLockWriteGuard<'_, Target> {
-        self.inner.target.write().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn target_mut(&self) -> parking_lot::RwLockWriteGuard<'_, Target> {
+        self.inner.target.write()
     }
 
     pub(crate) fn choice(&self) -> TargetSnapshot {
-        let target = self.inner.target.read().unwrap_or_else(PoisonError::into_inner);
+        let target = self.inner.target.read();
         if self.bearer.is_some() { target.choice_for_bearers() } else { target.choice() }
     }
 
@@ -311,7 +312,7 @@ impl Client {
             Some(_) => (&self.inner.bearers, Windows::OF_MANY),
         };
         let mut slot = slot.lock().await;
-        let version = self.inner.target.read().unwrap_or_else(PoisonError::into_inner).version();
+        let version = self.inner.target.read().version();
         if let Some(open) = slot.as_ref().filter(|open| open.version == version && !open.sender.is_closed()) {
             return Ok(open.clone());
         }

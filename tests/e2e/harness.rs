@@ -1,12 +1,13 @@
 //! Starts the built `dhow` as a child process, runs commands against it, and locates the tools that tests need.
 
 use dhow_testing::{ChildExt as _, CommandExt as _, SharedCode, skip};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// How long anything may take before the test fails. Generous: the machine may be busy, and nothing waits for it
@@ -28,12 +29,12 @@ static PROCESSORS: RwLock<()> = RwLock::new(());
 /// For a test that keeps all processors busy. Hold the guard until its cluster has stopped, and name the test in
 /// `.config/nextest.toml`, because nextest gives each test its own process.
 pub fn saturate_processors() -> RwLockWriteGuard<'static, ()> {
-    PROCESSORS.write().unwrap_or_else(PoisonError::into_inner)
+    PROCESSORS.write()
 }
 
 /// For a test that depends on timing: no test saturates the processors while the guard is held.
 pub fn reserve_processors() -> RwLockReadGuard<'static, ()> {
-    PROCESSORS.read().unwrap_or_else(PoisonError::into_inner)
+    PROCESSORS.read()
 }
 
 /// Returns the directory of the tools that `.ci/install` has installed.

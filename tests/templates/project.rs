@@ -2,11 +2,12 @@
 
 use crate::harness::{Cluster, eventually, has_programs, own_address, text, tools};
 use dhow_testing::{CommandExt as _, skip};
+use parking_lot::Mutex;
 use serde_json::Value as Json;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -32,7 +33,7 @@ pub struct Project {
 
 impl Shared {
     fn get() -> Arc<Self> {
-        let mut weak = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut weak = SHARED.lock();
         weak.upgrade().unwrap_or_else(|| {
             let data = tempfile::tempdir().unwrap();
             let proxy = TcpListener::bind((own_address(data.path()), 0)).unwrap().local_addr().unwrap();

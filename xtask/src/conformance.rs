@@ -11,12 +11,12 @@ mod suite;
 mod worker;
 
 use anyhow::{Context as _, bail};
+use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::cargo;
@@ -105,13 +105,13 @@ pub fn run(options: &Options, say: impl Fn(&str) + Sync) -> anyhow::Result<Strin
     let suite = Suite::new(program, catalog, &home, Duration::from_secs(options.timeout))?;
     let found = Mutex::new(found);
     run_all(options, &suite, &home, wanted, &say, |row| {
-        let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut found = found.lock();
         found.insert(row);
         found.write(&progress)?;
         if options.record { recorded.updated(&found).write(&record) } else { Ok(()) }
     })?;
 
-    let mut found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut found = found.into_inner();
     if options.record {
         recorded.updated(&found).write(&record)?;
     }
@@ -157,7 +157,7 @@ fn run_all(
     }
     let registry_port = Mutex::new(());
     let work = |mut worker: Worker<'_>, queue: &Mutex<std::vec::IntoIter<Row>>| -> anyhow::Result<()> {
-        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+        let next = || queue.lock().next();
         while let Some(row) = next() {
             let _port = row.name.contains(PULL_TESTS).then(|| registry_port.lock());
             let failed = |error: anyhow::Error| (Outcome::Fail, format!("{error:#}"), row.seconds);

@@ -1,6 +1,6 @@
 //! Converts objects between the versions of a kind during one write.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Kind;
 use crate::status::ApiError;
@@ -84,6 +84,6 @@ impl Conversions {
     }
 
     fn calls(&self) -> MutexGuard<'_, Calls> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

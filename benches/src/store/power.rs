@@ -10,11 +10,12 @@ use crate::control::Control;
 use crate::figure;
 use anyhow::{Context as _, bail};
 use dhow_client::{Client, PatchType};
+use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
@@ -57,7 +58,7 @@ pub(crate) async fn measure(parent: &Path) -> anyhow::Result<()> {
     let (mut checked, mut lost) = (0, 0);
     for cut in 0..CUTS {
         tokio::time::sleep(Duration::from_millis(chance(cut))).await;
-        let before = lock(&acknowledged).clone();
+        let before = acknowledged.lock().clone();
         let copy = dir.path().join("copy");
         copied(&control, &image, &copy)?;
         let data = control.dir().strip_prefix(&live.0)?.to_owned();
@@ -93,7 +94,7 @@ async fn write(client: Client, caller: usize, acknowledged: Acknowledged) -> any
         } else {
             client.patch(&format!("{CONFIG_MAPS}/{name}"), PatchType::Merge, &json!({"data": data})).await?;
         }
-        lock(&acknowledged).insert(name, number);
+        acknowledged.lock().insert(name, number);
     }
     Ok(())
 }
@@ -155,8 +156,4 @@ fn chance(cut: usize) -> u64 {
     static BEGAN: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
     let passed = BEGAN.get_or_init(Instant::now).elapsed().as_nanos() / 1_000;
     ((passed * 7_919 + cut as u128 * 104_729) % BETWEEN_MS) as u64
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,13 +11,13 @@ use crate::error::{Code, Refusal};
 use crate::holdings::Recent;
 use crate::route::Reference;
 use http::StatusCode;
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::fs::{self, File, OpenOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -126,7 +126,7 @@ impl Disk {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, usize> {
-        self.removals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.removals.lock()
     }
 
     /// Returns whether free space is so low that pushes are rejected.

@@ -3,8 +3,8 @@
 
 use crate::disk::{Digest, Disk};
 use crate::sweep::{digest_of, names_in, present};
+use parking_lot::MutexGuard;
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{MutexGuard, PoisonError};
 use std::{fs, io};
 
 /// The number of remembered pairs of blob and repository, at most 12 MiB. Beyond it the oldest is forgotten; if it has
@@ -71,6 +71,6 @@ impl Disk {
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 }

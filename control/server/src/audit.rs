@@ -24,11 +24,12 @@ use file::LogFile;
 use http::header::{ACCEPT_ENCODING, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use writer::{QUEUE_BYTES_MAX, Writer};
 
@@ -267,7 +268,7 @@ fn sources(headers: &HeaderMap, peer: Option<IpAddr>) -> Vec<String> {
 
 impl Record {
     fn event(&self) -> MutexGuard<'_, Tree> {
-        self.event.lock().unwrap_or_else(PoisonError::into_inner)
+        self.event.lock()
     }
 
     fn write(&self, stage: Stage) {

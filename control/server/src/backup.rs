@@ -25,10 +25,10 @@ use dhow_files::{Access, NewFile};
 use dhow_store::{Encryption, Snapshot};
 use dhow_types::Time;
 use dhow_types::clocks::SKEW_MAX_MS;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tracing::warn;
 
@@ -86,7 +86,7 @@ impl Backups {
     }
 
     fn catalog(&self) -> MutexGuard<'_, retention::Catalog> {
-        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
+        self.catalog.lock()
     }
 
     pub(crate) fn status(&self) -> BackupStatus {
@@ -98,7 +98,7 @@ impl Backups {
 
     /// The last upload, if it went to the bucket that is configured now.
     fn last_uploaded(&self) -> Tree {
-        let uploaded = self.uploaded.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let uploaded = self.uploaded.lock().clone();
         let is_here =
             self.bucket.as_ref().is_some_and(|bucket| meta::text(&uploaded, "file").starts_with(bucket.url()));
         if is_here && meta::time(&uploaded, "time").is_some_and(is_past) { uploaded } else { Tree::Null }
@@ -106,7 +106,7 @@ impl Backups {
 
     /// `{time, file, bytes}` of the youngest, or null; one that was fetched has no `file` here.
     pub(crate) fn last(&self) -> Tree {
-        let (made, fetched) = (self.last_made(), self.fetched.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        let (made, fetched) = (self.last_made(), self.fetched.lock().clone());
         let time = |backup: &Tree| meta::text(backup, "time").to_owned();
         [fetched, made, self.last_uploaded()].into_iter().max_by_key(time).unwrap_or_default()
     }
@@ -121,7 +121,7 @@ impl Backups {
     }
 
     fn note(&self, latest: &Mutex<Tree>, name: &str, backup: Tree) {
-        *latest.lock().unwrap_or_else(PoisonError::into_inner) = backup.clone();
+        *latest.lock() = backup.clone();
         let kept = std::fs::create_dir_all(&self.dir)
             .and_then(|()| dhow_files::write(&self.dir.join(name), backup.to_string().as_bytes(), Access::Private));
         if let Err(error) = kept {

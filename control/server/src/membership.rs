@@ -29,8 +29,9 @@ use dhow_api::status::ApiError;
 use dhow_store::Failure;
 use links::Links;
 use member::{Member, MemberFile};
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// This control node and its peers.
@@ -83,7 +84,7 @@ impl Membership {
     }
 
     pub(crate) fn dir(&self) -> PathBuf {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
+        self.file.lock().0.clone()
     }
 
     /// The other members, as they are known here.
@@ -111,7 +112,7 @@ impl Membership {
 
     /// Keeps the list of members for the next start.
     pub(crate) fn save_members(&self, members: Vec<Member>) -> Result<(), ServerError> {
-        let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = self.file.lock();
         file.1.members = members;
         file.1.save(&file.0)
     }

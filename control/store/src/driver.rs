@@ -24,10 +24,11 @@ use dhow_consensus::{Consensus, In, MemberChange, Members, Out, Position, Propos
 use dhow_files::Lock;
 use dhow_state::{Applied, HistoryMax, Prepared, State};
 use dhow_types::{Machine, Revision, Time};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 
@@ -108,7 +109,7 @@ pub(crate) struct AppliedState {
 
 impl Shared {
     pub(crate) fn applied_state(&self) -> MutexGuard<'_, AppliedState> {
-        self.applied_state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.applied_state.lock()
     }
 }
 
@@ -417,7 +418,7 @@ impl Driver {
     }
 
     fn status(&self) -> Status {
-        let state = self.shared.state.read().unwrap_or_else(PoisonError::into_inner);
+        let state = self.shared.state.read();
         let AppliedState { applied, members } = self.shared.applied_state().clone();
         let now = *self.role.borrow();
         Status {

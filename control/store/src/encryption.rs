@@ -9,13 +9,14 @@
 //! key with HKDF-SHA256 and counts its messages, so a nonce is never reused, however much is written.
 
 use dhow_state::Key;
+use parking_lot::{Mutex, RwLock};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::digest::{SHA256, digest};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 /// What stands before a sealed text.
 pub(crate) const HEAD_BYTES: usize = 32;
@@ -154,11 +155,11 @@ impl Encryption {
     }
 
     fn replace(&self, keys: Arc<Keys>) {
-        *self.0.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        *self.0.keys.write() = keys;
     }
 
     fn keys(&self) -> Arc<Keys> {
-        self.0.keys.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.keys.read().clone()
     }
 
     pub(crate) fn is_apart(&self) -> bool {
@@ -205,7 +206,7 @@ impl Encryption {
     }
 
     fn reader(&self, id: DataKeyId, salt: [u8; 16]) -> Result<Arc<LessSafeKey>, SealError> {
-        let mut known = self.0.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.reader.lock();
         if let Some((known_id, known_salt, key)) = &*known
             && (*known_id, *known_salt) == (id, salt)
         {

@@ -13,9 +13,10 @@ use crate::replica::panic_text;
 use crate::wal::Checkpoint;
 use dhow_state::{Change, Object};
 use dhow_types::Chain;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -193,7 +194,7 @@ fn step_back() {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 
     fn run(&self, mut objects: Option<Objects>, disk: &Disk) {
@@ -268,7 +269,7 @@ impl Shared {
     fn next(&self, every: Duration, full: bool) -> Option<Taken> {
         let mut pending = self.lock();
         while pending.target.is_none() && pending.image.is_none() && !pending.stop {
-            pending = self.changed.wait(pending).unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut pending);
         }
         let since = Instant::now();
         while !pending.stop && (full || (pending.image.is_none() && pending.bytes <= DIRTY_BYTES_MAX)) {
@@ -277,7 +278,7 @@ impl Shared {
             if left.is_zero() {
                 break;
             }
-            pending = self.changed.wait_timeout(pending, left).unwrap_or_else(PoisonError::into_inner).0;
+            self.changed.wait_for(&mut pending, left);
         }
         let stop = pending.stop;
         if let Some(image) = pending.image.take() {

@@ -13,10 +13,11 @@ use crate::replica::panic_text;
 use crate::wal::{Batch, Checkpoint, ENTRY_OVERHEAD, Wal};
 use dhow_consensus::{HardState, Persist};
 use dhow_metrics::Histogram;
+use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -137,7 +138,7 @@ impl Log {
             return Err(persist);
         }
         // The thread holds it for a moment when it looks after the spare segment.
-        let mut writer = lock(&self.writer);
+        let mut writer = self.writer.lock();
         if writer.wal.reserve(size as usize).is_err() {
             return Err(persist);
         }
@@ -183,12 +184,12 @@ impl Log {
     }
 
     pub(crate) fn report(&self) -> Report {
-        std::mem::take(&mut *lock(&self.shared.report))
+        std::mem::take(&mut *self.shared.report.lock())
     }
 
     /// Whether a failure waits to be reported.
     pub(crate) fn has_failed(&self) -> bool {
-        lock(&self.shared.report).failed.is_some()
+        self.shared.report.lock().failed.is_some()
     }
 
     /// Why this much more cannot be written, if that is known.
@@ -197,16 +198,16 @@ impl Log {
         if queued + bytes as u64 <= self.shared.room.load(Ordering::Relaxed) {
             return None;
         }
-        lock(&self.shared.full).clone()
+        self.shared.full.lock().clone()
     }
 
     /// The reason, if the log cannot get another segment.
     pub(crate) fn why_full(&self) -> Option<String> {
-        lock(&self.shared.full).clone()
+        self.shared.full.lock().clone()
     }
 
     pub(crate) fn syncs(&self) -> Histogram {
-        lock(&self.shared.syncs).clone()
+        self.shared.syncs.lock().clone()
     }
 
     /// What the log takes on the disk.
@@ -221,7 +222,7 @@ impl Log {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            lock(&self.shared.report).failed = Some("the log thread panicked".to_owned());
+            self.shared.report.lock().failed = Some("the log thread panicked".to_owned());
         }
         self.report()
     }
@@ -229,7 +230,7 @@ impl Log {
 
 impl Shared {
     fn fail(&self, why: String) {
-        lock(&self.report).failed = Some(why);
+        self.report.lock().failed = Some(why);
         self.done.notify_one();
     }
 }
@@ -249,17 +250,17 @@ enum Ended {
 fn run(writer: &Mutex<Writer>, queue: &Receiver<Job>) {
     let why = match work(writer, queue) {
         Ended::Failed(why) => Some(why),
-        Ended::Closed => lock(writer).write_note().err().map(|error| error.to_string()),
+        Ended::Closed => writer.lock().write_note().err().map(|error| error.to_string()),
     };
     if let Some(why) = why {
-        lock(writer).shared.fail(why);
+        writer.lock().shared.fail(why);
     }
 }
 
 fn work(writer: &Mutex<Writer>, queue: &Receiver<Job>) -> Ended {
-    let shared = lock(writer).shared.clone();
+    let shared = writer.lock().shared.clone();
     while let Some(job) = next(writer, queue) {
-        let mut writer = lock(writer);
+        let mut writer = writer.lock();
         let (ended, jobs) = writer.handle(queue, job);
         shared.jobs.fetch_sub(jobs, Ordering::AcqRel);
         if let Err(ended) = ended {
@@ -272,7 +273,7 @@ fn work(writer: &Mutex<Writer>, queue: &Receiver<Job>) -> Ended {
 /// Waits for a job, and looks after the spare segment meanwhile. `None`: nobody will send any more.
 fn next(writer: &Mutex<Writer>, queue: &Receiver<Job>) -> Option<Job> {
     loop {
-        let patience = lock(writer).maintain_spares();
+        let patience = writer.lock().maintain_spares();
         let received = match patience {
             Some(patience) => queue.recv_timeout(patience),
             None => queue.recv().map_err(|_| RecvTimeoutError::Disconnected),
@@ -280,7 +281,7 @@ fn next(writer: &Mutex<Writer>, queue: &Receiver<Job>) -> Option<Job> {
         match received {
             Ok(job) => return Some(job),
             Err(RecvTimeoutError::Disconnected) => return None,
-            Err(RecvTimeoutError::Timeout) => lock(writer).wal.retry_spare(),
+            Err(RecvTimeoutError::Timeout) => writer.lock().wal.retry_spare(),
         }
     }
 }
@@ -315,7 +316,7 @@ impl Writer {
     fn maintain_spares(&mut self) -> Option<Duration> {
         let tended = self.wal.maintain_spares();
         self.shared.room.store(self.wal.room(), Ordering::Relaxed);
-        let mut full = lock(&self.shared.full);
+        let mut full = self.shared.full.lock();
         match tended {
             Ok(busy) => {
                 if full.is_some() && !busy {
@@ -373,7 +374,7 @@ impl Writer {
         self.wal.write(batch).map_err(|error| Ended::Failed(error.to_string()))?;
         let took = began.elapsed();
         self.shared.is_slow.store(took > HERE_SYNC_MAX, Ordering::Relaxed);
-        lock(&self.shared.syncs).observe(took.as_secs_f64());
+        self.shared.syncs.lock().observe(took.as_secs_f64());
         self.shared.bytes.store(self.wal.bytes(), Ordering::Relaxed);
         Ok(())
     }
@@ -390,13 +391,13 @@ impl Writer {
         self.reserve(0)?;
         self.noted = None;
         self.wal.purge(checkpoint).map_err(|error| Ended::Failed(error.to_string()))?;
-        lock(&self.shared.report).purged = Some(rewrite);
+        self.shared.report.lock().purged = Some(rewrite);
         self.shared.done.notify_one();
         Ok(())
     }
 
     fn tell(&self, number: u64) {
-        lock(&self.shared.report).persisted = Some(number);
+        self.shared.report.lock().persisted = Some(number);
         self.shared.done.notify_one();
     }
 
@@ -410,10 +411,10 @@ impl Writer {
         loop {
             let Err(error) = attempt(&mut self.wal) else { return Ok(()) };
             let why = no_room(&error.to_string());
-            *lock(&self.shared.full) = Some(why.clone());
+            *self.shared.full.lock() = Some(why.clone());
             if !std::mem::replace(&mut told, true) {
                 tracing::error!(%error, "the log cannot grow");
-                lock(&self.shared.report).stalled = Some(why.clone());
+                self.shared.report.lock().stalled = Some(why.clone());
                 self.shared.done.notify_one();
             }
             if self.shared.closing.load(Ordering::Relaxed) {
@@ -438,10 +439,6 @@ fn no_room(error: &str) -> String {
 
 fn bytes(persist: &Persist) -> u64 {
     persist.entries.iter().map(|entry| (entry.data.len() + ENTRY_OVERHEAD) as u64).sum()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

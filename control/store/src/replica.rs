@@ -15,6 +15,7 @@ use dhow_consensus::{Consensus, EntryKind, LagMax, MemberChange, Members, Positi
 use dhow_metrics::Histogram;
 use dhow_state::{Applied, Compacted, HistoryMax, OBJECT_BYTES_MAX, Prepared, State, Txn};
 use dhow_types::Revision;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::any::Any;
 use std::fmt;
 use std::fs;
@@ -22,7 +23,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -323,7 +324,7 @@ impl Replica {
 
     /// The state as it is now. Hold it shortly and never across an `await`: it keeps writes from being applied.
     pub fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.shared.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.shared.state.read()
     }
 
     /// Waits until the state holds every write that was acknowledged, by any member, before this call.

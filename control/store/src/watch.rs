@@ -6,9 +6,10 @@
 
 use dhow_state::{Change, Object};
 use dhow_types::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// How many changes may wait for one watcher. A watcher that sleeps for a second in a storm of 4,000 changes a second
@@ -164,7 +165,7 @@ enum End {
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     fn ask(&self) {
@@ -251,7 +252,7 @@ impl Hub {
     }
 
     fn lock(&self) -> MutexGuard<'_, Watchers> {
-        self.watchers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watchers.lock()
     }
 
     /// Adds a watcher that has been given all changes up to `after`, `backlog` being the last of them. The caller

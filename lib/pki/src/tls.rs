@@ -1,6 +1,7 @@
 //! Builds rustls configurations from PEM.
 
 use crate::{Identity, PkiError, certificate_info};
+use parking_lot::RwLock;
 use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
@@ -12,7 +13,7 @@ use rustls::{
 };
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The certificate that a server shows, exchanged while it serves. Clones share it.
@@ -27,14 +28,14 @@ impl ServerCert {
     /// Shows `identity` to whoever connects from now on.
     pub fn replace(&self, identity: &Identity) -> Result<(), PkiError> {
         let fresh = certified(identity)?;
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = fresh;
+        *self.0.write() = fresh;
         Ok(())
     }
 }
 
 impl ResolvesServerCert for ServerCert {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.read().unwrap_or_else(PoisonError::into_inner).clone())
+        Some(self.0.read().clone())
     }
 }
 
@@ -306,7 +307,7 @@ mod tests {
         let (first, second) = (issue(), issue());
         let cert = ServerCert::new(&first).unwrap();
         assert!(api_server_config(&cert, ca.cert_pem(), &["h2"]).is_ok());
-        let shown = |cert: &ServerCert| cert.0.read().unwrap().cert[0].to_vec();
+        let shown = |cert: &ServerCert| cert.0.read().cert[0].to_vec();
         let before = shown(&cert);
         assert!(cert.replace(&Identity { key_pem: String::new(), ..first }).is_err());
         assert_eq!(shown(&cert), before);

@@ -14,8 +14,9 @@ pub use clock::now;
 pub use erased::{Blocking, BoxFuture, boxed, spawn_blocking};
 pub use shares::{Share, Shares};
 
+use parking_lot::Mutex;
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -94,7 +95,7 @@ impl Tasks {
                 tracing::error!(group, kind, "a task panicked");
             }
         });
-        let mut running = self.inner.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.inner.running.lock();
         if running.len() >= SWEEP_AT && running.len().is_power_of_two() {
             running.retain(|(_, handle)| !handle.is_finished());
         }
@@ -111,7 +112,7 @@ impl Tasks {
         self.signal();
         let end = tokio::time::Instant::now() + deadline;
         loop {
-            let next = self.inner.running.lock().unwrap_or_else(PoisonError::into_inner).pop();
+            let next = self.inner.running.lock().pop();
             let Some((kind, mut handle)) = next else { return };
             if tokio::time::timeout_at(end, &mut handle).await.is_err() {
                 tracing::warn!(group = self.inner.name, kind, "task did not stop before the deadline");

@@ -1,8 +1,9 @@
 //! A pool of places that namespaces share by the rule of [`is_within_share`].
 
 use dhow_types::is_within_share;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The pool. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -47,7 +48,7 @@ impl Shares {
     }
 
     fn lock(&self) -> MutexGuard<'_, Pool> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

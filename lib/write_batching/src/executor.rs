@@ -2,10 +2,11 @@
 
 use futures_util::stream::{FuturesUnordered, Stream};
 use futures_util::{FutureExt, TryFutureExt};
+use parking_lot::{Mutex, MutexGuard};
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -25,7 +26,7 @@ struct Waiting {
 
 impl InlineExecutor {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Runs a future and, in the same task, all that is given to the crew. Ends when all of it has ended. The future is

@@ -3,9 +3,9 @@
 #![allow(clippy::print_stdout, reason = "this program prints a report")]
 
 use dhow_sim_tests::{Bug, Report, Scenario, World};
+use parking_lot::Mutex;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 const USAGE: &str = "usage: dhow-sim-tests [--scenario store|agents|volumes] [--bug NAME] [--seeds COUNT] [--from SEED] [--replay SEED]";
 
@@ -80,7 +80,7 @@ fn soak(scenario: Scenario, from: u64, seeds: u64, bug: Bug) -> ExitCode {
                     let run = || World::try_seed(scenario, seed, bug, false);
                     let (first, second) = (run(), run());
                     if let Ok(report) = &first {
-                        sum.lock().unwrap_or_else(PoisonError::into_inner).add(report);
+                        sum.lock().add(report);
                     }
                     if let Err(violation) = &first {
                         failed.store(true, Ordering::Relaxed);
@@ -96,6 +96,6 @@ fn soak(scenario: Scenario, from: u64, seeds: u64, bug: Bug) -> ExitCode {
             });
         }
     });
-    println!("{:?}", sum.into_inner().unwrap_or_else(PoisonError::into_inner));
+    println!("{:?}", sum.into_inner());
     if failed.load(Ordering::Relaxed) { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }

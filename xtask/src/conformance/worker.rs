@@ -5,13 +5,13 @@
 //! test, and posts a report after each. Serial tests have no position, so each of them gets its own process.
 
 use anyhow::{Context as _, bail};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::catalog::{self, Catalog, ORDER};
@@ -69,7 +69,7 @@ impl<'a> Worker<'a> {
     pub(super) fn run(&mut self, name: &str) -> anyhow::Result<(Outcome, String, u64)> {
         let position = self.suite.catalog.position(name)?;
         let idle = self.idle.take().filter(|_| position.is_some());
-        let starting = idle.is_none().then(|| self.suite.starting.lock().unwrap_or_else(PoisonError::into_inner));
+        let starting = idle.is_none().then(|| self.suite.starting.lock());
         let mut process = match (position, idle) {
             (_, Some(process)) => process,
             (Some(_), None) => self.start(&["--ginkgo.parallel.process=2"])?,

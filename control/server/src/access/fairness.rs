@@ -12,7 +12,8 @@ use dhow_metrics::{Labels, Page};
 use dhow_store::{Filter, From, WatchItem};
 use dhow_types::Revision;
 use http::HeaderValue;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -91,7 +92,7 @@ impl Fairness {
 
     /// Adds the metrics of the limited priority levels to a page.
     pub(crate) fn add_to(&self, page: &mut Page) {
-        let now = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let now = self.0.read().clone();
         let seats = lock(&now.seats);
         let series = |value: &dyn Fn(usize) -> f64| -> Vec<(Labels, f64)> {
             let limited = now.flows.levels().iter().enumerate().filter(|(_, level)| level.settings.is_some());
@@ -107,7 +108,7 @@ impl Fairness {
 
     /// Waits until the request can be served. It is served until the seat is dropped: for a watch, until it has begun.
     pub(crate) async fn enter(&self, user: &User, info: &RequestInfo) -> Result<Seat, ApiError> {
-        let now = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let now = self.0.read().clone();
         let free = Seat { _taken: None, names: None };
         // Whoever has a shell in a pod, or follows a log, would keep a seat for hours.
         let is_stream = is_long(info) && info.verb != Verb::Watch;
@@ -145,7 +146,7 @@ fn too_many() -> ApiError {
 }
 
 fn lock(seats: &Tickets) -> MutexGuard<'_, Seats<oneshot::Sender<Taken>>> {
-    seats.lock().unwrap_or_else(PoisonError::into_inner)
+    seats.lock()
 }
 
 impl Seat {
@@ -167,7 +168,7 @@ pub(crate) async fn follow(access: Arc<Access>) {
             let [schemas, levels] =
                 FLOW_RESOURCES.map(|resource| access.store.replica.watch(Filter::new(resource, None), From::Now));
             let read = Generation::read(&access.store.view());
-            *access.fairness.0.write().unwrap_or_else(PoisonError::into_inner) = read;
+            *access.fairness.0.write() = read;
             if let (Ok(mut schemas), Ok(mut levels)) = (schemas, levels) {
                 let mut item = Some(WatchItem::Progress(Revision(0)));
                 while let Some(WatchItem::Progress(_)) = item {

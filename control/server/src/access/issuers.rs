@@ -17,10 +17,11 @@ use dhow_types::Chain;
 use http::Request;
 use http::header::ACCEPT;
 use http_body_util::Empty;
+use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
@@ -139,7 +140,7 @@ impl Issuers {
 
 impl KnownIssuer {
     fn keys(&self) -> Arc<KeySet> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.keys.read().clone()
     }
 
     async fn fetch(&self) {
@@ -151,7 +152,7 @@ impl KnownIssuer {
         match tokio::time::timeout(FETCH_MAX, fetch_keys(issuer)).await {
             Ok(Ok(keys)) => {
                 info!(issuer = issuer.url, "fetched the signing keys of a token issuer");
-                *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
+                *self.keys.write() = Arc::new(keys);
             }
             Ok(Err(why)) => warn!(issuer = issuer.url, why, "fetching the signing keys of a token issuer failed"),
             Err(_) => warn!(issuer = issuer.url, "fetching the signing keys of a token issuer timed out"),

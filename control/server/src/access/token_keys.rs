@@ -12,8 +12,9 @@ use dhow_api::{Tree, meta};
 use dhow_pki::{Ca, PkiError, TokenKey};
 use dhow_state::{Expect, Key, Object, Op, Txn};
 use dhow_types::{Chain, Revision};
+use parking_lot::Mutex;
 use serde_json::json;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tracing::{info, warn};
 
 /// The purpose for which keys are sealed.
@@ -68,7 +69,7 @@ async fn write(access: &Access, spec: Tree, expect: Expect) -> Result<(), ApiErr
 /// The cluster's keys. A member that has just joined may not have them yet.
 pub(crate) fn current(access: &Access) -> Result<Arc<TokenKeys>, ApiError> {
     let record = stored(access)?;
-    let mut known = access.token_keys.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = access.token_keys.0.lock();
     if let Some((revision, keys)) = &*known
         && *revision == record.revision
     {

@@ -9,8 +9,9 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use http_body_util::Full;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use parking_lot::Mutex;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio_rustls::rustls::ClientConfig;
 
@@ -31,7 +32,7 @@ impl Http {
     }
 
     pub(super) fn not_before(&self) -> Option<Time> {
-        *self.not_before.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.not_before.lock()
     }
 }
 
@@ -57,7 +58,7 @@ impl HttpClient for Http {
             };
             let (status, headers) = (answer.status(), answer.headers());
             if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
-                *http.not_before.lock().unwrap_or_else(PoisonError::into_inner) = retry_after(headers, now());
+                *http.not_before.lock() = retry_after(headers, now());
             }
             // What stands before an authority may answer in its place.
             let is_json =

@@ -11,8 +11,9 @@ use http::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
@@ -122,7 +123,7 @@ impl Clients {
     }
 
     fn take_idle(&self, client: &ClientConfig) -> Option<Sender> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         let waiting = idle.get_mut(client)?;
         waiting.retain(|(since, sender)| !sender.is_closed() && since.elapsed() < IDLE_TIMEOUT);
         let at = waiting.iter().rposition(|(_, sender)| sender.is_ready())?;
@@ -131,7 +132,7 @@ impl Clients {
 
     /// Keeps a connection, and closes those of all webhooks that have waited for too long.
     fn keep(&self, client: &ClientConfig, sender: Sender) {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         idle.retain(|_, waiting| {
             waiting.retain(|(since, sender)| !sender.is_closed() && since.elapsed() < IDLE_TIMEOUT);
             !waiting.is_empty()

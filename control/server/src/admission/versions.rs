@@ -15,8 +15,9 @@ use dhow_gate::options::{ListOptions, Selection};
 use dhow_gate::watch::{self, EventType, Shown};
 use dhow_state::{Change, Key, Object, Op, Txn};
 use dhow_types::Revision;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Asks a definition's webhook for objects in another version. The answer has as many, in the same order.
 async fn convert(
@@ -167,7 +168,7 @@ impl ConvertedObjects {
         if let Some(known) = self.known.get(&(object.key.clone(), object.revision)) {
             return known.clone();
         }
-        self.missing.lock().unwrap_or_else(PoisonError::into_inner).push(object.clone());
+        self.missing.lock().push(object.clone());
         object
     }
 
@@ -178,7 +179,7 @@ impl ConvertedObjects {
 
     /// Converts what a plan has missed; `false` if that was nothing.
     pub(crate) async fn catch_up(&mut self, admission: &Admission) -> Result<bool, ApiError> {
-        let missing = std::mem::take(self.missing.get_mut().unwrap_or_else(PoisonError::into_inner));
+        let missing = std::mem::take(self.missing.get_mut());
         if missing.is_empty() {
             return Ok(false);
         }

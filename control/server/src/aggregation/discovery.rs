@@ -9,10 +9,11 @@ use dhow_gate::aggregation::{Remote, RemoteDiscovery, aggregated_resources, user
 use http::header::ACCEPT;
 use http::{Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Empty, Limited};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a server may take to answer: upstream's figure.
@@ -43,7 +44,7 @@ struct Document {
 
 impl Documents {
     fn lock(&self) -> MutexGuard<'_, Fetched> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn resources(&self) -> RemoteDiscovery {

@@ -11,8 +11,9 @@ use dhow_api::{Tree, meta};
 use dhow_pki::{Ca, Identity, PkiError, Subject, Usage, certificate_info_pem};
 use dhow_state::{Expect, Key, Object, Op, Txn};
 use dhow_types::Chain;
+use parking_lot::Mutex;
 use serde_json::json;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The name in the certificate, which those servers ask for.
 pub(crate) const CLIENT: &str = "front-proxy-client";
@@ -64,7 +65,7 @@ pub(crate) fn front_proxy_ca(aggregation: &Aggregation) -> Option<String> {
 
 /// The certificate of this member, made when it is first needed.
 pub(super) fn of(aggregation: &Aggregation) -> Result<Arc<Identity>, ApiError> {
-    let mut known = aggregation.identity.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = aggregation.identity.0.lock();
     let is_fresh =
         |identity: &Identity| certificate_info_pem(&identity.cert_pem).is_ok_and(|facts| now() < facts.renew_after());
     if let Some(identity) = known.as_ref().filter(|identity| is_fresh(identity)) {

@@ -14,8 +14,9 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -37,7 +38,7 @@ pub(super) struct Links(Mutex<BTreeMap<String, (Remote, http2::SendRequest<Body>
 
 impl Links {
     fn find(&self, remote: &Remote) -> Option<http2::SendRequest<Body>> {
-        let links = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.0.lock();
         let (made_for, sender) = links.get(&remote.name)?;
         (made_for.is_same_server(remote) && !sender.is_closed()).then(|| sender.clone())
     }
@@ -69,7 +70,7 @@ pub(super) async fn send(
             }
         });
         let kept = (remote.clone(), sender.clone());
-        aggregation.links.0.lock().unwrap_or_else(PoisonError::into_inner).insert(remote.name.clone(), kept);
+        aggregation.links.0.lock().insert(remote.name.clone(), kept);
         *request.version_mut() = Version::HTTP_2;
         return sender.send_request(request).await.map_err(|error| chain(&error));
     }

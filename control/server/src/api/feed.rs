@@ -16,7 +16,7 @@ use dhow_store::{AllWatch, WatchItem};
 use dhow_types::Revision;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, Semaphore, watch};
 
@@ -43,14 +43,14 @@ pub(crate) struct Feeds {
 
 /// The nodes whose request for a feed is being served. A node has one at a time, so it delays the others by one turn.
 #[derive(Default)]
-struct Opening(std::sync::Mutex<BTreeSet<Arc<str>>>);
+struct Opening(parking_lot::Mutex<BTreeSet<Arc<str>>>);
 
 /// A node's entry in [`Opening`], until it is dropped.
 struct Turn<'a>(&'a Opening, Arc<str>);
 
 impl Opening {
     fn enter(&self, node: &Arc<str>) -> Result<Turn<'_>, ApiError> {
-        if !self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node.clone()) {
+        if !self.0.lock().insert(node.clone()) {
             return Err(ApiError::new(
                 429,
                 Reason::TooManyRequests,
@@ -63,7 +63,7 @@ impl Opening {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+        self.0.0.lock().remove(&self.1);
     }
 }
 

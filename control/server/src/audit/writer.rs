@@ -1,8 +1,9 @@
 //! Writes audit events on a dedicated thread, so that a slow disk does not stall requests.
 
+use parking_lot::Mutex;
 use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::error;
@@ -70,7 +71,7 @@ impl Writer {
             }
             return;
         }
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
         if open.as_ref().is_none_or(|open| open.lines.send(line).is_err()) {
             self.counts.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             error!("the audit log is closed; the event is lost");
@@ -79,7 +80,7 @@ impl Writer {
 
     /// Waits up to `timeout` until all queued events are written. Later events are reported as lost.
     pub(super) async fn close(&self, timeout: Duration) {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let open = self.open.lock().take();
         let Some(Open { lines, finished }) = open else { return };
         drop(lines);
         if !matches!(tokio::time::timeout(timeout, finished).await, Ok(Ok(()))) {

@@ -6,8 +6,8 @@
 use super::now;
 use dhow_types::Time;
 use dhow_types::clocks::{self, EARLIEST, Steps, Verdict};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// An older reading of a member's clock does not count: that clock may have been set since.
@@ -41,7 +41,7 @@ impl ClockMonitor {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Records the time of a member of a cluster of `members`.

@@ -22,10 +22,11 @@ use dhow_quic::{BiStream, Connection, Endpoint, Opened, QuicError, StreamHeader}
 use dhow_store::{Peers, Replica, Snapshot, ThreadHandle};
 use dhow_tasks::{Stop, Tasks, boxed};
 use dhow_types::Backoff;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
@@ -96,7 +97,7 @@ impl Peer {
     /// Whether the other end of a connection is this member. A cluster that was restored from a backup has the same CA
     /// and gives out IDs again, so the ID alone does not tell.
     fn is_at(&self, connection: &Connection) -> bool {
-        member_of(connection) == Some(self.id) && lock(&self.key).as_ref().is_none_or(|key| key == connection.key())
+        member_of(connection) == Some(self.id) && self.key.lock().as_ref().is_none_or(|key| key == connection.key())
     }
 }
 
@@ -117,7 +118,7 @@ struct Waiting {
 
 impl Queue {
     fn push(&self, message: Bytes) {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         if waiting.messages.len() >= QUEUE_MESSAGES_MAX || waiting.bytes + message.len() > QUEUE_BYTES_MAX {
             waiting.dropped = true;
         } else {
@@ -130,20 +131,16 @@ impl Queue {
 
     /// Waits until there is something to send.
     async fn ready(&self) {
-        while lock(&self.waiting).messages.is_empty() {
+        while self.waiting.lock().messages.is_empty() {
             self.wake.notified().await;
         }
     }
 
     /// All that waits, and whether something was dropped before.
     fn take(&self) -> (VecDeque<Bytes>, bool) {
-        let waiting = std::mem::take(&mut *lock(&self.waiting));
+        let waiting = std::mem::take(&mut *self.waiting.lock());
         (waiting.messages, waiting.dropped)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Peers for Links {
@@ -209,42 +206,42 @@ impl Links {
     pub(crate) fn set_members(&self, members: &[Member]) {
         for member in members.iter().filter(|member| member.id != self.0.me) {
             let peer = self.peer(member.id);
-            *lock(&peer.address) = Some(member.address);
-            lock(&peer.key).clone_from(&member.key_id);
+            *peer.address.lock() = Some(member.address);
+            peer.key.lock().clone_from(&member.key_id);
         }
-        for peer in lock(&self.0.peers).values() {
+        for peer in self.0.peers.lock().values() {
             if !members.iter().any(|member| member.id == peer.id) {
-                *lock(&peer.address) = None;
+                *peer.address.lock() = None;
             }
         }
     }
 
     /// Sets the addresses at which a member is dialed besides its recorded one.
     pub(crate) fn set_candidates(&self, id: u64, candidates: Vec<SocketAddr>) {
-        *lock(&self.peer(id).candidates) = candidates;
+        *self.peer(id).candidates.lock() = candidates;
     }
 
     /// The members with a live connection, and their addresses.
     pub(crate) fn linked(&self) -> Vec<(u64, SocketAddr)> {
         let live = |peer: &Arc<Peer>| {
-            let connection = lock(&peer.connection).clone().filter(|kept| !kept.is_closed())?;
+            let connection = peer.connection.lock().clone().filter(|kept| !kept.is_closed())?;
             Some((peer.id, connection.remote_addr()))
         };
-        lock(&self.0.peers).values().filter_map(live).collect()
+        self.0.peers.lock().values().filter_map(live).collect()
     }
 
     /// Stops hearing these members, for good.
     pub(crate) fn add_removed(&self, ids: Vec<u64>) {
-        lock(&self.0.removed).extend(ids);
+        self.0.removed.lock().extend(ids);
     }
 
     /// The members that are known to be removed.
     pub(crate) fn removed(&self) -> BTreeSet<u64> {
-        lock(&self.0.removed).clone()
+        self.0.removed.lock().clone()
     }
 
     pub(crate) fn is_removed(&self, id: u64) -> bool {
-        lock(&self.0.removed).contains(&id)
+        self.0.removed.lock().contains(&id)
     }
 
     /// The thread of the store and of the links to the others.
@@ -259,20 +256,20 @@ impl Links {
         move |from| {
             let links = links.upgrade();
             let is_member =
-                |links: &Arc<Inner>| lock(&links.peers).values().any(|peer| *lock(&peer.address) == Some(from));
+                |links: &Arc<Inner>| links.peers.lock().values().any(|peer| *peer.address.lock() == Some(from));
             links.filter(is_member).map_or_else(|| usual.clone(), |links| Handle::clone(&links.thread))
         }
     }
 
     /// Whether there is a live connection to a member now.
     pub(crate) fn is_linked(&self, id: u64) -> bool {
-        let peer = lock(&self.0.peers).get(&id).cloned();
-        peer.is_some_and(|peer| lock(&peer.connection).as_ref().is_some_and(|kept| !kept.is_closed()))
+        let peer = self.0.peers.lock().get(&id).cloned();
+        peer.is_some_and(|peer| peer.connection.lock().as_ref().is_some_and(|kept| !kept.is_closed()))
     }
 
     /// The peer of this number, known from now on.
     fn peer(&self, id: u64) -> Arc<Peer> {
-        let mut peers = lock(&self.0.peers);
+        let mut peers = self.0.peers.lock();
         if let Some(peer) = peers.get(&id) {
             return peer.clone();
         }
@@ -305,7 +302,7 @@ impl Links {
 
     /// Makes a connection the one to a peer, and serves what comes over it.
     fn keep(&self, peer: &Arc<Peer>, connection: Connection) {
-        *lock(&peer.connection) = Some(connection.clone());
+        *peer.connection.lock() = Some(connection.clone());
         let (links, id) = (self.clone(), peer.id);
         let _entered = self.0.thread.enter();
         self.0.tasks.spawn("link to a control node", async move {
@@ -379,7 +376,7 @@ impl Links {
 
     /// A new stream to a peer, over the kept connection or one that is dialled now.
     async fn open(&self, peer: &Arc<Peer>, header: StreamHeader) -> Result<(Connection, BiStream), QuicError> {
-        let kept = lock(&peer.connection).clone().filter(|kept| !kept.is_closed());
+        let kept = peer.connection.lock().clone().filter(|kept| !kept.is_closed());
         let connection = match kept {
             Some(connection) => connection,
             None => {
@@ -400,8 +397,8 @@ impl Links {
 
     async fn dial(&self, peer: &Peer) -> Result<Connection, QuicError> {
         let nowhere = || QuicError::Lost(format!("the address of member {} is unknown", peer.id));
-        let recorded = (*lock(&peer.address)).ok_or_else(nowhere)?;
-        let mut addresses: BTreeSet<SocketAddr> = lock(&peer.candidates).iter().copied().chain([recorded]).collect();
+        let recorded = (*peer.address.lock()).ok_or_else(nowhere)?;
+        let mut addresses: BTreeSet<SocketAddr> = peer.candidates.lock().iter().copied().chain([recorded]).collect();
         // The member that has such an address now would take the call for a new link, and lose its working one.
         let taken = self.linked();
         addresses.retain(|address| taken.iter().all(|(_, linked)| linked != address));
@@ -571,7 +568,7 @@ mod tests {
         for _ in 0..QUEUE_MESSAGES_MAX {
             queue.push(Bytes::from_static(b"m"));
         }
-        assert!(!lock(&queue.waiting).dropped);
+        assert!(!queue.waiting.lock().dropped);
         queue.push(Bytes::from_static(b"m"));
         let (messages, dropped) = queue.take();
         assert_eq!((messages.len(), dropped), (QUEUE_MESSAGES_MAX, true));

@@ -14,7 +14,7 @@ use dhow_state::{Expect, Txn};
 use dhow_store::{Filter, From, WatchItem};
 use dhow_types::{Chain, Time};
 use futures_util::future::join_all;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
 
@@ -23,7 +23,7 @@ const RETRY: Duration = Duration::from_secs(10);
 
 /// Puts a record into use on this control node, if it is newer than the one in use.
 pub(crate) fn adopt(membership: &Membership, record: CaRecord) -> Result<(), ServerError> {
-    let (dir, file) = &mut *membership.file.lock().unwrap_or_else(PoisonError::into_inner);
+    let (dir, file) = &mut *membership.file.lock();
     if record.is_rotated() || membership.certs.ca().record.is_rotated() {
         file.mark_rotated(dir)?;
     }

@@ -16,7 +16,6 @@ use dhow_gate::authorize::RENEW_PATH;
 use dhow_pki::{Identity, certificate_info_pem};
 use dhow_types::Chain;
 use serde_json::json;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 /// How long another control node may take to answer before the next one is asked.
@@ -49,7 +48,7 @@ pub(crate) fn has_outdated_admin(membership: &Membership) -> bool {
     if !membership.member.witness || ca.record.overlapping().is_none() {
         return false;
     }
-    let dir = membership.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
+    let dir = membership.file.lock().0.clone();
     let admin = pki::load(&dir, true).ok().flatten().and_then(|kept| kept.given?.admin);
     // An expired one cannot be renewed.
     let is_valid = |admin: &Identity| certificate_info_pem(&admin.cert_pem).is_ok_and(|info| !info.is_expired(now()));
@@ -58,7 +57,7 @@ pub(crate) fn has_outdated_admin(membership: &Membership) -> bool {
 
 fn keep(membership: &Membership, change: impl FnOnce(&mut IssuedCertificates)) -> Result<(), ServerError> {
     // Both certificates are written back, so the lock is held throughout: the other one may be renewed at the same time.
-    let (dir, _) = &*membership.file.lock().unwrap_or_else(PoisonError::into_inner);
+    let (dir, _) = &*membership.file.lock();
     let Some(mut given) = pki::load(dir, true)?.and_then(|kept| kept.given) else { return Ok(()) };
     change(&mut given);
     pki::save_issued(dir, &given)

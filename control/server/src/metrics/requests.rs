@@ -2,8 +2,8 @@
 
 use dhow_gate::{RequestInfo, Target, Verb};
 use dhow_metrics::{Histogram, Labels, Page};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// In seconds. The objectives of kube-prometheus use the bounds 1, 5 and 30.
@@ -83,7 +83,7 @@ impl Default for Requests {
 
 impl Requests {
     fn lock(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Counts a response. Only a resource that is served becomes a label, so that no caller can invent series.

@@ -23,9 +23,10 @@ use futures_util::{StreamExt, stream};
 use http::HeaderMap;
 use http::header::ACCEPT;
 use http_body_util::{BodyExt, Limited};
+use parking_lot::Mutex;
 use serde_json::{Map, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -55,11 +56,11 @@ type Slot = Arc<tokio::sync::Mutex<Option<(Instant, Arc<Summary>)>>>;
 impl NodeSummaries {
     /// Forgets nodes that are not there any more.
     fn keep(&self, names: &BTreeSet<&str>) {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| names.contains(name.as_str()));
+        self.slots.lock().retain(|name, _| names.contains(name.as_str()));
     }
 
     fn slot(&self, node: &str) -> Slot {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         slots.entry(node.to_owned()).or_default().clone()
     }
 

@@ -69,7 +69,7 @@ pub(crate) struct Certs {
     shown: ServerCert,
     endpoint: Endpoint,
     /// The one that is shown now, and the names in it.
-    current: std::sync::RwLock<(Identity, Vec<San>)>,
+    current: parking_lot::RwLock<(Identity, Vec<San>)>,
 }
 
 /// What a member's own certificate is made of.
@@ -99,7 +99,7 @@ impl Certs {
     ) -> Result<Certs, PkiError> {
         let shown = ServerCert::new(&identity)?;
         let CertificateRequest { key_pem, subject, names, valid_ms } = own;
-        let current = std::sync::RwLock::new((identity, names.now()));
+        let current = parking_lot::RwLock::new((identity, names.now()));
         let active = watch::Sender::new(ActiveCa::new(record, &founding_ca, &shown)?);
         Ok(Certs { founding_ca, active, key_pem, subject, names, valid_ms, shown, endpoint, current })
     }
@@ -125,7 +125,7 @@ impl Certs {
         save: impl FnOnce(&CaRecord) -> Result<(), ServerError>,
     ) -> Result<(), ServerError> {
         // The lock orders this with other calls and with `install`.
-        let current = self.current.write().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let current = self.current.write();
         if record.generation <= self.ca().record.generation {
             return Ok(());
         }
@@ -143,13 +143,13 @@ impl Certs {
 
     /// What this member shows, for its own calls to others.
     pub(crate) fn identity(&self) -> Identity {
-        self.current.read().unwrap_or_else(std::sync::PoisonError::into_inner).0.clone()
+        self.current.read().0.clone()
     }
 
     /// Whether the machine has an address by now that the certificate does not name. One that has gone does no harm. A
     /// witness cannot say what stands in its certificate.
     pub(crate) fn lacks_names(&self) -> bool {
-        let current = self.current.read().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let current = self.current.read();
         self.founding_ca.key_pem().is_some() && self.names.now().iter().any(|name| !current.1.contains(name))
     }
 
@@ -186,7 +186,7 @@ impl Certs {
 
     /// Shows a certificate of this member from now on.
     pub(crate) fn install(&self, identity: Identity, names: Vec<San>) -> Result<(), ServerError> {
-        let mut current = self.current.write().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut current = self.current.write();
         self.shown.replace(&identity)?;
         self.renew_endpoint(&self.ca().record, &identity)?;
         *current = (identity, names);

@@ -7,8 +7,9 @@ use dhow_gate::keys::{self, Credential, Holder, KeyStatus};
 use dhow_pki::{KeyId, PkiError};
 use dhow_state::Txn;
 use dhow_store::{Filter, From, WatchItem};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Maximum attempts to record a key. One that loses finds the winner's record at the next attempt.
 const ATTEMPTS_MAX: usize = 3;
@@ -93,7 +94,7 @@ impl Holders {
     }
 
     fn local(&self) -> MutexGuard<'_, BTreeMap<String, LocalKey>> {
-        self.local.lock().unwrap_or_else(PoisonError::into_inner)
+        self.local.lock()
     }
 
     /// Completes when a change made after this call leaves the credential revoked. Call it before [`Holders::check`], so

@@ -13,9 +13,10 @@ use dhow_gate::media;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -77,7 +78,7 @@ impl RequestBody {
 impl Drop for RequestBody {
     fn drop(&mut self) {
         let unread = self.body.take().filter(|body| !body.is_end_stream());
-        *self.left.lock().unwrap_or_else(PoisonError::into_inner) = unread;
+        *self.left.lock() = unread;
     }
 }
 
@@ -108,7 +109,7 @@ impl Body for RequestBody {
 impl UnreadBody {
     /// The same answer, once the rest of the request has come.
     pub(crate) async fn drain_before(self, answer: ApiResponse) -> ApiResponse {
-        let unread = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let unread = self.0.lock().take();
         let Some(body) = unread else { return answer };
         let mut unread = Unread { body, bytes: 0, end: Box::pin(tokio::time::sleep(UNREAD_TIMEOUT)) };
         poll_fn(|cx| unread.poll(cx)).await;
@@ -201,11 +202,11 @@ pub(crate) struct BodyCopy(Arc<Mutex<Option<Vec<u8>>>>);
 
 impl BodyCopy {
     pub(crate) fn begin(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Vec::new());
+        *self.0.lock() = Some(Vec::new());
     }
 
     pub(crate) fn add(&self, piece: &[u8]) {
-        let mut copy = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut copy = self.0.lock();
         match &mut *copy {
             Some(bytes) if bytes.len() + piece.len() <= COPY_BYTES_MAX => bytes.extend_from_slice(piece),
             _ => *copy = None,
@@ -213,6 +214,6 @@ impl BodyCopy {
     }
 
     pub(crate) fn take(&self) -> Option<Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take().filter(|bytes| !bytes.is_empty())
+        self.0.lock().take().filter(|bytes| !bytes.is_empty())
     }
 }

@@ -1,7 +1,8 @@
 //! Records this control node's problems, for its handlers and its status.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 #[derive(Default)]
@@ -19,7 +20,7 @@ pub(crate) struct Health {
 impl Health {
     /// Records how the latest attempt of a task ended.
     pub(crate) fn report(&self, task: &'static str, failure: Option<String>) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         match failure {
             Some(why) => failures.insert(task, why),
             None => failures.remove(task),
@@ -27,7 +28,7 @@ impl Health {
     }
 
     pub(crate) fn failures(&self) -> BTreeMap<&'static str, String> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.failures.lock().clone()
     }
 
     /// Counts a watch until the result is dropped.

@@ -5,9 +5,10 @@
 //! The queues order writers; they guarantee nothing, which is the job of compare-and-set.
 
 use dhow_state::{Key, Txn};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
@@ -48,7 +49,7 @@ impl Turns {
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<Key, Queue>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,8 +6,9 @@ use dhow_gate::write::View;
 use dhow_state::{Key, Object};
 use dhow_store::Replica;
 use dhow_types::Revision;
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// What roles allow, and the revision up to which nothing has changed that.
 #[derive(Default)]
@@ -44,7 +45,7 @@ impl View for ReplicaView<'_> {
     }
 
     fn policy(&self) -> Arc<Policy> {
-        let mut known = self.policy.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.policy.0.lock();
         let (revision, changed) = {
             let state = self.replica.state();
             let revision = state.revision();
@@ -74,11 +75,11 @@ impl View for ReplicaView<'_> {
     }
 
     fn pod_hint(&self, question: u64) -> Option<Key> {
-        self.hints.0.lock().unwrap_or_else(PoisonError::into_inner).get(&question).cloned()
+        self.hints.0.lock().get(&question).cloned()
     }
 
     fn set_pod_hint(&self, question: u64, pod: &Key) {
-        let mut hints = self.hints.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hints = self.hints.0.lock();
         if hints.len() >= HINTS_MAX {
             hints.clear();
         }

@@ -19,9 +19,10 @@ use dhow_tasks::boxed;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt, Limited};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -170,14 +171,12 @@ fn holding(shares: impl Send + 'static, body: Body) -> Body {
     tokio::spawn(boxed(async move {
         sleep(SEND_MAX).await;
         if let Some(unsent) = expiring.upgrade() {
-            *unsent.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *unsent.lock() = None;
         }
     }));
-    response::streamed(stream::poll_fn(move |context| {
-        match unsent.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
-            Some(pieces) => pieces.poll_next_unpin(context),
-            None => Poll::Ready(Some(Err("the client did not read the response in time".into()))),
-        }
+    response::streamed(stream::poll_fn(move |context| match unsent.lock().as_mut() {
+        Some(pieces) => pieces.poll_next_unpin(context),
+        None => Poll::Ready(Some(Err("the client did not read the response in time".into()))),
     }))
 }
 

@@ -12,8 +12,9 @@ use dhow_gate::user::{CONTROL_USER_PREFIX, NODE_USER_PREFIX, NODES};
 use dhow_quic::{BiStream, Connection, Endpoint, Relay, RelayFigures, StreamHeader};
 use dhow_tasks::{Stop, Tasks};
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, info};
 
@@ -134,8 +135,8 @@ impl Nodes {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Latest<Connection>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Latest<Connection>> {
+        self.connections.lock()
     }
 
     /// Asks every node that sends no heartbeats for a sign of life, and gives those that there were until now.

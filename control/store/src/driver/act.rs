@@ -11,7 +11,7 @@ use dhow_consensus::{Committed, In, Install, Members, Out, Persist, Position, Pr
 use dhow_state::{Applied, Change, DecodeError, Prepared, Rejected, State, Txn};
 use dhow_types::{Machine, Revision};
 use std::mem;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -101,7 +101,7 @@ impl Driver {
             }
             Out::Commit(entries) => return self.apply(entries).map(In::Applied),
             Out::ReadReady(id) => {
-                let revision = self.shared.state.read().unwrap_or_else(PoisonError::into_inner).revision();
+                let revision = self.shared.state.read().revision();
                 self.answer_read(id, &Ok(revision));
             }
             Out::Lost { proposals, reads } => {
@@ -117,7 +117,7 @@ impl Driver {
                     // Who has not spoken yet might be one. It is asked for again once it has.
                     return Some(In::SnapshotSent { to, ok: false });
                 };
-                let state = self.shared.state.read().unwrap_or_else(PoisonError::into_inner);
+                let state = self.shared.state.read();
                 let AppliedState { applied, members } = self.shared.applied_state().clone();
                 let make = if is_witness { Snapshot::bare } else { Snapshot::new };
                 let snapshot = make(&state, applied, members).with_message(message);
@@ -179,7 +179,7 @@ impl Driver {
         let mut answers = Answers::default();
         let (mut carried, mut unreadable) = (false, None);
         let shared = self.shared.clone();
-        let mut state = shared.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = shared.state.write();
         let mut applied_state = shared.applied_state().clone();
         for Ready { position, members, what } in ready {
             if let What::Unreadable(error) = what {
@@ -281,7 +281,7 @@ impl Driver {
         let Some(rewriting) = self.work.rewriting.as_mut().filter(|rewriting| rewriting.number.is_none()) else {
             return;
         };
-        let state = self.shared.state.read().unwrap_or_else(PoisonError::into_inner);
+        let state = self.shared.state.read();
         let AppliedState { applied, members } = self.shared.applied_state().clone();
         if applied.index < rewriting.last || self.work.installing.is_some() {
             return;
@@ -300,7 +300,7 @@ impl Driver {
     /// Everything is durable: what is in memory follows.
     fn end_install(&mut self, Installing { install, state: image }: Installing) {
         let revision = image.revision();
-        let mut state = self.shared.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.shared.state.write();
         let former = mem::replace(&mut *state, image);
         *self.shared.applied_state() = AppliedState { applied: install.position, members: install.members };
         drop(state);
