@@ -5,9 +5,14 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use dhow_types::Time;
 use dhow_types::clocks::Steps;
 
-/// The wall-clock time. A clock that stands before 1970 counts as 1970.
+/// Returns the wall-clock time.
 pub(crate) fn now() -> Time {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    time_of(SystemTime::now())
+}
+
+/// Converts a system time. A time before 1970 counts as 1970.
+pub(crate) fn time_of(at: SystemTime) -> Time {
+    let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
     Time::from_ms(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 

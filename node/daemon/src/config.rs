@@ -1,92 +1,84 @@
 //! Configuration of a node agent.
 
+mod features;
+pub(crate) mod options;
+
 use std::collections::BTreeMap;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 
 use dhow_agent::eviction::Thresholds;
 use dhow_api::validate;
 use dhow_engine::{Code, Compiler, HostInterface};
-use dhow_files::Access;
 use dhow_image::Registries;
 use dhow_pki::Identity;
 use dhow_spans::Tracer;
-use dhow_types::{ColdSort, IpPair, NodeName};
+use dhow_types::NodeName;
 
-use crate::node::address::next_address;
-use crate::{JoinError, JoinedIdentity, join};
+use crate::address::{address_of_node, authority};
+use crate::cluster::join::{JoinError, JoinedIdentity, join};
 
-/// How long the start waits for the address of an API server that has a name.
-const LOOKUP_MAX: Duration = Duration::from_secs(2);
-/// The pause before the next look for a route to it.
-const ROUTE_RETRY: Duration = Duration::from_secs(1);
-/// How long a node waits for a route if it had an address before.
-const ROUTE_MAX: Duration = Duration::from_secs(10);
-/// The file in the data directory that holds this address.
-const ADDRESS_FILE: &str = "address";
-/// An address of IPv6 that belongs to no machine: the system says by which way it would go there.
-const WORLD: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
-
-/// Everything that a node agent needs; parsed and defaulted by the binary.
+/// The settings of a node. Create them with [`Config::join`] or [`Config::new`], and then change the fields.
 #[derive(Clone)]
 pub struct Config {
-    /// The name of this node's object.
+    /// The name of the Node object.
     pub name: NodeName,
-    /// How to reach the API server with this node's identity.
+    /// The API server's address, and the node's credentials for it.
     pub client: dhow_client::Config,
     /// This node's key and certificate, for QUIC.
     pub identity: Identity,
     /// The cluster's CA, in PEM.
     pub ca_pem: String,
-    /// `host:port` at which the control node listens for agents by QUIC.
+    /// The `host:port` on which the control node accepts QUIC connections from agents.
     pub control_quic: String,
-    /// Where this node keeps images, compiled code, volumes and logs.
+    /// The directory for images, compiled code, volumes and logs. Only one node can use it at a time.
     pub data_dir: PathBuf,
-    /// Whether `file://` images may be run.
+    /// Allows Pods to run `file://` images. Off by default.
     pub allow_file_images: bool,
     /// If not empty, `file://` images are allowed below these directories and nowhere else.
     pub file_image_dirs: Vec<PathBuf>,
-    /// Directories of the host below which pods may mount what they name.
+    /// The directories below which Pods may mount `hostPath` volumes. Empty by default.
     pub allow_host_paths: Vec<PathBuf>,
-    /// The address under which other nodes reach this one.
+    /// The address at which other nodes reach this one. An unspecified address selects that of the default route.
     pub node_ip: IpAddr,
-    /// The address on which NodePorts are opened; `None` opens none (a further agent of the same process).
+    /// The address on which node ports and Ingress ports listen. The default, `None`, opens none.
     pub node_port_ip: Option<IpAddr>,
-    /// The ports that stand for 80 and 443, if they are not to be these or 8080 and 8443; 0 is any that is free. They open on
-    /// the same address, when an Ingress needs them.
+    /// Maps the Ingress ports 80 and 443 to ports of the host; 0 picks a free one. By default the node uses 80 and 443,
+    /// and falls back to 8080 and 8443. They open on `node_port_ip` when an Ingress needs them.
     pub ingress_ports: BTreeMap<u16, u16>,
     /// Trusted load balancers, HSTS and the access log of Ingresses and Gateways.
     pub ingress: dhow_ingress::Settings,
-    /// The address on which pods get the ports of the host that they ask for (`hostPort`); `None`: they get none.
+    /// The address on which the `hostPort`s of Pods listen. The default, `None`, opens none.
     pub host_port_ip: Option<IpAddr>,
-    /// Where anybody may read the node's metrics by plain HTTP; `None`: nowhere, but through the API server.
+    /// Serves the node's metrics on this address, over HTTP and without authentication. With `None`, they are available
+    /// only through the API server.
     pub metrics_address: Option<SocketAddr>,
-    /// Where programs of this machine find a proxy to the cluster's names and addresses; a loopback address. `None`: nowhere.
+    /// Serves a SOCKS5 and HTTP proxy into the cluster on this address, which must be a loopback address.
     pub proxy_address: Option<SocketAddr>,
-    /// How little memory and disk may be left before pods have to leave.
+    /// The levels of free memory and disk space below which the node evicts Pods.
     pub eviction: Thresholds,
-    /// What it knows of registries outside of the cluster, and when images are removed.
+    /// The settings for external registries, and the thresholds for removing unused images.
     pub registries: Registries,
-    /// Where programs are compiled.
+    /// Selects whether this node or a control node compiles programs.
     pub compile: Compile,
-    /// What they are compiled to.
+    /// Selects native code or interpreted bytecode.
     pub code: Code,
-    /// What the node's programs may import beside what every node offers.
+    /// Additional interfaces that programs on this node can import.
     pub interfaces: Vec<HostInterface>,
-    /// Labels of the node's object, by which pods choose their node.
+    /// Additional labels of the Node object, for node selectors and affinities.
     pub labels: BTreeMap<String, String>,
-    /// Who is told of requests.
+    /// The tracer that receives the spans of requests. The default records nothing.
     pub spans: Tracer,
 }
 
-/// Who compiles the programs that a node runs.
+/// The place where a node's programs are compiled. The default is the node itself with the feature `compiler`, and
+/// a control node without it.
 #[derive(Clone, Debug)]
 pub enum Compile {
-    /// The node itself.
+    /// This node compiles them.
     Here(Compiler),
-    /// Its control nodes. Where those make no code for this node's processor, its programs run under Pulley.
+    /// A control node compiles them. If it cannot generate code for this node's processor, they run in the Pulley
+    /// interpreter.
     ControlNode,
 }
 
@@ -100,9 +92,15 @@ impl Default for Compile {
 }
 
 impl Config {
-    /// Joins the cluster of a control node, `https://host:port`, and gives the configuration of a node there, as
-    /// [`new`](Self::new) does. The first start needs a token, as `dhow token create --agent` prints it; later ones take up the
-    /// identity that lies in `data_dir`. The first start waits until the machine has a network route to the control node.
+    /// Joins the cluster at `server` (`https://host:port`), and returns the defaults of [`new`](Self::new).
+    ///
+    /// The first call needs a token from `dhow token create --agent`, and a reachable control node. It saves the node's
+    /// identity in `data_dir`. Later calls use that identity and ignore the token. The node's address is chosen by
+    /// [`address_of_node`].
+    ///
+    /// # Errors
+    ///
+    /// Fails if [`join()`] does.
     pub async fn join(
         server: &str,
         token: Option<&str>,
@@ -115,8 +113,10 @@ impl Config {
         Ok(Self::new(name, joined, data_dir, address))
     }
 
-    /// A node of the cluster that it joined: nothing is allowed that is not needed, no NodePorts are opened. The control
-    /// node listens for QUIC at the port of its API.
+    /// Returns the default settings for a node that has joined a cluster.
+    ///
+    /// They allow no `file://` images or host paths, and open no node ports, host ports or Ingress ports. QUIC
+    /// connections go to the API server's host and port.
     pub fn new(name: &str, joined: JoinedIdentity, data_dir: impl Into<PathBuf>, node_ip: IpAddr) -> Self {
         let JoinedIdentity { server, ca_pem, identity } = joined;
         Self {
@@ -154,103 +154,7 @@ impl Config {
     }
 }
 
-/// The address by which a machine reaches a server, and so the one by which the others of its cluster reach the machine: that
-/// of the route there. It is a loopback address only if the server's is one. Nothing is sent. Waits until there is a route: a
-/// device may start before its network does.
-pub async fn address_towards(server: &str) -> IpAddr {
-    let mut told = false;
-    loop {
-        if let Some(ip) = address_to_server(server).await {
-            return ip;
-        }
-        if !std::mem::replace(&mut told, true) {
-            tracing::warn!(server, "waiting for a network route to the control plane");
-        }
-        tokio::time::sleep(ROUTE_RETRY).await;
-    }
-}
-
-/// Returns the local address of the route to a server, if its name resolves and there is a route.
-pub(crate) async fn address_to_server(server: &str) -> Option<IpAddr> {
-    let mut addresses = addresses_of(server).await;
-    // Pods have addresses of IPv4.
-    addresses.cold_sort_by_key(SocketAddr::is_ipv6);
-    addresses.into_iter().find_map(|to| address_of_route(to).ok())
-}
-
-/// Like [`address_towards`], but a node that was started before needs no route to the server: it takes its last address,
-/// or the one that replaced it. A device that starts without a network runs its Pods, and is reached when it gets one.
-pub async fn address_of_node(server: &str, data_dir: &Path) -> IpAddr {
-    let before = saved_address(data_dir);
-    let found = match before {
-        Some(before) => tokio::time::timeout(ROUTE_MAX, next_address(server, before)).await.unwrap_or(before),
-        None => address_towards(server).await,
-    };
-    if before != Some(found) {
-        save_address(data_dir, found);
-    }
-    found
-}
-
-pub(crate) fn save_address(data_dir: &Path, ip: IpAddr) {
-    if let Err(error) = dhow_files::write(&data_dir.join(ADDRESS_FILE), format!("{ip}\n").as_bytes(), Access::Public) {
-        tracing::debug!(%error, "saving the node's address failed");
-    }
-}
-
-/// Returns the node's address at its last start.
-pub(crate) fn saved_address(data_dir: &Path) -> Option<IpAddr> {
-    std::fs::read_to_string(data_dir.join(ADDRESS_FILE)).ok()?.trim().parse().ok()
-}
-
-/// The address of a node that is to listen on all of them: the one by which the machine reaches others, if it does.
-pub(crate) fn own_address(ip: IpAddr) -> IpAddr {
-    if !ip.is_unspecified() {
-        return ip;
-    }
-    // An address of no machine: the system only says by which way it would go there.
-    address_of_route(SocketAddr::from(([192, 0, 2, 1], 9))).unwrap_or(Ipv4Addr::LOCALHOST.into())
-}
-
-/// The addresses of a machine that is known by one: of IPv6 there is the loopback beside the loopback, all beside all, or else the one by
-/// which it reaches the world.
-pub(crate) fn both_addresses(first: IpAddr) -> IpPair {
-    let second: Option<IpAddr> = match first {
-        IpAddr::V4(ip) if ip == Ipv4Addr::LOCALHOST => Some(Ipv6Addr::LOCALHOST.into()),
-        IpAddr::V4(ip) if ip.is_unspecified() => Some(Ipv6Addr::UNSPECIFIED.into()),
-        IpAddr::V6(ip) if ip.is_unspecified() => Some(Ipv4Addr::UNSPECIFIED.into()),
-        IpAddr::V4(ip) if !ip.is_loopback() => address_of_route((WORLD, 9).into()).ok(),
-        _ => None,
-    };
-    // A machine may have no IPv6.
-    IpPair { first, second: second.filter(|ip| UdpSocket::bind((*ip, 0)).is_ok()) }
-}
-
-pub(crate) fn address_of_route(to: SocketAddr) -> io::Result<IpAddr> {
-    let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0))?;
-    // This asks the system for a route and keeps it; a datagram would be sent later.
-    socket.connect(to)?;
-    Ok(socket.local_addr()?.ip())
-}
-
-/// The addresses of a server's `host:port`; a name is looked up, for a while.
-pub(crate) async fn addresses_of(server: &str) -> Vec<SocketAddr> {
-    let authority = authority(server);
-    match tokio::time::timeout(LOOKUP_MAX, tokio::net::lookup_host(&authority)).await {
-        Ok(Ok(found)) => found.collect(),
-        Ok(Err(err)) => {
-            tracing::warn!(authority, %err, "cannot resolve the API server's address");
-            Vec::new()
-        }
-        Err(_) => {
-            tracing::warn!(authority, "resolving the API server's address timed out");
-            Vec::new()
-        }
-    }
-}
-
-/// Reads a label for a node, `KEY=VALUE`.
+/// Parses and validates a node label of the form `KEY=VALUE`.
 pub fn parse_label(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("a label must have the form KEY=VALUE")?;
     match validate::qualified_name(key).into_iter().chain(validate::label_value(value)).next() {
@@ -259,29 +163,9 @@ pub fn parse_label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// `host:port` of `https://host:port/`; 443 where no port is named.
-fn authority(server: &str) -> String {
-    let rest = server.split_once("://").map_or(server, |(_, rest)| rest);
-    let authority = rest.split('/').next().unwrap_or_default();
-    let after_host = authority.rfind(']').map_or(0, |bracket| bracket + 1);
-    if authority[after_host..].contains(':') { authority.to_owned() } else { format!("{authority}:443") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_authority_of_a_server_has_a_port() {
-        for (server, expected) in [
-            ("https://127.0.0.1:6443", "127.0.0.1:6443"),
-            ("https://dhow.example/", "dhow.example:443"),
-            ("https://[::1]", "[::1]:443"),
-            ("https://[::1]:6443/x", "[::1]:6443"),
-        ] {
-            assert_eq!(authority(server), expected);
-        }
-    }
 
     #[test]
     fn a_label_is_a_key_and_a_value() {
@@ -290,32 +174,6 @@ mod tests {
         assert_eq!(read("spare="), Some(("spare".into(), String::new())));
         for wrong in ["small", "=small", "a b=c", "a=b c"] {
             assert_eq!(read(wrong), None, "{wrong}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_node_has_the_address_of_its_route_to_the_server() {
-        assert!(address_towards("https://127.0.0.1:6443").await.is_loopback());
-        assert_eq!(own_address([192, 0, 2, 7].into()), IpAddr::from([192, 0, 2, 7]));
-        assert!(!own_address(Ipv4Addr::UNSPECIFIED.into()).is_unspecified());
-        let both = |first: [u8; 4]| both_addresses(first.into()).second;
-        assert!(both([127, 0, 0, 1]).is_none_or(|ip| ip == Ipv6Addr::LOCALHOST));
-        assert!(both([0; 4]).is_none_or(|ip| ip == Ipv6Addr::UNSPECIFIED));
-        assert_eq!(both([127, 0, 0, 2]), None);
-        // A network that is for documents: there may be no route to it, but never one by the loopback interface.
-        if let Ok(ip) = address_of_route("192.0.2.1:6443".parse().unwrap()) {
-            assert!(!ip.is_loopback() && !ip.is_unspecified(), "{ip}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_server_that_is_named_by_its_address_needs_no_look_up() {
-        for (server, expected) in [
-            ("https://127.0.0.1:6443", "127.0.0.1:6443"),
-            ("http://[::1]:80/x", "[::1]:80"),
-            ("https://192.0.2.1", "192.0.2.1:443"),
-        ] {
-            assert_eq!(addresses_of(server).await, [expected.parse().unwrap()]);
         }
     }
 }

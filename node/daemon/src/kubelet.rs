@@ -17,13 +17,11 @@
 //! Only control nodes are authorized; otherwise any node of the cluster could read every Pod's logs. The first three
 //! rows are also served without authentication on the metrics address, if one is configured.
 
-pub(crate) mod counters;
-pub(crate) mod logs;
 mod metrics;
+pub(crate) mod reports;
 mod sessions;
 mod stats;
 mod tty;
-pub(crate) mod usage;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -34,6 +32,7 @@ use dhow_agent::ContainerRef;
 use dhow_agent::k8s::Pod;
 use dhow_logs::NODE_SEARCH_PATH;
 use dhow_quic::KubeletStream;
+use dhow_switch::Switch;
 use dhow_tasks::{Share, Shares, Stop, Tasks};
 use dhow_types::{Chain, Uid};
 use futures_util::stream;
@@ -48,11 +47,15 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::clock::now;
-use crate::kubelet::logs::{LogOptions, LogReader, decode};
+use crate::cluster::control_nodes::ControlNodes;
+use crate::containers::{Containers, toolbox};
+use crate::kubelet::reports::{Reports, metrics_page, report};
 use crate::kubelet::sessions::SessionRequest;
+use crate::layout::Layout;
+use crate::logs::Logs;
+use crate::logs::reader::{LogOptions, LogReader, decode};
 use crate::logs::search::{self, SearchError};
-use crate::pods::toolbox;
-use crate::shared::Shared;
+use crate::sandbox::{Sandboxes, usage};
 
 /// Logs and core dumps that are read at a time, each with a file and a buffer. Beyond a namespace's share: status 429.
 const READS_MAX: usize = 680;
@@ -79,6 +82,26 @@ const NODE_PREFIX: &str = "system:node:";
 
 type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
+/// The parts of the node that control nodes can reach through the kubelet API.
+pub(crate) struct Kubelet {
+    #[cfg(feature = "snapshots")]
+    pub(crate) storage: Arc<crate::storage::Storage>,
+    pub(crate) sandboxes: Arc<Sandboxes>,
+    pub(crate) containers: Arc<Containers>,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) layout: Layout,
+    pub(crate) switch: Switch,
+    pub(crate) control: ControlNodes,
+}
+
+/// The container or port of a Pod that a request names.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    namespace: &'a str,
+    name: &'a str,
+    part: &'a str,
+}
+
 /// Why a request is not fulfilled: what the client gets.
 struct Refusal(StatusCode, String);
 
@@ -88,13 +111,13 @@ struct Pools {
     reads: Shares,
     upgrades: Shares,
     #[cfg(feature = "snapshots")]
-    transfers: Arc<crate::volumes::transfer::Transfers>,
+    transfers: Arc<crate::storage::transfer::Transfers>,
 }
 
 /// What may be asked for.
 #[derive(Clone)]
 enum Scope {
-    All(Pools),
+    All(Arc<Kubelet>, Pools),
     /// What changes nothing and tells nothing of what pods say.
     Figures,
 }
@@ -105,27 +128,34 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Serves the streams that come in, until told to stop.
-pub(crate) async fn serve(shared: Arc<Shared>, tasks: Tasks, mut streams: mpsc::Receiver<KubeletStream>, stop: Stop) {
-    let scope = Scope::All(Pools {
+pub(crate) async fn serve(
+    kubelet: Kubelet,
+    reports: Arc<Reports>,
+    tasks: Tasks,
+    mut streams: mpsc::Receiver<KubeletStream>,
+    stop: Stop,
+) {
+    let pools = Pools {
         reads: Shares::new(READS_MAX),
         upgrades: Shares::new(UPGRADES_MAX),
         #[cfg(feature = "snapshots")]
-        transfers: crate::volumes::transfer::Transfers::start(shared.clone()),
-    });
+        transfers: crate::storage::transfer::Transfers::start(kubelet.storage.clone()),
+    };
+    let scope = Scope::All(Arc::new(kubelet), pools);
     while let Some(Some(incoming)) = stop.or(streams.recv()).await {
         if incoming.peer.starts_with(NODE_PREFIX) {
             tracing::warn!(peer = incoming.peer, "denied a kubelet API request from another node");
             continue;
         }
-        let (shared, stop, upgrades, scope) = (shared.clone(), stop.clone(), tasks.clone(), scope.clone());
+        let (reports, stop, upgrades, scope) = (reports.clone(), stop.clone(), tasks.clone(), scope.clone());
         tasks.spawn("kubelet stream", async move {
-            stop.or(converse(shared, upgrades, scope, Box::new(incoming.stream))).await;
+            stop.or(converse(reports, upgrades, scope, Box::new(incoming.stream))).await;
         });
     }
 }
 
 /// Serves the node's metrics without authentication, one request per connection, until stopped.
-pub(crate) async fn serve_metrics(shared: Arc<Shared>, tasks: Tasks, listener: TcpListener, stop: Stop) {
+pub(crate) async fn serve_metrics(reports: Arc<Reports>, tasks: Tasks, listener: TcpListener, stop: Stop) {
     let slots = Arc::new(Semaphore::new(READERS_MAX));
     while let Some(Ok(slot)) = stop.or(slots.clone().acquire_owned()).await {
         let stream = match stop.or(listener.accept()).await {
@@ -137,22 +167,22 @@ pub(crate) async fn serve_metrics(shared: Arc<Shared>, tasks: Tasks, listener: T
                 continue;
             }
         };
-        let (shared, stop, upgrades) = (shared.clone(), stop.clone(), tasks.clone());
+        let (reports, stop, upgrades) = (reports.clone(), stop.clone(), tasks.clone());
         tasks.spawn("metrics", async move {
-            let conversation = converse(shared, upgrades, Scope::Figures, Box::new(stream));
+            let conversation = converse(reports, upgrades, Scope::Figures, Box::new(stream));
             stop.or(tokio::time::timeout(READER_MAX, conversation)).await;
             drop(slot);
         });
     }
 }
 
-async fn converse(shared: Arc<Shared>, tasks: Tasks, scope: Scope, stream: Box<dyn Stream>) {
+async fn converse(reports: Arc<Reports>, tasks: Tasks, scope: Scope, stream: Box<dyn Stream>) {
     let mut http = hyper::server::conn::http1::Builder::new();
     if matches!(scope, Scope::Figures) {
         // Who has ended its side waits for the answer all the same.
         http.half_close(true).keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEAD_MAX);
     }
-    let service = service_fn(move |request| answer(shared.clone(), tasks.clone(), scope.clone(), request));
+    let service = service_fn(move |request| answer(reports.clone(), tasks.clone(), scope.clone(), request));
     let connection = http.serve_connection(TokioIo::new(stream), service).with_upgrades();
     if let Err(err) = connection.await {
         tracing::debug!(err = %Chain(&err), "kubelet API stream failed");
@@ -160,7 +190,7 @@ async fn converse(shared: Arc<Shared>, tasks: Tasks, scope: Scope, stream: Box<d
 }
 
 async fn answer(
-    shared: Arc<Shared>,
+    reports: Arc<Reports>,
     tasks: Tasks,
     scope: Scope,
     request: Request<Incoming>,
@@ -173,16 +203,16 @@ async fn answer(
         (&Method::GET, ["healthz"]) => Ok(Response::new(full("ok"))),
         (&Method::GET, ["stats", "summary"]) => {
             let extent = stats::SummaryScope::of(request.uri().query().unwrap_or_default());
-            report(shared, move |shared| {
-                Ok(typed("application/json", &stats::summary(&shared.node, &usage::read(shared), extent)))
+            report(reports, move |reports| {
+                Ok(typed("application/json", &stats::summary(&reports.node, &usage::read(&reports.meters), extent)))
             })
             .await
         }
         (&Method::GET, ["metrics", which @ ..]) => {
             let (which, headers) =
                 (which.iter().map(|part| (*part).to_owned()).collect::<Vec<_>>(), request.headers().clone());
-            report(shared, move |shared| {
-                metrics_page(shared, &which.iter().map(String::as_str).collect::<Vec<_>>(), &headers)
+            report(reports, move |reports| {
+                metrics_page(reports, &which.iter().map(String::as_str).collect::<Vec<_>>(), &headers)
             })
             .await
         }
@@ -191,19 +221,19 @@ async fn answer(
                 let there = "/metrics, /metrics/{cadvisor,probes,resource,slis}, /stats/summary and /healthz";
                 Err(Refusal(StatusCode::NOT_FOUND, format!("only GET requests for {there} are served here\n")))
             }
-            (Scope::All(_), &Method::GET, ["checkServer"]) => {
-                shared.control.request_check();
+            (Scope::All(kubelet, _), &Method::GET, ["checkServer"]) => {
+                kubelet.control.request_check();
                 Ok(Response::new(full("ok")))
             }
-            (Scope::All(_), &Method::POST, _) if path == NODE_SEARCH_PATH => {
-                search_logs(shared, request.into_body()).await
+            (Scope::All(kubelet, _), &Method::POST, _) if path == NODE_SEARCH_PATH => {
+                search_logs(kubelet, request.into_body()).await
             }
             #[cfg(feature = "snapshots")]
-            (Scope::All(pools), &Method::GET, _) if path == dhow_replication::transfer::PATH => {
+            (Scope::All(_, pools), &Method::GET, _) if path == dhow_replication::transfer::PATH => {
                 switching(&request, CHANNELS).inspect(|_| pools.transfers.serve(&tasks, request))
             }
-            (Scope::All(pools), &Method::GET, [what, namespace, pod, part]) => {
-                answer_for_pod((&shared, &tasks, pools), what, (namespace, pod, part), request).await
+            (Scope::All(kubelet, pools), &Method::GET, [what, namespace, pod, part]) => {
+                answer_for_pod(kubelet, &tasks, pools, what, Target { namespace, name: pod, part }, request).await
             }
             _ => Err(no_such_path(&path)),
         },
@@ -217,12 +247,14 @@ async fn answer(
 
 /// Answers a request about a container or port of a Pod, within the share of its namespace.
 async fn answer_for_pod(
-    (shared, tasks, pools): (&Arc<Shared>, &Tasks, &Pools),
+    kubelet: &Kubelet,
+    tasks: &Tasks,
+    pools: &Pools,
     what: &str,
-    target: (&str, &str, &str),
+    target: Target<'_>,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Refusal> {
-    let (namespace, ..) = target;
+    let namespace = target.namespace;
     let take = |pool: &Shares, streams: &str| {
         pool.take(namespace).ok_or_else(|| {
             let why = format!(
@@ -236,12 +268,12 @@ async fn answer_for_pod(
     let upgrade = || take(&pools.upgrades, "sessions and forwarded connections");
     match what {
         "containerLogs" => {
-            Ok(holding(read()?, container_logs(shared, target, request.uri().query().unwrap_or_default())?))
+            Ok(holding(read()?, container_logs(kubelet, target, request.uri().query().unwrap_or_default())?))
         }
-        "coreDump" => Ok(holding(read()?, core_dump(shared, target).await?)),
-        "portForward" => port_forward(shared, (tasks, upgrade()?), target, request),
-        "exec" => session(shared, (tasks, upgrade()?), Session::Exec, target, request),
-        "attach" => session(shared, (tasks, upgrade()?), Session::Attach, target, request),
+        "coreDump" => Ok(holding(read()?, core_dump(kubelet, target).await?)),
+        "portForward" => port_forward(kubelet, tasks, upgrade()?, target, request),
+        "exec" => session(kubelet, tasks, upgrade()?, Session::Exec, target, request),
+        "attach" => session(kubelet, tasks, upgrade()?, Session::Attach, target, request),
         _ => Err(no_such_path(request.uri().path())),
     }
 }
@@ -263,49 +295,6 @@ fn full(text: &str) -> Body {
     Full::new(Bytes::copy_from_slice(text.as_bytes())).map_err(|never| match never {}).boxed_unsync()
 }
 
-/// Makes a report on all Pods on a blocking thread, because that of a full node takes seconds.
-async fn report(
-    shared: Arc<Shared>,
-    make: impl FnOnce(&Shared) -> Result<Response<Body>, Refusal> + Send + 'static,
-) -> Result<Response<Body>, Refusal> {
-    let turn = shared.meters.reporting.clone().lock_owned().await;
-    let made = dhow_tasks::spawn_blocking(move || {
-        let _turn = turn;
-        make(&shared)
-    });
-    made.await.map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, err.to_string()))?
-}
-
-fn metrics_page(shared: &Shared, which: &[&str], headers: &header::HeaderMap) -> Result<Response<Body>, Refusal> {
-    let (reading, data_dir) = (usage::read(shared), shared.layout.root());
-    let page = match which {
-        [] => {
-            let (edges, calls, paths) = (shared.switch.edges(), shared.switch.calls(), shared.paths.borrow().clone());
-            let network = metrics::Network {
-                edges,
-                denials: shared.switch.denials(),
-                calls,
-                paths,
-                spans: shared.spans.counts(),
-            };
-            let mut page = metrics::agent(&shared.node, &reading, data_dir, &network, &shared.counters);
-            shared.logs.add_to(&mut page);
-            #[cfg(feature = "replication")]
-            shared.replication.add_to(&mut page);
-            page.text()
-        }
-        ["probes"] => shared.counters.probes(),
-        ["slis"] => counters::health_checks(),
-        ["resource"] => metrics::resource(&reading),
-        ["cadvisor"] => metrics::containers(&reading, data_dir),
-        _ => return Err(Refusal(StatusCode::NOT_FOUND, format!("no such metrics: {}", which.join("/")))),
-    };
-    let page = page.map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, err.to_string()))?;
-    let accept = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    let (kind, text) = dhow_metrics::in_accepted_format(page, &accept.collect::<Vec<_>>().join(","));
-    Ok(typed(kind, &text))
-}
-
 fn typed(content_type: &'static str, text: &str) -> Response<Body> {
     let mut response = Response::new(full(text));
     response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(content_type));
@@ -313,19 +302,19 @@ fn typed(content_type: &'static str, text: &str) -> Response<Body> {
 }
 
 fn container_logs(
-    shared: &Arc<Shared>,
-    (namespace, name, container): (&str, &str, &str),
+    kubelet: &Kubelet,
+    Target { namespace, name, part: container }: Target<'_>,
     query: &str,
 ) -> Result<Response<Body>, Refusal> {
     let options = LogOptions::parse(query, now()).map_err(|why| Refusal(StatusCode::BAD_REQUEST, why))?;
     let no_pod = || Refusal(StatusCode::NOT_FOUND, format!("pod \"{name}\" not found on this node"));
-    let (uid, pod) = shared.sandboxes.find(namespace, name).ok_or_else(no_pod)?;
+    let (uid, pod) = kubelet.sandboxes.find(namespace, name).ok_or_else(no_pod)?;
     let bad = |why: String| Refusal(StatusCode::BAD_REQUEST, why);
     if dhow_agent::spec::container(&pod, container).is_none() {
         return Err(bad(format!("container {container} is not valid for pod {name}")));
     }
-    let logs = shared.layout.logs(&pod, container).ok_or_else(no_pod)?;
-    let latest = shared.sandboxes.latest_attempt(&uid, container).or_else(|| logs.latest());
+    let logs = kubelet.layout.logs(&pod, container).ok_or_else(no_pod)?;
+    let latest = kubelet.sandboxes.latest_attempt(&uid, container).or_else(|| logs.latest());
     let latest = latest.ok_or_else(|| {
         let why = waiting_for(&pod, container);
         bad(format!("container \"{container}\" in pod \"{name}\" is waiting to start: {why}"))
@@ -337,10 +326,10 @@ fn container_logs(
     } else {
         latest
     };
-    let reader = LogReader::open_among(&shared.logs.readers, &logs.file(attempt), options)
+    let reader = LogReader::open_among(&kubelet.logs.readers, &logs.file(attempt), options)
         .map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot read the log: {err}")))?;
-    let (shared, container) = (shared.clone(), container.to_owned());
-    let running = move || is_running(&shared, &uid, &container, attempt);
+    let (sandboxes, container) = (kubelet.sandboxes.clone(), container.to_owned());
+    let running = move || is_running(&sandboxes, &uid, &container, attempt);
     let pieces = stream::try_unfold((reader, running), |(reader, running)| async move {
         let next = reader.next(&running).await?;
         Ok(next.map(|(bytes, reader)| (Frame::data(bytes), (reader, running))))
@@ -350,11 +339,13 @@ fn container_logs(
     Ok(response)
 }
 
-async fn search_logs(shared: Arc<Shared>, body: Incoming) -> Result<Response<Body>, Refusal> {
+async fn search_logs(kubelet: &Kubelet, body: Incoming) -> Result<Response<Body>, Refusal> {
     let bad = |why: String| Refusal(StatusCode::BAD_REQUEST, why);
     let body = Limited::new(body, SEARCH_BYTES_MAX).collect().await.map_err(|err| bad(err.to_string()))?;
     let request = serde_json::from_slice(&body.to_bytes()).map_err(|err| bad(err.to_string()))?;
-    let page = search::run(shared, request).await.map_err(|err| {
+    let sandboxes = kubelet.sandboxes.clone();
+    let search = search::run(kubelet.logs.clone(), kubelet.layout.clone(), move || sandboxes.known(), request);
+    let page = search.await.map_err(|err| {
         let status = match err {
             SearchError::Query(_) => StatusCode::BAD_REQUEST,
             SearchError::Busy => StatusCode::TOO_MANY_REQUESTS,
@@ -367,13 +358,15 @@ async fn search_logs(shared: Arc<Shared>, body: Incoming) -> Result<Response<Bod
 
 /// The latest dump of a container, piece by piece.
 async fn core_dump(
-    shared: &Shared,
-    (namespace, name, container): (&str, &str, &str),
+    kubelet: &Kubelet,
+    Target { namespace, name, part: container }: Target<'_>,
 ) -> Result<Response<Body>, Refusal> {
     let none = |why: String| Refusal(StatusCode::NOT_FOUND, why);
-    let (_, pod) =
-        shared.sandboxes.find(namespace, name).ok_or_else(|| none(format!("pod \"{name}\" not found on this node")))?;
-    let logs = shared.layout.logs(&pod, container);
+    let (_, pod) = kubelet
+        .sandboxes
+        .find(namespace, name)
+        .ok_or_else(|| none(format!("pod \"{name}\" not found on this node")))?;
+    let logs = kubelet.layout.logs(&pod, container);
     let path = logs.and_then(|logs| logs.latest_core()).ok_or_else(|| {
         let how = if dhow_agent::spec::wants_core_dump(&pod) {
             "it has not trapped, or its memory exceeds the dump size limit"
@@ -412,8 +405,8 @@ fn waiting_for(pod: &Pod, container: &str) -> String {
     }
 }
 
-fn is_running(shared: &Shared, uid: &Uid, container: &str, attempt: u32) -> bool {
-    shared.sandboxes.running(uid, container).is_some_and(|running| running.attempt == attempt)
+fn is_running(sandboxes: &Sandboxes, uid: &Uid, container: &str, attempt: u32) -> bool {
+    sandboxes.running(uid, container).is_some_and(|running| running.attempt == attempt)
 }
 
 /// What a client joins.
@@ -424,10 +417,11 @@ enum Session {
 }
 
 fn session(
-    shared: &Arc<Shared>,
-    (tasks, share): (&Tasks, Share),
+    kubelet: &Kubelet,
+    tasks: &Tasks,
+    share: Share,
     kind: Session,
-    (namespace, name, container): (&str, &str, &str),
+    Target { namespace, name, part: container }: Target<'_>,
     mut request: Request<Incoming>,
 ) -> Result<Response<Body>, Refusal> {
     let switch = switching(&request, CHANNELS)?;
@@ -437,25 +431,25 @@ fn session(
         return Err(bad("you must specify at least one command for the container".to_owned()));
     }
     let no_pod = || Refusal(StatusCode::NOT_FOUND, format!("pod \"{name}\" not found on this node"));
-    let (uid, pod) = shared.sandboxes.find(namespace, name).ok_or_else(no_pod)?;
+    let (uid, pod) = kubelet.sandboxes.find(namespace, name).ok_or_else(no_pod)?;
     let spec = dhow_agent::spec::container(&pod, container);
     let spec = spec.ok_or_else(|| bad(format!("container {container} is not valid for pod {name}")))?;
     if kind == Session::Attach && wanted.reads() && spec.stdin != Some(true) {
         return Err(bad(format!("container {container} of pod {name} has no stdin: set `stdin: true` in its spec")));
     }
     let stdin_once = wanted.reads() && spec.stdin_once == Some(true);
-    let running = shared.sandboxes.running(&uid, container);
+    let running = kubelet.sandboxes.running(&uid, container);
     let running =
         running.ok_or_else(|| Refusal(StatusCode::NOT_FOUND, format!("container not found (\"{container}\")")))?;
-    let (shared, at) = (shared.clone(), ContainerRef { uid, container: container.into() });
+    let (containers, at) = (kubelet.containers.clone(), ContainerRef { uid, container: container.into() });
     let stop = tasks.stop_token();
     tasks.spawn("session", async move {
         let work = async {
             let stream = hyper::upgrade::on(&mut request).await.map_err(std::io::Error::other)?;
             match kind {
-                Session::Exec => sessions::exec(&shared, &at, &pod, wanted, TokioIo::new(stream)).await,
+                Session::Exec => sessions::exec(&containers, &at, &pod, wanted, TokioIo::new(stream)).await,
                 Session::Attach => {
-                    let is_toolbox = toolbox::runs_in(&shared, &at);
+                    let is_toolbox = toolbox::runs_in(&containers.sandboxes, &at);
                     let joined = sessions::AttachTarget { container: &running.container, is_toolbox, stdin_once };
                     let ended = sessions::attach(joined, wanted, TokioIo::new(stream)).await;
                     if stdin_once {
@@ -488,20 +482,21 @@ fn switching(request: &Request<Incoming>, protocol: &'static str) -> Result<Resp
 }
 
 fn port_forward(
-    shared: &Arc<Shared>,
-    (tasks, share): (&Tasks, Share),
-    (namespace, name, port): (&str, &str, &str),
+    kubelet: &Kubelet,
+    tasks: &Tasks,
+    share: Share,
+    Target { namespace, name, part: port }: Target<'_>,
     mut request: Request<Incoming>,
 ) -> Result<Response<Body>, Refusal> {
     let response = switching(&request, PORT_FORWARD)?;
     let port: u16 =
         port.parse().map_err(|_| Refusal(StatusCode::BAD_REQUEST, format!("`{port}` is not a port number")))?;
-    let (uid, _) = shared
+    let (uid, _) = kubelet
         .sandboxes
         .find(namespace, name)
         .ok_or_else(|| Refusal(StatusCode::NOT_FOUND, format!("pod \"{name}\" not found on this node")))?;
     // Dialled before the answer, so that "connection refused" can still be said.
-    let stream = shared.switch.dial_pod(&uid, port).map_err(|err| {
+    let stream = kubelet.switch.dial_pod(&uid, port).map_err(|err| {
         let why = format!("failed to connect to localhost:{port} inside pod \"{name}\": {err}");
         Refusal(StatusCode::BAD_GATEWAY, why)
     })?;

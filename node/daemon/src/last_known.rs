@@ -16,6 +16,7 @@
 pub(crate) mod contact;
 pub(crate) mod journal;
 pub(crate) mod secret_key;
+pub(crate) mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -36,10 +37,8 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::{Notify, watch};
 
+use crate::compact_pod::compact;
 use crate::layout::Layout;
-use crate::objects;
-use crate::pods::compact_pod::compact;
-use crate::shared::Shared;
 use contact::Contact;
 use journal::{Journal, with_prefix};
 use secret_key::KeepSecrets;
@@ -305,7 +304,7 @@ impl LastKnown {
         }
         let mut unused: BTreeSet<_> = [OBJECTS, SECRETS].iter().flat_map(|prefix| self.keys(prefix)).collect();
         if !unused.is_empty() {
-            for key in pods().iter().flat_map(|(_, pod)| objects::keys_of(pod, self)) {
+            for key in pods().iter().flat_map(|(_, pod)| sources::keys_of(pod, self)) {
                 unused.remove(&key);
             }
             unused.iter().for_each(|key| self.remove(key));
@@ -336,18 +335,22 @@ pub(crate) fn content(object: Option<&Tree>) -> Tree {
     object.map_or(Tree::Null, |object| json!({"data": object["data"], "binaryData": object["binaryData"]}))
 }
 
-/// Writes changes until told to stop, and then once more.
-pub(crate) async fn keep(shared: Arc<Shared>, stop: Stop) {
+/// Writes changes until told to stop, and then once more. `pods` lists the Pods whose sources must stay.
+pub(crate) async fn keep(
+    saved: Arc<LastKnown>,
+    pods: impl Fn() -> Vec<(Uid, Arc<Pod>)> + Clone + Send + 'static,
+    stop: Stop,
+) {
     let mut rest = WRITE_EVERY;
     let mut stopped = false;
     while !stopped {
-        stopped = stop.or(tokio::time::timeout(rest, shared.last_known.hurry.notified())).await.is_none();
-        let shared = shared.clone();
+        stopped = stop.or(tokio::time::timeout(rest, saved.hurry.notified())).await.is_none();
+        let (saved, pods) = (saved.clone(), pods.clone());
         let write = move || {
             // By processor time: a slow disk is no reason to lose more than a few seconds with the power.
             let began = thread_time();
-            shared.last_known.remove_unused(|| shared.sandboxes.known());
-            shared.last_known.write().map(|()| thread_time().saturating_sub(began))
+            saved.remove_unused(pods);
+            saved.write().map(|()| thread_time().saturating_sub(began))
         };
         rest = match dhow_tasks::spawn_blocking(write).await.map_err(io::Error::other).and_then(|written| written) {
             Ok(took) => (took * REST_TIMES).clamp(WRITE_EVERY, REST_MAX),

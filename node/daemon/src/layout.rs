@@ -36,6 +36,8 @@
 //! <uid>/.containers/<container>/<n>/              files from those volumes that are private to attempt n
 //! ```
 
+pub(crate) mod in_memory;
+
 use std::collections::BTreeSet;
 use std::fs::DirEntry;
 use std::io;
@@ -43,7 +45,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use crate::volumes::in_memory;
 use dhow_agent::k8s::Pod;
 use dhow_agent::volumes::api_access;
 use dhow_agent::{Keep, PodRef};

@@ -1,69 +1,138 @@
-//! The node agent: the shell that drives the pure state machines (`dhow-agent`, `dhow-mesh`) with sockets, disks and
-//! the runtime. It is also the library for embedding a node in a device's own program:
+//! Runs a Dhow node inside your own program.
+//!
+//! The node joins a cluster and runs the Pods that are scheduled to it, as `dhow agent` does. Your program can give
+//! those Pods access to its hardware through a [`HostInterface`].
+//!
+//! # Example
+//!
+//! This device offers a thermometer to its Pods, and runs until Ctrl-C:
 //!
 //! ```no_run
 //! use dhow_node::{Config, HostInterface, Node, Value};
 //!
-//! # async fn device() -> Result<(), Box<dyn std::error::Error>> {
-//! let thermometer = HostInterface::new("example:device/thermometer@1.0.0")
-//!     .function("celsius", |_| Ok(Value::Float(21.5)));
-//! let mut config = Config::join("https://192.0.2.1:6443", Some("TOKEN"), "device-1", "/var/lib/device").await?;
-//! config.interfaces.push(thermometer);
-//! let node = Node::start(config).await?;
-//! // The device does its work; Pods on it call the thermometer.
-//! node.stop().await;
-//! # Ok(())
-//! # }
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     // Only the first start needs a token, from `dhow token create --agent`.
+//!     let token = std::env::var("JOIN_TOKEN").ok();
+//!     let server = "https://192.0.2.1:6443";
+//!     let mut config = Config::join(server, token.as_deref(), "device-1", "/var/lib/device").await?;
+//!
+//!     let thermometer = HostInterface::new("example:device/thermometer@1.0.0")
+//!         .function("celsius", |_arguments| Ok(Value::Float(21.5)));
+//!     config.interfaces.push(thermometer);
+//!
+//!     let node = Node::start(config).await?;
+//!     tokio::signal::ctrl_c().await?;
+//!     node.stop().await;
+//!     Ok(())
+//! }
 //! ```
 //!
-//! `samples/embedded-node` is such a program. Without the feature `compiler` it is a fifth of the size, and the control
-//! nodes compile for it. The feature `minimal` also leaves out `ingress`, `traces`, `proxy` and `toolbox`, unless the
-//! features of those names are on.
+//! [`Config`] has the main settings. [`StartOptions`] adds log retention, shared volumes and Secrets for offline use.
+//! `samples/embedded-node` in the repository is a complete program with its WIT interface.
 //!
-//! | module | purpose |
+//! # Cargo features
+//!
+//! All except `minimal` are on by default.
+//!
+//! | feature | effect |
 //! |---|---|
-//! | `node` | starts and stops the agent, registers the node, maintains its certificate, disk and links to the control nodes |
-//! | `pods` | runs Pods: the loop around the agent, containers, probes, hooks, `exec` |
-//! | `volumes` | creates the volumes of Pods and keeps their content up to date |
-//! | `kubelet` | serves the kubelet API: logs, sessions, port forwarding, statistics, metrics |
-//! | `logs` | retains the logs of deleted Pods, searches logs, exports them by OTLP |
-//! | `network` | feeds Services and endpoints to the Pod network; serves Ingresses, health checks and the local proxy |
-//! | `guests` | shared buckets of `wasi:keyvalue`, and API calls for programs that import `dhow:kubernetes` |
-//! | `hardware` | advertises counted interfaces and serial ports, and allocates them to Pods |
-//! | `compiled` | fetches compiled code from a control node if the agent cannot compile |
-//!
-//! `shared` is the state that all of them use.
-//!
-//! Invariants: this crate makes no decisions about Pods. Every task belongs to a group that [`Node::stop`] ends, and
-//! every queue is bounded. Stopping deletes no Pod. A name from the API never escapes the data
-//! directory (`layout`), and a link in a volume never escapes the volume (`volumes`). Deliberately absent: Wasm
-//! (`dhow-engine`), packet formats (`dhow-switch`), QUIC (`dhow-quic`).
+//! | `compiler` | Compiles programs on the node. Without it, the binary is much smaller and control nodes compile. |
+//! | `services` | Provides the interfaces of Spin and wasmCloud, such as databases and brokers. |
+//! | `replication` | Holds replicated volumes, and moves local ones. |
+//! | `snapshots` | Takes snapshots of volumes, and restores, clones and backs them up. Implies `replication`. |
+//! | `minimal` | Leaves out each of the next four parts unless its feature is on. Otherwise all four are built. |
+//! | `ingress` | Serves Ingresses, Gateways and the routes of Services. |
+//! | `traces` | Exports spans and container logs by OTLP. |
+//! | `proxy` | Serves a SOCKS5 and HTTP proxy to programs on the same machine. |
+//! | `toolbox` | Includes the built-in shell and utilities. |
+
+// # Layers
+//
+// This crate drives the pure state machines (`dhow-agent`, `dhow-mesh`) with sockets, disks and the runtime. A module
+// imports only modules of lower layers; `xtask/tests/repository/modules.rs` checks that. Each part has its own state,
+// which `node/wiring.rs` builds.
+//
+// | layer | module | state | purpose |
+// |---|---|---|---|
+// | 0, 1 | `address`, `layout`, `hardware` and others | | the machine, the data directory, small data structures |
+// | 2 | `last_known` | `LastKnown` | the saved state for offline starts |
+// | 3 | `events`, `objects` | `Recorder`, `ObjectReader` | writes Events; reads ConfigMaps, Secrets and claims |
+// | 3 | `logs` | `Logs` | reads, retains, searches and exports container logs |
+// | 4 | `images` | `Images` | pulls images and loads their programs |
+// | 5 | `volumes` | `Mounter` | sets up the volumes of a Pod and the files of a container |
+// | 6 | `cluster` | `ControlNodes`, `Registration` | joining, the Node object, the certificate, control links |
+// | 6 | `sandbox` | `Sandboxes`, `UsageMeters` | the table of Pods and containers, and their usage |
+// | 7 | `config` | `Config` | the settings |
+// | 7 | `guests` | `Credentials` | buckets, credential files and API calls of programs |
+// | 7 | `housekeeping` | `Collector`, `Monitor` | garbage collection and eviction |
+// | 7 | `network` | `Feeder`, `Ingress` | the network tables, Ingresses, health checks, the local proxy |
+// | 7 | `storage` | `Storage` | reclaims, replicates and transfers PersistentVolumes |
+// | 8 | `containers` | `Containers` | starts containers; `exec`, probes and hooks |
+// | 9 | `kubelet` | `Kubelet`, `Reports` | the kubelet API; statistics and metrics |
+// | 9 | `pods` | `Pods`, `SandboxSetUp` | the loop around the agent |
+// | 10 | `node` | `Node` | start-up and shutdown |
+//
+// # Invariants
+//
+// * This crate makes no decisions about Pods, and stopping deletes none.
+// * Every task belongs to a group that `Node::stop` ends, and every queue is bounded.
+// * The engine's callbacks hold only weak references to the parts, so there is no reference cycle.
+// * A name from the API never escapes the data directory (`layout`), nor a link its volume (`volumes`).
+// * Deliberately absent: Wasm (`dhow-engine`), packet formats (`dhow-switch`), QUIC (`dhow-quic`).
 
 #![warn(missing_docs)]
 
-mod api;
+mod address;
 mod clock;
 mod compiled;
-mod config;
+mod counters;
+mod error;
 mod feed;
-mod guests;
 mod hardware;
+mod host;
 mod interner;
-mod kubelet;
-mod last_known;
 mod layout;
-mod logs;
-mod network;
-mod node;
-mod objects;
+mod location;
+mod panics;
 mod parts;
-mod pods;
-mod shared;
 mod singleflight;
 mod small_map;
+mod workload;
+
+mod compact_pod;
+mod disk_use;
+
+mod last_known;
+
+mod events;
+mod logs;
+mod objects;
+
+mod images;
+
 mod volumes;
 
-pub use config::{Compile, Config, address_of_node, address_towards, parse_label};
+mod cluster;
+mod sandbox;
+
+mod config;
+mod guests;
+mod housekeeping;
+mod network;
+mod storage;
+
+mod containers;
+
+mod kubelet;
+mod pods;
+
+mod node;
+
+pub use address::{address_of_node, address_towards};
+pub use cluster::join::{JoinError, JoinedIdentity, join};
+pub use config::options::StartOptions;
+pub use config::{Compile, Config, parse_label};
 pub use dhow_agent::eviction::Thresholds;
 pub use dhow_engine::{Code, HostInterface, Value};
 pub use dhow_image::Registries;
@@ -71,10 +140,9 @@ pub use dhow_ingress::{AccessLog, Hsts, Settings as IngressSettings};
 pub use dhow_logs::Retention as LogRetention;
 pub use dhow_mesh::Cidr;
 pub use dhow_spans::Settings as OtlpSettings;
+pub use error::NodeError;
 pub use hardware::parse_serial_port;
 pub use last_known::secret_key::KeepSecrets;
 pub use logs::{LogConfig, LogExport, parse_size};
-pub use node::join::{JoinError, JoinedIdentity, join};
-pub use node::options::StartOptions;
-pub use node::{Node, NodeError, SHUTDOWN_GRACE};
+pub use node::{Node, SHUTDOWN_GRACE};
 pub use volumes::shares::Shares;

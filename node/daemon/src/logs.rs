@@ -2,10 +2,11 @@
 //!
 //! `sources` describes Pods, and `files` lists their logs. `retained` holds the logs of deleted Pods, and `search` reads
 //! both kinds. `export` sends both kinds to a collector, and `removal` hands files over to their readers before they go.
-//! The rules are in `dhow-logs`; `kubectl logs` is served by `kubelet::logs`.
+//! The rules are in `dhow-logs`; `kubectl logs` is served by `reader`.
 
 pub(crate) mod export;
 pub(crate) mod files;
+pub(crate) mod reader;
 pub(crate) mod removal;
 pub(crate) mod retained;
 pub(crate) mod search;
@@ -74,7 +75,7 @@ impl Logs {
         tasks.spawn("retained logs", retained.clone().keep_expiring(tasks.stop_token()));
         let saved = LazyCell::new(|| last_known.saved());
         let find_pod = |uid: &str| retained.source(uid).or_else(|| saved.pod(uid).as_ref().map(describe));
-        let start = |export| Exporter::start(export, (layout, node), &find_pod, tasks);
+        let start = |export| Exporter::start(export, layout, node, &find_pod, tasks);
         let exporter = if BUILT.traces { export.map(start) } else { None };
         let (readers, searches) = (Arc::new(Readers::new(exporter.clone())), Shares::new(search::SEARCHES_MAX));
         Self { namespaces: Namespaces::default(), retained, exporter, readers, searches }

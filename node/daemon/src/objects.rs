@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dhow_agent::env::{self, ClaimedVolume, Entries, Objects, References};
-use dhow_agent::k8s::{PersistentVolumeClaim, Pod};
-use dhow_agent::volumes::{self, api_access};
+use dhow_agent::env::{ClaimedVolume, Entries, Objects, References};
 use dhow_api::Tree;
-use dhow_client::{Client, ClientError, resource_path};
+use dhow_client::{Client, ClientError};
 use dhow_types::Chain;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
-use crate::last_known::{LastKnown, OBJECTS, SECRETS, content};
+use crate::last_known::sources::{Source, volume_name};
+use crate::last_known::{LastKnown, content};
 use crate::singleflight::Singleflight;
 
 /// Requests that are under way at the same time; the others are pods that need other objects, and wait.
@@ -23,39 +22,6 @@ const READS_MAX: usize = 32;
 /// The time that a node without control links tries the API server before it uses a saved object. It covers the delay
 /// between attempts to link, so that a new Pod gets no outdated object when the API connection has returned first.
 const DISCONNECTED_WAIT: Duration = Duration::from_secs(5);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Source {
-    ConfigMap,
-    Secret,
-    /// Never saved: an offline node pulls nothing.
-    PullSecret,
-    Claim,
-    Volume,
-}
-
-impl Source {
-    fn plural(self) -> &'static str {
-        match self {
-            Self::ConfigMap => "configmaps",
-            Self::Secret | Self::PullSecret => "secrets",
-            Self::Claim => "persistentvolumeclaims",
-            Self::Volume => "persistentvolumes",
-        }
-    }
-
-    fn path(self, namespace: &str, name: &str) -> String {
-        resource_path("", "v1", self.plural(), (self != Self::Volume).then_some(namespace), Some(name))
-    }
-
-    /// Returns the object's key in the saved state.
-    fn key(self, namespace: &str, name: &str) -> String {
-        match self {
-            Self::Secret | Self::PullSecret => format!("{SECRETS}{namespace}/{name}"),
-            _ => format!("{OBJECTS}{namespace}{}", self.path(namespace, name)),
-        }
-    }
-}
 
 type Key = (Source, String, String);
 pub(crate) type Found = Result<Option<Arc<Entries>>, String>;
@@ -174,28 +140,6 @@ impl ObjectReader {
         }
         Ok(tree)
     }
-}
-
-fn volume_name(claim: &PersistentVolumeClaim) -> Option<&str> {
-    claim.spec.as_ref()?.volume_name.as_deref().filter(|name| !name.is_empty())
-}
-
-/// Returns the keys of the saved objects that a Pod may read.
-pub(crate) fn keys_of(pod: &Pod, saved: &LastKnown) -> Vec<String> {
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let containers = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers));
-    let of_volumes = [volumes::references(pod), volumes::references(&api_access::alone(pod))];
-    let mut keys = Vec::new();
-    for References { config_maps, secrets, claims, .. } in containers.map(env::references).chain(of_volumes) {
-        keys.extend(config_maps.iter().map(|name| Source::ConfigMap.key(namespace, name)));
-        keys.extend(secrets.iter().map(|name| Source::Secret.key(namespace, name)));
-        for key in claims.iter().map(|name| Source::Claim.key(namespace, name)) {
-            let claim: Option<PersistentVolumeClaim> = saved.object(&key);
-            keys.extend(claim.as_ref().and_then(volume_name).map(|name| Source::Volume.key("", name)));
-            keys.push(key);
-        }
-    }
-    keys
 }
 
 fn entries(source: Source, tree: &Tree) -> Entries {

@@ -1,31 +1,52 @@
-//! Runs Pods: their setup, containers, probes and hooks.
+//! Runs the Pods of this node.
 //!
-//! `runner` is the main loop and dispatches each of the agent's actions to another module. `set_up` and `start` (using
-//! `prepare` and `images`) start a container, `sandbox` tracks running containers, and `container_files` builds a
-//! container's file system. `exec` and `toolbox` run commands alongside it.
+//! `runner` is the main loop. It hands the agent's actions to `set_up`, `api` and the module `containers`. `refresh`
+//! keeps the volumes of running Pods up to date.
 
-mod built_in;
-pub(crate) mod compact_pod;
-pub(crate) mod container_files;
-mod env_files;
-pub(crate) mod exec;
-mod hooks;
+mod api;
 mod host_ports;
-pub(crate) mod image_access;
-pub(crate) mod images;
-mod limit_files;
-mod linking;
-mod panics;
-mod prefetch;
-mod prepare;
-mod probes;
+pub(crate) mod refresh;
 pub(crate) mod runner;
-pub(crate) mod sandbox;
-mod saved_exits;
-mod set_up;
+pub(crate) mod set_up;
 mod set_up_queue;
-pub(crate) mod slots;
-mod start;
-mod termination_message;
-pub(crate) mod toolbox;
-pub(crate) mod workload;
+
+use std::sync::Arc;
+
+use dhow_client::Client;
+use tokio::sync::watch;
+
+use crate::containers::Containers;
+use crate::counters::Counters;
+use crate::events::Recorder;
+use crate::feed::Feed;
+use crate::housekeeping::eviction::Monitor;
+use crate::last_known::LastKnown;
+use crate::layout::Layout;
+use crate::location::Location;
+use crate::logs::Logs;
+use crate::pods::runner::Drain;
+use crate::pods::set_up::SandboxSetUp;
+use crate::sandbox::Sandboxes;
+use crate::sandbox::usage::UsageMeters;
+
+/// The inputs and outputs of the Pod loop, and the parts that it drives. They outlive a restart of the loop.
+pub(crate) struct Pods {
+    /// The Node's `allocatable.pods`; `None` until the Pods of an earlier agent have started.
+    pub(crate) allocatable_pods: watch::Sender<Option<u64>>,
+    pub(crate) drain: watch::Sender<Drain>,
+    /// The Node's Pod ranges, joined by commas.
+    pub(crate) pod_cidrs: watch::Receiver<Option<String>>,
+    pub(crate) set_up: SandboxSetUp,
+    pub(crate) containers: Arc<Containers>,
+    pub(crate) eviction: Arc<Monitor>,
+    pub(crate) meters: Arc<UsageMeters>,
+    pub(crate) sandboxes: Arc<Sandboxes>,
+    pub(crate) location: Location,
+    pub(crate) client: Client,
+    pub(crate) feed: Feed,
+    pub(crate) last_known: Arc<LastKnown>,
+    pub(crate) layout: Layout,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) events: Recorder,
+    pub(crate) counters: Arc<Counters>,
+}

@@ -9,33 +9,33 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use dhow_agent::volumes::{CREATED_ANNOTATION, FilePlan, MountPlan};
 use dhow_files::Found;
 use dhow_runtime_contract::Mount;
+use parking_lot::RwLock;
 
 use crate::layout::AttemptDir;
-use crate::pods::container_files::encode;
+use crate::volumes::container_files::encode;
 
-pub(crate) mod api_access;
 pub(crate) mod claim;
+pub(crate) mod container_files;
 pub(crate) mod features;
 pub(crate) mod gates;
 pub(crate) mod host_path;
-pub(crate) mod in_memory;
-mod local;
-pub(crate) mod reclaim;
-pub(crate) mod refresh;
-#[cfg(feature = "replication")]
-pub(crate) mod replication;
+pub(crate) mod local;
+pub(crate) mod mounter;
+pub(crate) mod removal;
 pub(crate) mod set_up;
 pub(crate) mod shares;
 pub(crate) mod tokens;
-#[cfg(feature = "snapshots")]
-pub(crate) mod transfer;
 
 const DATA: &str = "..data";
 const DATA_NEXT: &str = "..data_tmp";
+
+/// The capacities in bytes of the PersistentVolumes on this node's disk, by directory.
+pub(crate) type VolumeSizes = Arc<RwLock<BTreeMap<PathBuf, u64>>>;
 
 /// Why a volume is not there.
 #[derive(Debug, thiserror::Error)]
@@ -184,10 +184,7 @@ fn read_files(dir: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
 }
 
 fn remove_if_there(result: io::Result<()>, path: &Path) -> Result<(), DiskError> {
-    match result {
-        Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result.map_err(io_at(path)),
-    }
+    removal::if_there(result).map_err(io_at(path))
 }
 
 /// Where a volume lies.

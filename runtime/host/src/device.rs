@@ -13,10 +13,10 @@ use wasmtime::component::{Linker, Val};
 
 use serial::SERIAL_RESOURCE_PREFIX;
 
-/// A value that goes between a program and its device.
+/// An argument or result of a [`HostInterface`] function.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// Of a function without a result, and of an empty `option`.
+    /// No result, or an empty `option`.
     None,
     Bool(bool),
     /// `u8` to `u64` and `s8` to `s64`
@@ -62,7 +62,7 @@ impl From<String> for Value {
 
 type Function = dyn Fn(&[Value]) -> Result<Value, String> + Send + Sync;
 
-/// An interface that the programs on a device may import.
+/// A WIT interface that the embedding program implements, and that programs on its node can import.
 #[derive(Clone)]
 pub struct HostInterface {
     name: String,
@@ -73,7 +73,7 @@ pub struct HostInterface {
 }
 
 impl HostInterface {
-    /// An interface by its name as programs import it: `example:greenhouse/climate@0.1.0`.
+    /// Creates an interface without functions. `name` is the import's name, such as `example:greenhouse/climate@0.1.0`.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), functions: Vec::new(), resource: None, serial: None }
     }
@@ -99,9 +99,10 @@ impl HostInterface {
         self.resource.as_ref().map(|(name, count)| (&**name, *count))
     }
 
-    /// Adds a function. It is called on a thread where it may wait for the device, by several programs at a time. An error is
-    /// the error of the function's `result`, if it has one of that type; else it ends the program that called, which finds it in
-    /// its log.
+    /// Adds a function. It may block, and several programs can call it concurrently.
+    ///
+    /// If the WIT function returns a `result`, an `Err` becomes its error: a `string`, or a case of an `enum`.
+    /// Otherwise an `Err` ends the calling program, and appears in its log.
     #[must_use]
     pub fn function(
         mut self,
@@ -112,7 +113,7 @@ impl HostInterface {
         self
     }
 
-    /// Whether an import finds this interface: by its name, and by a version that is compatible.
+    /// Returns whether an import has this interface's name and a compatible version.
     pub fn serves(&self, import: &str) -> bool {
         let parts = |name: &str| {
             let (interface, version) = name.split_once('@').unwrap_or((name, ""));

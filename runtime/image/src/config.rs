@@ -149,7 +149,7 @@ pub(crate) struct Endpoint {
     pub(crate) base: String,
 }
 
-/// What a node was told about registries. Cheap to clone; nothing, by default.
+/// A node's settings for external registries. Empty by default, and cheap to clone.
 #[derive(Clone, Default)]
 pub struct Registries {
     inner: Arc<Inner>,

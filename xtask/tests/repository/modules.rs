@@ -9,7 +9,7 @@ type Layers = &'static [&'static [&'static str]];
 
 /// The checked crates, by folder.
 const CRATES: &[(&str, Layers)] =
-    &[("control/server", SERVER), ("runtime/host", HOST), ("runtime/interfaces", INTERFACES)];
+    &[("control/server", SERVER), ("node/daemon", NODE), ("runtime/host", HOST), ("runtime/interfaces", INTERFACES)];
 
 const HOST: Layers = &[
     &["accounts", "cluster", "cluster_api", "descriptors", "device", "error", "grants", "pod", "state"],
@@ -42,6 +42,37 @@ const SERVER: Layers = &[
     &["backup", "controllers", "leader"],
     &["config", "router"],
     &["server"],
+];
+
+const NODE: Layers = &[
+    &[
+        "address",
+        "clock",
+        "compiled",
+        "counters",
+        "error",
+        "feed",
+        "hardware",
+        "host",
+        "interner",
+        "layout",
+        "location",
+        "panics",
+        "parts",
+        "singleflight",
+        "small_map",
+        "workload",
+    ],
+    &["compact_pod", "disk_use"],
+    &["last_known"],
+    &["events", "logs", "objects"],
+    &["images"],
+    &["volumes"],
+    &["cluster", "sandbox"],
+    &["config", "guests", "housekeeping", "network", "storage"],
+    &["containers"],
+    &["kubelet", "pods"],
+    &["node"],
 ];
 
 #[test]
@@ -85,7 +116,7 @@ fn every_form_of_an_upward_import_is_found() {
 }
 
 fn sources(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let paths = fs::read_dir(dir).expect("the folder exists").map(|entry| entry.expect("it is readable").path());
     let files = paths.flat_map(|path| if path.is_dir() { sources(&path) } else { vec![path] });
     files.filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
 }
@@ -94,7 +125,7 @@ fn sources(dir: &Path) -> Vec<PathBuf> {
 /// would hide a layer.
 fn violations(layers: Layers, module: &str, source: &str) -> Vec<String> {
     let layer_of = |name: &str| layers.iter().position(|layer| layer.contains(&name));
-    let own = module.split('/').next().unwrap();
+    let own = module.split('/').next().unwrap_or_default();
     let layer = layer_of(own).unwrap_or_else(|| panic!("`{own}` is missing from its crate's layers"));
     let code: Vec<&str> = source.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
     let code = code.join("\n");
@@ -113,7 +144,7 @@ fn violations(layers: Layers, module: &str, source: &str) -> Vec<String> {
 /// Returns the first segment of the path at the start of `text`, or of each path in a `{…}` group there.
 fn first_segments(text: &str) -> Vec<&str> {
     fn word(text: &str) -> &str {
-        text.trim_start().split(|c: char| !c.is_alphanumeric() && !"_*".contains(c)).next().unwrap()
+        text.trim_start().split(|c: char| !c.is_alphanumeric() && !"_*".contains(c)).next().unwrap_or_default()
     }
     if !text.starts_with('{') {
         return vec![word(text)];

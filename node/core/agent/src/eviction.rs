@@ -99,7 +99,7 @@ impl Least {
     }
 }
 
-/// The thresholds of a node.
+/// The levels of free memory and disk space below which a node evicts Pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Thresholds(BTreeMap<Signal, Least>);
 

@@ -16,8 +16,8 @@ use dhow_types::{Chain, Uid};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::guests::credentials::LateCredentials;
 use crate::guests::request_limit::RequestLimit;
-use crate::shared::LateShared;
 use crate::volumes::tokens::TokenError;
 use request::Request;
 use watch::WatchRelay;
@@ -35,7 +35,7 @@ const EVENTS_MAX: usize = 1;
 
 /// The way to the API server.
 pub(crate) struct ApiCalls {
-    shared: LateShared,
+    credentials: LateCredentials,
     turns: RequestLimit,
     watches: Shares,
 }
@@ -48,20 +48,21 @@ impl fmt::Debug for ApiCalls {
 
 impl ApiCalls {
     /// Calls from the runtime that it is made in.
-    pub(crate) fn new(shared: LateShared) -> Self {
-        Self { shared, turns: RequestLimit::new(CALLS_MAX), watches: Shares::new(WATCHES_MAX) }
+    pub(crate) fn new(credentials: LateCredentials) -> Self {
+        Self { credentials, turns: RequestLimit::new(CALLS_MAX), watches: Shares::new(WATCHES_MAX) }
     }
 }
 
 impl ClusterApi for ApiCalls {
     fn call(&self, pod: &Uid, kind: &ApiKind, call: ApiCall) -> ApiAnswer {
-        let (caller, request) = (Caller { shared: self.shared.clone(), pod: pod.clone() }, Request::new(kind, call));
+        let (caller, request) =
+            (Caller { credentials: self.credentials.clone(), pod: pod.clone() }, Request::new(kind, call));
         let answer = self.turns.take(&caller.namespace(), async move { send(&caller, request?).await });
         Box::pin(async move { answer.await.unwrap_or_else(|err| Err(unavailable(err))) })
     }
 
     fn watch(&self, pod: &Uid, kind: &ApiKind, selection: ApiSelection) -> ApiWatch {
-        let caller = Caller { shared: self.shared.clone(), pod: pod.clone() };
+        let caller = Caller { credentials: self.credentials.clone(), pod: pod.clone() };
         let path = request::list_path(kind, &selection);
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let place = self.watches.take(&caller.namespace());
@@ -94,27 +95,28 @@ async fn send(
 
 /// A pod whose program calls.
 struct Caller {
-    shared: LateShared,
+    credentials: LateCredentials,
     pod: Uid,
 }
 
 impl Caller {
     /// Empty if the Pod no longer exists; its requests then fail at once.
     fn namespace(&self) -> String {
-        let shared = self.shared.get().ok();
-        let pod = shared.and_then(|shared| shared.sandboxes.with(&self.pod, |sandbox| sandbox.pod.clone()));
+        let credentials = self.credentials.get().ok();
+        let pod =
+            credentials.and_then(|credentials| credentials.sandboxes.with(&self.pod, |sandbox| sandbox.pod.clone()));
         pod.and_then(|pod| pod.metadata.namespace.clone()).unwrap_or_default()
     }
 
     /// A client that has the rights of the pod's service account, and no others.
     async fn client(&self) -> Result<Client, ApiFailure> {
-        let shared = self.shared.get().map_err(unavailable)?;
-        let pod = shared.sandboxes.with(&self.pod, |sandbox| sandbox.pod.clone());
+        let credentials = self.credentials.get().map_err(unavailable)?;
+        let pod = credentials.sandboxes.with(&self.pod, |sandbox| sandbox.pod.clone());
         let pod = pod.ok_or_else(|| ApiFailure::new(401, "Unauthorized", "the Pod no longer exists"))?;
         let alone = api_access::alone(&pod);
         let wish = volumes::references(&alone).tokens.pop_first().expect("the volume projects a token");
-        let token = shared.tokens.one(&self.pod, &alone, &wish).await.map_err(no_token)?;
-        Ok(shared.client.for_bearer(token, ANSWER_BYTES_MAX))
+        let token = credentials.mounter.tokens.one(&self.pod, &alone, &wish).await.map_err(no_token)?;
+        Ok(credentials.client.for_bearer(token, ANSWER_BYTES_MAX))
     }
 }
 

@@ -22,11 +22,11 @@ use dhow_runtime_contract::Usage;
 use dhow_switch::{Denial, EdgeReading, WorkloadName};
 use dhow_types::NodeName;
 
-use crate::kubelet::counters::Counters;
-use crate::kubelet::usage::{ContainerReading, NodeReading, PodReading, Reading};
-use crate::node::disk_use::FileTotals;
-use crate::node::host::{self, FileSystem};
-use crate::node::paths::Paths;
+use crate::counters::Counters;
+use crate::disk_use::FileTotals;
+use crate::host::{self, FileSystem};
+use crate::network::paths::Paths;
+use crate::sandbox::usage::{ContainerReading, NodeReading, PodReading, Reading};
 
 /// Labels of a container that `/metrics/cadvisor` has alone: by an image, dashboards tell containers from sums.
 const CADVISOR_LABELS: [&str; 3] = ["id", "image", "name"];
@@ -428,7 +428,7 @@ mod tests {
     use dhow_metrics::in_accepted_format;
     use std::sync::Arc;
 
-    use crate::node::disk_use::{ClaimUse, ContainerDisk, DiskUse};
+    use crate::disk_use::{ClaimUse, ContainerDisk, DiskUse};
     use crate::small_map::SmallMap;
     use dhow_agent::eviction::Availability;
     use dhow_switch::Traffic;

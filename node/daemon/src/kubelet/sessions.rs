@@ -23,11 +23,10 @@ use tokio::io::{
 };
 use tokio::sync::Mutex;
 
-use crate::kubelet::logs::pairs;
+use crate::containers::exec::{self, Command, StartedCommand};
+use crate::containers::{Containers, toolbox};
 use crate::kubelet::tty::{self, Key, Keys, Line};
-use crate::pods::exec::{self, Command, StartedCommand};
-use crate::pods::toolbox;
-use crate::shared::Shared;
+use crate::logs::reader::pairs;
 
 /// What waits between the client and the program, in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -77,7 +76,7 @@ impl SessionRequest {
 
 /// Runs a command for a client, to the end of either.
 pub(crate) async fn exec(
-    shared: &Shared,
+    containers: &Containers,
     at: &ContainerRef,
     pod: &Pod,
     wanted: SessionRequest,
@@ -96,7 +95,7 @@ pub(crate) async fn exec(
     let (mut reader, client) = (BufReader::new(reader), Client::new(wanted.clone(), writer));
     let env = if wanted.tty { terminal(&mut reader).await? } else { Vec::new() };
     let command = Command { words: wanted.command, io, env };
-    let StartedCommand { container, is_toolbox } = match exec::start(shared, at, pod, command).await {
+    let StartedCommand { container, is_toolbox } = match exec::start(containers, at, pod, command).await {
         Ok(started) => started,
         Err(why) => return client.end(failure(format!("failed to exec in container: {why}"))).await,
     };
@@ -107,7 +106,7 @@ pub(crate) async fn exec(
     };
     let telling = async {
         if is_toolbox {
-            toolbox::keep_publishing(shared, at).await;
+            toolbox::keep_publishing(containers, at).await;
         }
         std::future::pending::<Infallible>().await
     };

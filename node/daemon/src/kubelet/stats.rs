@@ -5,9 +5,9 @@ use dhow_types::{NodeName, Time};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::kubelet::usage::{ContainerReading, NodeReading, PodReading, Reading};
-use crate::node::disk_use::{ClaimUse, ContainerDisk, FileTotals};
-use crate::node::host::{self, FileSystem};
+use crate::disk_use::{ClaimUse, ContainerDisk, FileTotals};
+use crate::host::{self, FileSystem};
+use crate::sandbox::usage::{ContainerReading, NodeReading, PodReading, Reading};
 
 /// Whether the request is for CPU and memory only, as the metrics server's is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -223,8 +223,8 @@ fn disk(at: Time, fs: Option<FileSystem>, used: FileTotals) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubelet::usage::ClientLoad;
-    use crate::node::disk_use::{DiskUse, Medium};
+    use crate::disk_use::{DiskUse, Medium};
+    use crate::sandbox::usage::ClientLoad;
     use crate::small_map::SmallMap;
     use dhow_agent::eviction::Availability;
     use dhow_runtime_contract::Usage;

@@ -67,7 +67,8 @@ impl Exporter {
     /// be compared with the positions before a container writes.
     pub(super) fn start(
         config: LogExport,
-        (layout, node): (&Layout, &NodeName),
+        layout: &Layout,
+        node: &NodeName,
         find_pod: &dyn Fn(&str) -> Option<Source>,
         tasks: &Tasks,
     ) -> Arc<Self> {

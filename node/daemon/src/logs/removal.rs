@@ -13,10 +13,10 @@ use dhow_logs::plan_kept_runs;
 use dhow_types::Time;
 use parking_lot::Mutex;
 
-use crate::kubelet::logs::files_of;
 use crate::layout::ContainerLogs;
 use crate::logs::export::Exporter;
 use crate::logs::files::{LogFile, first_stamp};
+use crate::logs::reader::files_of;
 use crate::parts::BUILT;
 
 /// The export and the clients of `logs -f`.

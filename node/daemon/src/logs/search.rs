@@ -13,13 +13,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use dhow_agent::k8s::Pod;
 use dhow_logs::record::{Record, first_boundary, records, stamp};
 use dhow_logs::{Filter, Line, Newest, NodePage, NodeSearch, QueryError, Scope, Source};
-use dhow_types::{ColdSort, Time};
+use dhow_types::{ColdSort, Time, Uid};
 
 use crate::clock::now;
+use crate::layout::Layout;
+use crate::logs::Logs;
 use crate::logs::files::{self, LogFile};
-use crate::shared::Shared;
 
 /// Searches that run at the same time, each on a thread; one caller gets three. Further ones wait for [`WAIT_MAX`].
 pub(super) const SEARCHES_MAX: usize = 4;
@@ -54,13 +56,19 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Runs a search, and returns a [`NodePage`] as JSON. Dropping the future ends the search.
-pub(crate) async fn run(shared: Arc<Shared>, search: NodeSearch) -> Result<String, SearchError> {
+/// Searches the logs of `pods` and the retained ones, and returns a [`NodePage`] as JSON.
+/// Dropping the future ends the search.
+pub(crate) async fn run(
+    logs: Arc<Logs>,
+    layout: Layout,
+    pods: impl FnOnce() -> Vec<(Uid, Arc<Pod>)> + Send + 'static,
+    search: NodeSearch,
+) -> Result<String, SearchError> {
     let NodeSearch { query, scopes, caller } = search;
     let filter = Filter::new(query)?;
     let asked = Instant::now();
     let share = loop {
-        match shared.logs.searches.take(&caller) {
+        match logs.searches.take(&caller) {
             Some(share) => break share,
             None if asked.elapsed() > WAIT_MAX => return Err(SearchError::Busy),
             None => tokio::time::sleep(WAIT_STEP).await,
@@ -71,21 +79,27 @@ pub(crate) async fn run(shared: Arc<Shared>, search: NodeSearch) -> Result<Strin
     let work = dhow_tasks::spawn_blocking(move || {
         let _share = share;
         let scan = Scan::new(&filter, Instant::now() + TIME_MAX, BYTES_MAX, &cancelled);
-        let page = scan.run(select(&shared, &filter, &scopes), shared.logs.retained.dir());
+        let page = scan.run(select(&logs, &layout, pods(), &filter, &scopes), logs.retained.dir());
         serde_json::to_string(&page).expect("a page is serializable")
     });
     work.await.map_err(|_| SearchError::Panicked)
 }
 
 /// Lists the files of the matching Pods. Retained ones come last, so that a Pod that is deleted meanwhile is not missed.
-fn select(shared: &Shared, filter: &Filter, scopes: &[Scope]) -> Vec<(Arc<Source>, LogFile)> {
-    let sources = shared.sandboxes.known().into_iter().map(|(_, pod)| shared.logs.namespaces.source(&pod));
+fn select(
+    logs: &Logs,
+    layout: &Layout,
+    pods: Vec<(Uid, Arc<Pod>)>,
+    filter: &Filter,
+    scopes: &[Scope],
+) -> Vec<(Arc<Source>, LogFile)> {
+    let sources = pods.into_iter().map(|(_, pod)| logs.namespaces.source(&pod));
     let sources = sources.filter(|source| filter.selects(source, scopes));
     let live: BTreeMap<_, _> = sources.map(|source| (source.uid.clone(), Arc::new(source))).collect();
-    let dirs: BTreeSet<_> = live.keys().filter_map(|uid| shared.layout.log_dir(uid)).collect();
+    let dirs: BTreeSet<_> = live.keys().filter_map(|uid| layout.log_dir(uid)).collect();
     let files = dirs.iter().flat_map(|dir| files::list(dir, |uid| live.contains_key(uid)));
     let mut selected: Vec<_> = files.map(|file| (live[&file.uid].clone(), file)).collect();
-    for pod in shared.logs.retained.pods(now()).iter().filter(|pod| filter.selects(&pod.source, scopes)) {
+    for pod in logs.retained.pods(now()).iter().filter(|pod| filter.selects(&pod.source, scopes)) {
         let source = Arc::new(pod.source.clone());
         selected.extend(pod.files.iter().map(|file| (source.clone(), file.clone())));
     }

@@ -1,18 +1,19 @@
 //! Keeps the switch's tables, and other state derived from the same objects, in sync with the API server.
 
+pub(crate) mod derived;
 mod site;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use dhow_agent::env::ServiceLink;
 use dhow_api::feed::Mirror;
 use dhow_api::{Tree, meta};
-use dhow_client::Event;
+use dhow_client::{Client, Event};
 use dhow_mesh::{MeshError, Update};
+use dhow_switch::Switch;
 use dhow_tasks::Stop;
 use dhow_types::{Chain, NodeName};
 use futures_util::future::{join_all, join3};
@@ -21,12 +22,30 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
+use crate::cluster::site::Site;
 use crate::feed::Source;
-use crate::node::register::{KEY_ANNOTATION, StoredNodeState, pod_cidrs};
-use crate::shared::Shared;
+use crate::last_known::LastKnown;
+use crate::layout::Layout;
+use crate::network::feeds::derived::Derived;
+use crate::sandbox::Sandboxes;
 
 /// The label by which an EndpointSlice names its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+/// Fills the network tables from watches, a Site's feed or the saved state.
+pub(crate) struct Feeder {
+    pub(crate) feed: crate::feed::Feed,
+    /// True if the node has shares, whose volumes a Site's feed must include.
+    pub(crate) has_shares: bool,
+    pub(crate) node: NodeName,
+    pub(crate) client: Client,
+    pub(crate) site: Site,
+    pub(crate) last_known: Arc<LastKnown>,
+    pub(crate) layout: Layout,
+    pub(crate) sandboxes: Arc<Sandboxes>,
+    pub(crate) switch: Switch,
+    pub(crate) derived: Derived,
+}
 
 /// One kind of object that the tables are made of.
 struct Feed {
@@ -84,48 +103,44 @@ const FEEDS: [Feed; 5] = [
 ];
 
 /// Returns the task that feeds the tables, and a signal for the first list of each.
-pub(crate) fn start(
-    shared: &Arc<Shared>,
-    stop: &Stop,
-) -> (impl Future<Output = ()> + Send + use<>, Vec<oneshot::Receiver<()>>) {
+pub(crate) fn start(feeder: Feeder, stop: Stop) -> (impl Future<Output = ()> + Send, Vec<oneshot::Receiver<()>>) {
     let table = |feed| {
         let (listed, first_list) = oneshot::channel();
         (Table { feed, known: Mutex::default(), listed: Mutex::new(Some(listed)) }, first_list)
     };
     let (tables, lists): (Vec<Table>, _) = FEEDS.into_iter().map(table).unzip();
-    let (shared, stop) = (shared.clone(), stop.clone());
     let task = async move {
-        let restored = join_all(tables.iter().map(|table| table.restore(&shared)));
-        stop.or(join3(restored, follow(&shared, &tables), follow_readiness(&shared))).await;
+        let restored = join_all(tables.iter().map(|table| table.restore(&feeder)));
+        stop.or(join3(restored, follow(&feeder, &tables), follow_readiness(&feeder))).await;
     };
     (task, lists)
 }
 
 /// Follows the feed while the node has a site, and watches the whole cluster otherwise.
-async fn follow(shared: &Shared, tables: &[Table]) {
-    if let Some(frames) = site::open(shared, &Mirror::default()).await {
-        site::follow(shared, tables, frames).await;
+async fn follow(feeder: &Feeder, tables: &[Table]) {
+    if let Some(frames) = site::open(feeder, &Mirror::default()).await {
+        site::follow(feeder, tables, frames).await;
     }
     loop {
         let unlisted = AtomicUsize::new(tables.len());
         let frames = tokio::select! {
-            _ = join_all(tables.iter().map(|table| table.watch(shared, &unlisted))) => return,
-            frames = site::joined(shared) => frames,
+            _ = join_all(tables.iter().map(|table| table.watch(feeder, &unlisted))) => return,
+            frames = site::joined(feeder) => frames,
         };
-        site::follow(shared, tables, frames).await;
+        site::follow(feeder, tables, frames).await;
     }
 }
 
 /// Applies the saved slices again when the readiness of this node's Pods changes while no controller can record it.
-async fn follow_readiness(shared: &Shared) {
-    let mut ready = shared.last_known.ready.subscribe();
+async fn follow_readiness(feeder: &Feeder) {
+    let mut ready = feeder.last_known.ready.subscribe();
     while ready.changed().await.is_ok() {
-        for text in shared.last_known.all::<Text>(Kind::Slice.kept_as()).into_iter().flatten() {
+        for text in feeder.last_known.all::<Text>(Kind::Slice.kept_as()).into_iter().flatten() {
             let Ok(slice) = serde_json::from_str::<Tree>(text.get()) else { continue };
-            if has_endpoint_on(shared.node.as_str(), &slice)
-                && let Ok(update) = Update::slice(&shared.last_known.with_ready_endpoints(shared.node.as_str(), &slice))
+            if has_endpoint_on(feeder.node.as_str(), &slice)
+                && let Ok(update) = Update::slice(&feeder.last_known.with_ready_endpoints(feeder.node.as_str(), &slice))
             {
-                shared.switch.apply(update);
+                feeder.switch.apply(update);
             }
         }
     }
@@ -152,33 +167,33 @@ struct Table {
 
 impl Table {
     /// Takes in the saved objects if the node gives up waiting for a control node.
-    async fn restore(&self, shared: &Shared) {
-        let saved: Vec<Text> = shared.last_known.fallback(self.feed.kind.kept_as()).await;
+    async fn restore(&self, feeder: &Feeder) {
+        let saved: Vec<Text> = feeder.last_known.fallback(self.feed.kind.kept_as()).await;
         if self.listed.lock().is_some() {
-            self.update(shared, Origin::Disk, &saved, |_| true);
+            self.update(feeder, Origin::Disk, &saved, |_| true);
         }
     }
 
     /// Watches the kind in the whole cluster. The last of the `unlisted` kinds lets the node's other watches begin.
-    async fn watch(&self, shared: &Shared, unlisted: &AtomicUsize) {
-        let mut objects = shared.client.watch_as(self.feed.path, revision_of);
+    async fn watch(&self, feeder: &Feeder, unlisted: &AtomicUsize) {
+        let mut objects = feeder.client.watch_as(self.feed.path, revision_of);
         let mut is_listed = false;
         loop {
             match objects.next().await {
                 Event::Restarted(list) => {
                     let present: BTreeSet<_> = list.iter().map(name_of).collect();
-                    self.update(shared, Origin::Watch, &list, |name| present.contains(name));
+                    self.update(feeder, Origin::Watch, &list, |name| present.contains(name));
                     if !std::mem::replace(&mut is_listed, true) && unlisted.fetch_sub(1, Ordering::Relaxed) == 1 {
-                        shared.feed.publish(Source::Watches);
+                        feeder.feed.publish(Source::Watches);
                     }
                 }
                 Event::Applied(text) => {
                     self.known.lock().insert(name_of(&text));
-                    apply(shared, &self.feed, Origin::Watch, &text);
+                    apply(feeder, &self.feed, Origin::Watch, &text);
                 }
                 Event::Deleted(text) => {
                     let name = name_of(&text);
-                    remove(shared, &self.feed, &name);
+                    remove(feeder, &self.feed, &name);
                     self.known.lock().remove(&name);
                 }
             }
@@ -186,23 +201,23 @@ impl Table {
     }
 
     /// Applies objects and removes those that do not stay. The table counts as listed afterwards.
-    fn update(&self, shared: &Shared, origin: Origin, changed: &[Text], stays: impl Fn(&Name) -> bool) {
+    fn update(&self, feeder: &Feeder, origin: Origin, changed: &[Text], stays: impl Fn(&Name) -> bool) {
         let mut known = self.known.lock();
         let gone: Vec<Name> = known.iter().filter(|name| !stays(name)).cloned().collect();
-        let remove_gone = || gone.iter().for_each(|name| remove(shared, &self.feed, name));
+        let remove_gone = || gone.iter().for_each(|name| remove(feeder, &self.feed, name));
         // A replaced policy or slice must leave no gap. Other objects first release their addresses.
         let overlaps = matches!(self.feed.kind, Kind::Policy | Kind::Slice);
         if !overlaps {
             remove_gone();
         }
-        changed.iter().for_each(|text| apply(shared, &self.feed, origin, text));
+        changed.iter().for_each(|text| apply(feeder, &self.feed, origin, text));
         if overlaps {
             remove_gone();
         }
         gone.iter().for_each(|name| _ = known.remove(name));
         known.extend(changed.iter().map(name_of));
         if self.feed.kind == Kind::Node && origin != Origin::Disk {
-            shared.roster.enforce();
+            feeder.derived.roster.enforce();
         }
         if let Some(listed) = self.listed.lock().take() {
             // Nobody waits any more if the node is being stopped.
@@ -247,7 +262,7 @@ fn name_of(text: &Text) -> (String, String) {
     (namespace.into_owned(), name.into_owned())
 }
 
-fn apply(shared: &Shared, feed: &Feed, origin: Origin, text: &Text) {
+fn apply(feeder: &Feeder, feed: &Feed, origin: Origin, text: &Text) {
     let (namespace, name) = name_of(text);
     let tree: Tree = match serde_json::from_str(text.get()) {
         Ok(tree) => tree,
@@ -255,83 +270,37 @@ fn apply(shared: &Shared, feed: &Feed, origin: Origin, text: &Text) {
             return tracing::warn!(%namespace, name, %err, "omitting an unreadable object from the network tables");
         }
     };
-    match (feed.update)(&shared.last_known.with_ready_endpoints(shared.node.as_str(), &tree)) {
-        Ok(update) => shared.switch.apply(update),
+    match (feed.update)(&feeder.last_known.with_ready_endpoints(feeder.node.as_str(), &tree)) {
+        Ok(update) => feeder.switch.apply(update),
         Err(err) => tracing::warn!(err = %Chain(&err), "omitting an invalid object from the network tables"),
     }
     // The nodes of a site can reach each other offline. Any other node is alone then.
     let is_kept = match (feed.kind, origin) {
         (Kind::Node, Origin::Watch) => false,
-        (Kind::Slice, Origin::Watch) => has_endpoint_on(shared.node.as_str(), &tree),
+        (Kind::Slice, Origin::Watch) => has_endpoint_on(feeder.node.as_str(), &tree),
         // The control nodes have a file of their own.
         (Kind::Slice, _) => (namespace.as_str(), meta::label(&tree, SERVICE_NAME)) != ("default", Some("kubernetes")),
         _ => true,
     };
     let key = format!("{}{namespace}/{name}", feed.kind.kept_as());
     if is_kept {
-        shared.last_known.put_json(key, tree.to_string());
+        feeder.last_known.put_json(key, tree.to_string());
     } else {
-        shared.last_known.remove(&key);
+        feeder.last_known.remove(&key);
     }
-    match feed.kind {
-        Kind::Service => {
-            let key = format!("{namespace}/{name}");
-            edit_links(shared, |links| match ServiceLink::of(&tree) {
-                Some(link) => links.insert(key, Arc::new(link)),
-                None => links.remove(&key),
-            });
-        }
-        Kind::Node if name == shared.node.as_str() => {
-            shared.ingress_selection.send_if_modified(|selection| selection.handle_node(&tree));
-            shared.site.handle_node(&tree);
-            shared.pod_cidrs.send_if_modified(|known| std::mem::replace(known, pod_cidrs(&tree)) != *known);
-            if origin != Origin::Disk {
-                stand(shared, StoredNodeState::of(&tree));
-            }
-        }
-        Kind::Namespace => {
-            shared.ingress_selection.send_if_modified(|selection| selection.handle_namespace(&tree));
-            shared.images.access.put_namespace(&tree);
-            shared.logs.namespaces.put(&tree);
-        }
-        Kind::Slice => shared.control.slice(&tree),
-        Kind::Node => {
-            let key = tree["metadata"]["annotations"][KEY_ANNOTATION].as_str();
-            shared.roster.insert(NodeName::new(name), key.map(str::to_owned));
-        }
-        Kind::Policy => {}
-    }
+    feeder.derived.put(feed.kind, origin, &(namespace, name), &tree);
 }
 
-fn remove(shared: &Shared, feed: &Feed, (namespace, name): &(String, String)) {
-    shared.switch.apply((feed.gone)(namespace, name));
-    shared.last_known.remove(&format!("{}{namespace}/{name}", feed.kind.kept_as()));
-    match feed.kind {
-        Kind::Service => {
-            edit_links(shared, |links| links.remove(&format!("{namespace}/{name}")));
-        }
-        Kind::Node if *name == shared.node.as_str() => stand(shared, StoredNodeState::Unknown),
-        Kind::Node => shared.roster.remove(&NodeName::new(name.as_str())),
-        Kind::Namespace => {
-            shared.images.access.remove_namespace(name);
-            shared.logs.namespaces.remove(name);
-        }
-        Kind::Slice => shared.control.slice_gone(namespace, name),
-        Kind::Policy => {}
-    }
+fn remove(feeder: &Feeder, feed: &Feed, object: &Name) {
+    let (namespace, name) = object;
+    feeder.switch.apply((feed.gone)(namespace, name));
+    feeder.last_known.remove(&format!("{}{namespace}/{name}", feed.kind.kept_as()));
+    feeder.derived.remove(feed.kind, object);
 }
 
 fn has_endpoint_on(node: &str, slice: &Tree) -> bool {
     let endpoints = slice.get("endpoints").and_then(Tree::as_array);
     endpoints.into_iter().flatten().any(|endpoint| endpoint["nodeName"] == node)
-}
-
-fn stand(shared: &Shared, standing: StoredNodeState) {
-    shared.standing.send_replace(standing);
-}
-
-fn edit_links<R>(shared: &Shared, edit: impl FnOnce(&mut BTreeMap<String, Arc<ServiceLink>>) -> R) {
-    edit(&mut shared.links.write());
 }
 
 #[cfg(test)]

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_api::Tree;
-use dhow_client::{Event, PatchType, resource_path};
+use dhow_client::{Client, Event, PatchType, resource_path};
 use dhow_ingress::{Config, Event as PortEvent, Proxy, Routes};
 use dhow_routes::gateway::{AssumeResolved, GROUP, RouteKind};
 use dhow_routes::{Frontend, HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
 use dhow_switch::{NodePort, Switch};
 use dhow_tasks::{Stop, boxed};
-use dhow_types::Chain;
+use dhow_types::{Chain, NodeName};
 use futures_util::future::{Fuse, FutureExt as _};
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
@@ -24,9 +24,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::feed::Feed;
+use crate::last_known::LastKnown;
 use crate::parts::BUILT;
-use crate::shared::Shared;
 use secrets::Secrets;
+use selection::Selection;
 
 /// Changes of objects that wait to be taken in; then their watches wait.
 const CHANGES_MAX: usize = 256;
@@ -39,11 +40,23 @@ const RETRY: Duration = Duration::from_secs(5);
 /// The kinds that the routes between Pods are made of.
 const MESH_KINDS: [Kind; 3] = [Kind::Route(RouteKind::Http), Kind::Route(RouteKind::Grpc), Kind::ReferenceGrant];
 
+/// The inputs and outputs of the task that serves Ingresses and Gateways.
+pub(crate) struct Ingress {
+    /// The Node's annotations that list its open ports.
+    pub(crate) host_ports: watch::Sender<BTreeMap<&'static str, String>>,
+    pub(crate) selection: watch::Receiver<Selection>,
+    pub(crate) node: NodeName,
+    pub(crate) client: Client,
+    pub(crate) feed: Feed,
+    pub(crate) last_known: Arc<LastKnown>,
+    pub(crate) switch: Switch,
+}
+
 /// Serves until told to stop. Without `node_ports`, the node opens no socket and routes only the calls of its Pods.
 ///
 /// Without the feature `ingress`, it reports only the ports of Services, so no Ingress or Gateway lists its address.
 pub(crate) async fn serve(
-    shared: Arc<Shared>,
+    ingress: Ingress,
     config: Config,
     node_ports: Option<watch::Receiver<BTreeMap<NodePort, u16>>>,
     stop: Stop,
@@ -54,18 +67,18 @@ pub(crate) async fn serve(
     let is_reachable = BUILT.ingress && node_ports.is_some();
     let kinds: &[Kind] = if is_reachable { &Kind::ALL } else { &MESH_KINDS };
     let mut of_services = node_ports.unwrap_or_else(|| watch::channel(BTreeMap::new()).1);
-    let proxy = if BUILT.ingress { Some(Proxy::start(&shared.switch, config)) } else { None };
+    let proxy = if BUILT.ingress { Some(Proxy::start(&ingress.switch, config)) } else { None };
     // Dropping it ends the watches.
     let mut watches = JoinSet::new();
     let (changed, mut changes) = mpsc::channel(CHANGES_MAX);
     for &kind in kinds {
-        watches.spawn(boxed(follow(shared.feed.clone(), kind, changed.clone())));
+        watches.spawn(boxed(follow(ingress.feed.clone(), kind, changed.clone())));
     }
-    saved::keep_only(&shared.last_known, kinds);
+    saved::keep_only(&ingress.last_known, kinds);
     let mut has_waited = false;
     let mut objects = Objects::default();
-    let mut secrets = Secrets::new(shared.clone());
-    let mut selection = shared.ingress_selection.subscribe();
+    let mut secrets = Secrets::new(ingress.client.clone(), ingress.node.clone(), ingress.last_known.clone());
+    let mut selection = ingress.selection.clone();
     let mut opened = proxy.as_ref().map_or_else(|| watch::channel(BTreeMap::new()).1, Proxy::ports);
     let (mut due, mut note_due) = (None, None);
     let mut noting = std::pin::pin!(Fuse::terminated());
@@ -82,14 +95,14 @@ pub(crate) async fn serve(
             () = stop.stopped() => break,
             Some((kind, event)) = changes.recv() => {
                 lists.insert(kind);
-                saved::save(&shared.last_known, kind, &event);
+                saved::save(&ingress.last_known, kind, &event);
                 take(&mut objects, kind, event);
                 due.get_or_insert_with(|| Instant::now() + GATHER);
             }
-            () = shared.last_known.waited(), if !has_waited => {
+            () = ingress.last_known.waited(), if !has_waited => {
                 has_waited = true;
                 for &kind in kinds {
-                    if !lists.contains(&kind) && let Some(list) = saved::list(&shared.last_known, kind) {
+                    if !lists.contains(&kind) && let Some(list) = saved::list(&ingress.last_known, kind) {
                         lists.insert(kind);
                         take(&mut objects, kind, Event::Restarted(list));
                     }
@@ -106,17 +119,17 @@ pub(crate) async fn serve(
             () = at(due), if lists.len() == kinds.len() => {
                 due = None;
                 let serves = selection.borrow_and_update().serves();
-                let Some(serves) = saved::selection(&shared.last_known, serves) else { continue };
+                let Some(serves) = saved::selection(&ingress.last_known, serves) else { continue };
                 // The constant lets the linker drop the code below.
                 let Some(proxy) = proxy.as_ref().filter(|_| BUILT.ingress) else {
-                    refusal::install(&shared.switch, objects.build_mesh(&AssumeResolved).table);
-                    web_ports.release(&shared.switch);
+                    refusal::install(&ingress.switch, objects.build_mesh(&AssumeResolved).table);
+                    web_ports.release(&ingress.switch);
                     continue;
                 };
                 let built = if serves && is_reachable { objects.build(&AssumeResolved) } else { objects.build_mesh(&AssumeResolved) };
                 secrets.want(&built);
                 if WebPorts::PORTS.iter().all(|port| !built.table.listeners.contains_key(port)) {
-                    web_ports.release(&shared.switch);
+                    web_ports.release(&ingress.switch);
                 }
                 proxy.serve(Routes { table: built.table, ..secrets.found() });
             }
@@ -124,7 +137,7 @@ pub(crate) async fn serve(
                 let ports = opened.borrow_and_update().clone();
                 tell(&ports, &told);
                 told = ports;
-                web_ports.release(&shared.switch);
+                web_ports.release(&ingress.switch);
                 note_due = Some(Instant::now());
             }
             Ok(()) = of_services.changed() => note_due = Some(Instant::now()),
@@ -132,10 +145,10 @@ pub(crate) async fn serve(
                 let service_ports = of_service(&of_services.borrow_and_update()).to_string();
                 let ingress_ports = shown(&opened.borrow()).to_string();
                 let ports = BTreeMap::from([(INGRESS_PORTS, ingress_ports), (SERVICE_PORTS, service_ports)]);
-                shared.host_ports.send_replace(ports.clone());
+                ingress.host_ports.send_replace(ports.clone());
                 note_due = None;
                 // Beside the loop: without an uplink the request hangs, and routes must not wait for it.
-                noting.set(note(&shared, ports).fuse());
+                noting.set(note(&ingress, ports).fuse());
             }
             Err(()) = &mut noting => note_due = Some(Instant::now() + RETRY),
         }
@@ -237,10 +250,10 @@ fn shown(ports: &BTreeMap<Frontend, PortEvent>) -> HostPorts {
 }
 
 /// Notes the ports at the node's object, for the status of Ingresses.
-async fn note(shared: &Shared, ports: BTreeMap<&'static str, String>) -> Result<(), ()> {
-    let path = resource_path("", "v1", "nodes", None, Some(shared.node.as_str()));
+async fn note(ingress: &Ingress, ports: BTreeMap<&'static str, String>) -> Result<(), ()> {
+    let path = resource_path("", "v1", "nodes", None, Some(ingress.node.as_str()));
     let patch = json!({"metadata": {"annotations": ports}});
-    match shared.client.patch(&path, PatchType::Merge, &patch).await {
+    match ingress.client.patch(&path, PatchType::Merge, &patch).await {
         Ok(_) => Ok(()),
         Err(error) => {
             tracing::debug!(error = %Chain(&error), "recording the Ingress ports failed");

@@ -8,7 +8,7 @@ use dhow_switch::{NetError, Switch};
 use dhow_tasks::{Stop, Tasks};
 use tokio::net::TcpListener;
 
-use crate::node::NodeError;
+use crate::error::NodeError;
 use crate::parts::BUILT;
 
 /// Listens for programs of this machine. Nobody is asked who they are, so no other machine may reach it.

@@ -9,18 +9,18 @@ use dhow_switch::{HostPort, HostPortEvent, HostPorts, PodNet};
 use dhow_types::IpPair;
 
 use crate::clock::now;
-use crate::shared::Shared;
+use crate::events::Recorder;
 
-/// Opens them for as long as the result is kept.
-pub(crate) fn open(shared: &Shared, pod: &Pod, net: &PodNet) -> HostPorts {
-    let Some(ips) = shared.host_port_ips else { return HostPorts::default() };
+/// Opens a Pod's host ports on `ips`, until the result is dropped.
+pub(crate) fn open(ips: Option<IpPair>, events: &Recorder, pod: &Pod, net: &PodNet) -> HostPorts {
+    let Some(ips) = ips else { return HostPorts::default() };
     let ports = host_ports(pod, ips);
     if ports.is_empty() {
         return HostPorts::default();
     }
     let identity = net.identity();
     let (uid, namespace, name) = (identity.uid.clone(), identity.namespace.clone(), identity.name.clone());
-    let (pod, events) = (PodRef { uid, namespace, name }, shared.events.clone());
+    let (pod, events) = (PodRef { uid, namespace, name }, events.clone());
     HostPorts::open(net, ports, move |HostPort { proto, at, .. }, event| {
         let (reason, message) = match event {
             HostPortEvent::Moved(to) => {

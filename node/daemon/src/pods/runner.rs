@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use dhow_agent::eviction::Evictor;
 use dhow_agent::exits::SavedExit;
 use dhow_agent::ipam::Ipam;
 use dhow_agent::k8s::Pod;
@@ -29,21 +28,19 @@ use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
 use crate::clock::PodClock;
+use crate::compact_pod::CompactPod;
+use crate::containers::hooks::{self, Hook};
+use crate::containers::probes::{self, ProbeRequest};
+use crate::containers::start::{Attempt, Exits, StartRequest, finish, pull, run_container};
+use crate::containers::{limit_files, saved_exits};
 use crate::feed::Feed;
-use crate::kubelet::usage;
+use crate::housekeeping::eviction;
 use crate::last_known::contact::ReadyTimer;
-use crate::node::eviction;
-use crate::pods::compact_pod::CompactPod;
-use crate::pods::hooks::Hook;
-use crate::pods::panics::catch_panic;
-use crate::pods::probes::ProbeRequest;
-use crate::pods::set_up::{set_up, tear_down};
+use crate::layout;
+use crate::panics::catch_panic;
 use crate::pods::set_up_queue::SetUpQueue;
-use crate::pods::start::{Attempt, Exits, finish, pull, run_container};
-use crate::pods::workload::update_network;
-use crate::pods::{hooks, limit_files, probes, saved_exits};
-use crate::shared::Shared;
-use crate::{api, layout};
+use crate::pods::{Pods, api};
+use crate::sandbox::usage;
 
 /// Answers that wait for the loop. A task that finds it full waits.
 const ANSWERS_MAX: usize = 1024;
@@ -85,7 +82,7 @@ pub(crate) enum Drain {
 
 /// The loop.
 pub(crate) struct Runner {
-    shared: Arc<Shared>,
+    pods: Arc<Pods>,
     limits: Arc<Limits>,
     agent: Agent,
     ipam: Ipam,
@@ -127,16 +124,16 @@ async fn watch_pods(feed: Feed, node: NodeName, events: mpsc::Sender<Event<Compa
 /// Runs pods until told to stop. If the loop panics, that is a fault of ours: everything that it started is ended, and
 /// a new loop takes the pods up as after a restart of the agent, so that one bad pod does not leave the others without
 /// care. The same happens when the node loses a Pod range.
-pub(crate) async fn keep_running(shared: Arc<Shared>, mut ipam: Ipam, stop: Stop) {
+pub(crate) async fn keep_running(pods: Arc<Pods>, mut ipam: Ipam, stop: Stop) {
     while !stop.is_stopped() {
         let mut work = JoinSet::new();
-        let (events, pods) = mpsc::channel(PODS_QUEUE_MAX);
-        work.spawn(boxed(watch_pods(shared.feed.clone(), shared.node.clone(), events, stop.clone())));
-        let runner = Runner::new(shared.clone(), ipam.clone());
-        let evictor = Evictor::new(shared.thresholds.clone());
-        work.spawn(boxed(eviction::run(shared.clone(), evictor, runner.answers.clone(), stop.clone())));
-        work.spawn(boxed(usage::sample(shared.clone(), runner.answers.clone(), stop.clone())));
-        work.spawn(boxed(runner.run(pods, stop.clone())));
+        let (events, changes) = mpsc::channel(PODS_QUEUE_MAX);
+        work.spawn(boxed(watch_pods(pods.feed.clone(), pods.location.node.clone(), events, stop.clone())));
+        let runner = Runner::new(pods.clone(), ipam.clone());
+
+        work.spawn(boxed(eviction::run(pods.eviction.clone(), runner.answers.clone(), stop.clone())));
+        work.spawn(boxed(usage::sample(pods.meters.clone(), runner.answers.clone(), stop.clone())));
+        work.spawn(boxed(runner.run(changes, stop.clone())));
         let pause = tokio::select! {
             ended = work.join_next() => {
                 if !matches!(ended, Some(Err(_))) {
@@ -147,19 +144,14 @@ pub(crate) async fn keep_running(shared: Arc<Shared>, mut ipam: Ipam, stop: Stop
                 tracing::error!("the Pod loop panicked; restarting all Pods on this node");
                 AFTER_PANIC
             }
-            () = follow_ranges(&shared, &mut ipam) => {
+            () = follow_ranges(&pods, &mut ipam) => {
                 tracing::warn!("the node's Pod range has changed; restarting all its Pods");
                 Duration::ZERO
             }
         };
         work.shutdown().await;
-        shared.engine.shutdown().await;
-        if let Some(exporter) = &shared.logs.exporter {
-            exporter.finish_all().await;
-        }
-        for uid in shared.sandboxes.clear() {
-            shared.switch.remove_pod(&uid);
-        }
+        pods.containers.kill_all().await;
+        pods.set_up.clear();
         if stop.or(tokio::time::sleep(pause)).await.is_none() {
             return;
         }
@@ -167,17 +159,20 @@ pub(crate) async fn keep_running(shared: Arc<Shared>, mut ipam: Ipam, stop: Stop
 }
 
 /// Keeps `ipam` up to date with the Node's ranges, and returns when one of them has been taken away.
-async fn follow_ranges(shared: &Shared, ipam: &mut Ipam) {
-    let mut stored = shared.pod_cidrs.subscribe();
+async fn follow_ranges(pods: &Pods, ipam: &mut Ipam) {
+    let mut stored = pods.pod_cidrs.clone();
     loop {
         let cidrs = stored.borrow_and_update().clone().unwrap_or_default();
         if let Ok(new) = Ipam::new(&cidrs) {
-            shared.last_known.put_range(&cidrs);
+            pods.last_known.put_range(&cidrs);
             if !std::mem::replace(ipam, new).is_within(ipam) {
                 return;
             }
         }
-        stored.changed().await.expect("`shared` holds the sender");
+        if stored.changed().await.is_err() {
+            // The feed has ended, as it does at the stop.
+            return std::future::pending().await;
+        }
     }
 }
 
@@ -196,12 +191,12 @@ enum Woken {
 }
 
 impl Runner {
-    pub(crate) fn new(shared: Arc<Shared>, ipam: Ipam) -> Self {
+    pub(crate) fn new(pods: Arc<Pods>, ipam: Ipam) -> Self {
         let (answers, inbox) = mpsc::channel(ANSWERS_MAX);
         let agent = Agent::new(dhow_agent::Config {
-            host_ips: shared.host_ips,
-            allocatable_cpu_m: shared.allocatable_cpu_m,
-            allocatable_memory: shared.allocatable_memory,
+            host_ips: pods.location.host_ips,
+            allocatable_cpu_m: pods.location.allocatable_cpu_m,
+            allocatable_memory: pods.location.allocatable_memory,
         });
         let limits = Limits {
             starts: Arc::new(Semaphore::new(STARTS_MAX)),
@@ -209,9 +204,9 @@ impl Runner {
             tellings: Arc::new(Semaphore::new(TELLINGS_MAX)),
             probes: Semaphore::new(PROBES_MAX),
         };
-        let exits = saved_exits::load(&shared.layout);
+        let exits = saved_exits::load(&pods.layout);
         Self {
-            shared,
+            pods,
             limits: Arc::new(limits),
             agent,
             ipam,
@@ -233,14 +228,14 @@ impl Runner {
     }
 
     /// Runs until told to stop. Its tasks end with it; what they did stays as it is.
-    pub(crate) async fn run(mut self, mut pods: mpsc::Receiver<Event<CompactPod>>, stop: Stop) {
+    pub(crate) async fn run(mut self, mut changes: mpsc::Receiver<Event<CompactPod>>, stop: Stop) {
         let mut out = Vec::new();
-        let (mut ranges, mut shutdown) = (self.shared.pod_cidrs.subscribe(), self.shared.shutdown.subscribe());
+        let (mut ranges, mut shutdown) = (self.pods.pod_cidrs.clone(), self.pods.containers.shutdown.subscribe());
         ranges.mark_changed();
         shutdown.mark_changed();
         let mut is_stopping = false;
-        self.shared.drain.send_replace(Drain::Running);
-        let (mut contact, mut ready_timer) = (self.shared.last_known.contact(), ReadyTimer::default());
+        self.pods.drain.send_replace(Drain::Running);
+        let (mut contact, mut ready_timer) = (self.pods.last_known.contact(), ReadyTimer::default());
         contact.mark_changed();
         self.publish_ready(false);
         loop {
@@ -251,7 +246,7 @@ impl Runner {
             let ready_at = ready_timer.due();
             let woken = tokio::select! {
                 () = stop.stopped() => Woken::Stop,
-                Some(event) = pods.recv() => Woken::Pods(event),
+                Some(event) = changes.recv() => Woken::Pods(event),
                 Some(input) = self.inbox.recv() => Woken::Answer(input),
                 Some((attempt, exit)) = self.exited.1.recv() => Woken::Exited(attempt, exit),
                 Some(done) = self.work.join_next() => Woken::Work(done),
@@ -263,10 +258,10 @@ impl Runner {
             };
             match woken {
                 Woken::Stop => break,
-                Woken::Pods(event) => self.pods(event, &mut out),
+                Woken::Pods(event) => self.handle_pods(event, &mut out),
                 Woken::Answer(input) | Woken::Work(Ok(Some(input))) => self.feed(input, &mut out),
                 Woken::Exited(attempt, exit) => {
-                    self.leave(finish(self.shared.clone(), self.answers.clone(), *attempt, exit));
+                    self.leave(finish(self.pods.containers.clone(), self.answers.clone(), *attempt, exit));
                 }
                 Woken::Work(Ok(None)) => {}
                 Woken::Work(Err(err)) => tracing::error!(%err, "an agent task panicked"),
@@ -299,7 +294,7 @@ impl Runner {
             ready_timer.touch(tokio::time::Instant::now(), contact.borrow().is_disconnected(), self.agent.len());
             if is_stopping && self.inbox.is_empty() && !self.agent.is_busy() {
                 let drain = if self.agent.has_unwritten_status() { Drain::ContainersEnded } else { Drain::Done };
-                self.shared.drain.send_replace(drain);
+                self.pods.drain.send_replace(drain);
             }
         }
         self.work.shutdown().await;
@@ -313,7 +308,7 @@ impl Runner {
         now
     }
 
-    fn pods(&mut self, event: Event<CompactPod>, out: &mut Vec<Out>) {
+    fn handle_pods(&mut self, event: Event<CompactPod>, out: &mut Vec<Out>) {
         match event {
             Event::Restarted(list) => self.restarted(list.into_iter().map(|pod| pod.0).collect(), out),
             Event::Applied(pod) => self.pod(pod.0, out),
@@ -340,18 +335,18 @@ impl Runner {
             self.pod(pod, out);
         }
         if is_first {
-            self.shared.last_known.answered();
+            self.pods.last_known.answered();
         }
     }
 
     /// Runs the saved Pods on an offline node, until a control node says which ones there are.
     fn start_saved_pods(&mut self, out: &mut Vec<Out>) {
-        if !self.shared.last_known.is_offline() || std::mem::replace(&mut self.has_saved_pods, true) {
+        if !self.pods.last_known.is_offline() || std::mem::replace(&mut self.has_saved_pods, true) {
             return;
         }
-        let pods = self.shared.last_known.pods();
+        let pods = self.pods.last_known.pods();
         self.reserve_addresses(&pods);
-        self.shared.sandboxes.inherit(self.shared.layout.pods_with_files());
+        self.pods.sandboxes.inherit(self.pods.layout.pods_with_files());
         for pod in pods {
             self.pod(pod, out);
         }
@@ -360,16 +355,16 @@ impl Runner {
     /// Publishes the addresses of the ready Pods, or none if the EndpointSlices are to decide.
     fn publish_ready(&self, counts: bool) {
         let ready = if counts { self.agent.ready_addresses() } else { BTreeMap::new() };
-        self.shared.last_known.ready.send_if_modified(|known| std::mem::replace(known, ready) != *known);
+        self.pods.last_known.ready.send_if_modified(|known| std::mem::replace(known, ready) != *known);
     }
 
     fn publish_allocatable(&mut self) {
-        let (slots, active) = (&self.shared.slots, self.agent.active_pods() as u64);
+        let (slots, active) = (&self.pods.containers.slots, self.agent.active_pods() as u64);
         self.restarting_until.take_if(|until| slots.used().covers(active) || *until <= Instant::now());
-        if !self.listed || self.restarting_until.is_some() || self.shared.shutdown.borrow().is_some() {
+        if !self.listed || self.restarting_until.is_some() || self.pods.containers.shutdown.borrow().is_some() {
             return;
         }
-        self.shared.allocatable_pods.send_if_modified(|known| {
+        self.pods.allocatable_pods.send_if_modified(|known| {
             let current = known.unwrap_or(slots.capacity.pods);
             let next = slots.capacity.allocatable(current, self.was_full, slots.used(), active, self.ipam.size());
             self.was_full = active >= next || (self.was_full && next == current);
@@ -395,12 +390,12 @@ impl Runner {
         // Found now, before new pods have files, and removed while they start.
         // Pods that ran offline lose their files when they are torn down.
         let known = present.iter().chain(self.agent.pods()).map(|uid| uid.as_str().to_owned()).collect();
-        let (orphans, shared) = (self.shared.layout.orphans(&known), self.shared.clone());
-        let saved = (shared.logs.retained.is_enabled() && !orphans.is_empty()).then(|| shared.last_known.saved());
+        let (orphans, logs) = (self.pods.layout.orphans(&known), self.pods.logs.clone());
+        let saved = (logs.retained.is_enabled() && !orphans.is_empty()).then(|| self.pods.last_known.saved());
         self.exits.retain(|uid, _| present.contains(uid));
-        self.shared.sandboxes.inherit(&self.shared.layout.pods_with_files() & &present);
+        self.pods.sandboxes.inherit(&self.pods.layout.pods_with_files() & &present);
         self.work.spawn_blocking(move || {
-            shared.logs.release_orphans(&orphans, saved.as_ref());
+            logs.release_orphans(&orphans, saved.as_ref());
             layout::remove_orphans(&orphans);
             None
         });
@@ -408,15 +403,14 @@ impl Runner {
 
     fn pod(&mut self, mut pod: Arc<Pod>, out: &mut Vec<Out>) {
         let Some(uid) = uid_of(&pod) else { return };
-        self.shared.sandboxes.put_object(&uid, &pod);
-        update_network(&self.shared, &uid);
-        self.shared.refresh.tell(&uid, &pod);
-        self.shared.last_known.put_pod(uid.as_str(), &pod);
-        self.shared.logs.exporter.iter().for_each(|exporter| exporter.update(&uid, &pod));
+        self.pods.sandboxes.put_object(&uid, &pod);
+        self.pods.set_up.update(&uid, &pod);
+        self.pods.last_known.put_pod(uid.as_str(), &pod);
+        self.pods.logs.exporter.iter().for_each(|exporter| exporter.update(&uid, &pod));
         let exits = self.exits.remove(&uid);
         exits.into_iter().flatten().for_each(|exit| exit.apply_to(Arc::make_mut(&mut pod)));
         // Offline, an init container might wait forever for something outside.
-        if !self.listed && self.shared.last_known.is_initialized(&uid) {
+        if !self.listed && self.pods.last_known.is_initialized(&uid) {
             let now = self.now();
             self.agent.resume(now, uid, pod, out);
         } else {
@@ -426,8 +420,8 @@ impl Runner {
 
     fn gone(&mut self, uid: &Uid, out: &mut Vec<Out>) {
         self.starting.remove(uid);
-        self.shared.sandboxes.forget(uid);
-        self.shared.last_known.remove_pod(uid);
+        self.pods.sandboxes.forget(uid);
+        self.pods.last_known.remove_pod(uid);
         self.feed(In::Gone(uid.clone()), out);
     }
 
@@ -435,10 +429,10 @@ impl Runner {
         if let In::Started { at, .. } = &input
             && let Some(began) = self.starting.remove(&at.uid)
         {
-            self.shared.counters.count_pod_start(began.elapsed());
+            self.pods.counters.count_pod_start(began.elapsed());
         }
         match &input {
-            In::Probed { kind, outcome, .. } => self.shared.counters.count_probe(*kind, outcome),
+            In::Probed { kind, outcome, .. } => self.pods.counters.count_probe(*kind, outcome),
             In::SandboxRemoved(uid) => self.ipam.free(uid),
             // An address whose pod could not be set up is not kept.
             In::SandboxFailed { uid, .. } => self.ipam.free(uid),
@@ -479,9 +473,9 @@ impl Runner {
 
     /// Begins to fulfil a wish; answers it if that is all.
     fn begin(&mut self, wish: Out) -> Option<In> {
-        let (shared, limits) = (self.shared.clone(), self.limits.clone());
+        let (pods, limits) = (self.pods.clone(), self.limits.clone());
         match wish {
-            Out::Event(event) => shared.events.record(event),
+            Out::Event(event) => pods.events.record(event),
             Out::SetUp(pod) => {
                 let uid = self.uid(pod.metadata.uid.as_deref().unwrap_or_default());
                 self.starting.entry(uid).or_insert_with(Instant::now);
@@ -493,28 +487,29 @@ impl Runner {
                     tokio::select! {
                         biased;
                         _ = given_up => None,
-                        pulled = pull(&shared, &answers, at, (&image, policy)) => Some(pulled),
+                        pulled = pull(&pods.containers, &answers, at, &image, policy) => Some(pulled),
                     }
                 });
             }
             Out::Start { at, attempt, pod } => {
-                let (answers, given_up) = ((self.answers.clone(), self.exited.0.clone()), self.may_give_up(&at));
-                self.leave(run_container(shared, limits.starts.clone(), answers, (at, attempt), pod, given_up));
+                let request = StartRequest { given_up: self.may_give_up(&at), at, attempt, pod };
+                let (answers, exits) = (self.answers.clone(), self.exited.0.clone());
+                self.leave(run_container(pods.containers.clone(), limits.starts.clone(), answers, exits, request));
             }
             Out::Stop { at, attempt, grace_ms } => {
                 // Before it is looked for: a start that misses this word has its container where it is found.
                 self.begun.remove(&at);
-                let running = shared.sandboxes.running(&at.uid, &at.container);
+                let running = pods.sandboxes.running(&at.uid, &at.container);
                 if let Some(running) = running.filter(|r| r.attempt == attempt) {
                     running.container.stop(Duration::from_millis(grace_ms));
                 }
             }
             Out::Resize { at, attempt, bounds, pod_limits } => {
                 // One that has ended is told by another way.
-                let running = shared.sandboxes.running(&at.uid, &at.container).filter(|r| r.attempt == attempt)?;
+                let running = pods.sandboxes.running(&at.uid, &at.container).filter(|r| r.attempt == attempt)?;
                 let result = running.container.resize_pod(pod_limits).and_then(|()| running.container.resize(&bounds));
                 if result.is_ok() {
-                    limit_files::renew(&shared, &at, attempt, &bounds);
+                    limit_files::renew(&pods.sandboxes, &pods.layout, &at, attempt, &bounds);
                 }
                 return Some(In::Resized { at, attempt, result });
             }
@@ -523,24 +518,24 @@ impl Runner {
                     ProbeRequest { at, attempt, kind, probe, timeout: Duration::from_millis(timeout_ms), pod };
                 self.leave(async move {
                     let _permit = limits.probes.acquire().await.expect("the semaphore is never closed");
-                    Some(probes::run(&shared, request).await)
+                    Some(probes::run(&pods.containers, request).await)
                 });
             }
             Out::Hook { at, attempt, hook, handler, timeout_ms, pod } => {
                 let timeout = timeout_ms.map(Duration::from_millis);
                 let hook = Hook { at, attempt, kind: hook, handler, timeout, pod };
-                self.leave(async move { Some(hooks::run(&shared, hook).await) });
+                self.leave(async move { Some(hooks::run(&pods.containers, hook).await) });
             }
             Out::TearDown { pod, keep } => {
-                shared.last_known.remove_initialized(&pod.uid);
+                pods.last_known.remove_initialized(&pod.uid);
                 let object = self.agent.object(&pod.uid).cloned();
-                self.leave(async move { Some(tear_down(&shared, pod, object, keep).await) });
+                self.leave(async move { Some(pods.set_up.tear_down(pod, object, keep).await) });
             }
             Out::WriteStatus { pod, status } => self.news.push((pod, status)),
             Out::DeletePod(pod) => {
                 self.leave(async move {
                     let _permit = limits.writes.acquire().await.expect("the semaphore is never closed");
-                    let outcome = api::delete_pod(&shared.client, &pod).await;
+                    let outcome = api::delete_pod(&pods.client, &pod).await;
                     Some(In::Deleted { uid: pod.uid, outcome })
                 });
             }
@@ -554,9 +549,9 @@ impl Runner {
             && let Ok(permit) = self.limits.tellings.clone().try_acquire_owned()
         {
             let news = self.news.drain(..self.news.len().min(STATUSES_MAX)).collect();
-            let (shared, answers) = (self.shared.clone(), self.answers.clone());
+            let (pods, answers) = (self.pods.clone(), self.answers.clone());
             self.leave(async move {
-                for (pod, outcome) in api::write_statuses(&shared.client, news).await {
+                for (pod, outcome) in api::write_statuses(&pods.client, news).await {
                     // Without a loop nobody waits for the answer.
                     let _ = answers.send(In::StatusWritten { uid: pod.uid, outcome }).await;
                 }
@@ -603,9 +598,9 @@ impl Runner {
             Ok(ips) => ips,
             Err(err) => return Some(In::SandboxFailed { uid, message: err.to_string() }),
         };
-        let shared = self.shared.clone();
+        let pods = self.pods.clone();
         self.work_on(async move {
-            Some(match catch_panic(set_up(&shared, &uid, pod, ips), |why| why).await {
+            Some(match catch_panic(pods.set_up.create(&uid, pod, ips), |why| why).await {
                 Ok(()) => In::SandboxReady { uid, ips },
                 Err(message) => In::SandboxFailed { uid, message },
             })

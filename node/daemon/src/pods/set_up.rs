@@ -4,53 +4,123 @@ use std::sync::Arc;
 
 use dhow_agent::k8s::{Pod, PodDNSConfigOption};
 use dhow_agent::{In, Keep, PodRef, env, files};
-use dhow_switch::{DnsPolicy, PodDns, PodIdentity};
+use dhow_switch::{DnsPolicy, PodDns, PodIdentity, Switch};
 use dhow_types::{IpPair, Uid};
 
-use crate::layout::Removal;
+use crate::events::Recorder;
+use crate::layout::{Layout, Removal};
+use crate::logs::Logs;
 use crate::pods::host_ports;
-use crate::pods::sandbox::Sandbox;
-use crate::pods::workload::{update_network, workload};
-use crate::shared::Shared;
+use crate::pods::refresh::Refresh;
+use crate::sandbox::{Sandbox, Sandboxes};
 use crate::small_map::SmallMap;
 use crate::volumes;
+use crate::volumes::mounter::Mounter;
+use crate::workload::workload;
 
 /// How many name servers and domains of a spec count: as many as Kubernetes lets a pod have. The rest is passed over.
 const SERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
 
-// ---- sandboxes ----
+/// Creates, updates and removes the sandboxes of Pods.
+pub(crate) struct SandboxSetUp {
+    /// The addresses on which host ports open; `None` opens none.
+    pub(crate) host_port_ips: Option<IpPair>,
+    pub(crate) refresh: Refresh,
+    pub(crate) sandboxes: Arc<Sandboxes>,
+    pub(crate) mounter: Arc<Mounter>,
+    pub(crate) switch: Switch,
+    pub(crate) layout: Layout,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) events: Recorder,
+}
 
-/// Makes the volumes of a pod and connects it to the pod network.
-pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: Arc<Pod>, ips: IpPair) -> Result<(), String> {
-    let volumes = volumes::set_up::set_up(shared, uid, &pod, ips).await?;
-    let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    let net = shared.switch.add_pod(PodIdentity {
-        uid: uid.clone(),
-        namespace: text(&pod.metadata.namespace),
-        name: text(&pod.metadata.name),
-        ips,
-        hostname: env::short_name(&pod),
-        service_account: pod.spec.as_ref().and_then(|s| s.service_account_name.clone()).unwrap_or_default(),
-    });
-    net.set_dns(dns(&pod));
-    if pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or_default() {
-        net.join_host();
+impl SandboxSetUp {
+    /// Makes the volumes of a pod and connects it to the pod network.
+    pub(crate) async fn create(&self, uid: &Uid, pod: Arc<Pod>, ips: IpPair) -> Result<(), String> {
+        let volumes = volumes::set_up::set_up(&self.mounter, uid, &pod, ips).await?;
+        let text = |value: &Option<String>| value.clone().unwrap_or_default();
+        let net = self.switch.add_pod(PodIdentity {
+            uid: uid.clone(),
+            namespace: text(&pod.metadata.namespace),
+            name: text(&pod.metadata.name),
+            ips,
+            hostname: env::short_name(&pod),
+            service_account: pod.spec.as_ref().and_then(|s| s.service_account_name.clone()).unwrap_or_default(),
+        });
+        net.set_dns(dns(&pod));
+        if pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or_default() {
+            net.join_host();
+        }
+        let hosts = files::host_names(&pod, ips);
+        if !hosts.is_empty() {
+            net.set_hosts(hosts);
+        }
+        self.switch.set_workload(uid, workload(&pod));
+        let _host_ports = host_ports::open(self.host_port_ips, &self.events, &pod, &net);
+        let (images, running) = (SmallMap::default(), SmallMap::default());
+        let (volumes, hardware) = (Arc::new(volumes), Arc::default());
+        let sandbox =
+            Sandbox { pod: pod.clone(), ips, net, volumes, _host_ports, hardware, images, running, disk: None };
+        self.sandboxes.insert(uid.clone(), sandbox);
+        // It may have changed meanwhile.
+        self.update(uid, &pod);
+        Ok(())
     }
-    let hosts = files::host_names(&pod, ips);
-    if !hosts.is_empty() {
-        net.set_hosts(hosts);
+
+    /// Disconnects a pod and removes its files, or those that `keep` does not name. Its logs may be retained.
+    pub(crate) async fn tear_down(&self, pod: PodRef, object: Option<Arc<Pod>>, keep: Keep) -> In {
+        let volumes = self.sandboxes.remove(&pod.uid).map(|sandbox| {
+            self.refresh.tell(&pod.uid, &sandbox.pod);
+            sandbox.volumes
+        });
+        self.mounter.tokens.forget(&pod.uid);
+        self.switch.remove_pod(&pod.uid);
+        // Only volumes would go: a container's own files are removed when it exits.
+        if keep == Keep::Logs && volumes.as_ref().is_some_and(|volumes| volumes.are_empty()) {
+            return In::SandboxRemoved(pod.uid);
+        }
+        let removal = Removal { layout: self.layout.clone(), pod: pod.clone(), keep };
+        let logs = self.logs.clone();
+        let removed = dhow_tasks::spawn_blocking(move || {
+            if keep == Keep::Nothing {
+                logs.release_pod(&removal.layout, removal.pod.uid.as_str(), object.as_deref());
+            }
+            match volumes {
+                Some(volumes) => volumes.remove(removal),
+                None => removal.run(),
+            }
+        });
+        if let Err(err) = removed.await {
+            tracing::error!(%err, "removing a Pod's files panicked");
+        }
+        In::SandboxRemoved(pod.uid)
     }
-    shared.switch.set_workload(uid, workload(&pod));
-    let _host_ports = host_ports::open(shared, &pod, &net);
-    let (images, running) = (SmallMap::default(), SmallMap::default());
-    let (volumes, hardware) = (Arc::new(volumes), Arc::default());
-    let sandbox = Sandbox { pod: pod.clone(), ips, net, volumes, _host_ports, hardware, images, running, disk: None };
-    shared.sandboxes.insert(uid.clone(), sandbox);
-    // It may have changed meanwhile.
-    update_network(shared, uid);
-    shared.refresh.tell(uid, &pod);
-    Ok(())
+
+    /// Updates the Pod's entry in the Pod network, if it is attached.
+    fn update_network(&self, uid: &Uid) {
+        let mut told: Option<Arc<Pod>> = None;
+        // The object may change before its word is given; then the old one must not be the last.
+        while let Some(pod) = self.sandboxes.object(uid)
+            && told.as_ref().is_none_or(|told| !Arc::ptr_eq(told, &pod))
+        {
+            self.switch.set_workload(uid, workload(&pod));
+            told = Some(pod);
+        }
+    }
+
+    /// Applies a Pod's latest object to its network entry and its volumes.
+    pub(crate) fn update(&self, uid: &Uid, pod: &Pod) {
+        self.update_network(uid);
+        self.refresh.tell(uid, pod);
+    }
+
+    /// Disconnects and forgets all Pods. Their files stay.
+    pub(crate) fn clear(&self) {
+        for uid in self.sandboxes.clear() {
+            self.switch.remove_pod(&uid);
+        }
+    }
 }
 
 /// What a pod's spec says about names.
@@ -72,35 +142,6 @@ fn dns(pod: &Pod) -> PodDns {
         searches: config.searches.into_iter().flatten().take(SEARCHES_MAX).collect(),
         options: config.options.into_iter().flatten().filter_map(option).collect(),
     }
-}
-
-/// Disconnects a pod and removes its files, or those that `keep` does not name. Its logs may be retained.
-pub(crate) async fn tear_down(shared: &Arc<Shared>, pod: PodRef, object: Option<Arc<Pod>>, keep: Keep) -> In {
-    let volumes = shared.sandboxes.remove(&pod.uid).map(|sandbox| {
-        shared.refresh.tell(&pod.uid, &sandbox.pod);
-        sandbox.volumes
-    });
-    shared.tokens.forget(&pod.uid);
-    shared.switch.remove_pod(&pod.uid);
-    // Only volumes would go: a container's own files are removed when it exits.
-    if keep == Keep::Logs && volumes.as_ref().is_some_and(|volumes| volumes.are_empty()) {
-        return In::SandboxRemoved(pod.uid);
-    }
-    let removal = Removal { layout: shared.layout.clone(), pod: pod.clone(), keep };
-    let shared = shared.clone();
-    let removed = dhow_tasks::spawn_blocking(move || {
-        if keep == Keep::Nothing {
-            shared.logs.release_pod(&shared.layout, removal.pod.uid.as_str(), object.as_deref());
-        }
-        match volumes {
-            Some(volumes) => volumes.remove(removal),
-            None => removal.run(),
-        }
-    });
-    if let Err(err) = removed.await {
-        tracing::error!(%err, "removing a Pod's files panicked");
-    }
-    In::SandboxRemoved(pod.uid)
 }
 
 #[cfg(test)]

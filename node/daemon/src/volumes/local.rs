@@ -10,12 +10,12 @@ use dhow_types::Chain;
 use serde_json::json;
 
 use super::{DiskError, open_to_all};
-use crate::shared::Shared;
+use crate::volumes::mounter::Mounter;
 
 const PATH: &str = "/dhow/v1/volumes";
 
 /// Creates a volume's directory durably: after its report, a power cut must not make it look lost.
-pub(super) fn create(dir: &Path) -> Result<(), DiskError> {
+pub(crate) fn create(dir: &Path) -> Result<(), DiskError> {
     fs::create_dir_all(dir).map_err(DiskError::Io)?;
     open_to_all(dir)?;
     dir.ancestors().skip(1).take(2).try_for_each(dhow_files::sync_directory).map_err(DiskError::Io)
@@ -51,11 +51,11 @@ pub(super) fn unreported(plans: &[VolumePlan]) -> Vec<String> {
 }
 
 /// Reports that a volume's directory exists. A node that is offline does so at a later mount.
-pub(super) async fn report_created(shared: &Shared, volume: &str) -> Result<(), String> {
-    if shared.objects.is_offline() {
+pub(super) async fn report_created(mounter: &Mounter, volume: &str) -> Result<(), String> {
+    if mounter.objects.is_offline() {
         return Ok(());
     }
-    match shared.client.create(PATH, &json!({"name": volume})).await {
+    match mounter.client.create(PATH, &json!({"name": volume})).await {
         Ok(_) => Ok(()),
         // A control node of an earlier release, or a webhook that forbids the annotation.
         Err(err) if err.is(400) || err.is(403) => {

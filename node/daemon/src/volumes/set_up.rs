@@ -15,10 +15,11 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::claim::MountedClaim;
 use super::gates::Use;
-use super::{DiskError, VolumeDir, in_memory, local, mount, open_to_all, remove_if_there, write_files};
-use crate::layout::{AttemptDir, Layout, Removal};
-use crate::shared::Shared;
+use super::{DiskError, VolumeDir, local, mount, open_to_all, remove_if_there, write_files};
+use crate::layout::{AttemptDir, Layout, Removal, in_memory};
 use crate::volumes::host_path::HostPaths;
+use crate::volumes::mounter::Mounter;
+use crate::volumes::shares::Shares;
 
 /// What a volume should hold, or why it cannot.
 type Planned = Result<VolumePlan, String>;
@@ -33,7 +34,7 @@ pub(crate) struct PodVolumes {
     /// The PersistentVolume of each local volume, by its name in the pod.
     local: BTreeMap<String, String>,
     /// The volumes that are in shares, by their names in the Pod.
-    shared: BTreeMap<String, SharedVolume>,
+    in_shares: BTreeMap<String, SharedVolume>,
     /// The claims whose directories are on this node, by their names in the Pod.
     claims: BTreeMap<String, MountedClaim>,
     /// Keep the claims on this node.
@@ -53,7 +54,7 @@ impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
             places,
             images: Vec::new(),
             local: BTreeMap::new(),
-            shared: BTreeMap::new(),
+            in_shares: BTreeMap::new(),
             claims: BTreeMap::new(),
             _uses: Vec::new(),
             size_limits: BTreeMap::new(),
@@ -95,8 +96,8 @@ impl PodVolumes {
     }
 
     /// Checks that its shares are mounted and respond, before a container's mounts take one of the node's disk threads.
-    pub(crate) async fn check_shares(&self, shares: &crate::Shares) -> Result<(), String> {
-        for volume in self.shared.values() {
+    pub(crate) async fn check_shares(&self, shares: &Shares) -> Result<(), String> {
+        for volume in self.in_shares.values() {
             Box::pin(shares.open(volume)).await?;
         }
         Ok(())
@@ -112,7 +113,7 @@ impl PodVolumes {
             // `mount` would create it, empty.
             Some(volume) if !place.root.exists() => Err(DiskError::Vanished(volume.clone())),
             // A single file is mounted by a hard link, and across file systems writes would go to a copy.
-            _ if self.shared.contains_key(name) && !plan.read_only && place.root.join(&plan.sub_path).is_file() => {
+            _ if self.in_shares.contains_key(name) && !plan.read_only && place.root.join(&plan.sub_path).is_file() => {
                 Err(DiskError::SharedFile(plan.sub_path.clone()))
             }
             _ => self.claims.get(name).map_or_else(|| mount(place, plan, private), |claim| claim.mount(plan)),
@@ -141,109 +142,101 @@ fn failed(volume: &str, err: &DiskError) -> String {
 }
 
 /// Makes the pod's volumes hold what they should.
-pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -> Result<PodVolumes, String> {
+pub(crate) async fn set_up(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair) -> Result<PodVolumes, String> {
     if pod.spec.as_ref().is_none_or(|s| s.volumes.as_ref().is_none_or(Vec::is_empty)) {
         return Ok(BTreeMap::new().into());
     }
-    let plans = Box::pin(plan(shared, uid, pod, ips)).await?.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let plans = Box::pin(plan(mounter, uid, pod, ips)).await?.into_iter().collect::<Result<Vec<_>, _>>()?;
     let (mut images, mut share_dirs, mut in_shares) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for VolumePlan { name, content } in &plans {
         let failed = |why| format!("MountVolume.SetUp failed for volume \"{name}\" : {why}");
         if let VolumeContent::Shared(volume) = content {
-            share_dirs.insert(name.clone(), Box::pin(shared.shares.open(volume)).await.map_err(failed)?);
+            share_dirs.insert(name.clone(), Box::pin(mounter.shares.open(volume)).await.map_err(failed)?);
             in_shares.insert(name.clone(), SharedVolume { was_created: true, ..volume.clone() });
         }
         if let VolumeContent::Image { reference, policy } = content {
-            let pulled = Box::pin(shared.images.pull_files(&shared.objects, pod, reference, *policy)).await;
+            let pulled = Box::pin(mounter.images.pull_files(&mounter.objects, pod, reference, *policy)).await;
             images.insert(name.clone(), pulled.map_err(failed)?);
         }
     }
-    let node = Disk { layout: shared.layout.clone(), host_paths: shared.host_paths.clone() };
+    let node = Disk { layout: mounter.layout.clone(), host_paths: mounter.host_paths.clone() };
     let (uid, unreported, local) = (uid.clone(), local::unreported(&plans), local::volumes(&plans));
-    let (size_limits, registry) = (local::size_limits(&plans), shared.engine.volumes().clone());
-    let _uses = Box::pin(shared.gates.enter(&plans)).await?;
-    let volumes = on_disk(shared, move || {
-        let prepare = |VolumePlan { name, content }: VolumePlan| {
-            let place = match images.get(&name).map(|(_, files)| files).or(share_dirs.get(&name)) {
-                Some(dir) => dir.clone().into(),
-                None => node.prepare(&uid, &name, &content).map_err(|err| failed(&name, &err))?,
+    let (size_limits, registry) = (local::size_limits(&plans), mounter.registry.clone());
+    let _uses = Box::pin(mounter.gates.enter(&plans)).await?;
+    let volumes = mounter
+        .on_disk(move || {
+            let prepare = |VolumePlan { name, content }: VolumePlan| {
+                let place = match images.get(&name).map(|(_, files)| files).or(share_dirs.get(&name)) {
+                    Some(dir) => dir.clone().into(),
+                    None => node.prepare(&uid, &name, &content).map_err(|err| failed(&name, &err))?,
+                };
+                Ok((name, place))
             };
-            Ok((name, place))
-        };
-        let places = plans.into_iter().map(prepare).collect::<Result<BTreeMap<_, _>, String>>()?;
-        Ok(PodVolumes {
-            images: images.into_values().map(|(image, _)| image).collect(),
-            claims: local
-                .keys()
-                .map(|name| (name.clone(), MountedClaim::open(&registry, &places[name].root)))
-                .collect(),
-            local,
-            shared: in_shares,
-            _uses,
-            size_limits,
-            ..places.into()
+            let places = plans.into_iter().map(prepare).collect::<Result<BTreeMap<_, _>, String>>()?;
+            Ok(PodVolumes {
+                images: images.into_values().map(|(image, _)| image).collect(),
+                claims: local
+                    .keys()
+                    .map(|name| (name.clone(), MountedClaim::open(&registry, &places[name].root)))
+                    .collect(),
+                local,
+                in_shares,
+                _uses,
+                size_limits,
+                ..places.into()
+            })
         })
-    })
-    .await?;
+        .await?;
     for volume in unreported {
-        Box::pin(local::report_created(shared, &volume)).await?;
+        Box::pin(local::report_created(mounter, &volume)).await?;
     }
     Ok(volumes)
 }
 
 /// Makes the files in the volumes of a pod that runs be what their sources say now.
 pub(crate) async fn refresh(
-    shared: &Shared,
+    mounter: &Mounter,
     uid: &Uid,
     pod: &Pod,
     ips: IpPair,
     volumes: Arc<PodVolumes>,
 ) -> Result<(), String> {
-    let plans = plan(shared, uid, pod, ips).await?;
-    on_disk(shared, move || volumes.replace_files(plans)).await
+    let plans = plan(mounter, uid, pod, ips).await?;
+    mounter.on_disk(move || volumes.replace_files(plans)).await
 }
 
 /// Creates or refreshes the only volume of `alone` when a program accesses it, and returns its directory.
 pub(crate) async fn make_on_demand(
-    shared: &Shared,
+    mounter: &Mounter,
     uid: &Uid,
     alone: &Pod,
     ips: IpPair,
     volumes: &Arc<PodVolumes>,
 ) -> Result<PathBuf, String> {
-    let plans = plan(shared, uid, alone, ips).await?;
+    let plans = plan(mounter, uid, alone, ips).await?;
     let VolumePlan { name, content } = plans.into_iter().next().ok_or("the pod has no such volume")??;
-    let node = Disk { layout: shared.layout.clone(), host_paths: shared.host_paths.clone() };
+    let node = Disk { layout: mounter.layout.clone(), host_paths: mounter.host_paths.clone() };
     let (uid, volumes) = (uid.clone(), volumes.clone());
-    on_disk(shared, move || {
-        let removal = volumes.lock();
-        if removal.is_some() {
-            return Err("the Pod no longer exists".to_owned());
-        }
-        volumes.late_files.store(true, Ordering::Relaxed);
-        node.prepare(&uid, &name, &content).map(|place| place.path()).map_err(|err| failed(&name, &err))
-    })
-    .await
+    mounter
+        .on_disk(move || {
+            let removal = volumes.lock();
+            if removal.is_some() {
+                return Err("the Pod no longer exists".to_owned());
+            }
+            volumes.late_files.store(true, Ordering::Relaxed);
+            node.prepare(&uid, &name, &content).map(|place| place.path()).map_err(|err| failed(&name, &err))
+        })
+        .await
 }
 
 /// What the volumes should hold, as their sources are now.
-async fn plan(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -> Result<Vec<Planned>, String> {
+async fn plan(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair) -> Result<Vec<Planned>, String> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let references = volumes::references(pod);
-    let mut objects = shared.objects.fetch(namespace, &references).await?;
-    objects.tokens = shared.tokens.of(uid, pod, references.tokens).await;
-    let plans = volumes::plan(pod, &shared.place(ips), &objects).into_iter();
+    let mut objects = mounter.objects.fetch(namespace, &references).await?;
+    objects.tokens = mounter.tokens.of(uid, pod, references.tokens).await;
+    let plans = volumes::plan(pod, &mounter.location.of_pod(ips), &objects).into_iter();
     Ok(plans.map(|plan| plan.map_err(|fault| fault.to_string())).collect())
-}
-
-/// Does some work on the files of a pod, when its turn has come.
-pub(crate) async fn on_disk<R: Send + 'static>(
-    shared: &Shared,
-    work: impl FnOnce() -> Result<R, String> + Send + 'static,
-) -> Result<R, String> {
-    let _permit = shared.disk.acquire().await.expect("the semaphore is never closed");
-    let done = dhow_tasks::spawn_blocking(work).await;
-    done.unwrap_or_else(|err| Err(format!("the task that writes the Pod's files failed: {err}")))
 }
 
 /// Where volumes may lie.
@@ -307,7 +300,7 @@ impl Disk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pods::container_files::ContainerFiles;
+    use crate::volumes::container_files::ContainerFiles;
     use dhow_agent::volumes::FilePlan;
     use dhow_agent::{Keep, PodRef};
     use dhow_testing::{Capability, skip_unsupported};

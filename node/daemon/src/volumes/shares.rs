@@ -15,7 +15,7 @@ use dhow_api::validate;
 use dhow_types::Chain;
 use tokio::sync::Semaphore;
 
-use super::{open_to_all, reclaim};
+use super::{open_to_all, removal};
 use crate::layout::component;
 
 const MARKER: &str = ".dhow-share";
@@ -26,7 +26,7 @@ const THREADS_MAX: usize = 4;
 /// Maximum wait for a removal. It then goes on in the background, so that other volumes are released meanwhile.
 const REMOVAL_WAIT: Duration = Duration::from_secs(1);
 
-/// The shares of a node, by name.
+/// The network file systems on which a node keeps shared volumes, by name. The administrator mounts them.
 #[derive(Clone, Debug, Default)]
 pub struct Shares(BTreeMap<String, Share>);
 
@@ -38,8 +38,12 @@ struct Share {
 }
 
 impl Shares {
-    /// Reads settings of the form `NAME=DIR`. Refuses a directory that Pods could reach in another way than through
-    /// their claims: by one of `host_paths`, or as part of another share. It need not be mounted yet.
+    /// Parses settings of the form `NAME=DIR`. The directories need not be mounted yet.
+    ///
+    /// # Errors
+    ///
+    /// Fails for an invalid or repeated name, a relative path, or a directory that overlaps another share or one of
+    /// `host_paths`. An overlap would let Pods read each other's claims.
     pub fn new(settings: &[String], host_paths: &[PathBuf]) -> Result<Self, String> {
         let mut shares = BTreeMap::new();
         let mut taken: Vec<PathBuf> = host_paths.iter().map(|path| resolve(path)).collect();
@@ -145,9 +149,9 @@ fn open(share: &Path, volume: &SharedVolume) -> Result<PathBuf, String> {
 
 fn remove(share: &Path, volume: &SharedVolume) -> Result<(), String> {
     let dir = locate(share, volume)?;
-    reclaim::remove_dir(&dir).map_err(|error| error.to_string())?;
+    removal::remove_dir(&dir).map_err(|error| error.to_string())?;
     // Nothing is found either if another node is in the middle of the removal, or if the share was unmounted meanwhile.
-    match reclaim::while_removed(&dir).try_exists() {
+    match removal::while_removed(&dir).try_exists() {
         Ok(false) => locate(share, volume).map(drop),
         _ => Err("a removal is in progress".to_owned()),
     }

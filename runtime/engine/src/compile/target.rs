@@ -10,18 +10,18 @@ use crate::RUNTIME_VERSION;
 /// is not used.
 const GENERATION: u32 = 2;
 
-/// What the code of a program is for.
+/// The kind of code that programs are compiled to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Code {
-    /// The machine's own processor.
+    /// Native code for this machine's processor.
     #[default]
     Native,
-    /// Any processor: bytecode of Pulley, which is interpreted. It computes 4 to 11 times as long.
+    /// Pulley bytecode, which is interpreted on any processor. Computation takes 4 to 11 times as long.
     Pulley,
 }
 
 impl Code {
-    /// The settings of such code for this machine, as those are asked for it who compile elsewhere.
+    /// Returns the settings that a remote compiler needs to produce such code for this machine.
     pub fn settings(self) -> CodeSettings {
         let name = match self {
             Self::Native => std::env::consts::ARCH,

@@ -9,10 +9,9 @@ use dhow_types::{Backoff, Chain};
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
-use super::{Kind, Origin, Table, Text, stand};
+use super::{Feeder, Kind, Origin, Table, Text};
+use crate::cluster::register::StoredNodeState;
 use crate::feed::{Source, plural_of};
-use crate::node::register::StoredNodeState;
-use crate::shared::Shared;
 
 /// The delays between attempts to open the feed.
 const RETRY: Backoff = Backoff::from_ms(100, 10_000);
@@ -24,27 +23,27 @@ const STABLE: Duration = Duration::from_secs(10);
 const RELEASE_EVERY: Duration = Duration::from_secs(5);
 
 /// Waits until the node has a site, and opens its feed.
-pub(super) async fn joined(shared: &Shared) -> Frames {
-    let (mut profile, mut backoff) = (shared.site.profile(), REFUSED_RETRY);
+pub(super) async fn joined(feeder: &Feeder) -> Frames {
+    let (mut profile, mut backoff) = (feeder.site.profile(), REFUSED_RETRY);
     loop {
-        // `shared` holds the sender.
+        // `feeder` holds the sender.
         let _has_site = profile.wait_for(Option::is_some).await.is_ok();
         // The first frame is as old as this request. If a watch got ahead of it, the frame would stop a new Pod.
-        let source = shared.feed.pause();
-        if let Some(frames) = open(shared, &Mirror::default()).await {
+        let source = feeder.feed.pause();
+        if let Some(frames) = open(feeder, &Mirror::default()).await {
             return frames;
         }
-        shared.feed.resume(source);
+        feeder.feed.resume(source);
         sleep(jitter(backoff.next_delay())).await;
     }
 }
 
 /// Opens or resumes the feed, however long that takes. Returns `None` if the control node has none for this node.
-pub(super) async fn open(shared: &Shared, mirror: &Mirror) -> Option<Frames> {
+pub(super) async fn open(feeder: &Feeder, mirror: &Mirror) -> Option<Frames> {
     let (mut backoff, mut is_exact, mut has_failed) = (RETRY, false, false);
-    let volumes = volumes(shared).await;
+    let volumes = volumes(feeder).await;
     loop {
-        match shared.client.frames(PATH, mirror.request(is_exact, &volumes)).await {
+        match feeder.client.frames(PATH, mirror.request(is_exact, &volumes)).await {
             Ok(frames) => return Some(frames),
             Err(err) if err.is(412) && !is_exact => {
                 is_exact = true;
@@ -54,7 +53,7 @@ pub(super) async fn open(shared: &Shared, mirror: &Mirror) -> Option<Frames> {
             Err(err) if err.is(404) || err.is(403) || err.is(413) => return None,
             // Only the watches tell a deleted node that its Pods are deleted too.
             Err(err) if err.is(409) => {
-                stand(shared, StoredNodeState::Unknown);
+                feeder.derived.standing.send_replace(StoredNodeState::Unknown);
                 return None;
             }
             Err(err) if std::mem::replace(&mut has_failed, true) => {
@@ -67,12 +66,12 @@ pub(super) async fn open(shared: &Shared, mirror: &Mirror) -> Option<Frames> {
 }
 
 /// Lists the volumes on the disk. The node must hear of one that it was dropped from while it was offline.
-async fn volumes(shared: &Shared) -> Vec<String> {
-    let root = shared.layout.local_volumes();
+async fn volumes(feeder: &Feeder) -> Vec<String> {
+    let root = feeder.layout.local_volumes();
     let dirs = [
-        shared.layout.volume_copies(),
+        feeder.layout.volume_copies(),
         #[cfg(feature = "replication")]
-        shared.layout.replication_states(),
+        feeder.layout.replication_states(),
         root,
     ];
     let list = move || {
@@ -80,15 +79,15 @@ async fn volumes(shared: &Shared) -> Vec<String> {
         entries.filter_map(|entry| entry.file_name().into_string().ok()).collect::<BTreeSet<_>>()
     };
     let mut handles = dhow_tasks::spawn_blocking(list).await.unwrap_or_default();
-    handles.extend(shared.shares.features().next().map(|_| SHARES.to_owned()));
+    handles.extend(feeder.has_shares.then(|| SHARES.to_owned()));
     handles.into_iter().filter(|handle| !handle.starts_with('.')).collect()
 }
 
 /// Follows the feed across reconnects, until the node has no site.
-pub(super) async fn follow(shared: &Shared, tables: &[Table], mut frames: Frames) {
+pub(super) async fn follow(feeder: &Feeder, tables: &[Table], mut frames: Frames) {
     tracing::info!("following the feed of this node's site");
     // Nothing watches the policies any more, so no Pod may arrive before the first frame.
-    shared.feed.pause();
+    feeder.feed.pause();
     let (mut mirror, mut applied, mut backoff) = (Mirror::default(), Applied::default(), RETRY);
     loop {
         let opened = Instant::now();
@@ -96,12 +95,12 @@ pub(super) async fn follow(shared: &Shared, tables: &[Table], mut frames: Frames
             let frame = tokio::select! {
                 frame = frames.next() => frame,
                 () = sleep(RELEASE_EVERY), if applied.is_holding => {
-                    applied.update(shared, tables, &mirror);
+                    applied.update(feeder, tables, &mirror);
                     continue;
                 }
             };
             match frame.map(|frame| frame.map(|frame| mirror.apply(&frame))) {
-                Ok(Some(Ok(()))) => applied.update(shared, tables, &mirror),
+                Ok(Some(Ok(()))) => applied.update(feeder, tables, &mirror),
                 Ok(Some(Err(err))) => {
                     // The mirror is incomplete until the next frame.
                     applied.is_holding = false;
@@ -111,13 +110,13 @@ pub(super) async fn follow(shared: &Shared, tables: &[Table], mut frames: Frames
                 Err(err) => break tracing::debug!(err = %Chain(&err), "the node's feed was interrupted"),
             }
             // Only now, so that a Pod never starts before its policies and Services are known.
-            shared.feed.publish(Source::Feed(mirror.collections().clone()));
+            feeder.feed.publish(Source::Feed(mirror.collections().clone()));
         }
         if opened.elapsed() > STABLE {
             backoff.reset();
         }
         sleep(jitter(backoff.next_delay())).await;
-        match open(shared, &mirror).await {
+        match open(feeder, &mirror).await {
             Some(resumed) => frames = resumed,
             None => return tracing::info!("this node has no feed any more, and watches the whole cluster"),
         }
@@ -133,11 +132,11 @@ struct Applied {
 }
 
 impl Applied {
-    fn update(&mut self, shared: &Shared, tables: &[Table], mirror: &Mirror) {
+    fn update(&mut self, feeder: &Feeder, tables: &[Table], mirror: &Mirror) {
         // A Pod that was deleted by force, or while the node was offline, needs its policies until it has ended.
         let scopes: BTreeSet<&str> = mirror.objects(SCOPES).map(|(name, _)| name.as_str()).collect();
-        let pods = shared.sandboxes.known().into_iter().map(|(_, pod)| pod);
-        let pods = pods.chain(shared.sandboxes.set_up().into_iter().map(|(_, pod, _)| pod));
+        let pods = feeder.sandboxes.known().into_iter().map(|(_, pod)| pod);
+        let pods = pods.chain(feeder.sandboxes.set_up().into_iter().map(|(_, pod, _)| pod));
         let running = pods.filter_map(|pod| pod.metadata.namespace.clone());
         let held: BTreeSet<String> = running.filter(|namespace| !scopes.contains(namespace.as_str())).collect();
         self.is_holding = !held.is_empty();
@@ -149,7 +148,7 @@ impl Applied {
             let changed: Vec<Text> =
                 changed.filter_map(|(_, json)| RawValue::from_string(json.to_string()).ok()).collect();
             let now = mirror.collections().get(plural);
-            table.update(shared, Origin::Feed, &changed, |(namespace, name)| {
+            table.update(feeder, Origin::Feed, &changed, |(namespace, name)| {
                 held.contains(if table.feed.kind == Kind::Namespace { name } else { namespace })
                     || now.is_some_and(|now| now.contains_key(&format!("{namespace}/{name}")))
             });

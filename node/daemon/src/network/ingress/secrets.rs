@@ -11,7 +11,7 @@ use dhow_client::{Client, resource_path};
 use dhow_ingress::{Authorities, Key, Passwords, Routes};
 use dhow_routes::{Built, ObjectName, Owner, Source, SourceKind};
 use dhow_tasks::boxed;
-use dhow_types::{Chain, Time, is_within_share};
+use dhow_types::{Chain, NodeName, Time, is_within_share};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
@@ -19,8 +19,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use crate::clock::now;
-use crate::last_known::{ROUTE_SECRETS, content};
-use crate::shared::Shared;
+use crate::last_known::{LastKnown, ROUTE_SECRETS, content};
 
 /// Secrets that are watched: each is a stream of the one connection to the API server. The others are looked at every
 /// [`LOOK_EVERY`].
@@ -35,7 +34,9 @@ const ROUTE_CONFIG_MAPS: &str = "route-configmap/";
 
 /// Follows the Secrets that are wanted.
 pub(super) struct Secrets {
-    shared: Arc<Shared>,
+    client: Client,
+    node: NodeName,
+    last_known: Arc<LastKnown>,
     known: BTreeMap<Source, Known>,
     watches: JoinSet<()>,
     tell: mpsc::Sender<(Source, Option<Tree>)>,
@@ -62,9 +63,9 @@ struct Uses {
 }
 
 impl Secrets {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(super) fn new(client: Client, node: NodeName, last_known: Arc<LastKnown>) -> Self {
         let (tell, news) = mpsc::channel(NEWS_MAX);
-        Self { shared, known: BTreeMap::new(), watches: JoinSet::new(), tell, news }
+        Self { client, node, last_known, known: BTreeMap::new(), watches: JoinSet::new(), tell, news }
     }
 
     /// Waits until one is there, has changed, or is gone.
@@ -75,7 +76,7 @@ impl Secrets {
             while self.watches.try_join_next().is_some() {}
             let Some(known) = self.known.get_mut(&name) else { continue };
             if known.found.as_ref() != Some(&found) {
-                self.shared.last_known.put_object(saved_as(&name), &content(found.as_ref()));
+                self.last_known.put_object(saved_as(&name), &content(found.as_ref()));
                 known.found = Some(found);
                 let faults = read(&name, known);
                 return self.tell_owners(faults);
@@ -113,7 +114,7 @@ impl Secrets {
             }
             let watched = self.known.iter().filter(|(_, known)| known.is_watched).map(|(source, _)| &source.name);
             let is_watched = has_room(watched, &name.name);
-            let (client, tell) = (self.shared.client.clone(), self.tell.clone());
+            let (client, tell) = (self.client.clone(), self.tell.clone());
             let task = match is_watched {
                 true => self.watches.spawn(boxed(watch(client, name.clone(), tell))),
                 false => self.watches.spawn(boxed(look(client, name.clone(), tell))),
@@ -129,7 +130,7 @@ impl Secrets {
             };
             self.known.insert(name.clone(), known);
         }
-        let (last_known, keys) = (&self.shared.last_known, BTreeSet::from_iter(wanted.keys().map(saved_as)));
+        let (last_known, keys) = (&self.last_known, BTreeSet::from_iter(wanted.keys().map(saved_as)));
         for prefix in [ROUTE_SECRETS, ROUTE_CONFIG_MAPS] {
             last_known.retain(prefix, |key| keys.contains(key));
         }
@@ -146,7 +147,7 @@ impl Secrets {
         for fault in faults {
             tracing::warn!(object = %fault.owner.name, fault.message, "cannot use a Secret of an Ingress");
             let path = resource_path("", "v1", "events", Some(&fault.owner.name.namespace), None);
-            let (client, event) = (self.shared.client.clone(), fault.event(now(), self.shared.node.as_str()));
+            let (client, event) = (self.client.clone(), fault.event(now(), self.node.as_str()));
             self.watches.spawn(boxed(async move {
                 match client.create(&path, &event).await {
                     Err(error) if !error.is(409) => {

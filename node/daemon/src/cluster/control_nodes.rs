@@ -1,0 +1,508 @@
+//! Tracks the control nodes. The agent keeps a link to each, over which it reaches this node's kubelet API, and gives
+//! the API client their addresses for failover.
+//!
+//! The list comes from the EndpointSlices of the Service `kubernetes`. Until those are known, it consists of the server
+//! that the node joined through and the list saved by the last run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_api::Tree;
+use dhow_api::site::Profile;
+use dhow_client::{Client, jitter};
+use dhow_files::Access;
+use dhow_quic::{Connection, Endpoint, Fabric, Heartbeat};
+use dhow_switch::Switch;
+use dhow_tasks::{Stop, boxed};
+use dhow_types::{Backoff, Chain, NodeName};
+use sha2::{Digest, Sha256};
+use tokio::sync::{Notify, watch};
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::clock::now;
+use crate::cluster::disconnection::LastDisconnection;
+use crate::cluster::site::{self, Site};
+
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), RETRY_MAX);
+const RETRY_MAX: Duration = Duration::from_secs(5);
+/// Delays for a node of a Site that has a link to another control node. A failed attempt costs several kilobytes.
+const SPARE_RETRY: Backoff = Backoff::from_ms(1_000, 3_600_000);
+/// The time that a heartbeat waits for an API connection that is being opened.
+const API_WAIT: Duration = Duration::from_secs(1);
+/// The pause after a link has had the API connection checked, unless heartbeats are more frequent.
+const CHECK_GAP_MAX: Duration = Duration::from_secs(25);
+/// The name in a control node's certificate.
+const CONTROL_NAME: &str = "dhow-control";
+/// The organization in it: who is told so by the cluster's CA is a control node, whatever a slice says.
+const CONTROL_NODES: &str = "dhow:control-nodes";
+/// The service whose endpoints are the control nodes.
+const SERVICE: (&str, &str) = ("default", "kubernetes");
+/// A cluster has a handful of control nodes. What a slice names beyond that is left out: each costs a link.
+const SERVERS_MAX: usize = 16;
+
+/// The control node through which this node joined.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct JoinedServer {
+    /// Its API.
+    pub(crate) url: String,
+    /// Where it listens for agents, as `host:port`.
+    pub(crate) quic: String,
+}
+
+/// What is known of the control nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Known {
+    /// Where this node joined: the first one that is tried.
+    joined: JoinedServer,
+    /// What the last start left.
+    remembered: BTreeSet<SocketAddr>,
+    /// By slice, the addresses that it names.
+    slices: BTreeMap<String, BTreeSet<SocketAddr>>,
+}
+
+impl Known {
+    /// The members' addresses. What was known stays while the slices name nobody.
+    fn members(&self) -> BTreeSet<SocketAddr> {
+        let named: BTreeSet<_> = self.slices.values().flatten().copied().take(SERVERS_MAX).collect();
+        if named.is_empty() { self.remembered.clone() } else { named }
+    }
+
+    /// Everybody who may answer, in the order in which a client tries them.
+    fn urls(&self) -> Vec<String> {
+        let first = &self.joined.url;
+        let members = self.members().into_iter().map(|addr| format!("https://{addr}"));
+        std::iter::once(first.clone()).chain(members.filter(|url| url != first)).collect()
+    }
+
+    /// The URL of the member that this node should use, so that nodes spread evenly and few move when members change.
+    /// `None` if the node joined through a load balancer or a NAT, behind which the members may be unreachable.
+    fn preferred(&self, node: &NodeName, resolved: &BTreeSet<SocketAddr>) -> Option<String> {
+        let members = self.members();
+        let best = members.iter().max_by_key(|member| Sha256::digest(format!("{node} {member}")))?;
+        (members.len() > 1 && !members.is_disjoint(resolved)).then(|| format!("https://{best}"))
+    }
+
+    /// Whom to keep a link to. Where the node joined is one of the members under another name, unless none of them can
+    /// be reached by the addresses that they give.
+    fn links(&self, resolved: &BTreeSet<SocketAddr>) -> BTreeSet<String> {
+        let members = self.members();
+        let mut links: BTreeSet<String> = members.iter().map(SocketAddr::to_string).collect();
+        if members.is_disjoint(resolved) {
+            links.insert(self.joined.quic.clone());
+        }
+        links
+    }
+}
+
+/// The control nodes. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ControlNodes {
+    known: watch::Sender<Known>,
+    /// How many links are up.
+    links: watch::Sender<usize>,
+    /// The ID of the CA bundle that they announce.
+    ca_bundle: watch::Sender<Option<String>>,
+    /// Signals that the API server in use may have failed.
+    suspicion: Arc<Notify>,
+    /// Signals that a control node was lost or has returned, which ends the long delays between dials.
+    members_changed: watch::Sender<()>,
+}
+
+impl ControlNodes {
+    /// Those of the last start, and where the node joined.
+    pub(crate) fn new(joined: JoinedServer, file: &Path) -> Self {
+        let remembered = remembered(file);
+        let known = watch::Sender::new(Known { joined, remembered, slices: BTreeMap::new() });
+        let (links, ca_bundle, suspicion, members_changed) = Default::default();
+        Self { known, links, ca_bundle, suspicion, members_changed }
+    }
+
+    /// Their addresses for an API client, as URLs, the first one to be tried first.
+    pub(crate) fn urls(&self) -> Vec<String> {
+        self.known.borrow().urls()
+    }
+
+    /// The URL of the control node that this node should use, if it has a choice.
+    pub(crate) async fn preferred(&self, node: &NodeName) -> Option<String> {
+        let known = self.known.borrow().clone();
+        if known.members().len() < 2 {
+            return None;
+        }
+        known.preferred(node, &resolve(&known.joined.quic).await)
+    }
+
+    /// Has the API server in use checked, and missing links dialed.
+    pub(crate) fn request_check(&self) {
+        self.suspicion.notify_one();
+        self.members_changed.send_replace(());
+    }
+
+    /// Waits for [`ControlNodes::request_check`].
+    pub(crate) async fn check_requested(&self) {
+        self.suspicion.notified().await;
+    }
+
+    /// How many of them have a link to this node.
+    pub(crate) fn links(&self) -> watch::Receiver<usize> {
+        self.links.subscribe()
+    }
+
+    /// The ID of the CA bundle that they announce. `None` until the CA is first renewed or rotated.
+    pub(crate) fn ca_bundle(&self) -> watch::Receiver<Option<String>> {
+        self.ca_bundle.subscribe()
+    }
+
+    /// An EndpointSlice is there or has changed.
+    pub(crate) fn slice(&self, slice: &Tree) {
+        if let Some((name, addresses)) = of_slice(slice) {
+            if name == SERVICE.1 {
+                let id = slice["metadata"]["annotations"][dhow_pki::BUNDLE_ANNOTATION].as_str().map(str::to_owned);
+                self.ca_bundle.send_if_modified(|known| std::mem::replace(known, id) != *known);
+            }
+            self.known.send_if_modified(|known| {
+                let before = known.slices.insert(name, addresses.clone());
+                before.as_ref() != Some(&addresses)
+            });
+        }
+    }
+
+    /// An EndpointSlice is gone. The last list stays until there is another one.
+    pub(crate) fn slice_gone(&self, namespace: &str, name: &str) {
+        if namespace == SERVICE.0 {
+            self.known.send_if_modified(|known| {
+                let last = known.slices.len() == 1;
+                !last && known.slices.remove(name).is_some()
+            });
+        }
+    }
+
+    /// Tells the client of every change, and the disk.
+    pub(crate) async fn publish(self, client: Client, file: PathBuf, stop: Stop) {
+        let mut known = self.known.subscribe();
+        while let Some(Ok(())) = stop.or(known.changed()).await {
+            let now = known.borrow_and_update().clone();
+            if let Err(err) = client.set_servers(&now.urls()) {
+                tracing::warn!(err = %Chain(&err), "cannot use the control node addresses");
+            }
+            let members = now.members();
+            let text: String = members.iter().map(|addr| format!("{addr}\n")).collect();
+            tracing::info!(?members, "control nodes changed");
+            if let Err(err) = dhow_files::write(&file, text.as_bytes(), Access::Private) {
+                tracing::warn!(path = %file.display(), %err, "saving the list of control nodes failed");
+            }
+        }
+    }
+
+    /// Keeps a link to each of them, until told to stop.
+    pub(crate) async fn keep_links(self, links: LinkParts, stop: Stop) {
+        let mut known = self.known.subscribe();
+        let mut tasks = JoinSet::new();
+        let mut kept: BTreeMap<String, AbortHandle> = BTreeMap::new();
+        loop {
+            let now = known.borrow_and_update().clone();
+            let Some(resolved) = stop.or(resolve(&now.joined.quic)).await else { break };
+            let wanted = now.links(&resolved);
+            kept.retain(|control, task| {
+                let keep = wanted.contains(control);
+                if !keep {
+                    tracing::info!(control, "control node was removed");
+                    task.abort();
+                }
+                keep
+            });
+            for control in wanted {
+                let link = links.clone().stay_connected(control.clone(), self.clone());
+                kept.entry(control).or_insert_with(|| tasks.spawn(boxed(link)));
+            }
+            while tasks.try_join_next().is_some() {}
+            if !matches!(stop.or(known.changed()).await, Some(Ok(()))) {
+                break;
+            }
+        }
+        tasks.shutdown().await;
+    }
+}
+
+/// The name of a slice of the service, and the addresses that it names.
+fn of_slice(slice: &Tree) -> Option<(String, BTreeSet<SocketAddr>)> {
+    let text = |path: &str| slice.pointer(path).and_then(Tree::as_str);
+    let labels = slice.pointer("/metadata/labels")?;
+    let service = labels.get("kubernetes.io/service-name").and_then(Tree::as_str)?;
+    if (text("/metadata/namespace")?, service) != SERVICE {
+        return None;
+    }
+    let list = |field: &str| slice.get(field).and_then(Tree::as_array).into_iter().flatten();
+    let port = list("ports").find_map(|port| u16::try_from(port.get("port")?.as_u64()?).ok())?;
+    // One that is not ready may be a moment later; a link to it is tried again and again anyway.
+    let addresses = list("endpoints").flat_map(|endpoint| endpoint.get("addresses").and_then(Tree::as_array));
+    let ips = addresses.flatten().filter_map(|ip| ip.as_str()?.parse::<IpAddr>().ok());
+    Some((text("/metadata/name")?.to_owned(), ips.map(|ip| SocketAddr::new(ip, port)).collect()))
+}
+
+fn remembered(file: &Path) -> BTreeSet<SocketAddr> {
+    match std::fs::read_to_string(file) {
+        Ok(text) => text.lines().filter_map(|line| line.trim().parse().ok()).take(SERVERS_MAX).collect(),
+        Err(err) => {
+            if err.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(path = %file.display(), %err, "reading the list of control nodes failed");
+            }
+            BTreeSet::new()
+        }
+    }
+}
+
+/// The addresses of `host:port`; none if they cannot be found out.
+async fn resolve(authority: &str) -> BTreeSet<SocketAddr> {
+    crate::address::addresses_of(authority).await.into_iter().collect()
+}
+
+/// What a link needs.
+#[derive(Clone)]
+pub(crate) struct LinkParts {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) fabric: Fabric,
+    pub(crate) switch: Switch,
+    pub(crate) client: Client,
+    pub(crate) site: Site,
+    pub(crate) disconnection: LastDisconnection,
+}
+
+/// The timing of a link whose node is in a Site.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Quiet {
+    heartbeat: Duration,
+    idle: Duration,
+}
+
+impl Quiet {
+    fn of(profile: Option<&Profile>) -> Option<Self> {
+        profile.map(|profile| Self {
+            heartbeat: site::heartbeat(profile),
+            idle: Duration::from_millis(profile.grace_ms()),
+        })
+    }
+}
+
+impl LinkParts {
+    /// Keeps a connection to one control node, for ever.
+    async fn stay_connected(self, control: String, nodes: ControlNodes) {
+        let up = &nodes.links;
+        let (mut profile, mut links) = (self.site.profile(), up.subscribe());
+        let mut members_changed = nodes.members_changed.subscribe();
+        let (mut backoff, mut spare_backoff) = (RETRY, SPARE_RETRY);
+        loop {
+            let quiet = Quiet::of(profile.borrow().as_ref());
+            // The idle timeout is fixed by the handshake, so another timing needs another link.
+            let outdated = async { profile.wait_for(|now| Quiet::of(now.as_ref()) != quiet).await.is_ok() };
+            let attempt = async {
+                match self.dial(&control, quiet).await {
+                    Ok(connection) => {
+                        let began = tokio::time::Instant::now();
+                        self.serve(&control, connection, quiet, &nodes).await;
+                        if began.elapsed() > RETRY_MAX {
+                            (backoff, spare_backoff) = (RETRY, SPARE_RETRY);
+                        }
+                    }
+                    Err(why) => {
+                        tracing::debug!(control, why, "connecting to the control node failed");
+                        if *up.borrow() == 0 {
+                            self.disconnection.dial_failed(now(), why);
+                        }
+                    }
+                }
+                if quiet.is_some() && *up.borrow() > 0 {
+                    let alone = async { links.wait_for(|up| *up == 0).await.is_ok() };
+                    tokio::select! {
+                        () = tokio::time::sleep(jitter(spare_backoff.next_delay())) => {}
+                        true = alone => {}
+                        Ok(()) = members_changed.changed() => spare_backoff.reset(),
+                    }
+                } else {
+                    spare_backoff.reset();
+                }
+                tokio::time::sleep(jitter(backoff.next_delay())).await;
+            };
+            tokio::select! {
+                () = attempt => {}
+                true = outdated => {}
+            }
+        }
+    }
+
+    /// Serves a link until it ends. Dropping the future closes the link.
+    async fn serve(&self, control: &str, connection: Connection, quiet: Option<Quiet>, nodes: &ControlNodes) {
+        tracing::info!(control, "connected to the control node");
+        // Pods reach the API by its service, and who answers here is it.
+        let _open = Opened::to(&self.switch, connection.remote_addr());
+        let up = Up::count(&nodes.links, connection.clone());
+        let heartbeats = async {
+            let Some(quiet) = quiet else { return std::future::pending().await };
+            loop {
+                // A node that hears nothing of its Pods must not look alive.
+                let is_healthy = tokio::time::timeout(API_WAIT, self.client.is_connected()).await == Ok(true);
+                Heartbeat { interval: quiet.heartbeat, is_healthy }.send(&connection).await;
+            }
+        };
+        // A dead API connection is silent like an idle one, while heartbeats keep the node Ready.
+        let checks = async {
+            let Some(quiet) = quiet else { return std::future::pending().await };
+            loop {
+                let interruption = connection.interruption();
+                nodes.suspicion.notify_one();
+                tokio::join!(interruption, tokio::time::sleep(quiet.heartbeat.min(CHECK_GAP_MAX)));
+            }
+        };
+        let why = tokio::select! {
+            why = self.fabric.serve(connection.clone()) => why,
+            never = heartbeats => never,
+            never = checks => never,
+        };
+        tracing::info!(control, why = %Chain(&why), "the connection to the control node ended");
+        drop(up);
+        if *nodes.links.borrow() == 0 {
+            self.disconnection.link_ended(now(), &Chain(&why).to_string());
+        }
+    }
+
+    /// The name is looked up each time: the control node may have moved.
+    async fn dial(&self, control: &str, quiet: Option<Quiet>) -> Result<Connection, String> {
+        let mut why = format!("`{control}` has no address");
+        for addr in tokio::net::lookup_host(control).await.map_err(|err| err.to_string())? {
+            let dialed = match quiet {
+                Some(quiet) => self.endpoint.connect_quiet(addr, CONTROL_NAME, quiet.idle).await,
+                None => self.endpoint.connect(addr, CONTROL_NAME).await,
+            };
+            match dialed {
+                Ok(connection) if connection.is_in(CONTROL_NODES) => return Ok(connection),
+                Ok(connection) => {
+                    why = format!("`{}` is not a control node", connection.peer());
+                    connection.close();
+                }
+                Err(err) => why = Chain(&err).to_string(),
+            }
+        }
+        Err(why)
+    }
+}
+
+/// Counts a link as long as this lives, and then closes it.
+struct Up<'a>(&'a watch::Sender<usize>, Connection);
+
+impl<'a> Up<'a> {
+    fn count(links: &'a watch::Sender<usize>, connection: Connection) -> Self {
+        links.send_modify(|up| *up += 1);
+        Self(links, connection)
+    }
+}
+
+impl Drop for Up<'_> {
+    fn drop(&mut self) {
+        self.1.close();
+        self.0.send_modify(|up| *up -= 1);
+    }
+}
+
+/// An address that pods may reach as long as this lives.
+struct Opened<'a> {
+    switch: &'a Switch,
+    addr: SocketAddr,
+}
+
+impl<'a> Opened<'a> {
+    fn to(switch: &'a Switch, addr: SocketAddr) -> Self {
+        switch.allow_egress(addr);
+        Self { switch, addr }
+    }
+}
+
+impl Drop for Opened<'_> {
+    fn drop(&mut self) {
+        self.switch.forbid_egress(self.addr);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn slice(name: &str, ips: &[&str]) -> Tree {
+        let endpoints: Vec<_> = ips.iter().map(|ip| json!({"addresses": [ip]})).collect();
+        json!({
+            "metadata": {"namespace": "default", "name": name, "labels": {"kubernetes.io/service-name": "kubernetes"}},
+            "ports": [{"name": "https", "port": 6443}], "endpoints": endpoints,
+        })
+    }
+
+    fn joined() -> JoinedServer {
+        JoinedServer { url: "https://dhow.example:6443".to_owned(), quic: "dhow.example:6443".to_owned() }
+    }
+
+    fn set(addresses: &[&str]) -> BTreeSet<SocketAddr> {
+        addresses.iter().map(|addr| addr.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn only_slices_of_the_apis_own_service_count() {
+        let (name, found) = of_slice(&slice("kubernetes", &["192.0.2.1", "::1", "?"])).unwrap();
+        assert_eq!((name.as_str(), found), ("kubernetes", set(&["192.0.2.1:6443", "[::1]:6443"])));
+        for (path, value) in [
+            ("/metadata/namespace", json!("other")),
+            ("/metadata/labels", json!({"kubernetes.io/service-name": "web"})),
+            ("/ports", json!([])),
+        ] {
+            let mut tree = slice("kubernetes", &["192.0.2.1"]);
+            *tree.pointer_mut(path).unwrap() = value;
+            assert_eq!(of_slice(&tree), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn members_come_and_go_and_the_last_list_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("servers");
+        std::fs::write(&file, "192.0.2.8:6443\nnonsense\n").unwrap();
+        let nodes = ControlNodes::new(joined(), &file);
+        assert_eq!(nodes.urls(), ["https://dhow.example:6443", "https://192.0.2.8:6443"]);
+        nodes.slice(&slice("a", &["192.0.2.1"]));
+        nodes.slice(&slice("b", &["192.0.2.2"]));
+        let expected = ["https://dhow.example:6443", "https://192.0.2.1:6443", "https://192.0.2.2:6443"];
+        assert_eq!(nodes.urls(), expected);
+        nodes.slice_gone("default", "a");
+        nodes.slice_gone("default", "b");
+        nodes.slice_gone("other", "b");
+        assert_eq!(nodes.urls()[1..], ["https://192.0.2.2:6443"]);
+    }
+
+    #[test]
+    fn nodes_spread_over_the_members_unless_they_joined_through_another_address() {
+        let mut known = Known { joined: joined(), ..Known::default() };
+        known.slices.insert("a".to_owned(), set(&["192.0.2.1:6443", "192.0.2.2:6443", "192.0.2.3:6443"]));
+        let mut counts: BTreeMap<Option<String>, usize> = BTreeMap::new();
+        for number in 0..300 {
+            let node = NodeName::new(format!("n{number}"));
+            *counts.entry(known.preferred(&node, &set(&["192.0.2.1:6443"]))).or_default() += 1;
+            assert_eq!(known.preferred(&node, &set(&["203.0.113.1:6443"])), None);
+        }
+        assert!(counts.len() == 3 && counts.values().all(|count| *count > 70), "{counts:?}");
+    }
+
+    #[test]
+    fn a_link_goes_to_each_member_once() {
+        let mut known = Known { joined: joined(), ..Known::default() };
+        let links = |known: &Known, resolved: &[&str]| known.links(&set(resolved)).into_iter().collect::<Vec<_>>();
+        assert_eq!(links(&known, &["192.0.2.1:6443"]), ["dhow.example:6443"]);
+        known.slices.insert("a".to_owned(), set(&["192.0.2.1:6443", "192.0.2.2:6443"]));
+        assert_eq!(links(&known, &["192.0.2.1:6443"]), ["192.0.2.1:6443", "192.0.2.2:6443"]);
+        // Behind an address translation, or when the name leads nowhere.
+        assert_eq!(links(&known, &["203.0.113.1:6443"]).len(), 3);
+        let many: Vec<_> = (1..=40).map(|n| format!("192.0.2.{n}:6443")).collect();
+        let many: Vec<_> = many.iter().map(String::as_str).collect();
+        known.slices.insert("a".to_owned(), set(&many));
+        assert_eq!(links(&known, &["192.0.2.1:6443"]).len(), SERVERS_MAX);
+    }
+}

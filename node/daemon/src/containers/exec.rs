@@ -1,0 +1,172 @@
+//! Runs commands inside a Pod. A command has the files, network and environment of its container, and counts toward
+//! that container's usage and limits. It needs no request to the API server, so exec probes keep working while that is
+//! unreachable.
+//!
+//! A Wasm image holds one program, so the command's first word selects the program to run: a `.wasm` file visible to
+//! the container; otherwise an applet of the toolbox, which every node has; otherwise the container's own program,
+//! which receives all the words.
+
+use std::time::Duration;
+
+use dhow_agent::k8s::Pod;
+use dhow_agent::{ContainerRef, StartFault};
+use dhow_engine::{Container, Io};
+use dhow_image::Image;
+use dhow_runtime_contract::EntryPoint;
+
+use crate::containers::prepare::{SpecRequest, container_spec};
+use crate::containers::{Containers, toolbox};
+use crate::images::toolbox::is_toolbox;
+use crate::volumes::container_files::{ContainerFiles, WritableFile};
+
+/// What is kept of the output of a probe's or hook's command for its message.
+const OUTPUT_BYTES_MAX: usize = 10 * 1024;
+
+/// A container that is terminated when its owner drops it.
+pub(crate) struct OwnedContainer(pub(crate) Container);
+
+impl Drop for OwnedContainer {
+    fn drop(&mut self) {
+        self.0.kill();
+    }
+}
+
+/// Runs a command of a probe or hook; what it says goes into the error. Dropped, it ends the command.
+pub(crate) async fn run(
+    containers: &Containers,
+    at: &ContainerRef,
+    pod: &Pod,
+    command: Vec<String>,
+    timeout: Duration,
+) -> Result<(), String> {
+    let capture = Io::Capture { max_bytes: OUTPUT_BYTES_MAX };
+    let command = Command { words: command, io: capture, env: Vec::new() };
+    let StartedCommand { container, .. } = start(containers, at, pod, command).await?;
+    match tokio::time::timeout(timeout, container.0.wait()).await {
+        Ok(exit) if exit.code == 0 => Ok(()),
+        Ok(exit) => {
+            let output = String::from_utf8_lossy(&container.0.captured()).trim_end().to_owned();
+            Err(if output.is_empty() { format!("command exited with code {}", exit.code) } else { output })
+        }
+        Err(_) => Err(format!("command timed out after {}s", timeout.as_secs())),
+    }
+}
+
+/// A command that runs.
+pub(crate) struct StartedCommand {
+    pub(crate) container: OwnedContainer,
+    /// Whether it is the toolbox, which hears a terminal's keys as bytes.
+    pub(crate) is_toolbox: bool,
+}
+
+/// What is to be run, and how.
+pub(crate) struct Command {
+    pub(crate) words: Vec<String>,
+    pub(crate) io: Io,
+    /// Variables beside those of the container.
+    pub(crate) env: Vec<(String, String)>,
+}
+
+/// The program that a command means.
+enum Program {
+    File(WritableFile),
+    Toolbox,
+    Own,
+}
+
+fn program_of(words: &[String], view: &ContainerFiles) -> Program {
+    let Some(word) = words.first() else { return Program::Own };
+    match view.locate(word).filter(|_| word.ends_with(".wasm")) {
+        Some(file) => Program::File(file),
+        None if dhow_toolbox::applet(word).is_some() => Program::Toolbox,
+        None => Program::Own,
+    }
+}
+
+/// Starts a command in a container's sandbox.
+pub(crate) async fn start(
+    containers: &Containers,
+    at: &ContainerRef,
+    pod: &Pod,
+    command: Command,
+) -> Result<StartedCommand, String> {
+    let Command { words, io, env } = command;
+    let sandbox = containers.sandboxes.with(&at.uid, |s| {
+        let running = s.running.get(&at.container).map(|running| (running.attempt, running.container.clone()));
+        (s.net.clone(), s.ips, s.volumes.clone(), s.images.get(&at.container).cloned().zip(running))
+    });
+    let (net, ips, volumes, found) = sandbox.ok_or("the container no longer exists")?;
+    let (own, (attempt, within)) = found.ok_or("the container no longer exists")?;
+    let fault = |fault: StartFault| match fault {
+        StartFault::Config(why) | StartFault::Create(why) | StartFault::Run(why) => why,
+    };
+    let given = within.env();
+    let request = SpecRequest { pod, at, attempt, ips, volumes: &volumes, env: given.clone(), number: 0, image: &own };
+    let (mut spec, view) = container_spec(containers, request).await.map_err(fault)?;
+    let which = program_of(&words, &view);
+    let is_toolbox = matches!(which, Program::Toolbox) || (matches!(which, Program::Own) && is_toolbox(&own));
+    let is_file = matches!(which, Program::File(_));
+    if !matches!(which, Program::Own) {
+        // The manifest describes the image's own program only.
+        spec.spin = None;
+    }
+    let image = match which {
+        Program::File(file) => {
+            let found = dhow_tasks::spawn_blocking(move || file.open()).await.map_err(|err| err.to_string())?;
+            containers.images.in_container(found.map_err(|err| format!("cannot read the program: {err}"))?).await?
+        }
+        Program::Toolbox => containers.images.toolbox().await?,
+        Program::Own => Image::clone(&own),
+    };
+    let program = containers.images.program(&image).await.map_err(fault)?;
+    if program.entry() != EntryPoint::Command {
+        if is_file {
+            return Err("the program has no command to run: it only serves HTTP requests".to_owned());
+        }
+        let word = words.first().map_or("", String::as_str);
+        return Err(format!(
+            "exec: \"{word}\": executable file not found: the toolbox has no such program, and the container's \
+             program only serves HTTP requests; try `sh`"
+        ));
+    }
+    if is_toolbox && (matches!(io, Io::Streams { .. }) || toolbox::reads_state(&words)) {
+        spec.mounts.extend(toolbox::window(containers, at, attempt, &view).await);
+    }
+    let missing: Vec<_> = env.into_iter().filter(|(name, _)| !given.iter().any(|(known, _)| known == name)).collect();
+    if !missing.is_empty() {
+        spec.env = given.iter().cloned().chain(missing).collect();
+    }
+    spec.args = if is_toolbox { toolbox::arguments(words) } else { words };
+    let container = OwnedContainer(containers.engine.exec(&within, &program, spec, io, net));
+    Ok(StartedCommand { container, is_toolbox })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dhow_runtime_contract::Mount;
+
+    #[test]
+    fn the_first_word_says_which_program_is_meant() {
+        let (host, below) = ("/host".into(), "".into());
+        let mount = Mount { host, below, guest: "/data".to_owned(), read_only: false, volume: None };
+        let view = ContainerFiles { mounts: vec![mount], ..ContainerFiles::default() };
+        for (line, expected) in [
+            ("/data/x.wasm a", "file"),
+            ("/nowhere/x.wasm", "own"),
+            ("/data/sh", "own"),
+            ("sh -c x", "toolbox"),
+            ("/bin/ls", "toolbox"),
+            ("tool env", "own"),
+            ("", "own"),
+        ] {
+            let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+            let found = match program_of(&words, &view) {
+                Program::File(_) => "file",
+                Program::Toolbox => "toolbox",
+                Program::Own => "own",
+            };
+            assert_eq!(found, expected, "{line}");
+        }
+    }
+}

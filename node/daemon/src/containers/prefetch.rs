@@ -1,0 +1,38 @@
+//! Prepares the containers of a Pod with the label [`PREFETCH`] without running them.
+
+use dhow_agent::k8s::Pod;
+use dhow_agent::{In, StartFault};
+use dhow_api::site::PREFETCH;
+use dhow_runtime_contract::{Exit, ExitReason};
+use tokio::sync::mpsc;
+
+use crate::clock::now;
+use crate::containers::linking::{self, ProgramRequest};
+use crate::containers::{AttemptRef, Containers};
+
+/// Returns whether a Pod has the label. The value `false`, which is meant for the DaemonSet's annotation, does not count.
+pub(crate) fn is_requested(pod: &Pod) -> bool {
+    pod.metadata.labels.as_ref().and_then(|labels| labels.get(PREFETCH)).is_some_and(|value| value != "false")
+}
+
+/// Puts the code of a container's pulled image into the node's cache, and returns a successful exit.
+pub(super) async fn compile(
+    containers: &Containers,
+    answers: &mpsc::Sender<In>,
+    AttemptRef { at, attempt }: AttemptRef<'_>,
+    pod: &Pod,
+) -> Result<Exit, StartFault> {
+    let started_at = now();
+    let gone = || StartFault::Run("the Pod no longer exists".to_owned());
+    let image = containers.sandboxes.with(&at.uid, |sandbox| sandbox.images.get(&at.container).cloned());
+    let image = image.flatten().ok_or_else(gone)?;
+    let private = containers.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
+    let mut lease = containers.slots.lease(image.clone())?;
+    let request = ProgramRequest { pod, at, image: &image, dir: &private.on_disk };
+    linking::program(containers, answers, request, &mut lease).await?;
+    for other in &image.others {
+        containers.images.program_for(at, other, answers).await?;
+    }
+    let message = "fetched and compiled, but not run".to_owned();
+    Ok(Exit { code: 0, reason: ExitReason::Completed, message, started_at, finished_at: now() })
+}

@@ -1,0 +1,264 @@
+//! Prepares the program, environment and files of a container before it starts.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use dhow_agent::ephemeral::is_ephemeral;
+use dhow_agent::eviction::memory_volume_limits;
+use dhow_agent::k8s::{Container, Pod};
+use dhow_agent::{ContainerRef, In, StartFault, env, files, spec, volumes};
+use dhow_engine::{Io, Program};
+use dhow_image::Image;
+use dhow_runtime_contract::{ContainerSpec, EntryPoint, LogConfig, Mount};
+use dhow_switch::PodNet;
+use dhow_types::{Chain, IpPair};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+
+use crate::clock::now;
+use crate::containers::linking::{self, ProgramRequest};
+use crate::containers::slots::Lease;
+use crate::containers::termination_message::TerminationMessage;
+use crate::containers::{AttemptRef, Containers, env_files, toolbox};
+use crate::images::apply_defaults;
+use crate::images::toolbox::is_toolbox;
+use crate::layout::{AttemptDir, Layout};
+use crate::logs::files::{FILE_BYTES_MAX, FILES_MAX};
+use crate::volumes::container_files::{ContainerFiles, TMP};
+use crate::volumes::set_up::PodVolumes;
+
+/// Where an attempt keeps what its program stores in no volume, among the files of its own.
+const STORES: &str = "stores";
+/// Maximum total size of the environment's copies for the other components of an application.
+const ENV_COPIES_BYTES_MAX: usize = 16 << 20;
+
+/// All that the engine needs to start a container.
+pub(crate) struct Prepared<'a> {
+    pub(crate) program: Program,
+    pub(crate) spec: ContainerSpec,
+    /// The other programs of an application.
+    pub(crate) others: Vec<(Program, ContainerSpec)>,
+    pub(crate) io: Io,
+    pub(crate) net: PodNet,
+    pub(crate) last_word: Option<TerminationMessage>,
+    pub(crate) lease: Lease,
+    pub(crate) permit: SemaphorePermit<'a>,
+}
+
+pub(super) async fn prepare<'a>(
+    containers: &Containers,
+    starts: &'a Semaphore,
+    answers: &mpsc::Sender<In>,
+    AttemptRef { at, attempt }: AttemptRef<'_>,
+    pod: Arc<Pod>,
+) -> Result<Prepared<'a>, StartFault> {
+    let gone = || StartFault::Run("the Pod no longer exists".to_owned());
+    let (net, ips, volumes, image) = containers
+        .sandboxes
+        .with(&at.uid, |s| (s.net.clone(), s.ips, s.volumes.clone(), s.images.get(&at.container).cloned()))
+        .ok_or_else(gone)?;
+    let image = image.ok_or_else(gone)?;
+    let hardware = containers.sandboxes.with(&at.uid, |sandbox| sandbox.hardware.clone()).ok_or_else(gone)?;
+    hardware.get_or_try_init(|| containers.hardware.allocate(&pod)).await.map_err(StartFault::Config)?;
+    // What is left of earlier ones, because the agent was stopped or a command was begun as they ended.
+    if containers.sandboxes.may_have_run(&at.uid, &at.container) {
+        let private = containers.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
+        private.of_all_attempts().remove().await;
+    }
+    let env = environment(containers, &pod, at, ips, &volumes).await?;
+    let env_bytes: usize = env.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len()).sum();
+    if env_bytes.saturating_mul(image.others.len()) > ENV_COPIES_BYTES_MAX {
+        return Err(StartFault::Config(format!(
+            "the copies of the environment for the application's {} components exceed {} MiB; mount large values as files",
+            image.others.len() + 1,
+            ENV_COPIES_BYTES_MAX >> 20
+        )));
+    }
+    let spec_of = async |number, image| {
+        let request = SpecRequest { pod: &pod, at, attempt, ips, volumes: &volumes, env: env.clone(), number, image };
+        container_spec(containers, request).await
+    };
+    let (mut spec, view) = spec_of(0, &*image).await?;
+    let mut specs = Vec::new();
+    for (number, image) in (1..).zip(&image.others) {
+        specs.push(spec_of(number, image).await?.0);
+    }
+    if toolbox::is_debug_container(&containers.sandboxes, &pod, at) {
+        spec.mounts.extend(toolbox::window(containers, at, attempt, &view).await);
+    }
+    let private = containers.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
+    let mut lease = containers.slots.lease(image.clone())?;
+    let request = ProgramRequest { pod: &pod, at, image: &image, dir: &private.on_disk };
+    let program = linking::program(containers, answers, request, &mut lease).await?;
+    let mut others = Vec::new();
+    for (image, spec) in image.others.iter().zip(specs) {
+        others.push((containers.images.program_for(at, image, answers).await?, spec));
+    }
+    // Only now, or the replicas of a program that is being compiled would hold up all other starts.
+    let permit = starts.acquire().await.expect("the semaphore is never closed");
+    // A volume may have been expanded during the compilation.
+    for (dir, max) in &mut spec.size_limits {
+        *max = containers.volume_sizes.read().get(dir).copied().unwrap_or(*max);
+    }
+    // Within the limit of starts, so that few slots are taken whose mappings cannot be counted yet.
+    lease.start(&at.uid, stays_awake(&containers.layout, &program, &spec))?;
+    let logs = containers.layout.logs(&pod, &at.container).ok_or_else(gone)?;
+    if attempt > 1 {
+        let (readers, logs) = (containers.logs.readers.clone(), logs.clone());
+        let pruned = dhow_tasks::spawn_blocking(move || readers.prune_for_restart(&logs, attempt - 1, now()));
+        if let Err(err) = pruned.await {
+            tracing::error!(%err, "removing logs panicked");
+        }
+    }
+    let log = logs.file(attempt);
+    spec.core_dump = spec::wants_core_dump(&pod).then(|| logs.core(attempt));
+    let last_word =
+        spec::container(&pod, &at.container).map(|container| TerminationMessage::of(container, &view, &log));
+    let io = Io::Log(LogConfig { path: log, max_bytes: FILE_BYTES_MAX, max_files: FILES_MAX });
+    Ok(Prepared { program, spec, others, io, net, last_word, lease, permit })
+}
+
+/// Returns whether a container never goes dormant. It then holds open files or threads, and counts as a command.
+fn stays_awake(layout: &Layout, program: &Program, spec: &ContainerSpec) -> bool {
+    let stays_open =
+        |mount: &Mount| !mount.below.as_os_str().is_empty() || mount.host.starts_with(layout.local_volumes());
+    program.entry() != EntryPoint::Http || spec.foreign_files || spec.mounts.iter().any(stays_open)
+}
+
+fn container_of<'a>(pod: &'a Pod, at: &ContainerRef) -> Result<&'a Container, StartFault> {
+    let container = spec::container(pod, &at.container);
+    container.ok_or_else(|| StartFault::Run("the pod has no such container".to_owned()))
+}
+
+/// The environment of a container that is to be started, as its objects say at this time.
+async fn environment(
+    containers: &Containers,
+    pod: &Pod,
+    at: &ContainerRef,
+    ips: IpPair,
+    volumes: &Arc<PodVolumes>,
+) -> Result<Arc<[(String, String)]>, StartFault> {
+    let container = container_of(pod, at)?;
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let objects =
+        env_files::fetch(&containers.objects, &containers.mounter, namespace, env::references(container), volumes)
+            .await;
+    let objects = objects.map_err(StartFault::Config)?;
+    let env =
+        env::environment(pod, container, &containers.location.of_pod(ips), &objects, &containers.service_links.all());
+    env.map(Arc::from).map_err(|err| StartFault::Config(err.to_string()))
+}
+
+/// The inputs of [`container_spec`].
+pub(crate) struct SpecRequest<'a> {
+    pub(crate) pod: &'a Pod,
+    pub(crate) at: &'a ContainerRef,
+    pub(crate) attempt: u32,
+    pub(crate) ips: IpPair,
+    pub(crate) volumes: &'a Arc<PodVolumes>,
+    pub(crate) env: Arc<[(String, String)]>,
+    /// The index of the program in an application; 0 for the main one.
+    pub(crate) number: usize,
+    /// The image of that program.
+    pub(crate) image: &'a Image,
+}
+
+/// Builds the engine's description of a container, and its file system.
+pub(crate) async fn container_spec(
+    containers: &Containers,
+    SpecRequest { pod, at, attempt, ips, volumes, env, number, image }: SpecRequest<'_>,
+) -> Result<(ContainerSpec, ContainerFiles), StartFault> {
+    let container = container_of(pod, at)?;
+    let plans = volumes::mounts(pod, container, &env).map_err(|err| StartFault::Config(err.to_string()))?;
+    let private = containers.layout.private(&at.uid, &at.container, attempt);
+    let private = private.ok_or_else(|| StartFault::Config(format!("invalid container name `{}`", at.container)))?;
+    // A claim may lead to such a directory as well as the pod itself.
+    let foreign_files = plans
+        .iter()
+        .filter_map(|plan| volumes.places.get(&plan.volume))
+        .any(|dir| !containers.layout.owns(&dir.path()));
+    let mut own = files::own_files(pod, container, ips);
+    let net = containers.switch.pod(&at.uid);
+    own.extend(net.map(|net| ("/etc/resolv.conf".to_owned(), net.resolv_conf())));
+    let stores = private.on_disk.join(STORES);
+    let private = private.of_program(number);
+    let own_dir = private.on_disk.clone();
+    let files = image.files.as_ref().map(|files| containers.images.store().files(files));
+    let view = if plans.is_empty() && files.is_none() {
+        ContainerFiles::make(&private, Vec::new(), own, None).map_err(|err| Chain(&err).to_string())
+    } else {
+        volumes.check_shares(&containers.mounter.shares).await.map_err(StartFault::Config)?;
+        let volumes = volumes.clone();
+        containers.mounter.on_disk(move || look(&private, &volumes, &plans, own, files.as_deref())).await
+    };
+    let mut view = view.map_err(StartFault::Config)?;
+    if spec::has_read_only_root(container) {
+        view.protect(files::message_path(container));
+    } else {
+        view.add_root(&own_dir);
+    }
+    let mounts = view.mounts.iter().chain(&view.image).cloned().collect();
+    let mut spec = spec::container_spec(pod, container, attempt, env, (mounts, view.scratch.clone()));
+    apply_defaults(&image.defaults, container, &mut spec);
+    if is_toolbox(image) {
+        spec.args = toolbox::arguments(spec.args);
+        // Where it can write: `wget` and others leave files where they are called. Who looks around begins at the top.
+        if spec.working_dir.is_none() && !is_ephemeral(pod, &at.container) {
+            spec.working_dir = Some(TMP.to_owned());
+        }
+    }
+    let claims = volumes.size_limits.iter().filter_map(|(name, at_set_up)| {
+        let path = volumes.places.get(name)?.path();
+        // The volume may have been expanded since the Pod was set up.
+        let max = containers.volume_sizes.read().get(&path).copied().unwrap_or(*at_set_up);
+        Some((path, max))
+    });
+    let in_memory = memory_volume_limits(pod).filter_map(|(name, max)| Some((volumes.places.get(name)?.path(), max)));
+    Ok((
+        ContainerSpec { foreign_files, size_limits: in_memory.chain(claims).collect(), stores: Some(stores), ..spec },
+        view,
+    ))
+}
+
+/// What a container with these mounts sees, and with these files of its image. Blocks.
+fn look(
+    private: &AttemptDir,
+    volumes: &PodVolumes,
+    plans: &[volumes::MountPlan],
+    own: Vec<(String, String)>,
+    image: Option<&Path>,
+) -> Result<ContainerFiles, String> {
+    let mounted = plans.iter().map(|plan| volumes.mount(plan, private)).collect::<Result<Vec<_>, String>>();
+    let view = mounted
+        .and_then(|mounted| ContainerFiles::make(private, mounted, own, image).map_err(|err| Chain(&err).to_string()));
+    volumes.settle();
+    view
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::layout::Removal;
+    use dhow_agent::{Keep, PodRef};
+    use dhow_types::Uid;
+    use std::collections::BTreeMap;
+
+    /// The start was given up while its files were made.
+    #[test]
+    fn what_is_made_for_a_pod_that_was_removed_goes() {
+        let (dir, uid) = (tempfile::tempdir().unwrap(), Uid::new("u1"));
+        let layout = Layout::new(dir.path());
+        let place = crate::volumes::VolumeDir::from(layout.volume(&uid, "v").unwrap());
+        let volumes = PodVolumes::from(BTreeMap::from([("v".to_owned(), place)]));
+        let private = layout.private(&uid, "c", 0).unwrap();
+        let (volume, sub_path, guest) = ("v".to_owned(), String::new(), "/data".to_owned());
+        let plan = volumes::MountPlan { volume, sub_path, guest, read_only: false, frozen: false };
+        let made = || {
+            look(&private, &volumes, std::slice::from_ref(&plan), Vec::new(), None).unwrap();
+            dir.path().join("pods/u1").exists()
+        };
+        assert!(made());
+        let pod = PodRef { namespace: "ns".to_owned(), name: "web".to_owned(), uid: uid.clone() };
+        volumes.remove(Removal { layout: layout.clone(), pod, keep: Keep::Nothing });
+        assert!(!made());
+    }
+}

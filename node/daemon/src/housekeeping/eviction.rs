@@ -1,0 +1,238 @@
+//! Measures the usage of the node and its Pods, and carries out the resulting eviction decisions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_agent::In;
+use dhow_agent::eviction::{
+    Availability, ClaimUse, ContainerUse, Evictor, FileUse, Observation, PodUse, Pressure, Thresholds, memory_reserve,
+};
+use dhow_agent::k8s::{Container, Pod, Volume};
+use dhow_agent::volume_health::VolumeHealth;
+use dhow_agent::volumes::{claim_name, in_memory};
+use dhow_engine::Engine;
+use dhow_metrics::process::resident_bytes;
+use dhow_tasks::Stop;
+use dhow_types::Uid;
+use tokio::sync::{mpsc, watch};
+
+use crate::clock::now;
+use crate::counters::Counters;
+use crate::disk_use::{self, DiskUse, FileTotals, Medium, PodPaths, Scan, measure};
+use crate::events::Recorder;
+use crate::host;
+use crate::housekeeping::gc::{self, Collector};
+use crate::layout::Layout;
+use crate::logs::Logs;
+use crate::sandbox::{LivePod, Sandboxes};
+use crate::volumes::{VolumeDir, VolumeSizes};
+
+/// How often everything is looked at.
+const EVERY: Duration = Duration::from_secs(5);
+/// Pods without a limit on what they store, and that store nothing in memory, are measured each so many rounds, or when
+/// the disk runs short: walking the files of thousands of pods is no small work.
+const WALK_ALL_ROUNDS: u32 = 12;
+/// New pods that a round measures wholly; the others wait for a later one. When thousands start, there is other work.
+const NEW_PER_ROUND_MAX: usize = 256;
+/// How long the containers of a pod that is evicted may take to end; as a kubelet has it.
+const GRACE_MS: u64 = 1_000;
+
+/// Watches the node's memory and disk, and the usage of its Pods.
+pub(crate) struct Monitor {
+    /// The resources that the node is short of.
+    pub(crate) pressure: watch::Sender<Pressure>,
+    pub(crate) thresholds: Thresholds,
+    pub(crate) collector: Arc<Collector>,
+    pub(crate) sandboxes: Arc<Sandboxes>,
+    pub(crate) volume_sizes: VolumeSizes,
+    pub(crate) engine: Engine,
+    pub(crate) layout: Layout,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) events: Recorder,
+    pub(crate) counters: Arc<Counters>,
+}
+
+/// Evicts until told to stop.
+pub(crate) async fn run(monitor: Arc<Monitor>, answers: mpsc::Sender<In>, stop: Stop) {
+    let mut evictor = Evictor::new(monitor.thresholds.clone());
+    let mut round = 1_u32;
+    let (mut pressed, mut volume_health) = (Pressure::default(), VolumeHealth::default());
+    let own = resident_bytes();
+    bound_guests(&monitor, own, host::memory());
+    while stop.or(tokio::time::sleep(EVERY)).await.is_some() {
+        let is_timed_walk = round.is_multiple_of(WALK_ALL_ROUNDS);
+        round = round.wrapping_add(1);
+        // A dormant Pod holds no memory, but its files may have to go.
+        let live = if pressed.disk { monitor.sandboxes.awake_or_measured() } else { monitor.sandboxes.awake() };
+        let dormant = live.iter().filter(|pod| is_timed_walk && is_at_rest(pod)).map(|pod| pod.uid.clone()).collect();
+        let Some(seen) = stop.or(observe(&monitor, live, pressed.disk || is_timed_walk)).await else { return };
+        if is_timed_walk {
+            monitor.sandboxes.rest(&dormant);
+        }
+        bound_guests(&monitor, own, seen.memory);
+        volume_health.observe(now(), &seen.pods).into_iter().for_each(|event| monitor.events.record(event));
+        let decision = evictor.observe(now(), &seen);
+        if decision.pressure != pressed {
+            tracing::info!(pressure = %decision.pressure, "node pressure changed");
+            pressed = decision.pressure;
+        }
+        monitor.pressure.send_if_modified(|known| std::mem::replace(known, pressed) != pressed);
+        monitor.logs.retained.set_disk_pressure(pressed.disk);
+        if decision.reclaim && stop.or(gc::reclaim(&monitor.collector)).await.is_none() {
+            return;
+        }
+        for eviction in decision.evictions {
+            tracing::info!(uid = %eviction.uid, message = eviction.message, "evicting a Pod");
+            monitor.counters.count_eviction(eviction.signal);
+            let (uid, message, disrupted) = (eviction.uid, eviction.message, eviction.disrupted);
+            let sent = answers.send(In::Evict { uid, message, grace_ms: GRACE_MS, disrupted });
+            if !matches!(stop.or(sent).await, Some(Ok(()))) {
+                return;
+            }
+        }
+    }
+}
+
+/// Lets the guests hold together what other programs leave of the memory, so that a growth that is faster than these rounds
+/// ends its container and not the agent. `own` is what the agent had got before there were guests: of what these hold, they
+/// may have touched little yet.
+fn bound_guests(monitor: &Monitor, own: u64, memory: Option<Availability>) {
+    let Some(Availability { available, capacity }) = memory else { return };
+    let guests = monitor.engine.memory();
+    let theirs = resident_bytes().saturating_sub(own).min(guests.held());
+    guests.set_max((available + theirs).saturating_sub(memory_reserve(capacity)));
+}
+
+/// Returns whether a Pod's usage stays as it is until it wakes, and evicting it would free no memory.
+fn is_at_rest(live: &LivePod) -> bool {
+    let has_claims = live.disk.as_ref().is_some_and(|disk| disk.claims.values().next().is_some());
+    live.is_dormant() && !has_claims && !in_memory(&live.pod)
+}
+
+async fn observe(monitor: &Monitor, mut live: Vec<LivePod>, all: bool) -> Observation {
+    let new = live.iter().filter(|pod| pod.disk.is_none()).take(NEW_PER_ROUND_MAX);
+    let new: BTreeSet<&Uid> = new.map(|pod| &pod.uid).collect();
+    let due = live.iter().enumerate().filter_map(|(at, pod)| {
+        let whole = all || new.contains(&pod.uid);
+        Some((at, (whole || may_soon_be_over(&pod.pod)).then(|| places(monitor, pod, whole))??))
+    });
+    let work: Vec<(usize, PodPaths)> = due.collect();
+    if !work.is_empty() {
+        let walked = dhow_tasks::spawn_blocking(move || {
+            let mut scan = Scan::default();
+            work.into_iter().map(|(at, places)| (at, measure(&places, &mut scan))).collect::<Vec<_>>()
+        });
+        match walked.await {
+            Ok(walked) => {
+                for (at, mut disk) in walked {
+                    let pod = &mut live[at];
+                    if let Some(before) = pod.disk.as_ref().filter(|_| !all) {
+                        disk.claims = before.claims.clone();
+                    }
+                    pod.disk = Some(Arc::new(disk));
+                    monitor.sandboxes.with(&pod.uid, |sandbox| sandbox.disk.clone_from(&pod.disk));
+                }
+            }
+            Err(err) => tracing::error!(%err, "measuring Pod disk usage panicked"),
+        }
+    }
+    let sizes = monitor.volume_sizes.read().clone();
+    let pods = live.iter().map(|pod| pod_use(pod, pod.disk.as_ref(), &sizes)).collect();
+    let disk = host::file_system(monitor.layout.root());
+    // A file system that makes inodes as they are needed says that it has none.
+    let inodes = disk.map(|found| found.inodes).filter(|inodes| inodes.capacity > 0);
+    Observation { memory: host::memory(), disk: disk.map(|found| found.bytes), inodes, pods }
+}
+
+/// What a pod uses; `sizes` are those of the node's volumes.
+fn pod_use(live: &LivePod, disk: Option<&Arc<DiskUse>>, sizes: &BTreeMap<PathBuf, u64>) -> PodUse {
+    let mut containers: BTreeMap<String, ContainerUse> = BTreeMap::new();
+    for (name, running) in &live.running {
+        containers.entry(name.to_string()).or_default().memory = running.container.usage().memory_bytes;
+    }
+    let files = |FileTotals { bytes, files }: FileTotals| FileUse { bytes, inodes: files };
+    let (mut volumes, mut claims) = (BTreeMap::new(), BTreeMap::new());
+    if let Some(disk) = disk {
+        let of = |(name, claim): (&String, &disk_use::ClaimUse)| {
+            let capacity = *sizes.get(&live.volumes.places.get(name)?.path())?;
+            Some((name.clone(), ClaimUse { bytes: claim.taken.bytes, capacity }))
+        };
+        claims = disk.claims.iter().filter_map(of).collect();
+        for (name, taken) in disk.containers.iter() {
+            containers.entry(name.clone()).or_default().disk = files(taken.total());
+        }
+        volumes = disk.volumes.iter().map(|(name, (_, taken))| (name.clone(), files(*taken))).collect();
+    }
+    PodUse { pod: live.pod.clone(), containers, volumes, claims }
+}
+
+/// Whether a pod says how much it may store, or stores something in memory, of which there is less.
+fn may_soon_be_over(pod: &Pod) -> bool {
+    let Some(spec) = &pod.spec else { return false };
+    let sized = |volume: &Volume| volume.empty_dir.as_ref().is_some_and(|dir| dir.size_limit.is_some());
+    let limits = |container: &Container| {
+        let limits = container.resources.as_ref().and_then(|resources| resources.limits.as_ref());
+        limits.is_some_and(|limits| limits.contains_key("ephemeral-storage"))
+    };
+    in_memory(pod)
+        || spec.volumes.iter().flatten().any(sized)
+        || spec.containers.iter().chain(spec.init_containers.iter().flatten()).any(limits)
+}
+
+/// Where a pod's things lie; `None` if its names cannot be those of files. What it claims may be large, and is looked at
+/// only when it is measured wholly.
+fn places(monitor: &Monitor, live: &LivePod, whole: bool) -> Option<PodPaths> {
+    let spec = live.pod.spec.as_ref()?;
+    let mut places = PodPaths::default();
+    for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
+        let own = monitor.layout.private(&live.uid, &container.name, 0)?.on_disk.parent()?.to_owned();
+        let logs = monitor.layout.logs(&live.pod, &container.name)?;
+        places.containers.insert(container.name.clone(), (own, logs));
+    }
+    for volume in spec.volumes.iter().flatten() {
+        let name = &volume.name;
+        let path = || live.volumes.places.get(name).map(VolumeDir::path);
+        if let Some(source) = &volume.empty_dir {
+            let medium = if source.medium.as_deref() == Some("Memory") { Medium::Memory } else { Medium::Disk };
+            places.volumes.extend(path().map(|path| (name.clone(), (medium, path))));
+        } else if let Some(claim) = claim_name(&live.pod, volume).filter(|_| whole) {
+            // A directory that somebody else keeps on this machine may be a disk that hangs.
+            let own = path().filter(|path| path.starts_with(monitor.layout.root()));
+            places.claims.extend(own.map(|path| (name.clone(), (claim, path))));
+        }
+    }
+    Some(places)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::volumes::set_up::PodVolumes;
+    use dhow_switch::Traffic;
+
+    #[test]
+    fn what_a_claimed_volume_holds_is_seen_beside_its_own_size() {
+        let place = |name: &str| PathBuf::from("/volumes").join(name);
+        let places = ["a", "b", "c", "d"].map(|name| (name.to_owned(), VolumeDir::from(place(name))));
+        // The third was not measured yet.
+        let sizes = [("a", 10), ("b", 20), ("c", 30)].map(|(name, size)| (place(name), size));
+        let claim = |name: &str, bytes| {
+            (name.to_owned(), disk_use::ClaimUse { claim: "b".to_owned(), taken: FileTotals { bytes, files: 1 } })
+        };
+        // The last one has no size.
+        let claims = [claim("a", 1), claim("b", 2), claim("d", 4)].into_iter().collect();
+        let live = LivePod {
+            uid: Uid::new("u1"),
+            pod: Arc::default(),
+            traffic: Traffic { rx_bytes: 0, tx_bytes: 0 },
+            running: Vec::new(),
+            volumes: Arc::new(PodVolumes::from(BTreeMap::from(places))),
+            disk: None,
+        };
+        let seen = pod_use(&live, Some(&Arc::new(DiskUse { claims, ..DiskUse::default() })), &BTreeMap::from(sizes));
+        let found: Vec<_> = seen.claims.iter().map(|(name, used)| (name.as_str(), used.bytes, used.capacity)).collect();
+        assert_eq!(found, [("a", 1, 10), ("b", 2, 20)]);
+    }
+}

@@ -1,0 +1,80 @@
+//! Answers requests for statistics and metrics. The unauthenticated metrics address can reach only this state.
+
+use std::sync::Arc;
+
+use dhow_spans::Tracer;
+use dhow_switch::Switch;
+use dhow_types::NodeName;
+use http::{Response, StatusCode, header};
+use tokio::sync::watch;
+
+use super::{Body, Refusal, metrics, typed};
+use crate::counters::{self, Counters};
+use crate::layout::Layout;
+use crate::logs::Logs;
+use crate::network::paths::Paths;
+use crate::sandbox::usage::{self, UsageMeters};
+
+/// The sources of the node's statistics and metrics.
+pub(crate) struct Reports {
+    /// Held while a report on all Pods is made, which takes hundreds of megabytes on a full node. Others wait.
+    pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) paths: watch::Receiver<Paths>,
+    pub(crate) spans: Tracer,
+    #[cfg(feature = "replication")]
+    pub(crate) replication: Arc<crate::storage::replication::Statuses>,
+    pub(crate) meters: Arc<UsageMeters>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) switch: Switch,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) layout: Layout,
+    pub(crate) node: NodeName,
+}
+
+/// Makes a report on all Pods on a blocking thread, because that of a full node takes seconds.
+pub(super) async fn report(
+    reports: Arc<Reports>,
+    make: impl FnOnce(&Reports) -> Result<Response<Body>, Refusal> + Send + 'static,
+) -> Result<Response<Body>, Refusal> {
+    let turn = reports.turn.clone().lock_owned().await;
+    let made = dhow_tasks::spawn_blocking(move || {
+        let _turn = turn;
+        make(&reports)
+    });
+    made.await.map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, err.to_string()))?
+}
+
+pub(super) fn metrics_page(
+    reports: &Reports,
+    which: &[&str],
+    headers: &header::HeaderMap,
+) -> Result<Response<Body>, Refusal> {
+    let (reading, data_dir) = (usage::read(&reports.meters), reports.layout.root());
+    let page = match which {
+        [] => {
+            let (edges, calls, paths) =
+                (reports.switch.edges(), reports.switch.calls(), reports.paths.borrow().clone());
+            let network = metrics::Network {
+                edges,
+                denials: reports.switch.denials(),
+                calls,
+                paths,
+                spans: reports.spans.counts(),
+            };
+            let mut page = metrics::agent(&reports.node, &reading, data_dir, &network, &reports.counters);
+            reports.logs.add_to(&mut page);
+            #[cfg(feature = "replication")]
+            reports.replication.add_to(&mut page);
+            page.text()
+        }
+        ["probes"] => reports.counters.probes(),
+        ["slis"] => counters::health_checks(),
+        ["resource"] => metrics::resource(&reading),
+        ["cadvisor"] => metrics::containers(&reading, data_dir),
+        _ => return Err(Refusal(StatusCode::NOT_FOUND, format!("no such metrics: {}", which.join("/")))),
+    };
+    let page = page.map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, err.to_string()))?;
+    let accept = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let (kind, text) = dhow_metrics::in_accepted_format(page, &accept.collect::<Vec<_>>().join(","));
+    Ok(typed(kind, &text))
+}

@@ -1,0 +1,76 @@
+//! Updates the state that other parts derive from the objects of the network tables.
+
+use std::sync::Arc;
+
+use dhow_api::Tree;
+use dhow_quic::Roster;
+use dhow_types::NodeName;
+use tokio::sync::watch;
+
+use super::{Kind, Name, Origin};
+use crate::cluster::control_nodes::ControlNodes;
+use crate::cluster::register::{KEY_ANNOTATION, StoredNodeState, pod_cidrs};
+use crate::cluster::site::Site;
+use crate::images::Images;
+use crate::logs::Logs;
+use crate::network::ingress::selection::Selection;
+use crate::network::service_links::ServiceLinks;
+
+/// The consumers of Nodes, Namespaces, Services and EndpointSlices, apart from the switch.
+pub(crate) struct Derived {
+    /// The state of this node's own Node.
+    pub(crate) standing: watch::Sender<StoredNodeState>,
+    /// Its Pod ranges, joined by commas; `None` until it has any.
+    pub(crate) pod_cidrs: watch::Sender<Option<String>>,
+    pub(crate) ingress_selection: watch::Sender<Selection>,
+    pub(crate) roster: Roster,
+    pub(crate) service_links: ServiceLinks,
+    pub(crate) node: NodeName,
+    pub(crate) site: Site,
+    pub(crate) control: ControlNodes,
+    pub(crate) images: Arc<Images>,
+    pub(crate) logs: Arc<Logs>,
+}
+
+impl Derived {
+    pub(super) fn put(&self, kind: Kind, origin: Origin, object: &Name, tree: &Tree) {
+        let (namespace, name) = object;
+        match kind {
+            Kind::Service => self.service_links.put(format!("{namespace}/{name}"), tree),
+            Kind::Node if name == self.node.as_str() => {
+                self.ingress_selection.send_if_modified(|selection| selection.handle_node(tree));
+                self.site.handle_node(tree);
+                self.pod_cidrs.send_if_modified(|known| std::mem::replace(known, pod_cidrs(tree)) != *known);
+                if origin != Origin::Disk {
+                    self.standing.send_replace(StoredNodeState::of(tree));
+                }
+            }
+            Kind::Namespace => {
+                self.ingress_selection.send_if_modified(|selection| selection.handle_namespace(tree));
+                self.images.access.put_namespace(tree);
+                self.logs.namespaces.put(tree);
+            }
+            Kind::Slice => self.control.slice(tree),
+            Kind::Node => {
+                let key = tree["metadata"]["annotations"][KEY_ANNOTATION].as_str();
+                self.roster.insert(NodeName::new(name.as_str()), key.map(str::to_owned));
+            }
+            Kind::Policy => {}
+        }
+    }
+
+    pub(super) fn remove(&self, kind: Kind, object: &Name) {
+        let (namespace, name) = object;
+        match kind {
+            Kind::Service => self.service_links.remove(&format!("{namespace}/{name}")),
+            Kind::Node if *name == self.node.as_str() => _ = self.standing.send_replace(StoredNodeState::Unknown),
+            Kind::Node => self.roster.remove(&NodeName::new(name.as_str())),
+            Kind::Namespace => {
+                self.images.access.remove_namespace(name);
+                self.logs.namespaces.remove(name);
+            }
+            Kind::Slice => self.control.slice_gone(namespace, name),
+            Kind::Policy => {}
+        }
+    }
+}

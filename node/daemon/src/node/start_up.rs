@@ -1,0 +1,283 @@
+//! The order of start-up. [`start`] needs no control node; [`Launch::run`] continues once the node has a Pod range.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use dhow_agent::ipam::Ipam;
+use dhow_image::Store;
+use dhow_quic::KubeletStream;
+use dhow_switch::NodePorts;
+use dhow_tasks::Tasks;
+use dhow_types::{Chain, Uid};
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, watch};
+
+use super::resources::{ControlPlane, DataDir, Network, listen_for_metrics, start_engine};
+use super::wiring::StartUp;
+use super::{Node, TaskGroups};
+use crate::address::{Follower, both_addresses, own_address};
+use crate::cluster::control_nodes::LinkParts;
+use crate::cluster::register::{Capacity, Registration};
+use crate::cluster::renew::Renewal;
+use crate::cluster::{join, server_choice};
+use crate::config::Config;
+use crate::config::options::StartOptions;
+use crate::error::NodeError;
+use crate::events::Recorder;
+use crate::guests::credentials::LateCredentials;
+use crate::hardware::Hardware;
+use crate::housekeeping::gc;
+use crate::kubelet::reports::Reports;
+use crate::kubelet::{self, Kubelet};
+use crate::last_known;
+use crate::logs::{LogConfig, Logs};
+use crate::network::feeds::{self, Feeder};
+use crate::network::ingress::{self, Ingress};
+use crate::network::node_ports::report_node_ports;
+use crate::network::paths::report_paths;
+use crate::network::{caution, health_checks, proxy, scale_from_zero};
+use crate::parts::BUILT;
+use crate::pods::Pods;
+use crate::pods::refresh::{Refresh, RefreshParts, refresh_volumes};
+use crate::pods::runner::keep_running;
+use crate::storage::Storage;
+use crate::storage::reclaim::reclaim_volumes;
+
+/// Opens the node's resources, builds its parts and starts their tasks.
+pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node, NodeError> {
+    let StartOptions { logs, shares, keep_secrets, move_ports } = options;
+    BUILT.check(&config, &logs)?;
+
+    // Resources. Only these steps can fail.
+    let ip = own_address(config.node_ip);
+    let hardware = Hardware::new(&config.interfaces).map_err(NodeError::Hardware)?;
+    let data = DataDir::open(&config.data_dir, &keep_secrets).await?;
+    let metrics_listener = listen_for_metrics(config.metrics_address).await?;
+    let proxy_listener = proxy::listen(config.proxy_address).await?;
+    let control = ControlPlane::new(&config, &data.layout)?;
+    let credentials = LateCredentials::default();
+    let engine = start_engine(&config, &control, &credentials, &data.layout)?;
+    let store = Store::open(data.layout.images()).map_err(NodeError::Images)?;
+    let (network, kubelet_streams) = Network::open(&config, ip, &control.client).await?;
+    let capacity = Capacity { extended: hardware.advertise(&config.data_dir), ..Capacity::of_host(&config.data_dir) };
+    let (counters, tasks) = (Arc::default(), TaskGroups::new());
+    let node = StartUp { config, data, control, network, engine, capacity, counters, tasks };
+
+    // Parts.
+    let logs = node.start_logs(logs);
+    let mounter = node.mounter(store, shares);
+    let events = node.start_events();
+    let containers = node.containers(mounter, hardware, logs, events);
+    credentials.set(&containers.credentials);
+    let storage = node.storage(&containers);
+    let feeder = node.feeder(&containers);
+    let ingress = node.ingress(&feeder.derived);
+    let (refresh, changed_pods) = Refresh::new();
+    let pods = node.pods(&containers, &feeder.derived, refresh);
+    let reports = node.reports(&pods, &storage);
+
+    // Tasks.
+    let node_ports = node.open_node_ports();
+    node.keep_links();
+    node.follow_control_nodes();
+    node.serve_kubelet(node.kubelet(&containers, &storage), reports.clone(), kubelet_streams);
+    let metrics = metrics_listener.and_then(|listener| node.serve_metrics(reports, listener));
+    let proxy = proxy_listener.and_then(|listener| node.serve_proxy(listener));
+    let (refused, refusals) = watch::channel(false);
+    node.follow_contact(refusals.clone());
+    node.renew_certificate(refusals);
+    let quic = node.follow_address(move_ports);
+    let registration = node.registration(&pods, &feeder.derived, &ingress, quic, refused);
+    let ready = registration.ready.subscribe();
+    node.serve_ingress(ingress, node_ports.as_ref());
+    #[cfg(feature = "replication")]
+    node.replicate(storage.clone());
+    let refresh = node.refresh_parts(&containers);
+    node.launch(Launch { registration, feeder, storage, refresh, changed_pods, pods: pods.clone() });
+
+    let StartUp { data, control, network, tasks, .. } = node;
+    Ok(Node { pods, tasks, network, _control: control, node_ports, metrics, proxy, ready, lock: data.lock })
+}
+
+impl StartUp {
+    fn start_logs(&self, config: LogConfig) -> Logs {
+        Logs::start(config, &self.data.layout, &self.config.name, &self.data.last_known, &self.tasks.background)
+    }
+
+    fn start_events(&self) -> Recorder {
+        let (client, node) = (self.control.client.clone(), self.config.name.clone());
+        Recorder::start(&self.tasks.background, client, node, self.data.last_known.clone())
+    }
+
+    fn open_node_ports(&self) -> Option<NodePorts> {
+        let (switch, tasks) = (&self.network.switch, &self.tasks.background);
+        // Ingresses have the first claim to ports 80 and 443.
+        switch.hold_web_ports(self.config.node_port_ip.is_some());
+        let ips = both_addresses(self.config.node_port_ip?);
+        let (node_ports, events) = NodePorts::start(switch, ips);
+        let (client, node) = (self.control.client.clone(), self.config.name.clone());
+        tasks.spawn("node port events", report_node_ports(events, client, node, tasks.stop_token()));
+        tasks.spawn("health checks", health_checks::serve(switch.clone(), ips, tasks.stop_token()));
+        Some(node_ports)
+    }
+
+    /// Links to the control nodes, with the timing of the node's Site.
+    fn keep_links(&self) {
+        let ControlPlane { client, nodes, site, disconnection, .. } = &self.control;
+        let Network { endpoint, fabric, switch, .. } = &self.network;
+        let TaskGroups { serving, background, .. } = &self.tasks;
+        let stop = || background.stop_token();
+        background.spawn("path events", report_paths(fabric.paths(), client.clone(), self.config.name.clone(), stop()));
+        background.spawn("site", site.clone().follow(client.clone(), stop()));
+        let parts = LinkParts {
+            endpoint: endpoint.clone(),
+            fabric: fabric.clone(),
+            switch: switch.clone(),
+            client: client.clone(),
+            site: site.clone(),
+            disconnection: disconnection.clone(),
+        };
+        serving.spawn("control links", nodes.clone().keep_links(parts, serving.stop_token()));
+        background.spawn("caution", caution::run(fabric.clone(), nodes.links(), site.profile(), stop()));
+    }
+
+    /// Keeps the API client on a working control node, and saves what the next start needs to find one.
+    fn follow_control_nodes(&self) {
+        let ControlPlane { client, nodes, site, .. } = &self.control;
+        let (layout, tasks) = (&self.data.layout, &self.tasks.background);
+        let stop = || tasks.stop_token();
+        tasks.spawn("control nodes", nodes.clone().publish(client.clone(), layout.servers(), stop()));
+        let choice = server_choice::run(client.clone(), nodes.clone(), site.clone(), self.config.name.clone(), stop());
+        tasks.spawn("server choice", choice);
+        tasks.spawn("generation", server_choice::save_generation(client.clone(), layout.generation(), stop()));
+    }
+
+    fn serve_kubelet(&self, kubelet: Kubelet, reports: Arc<Reports>, streams: mpsc::Receiver<KubeletStream>) {
+        let tasks = &self.tasks.serving;
+        tasks.spawn("kubelet", kubelet::serve(kubelet, reports, tasks.clone(), streams, tasks.stop_token()));
+    }
+
+    fn serve_metrics(&self, reports: Arc<Reports>, listener: TcpListener) -> Option<SocketAddr> {
+        let (tasks, address) = (&self.tasks.serving, listener.local_addr().ok());
+        tasks.spawn("metrics", kubelet::serve_metrics(reports, tasks.clone(), listener, tasks.stop_token()));
+        address
+    }
+
+    fn serve_proxy(&self, listener: TcpListener) -> Option<SocketAddr> {
+        proxy::serve(listener, self.network.switch.clone(), &self.tasks.serving, self.tasks.serving.stop_token())
+    }
+
+    /// Tracks whether the node must run from its saved state.
+    fn follow_contact(&self, refused: watch::Receiver<bool>) {
+        let contact = self.data.last_known.clone().follow_links(self.control.nodes.links(), refused);
+        let stop = self.tasks.background.stop_token();
+        self.tasks.background.spawn("contact", async move {
+            stop.or(contact).await;
+        });
+    }
+
+    fn renew_certificate(&self, refused: watch::Receiver<bool>) {
+        let renewal = Renewal {
+            client: self.control.client.clone(),
+            endpoint: self.network.endpoint.clone(),
+            identity: self.config.identity.clone(),
+            trusted: self.control.trusted.clone(),
+            announced: self.control.nodes.ca_bundle(),
+            kept: join::kept(&self.config.data_dir),
+            refused,
+        };
+        let tasks = &self.tasks.background;
+        tasks.spawn("certificate", renewal.run(self.counters.clone(), tasks.stop_token()));
+    }
+
+    /// Returns the current address of the QUIC endpoint.
+    fn follow_address(&self, move_ports: bool) -> watch::Receiver<SocketAddr> {
+        let (published, quic) = watch::channel(self.network.endpoint.local_addr());
+        let follower = Follower {
+            endpoint: self.network.endpoint.clone(),
+            switch: self.network.switch.clone(),
+            published,
+            server: self.control.client.server().to_owned(),
+            data_dir: self.config.data_dir.clone(),
+            move_ports,
+        };
+        self.tasks.background.spawn("address", follower.run(self.tasks.background.stop_token()));
+        quic
+    }
+
+    fn serve_ingress(&self, ingress: Ingress, node_ports: Option<&NodePorts>) {
+        let config = dhow_ingress::Config {
+            ips: both_addresses(self.config.node_port_ip.unwrap_or(Ipv4Addr::LOCALHOST.into())),
+            ports: self.config.ingress_ports.clone(),
+            settings: self.config.ingress.clone(),
+            spans: self.config.spans.clone(),
+        };
+        let tasks = &self.tasks.ingress;
+        tasks.spawn("ingress", ingress::serve(ingress, config, node_ports.map(NodePorts::numbers), tasks.stop_token()));
+    }
+
+    #[cfg(feature = "replication")]
+    fn replicate(&self, storage: Arc<Storage>) {
+        let (fabric, tasks) = (self.network.fabric.clone(), &self.tasks.background);
+        tasks.spawn("replication", crate::storage::replication::run(storage, fabric, tasks.stop_token()));
+    }
+
+    fn launch(&self, launch: Launch) {
+        self.tasks.pods.spawn("start", launch.run(self.tasks.pods.clone(), self.tasks.background.clone()));
+    }
+}
+
+/// The parts that wait for the node's registration, or for its saved state if it is offline.
+struct Launch {
+    registration: Registration,
+    feeder: Feeder,
+    storage: Arc<Storage>,
+    refresh: RefreshParts,
+    changed_pods: mpsc::Receiver<Uid>,
+    pods: Arc<Pods>,
+}
+
+impl Launch {
+    /// Registers the node, fills the network tables, runs the Pods, and then reports the node as ready.
+    async fn run(self, pod_tasks: Tasks, background: Tasks) {
+        let Self { mut registration, feeder, storage, refresh, changed_pods, pods } = self;
+        let stop = pod_tasks.stop_token();
+        let registered = async {
+            tokio::select! {
+                cidr = registration.register(None) => cidr,
+                cidr = pods.last_known.fallback_range() => cidr,
+            }
+        };
+        let Some(cidr) = stop.or(registered).await else { return };
+        pods.last_known.put_range(&cidr);
+        let ipam = match Ipam::new(&cidr) {
+            Ok(ipam) => ipam,
+            Err(err) => return tracing::error!(err = %Chain(&err), "cannot use the node's Pod CIDR"),
+        };
+        let (switch, client, node) = (feeder.switch.clone(), feeder.client.clone(), feeder.node.clone());
+        let (feeds, lists) = feeds::start(feeder, background.stop_token());
+        background.spawn("network tables", feeds);
+        // A container needs the Service links at its start, and the policies for its first connection.
+        for listed in lists {
+            if !matches!(stop.or(listed).await, Some(Ok(()))) {
+                return;
+            }
+        }
+        background.spawn("scale from zero", scale_from_zero::run(switch, client, node, background.stop_token()));
+        pod_tasks.spawn("images", gc::run(pods.eviction.collector.clone(), stop.clone()));
+        pod_tasks.spawn("volumes", refresh_volumes(refresh, changed_pods, stop.clone()));
+        pod_tasks.spawn("deleted volumes", reclaim_volumes(storage, stop.clone()));
+        let (saved, sandboxes) = (pods.last_known.clone(), pods.sandboxes.clone());
+        background.spawn("last known", last_known::keep(saved, move || sandboxes.known(), background.stop_token()));
+        let is_offline = pods.last_known.is_offline();
+        pods.logs.namespaces.begin_pods();
+        pod_tasks.spawn("runner", keep_running(pods, ipam, stop));
+        let stop = background.stop_token();
+        background.spawn("heartbeat", async move {
+            if is_offline && stop.or(registration.register(Some(&cidr))).await.is_none() {
+                return;
+            }
+            registration.keep(stop).await;
+        });
+    }
+}

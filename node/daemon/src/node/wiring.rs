@@ -1,0 +1,314 @@
+//! Builds the state of each part, and hands it what it needs from the lower layers. Nothing here starts a task.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use dhow_engine::Engine;
+use dhow_image::Store;
+use dhow_routes::{INGRESS_PORTS, SERVICE_PORTS};
+use tokio::sync::{Semaphore, watch};
+
+use super::TaskGroups;
+use super::resources::{ControlPlane, DataDir, Network};
+use crate::address::both_addresses;
+use crate::cluster::register::{Capacity, Registration};
+use crate::config::Config;
+use crate::containers::Containers;
+use crate::containers::slots::Slots;
+use crate::counters::Counters;
+use crate::events::Recorder;
+use crate::guests::credentials::Credentials;
+use crate::hardware::Hardware;
+use crate::housekeeping::eviction::Monitor;
+use crate::housekeeping::gc::Collector;
+use crate::images::Images;
+use crate::images::access::ImageAccess;
+use crate::kubelet::Kubelet;
+use crate::kubelet::reports::Reports;
+use crate::location::Location;
+use crate::logs::Logs;
+use crate::network::feeds::Feeder;
+use crate::network::feeds::derived::Derived;
+use crate::network::ingress::Ingress;
+use crate::network::service_links::ServiceLinks;
+use crate::objects::ObjectReader;
+use crate::pods::Pods;
+use crate::pods::refresh::{Refresh, RefreshParts};
+use crate::pods::runner::Drain;
+use crate::pods::set_up::SandboxSetUp;
+use crate::sandbox::Sandboxes;
+use crate::sandbox::usage::UsageMeters;
+use crate::storage::Storage;
+use crate::volumes::features;
+use crate::volumes::host_path::HostPaths;
+use crate::volumes::mounter::{DISK_WORK_MAX, Mounter};
+use crate::volumes::shares::Shares;
+use crate::volumes::tokens::Tokens;
+
+/// The opened resources from which the parts are built. It exists only during start-up.
+pub(super) struct StartUp {
+    pub(super) config: Config,
+    pub(super) data: DataDir,
+    pub(super) control: ControlPlane,
+    pub(super) network: Network,
+    pub(super) engine: Engine,
+    pub(super) capacity: Capacity,
+    pub(super) counters: Arc<Counters>,
+    pub(super) tasks: TaskGroups,
+}
+
+impl StartUp {
+    pub(super) fn mounter(&self, store: Store, shares: Shares) -> Arc<Mounter> {
+        let (config, client) = (&self.config, &self.control.client);
+        let access = ImageAccess::new(config.allow_file_images, config.file_image_dirs.clone());
+        let images = Images::new(store, client.clone(), self.engine.clone(), config.registries.clone(), access);
+        Arc::new(Mounter {
+            disk: Semaphore::new(DISK_WORK_MAX),
+            registry: self.engine.volumes().clone(),
+            tokens: Tokens::new(client.clone()),
+            host_paths: HostPaths::new(config.allow_host_paths.clone()),
+            shares,
+            gates: Arc::default(),
+            client: client.clone(),
+            objects: Arc::new(ObjectReader::new(client.clone(), self.data.last_known.clone())),
+            images: Arc::new(images),
+            layout: self.data.layout.clone(),
+            location: self.location(),
+        })
+    }
+
+    fn location(&self) -> Location {
+        let signed = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX);
+        Location {
+            host_ips: both_addresses(self.network.ip),
+            allocatable_cpu_m: signed(self.capacity.cpus.saturating_mul(1000)),
+            allocatable_memory: signed(self.capacity.allocatable_memory()),
+            allocatable_storage: signed(self.capacity.storage),
+            node: self.config.name.clone(),
+            switch: self.network.switch.clone(),
+        }
+    }
+
+    pub(super) fn containers(
+        &self,
+        mounter: Arc<Mounter>,
+        hardware: Hardware,
+        logs: Logs,
+        events: Recorder,
+    ) -> Arc<Containers> {
+        let sandboxes = Arc::new(Sandboxes::default());
+        let credentials = Credentials {
+            sandboxes: sandboxes.clone(),
+            mounter: mounter.clone(),
+            client: self.control.client.clone(),
+            events: events.clone(),
+        };
+        Arc::new(Containers {
+            shutdown: watch::Sender::default(),
+            credentials: Arc::new(credentials),
+            slots: Arc::new(Slots::new(self.capacity.pods, self.capacity.mappings)),
+            hardware,
+            engine: self.engine.clone(),
+            sandboxes,
+            images: mounter.images.clone(),
+            objects: mounter.objects.clone(),
+            location: mounter.location.clone(),
+            mounter,
+            volume_sizes: Arc::default(),
+            service_links: ServiceLinks::default(),
+            switch: self.network.switch.clone(),
+            layout: self.data.layout.clone(),
+            last_known: self.data.last_known.clone(),
+            logs: Arc::new(logs),
+            events,
+        })
+    }
+
+    pub(super) fn storage(&self, containers: &Containers) -> Arc<Storage> {
+        Arc::new(Storage {
+            #[cfg(feature = "replication")]
+            replication: Arc::default(),
+            #[cfg(feature = "replication")]
+            gates: containers.mounter.gates.clone(),
+            #[cfg(feature = "replication")]
+            thresholds: self.config.eviction.clone(),
+            #[cfg(feature = "replication")]
+            allocatable_storage: containers.location.allocatable_storage,
+            shares: containers.mounter.shares.clone(),
+            volume_sizes: containers.volume_sizes.clone(),
+            node: self.config.name.clone(),
+            client: self.control.client.clone(),
+            feed: self.control.feed.clone(),
+            layout: self.data.layout.clone(),
+            engine: self.engine.clone(),
+            sandboxes: containers.sandboxes.clone(),
+        })
+    }
+
+    pub(super) fn feeder(&self, containers: &Containers) -> Feeder {
+        let derived = Derived {
+            standing: watch::Sender::default(),
+            pod_cidrs: watch::Sender::default(),
+            ingress_selection: watch::Sender::default(),
+            roster: self.network.fabric.roster(),
+            service_links: containers.service_links.clone(),
+            node: self.config.name.clone(),
+            site: self.control.site.clone(),
+            control: self.control.nodes.clone(),
+            images: containers.images.clone(),
+            logs: containers.logs.clone(),
+        };
+        Feeder {
+            has_shares: containers.mounter.shares.features().next().is_some(),
+            feed: self.control.feed.clone(),
+            node: self.config.name.clone(),
+            client: self.control.client.clone(),
+            site: self.control.site.clone(),
+            last_known: self.data.last_known.clone(),
+            layout: self.data.layout.clone(),
+            sandboxes: containers.sandboxes.clone(),
+            switch: self.network.switch.clone(),
+            derived,
+        }
+    }
+
+    pub(super) fn ingress(&self, derived: &Derived) -> Ingress {
+        let annotations = [INGRESS_PORTS, SERVICE_PORTS].into_iter().filter(|_| self.config.node_port_ip.is_some());
+        Ingress {
+            host_ports: watch::Sender::new(annotations.map(|name| (name, String::new())).collect()),
+            selection: derived.ingress_selection.subscribe(),
+            node: self.config.name.clone(),
+            client: self.control.client.clone(),
+            feed: self.control.feed.clone(),
+            last_known: self.data.last_known.clone(),
+            switch: self.network.switch.clone(),
+        }
+    }
+
+    pub(super) fn pods(&self, containers: &Arc<Containers>, derived: &Derived, refresh: Refresh) -> Arc<Pods> {
+        let set_up = SandboxSetUp {
+            host_port_ips: self.config.host_port_ip.map(both_addresses),
+            refresh,
+            sandboxes: containers.sandboxes.clone(),
+            mounter: containers.mounter.clone(),
+            switch: self.network.switch.clone(),
+            layout: self.data.layout.clone(),
+            logs: containers.logs.clone(),
+            events: containers.events.clone(),
+        };
+        Arc::new(Pods {
+            allocatable_pods: watch::Sender::default(),
+            drain: watch::Sender::new(Drain::Done),
+            pod_cidrs: derived.pod_cidrs.subscribe(),
+            set_up,
+            containers: containers.clone(),
+            eviction: self.eviction(containers),
+            meters: Arc::new(UsageMeters::new(containers.sandboxes.clone(), self.data.layout.clone())),
+            sandboxes: containers.sandboxes.clone(),
+            location: containers.location.clone(),
+            client: self.control.client.clone(),
+            feed: self.control.feed.clone(),
+            last_known: self.data.last_known.clone(),
+            layout: self.data.layout.clone(),
+            logs: containers.logs.clone(),
+            events: containers.events.clone(),
+            counters: self.counters.clone(),
+        })
+    }
+
+    fn eviction(&self, containers: &Containers) -> Arc<Monitor> {
+        let collector = Collector {
+            images: containers.images.clone(),
+            engine: self.engine.clone(),
+            logs: containers.logs.clone(),
+            layout: self.data.layout.clone(),
+            sandboxes: containers.sandboxes.clone(),
+            client: self.control.client.clone(),
+            node: self.config.name.clone(),
+        };
+        Arc::new(Monitor {
+            pressure: watch::Sender::default(),
+            collector: Arc::new(collector),
+            thresholds: self.config.eviction.clone(),
+            sandboxes: containers.sandboxes.clone(),
+            volume_sizes: containers.volume_sizes.clone(),
+            engine: self.engine.clone(),
+            layout: self.data.layout.clone(),
+            logs: containers.logs.clone(),
+            events: containers.events.clone(),
+            counters: self.counters.clone(),
+        })
+    }
+
+    pub(super) fn refresh_parts(&self, containers: &Containers) -> RefreshParts {
+        RefreshParts {
+            mounter: containers.mounter.clone(),
+            sandboxes: containers.sandboxes.clone(),
+            client: self.control.client.clone(),
+            last_known: self.data.last_known.clone(),
+            events: containers.events.clone(),
+        }
+    }
+
+    #[cfg_attr(not(feature = "snapshots"), expect(unused_variables))]
+    pub(super) fn kubelet(&self, containers: &Arc<Containers>, storage: &Arc<Storage>) -> Kubelet {
+        Kubelet {
+            #[cfg(feature = "snapshots")]
+            storage: storage.clone(),
+            containers: containers.clone(),
+            sandboxes: containers.sandboxes.clone(),
+            logs: containers.logs.clone(),
+            layout: self.data.layout.clone(),
+            switch: self.network.switch.clone(),
+            control: self.control.nodes.clone(),
+        }
+    }
+
+    #[cfg_attr(not(feature = "replication"), expect(unused_variables))]
+    pub(super) fn reports(&self, pods: &Pods, storage: &Storage) -> Arc<Reports> {
+        Arc::new(Reports {
+            turn: Arc::default(),
+            paths: self.network.fabric.paths(),
+            #[cfg(feature = "replication")]
+            replication: storage.replication.clone(),
+            meters: pods.meters.clone(),
+            logs: pods.logs.clone(),
+            spans: self.config.spans.clone(),
+            counters: self.counters.clone(),
+            switch: self.network.switch.clone(),
+            layout: self.data.layout.clone(),
+            node: self.config.name.clone(),
+        })
+    }
+
+    pub(super) fn registration(
+        &self,
+        pods: &Pods,
+        derived: &Derived,
+        ingress: &Ingress,
+        quic: watch::Receiver<SocketAddr>,
+        refused: watch::Sender<bool>,
+    ) -> Registration {
+        Registration {
+            client: self.control.client.clone(),
+            node: self.config.name.clone(),
+            key: self.network.key.clone(),
+            labels: self.config.labels.clone(),
+            volume_features: features::announced(&pods.containers.mounter.shares),
+            quic,
+            capacity: self.capacity.clone(),
+            allocatable_pods: pods.allocatable_pods.subscribe(),
+            first_pods: 0,
+            images: pods.containers.images.store().clone(),
+            standing: derived.standing.subscribe(),
+            pressure: pods.eviction.pressure.subscribe(),
+            links: self.control.nodes.links(),
+            host_ports: ingress.host_ports.subscribe(),
+            ready: watch::Sender::new(false),
+            refused,
+            counters: self.counters.clone(),
+            site: self.control.site.clone(),
+            disconnection: self.control.disconnection.clone(),
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! Keeps the volumes of running Pods up to date with their sources: ConfigMaps, Secrets, the Pod's labels and tokens.
+//!
+//! Each ConfigMap and Secret that a volume uses is watched once for all Pods, unless it is immutable. A failed update
+//! is retried later. Until then the volume keeps its content, because stale files are better for a running program than
+//! none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_agent::env::References;
+use dhow_agent::granted;
+use dhow_agent::k8s::{Pod, ResourceRequirements};
+use dhow_agent::volumes::{self, TokenRequest};
+use dhow_api::Tree;
+use dhow_client::Client;
+use dhow_tasks::{Stop, boxed};
+use dhow_types::Uid;
+use tokio::sync::mpsc;
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::events::{Recorder, warning};
+use crate::last_known::LastKnown;
+use crate::sandbox::Sandboxes;
+use crate::volumes::mounter::Mounter;
+use crate::volumes::set_up;
+
+/// Pods that wait to be looked at. One that finds no room is looked at with all others, a little later.
+const TOLD_MAX: usize = 4096;
+/// Objects that are watched at the same time: each is a stream of the one connection to the API server. The others are
+/// looked at every [`LOOK_EVERY`].
+const WATCHES_MAX: usize = 256;
+/// How often what is not watched, and what went wrong, is looked at again, as a kubelet does.
+const LOOK_EVERY: Duration = Duration::from_secs(60);
+
+/// Tells the task which pods have come, gone or changed.
+pub(crate) struct Refresh {
+    told: mpsc::Sender<Uid>,
+}
+
+impl Refresh {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Uid>) {
+        let (told, hears) = mpsc::channel(TOLD_MAX);
+        (Self { told }, hears)
+    }
+
+    /// A pod is set up, changed, or torn down.
+    pub(crate) fn tell(&self, uid: &Uid, pod: &Pod) {
+        if volumes::changeable(pod) {
+            // No room: everything is looked at again before long.
+            let _full = self.told.try_send(uid.clone());
+        }
+    }
+}
+
+/// A ConfigMap or Secret: its resource, namespace and name.
+type Source = (&'static str, String, String);
+
+/// What is known of one source.
+#[derive(Default)]
+struct Watched {
+    pods: BTreeSet<Uid>,
+    task: Option<AbortHandle>,
+    /// It cannot change, so that nobody has to look.
+    immutable: bool,
+}
+
+/// What downward volumes may show of a pod that can change.
+#[derive(PartialEq)]
+struct Shown {
+    labels: Option<Arc<BTreeMap<String, String>>>,
+    annotations: Option<Arc<BTreeMap<String, String>>>,
+    /// Of its containers, in their order.
+    resources: Vec<Option<ResourceRequirements>>,
+}
+
+/// What is known of one pod.
+struct Known {
+    sources: BTreeSet<Source>,
+    /// What its downward volumes may show.
+    shown: Shown,
+    /// The tokens that its volumes show.
+    tokens: BTreeSet<TokenRequest>,
+    /// It could not be refreshed.
+    stale: bool,
+}
+
+/// Whether it is said at the pod that its volumes could not be refreshed, or kept until the next look.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    Told,
+    Kept,
+}
+
+/// What a watch saw.
+struct News {
+    source: Source,
+    immutable: bool,
+    /// It is not there any more.
+    gone: bool,
+}
+
+/// The parts of the node that a refresh uses.
+pub(crate) struct RefreshParts {
+    pub(crate) mounter: Arc<Mounter>,
+    pub(crate) sandboxes: Arc<Sandboxes>,
+    pub(crate) client: Client,
+    pub(crate) last_known: Arc<LastKnown>,
+    pub(crate) events: Recorder,
+}
+
+struct Refresher {
+    parts: RefreshParts,
+    pods: BTreeMap<Uid, Known>,
+    sources: BTreeMap<Source, Watched>,
+    watches: JoinSet<()>,
+    news: mpsc::Sender<News>,
+}
+
+/// Refreshes volumes until told to stop.
+pub(crate) async fn refresh_volumes(parts: RefreshParts, mut told: mpsc::Receiver<Uid>, stop: Stop) {
+    let (news, mut heard) = mpsc::channel(WATCHES_MAX);
+    let (pods, sources, watches) = (BTreeMap::new(), BTreeMap::new(), JoinSet::new());
+    let mut refresher = Refresher { parts, pods, sources, watches, news };
+    let mut look = tokio::time::interval(LOOK_EVERY);
+    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut contact = refresher.parts.last_known.contact();
+    loop {
+        let work = async {
+            tokio::select! {
+                Some(uid) = told.recv() => refresher.pod(&uid).await,
+                Some(news) = heard.recv() => refresher.source(news).await,
+                Some(_ended) = refresher.watches.join_next() => {}
+                _ = look.tick() => refresher.all().await,
+                Ok(()) = contact.changed() => {
+                    if !refresher.parts.mounter.objects.is_disconnected() {
+                        refresher.all().await;
+                    }
+                }
+            }
+        };
+        if stop.or(work).await.is_none() {
+            return;
+        }
+    }
+}
+
+impl Refresher {
+    /// A pod has come, gone or changed.
+    async fn pod(&mut self, uid: &Uid) {
+        let Some(pod) = self.parts.sandboxes.with(uid, |sandbox| sandbox.pod.clone()) else {
+            self.forget(uid);
+            return;
+        };
+        let pod = granted(&pod);
+        let containers = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers));
+        let resources = containers.map(|container| container.resources.clone()).collect();
+        let shown =
+            Shown { labels: pod.metadata.labels.clone(), annotations: pod.metadata.annotations.clone(), resources };
+        match self.pods.get_mut(uid) {
+            Some(known) if known.shown == shown => {}
+            Some(known) => {
+                known.shown = shown;
+                self.refresh(uid, Fault::Told).await;
+            }
+            None => {
+                let (sources, tokens) = sources(&pod);
+                for source in &sources {
+                    self.watch(source, uid);
+                }
+                self.pods.insert(uid.clone(), Known { sources, shown, tokens, stale: false });
+            }
+        }
+    }
+
+    fn forget(&mut self, uid: &Uid) {
+        self.parts.mounter.tokens.forget(uid);
+        let Some(known) = self.pods.remove(uid) else { return };
+        for source in known.sources {
+            let Some(watched) = self.sources.get_mut(&source) else { continue };
+            watched.pods.remove(uid);
+            if watched.pods.is_empty() {
+                watched.task.take().inspect(AbortHandle::abort);
+                self.sources.remove(&source);
+            }
+        }
+    }
+
+    fn watch(&mut self, source: &Source, uid: &Uid) {
+        let watching = self.sources.values().filter(|watched| watched.task.is_some()).count();
+        let watched = self.sources.entry(source.clone()).or_default();
+        watched.pods.insert(uid.clone());
+        if watched.task.is_none() && !watched.immutable && watching < WATCHES_MAX {
+            let task = watch(self.parts.client.clone(), source.clone(), self.news.clone());
+            watched.task = Some(self.watches.spawn(boxed(task)));
+        }
+    }
+
+    /// A source is there, changed, or gone.
+    async fn source(&mut self, news: News) {
+        let Some(watched) = self.sources.get_mut(&news.source) else { return };
+        if news.immutable {
+            watched.immutable = true;
+            watched.task.take().inspect(AbortHandle::abort);
+        }
+        // Its pods may be about to go as well: whoever deletes all at once is not to be warned.
+        let fault = if news.gone { Fault::Kept } else { Fault::Told };
+        for uid in watched.pods.clone() {
+            self.refresh(&uid, fault).await;
+        }
+    }
+
+    /// Looks at everything that nobody watches, and at what pods have come and gone unheard.
+    async fn all(&mut self) {
+        let changeable = self.parts.sandboxes.select(|sandbox| volumes::changeable(&sandbox.pod));
+        let gone: Vec<Uid> = self.pods.keys().filter(|uid| !changeable.contains(*uid)).cloned().collect();
+        for uid in gone {
+            self.forget(&uid);
+        }
+        self.parts.mounter.tokens.keep(|uid| self.parts.sandboxes.with(uid, |_| ()).is_some());
+        for uid in changeable {
+            self.pod(&uid).await;
+            if self.pods.get(&uid).is_some_and(|known| self.needs_a_look(&uid, known)) {
+                self.refresh(&uid, Fault::Told).await;
+            }
+        }
+    }
+
+    fn needs_a_look(&self, uid: &Uid, known: &Known) -> bool {
+        let unwatched = |source: &Source| {
+            self.sources.get(source).is_none_or(|watched| watched.task.is_none() && !watched.immutable)
+        };
+        known.stale || known.sources.iter().any(unwatched) || self.parts.mounter.tokens.is_due(uid, &known.tokens)
+    }
+
+    async fn refresh(&mut self, uid: &Uid, fault: Fault) {
+        let found = self.parts.sandboxes.with(uid, |s| (s.pod.clone(), s.ips, s.volumes.clone()));
+        let Some((pod, ips, volumes)) = found else { return };
+        let pod = granted(&pod);
+        // A watch can resume before the node counts as connected, and its change is not in the saved objects.
+        let may_be_outdated = self.parts.mounter.objects.is_disconnected();
+        let result = set_up::refresh(&self.parts.mounter, uid, &pod, ips, volumes).await;
+        if let Some(known) = self.pods.get_mut(uid) {
+            known.stale = result.is_err() || may_be_outdated;
+        }
+        if let (Err(message), Fault::Told) = (result, fault) {
+            self.parts.events.record(warning(&pod, uid, "FailedMount", message));
+        }
+    }
+}
+
+/// The ConfigMaps and Secrets that a pod's volumes take files from, and the tokens.
+fn sources(pod: &Pod) -> (BTreeSet<Source>, BTreeSet<TokenRequest>) {
+    let References { config_maps, secrets, tokens, .. } = volumes::references(pod);
+    let namespace = pod.metadata.namespace.clone().unwrap_or_default();
+    let maps = config_maps.into_iter().map(|name| ("configmaps", name));
+    let all = maps.chain(secrets.into_iter().map(|name| ("secrets", name)));
+    (all.map(|(resource, name)| (resource, namespace.clone(), name)).collect(), tokens)
+}
+
+/// Tells of each change of a source, until nobody listens.
+async fn watch(client: Client, source: Source, news: mpsc::Sender<News>) {
+    let (resource, namespace, name) = &source;
+    let selected = dhow_client::escape(&format!("metadata.name={name}"));
+    let path = format!("/api/v1/namespaces/{namespace}/{resource}?fieldSelector={selected}");
+    let mut changes = client.watch(&path).quiet();
+    loop {
+        let found = changes.next().await.into_object();
+        let (immutable, gone) = (found.as_ref().is_some_and(is_immutable), found.is_none());
+        if news.send(News { source: source.clone(), immutable, gone }).await.is_err() {
+            return;
+        }
+    }
+}
+
+fn is_immutable(tree: &Tree) -> bool {
+    dhow_api::meta::truth(tree, "immutable")
+}

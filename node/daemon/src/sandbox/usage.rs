@@ -1,0 +1,267 @@
+//! Resource usage of the node and its Pods: counters, rates and disk usage.
+//!
+//! Counters are read on request. They are also sampled every few seconds, to compute rates and to report degraded
+//! containers to the agent. `eviction` scans the disk; requests get the result of the last scan.
+//! Dormant containers are not sampled: their samples are filled in when they are needed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_agent::k8s::Pod;
+use dhow_agent::rate::{Rate, SAMPLE_EVERY_MS, Sample, Samples};
+use dhow_agent::{ContainerRef, Degradation, In};
+use dhow_engine::Container;
+use dhow_runtime_contract::{ClientRequests, Usage};
+use dhow_switch::Traffic;
+use dhow_tasks::Stop;
+use dhow_types::{Time, Uid};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::mpsc;
+
+use crate::clock::now;
+use crate::disk_use::{DiskUse, Medium};
+use crate::host;
+use crate::layout::Layout;
+use crate::sandbox::{LivePod, RunningContainer, Sandboxes};
+
+/// The samples of one run of a container, once it has any.
+pub(crate) type MeterSlot = Arc<Mutex<Option<Box<Meter>>>>;
+
+/// Samples the usage of the node and its containers.
+pub(crate) struct UsageMeters {
+    sandboxes: Arc<Sandboxes>,
+    layout: Layout,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Clone, Default)]
+struct Inner {
+    /// When the last samples were taken.
+    sampled: Time,
+    node: Option<Samples>,
+}
+
+/// What is kept of a container that runs.
+#[derive(Clone)]
+pub(crate) struct Meter {
+    /// Of its CPU time.
+    samples: Samples,
+    /// Of its clients' requests, once it has had one.
+    clients: Option<Box<ClientSamples>>,
+    /// For how long it had been held back by its CPU limit when it was looked at last.
+    throttled_ns: u64,
+    /// How many requests it had not answered then.
+    failures: u64,
+}
+
+impl Meter {
+    fn new(container: &Container) -> Self {
+        Self { samples: Samples::since(container.started_at()), clients: None, throttled_ns: 0, failures: 0 }
+    }
+
+    /// Fills in the samples until `at` that were skipped while the container was dormant.
+    fn hold_until(&mut self, at: Time) {
+        self.samples.hold_until(at);
+        if let Some(ClientSamples { asked, failed, busy_ns }) = self.clients.as_deref_mut() {
+            [asked, failed, busy_ns].into_iter().for_each(|samples| samples.hold_until(at));
+        }
+    }
+
+    /// Takes a sample. Gives what the container has suffered since the last one, which was taken at `before`.
+    fn sample(&mut self, at: Time, before: Time, container: &Container) -> [Option<Degradation>; 2] {
+        let usage = container.usage();
+        self.hold_until(before);
+        self.samples.push(Sample { at, count: usage.cpu_ns });
+        if let Some(clients) = usage.clients.filter(|clients| clients.asked > 0) {
+            let begun = || Box::new(ClientSamples::beginning(before.max(container.started_at())));
+            self.clients.get_or_insert_with(begun).push(at, clients);
+        }
+        let ms = usage.cpu_throttled_ns.saturating_sub(self.throttled_ns) / 1_000_000;
+        self.throttled_ns = usage.cpu_throttled_ns;
+        let requests = usage.http_failures.saturating_sub(self.failures);
+        // The reason of the first one may come a moment after its count: then it is told the next time.
+        let fault = if requests > 0 { container.last_fault() } else { None };
+        if fault.is_some() {
+            self.failures = usage.http_failures;
+        }
+        [
+            (ms > 0).then_some(Degradation::Throttled { ms }),
+            fault.map(|fault| Degradation::Unanswered { requests, fault }),
+        ]
+    }
+}
+
+/// The last samples of the requests of a container's clients.
+#[derive(Clone)]
+struct ClientSamples {
+    /// In thousandths.
+    asked: Samples,
+    /// In thousandths.
+    failed: Samples,
+    busy_ns: Samples,
+}
+
+impl ClientSamples {
+    /// Nobody had asked by then.
+    fn beginning(at: Time) -> Self {
+        Self { asked: Samples::since(at), failed: Samples::since(at), busy_ns: Samples::since(at) }
+    }
+
+    fn push(&mut self, at: Time, now: ClientRequests) {
+        self.asked.push(Sample { at, count: now.asked.saturating_mul(1000) });
+        self.failed.push(Sample { at, count: now.failed.saturating_mul(1000) });
+        self.busy_ns.push(Sample { at, count: now.busy_ns });
+    }
+
+    fn load(&self, at: Time, now: ClientRequests) -> ClientLoad {
+        let asked = self.asked.recent_rate(Sample { at, count: now.asked.saturating_mul(1000) });
+        let busy = self.busy_ns.recent_rate(Sample { at, count: now.busy_ns });
+        let failed = self.failed.recent_rate(Sample { at, count: now.failed.saturating_mul(1000) });
+        ClientLoad {
+            per_s_milli: asked.per_s,
+            failed_per_s_milli: failed.per_s,
+            at_a_time_milli: busy.per_s / 1_000_000,
+            window_ms: asked.window_ms,
+        }
+    }
+}
+
+/// The requests of a container's clients in the last seconds, in thousandths.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ClientLoad {
+    pub(crate) per_s_milli: u64,
+    pub(crate) failed_per_s_milli: u64,
+    pub(crate) at_a_time_milli: u64,
+    pub(crate) window_ms: u64,
+}
+
+impl UsageMeters {
+    pub(crate) fn new(sandboxes: Arc<Sandboxes>, layout: Layout) -> Self {
+        Self { sandboxes, layout, inner: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock()
+    }
+}
+
+/// The node and its pods at one moment.
+pub(crate) struct Reading {
+    pub(crate) at: Time,
+    pub(crate) node: NodeReading,
+    pub(crate) pods: Vec<PodReading>,
+}
+
+/// The node.
+pub(crate) struct NodeReading {
+    pub(crate) cpu_ns: Option<u64>,
+    pub(crate) rate: Option<Rate>,
+    pub(crate) memory: Option<dhow_agent::eviction::Availability>,
+    pub(crate) file_system: Option<host::FileSystem>,
+}
+
+/// A pod.
+pub(crate) struct PodReading {
+    pub(crate) uid: Uid,
+    pub(crate) pod: Arc<Pod>,
+    pub(crate) traffic: Traffic,
+    pub(crate) containers: Vec<ContainerReading>,
+    pub(crate) disk: Arc<DiskUse>,
+}
+
+/// A container that runs.
+pub(crate) struct ContainerReading {
+    pub(crate) name: Arc<str>,
+    pub(crate) attempt: u32,
+    pub(crate) started_at: Time,
+    pub(crate) usage: Usage,
+    pub(crate) rate: Option<Rate>,
+    /// `None` if it answers no requests.
+    pub(crate) load: Option<ClientLoad>,
+}
+
+impl PodReading {
+    /// Adds something up over the containers.
+    pub(crate) fn sum(&self, of: impl Fn(&ContainerReading) -> u64) -> u64 {
+        self.containers.iter().map(of).sum()
+    }
+
+    /// Bytes of memory: what the containers hold, and the volumes that are kept there.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.sum(|container| container.usage.memory_bytes) + self.disk.volumes_on(Medium::Memory).bytes
+    }
+
+    /// How much CPU all containers use a second, if it is known of any; and over what time.
+    pub(crate) fn rate(&self) -> Option<Rate> {
+        let rates = self.containers.iter().filter_map(|container| container.rate);
+        rates.reduce(|a, b| Rate { per_s: a.per_s + b.per_s, window_ms: a.window_ms.max(b.window_ms) })
+    }
+}
+
+/// Reads the current usage of the node and all Pods.
+pub(crate) fn read(meters: &UsageMeters) -> Reading {
+    let (at, live, cpu_ns) = (now(), meters.sandboxes.live(), host::cpu_ns());
+    let inner = meters.lock().clone();
+    let pods = live.into_iter().map(|pod| pod_reading(&inner, pod, at)).collect();
+    let rate = inner.node.as_ref().zip(cpu_ns).and_then(|(samples, count)| samples.rate(Sample { at, count }));
+    let file_system = host::file_system(meters.layout.root());
+    let node = NodeReading { cpu_ns, rate, memory: host::memory(), file_system };
+    Reading { at, node, pods }
+}
+
+fn pod_reading(inner: &Inner, live: LivePod, at: Time) -> PodReading {
+    let LivePod { uid, pod, traffic, running, disk, .. } = live;
+    let containers = running.into_iter().map(|(name, running)| {
+        let usage = running.container.usage();
+        let sample = Sample { at, count: usage.cpu_ns };
+        let started_at = running.container.started_at();
+        let mut meter = running.meter.lock().as_deref().cloned().unwrap_or_else(|| Meter::new(&running.container));
+        meter.hold_until(inner.sampled);
+        let rate = meter.samples.rate(sample);
+        let load = usage.clients.map(|clients| match &meter.clients {
+            Some(samples) => samples.load(at, clients),
+            None => ClientSamples::beginning(inner.sampled.max(started_at)).load(at, clients),
+        });
+        ContainerReading { name, attempt: running.attempt, started_at, usage, rate, load }
+    });
+    let containers = containers.collect();
+    PodReading { uid, pod, traffic, containers, disk: disk.unwrap_or_default() }
+}
+
+/// Takes samples until told to stop, and tells the agent of containers that do badly.
+pub(crate) async fn sample(meters: Arc<UsageMeters>, answers: mpsc::Sender<In>, stop: Stop) {
+    loop {
+        for degraded in take_samples(&meters) {
+            // Only a loop that ends does not hear it.
+            if stop.or(answers.send(degraded)).await.is_none() {
+                return;
+            }
+        }
+        if stop.or(tokio::time::sleep(Duration::from_millis(SAMPLE_EVERY_MS))).await.is_none() {
+            return;
+        }
+    }
+}
+
+fn take_samples(meters: &UsageMeters) -> Vec<In> {
+    let (at, awake) = (now(), meters.sandboxes.awake());
+    let mut inner = meters.lock();
+    if let Some(count) = host::cpu_ns() {
+        let sample = Sample { at, count };
+        match &mut inner.node {
+            Some(samples) => samples.push(sample),
+            none => *none = Some(Samples::beginning(sample)),
+        }
+    }
+    let last = std::mem::replace(&mut inner.sampled, at);
+    let mut degraded = Vec::new();
+    for LivePod { uid, running, .. } in awake {
+        for (name, RunningContainer { container, meter, .. }) in running {
+            let mut meter = meter.lock();
+            let strains = meter.get_or_insert_with(|| Box::new(Meter::new(&container))).sample(at, last, &container);
+            let at = || ContainerRef { uid: uid.clone(), container: name.clone() };
+            degraded.extend(strains.into_iter().flatten().map(|strain| In::Degraded { at: at(), strain }));
+        }
+    }
+    degraded
+}

@@ -1,0 +1,40 @@
+//! Maintains the PersistentVolumes on this node's disk: reclaims, replicates and transfers them.
+
+pub(crate) mod reclaim;
+#[cfg(feature = "replication")]
+pub(crate) mod replication;
+#[cfg(feature = "snapshots")]
+pub(crate) mod transfer;
+
+use std::sync::Arc;
+
+use dhow_client::Client;
+use dhow_engine::Engine;
+use dhow_types::NodeName;
+
+use crate::feed::Feed;
+use crate::layout::Layout;
+use crate::sandbox::Sandboxes;
+use crate::volumes::VolumeSizes;
+use crate::volumes::shares::Shares;
+
+/// The state of the node's PersistentVolumes.
+pub(crate) struct Storage {
+    #[cfg(feature = "replication")]
+    pub(crate) replication: Arc<replication::Statuses>,
+    #[cfg(feature = "replication")]
+    pub(crate) gates: Arc<crate::volumes::gates::Gates>,
+    /// A copy must not cause evictions.
+    #[cfg(feature = "replication")]
+    pub(crate) thresholds: dhow_agent::eviction::Thresholds,
+    #[cfg(feature = "replication")]
+    pub(crate) allocatable_storage: i64,
+    pub(crate) volume_sizes: VolumeSizes,
+    pub(crate) shares: Shares,
+    pub(crate) node: NodeName,
+    pub(crate) client: Client,
+    pub(crate) feed: Feed,
+    pub(crate) layout: Layout,
+    pub(crate) engine: Engine,
+    pub(crate) sandboxes: Arc<Sandboxes>,
+}

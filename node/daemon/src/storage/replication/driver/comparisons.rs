@@ -1,0 +1,75 @@
+//! Compares the node's data with the primary's before it is replaced or removed, and sets it aside if it has more.
+
+use dhow_quic::BiStream;
+use dhow_replication::{In, Lineage};
+use dhow_tasks::boxed;
+use dhow_types::NodeName;
+use dhow_volume::CopyError;
+use tokio::time::timeout;
+
+use super::super::disk::Disk;
+use super::super::lineages;
+use super::super::receiver::Offer;
+use super::{Driver, Event};
+
+/// With this many tasks, a volume answers no further question. The node that asks tries again.
+const TASKS_MAX: usize = 64;
+
+impl Driver {
+    pub(super) fn lineage(&self) -> Lineage {
+        self.state.as_ref().map(|state| state.lineage.clone()).unwrap_or_default()
+    }
+
+    /// Lets a stream write if its primary covers the node's data. Otherwise returns the input that says so.
+    pub(super) async fn judge(&mut self, offer: Offer) -> Result<Option<In>, CopyError> {
+        let (Offer { stream, lineage, own, consent }, mut known) = (offer, self.lineage());
+        if self.receiving.as_ref().is_none_or(|receiving| receiving.id != stream) {
+            return Ok(None);
+        }
+        if own.is_some_and(|own| !lineage.covers(own, &known)) {
+            return Ok(Some(In::Uncovered { stream, can_fail_over: !self.context.settings.is_local }));
+        }
+        known.follow(own, &lineage);
+        if known != self.lineage() {
+            self.save(|state| state.lineage = known).await?;
+        }
+        let _closed = consent.send(());
+        Ok(None)
+    }
+
+    pub(super) fn compare(&mut self, version: u64, primary: NodeName) {
+        let (context, known) = (self.context.clone(), self.lineage());
+        // Each attempt would add a thread that waits for a hung disk.
+        if context.disk.busy.elapsed() >= super::TICK {
+            return;
+        }
+        let is_covered = async move {
+            let lineage = timeout(lineages::TIMEOUT, lineages::ask(&context, &primary)).await.ok()?.ok()?;
+            let own = context.on_disk(Disk::position).await.ok()?;
+            Some(lineage.zip(own).is_none_or(|(lineage, own)| lineage.covers(own, &known)))
+        };
+        self.tasks.spawn(boxed(async move {
+            is_covered.await.map_or(Event::Wake, |is_covered| Event::Input(In::Compared { version, is_covered }))
+        }));
+    }
+
+    /// Answers only while this node serves the volume.
+    pub(super) fn answer_question(&mut self, stream: BiStream) {
+        if self.leading.as_ref().is_some_and(|leading| leading.volume.check().is_ok()) && self.tasks.len() < TASKS_MAX {
+            let answer = timeout(lineages::TIMEOUT, lineages::answer(stream, self.lineage()));
+            self.tasks.spawn(boxed(async move {
+                let _ended = answer.await;
+                Event::Wake
+            }));
+        }
+    }
+
+    pub(super) async fn set_aside(&self) -> Result<(), CopyError> {
+        let path = self.context.on_disk(|disk| disk.set_aside(crate::clock::now().as_ms() / 1000)).await?;
+        let (volume, path) = (&self.context.settings.volume, path.display());
+        tracing::warn!(volume, %path, "set aside a copy that has data that the volume lacks; see `dhow volume list`");
+        self.context.set_fault(None);
+        self.context.storage.replication.list_copies_again();
+        Ok(())
+    }
+}
