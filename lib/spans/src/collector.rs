@@ -38,10 +38,22 @@ enum ExportError {
     Refused { status: StatusCode, retry_after: Option<Duration> },
 }
 
-impl ExportError {
-    /// Checks whether a retry may succeed.
-    fn may_pass(&self) -> bool {
-        !matches!(self, Self::Refused { status, .. } if !matches!(status.as_u16(), 429 | 502..=504))
+/// The failures after which a request is sent again.
+#[derive(Clone, Copy, Debug)]
+pub enum Retry {
+    /// Those that OTLP calls temporary, until there have been this many attempts.
+    Temporary(u32),
+    /// All but a rejection of the content, so that an expired token or a wrong path loses nothing.
+    UnlessInvalid,
+}
+
+impl Retry {
+    fn allows(self, error: &ExportError, attempts: u32) -> bool {
+        let status = if let ExportError::Refused { status, .. } = error { Some(status.as_u16()) } else { None };
+        match self {
+            Self::Temporary(max) => attempts < max && matches!(status, None | Some(429 | 502..=504)),
+            Self::UnlessInvalid => !matches!(status, Some(400 | 413 | 422)),
+        }
     }
 }
 
@@ -69,11 +81,10 @@ impl Collector {
     }
 
     /// Sends an export request in JSON with so many spans or log records, and returns how many the collector has accepted.
-    /// Gives up on a status that rules out a retry, or after `attempts` failures.
-    pub fn send(&mut self, body: Bytes, items: u64, attempts: u32) -> Pin<Box<dyn Future<Output = u64> + Send + '_>> {
+    pub fn send(&mut self, body: Bytes, items: u64, retry: Retry) -> Pin<Box<dyn Future<Output = u64> + Send + '_>> {
         Box::pin(async move {
             let mut backoff = RETRY;
-            for attempt in 1..=attempts {
+            for attempt in 1..=u32::MAX {
                 let posted =
                     timeout(self.settings.answer_max, post(&self.settings, &self.transport, body.clone())).await;
                 let error = match posted.unwrap_or(Err(ExportError::Late)) {
@@ -89,7 +100,7 @@ impl Collector {
                     let error = Chain(&error);
                     tracing::warn!(%error, endpoint = %self.settings.endpoint, "OTLP export failed; data may be dropped until it recovers");
                 }
-                if !error.may_pass() || attempt == attempts {
+                if !retry.allows(&error, attempt) {
                     break;
                 }
                 let asked = if let ExportError::Refused { retry_after, .. } = error { retry_after } else { None };
@@ -148,6 +159,26 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn logs_are_dropped_only_for_their_content() {
+        for (status, spans, logs) in [
+            (400, false, false),
+            (413, false, false),
+            (401, false, true),
+            (404, false, true),
+            (500, false, true),
+            (503, true, true),
+        ] {
+            let error = ExportError::Refused { status: StatusCode::from_u16(status).unwrap(), retry_after: None };
+            assert_eq!(
+                [Retry::Temporary(2), Retry::UnlessInvalid].map(|it| it.allows(&error, 1)),
+                [spans, logs],
+                "{status}"
+            );
+            assert!(!Retry::Temporary(2).allows(&error, 2));
+        }
+    }
 
     #[test]
     fn a_partial_success_counts_rejected_items() {

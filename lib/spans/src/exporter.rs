@@ -82,7 +82,7 @@ impl Sender {
     async fn send(&mut self, batch: &[Ended]) {
         let body = Bytes::from(otlp::encode(batch, &self.collector.settings().attributes));
         let spans = batch.len() as u64;
-        let accepted = self.collector.send(body, spans, ATTEMPTS).await;
+        let accepted = self.collector.send(body, spans, crate::Retry::Temporary(ATTEMPTS)).await;
         if let Some(counts) = &self.counts {
             counts.exported.fetch_add(accepted, Ordering::Relaxed);
             counts.dropped.fetch_add(spans - accepted, Ordering::Relaxed);

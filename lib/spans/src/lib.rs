@@ -17,7 +17,7 @@ mod program;
 mod settings;
 mod tracer;
 
-pub use collector::Collector;
+pub use collector::{Collector, Retry};
 pub use context::Context;
 pub use exporter::Exporter;
 pub use program::{ProgramSpan, SpanEvent, SpanKind, SpanLink, SpanStatus};

@@ -212,7 +212,7 @@ impl Exporter {
             (records > 0).then(|| (otlp::encode(&batch, node.as_str(), &common), records))
         });
         let Some((body, records)) = request.await.flatten() else { return false };
-        let accepted = collector.send(body.into(), records, u32::MAX).await;
+        let accepted = collector.send(body.into(), records, dhow_spans::Retry::UnlessInvalid).await;
         self.blocking(|exporter| exporter.backlog.lock().confirm()).await;
         self.counters.rejected.fetch_add(records - accepted, Ordering::Relaxed);
         self.counters.exported.fetch_add(accepted, Ordering::Relaxed);
