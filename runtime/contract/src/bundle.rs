@@ -86,11 +86,6 @@ pub fn encode(parts: &[(Part, &[u8])]) -> Vec<u8> {
 
 /// Writes the length in LEB128, and then the bytes.
 fn write_with_length(to: &mut Vec<u8>, bytes: &[u8]) {
-    let mut length = bytes.len();
-    while length >= 0x80 {
-        to.push(length.to_le_bytes()[0] | 0x80);
-        length >>= 7;
-    }
-    to.push(length.to_le_bytes()[0]);
+    dhow_types::put_varint(to, bytes.len() as u64);
     to.extend(bytes);
 }

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use dhow_host::{Accounts, FileAccount, MemoryBounds, Setup, SetupError, Template};
 use dhow_runtime_contract::{
@@ -21,6 +21,7 @@ use dhow_runtime_contract::{
     RequestFault, SpinComponent, Usage,
 };
 use dhow_switch::PodNet;
+use dhow_tasks::now;
 use dhow_types::Time;
 use parking_lot::Mutex;
 use tokio::io::{AsyncWrite, AsyncWriteExt, DuplexStream};
@@ -648,9 +649,4 @@ impl Drop for Listening {
     fn drop(&mut self) {
         self.0.abandon();
     }
-}
-
-fn now() -> Time {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Time::from_ms(since.as_millis() as i64)
 }

@@ -150,12 +150,8 @@ impl Writer {
     }
 
     /// Writes a number as LEB128.
-    fn number(&mut self, mut number: usize) {
-        while number >= 0x80 {
-            self.bytes.push(number as u8 | 0x80);
-            number >>= 7;
-        }
-        self.bytes.push(number as u8);
+    fn number(&mut self, number: usize) {
+        dhow_types::put_varint(&mut self.bytes, number as u64);
     }
 
     fn slice(&mut self, bytes: &[u8]) {
@@ -185,10 +181,7 @@ impl<'a> Reader<'a> {
     }
 
     fn number(&mut self) -> usize {
-        let last = self.bytes.iter().position(|byte| *byte < 0x80).expect("a number was written");
-        let (digits, rest) = self.bytes.split_at(last + 1);
-        self.bytes = rest;
-        digits.iter().rev().fold(0, |number, digit| (number << 7) | usize::from(digit & 0x7f))
+        dhow_types::read_varint(|| self.bytes.split_off_first().copied()).expect("a number was written") as usize
     }
 
     fn slice(&mut self) -> &'a [u8] {

@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dhow_pki::{Ca, Identity, San, Subject, Usage};
 use dhow_registry::Registry;
-use dhow_types::Time;
+use dhow_tasks::now;
 use http::{Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
@@ -99,10 +99,6 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub(crate) fn ca() -> &'static Ca {
     static CA: LazyLock<Ca> = LazyLock::new(|| Ca::create("test", now()).unwrap());
     &CA
-}
-
-fn now() -> Time {
-    Time::from_ms(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64)
 }
 
 fn identity() -> Identity {

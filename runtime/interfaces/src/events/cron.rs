@@ -2,7 +2,7 @@
 //! and combines the two day fields differently.
 
 use std::cmp::Ordering;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use croner::errors::CronError;
 use croner::parser::{CronParser, Seconds};
@@ -81,8 +81,7 @@ pub(crate) fn schedule(expression: &str, log: Notes) -> Result<Source, String> {
 }
 
 fn now() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::UNIX_EPOCH.checked_add(since).unwrap_or(Timestamp::MAX)
+    Timestamp::from_millisecond(dhow_tasks::now().as_ms()).unwrap_or(Timestamp::MAX)
 }
 
 fn parse(expression: &str) -> Result<Cron, String> {

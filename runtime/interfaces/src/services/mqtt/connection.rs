@@ -251,13 +251,9 @@ async fn limited<T>(work: impl Future<Output = io::Result<T>>) -> Result<T, Erro
 }
 
 /// The fixed header. The memory budget keeps `length` below the protocol's limit of 256 MiB.
-fn header(first: u8, mut length: usize) -> Vec<u8> {
+fn header(first: u8, length: usize) -> Vec<u8> {
     let mut bytes = vec![first];
-    while length >= 0x80 {
-        bytes.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    bytes.push(length as u8);
+    dhow_types::put_varint(&mut bytes, length as u64);
     bytes
 }
 
