@@ -9,13 +9,12 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::{EventKind, PodEvent, PodRef};
 use dhow_api::Tree;
 use dhow_client::{Client, ClientError, PatchType, resource_path};
-use dhow_tasks::Tasks;
+use dhow_tasks::{Tasks, now};
 use dhow_types::{Chain, NodeName, Time, Uid};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::clock::now;
 use crate::last_known::LastKnown;
 
 /// Events that wait to be written: the start of 1,000 pods makes about 3,000. What comes on top is dropped: events are

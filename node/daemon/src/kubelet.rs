@@ -33,7 +33,7 @@ use dhow_agent::k8s::Pod;
 use dhow_logs::NODE_SEARCH_PATH;
 use dhow_quic::KubeletStream;
 use dhow_switch::Switch;
-use dhow_tasks::{Share, Shares, Stop, Tasks};
+use dhow_tasks::{Share, Shares, Stop, Tasks, now};
 use dhow_types::{Chain, Uid};
 use futures_util::stream;
 use http::{Method, Request, Response, StatusCode, header};
@@ -46,7 +46,6 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::clock::now;
 use crate::cluster::control_nodes::ControlNodes;
 use crate::containers::{Containers, toolbox};
 use crate::kubelet::reports::{Reports, metrics_page, report};

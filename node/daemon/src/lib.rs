@@ -84,7 +84,6 @@
 #![warn(missing_docs)]
 
 mod address;
-mod clock;
 mod compiled;
 mod counters;
 mod error;

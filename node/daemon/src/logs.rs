@@ -20,10 +20,9 @@ use dhow_agent::k8s::Pod;
 use dhow_api::quantity::Quantity;
 use dhow_logs::Retention;
 use dhow_metrics::Page;
-use dhow_tasks::{Shares, Tasks};
+use dhow_tasks::{Shares, Tasks, now};
 use dhow_types::NodeName;
 
-use crate::clock::now;
 use crate::last_known::{LastKnown, Saved};
 use crate::layout::Layout;
 use crate::parts::BUILT;

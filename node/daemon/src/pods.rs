@@ -4,6 +4,7 @@
 //! keeps the volumes of running Pods up to date.
 
 mod api;
+mod clock;
 mod host_ports;
 pub(crate) mod refresh;
 pub(crate) mod runner;

@@ -47,7 +47,6 @@ const SERVER: Layers = &[
 const NODE: Layers = &[
     &[
         "address",
-        "clock",
         "compiled",
         "counters",
         "error",

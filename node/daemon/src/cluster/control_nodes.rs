@@ -17,13 +17,12 @@ use dhow_client::{Client, jitter};
 use dhow_files::Access;
 use dhow_quic::{Connection, Endpoint, Fabric, Heartbeat};
 use dhow_switch::Switch;
-use dhow_tasks::{Stop, boxed};
+use dhow_tasks::{Stop, boxed, now};
 use dhow_types::{Backoff, Chain, NodeName};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::clock::now;
 use crate::cluster::disconnection::LastDisconnection;
 use crate::cluster::site::{self, Site};
 

@@ -17,14 +17,13 @@ use dhow_client::{Client, ClientError, Event, Method, PatchType, jitter, refusal
 use dhow_image::Store;
 use dhow_net_types::{EXTRA_POD_RANGES, extra_ranges};
 use dhow_pki::KeyId;
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, now};
 use dhow_types::clocks::{self, SKEW_REPORTED_MS};
 use dhow_types::{Backoff, Chain, ColdSort, NodeName, Time};
 use serde_json::json;
 use tokio::sync::watch;
 
 use crate::address::both_addresses;
-use crate::clock::now;
 use crate::cluster::disconnection::LastDisconnection;
 use crate::cluster::site::Site;
 use crate::counters::Counters;

@@ -21,7 +21,6 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::clock;
 use crate::cluster::tls;
 use crate::counters::Counters;
 
@@ -81,24 +80,24 @@ impl Renewal {
             counters.set_certificate_end(facts.not_after);
             let refused = *self.refused.borrow_and_update();
             if !std::mem::replace(&mut was_refused, refused) && refused {
-                plan.newly_refused(clock::now());
+                plan.newly_refused(dhow_tasks::now());
             }
             let is_outdated = self.is_outdated();
             let bundle_wait_ms =
-                if is_outdated { bundle_plan.wait_ms(clock::now(), &lifetime(&facts), true) } else { u64::MAX };
-            match plan.wait_ms(clock::now(), &lifetime(&facts), refused).min(bundle_wait_ms) {
+                if is_outdated { bundle_plan.wait_ms(dhow_tasks::now(), &lifetime(&facts), true) } else { u64::MAX };
+            match plan.wait_ms(dhow_tasks::now(), &lifetime(&facts), refused).min(bundle_wait_ms) {
                 0 => {
                     let Some(result) = stop.or(self.renew(&facts)).await else { return };
                     match result {
-                        Ok(fresh) => plan.renewed(clock::now(), &lifetime(&fresh)),
+                        Ok(fresh) => plan.renewed(dhow_tasks::now(), &lifetime(&fresh)),
                         Err(err) => {
                             tracing::warn!(err = %Chain(&err), "renewing this node's certificate failed, retrying");
                             counters.count_renewal_failure();
-                            plan.failed(clock::now());
+                            plan.failed(dhow_tasks::now());
                         }
                     }
                     if self.is_outdated() {
-                        bundle_plan.failed(clock::now());
+                        bundle_plan.failed(dhow_tasks::now());
                     } else {
                         bundle_plan = RenewalPlan::default();
                     }
@@ -128,14 +127,14 @@ impl Renewal {
     async fn renew(&mut self, facts: &CertificateInfo) -> Result<CertificateInfo, RenewError> {
         let name = &facts.subject.common_name;
         let csr = csr_for(&self.identity.key_pem, name)?;
-        let body = Bytes::from(json!({"csr": csr, "time": clock::now().to_rfc3339()}).to_string());
+        let body = Bytes::from(json!({"csr": csr, "time": dhow_tasks::now().to_rfc3339()}).to_string());
         let answer = self.client.json(Method::POST, PATH, Some(("application/json", body))).await?;
         let Answer { certificate, ca } = serde_json::from_value(answer)?;
         let fresh = certificate_info_pem(&certificate)?;
         if fresh.subject.common_name != *name {
             return Err(RenewError::OtherName(fresh.subject.common_name));
         }
-        if !fresh.is_valid_at(clock::now()) {
+        if !fresh.is_valid_at(dhow_tasks::now()) {
             return Err(RenewError::WrongClock(fresh.not_before, fresh.not_after));
         }
         let identity = Identity { cert_pem: certificate, key_pem: self.identity.key_pem.clone() };

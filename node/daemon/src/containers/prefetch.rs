@@ -4,9 +4,9 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::{In, StartFault};
 use dhow_api::site::PREFETCH;
 use dhow_runtime_contract::{Exit, ExitReason};
+use dhow_tasks::now;
 use tokio::sync::mpsc;
 
-use crate::clock::now;
 use crate::containers::linking::{self, ProgramRequest};
 use crate::containers::{AttemptRef, Containers};
 

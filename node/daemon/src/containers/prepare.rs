@@ -11,10 +11,10 @@ use dhow_engine::{Io, Program};
 use dhow_image::Image;
 use dhow_runtime_contract::{ContainerSpec, EntryPoint, LogConfig, Mount};
 use dhow_switch::PodNet;
+use dhow_tasks::now;
 use dhow_types::{Chain, IpPair};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
-use crate::clock::now;
 use crate::containers::linking::{self, ProgramRequest};
 use crate::containers::slots::Lease;
 use crate::containers::termination_message::TerminationMessage;

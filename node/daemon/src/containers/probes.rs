@@ -169,7 +169,7 @@ mod tests {
             service_account: "default".into(),
         });
         let listener = pod.listen("0.0.0.0:8443".parse().unwrap(), 4).unwrap();
-        let now = crate::clock::now();
+        let now = dhow_tasks::now();
         let subject = dhow_pki::Subject { common_name: "p".into(), organizations: Vec::new() };
         let ca = dhow_pki::Ca::create("someone", now).unwrap();
         let identity = ca.issue(&subject, &[], dhow_pki::Usage::Server, now, 60_000).unwrap();

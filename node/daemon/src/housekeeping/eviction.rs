@@ -14,11 +14,10 @@ use dhow_agent::volume_health::VolumeHealth;
 use dhow_agent::volumes::{claim_name, in_memory};
 use dhow_engine::Engine;
 use dhow_metrics::process::resident_bytes;
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, now};
 use dhow_types::Uid;
 use tokio::sync::{mpsc, watch};
 
-use crate::clock::now;
 use crate::counters::Counters;
 use crate::disk_use::{self, DiskUse, FileTotals, Medium, PodPaths, Scan, measure};
 use crate::events::Recorder;

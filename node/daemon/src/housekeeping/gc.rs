@@ -10,10 +10,9 @@ use dhow_agent::images::{self, Disk, Policy, StoredImage};
 use dhow_client::Client;
 use dhow_engine::Engine;
 use dhow_image::{Kept, Thresholds};
-use dhow_tasks::Stop;
-use dhow_types::{Chain, NodeName};
+use dhow_tasks::{Stop, now};
+use dhow_types::{Chain, NodeName, Time};
 
-use crate::clock::{now, time_of};
 use crate::events::record_node_event;
 use crate::images::Images;
 use crate::layout::Layout;
@@ -167,6 +166,12 @@ fn stored(
             StoredImage { digest, bytes, used: time_of(used), in_use }
         })
         .collect()
+}
+
+/// Converts a system time. A time before 1970 counts as 1970.
+fn time_of(at: SystemTime) -> Time {
+    let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Time::from_ms(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
 /// How full the disk under a directory is.

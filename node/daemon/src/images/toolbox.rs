@@ -10,8 +10,7 @@ use parking_lot::Mutex;
 
 use crate::images::built_in::BuiltIn;
 
-/// The image that the toolbox stands in for where nobody has a WebAssembly program of that name: manifests of all kinds use it
-/// for a shell or `wget`.
+/// The image that the toolbox replaces if it has no WebAssembly program. Many manifests use it for a shell or `wget`.
 pub(crate) const BUSYBOX: &str = "busybox";
 /// How long it is known that a registry has no such program, for pods that take an image that is present.
 const ABSENT_FOR: Duration = Duration::from_secs(600);

@@ -15,12 +15,11 @@ use std::time::Duration;
 use dhow_api::Tree;
 use dhow_logs::{FairQueue, Retention, Source};
 use dhow_metrics::{Page, plain};
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, now};
 use dhow_types::{ColdSort, Time};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
-use crate::clock::now;
 use crate::last_known::Saved;
 use crate::layout::remove;
 use crate::logs::files::{self, LogFile, copy_from};

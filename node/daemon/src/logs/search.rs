@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 use dhow_agent::k8s::Pod;
 use dhow_logs::record::{Record, first_boundary, records, stamp};
 use dhow_logs::{Filter, Line, Newest, NodePage, NodeSearch, QueryError, Scope, Source};
+use dhow_tasks::now;
 use dhow_types::{ColdSort, Time, Uid};
 
-use crate::clock::now;
 use crate::layout::Layout;
 use crate::logs::Logs;
 use crate::logs::files::{self, LogFile};

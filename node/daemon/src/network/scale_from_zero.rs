@@ -10,13 +10,11 @@ use dhow_api::Tree;
 use dhow_client::{Client, PatchType, resource_path};
 use dhow_mesh::ServiceId;
 use dhow_switch::Switch;
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, now};
 use dhow_types::{Chain, NodeName, Time};
 use futures_util::future::join_all;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
-
-use crate::clock::now;
 
 /// The time between two events about one service.
 const REPEAT: Duration = Duration::from_secs(1);

@@ -6,9 +6,9 @@ use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{EventKind, PodEvent, PodRef};
 use dhow_mesh::Proto;
 use dhow_switch::{HostPort, HostPortEvent, HostPorts, PodNet};
+use dhow_tasks::now;
 use dhow_types::IpPair;
 
-use crate::clock::now;
 use crate::events::Recorder;
 
 /// Opens a Pod's host ports on `ips`, until the result is dropped.

@@ -27,7 +27,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
-use crate::clock::PodClock;
 use crate::compact_pod::CompactPod;
 use crate::containers::hooks::{self, Hook};
 use crate::containers::probes::{self, ProbeRequest};
@@ -38,6 +37,7 @@ use crate::housekeeping::eviction;
 use crate::last_known::contact::ReadyTimer;
 use crate::layout;
 use crate::panics::catch_panic;
+use crate::pods::clock::PodClock;
 use crate::pods::set_up_queue::SetUpQueue;
 use crate::pods::{Pods, api};
 use crate::sandbox::usage;

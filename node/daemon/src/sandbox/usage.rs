@@ -13,12 +13,11 @@ use dhow_agent::{ContainerRef, Degradation, In};
 use dhow_engine::Container;
 use dhow_runtime_contract::{ClientRequests, Usage};
 use dhow_switch::Traffic;
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, now};
 use dhow_types::{Time, Uid};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
-use crate::clock::now;
 use crate::disk_use::{DiskUse, Medium};
 use crate::host;
 use crate::layout::Layout;

@@ -8,13 +8,12 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::volumes::{self, TokenRequest};
 use dhow_api::meta;
 use dhow_client::{Client, ClientError, resource_path};
+use dhow_tasks::now;
 use dhow_types::clocks::SKEW_MAX_MS;
 use dhow_types::{Chain, Time, Uid};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use tokio::sync::Semaphore;
-
-use crate::clock::now;
 
 /// Requests that are under way at the same time; other pods wait.
 const REQUESTS_MAX: usize = 32;

@@ -26,7 +26,7 @@ impl Cluster {
     /// An identity that began `age_ms` ago and is good for an hour.
     fn identity(&self, name: &str, age_ms: u64) -> Identity {
         let subject = Subject { common_name: name.to_owned(), organizations: Vec::new() };
-        self.ca.issue(&subject, &Self::sans(), Usage::Both, clock::now() - age_ms, HOUR_MS).unwrap()
+        self.ca.issue(&subject, &Self::sans(), Usage::Both, dhow_tasks::now() - age_ms, HOUR_MS).unwrap()
     }
 
     fn tls(&self, identity: &Identity) -> dhow_quic::Tls {
@@ -37,7 +37,7 @@ impl Cluster {
         let asked: serde_json::Value = serde_json::from_slice(body).unwrap();
         let subject = Subject { common_name: name.to_owned(), organizations: Vec::new() };
         let csr = asked["csr"].as_str().unwrap();
-        let signed = self.ca.sign_csr(csr, &subject, &Self::sans(), Usage::Both, clock::now(), HOUR_MS).unwrap();
+        let signed = self.ca.sign_csr(csr, &subject, &Self::sans(), Usage::Both, dhow_tasks::now(), HOUR_MS).unwrap();
         json!({"certificate": signed, "ca": self.ca.cert_pem()}).to_string()
     }
 
@@ -68,7 +68,7 @@ impl Cluster {
 
 #[tokio::test]
 async fn a_certificate_that_is_over_is_renewed_and_shown_everywhere_at_once() {
-    let cluster = Arc::new(Cluster { ca: Ca::create("test", clock::now()).unwrap() });
+    let cluster = Arc::new(Cluster { ca: Ca::create("test", dhow_tasks::now()).unwrap() });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = format!("https://{}", listener.local_addr().unwrap());
     let api = tokio::spawn(cluster.clone().serve(listener));
@@ -107,7 +107,7 @@ async fn a_certificate_that_is_over_is_renewed_and_shown_everywhere_at_once() {
             Err(_) => tokio::task::yield_now().await,
         }
     };
-    assert!(!certificate_info_pem(&fresh).unwrap().is_expired(clock::now()));
+    assert!(!certificate_info_pem(&fresh).unwrap().is_expired(dhow_tasks::now()));
     // The kept certificate fits the key that stays, and the other nodes believe it.
     Endpoint::bind(bind(), &cluster.tls(&Identity { cert_pem: fresh, key_pem: old.key_pem })).unwrap();
     let (made, accepted) = tokio::join!(endpoint.connect(peer.local_addr(), "peer"), peer.accept());

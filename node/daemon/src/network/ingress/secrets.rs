@@ -10,7 +10,7 @@ use dhow_api::Tree;
 use dhow_client::{Client, resource_path};
 use dhow_ingress::{Authorities, Key, Passwords, Routes};
 use dhow_routes::{Built, ObjectName, Owner, Source, SourceKind};
-use dhow_tasks::boxed;
+use dhow_tasks::{boxed, now};
 use dhow_types::{Chain, NodeName, Time, is_within_share};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -18,7 +18,6 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
-use crate::clock::now;
 use crate::last_known::{LastKnown, ROUTE_SECRETS, content};
 
 /// Secrets that are watched: each is a stream of the one connection to the API server. The others are looked at every

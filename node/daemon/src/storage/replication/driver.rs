@@ -433,7 +433,7 @@ impl Driver {
     }
 
     fn note_current(&mut self) {
-        self.synced_at = Some(crate::clock::now().as_ms() / 1000);
+        self.synced_at = Some(dhow_tasks::now().as_ms() / 1000);
     }
 
     fn inspected(&mut self, found: Result<Inspection, CopyError>) -> Option<In> {

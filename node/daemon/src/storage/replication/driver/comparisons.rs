@@ -65,7 +65,7 @@ impl Driver {
     }
 
     pub(super) async fn set_aside(&self) -> Result<(), CopyError> {
-        let path = self.context.on_disk(|disk| disk.set_aside(crate::clock::now().as_ms() / 1000)).await?;
+        let path = self.context.on_disk(|disk| disk.set_aside(dhow_tasks::now().as_ms() / 1000)).await?;
         let (volume, path) = (&self.context.settings.volume, path.display());
         tracing::warn!(volume, %path, "set aside a copy that has data that the volume lacks; see `dhow volume list`");
         self.context.set_fault(None);

@@ -1,20 +1,10 @@
-//! The one place where this crate reads the clock.
+//! The clock of the Pod loop.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
+use dhow_tasks::now;
 use dhow_types::Time;
 use dhow_types::clocks::Steps;
-
-/// Returns the wall-clock time.
-pub(crate) fn now() -> Time {
-    time_of(SystemTime::now())
-}
-
-/// Converts a system time. A time before 1970 counts as 1970.
-pub(crate) fn time_of(at: SystemTime) -> Time {
-    let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
-    Time::from_ms(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
-}
 
 /// The wall clock as the Pod state machine needs it: it goes backward only in steps, which are reported.
 #[derive(Debug)]
