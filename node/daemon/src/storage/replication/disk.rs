@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use dhow_replication::{Content, Point, Seq, StreamId};
 use dhow_volume::{CopyError, Frame, Limits, Position, Replica, Scrub};
 
-use super::position;
+use super::position::{self, Origin};
 use super::state_file::State;
 use super::status::Stopwatch;
 use crate::layout::Layout;
@@ -90,8 +90,15 @@ impl Disk {
             let lost_power = state.dirty_boot.as_ref().is_some_and(|dirty| dirty != boot || boot.is_empty());
             // An empty directory may have replaced the real one. If it has not, taking a copy's word costs nothing.
             let is_empty = fs::read_dir(&self.paths.plain)?.next().is_none();
-            let (_, is_replaced) = position::read(&self.paths)?;
-            return Ok(if lost_power || is_empty || is_replaced { Content::Suspect } else { Content::Whole });
+            return Ok(match position::origin(&self.paths, lost_power)? {
+                // There is nothing to set aside, and no Pod may get it in place of its data.
+                Origin::Foreign if is_empty => {
+                    position::write(&self.paths, Point::default()).map(|()| Content::Damaged)?
+                }
+                Origin::Foreign => self.forget_position().map(|()| Content::Suspect)?,
+                Origin::Own if !lost_power && !is_empty => Content::Whole,
+                Origin::Own | Origin::Copied => Content::Suspect,
+            });
         }
         self.forget_position()?;
         if !self.paths.copy.try_exists()? {
@@ -108,7 +115,7 @@ impl Disk {
     /// Returns the position of the data, or `None` if there is none that can be read.
     pub(super) fn position(&mut self) -> Result<Option<Point>, CopyError> {
         if self.paths.plain.try_exists()? {
-            return Ok(Some(position::read(&self.paths)?.0));
+            return Ok(Some(position::read(&self.paths)?));
         } else if !self.paths.copy.try_exists()? {
             return Ok(None);
         }
@@ -163,7 +170,7 @@ impl Disk {
         let Paths { plain, copy, .. } = &self.paths;
         if plain.try_exists()? {
             self.replica = None;
-            let (Point { run, seq }, _) = position::read(&self.paths)?;
+            let Point { run, seq } = position::read(&self.paths)?;
             self.replica = Some(Replica::demote(plain, copy, Position { epoch: run, seq }, NO_GROWTH)?);
             self.forget_position()?;
         }
@@ -279,6 +286,7 @@ impl SharedDisk {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::FileExt as _;
     use std::sync::Arc;
     use std::sync::atomic::AtomicU64;
     use std::sync::atomic::Ordering::Relaxed;
@@ -345,6 +353,53 @@ mod tests {
         assert!(matches!(grow(2, 6 * MIB), Err(CopyError::TooLarge { .. })), "others have taken the space");
     }
 
+    fn state(dirty_boot: Option<&str>, is_local: bool) -> State {
+        let record = Record::new(NodeName::new("a"), [], 1, 0);
+        State {
+            settings: Settings { volume: "pv".to_owned(), is_local, hold_responses: false },
+            stored: Stored { record, asked: [].into(), content: Content::Whole },
+            dirty_boot: dirty_boot.map(str::to_owned),
+            synced_at: None,
+            lineage: Default::default(),
+        }
+    }
+
+    #[test]
+    fn a_directory_that_another_program_has_changed_loses_its_position() {
+        let own = Point { run: u64::MAX, seq: 7 };
+        for (case, expected) in [
+            ("untouched", (Content::Whole, own)),
+            ("replaced", (Content::Suspect, Point::FOREIGN)),
+            ("replaced, empty", (Content::Damaged, Point::default())),
+            ("replaced with its state", (Content::Suspect, own)),
+            ("edited", (Content::Suspect, Point::FOREIGN)),
+            ("edited, empty", (Content::Damaged, Point::default())),
+            ("edited before a power cut", (Content::Suspect, own)),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            let mut disk = disk(root.path());
+            let paths = disk.paths.clone();
+            fs::create_dir_all(paths.state.parent().unwrap()).unwrap();
+            fs::create_dir(&paths.plain).unwrap();
+            if !case.ends_with("empty") {
+                fs::write(paths.plain.join("file"), "x").unwrap();
+            }
+            let file = fs::File::create(&paths.state).unwrap();
+            position::write(&paths, own).unwrap();
+            // The position ends with the creation times of the directory and the state file.
+            let misdate = |from_end| file.write_all_at(&[1; 8], file.metadata().unwrap().len() - from_end).unwrap();
+            match case {
+                "untouched" => {}
+                "replaced" | "replaced, empty" => misdate(16),
+                "replaced with its state" => [16, 8].into_iter().for_each(misdate),
+                _ => file.set_modified(UNIX_EPOCH).unwrap(),
+            }
+            let content =
+                disk.examine(Some(&state(case.ends_with("cut").then_some("earlier"), false)), "this").unwrap();
+            assert_eq!((content, disk.position().unwrap().unwrap()), expected, "{case}");
+        }
+    }
+
     #[test]
     fn a_directory_is_suspect_after_a_power_cut_or_when_it_is_empty() {
         for (has_file, dirty_boot, is_local, expected) in [
@@ -356,14 +411,7 @@ mod tests {
         ] {
             let root = tempfile::tempdir().unwrap();
             let mut disk = disk(root.path());
-            let record = Record::new(NodeName::new("a"), [], 1, 0);
-            let state = State {
-                settings: Settings { volume: "pv".to_owned(), is_local, hold_responses: false },
-                stored: Stored { record, asked: [].into(), content: Content::Whole },
-                dirty_boot: dirty_boot.map(str::to_owned),
-                synced_at: None,
-                lineage: Default::default(),
-            };
+            let state = state(dirty_boot, is_local);
             assert_eq!(disk.examine(Some(&state), "this").unwrap(), Content::Missing);
             fs::create_dir_all(&disk.paths.plain).unwrap();
             if has_file {

@@ -1,12 +1,13 @@
 //! The position of a plain directory, which has no log to hold it. All calls block.
 //!
 //! It follows the slots of the state file, where a release without positions ignores it: the last change, its run, and
-//! the time at which the directory was created, in eight little-endian bytes each. It is synced only with the state.
+//! the times at which the directory and the state file were created, in eight little-endian bytes each. It is synced only
+//! with the state.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
-use std::os::unix::fs::FileExt as _;
-use std::time::UNIX_EPOCH;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dhow_replication::Point;
 use dhow_volume::Volume;
@@ -15,21 +16,52 @@ use super::disk::Paths;
 use super::state_file::SLOT_BYTES;
 
 const OFFSET: u64 = 2 * SLOT_BYTES as u64;
+/// The time that may pass between a change to the volume and the write of its position.
+const RECORDING: Duration = Duration::from_secs(2);
 
-pub(super) fn encode(point: Point, created_ns: u64) -> Vec<u8> {
-    [point.seq, point.run, created_ns].map(u64::to_le_bytes).concat()
+/// The relation of a directory to its stored position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Own,
+    /// It was copied together with the state file, as to a new disk.
+    Copied,
+    /// Another program has replaced or changed it, so the position does not describe it.
+    Foreign,
 }
 
-/// Returns the position, and whether the directory has been replaced since that was written.
-pub(super) fn read(paths: &Paths) -> io::Result<(Point, bool)> {
-    let mut fields = [[0; 8]; 3];
+pub(super) fn encode(point: Point, [directory, file]: [u64; 2]) -> Vec<u8> {
+    [point.seq, point.run, directory, file].map(u64::to_le_bytes).concat()
+}
+
+pub(super) fn read(paths: &Paths) -> io::Result<Point> {
+    Ok(read_all(paths)?.0)
+}
+
+fn read_all(paths: &Paths) -> io::Result<(Point, [u64; 2])> {
+    let mut fields = [[0; 8]; 4];
     match File::open(&paths.state).and_then(|file| file.read_exact_at(fields.as_flattened_mut(), OFFSET)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Point::FOREIGN, false)),
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok((Point::default(), false)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Point::FOREIGN, [0; 2])),
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok((Point::default(), [0; 2])),
         read => read?,
     }
-    let [seq, run, created] = fields.map(u64::from_le_bytes);
-    Ok((Point { run, seq }, created != 0 && created != created_ns(paths)))
+    let [seq, run, directory, file] = fields.map(u64::from_le_bytes);
+    Ok((Point { run, seq }, [directory, file]))
+}
+
+/// Checks the directory against its position. If the node has `lost_power`, the position may lack its own last changes.
+pub(super) fn origin(paths: &Paths, lost_power: bool) -> io::Result<Origin> {
+    let ((point, [directory, file]), now) = (read_all(paths)?, created_ns(paths));
+    if directory == 0 || point == Point::FOREIGN {
+        return Ok(Origin::Own);
+    } else if directory != now[0] {
+        return Ok(if file == now[1] { Origin::Foreign } else { Origin::Copied });
+    }
+    // No program can set a ctime. One in the future means that the clock has been set back.
+    let unrecorded = paths.state.metadata()?.modified()? + RECORDING..SystemTime::now();
+    let mut entries = std::iter::once(paths.plain.metadata()).chain(dhow_files::walk(&paths.plain)).flatten();
+    let changed_at = |meta: Metadata| UNIX_EPOCH + Duration::from_secs(meta.ctime().try_into().unwrap_or(0));
+    let is_changed = !lost_power && entries.any(|meta| unrecorded.contains(&changed_at(meta)));
+    Ok(if is_changed { Origin::Foreign } else { Origin::Own })
 }
 
 pub(super) fn write(paths: &Paths, point: Point) -> io::Result<()> {
@@ -49,8 +81,10 @@ fn open(paths: &Paths) -> io::Result<File> {
     File::options().write(true).open(&paths.state)
 }
 
-/// Returns zero if there is no directory, or the file system does not keep this time.
-fn created_ns(paths: &Paths) -> u64 {
-    let created = paths.plain.metadata().and_then(|meta| meta.created()).ok();
-    created.and_then(|at| u64::try_from(at.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok()).unwrap_or(0)
+/// Returns when the directory and the state file were created: zero if one is missing, or the time is not kept.
+fn created_ns(paths: &Paths) -> [u64; 2] {
+    [&paths.plain, &paths.state].map(|path| {
+        let created = path.metadata().and_then(|meta| meta.created()).ok();
+        created.and_then(|at| u64::try_from(at.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok()).unwrap_or(0)
+    })
 }

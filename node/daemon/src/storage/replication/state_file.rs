@@ -83,7 +83,7 @@ impl StateFile {
         if self.number.is_none() {
             self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
             slot.resize(2 * SLOT_BYTES, b' ');
-            slot.extend(position::encode(Point::FOREIGN, 0));
+            slot.extend(position::encode(Point::FOREIGN, [0; 2]));
             dhow_files::write(&self.path, &slot, Access::Private)?;
             self.path.ancestors().skip(2).take(3).try_for_each(dhow_files::sync_directory)?;
         } else {
