@@ -3,11 +3,13 @@
 use dhow_sim_tests::{Bug, Report, Scenario, World};
 
 const SEEDS: u64 = 300;
+/// A primary is promoted before it has noticed that it was replaced.
+const REGRESSIONS: [u64; 1] = [49_316];
 
 #[test]
 fn no_seed_violates_a_property() {
     let mut sum = Report::default();
-    for seed in 0..SEEDS {
+    for seed in (0..SEEDS).chain(REGRESSIONS) {
         sum.add(&World::try_seed(Scenario::Volumes, seed, Bug::Sound, false).unwrap_or_else(|violation| {
             panic!(
                 "seed {seed}, {violation}\nreplay: cargo run -p dhow-sim-tests -- --scenario volumes --replay {seed}"

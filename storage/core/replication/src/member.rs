@@ -40,6 +40,8 @@ pub struct Member {
     is_released: bool,
     /// The time of the next [`Out::Compare`].
     compare_at: Option<Time>,
+    /// The generation and epoch of the last [`Out::Lead`].
+    lead_term: (u64, u64),
 }
 
 #[derive(Debug)]
@@ -73,6 +75,7 @@ impl Member {
             is_rolled_back: false,
             is_released,
             compare_at: None,
+            lead_term: (0, 0),
         }
     }
 
@@ -241,10 +244,12 @@ impl Member {
         let leads = is_leader && is_usable(state);
         let creates = is_leader && !record.created && state.content == Content::Missing;
         let is_proven = self.is_proven && !record.forced;
+        let term = (record.generation, record.epoch);
         let stays = match &self.role {
             Role::None => false,
             Role::Creating => creates,
-            Role::Primary(_) => leads,
+            // A primary that is promoted may have been replaced without noticing, so it begins a run that is not proven.
+            Role::Primary(_) => leads && (!record.forced || self.lead_term == term),
             Role::Copy { epoch, from, .. } => self.follows(record, from, *epoch),
         };
         if stays {
@@ -255,7 +260,7 @@ impl Member {
         if let Some(primary) = primary {
             self.set_content(Content::Whole);
             self.role = Role::Primary(Box::new(primary));
-            self.is_rolled_back = false;
+            (self.is_rolled_back, self.lead_term) = (false, term);
             out.push(Out::Lead { is_proven });
         } else if creates {
             self.role = Role::Creating;

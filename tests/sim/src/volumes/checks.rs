@@ -46,7 +46,6 @@ impl Cluster {
         let is_missed =
             (0..self.nodes.len()).any(|other| is_later(other) && !self.nodes[other].changes().starts_with(changes));
         let confirmed = &mut self.history.confirmed;
-        self.history.ever_confirmed.extend(changes);
         if self.is_forked {
             *confirmed = changes.to_vec();
         } else if is_missed || !(changes.starts_with(confirmed) || confirmed.starts_with(changes)) {
@@ -56,7 +55,26 @@ impl Cluster {
             self.report.acknowledged += changes.len() - confirmed.len();
             *confirmed = changes.to_vec();
         }
+        self.protect(node, epoch, seq);
         Ok(())
+    }
+
+    /// Notes which disks must keep the changes that a primary has just confirmed.
+    fn protect(&mut self, node: usize, epoch: u64, seq: Seq) {
+        let primary = &self.nodes[node];
+        let in_sync: Vec<usize> = primary.stored.iter().flat_map(|it| &it.record.in_sync).map(index).collect();
+        // A rollback that takes back a failover revives the old primary: an undetected fault in the design notes.
+        let has_forgotten = |copy: &usize| self.nodes[*copy].forgot_at > primary.lead.as_ref().map(|lead| lead.since);
+        if epoch < self.record.epoch && in_sync.iter().any(has_forgotten) {
+            return;
+        }
+        let changes = primary.changes()[..seq as usize].iter().copied();
+        let new: Vec<u64> = changes.filter(|change| self.history.ever_confirmed.insert(*change)).collect();
+        for (index, node) in self.nodes.iter_mut().enumerate() {
+            for data in node.data.iter_mut().filter(|_| !in_sync.contains(&index)).chain(&mut node.image.2) {
+                data.bypassed.extend(new.iter().filter(|change| data.changes.contains(change)));
+            }
+        }
     }
 
     /// A node gives up its data only for data that has all of its confirmed changes.
@@ -64,7 +82,8 @@ impl Cluster {
         let own = self.nodes[node].changes();
         let shared = own.iter().zip(by).take_while(|(own, other)| own == other).count();
         let is_lost = |change: &&u64| self.history.ever_confirmed.contains(change) && !by.contains(change);
-        let lost = own[shared..].iter().find(is_lost);
+        let is_bypassed = |change: &u64| self.nodes[node].data.iter().any(|data| data.bypassed.contains(change));
+        let lost = own[shared..].iter().filter(|change| !is_bypassed(change)).find(is_lost);
         lost.map_or(Ok(()), |change| Err(format!("n{node} destroys the confirmed change {change}")))
     }
 

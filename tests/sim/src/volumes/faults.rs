@@ -89,6 +89,9 @@ impl Cluster {
         let image = std::mem::take(&mut self.nodes[node].image);
         self.take_image(node);
         let node = &mut self.nodes[node];
+        if node.stored.as_ref().zip(image.0.as_ref()).is_some_and(|(own, old)| old.record.epoch < own.record.epoch) {
+            node.forgot_at = Some(self.now);
+        }
         (node.stored, node.lineage, node.data) = image;
     }
 

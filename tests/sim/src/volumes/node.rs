@@ -23,6 +23,8 @@ pub(super) struct Node {
     pub(super) lead: Option<Lead>,
     /// Another disk of this node.
     pub(super) image: (Option<Stored>, Lineage, Option<Data>),
+    /// The time at which a rollback last took back an epoch that the node had stored.
+    pub(super) forgot_at: Option<Time>,
 }
 
 #[derive(Clone, Default)]
@@ -36,6 +38,8 @@ pub(super) struct Data {
     pub(super) fault: Option<Content>,
     /// The primary's history to which it last caught up.
     pub(super) source: Option<usize>,
+    /// Its changes that were confirmed later, while it was out of sync or unmounted. Other disks must keep those.
+    pub(super) bypassed: Vec<u64>,
 }
 
 impl Data {
@@ -53,6 +57,7 @@ impl Data {
 pub(super) struct Lead {
     /// Its index among the histories of all primaries.
     pub(super) history: usize,
+    pub(super) since: Time,
     is_fenced: bool,
     is_mounted: bool,
 }
@@ -175,7 +180,7 @@ impl Cluster {
                     Point { run: node.lineage.begin(data.point, record, is_proven, self.rng.next_u64()), seq: 0 };
                 let history = self.history.begin(&data.changes);
                 (data.is_directory, data.fault, data.source) = (true, None, Some(history));
-                node.lead = Some(Lead { history, is_fenced: true, is_mounted: false });
+                node.lead = Some(Lead { history, since: self.now, is_fenced: true, is_mounted: false });
                 node.sync();
                 self.report.terms += 1;
                 return Ok(Some(In::Idle(node.last())));
