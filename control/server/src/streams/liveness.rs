@@ -22,6 +22,9 @@ const UNLINKED_MAX: u32 = 3;
 /// longer than the default grace period.
 const REMEMBERED_MAX: u32 = 50;
 
+/// Turns without a witness after which a link may have timed out. One that ends sooner was closed by its agent.
+const UNWITNESSED_MAX: u32 = 12;
+
 /// What shows that a node lives: it changes whenever something comes from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LinkActivity {
@@ -44,6 +47,8 @@ struct Life {
     last: Option<LinkActivity>,
     /// How many times in a row nothing has come since the last look.
     missed: u32,
+    /// The turns without a witness that its link has lasted since its last packet.
+    unwitnessed: u32,
     /// The start of the turn in which the node was found silent.
     silent_since: Option<Time>,
 }
@@ -72,8 +77,12 @@ impl Liveness {
             |(node, sign): (&&String, &&LinkActivity)| self.0.get(*node).is_none_or(|life| life.last != Some(**sign));
         let has_witnesses = signs.values().filter(|sign| !sign.is_local).count() > 1;
         if !signs.iter().filter(|(_, sign)| !(has_witnesses && sign.is_local)).any(is_heard) {
-            // Links that end now say nothing of their nodes.
-            self.0.retain(|node, life| signs.contains_key(node) || life.last.is_none() || life.silent_since.is_some());
+            // Links that time out now say nothing of their nodes.
+            self.0.retain(|node, life| {
+                let is_linked = signs.contains_key(node);
+                life.unwitnessed = life.unwitnessed.saturating_add(u32::from(is_linked));
+                is_linked || life.unwitnessed < UNWITNESSED_MAX || life.last.is_none() || life.silent_since.is_some()
+            });
             return Vec::new();
         }
         for (&node, &sign) in &signs {
@@ -163,6 +172,9 @@ mod tests {
             ("11......", "111.....", &[]),
             ("11....11", "11....1.", &[]),
             ("11...-------111", "11....-------11", &[]),
+            ("1.............-------", "1.............-222222", &[]),
+            // An agent is stopped while there is no witness.
+            ("11-------", "1...22222", &[(7, "a")]),
             // A link with heartbeats may be silent, and is no witness.
             ("11q.....-----", "1111111111111", &[]),
             ("11......", "qqqqqqqq", &[]),
