@@ -84,6 +84,16 @@ pub fn promotion_loss(volume: &Tree, nodes: &[Tree], node: &NodeName, now: Time)
              newer data is set aside first."
         ));
     }
+    let is_old = |name: &&NodeName| {
+        let node = nodes.iter().find(|node| meta::text(node, "metadata.name") == name.as_str());
+        node.is_some_and(|node| meta::text(node, "status.nodeInfo.kubeletVersion").ends_with("+dhow.0.1.0"))
+    };
+    let old = list(record.members.iter().filter(is_old));
+    if !old.is_empty() {
+        lines.push(format!(
+            "Warning: the agents on {old} are older than 0.4, so newer data may be erased instead. Upgrade them first."
+        ));
+    }
     Ok(lines.join("\n"))
 }
 
