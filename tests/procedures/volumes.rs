@@ -169,12 +169,18 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     fs::rename(&data, &aside).unwrap();
     fs::write(&data, "no directory").unwrap();
     let named = "1 of the volumes cannot be read: claim default/one: node n1: ";
+    let last_backup = || {
+        let status = old.try_dhow(&["status"]).unwrap_or_else(|error| error);
+        status.lines().find(|line| line.starts_with("last backup")).unwrap().rsplit(',').next().unwrap().to_owned()
+    };
+    let whole_size = last_backup();
     for place in [&url, &whole] {
         let error = old.try_dhow(&["backup", place, "--volumes"]).unwrap_err();
         assert!(error.contains(named) && error.contains("was not replaced"), "{error}");
         assert!(old.dhow(&["backup", "verify", place]).contains("3 volumes"));
         assert!(old.try_dhow(&["backup", "verify", &format!("{place}.incomplete")]).unwrap_err().contains(named));
     }
+    assert_eq!(last_backup(), whole_size, "an incomplete backup counts as the last");
     assert!(old.try_dhow(&["backup", &file, "--volumes"]).unwrap_err().contains(named));
     let error = old.try_dhow(&["restore", &file, "--volumes"]).unwrap_err();
     assert!(error.contains("default/one: not restored: the backup skipped it"), "{error}");

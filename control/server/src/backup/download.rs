@@ -17,6 +17,7 @@ use http::HeaderValue;
 use std::io::{self, Write};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use tokio::sync::mpsc;
 use tracing::warn;
@@ -58,8 +59,10 @@ pub(crate) async fn download(
     } else {
         (None, Vec::new())
     };
-    let pieces = stream(snapshot, images, file::Volumes { archives: access.archives(found), may_skip });
-    let download = Download { pieces, bytes: 0, backups: Some(backups.clone()) };
+    let is_incomplete = Arc::default();
+    let archives = access.archives(found).into_iter().map(|(name, pieces)| (name, watched(pieces, &is_incomplete)));
+    let pieces = stream(snapshot, images, file::Volumes { archives: archives.collect(), may_skip });
+    let download = Download { pieces, bytes: 0, is_incomplete, backups: Some(backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
     warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has it")));
     response::warn(&mut answer, &warnings);
@@ -68,6 +71,14 @@ pub(crate) async fn download(
         answer.headers_mut().insert(VOLUMES_HEADER, HeaderValue::from_static("true"));
     }
     Ok(answer)
+}
+
+/// Sets the flag if a volume that still exists cannot be read.
+fn watched(pieces: file::Pieces, is_incomplete: &Arc<AtomicBool>) -> file::Pieces {
+    let flag = is_incomplete.clone();
+    Box::new(pieces.inspect(move |piece| {
+        flag.fetch_or(piece.as_ref().is_err_and(|why| why != file::DELETED), Relaxed);
+    }))
 }
 
 /// Encodes a backup on another thread, as its pieces are taken.
@@ -109,6 +120,8 @@ impl Write for Pieces {
 struct Download {
     pieces: mpsc::Receiver<io::Result<Bytes>>,
     bytes: u64,
+    /// A backup that lacks a volume does not count as the last backup.
+    is_incomplete: Arc<AtomicBool>,
     /// Nothing once it is noted, or has failed.
     backups: Option<Arc<Backups>>,
 }
@@ -125,7 +138,7 @@ impl Stream for Download {
                 self.backups = None;
             }
             None => {
-                if let Some(backups) = self.backups.take() {
+                if let Some(backups) = self.backups.take().filter(|_| !self.is_incomplete.load(Relaxed)) {
                     let bytes = self.bytes;
                     // It is written to the disk: not on a thread that answers requests.
                     drop(dhow_tasks::spawn_blocking(move || backups.note_fetched(now(), bytes)));
