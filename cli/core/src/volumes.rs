@@ -222,5 +222,8 @@ mod tests {
             let said = loss.unwrap_or_else(|error| error.to_string());
             assert!(said.contains(want), "{said}");
         }
+        let old = json!({"metadata": {"name": "b"}, "status": {"nodeInfo": {"kubeletVersion": "v1.36.0+dhow.0.1.0"}}});
+        let said = promotion_loss(&volume, &[old], &NodeName::new("b"), Time::from_secs(600)).unwrap();
+        assert!(said.contains("the agents on b are older than 0.4"), "{said}");
     }
 }
