@@ -163,6 +163,15 @@ fn check_volumes(cluster: &Cluster, data: &Path) {
     compose("old", "VERSION=3", "up -d --renew-anon-volumes");
     assert_eq!(append("old", "/own/f", "e"), "e");
 
+    // Reclaiming one project's link leaves the files to the others.
+    compose("gone", "", "up -d");
+    let link = cluster.dhow(&["get", "pvc/team-files", "-n", "gone", "-o", "jsonpath={.spec.volumeName}"]);
+    let reclaimed = serde_json::json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": link.trim()},
+        "spec": {"persistentVolumeReclaimPolicy": "Delete"}});
+    cluster.dhow(&["apply", "-f", &cluster.manifest("link.json", &reclaimed.to_string())]);
+    cluster.dhow(&["delete", "namespace", "gone"]);
+    eventually(|| Some(names("pv", "old")).filter(|all| all.contains(link.trim())).map_or(Ok(()), Err));
+
     compose("new", "", "up -d");
     assert_eq!([append("new", "/team/f", "b"), append("old", "/team/f", "c")], ["ab", "abc"]);
     let volume = cluster.dhow(&["get", "pvc/team-files", "-n", "old", "-o", "jsonpath={.spec.volumeName}"]);

@@ -63,7 +63,7 @@ pub(crate) async fn upload(access: VolumeAccess, request: Request<RequestBody>) 
 
 async fn target_of_volume(streams: &Streams, volume: &str, named: Option<&str>) -> Result<Target, ApiError> {
     get_object(streams, volume_kind(), Name { namespace: "", name: volume }).await?;
-    let Survey { data, taken, with_data, silent } = Survey::of(streams, volume).await?;
+    let Survey { data, taken, with_data, silent, .. } = Survey::of(streams, volume).await?;
     if let Some(node) = with_data.iter().find(|node| data.in_sync.contains(node)) {
         return Err(ApiError::new(409, Reason::AlreadyExists, format!("node {node} has its data")));
     }
@@ -87,6 +87,8 @@ struct Survey {
     data: VolumeData,
     /// The nodes on which the volume's handle belongs to another volume. They are not asked.
     taken: BTreeSet<String>,
+    /// The other volumes that name the same directory, as those of Compose projects that share one.
+    links: Vec<String>,
     with_data: Vec<String>,
     /// The error of a node that may have data, but has not answered.
     silent: Option<String>,
@@ -101,6 +103,11 @@ impl Survey {
         let data = data.ok_or_else(|| ApiError::bad_request("it is neither a local nor a replicated volume"))?;
         let handle = own.map(|own| own.part("spec.csi.volumeHandle"));
         let namesakes = all.iter().filter(|other| Some(other.part("spec.csi.volumeHandle")) == handle);
+        let links = namesakes.clone().filter(|other| {
+            let is_same = |it: VolumeData| !it.has_record && !data.has_record && it.holders == data.holders;
+            *other.key.name != *volume && VolumeData::of(other).is_some_and(is_same)
+        });
+        let links = links.map(|link| link.key.name.to_string()).collect();
         let mut taken: BTreeSet<String> = namesakes.filter_map(VolumeData::of).flat_map(|it| it.holders).collect();
         taken.retain(|node| !data.holders.contains(node));
         let mut nodes: BTreeSet<String> = data.holders.iter().cloned().chain(streams.nodes.names()).collect();
@@ -117,7 +124,7 @@ impl Survey {
                 Ok(false) | Err(_) => {}
             }
         }
-        Ok(Self { data, taken, with_data, silent })
+        Ok(Self { data, taken, links, with_data, silent })
     }
 }
 
@@ -177,13 +184,20 @@ async fn restore(
 
 /// Makes the directory on `node` the volume's data, unless another node has come back with data during the upload.
 async fn reassign(access: &VolumeAccess, volume: &str, node: &str) -> Result<(), String> {
-    let Survey { data, with_data, silent, .. } = Survey::of(&access.streams, volume).await.map_err(|it| it.message)?;
+    let Survey { data, links, with_data, silent, .. } =
+        Survey::of(&access.streams, volume).await.map_err(|it| it.message)?;
     // The copies of a node that already leads may have been rebuilt from it.
     if data.node() != Ok(node) {
         let other = with_data.iter().find(|other| *other != node);
         other.map(|other| describe_other_data(&data, other)).or(silent).map_or(Ok(()), Err)?;
     }
-    access.update(volume, |volume, now| VolumeData::reassign(volume, node, now)).await.map_err(|error| error.message)
+    for name in std::iter::once(volume).chain(links.iter().map(String::as_str)) {
+        access
+            .update(name, |volume, now| VolumeData::reassign(volume, node, now))
+            .await
+            .map_err(|error| error.message)?;
+    }
+    Ok(())
 }
 
 /// Returns the client's input. It ends without an error only if the client closes that channel.

@@ -17,7 +17,7 @@ mod tokens;
 use claims::claimed;
 pub use claims::{
     CREATED_ANNOTATION, DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, Replication, claim_name,
-    size, to_release,
+    directory, size, to_release,
 };
 pub use shared::SharedVolume;
 pub use tokens::TokenRequest;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::EventKind;
-use dhow_agent::volumes::{DATA_FINALIZER, PersistentVolume, SharedVolume, size, to_release};
+use dhow_agent::volumes::{DATA_FINALIZER, PersistentVolume, SharedVolume, directory, size, to_release};
 use dhow_client::{Client, Event, PatchType, resource_path};
 use dhow_tasks::Stop;
 use dhow_types::Chain;
@@ -29,6 +29,30 @@ const ORPHANS_ADVICE: &str = if cfg!(feature = "snapshots") {
     "move the files to a new claim, or delete them"
 };
 
+/// The [`directory`] of each volume that is not being released, by the volume's name.
+#[derive(Default)]
+struct Holders(BTreeMap<String, (Option<String>, String)>);
+
+impl Holders {
+    fn observe(&mut self, event: &Event<PersistentVolume>, node: &str) {
+        let entry =
+            |it: &PersistentVolume| Some((name_of(it), directory(it, node).filter(|_| it.removal().is_none())?));
+        match event {
+            Event::Restarted(list) => self.0 = list.iter().filter_map(entry).collect(),
+            Event::Applied(volume) => {
+                self.0.remove(&name_of(volume));
+                self.0.extend(entry(volume));
+            }
+            Event::Deleted(volume) => drop(self.0.remove(&name_of(volume))),
+        }
+    }
+
+    /// Returns whether another volume still needs the directory of one that is being released.
+    fn need(&self, volume: &PersistentVolume, node: &str) -> bool {
+        directory(volume, node).is_some_and(|dir| self.0.values().any(|other| *other == dir))
+    }
+}
+
 /// Watches volumes until told to stop.
 pub(crate) async fn reclaim_volumes(storage: Arc<Storage>, stop: Stop) {
     let mut volumes = storage.feed.watch_as::<PersistentVolume>("/api/v1/persistentvolumes", |volume| {
@@ -36,6 +60,7 @@ pub(crate) async fn reclaim_volumes(storage: Arc<Storage>, stop: Stop) {
     });
     // Those that are still to be let go, by name.
     let mut due: BTreeMap<String, PersistentVolume> = BTreeMap::new();
+    let mut holders = Holders::default();
     loop {
         let retry = async {
             match due.is_empty() {
@@ -48,7 +73,10 @@ pub(crate) async fn reclaim_volumes(storage: Arc<Storage>, stop: Stop) {
             event = volumes.next() => Some(event),
             () = retry => None,
         };
-        event.iter().for_each(|event| note_sizes(&storage, event));
+        if let Some(event) = &event {
+            holders.observe(event, storage.node.as_str());
+            note_sizes(&storage, event, &holders);
+        }
         match event {
             Some(Event::Restarted(list)) => {
                 stop.or(report_orphans(&storage)).await;
@@ -65,7 +93,9 @@ pub(crate) async fn reclaim_volumes(storage: Arc<Storage>, stop: Stop) {
         for (name, volume) in std::mem::take(&mut due) {
             if let Some(in_share) = SharedVolume::to_remove(&volume).filter(|it| storage.shares.contains(&it.share)) {
                 let removed = async {
-                    storage.shares.remove(&in_share).await?;
+                    if !holders.need(&volume, storage.node.as_str()) {
+                        storage.shares.remove(&in_share).await?;
+                    }
                     release(&storage.client, &name, &volume).await
                 };
                 let Some(result) = stop.or(removed).await else { return };
@@ -77,6 +107,7 @@ pub(crate) async fn reclaim_volumes(storage: Arc<Storage>, stop: Stop) {
             }
             // The handle of a volume that is to be let go, and whether its content is to be removed.
             let Some((handle, remove)) = to_release(&volume, storage.node.as_str()) else { continue };
+            let remove = remove && !holders.need(&volume, storage.node.as_str());
             match stop.or(reclaim(&storage, &name, &volume, &handle, remove)).await {
                 None => return,
                 Some(Ok(())) => tracing::info!(volume = name, remove, "released a deleted volume"),
@@ -113,7 +144,7 @@ fn name_of(volume: &PersistentVolume) -> String {
     volume.metadata.name.clone().unwrap_or_default()
 }
 
-fn note_sizes(storage: &Storage, event: &Event<PersistentVolume>) {
+fn note_sizes(storage: &Storage, event: &Event<PersistentVolume>, holders: &Holders) {
     let of = |volume: &PersistentVolume| {
         let (handle, bytes) = size(volume, storage.node.as_str())?;
         Some((storage.layout.local_volume(&handle)?, bytes))
@@ -131,7 +162,7 @@ fn note_sizes(storage: &Storage, event: &Event<PersistentVolume>) {
             sizes.extend(size);
         }
         Event::Deleted(volume) => {
-            if let Some((dir, _)) = of(volume) {
+            if let Some((dir, _)) = of(volume).filter(|_| !holders.need(volume, storage.node.as_str())) {
                 sizes.remove(&dir);
             }
         }

@@ -84,7 +84,12 @@ pub(super) async fn link(stack: &Stack, plan: &Plan) -> anyhow::Result<()> {
             if !volume.is_external {
                 claim["metadata"]["labels"][PROJECT_LABEL] = json!(stack.project);
             }
-            client.create(&stack.path(CLAIMS, None), &claim).await
+            let created = client.create(&stack.path(CLAIMS, None), &claim).await;
+            // A link without a claim would keep the files forever.
+            if created.as_ref().is_err_and(|err| err.status().is_some_and(|status| status.code < 500)) {
+                stack.delete(&path_of(&link), &link).await?;
+            }
+            anyhow::Ok(created?)
         };
         linked.await.with_context(|| format!("sharing {subject}"))?;
         output::line(format!("persistentvolumeclaim/{} shares {subject}", volume.claim));

@@ -82,7 +82,7 @@ impl PersistentVolume {
         })
     }
 
-    pub(super) fn removal(&self) -> Option<bool> {
+    pub fn removal(&self) -> Option<bool> {
         let has = |name: &str| self.metadata.finalizers.iter().flatten().any(|one| one == name);
         let due = self.metadata.deletion_timestamp.is_some() && has(DATA_FINALIZER) && !has(PROTECTION);
         due.then(|| self.spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete"))
@@ -187,6 +187,15 @@ pub fn size(volume: &PersistentVolume, node: &str) -> Option<(String, u64)> {
     let spec = Some(&volume.spec).filter(|spec| lies_on(spec, node) || volume.replication().is_some())?;
     let source = spec.on_disk()?;
     Some((source.volume_handle.clone(), capacity(spec)?))
+}
+
+/// Returns the directory that a volume names on this node: its share, if it has one, and its handle. Several volumes can
+/// name one directory.
+pub fn directory(volume: &PersistentVolume, node: &str) -> Option<(Option<String>, String)> {
+    match super::SharedVolume::of(volume) {
+        Some(shared) => Some((Some(shared.share), shared.handle)),
+        None => size(volume, node).map(|(handle, _)| (None, handle)),
+    }
 }
 
 fn capacity(spec: &PersistentVolumeSpec) -> Option<u64> {
