@@ -91,13 +91,19 @@ fn serve(mut client: &TcpStream, port: u16, script: &Script) -> io::Result<()> {
     }
     let mut server = TcpStream::connect(("127.0.0.1", port))?;
     write!(server, "{}\r\nconnection: close\r\n\r\n", head.join("\r\n"))?;
-    // SeaweedFS refuses a request before it has read the body. Then it resets the connection, or keeps it open.
+    // SeaweedFS refuses a request before it has read the body. Then it resets the connection.
     let _sent = server.write_all(&body);
     let mut output = BufReader::new(&server);
     let (answer, length) = read_head(&mut output);
-    let length = if first.starts_with("HEAD") { 0 } else { length.unwrap_or(usize::MAX) };
     let mut response = format!("{}\r\n\r\n", answer.join("\r\n")).into_bytes();
-    output.take(length as u64).read_to_end(&mut response)?;
+    // It may keep the connection open after any response, so the end of the stream is not awaited.
+    if !first.starts_with("HEAD") {
+        if answer.iter().any(|line| line.eq_ignore_ascii_case("transfer-encoding: chunked")) {
+            while !response.ends_with(b"\r\n0\r\n\r\n") && output.read_until(b'\n', &mut response)? > 0 {}
+        } else {
+            output.take(length.unwrap_or(0) as u64).read_to_end(&mut response)?;
+        }
+    }
     match fault {
         Some(Fault::FlipResponse) => *response.last_mut().unwrap() ^= 1,
         Some(Fault::LoseResponse) => response.clear(),
