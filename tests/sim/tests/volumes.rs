@@ -3,8 +3,8 @@
 use dhow_sim_tests::{Bug, Report, Scenario, World};
 
 const SEEDS: u64 = 300;
-/// A primary is promoted before it has noticed that it was replaced.
-const REGRESSIONS: [u64; 1] = [49_316];
+/// A primary is promoted before it has noticed that it was replaced; a copy of an abandoned branch is promoted.
+const REGRESSIONS: [u64; 2] = [49_316, 88_810];
 
 #[test]
 fn no_seed_violates_a_property() {

@@ -44,6 +44,8 @@ impl Lineage {
     /// Begins a run on the data at `from`, and returns its ID. Only its ancestors are kept.
     pub fn begin(&mut self, from: Point, record: &Record, is_proven: bool, random: u64) -> u64 {
         let id = random | RUN_BIT | 1;
+        // A promoted copy may be from a branch that the volume had left, while an older run went on confirming.
+        self.0.iter_mut().for_each(|run| run.proven &= !record.forced);
         self.0.push(Run { id, from, term: (record.generation, record.epoch), proven: is_proven });
         self.0 = self.oldest_first(id);
         id
@@ -53,7 +55,7 @@ impl Lineage {
     pub fn follow(&mut self, own: Option<Point>, primary: &Self) {
         let offered = primary.0.last().map_or_else(Vec::new, |run| primary.oldest_first(run.id));
         self.0 = own.map_or_else(Vec::new, |own| self.oldest_first(own.run));
-        self.0.retain(|run| !offered.contains(run));
+        self.0.retain(|run| offered.iter().all(|other| other.id != run.id));
         self.0.extend(offered);
     }
 

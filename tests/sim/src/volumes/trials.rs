@@ -60,7 +60,8 @@ impl Cluster {
         // No message or fault of the first phase may be left.
         self.pass(super::CALM_AT.shifted(super::faults::OUTAGE_MS_MAX.cast_signed()).ms_since(self.now))?;
         let is_diverged = self.nodes.iter().flat_map(|node| &node.member).any(|it| it.fault() == Some(DIVERGED));
-        if self.is_forked && is_diverged {
+        // The rollback of the only copy also needs an operator's decision.
+        if self.is_forked && (is_diverged || self.record.in_sync.is_empty()) {
             self.promote(index(&self.record.primary));
         }
         self.await_health(None)?;
