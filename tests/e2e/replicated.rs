@@ -198,8 +198,9 @@ fn holds(what: &str, is_true: bool) -> Result<(), String> {
 fn change_boot(state: &Path) {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     let (boot, mut bytes) = (boot.trim(), fs::read(state).unwrap());
-    let slot_bytes = bytes.len() / 2;
-    for slot in bytes.chunks_mut(slot_bytes) {
+    // Two slots, and then the position.
+    let slot_bytes = (bytes.len() - 32) / 2;
+    for slot in bytes.chunks_exact_mut(slot_bytes) {
         let (json, digest) = slot.split_at_mut(slot_bytes - 32);
         json.copy_from_slice(str::from_utf8(json).unwrap().replace(boot, &"0".repeat(boot.len())).as_bytes());
         digest.copy_from_slice(&Sha256::digest(json));

@@ -397,6 +397,14 @@ mod tests {
             let content =
                 disk.examine(Some(&state(case.ends_with("cut").then_some("earlier"), false)), "this").unwrap();
             assert_eq!((content, disk.position().unwrap().unwrap()), expected, "{case}");
+            if case.ends_with("empty") {
+                fs::write(paths.plain.join("file"), "returns late").unwrap();
+            } else if case == "untouched" {
+                misdate(16);
+            } else {
+                continue;
+            }
+            assert_eq!(disk.position().unwrap(), Some(Point::FOREIGN), "{case}, and changed while the agent runs");
         }
     }
 

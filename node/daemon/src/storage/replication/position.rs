@@ -33,8 +33,13 @@ pub(super) fn encode(point: Point, [directory, file]: [u64; 2]) -> Vec<u8> {
     [point.seq, point.run, directory, file].map(u64::to_le_bytes).concat()
 }
 
+/// Returns the position of the directory as it is now, which may have been replaced while the agent ran.
 pub(super) fn read(paths: &Paths) -> io::Result<Point> {
-    Ok(read_all(paths)?.0)
+    let ((point, [directory, file]), now) = (read_all(paths)?, created_ns(paths));
+    let is_replaced = directory != now[0] && file == now[1];
+    // A directory that was found emptied has the position that every lineage covers.
+    let is_refilled = point == Point::default() && paths.plain.read_dir()?.next().is_some();
+    Ok(if directory != 0 && (is_replaced || is_refilled) { Point::FOREIGN } else { point })
 }
 
 fn read_all(paths: &Paths) -> io::Result<(Point, [u64; 2])> {

@@ -146,7 +146,7 @@ mod tests {
         for round in 0..4 {
             StateFile::open(&path).unwrap().0.write(&state(round)).unwrap();
             assert_eq!(read(), Some(state(round)));
-            assert_eq!(fs::metadata(&path).unwrap().len(), 2 * SLOT_BYTES as u64 + 24, "it needs no more space");
+            assert_eq!(fs::metadata(&path).unwrap().len(), 2 * SLOT_BYTES as u64 + 32, "it needs no more space");
         }
         let file = OpenOptions::new().write(true).open(&path).unwrap();
         file.write_all_at(b"x", SLOT_BYTES as u64 + 100).unwrap();
