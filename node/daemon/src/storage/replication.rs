@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`run`] | node | no volume starts or hears of a new record |
 //! | [`driver`] | volume that this node holds | the volume is fenced, and its member starts again from the disk |
-//! | [`sender`] | link from a primary | the member reconnects |
+//! | `driver::sender` | link from a primary | the member reconnects |
 //! | [`receiver`] | stream to a copy | the primary reconnects |
 
 pub(crate) mod aside;
@@ -13,7 +13,6 @@ mod driver;
 mod lineages;
 mod position;
 mod receiver;
-mod sender;
 mod state_file;
 mod status;
 

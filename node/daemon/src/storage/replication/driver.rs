@@ -3,6 +3,7 @@
 mod actions;
 mod comparisons;
 mod reports;
+mod sender;
 mod watchdog;
 
 use std::collections::BTreeMap;

@@ -6,11 +6,10 @@
 use std::io;
 use std::time::Duration;
 
+use dhow_quic::Fabric;
 use dhow_replication::{Lineage, RUNS_MAX};
 use dhow_types::NodeName;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-
-use super::driver::Context;
 
 /// No record has this epoch.
 pub(super) const QUESTION: u64 = 0;
@@ -39,8 +38,8 @@ pub(super) async fn read(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Li
 }
 
 /// Asks the primary for its lineage. Returns `None` if its agent is of a release that has none.
-pub(super) async fn ask(context: &Context, primary: &NodeName) -> io::Result<Option<Lineage>> {
-    let opened = context.fabric.open_volume(primary, &context.handle, QUESTION).await;
+pub(super) async fn ask(fabric: &Fabric, handle: &str, primary: &NodeName) -> io::Result<Option<Lineage>> {
+    let opened = fabric.open_volume(primary, handle, QUESTION).await;
     let (mut stream, has_lineages) = opened.map_err(io::Error::other)?;
     if !has_lineages {
         return Ok(None);

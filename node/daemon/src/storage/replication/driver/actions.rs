@@ -12,10 +12,10 @@ use dhow_volume::{CopyError, Replicated, Volume};
 use tokio::sync::{Notify, watch};
 
 use super::super::receiver::{Receiver, Reply};
-use super::super::sender::Sender;
 use super::super::state_file::State;
 use super::super::status::LinkStatus;
 use super::super::{Failure, blocking, position};
+use super::sender::Sender;
 use super::{Context, Driver, Event, Leading, Receiving, reports};
 use crate::volumes::local;
 

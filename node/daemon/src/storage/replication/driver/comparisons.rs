@@ -44,7 +44,10 @@ impl Driver {
             return;
         }
         let is_covered = async move {
-            let lineage = timeout(lineages::TIMEOUT, lineages::ask(&context, &primary)).await.ok()?.ok()?;
+            let lineage = timeout(lineages::TIMEOUT, lineages::ask(&context.fabric, &context.handle, &primary))
+                .await
+                .ok()?
+                .ok()?;
             let own = context.on_disk(Disk::position).await.ok()?;
             Some(lineage.zip(own).is_none_or(|(lineage, own)| lineage.covers(own, &known)))
         };

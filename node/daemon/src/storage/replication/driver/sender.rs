@@ -2,7 +2,7 @@
 //!
 //! The link begins with the [lineage](lineages).
 //! Each frame follows its length in four bytes, and a length of zero asks for an acknowledgement. See
-//! [`receiver`](super::receiver) for the answers.
+//! [`receiver`](super::super::receiver) for the answers.
 
 use std::io;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Wri
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, timeout};
 
-use super::driver::Context;
-use super::receiver::{ACK, ALIVE, MANIFEST, OBJECTION};
-use super::status::LinkStatus;
-use super::{Failure, blocking, lineages};
+use super::super::receiver::{ACK, ALIVE, MANIFEST, OBJECTION};
+use super::super::status::LinkStatus;
+use super::super::{Failure, blocking, lineages};
+use super::Context;
 
 /// The longest time without a message from the copy, or without room to send. Then the link is closed.
 const STALL: Duration = Duration::from_secs(10);
