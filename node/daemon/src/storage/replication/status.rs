@@ -19,7 +19,7 @@ use super::disk::SharedDisk;
 /// The lag from which a copy is reported. Each report is a write to the cluster's store.
 const LAG_REPORTED_BYTES: u64 = 1 << 20;
 
-/// What the volumes of this node share.
+/// The state that the volumes of this node share.
 #[derive(Default)]
 pub(crate) struct Statuses {
     by_name: Mutex<BTreeMap<String, Weak<Status>>>,

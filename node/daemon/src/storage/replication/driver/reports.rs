@@ -21,7 +21,7 @@ const REPORT_REST: Duration = Duration::from_secs(5);
 /// The time for which a fault is still reported after the node has started to lead again.
 const FAULT_SHOWN: Duration = Duration::from_secs(10);
 
-/// What the driver and the watchdog have to report.
+/// The findings of the driver and the watchdog, for the next report.
 #[derive(Default)]
 pub(super) struct Facts {
     fault: Option<String>,
