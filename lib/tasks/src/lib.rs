@@ -1,4 +1,4 @@
-//! Owned tasks, ordered shutdown, pools that namespaces share ([`Shares`]), and the wall clock ([`now`]).
+//! Owned tasks, ordered shutdown, pools that tenants share ([`Shares`]), and the wall clock ([`now`]).
 //!
 //! Every task that an I/O crate spawns belongs to a [`Tasks`] group; none is detached. To stop, a group signals its
 //! tasks ([`Stop`]), waits until a deadline, then aborts and logs those still running. The owner stops its groups one
