@@ -8,10 +8,12 @@
 
 mod clock;
 mod erased;
+mod fair_queue;
 mod shares;
 
 pub use clock::now;
 pub use erased::{Blocking, BoxFuture, boxed, spawn_blocking};
+pub use fair_queue::FairQueue;
 pub use shares::{Share, Shares};
 
 use parking_lot::Mutex;

@@ -32,6 +32,8 @@ pub struct Share {
 struct Pool {
     places: usize,
     free: usize,
+    /// The most that one owner may hold, however many are free.
+    owner_max: usize,
     /// Only owners that hold a place or wait for one.
     accounts: BTreeMap<Arc<str>, Account>,
     /// The owners that wait, by [`Account::rank`].
@@ -58,7 +60,12 @@ struct Waiter {
 impl Shares {
     /// A pool of so many places.
     pub fn new(places: usize) -> Self {
-        Self(Arc::new(Mutex::new(Pool { places, free: places, ..Pool::default() })))
+        Self::capped(places, places)
+    }
+
+    /// A pool of which no owner gets more than `owner_max` places. A small pool needs this to keep a place for others.
+    pub fn capped(places: usize, owner_max: usize) -> Self {
+        Self(Arc::new(Mutex::new(Pool { places, free: places, owner_max: owner_max.min(places), ..Pool::default() })))
     }
 
     /// Takes a place, unless the owner has used up its share. [`Self::refusal`] explains a `None`.
@@ -78,7 +85,7 @@ impl Shares {
         self.wait_many(owner, 1)
     }
 
-    /// Waits until [`Self::take_many`] would succeed. The amount is clamped between one and the pool's size.
+    /// Waits until [`Self::take_many`] would succeed. The amount is clamped between one and an owner's maximum.
     pub async fn wait_many(&self, owner: &str, amount: usize) -> Share {
         let (share, granted) = self.request(owner, amount);
         if let Some(granted) = granted {
@@ -95,6 +102,9 @@ impl Shares {
     /// The message for an owner that got no place. `what` names the places, in the plural.
     pub fn refusal(&self, owner: &str, what: &str) -> String {
         let (held, places) = (self.held(owner), self.lock().places);
+        if held == self.lock().owner_max {
+            return format!("too many {what}: `{owner}` has reached its limit of {held}");
+        }
         format!(
             "too many {what}: `{owner}` has {held}, and may use three quarters of what others leave of the limit of \
              {places}"
@@ -103,7 +113,7 @@ impl Shares {
 
     fn request(&self, owner: &str, amount: usize) -> (Share, Option<oneshot::Receiver<()>>) {
         let mut pool = self.lock();
-        let amount = amount.clamp(1, pool.places.max(1));
+        let amount = amount.clamp(1, pool.owner_max.max(1));
         if let Some(owner) = pool.take(owner, amount) {
             return (Share { pool: self.clone(), owner, amount, ticket: 0 }, None);
         }
@@ -157,7 +167,8 @@ impl Pool {
 
     fn fits(&self, held: usize, amount: usize) -> bool {
         let before_last = amount.saturating_sub(1);
-        amount <= self.free && (held == 0 || is_within_share(held + before_last, self.free - before_last))
+        amount <= self.free.min(self.owner_max - held)
+            && (held == 0 || is_within_share(held + before_last, self.free - before_last))
     }
 
     fn serve_next(&mut self) -> Option<Waiter> {
@@ -247,6 +258,16 @@ mod tests {
         }
         assert_eq!(order, "bcabaa");
         assert_unused(&pool);
+    }
+
+    #[test]
+    fn a_cap_keeps_a_place_for_others() {
+        let pool = Shares::capped(2, 1);
+        let (first, mut second) = (pool.take("a"), queued(&pool, "a", 1));
+        assert!(pool.take("b").is_some() && poll(&mut second).is_none());
+        assert_eq!(pool.refusal("a", "jobs"), "too many jobs: `a` has reached its limit of 1");
+        drop(first);
+        assert!(poll(&mut second).is_some());
     }
 
     #[test]
