@@ -31,6 +31,7 @@ mod nat;
 mod node_groups;
 mod node_limits;
 mod node_protection;
+mod noisy_neighbour;
 mod operators;
 mod pods;
 mod policies;
