@@ -28,7 +28,8 @@ const GO_RELAY: &str = r#"mux.HandleFunc("POST /relay", func(w http.ResponseWrit
 
 #[test]
 fn every_template_has_a_test() {
-    let source = include_str!("running.rs");
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/templates")).unwrap();
+    let source: String = files.filter_map(|file| std::fs::read_to_string(file.unwrap().path()).ok()).collect();
     for (kind, language) in dhow_cli_core::templates::combinations() {
         let language = language.map(|language| format!("--lang {language} ")).unwrap_or_default();
         assert!(source.contains(&format!("\"{language}--template {kind}\"")), "{language}{kind}");

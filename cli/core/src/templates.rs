@@ -3,16 +3,17 @@
 //! `catalog` lists the templates, whose files are in `cli/templates`. Their text may contain `{{name}}` and the other
 //! placeholders of [`Template::render`].
 
+pub mod adapters;
 mod catalog;
 #[cfg(test)]
 mod tests;
 
-use catalog::{Source, TEMPLATES, Template};
+use catalog::{Source, Template, templates};
 
 /// The values of `--lang`.
 pub const LANGUAGES: [&str; 6] = ["rust", "js", "ts", "python", "go", "c"];
 /// The values of `--template`.
-pub const KINDS: [&str; 5] = ["http", "sqlite", "cron", "static", "operator"];
+pub const KINDS: [&str; 6] = ["http", "postgres", "sqlite", "cron", "static", "operator"];
 
 /// The longest name of a CronJob, which is the lowest limit among the templates' objects.
 const NAME_BYTES_MAX: usize = 52;
@@ -68,7 +69,7 @@ pub enum TemplateError {
 pub fn project(request: Request<'_>) -> Result<Project, TemplateError> {
     let Request { name, language, kind } = request;
     check_name(name)?;
-    let found = TEMPLATES.iter().find(|template| template.kind == kind && template.language == language);
+    let found = templates().find(|template| template.kind == kind && template.language == language);
     match (found, language) {
         (Some(template), _) => Ok(Project { files: template.files(name), source: template.source }),
         (None, None) => Err(TemplateError::NoLanguage { kind: kind.to_owned() }),
@@ -86,7 +87,7 @@ pub fn interfaces() -> Vec<File> {
 
 /// Returns the kind and the language of each template.
 pub fn combinations() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
-    TEMPLATES.iter().map(|template| (template.kind, template.language))
+    templates().map(|template| (template.kind, template.language))
 }
 
 /// Lists each kind of template with its languages, one on each line.
@@ -116,18 +117,25 @@ fn check_name(name: &str) -> Result<(), TemplateError> {
 
 impl Template {
     fn files(&self, name: &str) -> Vec<File> {
-        // The suffix hides files such as `Cargo.toml` and `.gitignore` from the tools of this repository.
-        let file =
-            |source: &Source| File { path: source.path.trim_end_matches(".in"), text: self.render(source.text, name) };
-        let mut files: Vec<_> = self.layers.iter().copied().flatten().map(file).collect();
+        let mut files: Vec<_> = self.layers.iter().copied().flatten().map(|source| self.file(source, name)).collect();
+        files.extend(adapters::files(self));
+        let database = match self.kind {
+            "postgres" => catalog::README_POSTGRES,
+            "sqlite" => catalog::README_SQLITE,
+            _ => "",
+        };
         let tests = if self.test.is_empty() { "" } else { catalog::README_TESTS };
-        files.push(File { path: "README.md", text: self.render(&format!("{}{tests}", catalog::README), name) });
-        if let Some(version) = self.wasi_version {
-            for file in files.iter_mut().filter(|file| file.path.starts_with("wit/deps/")) {
-                file.text = file.text.replace(catalog::WASI_VERSION, version);
-            }
-        }
+        files.push(File { path: "README.md", text: self.render(&[catalog::README, database, tests].concat(), name) });
         files
+    }
+
+    fn file(&self, source: &Source, name: &str) -> File {
+        let text = match self.wasi_version.filter(|_| source.path.starts_with("wit/deps/")) {
+            Some(version) => source.text.replace(catalog::WASI_VERSION, version),
+            None => self.render(source.text, name),
+        };
+        // The suffix hides files such as `Cargo.toml` and `.gitignore` from the tools of this repository.
+        File { path: source.path.trim_end_matches(".in"), text }
     }
 
     /// Replaces the placeholders. `{{name}}` comes last, because the other values may contain it.
@@ -136,6 +144,7 @@ impl Template {
             .replace("{{source}}", self.source)
             .replace("{{test}}", self.test)
             .replace("{{memory}}", self.memory)
+            .replace("{{reuse}}\n", if self.reuses_instances { catalog::REUSE } else { "" })
             .replace("{{name}}", name)
     }
 }

@@ -13,6 +13,7 @@ spec:
     metadata:
       labels:
         app: {{name}}
+{{reuse}}
     spec:
       containers:
         - name: {{name}}

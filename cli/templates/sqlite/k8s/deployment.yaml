@@ -13,6 +13,7 @@ spec:
     metadata:
       labels:
         app: {{name}}
+{{reuse}}
     spec:
       containers:
         - name: {{name}}
@@ -24,6 +25,8 @@ spec:
             # The database `default` is stored in the volume of the same name.
             - name: default
               mountPath: /data
+            - name: default-migrations
+              mountPath: /migrations
           readinessProbe:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 5
@@ -39,3 +42,6 @@ spec:
         - name: default
           persistentVolumeClaim:
             claimName: {{name}}
+        - name: default-migrations
+          configMap:
+            name: {{name}}-migrations
