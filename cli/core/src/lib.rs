@@ -7,7 +7,7 @@
 //! | `yaml` | YAML as `kubectl` reads and writes it |
 //! | `describe`, `members`, `usage`, `volumes` | output of `describe`, `member`, `status`, `certificate`, `top` and `volume` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
-//! | `templates` | the files that `new` and `wit` write |
+//! | `templates`, `libraries` | the files that `new`, `refresh` and `wit` write; the dependencies that `doctor` knows |
 //! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
 //! | `compose`, `variables` | Compose files as Kubernetes objects; env files and interpolation |
 //! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
@@ -22,6 +22,7 @@ pub mod describe;
 pub mod hosts;
 pub mod images;
 pub mod kubeconfig;
+pub mod libraries;
 pub mod log_lines;
 pub mod members;
 pub mod ports;

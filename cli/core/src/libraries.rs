@@ -1,0 +1,171 @@
+//! The libraries that are known to work or fail, from `cli/libraries`, and the check of a project against them.
+
+use crate::project::recipe::Read;
+use serde::Deserialize;
+use toml::{Table, Value};
+
+const LANGUAGES: [Language; 4] = [
+    Language { file: "Cargo.toml", dependencies: cargo, table: include_str!("../../libraries/rust.toml") },
+    Language { file: "package.json", dependencies: npm, table: include_str!("../../libraries/javascript.toml") },
+    Language { file: "pyproject.toml", dependencies: python, table: include_str!("../../libraries/python.toml") },
+    Language { file: "go.mod", dependencies: go, table: include_str!("../../libraries/go.toml") },
+];
+
+/// A row of the table.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Library {
+    names: Vec<String>,
+    pub status: Status,
+    /// The version that was tried.
+    pub version: Option<String>,
+    /// The change to make, or the library to use instead.
+    #[serde(default)]
+    pub note: String,
+}
+
+/// The result of trying a library.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "lowercase")]
+pub enum Status {
+    Works,
+    /// It works after the change that its note names.
+    Change,
+    Fails,
+}
+
+struct Language {
+    /// The project file that lists the dependencies.
+    file: &'static str,
+    /// Returns `None` for an invalid file, which the build reports.
+    dependencies: fn(&str) -> Option<Vec<String>>,
+    table: &'static str,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Rows {
+    #[serde(default)]
+    library: Vec<Library>,
+}
+
+/// Returns a component's direct dependencies, each with its row if it has one.
+pub fn check(read: Read<'_>) -> Vec<(String, Option<Library>)> {
+    let mut found = Vec::new();
+    for language in &LANGUAGES {
+        let names = read(language.file).and_then(|text| (language.dependencies)(text.trim_start_matches('\u{feff}')));
+        let rows = language.rows();
+        for name in names.unwrap_or_default() {
+            let row = rows.iter().find(|row| row.names.iter().any(|known| normalize(known) == normalize(&name)));
+            found.push((name, row.cloned()));
+        }
+    }
+    found
+}
+
+impl Language {
+    fn rows(&self) -> Vec<Library> {
+        toml::from_str::<Rows>(self.table).expect("the embedded table is valid").library
+    }
+}
+
+fn normalize(name: &str) -> String {
+    name.to_lowercase().replace(['_', '.'], "-")
+}
+
+fn cargo(text: &str) -> Option<Vec<String>> {
+    let manifest = Value::Table(toml::from_str(text).ok()?);
+    let targets = manifest.get("target").and_then(Value::as_table).into_iter().flatten();
+    let for_wasm = targets.filter(|(cfg, _)| (cfg.contains("wasm") || cfg.contains("wasi")) && !cfg.contains("not("));
+    let sections = [&manifest].into_iter().chain(for_wasm.map(|(_, section)| section));
+    let listed = sections.filter_map(|section| section.get("dependencies")?.as_table()).flatten();
+    Some(listed.map(|(key, entry)| entry.get("package").and_then(Value::as_str).unwrap_or(key).to_owned()).collect())
+}
+
+fn npm(text: &str) -> Option<Vec<String>> {
+    let package: serde_json::Value = serde_json::from_str(text).ok()?;
+    // Without a component's toolchain, the dependencies are those of a site, and run in a browser.
+    let is_component = ["componentize", "jco", "j2w"].iter().any(|tool| text.contains(tool));
+    Some(package["dependencies"].as_object().filter(|_| is_component)?.keys().cloned().collect())
+}
+
+fn python(text: &str) -> Option<Vec<String>> {
+    let manifest: Table = toml::from_str(text).ok()?;
+    let listed = manifest.get("project")?.get("dependencies")?.as_array()?.iter().filter_map(Value::as_str);
+    let is_in_name = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
+    Some(listed.map(|requirement| requirement.trim().chars().take_while(is_in_name).collect()).collect())
+}
+
+fn go(text: &str) -> Option<Vec<String>> {
+    let (mut modules, mut is_in_block) = (Vec::new(), false);
+    for line in text.lines().filter(|line| !line.contains("// indirect")) {
+        match line.split("//").next()?.split_whitespace().collect::<Vec<_>>()[..] {
+            ["require", "("] => is_in_block = true,
+            [")"] => is_in_block = false,
+            ["require", module, _] => modules.push(module),
+            [module, _] if is_in_block => modules.push(module),
+            _ => {}
+        }
+    }
+    let without_major = |module: &str| match module.rsplit_once("/v") {
+        Some((path, major)) if major.parse::<u32>().is_ok() => path.to_owned(),
+        _ => module.to_owned(),
+    };
+    Some(modules.into_iter().map(without_major).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn direct_dependencies_are_found() {
+        for (file, text, expected) in [
+            ("Cargo.toml", "[dependencies]\na = '1'\nb = { package = 'c' }\n[dev-dependencies]\nd = '1'", "a c"),
+            (
+                "Cargo.toml",
+                "[target.wasm32-wasip2.dependencies]\na = '1'\n[target.'cfg(unix)'.dependencies]\nb = '1'",
+                "a",
+            ),
+            ("package.json", r#"{"dependencies": {"@a/b": "1"}, "devDependencies": {"jco": "1"}}"#, "@a/b"),
+            ("package.json", r#"{"dependencies": {"a": "1"}, "devDependencies": {"vite": "1"}}"#, ""),
+            ("package.json", "[", ""),
+            ("pyproject.toml", "[project]\ndependencies = ['A_b[x]>=1', ' c ; d', 'e @ f']", "A_b c e"),
+            (
+                "go.mod",
+                "go 1\nrequire a/v5 v5\nrequire (\nb/vet v1 // c\nd v1 // indirect\n)\nexclude (\ne v1\n)",
+                "a b/vet",
+            ),
+        ] {
+            let found = check(&|path| (path == file).then(|| text.to_owned()));
+            assert_eq!(found.into_iter().map(|(name, _)| name).collect::<Vec<_>>().join(" "), expected, "{text}");
+        }
+    }
+
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "`UPDATE_EXPECT=1` rewrites the page")]
+    fn the_docs_show_the_tables() {
+        let page = include_str!("../../../docs/reference/libraries.md");
+        let mut lines = vec![page.split("\n## ").next().unwrap().to_owned()];
+        for (language, title) in LANGUAGES.iter().zip(["Rust", "JavaScript", "Python", "Go"]) {
+            lines.push(format!("\n## {title}\n\n| Library | Version | Result | Note |\n|---|---|---|---|\n"));
+            let (mut rows, mut seen) = (language.rows(), BTreeSet::new());
+            rows.sort_by_key(|row| row.status);
+            for Library { names, status, version, note } in rows {
+                assert!(names.iter().all(|name| seen.insert(normalize(name))), "{names:?} has two rows");
+                assert!((status == Status::Works || !note.is_empty()) && !note.contains(['\n', '|']), "{names:?}");
+                let result = ["Works", "Needs a change", "Fails"][status as usize];
+                lines.push(format!(
+                    "| `{}` | {} | {result} | {note} |\n",
+                    names.join("`, `"),
+                    version.unwrap_or_default()
+                ));
+            }
+        }
+        if std::env::var_os("UPDATE_EXPECT").is_some() {
+            return std::fs::write("../../docs/reference/libraries.md", lines.concat()).unwrap();
+        }
+        assert!(page == lines.concat(), "run `UPDATE_EXPECT=1 cargo test -p dhow-cli-core libraries`");
+    }
+}
