@@ -66,7 +66,11 @@ impl<'a> Team<'a> {
         let mut config: serde_json::Value = serde_json::from_str(&admin("config view --raw -o json".into())).unwrap();
         config["users"][0]["user"] = json!({"token": admin(format!("-n {name} create token user")).trim()});
         config["contexts"][0]["context"]["namespace"] = name.into();
-        Self { cluster, kubectl, kubeconfig: cluster.manifest(&format!("{name}.kubeconfig"), &config.to_string()).into() }
+        Self {
+            cluster,
+            kubectl,
+            kubeconfig: cluster.manifest(&format!("{name}.kubeconfig"), &config.to_string()).into(),
+        }
     }
 
     fn run(&self, program: &str, args: &[&str]) -> Output {
