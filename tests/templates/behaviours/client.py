@@ -54,8 +54,8 @@ class Client:
 
     def send(self, method: str, target: str, body: Body = None, headers: Headers = ()) -> Answer:
         with self.open(method, target, body, headers) as response:
-            self.last = Answer(response.status, response.headers, response.read())
-        return self.last
+            answer = self.last = Answer(response.status, response.headers, response.read())
+        return answer
 
     def get(self, route: str, *headers: tuple[str, str], **query: object) -> Answer:
         return self.send("GET", f"/t/{route}?{urlencode(query, True)}".rstrip("?"), None, headers)

@@ -122,6 +122,11 @@ def session(client: Client) -> str:
     return str(client.post("login", b"user=ada&password=secret", FORM).headers["Set-Cookie"]).split(";")[0]
 
 
+def failed_libraries(client: Client) -> list[str]:
+    results = json.loads(client.get("libraries", url=client.upstream_url("/", "https")).body)
+    return [name for name, works in results.items() if works is not True] if results else ["none was tried"]
+
+
 ROWS: list[tuple[str, Callable[[Client], object], object]] = [
     # Requests
     (
@@ -246,5 +251,5 @@ ROWS: list[tuple[str, Callable[[Client], object], object]] = [
     ("altered session", lambda c: c.get("me", ("Cookie", session(c).replace("=", "=x", 1))).status, 401),
     ("postgres", lambda c: c.post("postgres", TEXT.encode()).pick("text", "rolled_back", "tls"), [TEXT, True, True]),
     ("sqlite", lambda c: c.post("sqlite", TEXT.encode()).pick("text", "rolled_back"), [TEXT, True]),
-    ("libraries", lambda c: set(json.loads(c.get("libraries").body).values()), {True}),
+    ("libraries", failed_libraries, []),
 ]
