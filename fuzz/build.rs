@@ -3,6 +3,6 @@
 #![allow(clippy::print_stdout, reason = "build scripts talk to cargo through standard output")]
 
 fn main() {
-    println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-changed=Cargo.toml");
     println!("cargo::rustc-check-cfg=cfg(fuzzing)");
 }

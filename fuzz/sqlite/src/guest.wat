@@ -1,0 +1,56 @@
+;; A component that passes each call on to the SQLite interface, through its own memory.
+(component
+  (import "fermyon:spin/sqlite" (instance $host
+    (type $e (variant (case "no-such-database") (case "access-denied") (case "invalid-connection")
+      (case "database-full") (case "io" string)))
+    (export "error" (type $error (eq $e)))
+    (type $v (variant (case "integer" s64) (case "real" f64) (case "text" string) (case "blob" (list u8)) (case "null")))
+    (export "value" (type $value (eq $v)))
+    (type $r (record (field "values" (list $value))))
+    (export "row-result" (type $row (eq $r)))
+    (type $q (record (field "columns" (list string)) (field "rows" (list $row))))
+    (export "query-result" (type $rows (eq $q)))
+    (export "open" (func (param "database" string) (result (result u32 (error $error)))))
+    (export "execute" (func (param "conn" u32) (param "statement" string) (param "parameters" (list $value))
+      (result (result $rows (error $error)))))
+    (export "close" (func (param "conn" u32)))))
+  (alias export $host "error" (type $error))
+  (alias export $host "value" (type $value))
+  (alias export $host "query-result" (type $rows))
+
+  (core module $Heap
+    (memory (export "memory") 1024)
+    (global $next (mut i32) (i32.const 64))
+    (func (export "reset") (param i32) (global.set $next (i32.const 64)))
+    (func (export "realloc") (param i32 i32 i32) (param $size i32) (result i32)
+      (global.get $next)
+      (global.set $next (i32.and (i32.add (i32.add (global.get $next) (local.get $size)) (i32.const 7)) (i32.const -8)))))
+  (core instance $heap (instantiate $Heap))
+  (alias core export $heap "memory" (core memory $memory))
+  (alias core export $heap "realloc" (core func $realloc))
+  (alias core export $heap "reset" (core func $reset))
+
+  (core func $open (canon lower (func $host "open") (memory $memory) (realloc $realloc)))
+  (core func $execute (canon lower (func $host "execute") (memory $memory) (realloc $realloc)))
+  (core func $close (canon lower (func $host "close")))
+  ;; Results are at address 0.
+  (core module $Main
+    (import "" "open" (func $open (param i32 i32 i32)))
+    (import "" "execute" (func $execute (param i32 i32 i32 i32 i32 i32)))
+    (import "" "close" (func $close (param i32)))
+    (func (export "open") (param i32 i32) (result i32)
+      (call $open (local.get 0) (local.get 1) (i32.const 0))
+      (i32.const 0))
+    (func (export "execute") (param i32 i32 i32 i32 i32) (result i32)
+      (call $execute (local.get 0) (local.get 1) (local.get 2) (local.get 3) (local.get 4) (i32.const 0))
+      (i32.const 0))
+    (func (export "close") (param i32) (call $close (local.get 0))))
+  (core instance $main (instantiate $Main
+    (with "" (instance (export "open" (func $open)) (export "execute" (func $execute)) (export "close" (func $close))))))
+
+  (func (export "open") (param "database" string) (result (result u32 (error $error)))
+    (canon lift (core func $main "open") (memory $memory) (realloc $realloc) (post-return $reset)))
+  (func (export "execute") (param "conn" u32) (param "statement" string) (param "parameters" (list $value))
+    (result (result $rows (error $error)))
+    (canon lift (core func $main "execute") (memory $memory) (realloc $realloc) (post-return $reset)))
+  (func (export "close") (param "conn" u32) (canon lift (core func $main "close"))))
