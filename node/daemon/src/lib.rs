@@ -95,6 +95,7 @@ mod layout;
 mod location;
 mod panics;
 mod parts;
+mod set_up_memory;
 mod singleflight;
 mod small_map;
 mod workload;

@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 
 use crate::last_known::sources::{Source, volume_name};
 use crate::last_known::{LastKnown, content};
+use crate::set_up_memory::{Reserved, SetUpMemory};
 use crate::singleflight::Singleflight;
 
 /// Requests that are under way at the same time; the others are pods that need other objects, and wait.
@@ -49,17 +50,24 @@ impl ObjectReader {
         self.last_known.is_disconnected()
     }
 
-    /// Those of the objects that exist; an error if the API server cannot be asked.
-    pub(crate) async fn fetch(&self, namespace: &str, refs: &References) -> Result<Objects, String> {
-        let mut objects = Objects::default();
-        for name in &refs.config_maps {
-            if let Some(entries) = self.one(Source::ConfigMap, namespace, name).await? {
-                objects.config_maps.insert(name.clone(), entries);
-            }
-        }
-        for name in &refs.secrets {
-            if let Some(entries) = self.one(Source::Secret, namespace, name).await? {
-                objects.secrets.insert(name.clone(), entries);
+    /// Returns those of the objects that exist, with their memory. Fails if the API server or that memory is unavailable.
+    pub(crate) async fn fetch(
+        &self,
+        namespace: &str,
+        refs: &References,
+        memory: &SetUpMemory,
+    ) -> Result<(Objects, Reserved), String> {
+        let (mut objects, mut reserved, mut bytes) = (Objects::default(), Reserved::default(), 0);
+        for (source, names, found) in [
+            (Source::ConfigMap, &refs.config_maps, &mut objects.config_maps),
+            (Source::Secret, &refs.secrets, &mut objects.secrets),
+        ] {
+            for name in names {
+                let Some(entries) = self.one(source, namespace, name).await? else { continue };
+                bytes += entries.bytes();
+                drop(reserved);
+                reserved = memory.reserve(namespace, bytes)?;
+                found.insert(name.clone(), entries);
             }
         }
         for name in &refs.claims {
@@ -67,7 +75,7 @@ impl ObjectReader {
                 objects.claims.insert(name.clone(), claimed);
             }
         }
-        Ok(objects)
+        Ok((objects, reserved))
     }
 
     /// A claim and its volume. Hardly two pods have one in common: nothing is shared here.

@@ -19,6 +19,10 @@ pub use file::{EnvFile, EnvFileContent, EnvFileFault};
 /// What a container's variables may have together, but for the service links, and its arguments with what they name: what Linux
 /// gives a process for both. The container of more waits.
 const TEXT_BYTES_MAX: usize = 2 << 20;
+/// The memory of a variable besides its text: two strings and their allocations.
+const VARIABLE_BYTES: usize = 64;
+/// Maximum variables of a container besides its service links, including those that a later one replaces.
+const VARIABLES_MAX: usize = 100_000;
 
 /// The entries of a ConfigMap or a Secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +31,13 @@ pub struct Entries {
     pub data: BTreeMap<String, Vec<u8>>,
     /// `binaryData` of a ConfigMap, decoded: for volumes only.
     pub binary: BTreeMap<String, Vec<u8>>,
+}
+
+impl Entries {
+    /// Returns the memory that the entries take.
+    pub fn bytes(&self) -> usize {
+        self.data.iter().chain(&self.binary).map(|(key, value)| VARIABLE_BYTES + key.len() + value.len()).sum()
+    }
 }
 
 /// Names of ConfigMaps, Secrets and claims in the pod's namespace, the tokens that it wants, and files in its volumes.
@@ -91,6 +102,8 @@ pub struct ServiceLink {
     /// What a container gets of it, as lines `NAME=value`. Of two with one name the later holds. They are one text because a node
     /// knows all services of the cluster.
     variables: Box<str>,
+    /// The memory of these variables in an environment.
+    bytes: usize,
 }
 
 struct LinkPort {
@@ -136,6 +149,8 @@ pub enum ConfigFault {
     /// The variables are too long together, or the arguments.
     #[error("argument list too long: the environment and the arguments are each limited to {} MiB", TEXT_BYTES_MAX >> 20)]
     TooLong,
+    #[error("a container may have at most {VARIABLES_MAX} environment variables; mount the keys as files")]
+    TooMany,
     /// A field path that has no value for a container.
     #[error("unsupported fieldPath: {0}")]
     Field(String),
@@ -168,11 +183,13 @@ impl ServiceLink {
             })
             .collect();
         let (namespace, name) = (text("/metadata/namespace"), text("/metadata/name"));
-        let lines = variables(&name, &ip, &ports)?.into_iter().map(|(name, value)| format!("{name}={value}\n"));
+        let variables = variables(&name, &ip, &ports)?;
+        let lines = variables.iter().map(|(name, value)| format!("{name}={value}\n"));
         Some(Self {
             is_api: namespace == "default" && name == "kubernetes",
             namespace: namespace.into(),
             variables: lines.collect(),
+            bytes: bytes(&variables),
         })
     }
 
@@ -229,9 +246,9 @@ pub fn environment(
     objects: &Objects,
     services: &[Arc<ServiceLink>],
 ) -> Result<Vec<(String, String)>, ConfigFault> {
-    let mut env = Ordered { all: vec![("HOSTNAME".to_owned(), hostname(pod))], room: TEXT_BYTES_MAX };
+    let mut env = Ordered::new(hostname(pod));
     from_objects(container, objects, &mut env)?;
-    let links = service_links(pod, services);
+    let links: BTreeMap<&str, &str> = service_links(pod, services).flat_map(ServiceLink::variables).collect();
     for variable in container.env.iter().flatten() {
         let value = match (&variable.value, &variable.value_from) {
             (Some(text), _) if !text.is_empty() => {
@@ -250,17 +267,36 @@ pub fn environment(
         };
         env.set(variable.name.clone(), value)?;
     }
-    // Each is looked for among the container's own, not among the links before it: there may be tens of thousands.
-    let links = links.into_iter().filter(|(name, _)| env.get(name).is_none());
-    let links: Vec<_> = links.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    env.all.extend(links);
     let words = container.command.iter().chain(&container.args).flatten();
     let paths = container.volume_mounts.iter().flatten().filter_map(|mount| mount.sub_path_expr.as_ref());
-    let expanded = words.chain(paths).flat_map(|text| parts(text, |name| env.get(name)));
+    let expanded =
+        words.chain(paths).flat_map(|text| parts(text, |name| env.get(name).or_else(|| links.get(name).copied())));
     if expanded.map(str::len).sum::<usize>() > TEXT_BYTES_MAX {
         return Err(ConfigFault::TooLong);
     }
+    let links = links.into_iter().filter(|(name, _)| !env.positions.contains_key(*name));
+    env.all.extend(links.map(|(name, value)| (name.to_owned(), value.to_owned())));
     Ok(env.all)
+}
+
+/// Returns the memory that an environment takes.
+pub fn bytes(env: &[(String, String)]) -> usize {
+    env.iter().map(|(name, value)| VARIABLE_BYTES + name.len() + value.len()).sum()
+}
+
+/// Returns the memory that service links add to each container's environment, without creating them.
+pub fn link_bytes(pod: &Pod, services: &[Arc<ServiceLink>]) -> usize {
+    service_links(pod, services).map(|link| link.bytes).sum()
+}
+
+/// Returns the variables that the texts refer to, in one pass over the environment.
+pub(crate) fn referenced<'a>(
+    env: &'a [(String, String)],
+    texts: impl Iterator<Item = &'a String>,
+) -> BTreeMap<&'a str, &'a str> {
+    let unexpanded = texts.flat_map(|text| parts(text, |_| None));
+    let names: BTreeSet<&str> = unexpanded.filter_map(|part| part.strip_prefix("$(")?.strip_suffix(')')).collect();
+    env.iter().map(|(name, value)| (name.as_str(), value.as_str())).filter(|(name, _)| names.contains(name)).collect()
 }
 
 /// The name that a pod's programs see as their host's.
@@ -300,11 +336,14 @@ pub fn expand<'a>(text: &'a str, value: impl Fn(&str) -> Option<&'a str>) -> Str
 /// What such a text is made of.
 fn parts<'a>(text: &'a str, value: impl Fn(&str) -> Option<&'a str>) -> impl Iterator<Item = &'a str> {
     let mut rest = text;
+    // Without this, each unclosed `$(` would search the rest of the text.
+    let after_last_bracket = text.rsplit(')').next().map_or(0, str::len);
+    let is_closed = move |inner: &&str| inner.len() > after_last_bracket;
     iter::from_fn(move || {
         let (part, after) = match rest.strip_prefix('$') {
             None if rest.is_empty() => return None,
             None => rest.split_at(rest.find('$').unwrap_or(rest.len())),
-            Some(after) => match after.strip_prefix('(').and_then(|inner| inner.split_once(')')) {
+            Some(after) => match after.strip_prefix('(').filter(is_closed).and_then(|inner| inner.split_once(')')) {
                 Some((name, after)) => (value(name).unwrap_or(&rest[..rest.len() - after.len()]), after),
                 None => ("$", after.strip_prefix('$').unwrap_or(after)),
             },
@@ -398,6 +437,8 @@ fn from_objects(container: &Container, objects: &Objects, env: &mut Ordered) -> 
             // What cannot be the name of a variable is left out, as a kubelet does.
             if !name.is_empty() && !name.contains(['=', '\0']) {
                 env.set(name, String::from_utf8_lossy(value).into_owned())?;
+            } else {
+                env.count(name.len())?;
             }
         }
     }
@@ -443,13 +484,12 @@ fn from_source(
     }
 }
 
-fn service_links<'a>(pod: &Pod, services: &'a [Arc<ServiceLink>]) -> BTreeMap<&'a str, &'a str> {
+fn service_links<'a>(pod: &'a Pod, services: &'a [Arc<ServiceLink>]) -> impl Iterator<Item = &'a ServiceLink> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let wanted = pod.spec.as_ref().and_then(|s| s.enable_service_links).unwrap_or(true);
     // The pod's own namespace wins over the API server's service.
     let links = services.iter().filter(|s| s.is_api);
-    let links = links.chain(services.iter().filter(|s| wanted && *s.namespace == *namespace));
-    links.flat_map(|link| link.variables()).collect()
+    links.chain(services.iter().filter(move |s| wanted && *s.namespace == *namespace)).map(Arc::as_ref)
 }
 
 /// Labels or annotations as a file of the downward API has them.
@@ -463,16 +503,32 @@ struct Ordered {
     all: Vec<(String, String)>,
     /// Bytes that may still be set.
     room: usize,
+    /// The index of each name in `all`.
+    positions: BTreeMap<String, usize>,
+    counted: usize,
 }
 
 impl Ordered {
+    fn new(hostname: String) -> Self {
+        let name = "HOSTNAME".to_owned();
+        Self { all: vec![(name.clone(), hostname)], room: TEXT_BYTES_MAX, positions: [(name, 0)].into(), counted: 0 }
+    }
+
+    /// Counts one variable toward the limits, which so bound the work as well as its result.
+    fn count(&mut self, bytes: usize) -> Result<(), ConfigFault> {
+        self.room = self.room.checked_sub(bytes).ok_or(ConfigFault::TooLong)?;
+        self.counted += 1;
+        if self.counted > VARIABLES_MAX { Err(ConfigFault::TooMany) } else { Ok(()) }
+    }
+
     fn get(&self, name: &str) -> Option<&str> {
-        self.all.iter().find(|(n, _)| n == name).map(|(_, value)| value.as_str())
+        self.positions.get(name).map(|at| self.all[*at].1.as_str())
     }
 
     fn set(&mut self, name: String, value: String) -> Result<(), ConfigFault> {
-        self.room = self.room.checked_sub(name.len() + value.len()).ok_or(ConfigFault::TooLong)?;
-        match self.all.iter_mut().find(|(n, _)| *n == name) {
+        self.count(name.len() + value.len())?;
+        let at = *self.positions.entry(name.clone()).or_insert(self.all.len());
+        match self.all.get_mut(at) {
             Some((_, old)) => *old = value,
             None => self.all.push((name, value)),
         }

@@ -188,10 +188,9 @@ fn says(pod: &Pod, annotation: &str, value: &str) -> bool {
 /// The full argument list: an image has no entry point of its own to replace, so that `command` replaces the program's
 /// name and `args` follow.
 fn arguments(container: &Container, env: &[(String, String)]) -> Vec<String> {
-    let value = |name: &str| env.iter().rev().find(|(n, _)| n == name).map(|(_, value)| value.as_str());
-    let command = container.command.iter().flatten();
-    let mut arguments: Vec<_> =
-        command.chain(container.args.iter().flatten()).map(|text| env::expand(text, value)).collect();
+    let words = container.command.iter().chain(&container.args).flatten();
+    let values = env::referenced(env, words.clone());
+    let mut arguments: Vec<_> = words.map(|text| env::expand(text, |name| values.get(name).copied())).collect();
     if container.command.as_ref().is_none_or(Vec::is_empty) {
         arguments.insert(0, program_name(container.image.as_deref().unwrap_or_default()));
     }

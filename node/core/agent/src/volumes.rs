@@ -10,10 +10,13 @@ use crate::env::{self, ConfigFault, Entries, Objects, PodLocation, References};
 use crate::k8s::{Container, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolumeSource, Volume, VolumeMount};
 
 pub mod api_access;
+mod budget;
 mod claims;
 mod shared;
 mod tokens;
 
+use budget::Budget;
+pub use budget::FileBytes;
 use claims::claimed;
 pub use claims::{
     CREATED_ANNOTATION, DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, Replication, claim_name,
@@ -144,6 +147,10 @@ pub enum VolumeFault {
         /// The missing variable.
         variable: String,
     },
+    #[error(
+        "MountVolume.SetUp failed for volume \"{volume}\" : the files of the Pod's configMap, secret, downwardAPI and projected volumes exceed its limit of {mebibytes} MiB; mount fewer files, put them into an image, or raise the Pod's memory limit (up to 128Mi counts)"
+    )]
+    TooLarge { volume: String, mebibytes: usize },
     /// A path that leaves the volume.
     #[error("MountVolume.SetUp failed for volume \"{volume}\" : path `{path}` must stay inside the volume")]
     Path {
@@ -202,18 +209,23 @@ pub fn in_memory(pod: &Pod) -> bool {
     volumes(pod).filter_map(|v| v.empty_dir.as_ref()).any(|dir| dir.medium.as_deref() == Some("Memory"))
 }
 
-/// What each volume of the pod holds, or why it cannot be made.
-pub fn plan(pod: &Pod, place: &PodLocation, objects: &Objects) -> Vec<Result<VolumePlan, VolumeFault>> {
-    volumes(pod)
-        .map(|volume| Ok(VolumePlan { name: volume.name.clone(), content: content(pod, volume, place, objects)? }))
-        .collect()
+/// Returns the content or the fault of each volume, and the size of their files.
+pub fn plan(pod: &Pod, place: &PodLocation, objects: &Objects) -> (Vec<Result<VolumePlan, VolumeFault>>, FileBytes) {
+    let mut budget = Budget::of(pod);
+    let plan = |volume: &Volume| {
+        Ok(VolumePlan { name: volume.name.clone(), content: content(pod, volume, place, objects, &mut budget)? })
+    };
+    (volumes(pod).map(plan).collect(), budget.used)
 }
 
 /// Where a container sees which volumes, in the order of its spec.
 pub fn mounts(pod: &Pod, container: &Container, env: &[(String, String)]) -> Result<Vec<MountPlan>, VolumeFault> {
-    let value = |name: &str| env.iter().rev().find(|(n, _)| n == name).map(|(_, value)| value.as_str());
+    let Some(mounts) = &container.volume_mounts else { return Ok(Vec::new()) };
+    let values = env::referenced(env, mounts.iter().filter_map(|mount| mount.sub_path_expr.as_ref()));
+    let value = |name: &str| values.get(name).copied();
+    let by_name: BTreeMap<&str, &Volume> = volumes(pod).map(|volume| (volume.name.as_str(), volume)).collect();
     let mount = |m: &VolumeMount| {
-        let volume = volumes(pod).find(|v| v.name == m.name).ok_or_else(|| VolumeFault::NoVolume(m.name.clone()))?;
+        let volume = by_name.get(m.name.as_str()).ok_or_else(|| VolumeFault::NoVolume(m.name.clone()))?;
         let sub_path = match (&m.sub_path, &m.sub_path_expr) {
             (_, Some(expr)) if !expr.is_empty() => expanded(&m.name, expr, value)?,
             (path, _) => path.clone().unwrap_or_default(),
@@ -231,7 +243,7 @@ pub fn mounts(pod: &Pod, container: &Container, env: &[(String, String)]) -> Res
         let frozen = files && !sub_path.is_empty();
         Ok(MountPlan { volume: m.name.clone(), sub_path, guest: absolute(&m.mount_path), read_only, frozen })
     };
-    container.volume_mounts.iter().flatten().map(mount).collect()
+    mounts.iter().map(mount).collect()
 }
 
 fn expanded<'a>(volume: &str, expr: &str, value: impl Fn(&str) -> Option<&'a str>) -> Result<String, VolumeFault> {
@@ -253,8 +265,14 @@ fn volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
     pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten())
 }
 
-fn content(pod: &Pod, volume: &Volume, place: &PodLocation, objects: &Objects) -> Result<VolumeContent, VolumeFault> {
-    let mut files = Files { volume: &volume.name, files: BTreeMap::new() };
+fn content(
+    pod: &Pod,
+    volume: &Volume,
+    place: &PodLocation,
+    objects: &Objects,
+    budget: &mut Budget<'_>,
+) -> Result<VolumeContent, VolumeFault> {
+    let mut files = Files { volume: &volume.name, is_secret: shows_secrets(volume), files: BTreeMap::new(), budget };
     if let Some(source) = &volume.config_map {
         let wanted = Wanted::config_map(&source.name, source.items.as_deref(), source.optional, source.default_mode);
         files.add(&wanted, objects.config_maps.get(&source.name).map(|e| &**e))?;
@@ -288,7 +306,8 @@ fn content(pod: &Pod, volume: &Volume, place: &PodLocation, objects: &Objects) -
     } else {
         return Err(VolumeFault::Unsupported { volume: volume.name.clone() });
     }
-    Ok(VolumeContent::Files { files: files.files, secret: shows_secrets(volume) })
+    files.budget.add_sub_paths(&volume.name, files.is_secret, &files.files)?;
+    Ok(VolumeContent::Files { files: files.files, secret: files.is_secret })
 }
 
 fn shows_secrets(volume: &Volume) -> bool {
@@ -301,7 +320,7 @@ fn projected(
     place: &PodLocation,
     objects: &Objects,
     source: &ProjectedVolumeSource,
-    files: &mut Files<'_>,
+    files: &mut Files<'_, '_>,
 ) -> Result<(), VolumeFault> {
     let mode = source.default_mode;
     for source in source.sources.iter().flatten() {
@@ -318,7 +337,7 @@ fn projected(
             let none = || Err(format!("no token for service account \"{}\"", wish.account));
             let token = objects.tokens.get(&wish).cloned().unwrap_or_else(none);
             let token = token.map_err(|why| VolumeFault::NoToken { volume: files.volume.to_owned(), why })?;
-            files.put(&s.path, token.into_bytes(), mode)?;
+            files.put(&s.path, token.as_bytes(), mode)?;
         } else {
             return Err(VolumeFault::Unsupported { volume: files.volume.to_owned() });
         }
@@ -348,12 +367,14 @@ impl<'a> Wanted<'a> {
 }
 
 /// The files of one volume, as they are collected.
-struct Files<'a> {
+struct Files<'a, 'pod> {
     volume: &'a str,
+    is_secret: bool,
+    budget: &'a mut Budget<'pod>,
     files: BTreeMap<String, FilePlan>,
 }
 
-impl Files<'_> {
+impl Files<'_, '_> {
     fn add(&mut self, wanted: &Wanted<'_>, found: Option<&Entries>) -> Result<(), VolumeFault> {
         let Some(found) = found else {
             if wanted.optional {
@@ -363,13 +384,13 @@ impl Files<'_> {
         };
         if wanted.items.is_empty() {
             for (key, bytes) in found.data.iter().chain(&found.binary) {
-                self.put(key, bytes.clone(), wanted.mode)?;
+                self.put(key, bytes, wanted.mode)?;
             }
             return Ok(());
         }
         for item in wanted.items {
             match found.data.get(&item.key).or_else(|| found.binary.get(&item.key)) {
-                Some(bytes) => self.put(&item.path, bytes.clone(), item.mode.or(wanted.mode))?,
+                Some(bytes) => self.put(&item.path, bytes, item.mode.or(wanted.mode))?,
                 None if wanted.optional => {}
                 None => {
                     let (volume, key) = (self.volume.to_owned(), item.key.clone());
@@ -394,17 +415,18 @@ impl Files<'_> {
                 (None, None) => Ok(String::new()),
             };
             let text = text.map_err(|fault| VolumeFault::Source { volume: self.volume.to_owned(), fault })?;
-            self.put(&item.path, text.into_bytes(), item.mode.or(mode))?;
+            self.put(&item.path, text.as_bytes(), item.mode.or(mode))?;
         }
         Ok(())
     }
 
-    fn put(&mut self, path: &str, bytes: Vec<u8>, mode: Option<i32>) -> Result<(), VolumeFault> {
+    fn put(&mut self, path: &str, bytes: &[u8], mode: Option<i32>) -> Result<(), VolumeFault> {
         if !stays_inside(path) || path.starts_with("..") {
             return Err(VolumeFault::Path { volume: self.volume.to_owned(), path: path.to_owned() });
         }
         let mode = mode.map_or(0o644, |m| u32::try_from(m).unwrap_or(0o644) & 0o777);
-        self.files.insert(path.to_owned(), FilePlan { bytes, mode });
+        self.budget.add(self.volume, self.is_secret, path, bytes.len())?;
+        self.files.insert(path.to_owned(), FilePlan { bytes: bytes.to_vec(), mode });
         Ok(())
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use dhow_agent::env::{EnvFile, EnvFileContent, Objects, References};
 
 use crate::objects::ObjectReader;
+use crate::set_up_memory::Reserved;
 use crate::volumes::VolumeDir;
 use crate::volumes::container_files::WritableFile;
 use crate::volumes::mounter::Mounter;
@@ -27,14 +28,14 @@ pub(crate) async fn fetch(
     namespace: &str,
     references: References,
     volumes: &Arc<PodVolumes>,
-) -> Result<Objects, String> {
-    let mut objects = reader.fetch(namespace, &references).await?;
+) -> Result<(Objects, Reserved), String> {
+    let (mut objects, reserved) = reader.fetch(namespace, &references, &mounter.memory).await?;
     // Most containers want no file, and should not wait for a turn at the disk.
     if !references.files.is_empty() {
         let volumes = volumes.clone();
-        objects.files = mounter.on_disk(move || read_all(&volumes.places, references.files)).await?;
+        objects.files = mounter.on_disk(namespace, move || read_all(&volumes.places, references.files)).await?;
     }
-    Ok(objects)
+    Ok((objects, reserved))
 }
 
 fn read_all(

@@ -23,6 +23,7 @@ use crate::images::apply_defaults;
 use crate::images::toolbox::is_toolbox;
 use crate::layout::{AttemptDir, Layout};
 use crate::logs::files::{FILE_BYTES_MAX, FILES_MAX};
+use crate::set_up_memory::Reserved;
 use crate::volumes::container_files::{ContainerFiles, TMP};
 use crate::volumes::set_up::PodVolumes;
 
@@ -30,6 +31,9 @@ use crate::volumes::set_up::PodVolumes;
 const STORES: &str = "stores";
 /// Maximum total size of the environment's copies for the other components of an application.
 const ENV_COPIES_BYTES_MAX: usize = 16 << 20;
+/// An environment within these sizes takes less time than the change to another thread.
+const SMALL_ENV_ENTRIES: usize = 32;
+const SMALL_ENV_LINK_BYTES: usize = 16 << 10;
 
 /// All that the engine needs to start a container.
 pub(crate) struct Prepared<'a> {
@@ -64,7 +68,7 @@ pub(super) async fn prepare<'a>(
         let private = containers.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
         private.of_all_attempts().remove().await;
     }
-    let env = environment(containers, &pod, at, ips, &volumes).await?;
+    let Environment { env, own, links } = environment(containers, &pod, at, ips, &volumes).await?;
     let env_bytes: usize = env.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len()).sum();
     if env_bytes.saturating_mul(image.others.len()) > ENV_COPIES_BYTES_MAX {
         return Err(StartFault::Config(format!(
@@ -100,7 +104,12 @@ pub(super) async fn prepare<'a>(
         *max = containers.volume_sizes.read().get(dir).copied().unwrap_or(*max);
     }
     // Within the limit of starts, so that few slots are taken whose mappings cannot be counted yet.
-    lease.start(&at.uid, stays_awake(&containers.layout, &program, &spec))?;
+    let stays_awake = stays_awake(&containers.layout, &program, &spec);
+    lease.start(&at.uid, stays_awake)?;
+    // Dormant containers share one copy of their service links.
+    let bytes = (own.bytes() + if stays_awake { links.bytes() } else { 0 }) * (1 + others.len());
+    drop((own, links));
+    lease.environment = containers.mounter.memory.reserve(&spec.namespace, bytes).map_err(StartFault::Config)?;
     let logs = containers.layout.logs(&pod, &at.container).ok_or_else(gone)?;
     if attempt > 1 {
         let (readers, logs) = (containers.logs.readers.clone(), logs.clone());
@@ -129,23 +138,42 @@ fn container_of<'a>(pod: &'a Pod, at: &ContainerRef) -> Result<&'a Container, St
     container.ok_or_else(|| StartFault::Run("the pod has no such container".to_owned()))
 }
 
-/// The environment of a container that is to be started, as its objects say at this time.
+/// The variables of a container, with their memory.
+struct Environment {
+    env: Arc<[(String, String)]>,
+    own: Reserved,
+    /// For its service links.
+    links: Reserved,
+}
+
+/// Computes the environment of a container from the current state of its sources.
 async fn environment(
     containers: &Containers,
-    pod: &Pod,
+    pod: &Arc<Pod>,
     at: &ContainerRef,
     ips: IpPair,
     volumes: &Arc<PodVolumes>,
-) -> Result<Arc<[(String, String)]>, StartFault> {
-    let container = container_of(pod, at)?;
+) -> Result<Environment, StartFault> {
+    let (container, mounter) = (container_of(pod, at)?, &containers.mounter);
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let objects =
-        env_files::fetch(&containers.objects, &containers.mounter, namespace, env::references(container), volumes)
-            .await;
-    let objects = objects.map_err(StartFault::Config)?;
-    let env =
-        env::environment(pod, container, &containers.location.of_pod(ips), &objects, &containers.service_links.all());
-    env.map(Arc::from).map_err(|err| StartFault::Config(err.to_string()))
+    let objects = env_files::fetch(&containers.objects, mounter, namespace, env::references(container), volumes).await;
+    let (objects, sources) = objects.map_err(StartFault::Config)?;
+    let services = containers.service_links.all();
+    let link_bytes = env::link_bytes(pod, &services);
+    let entries = container.env.as_ref().map_or(0, Vec::len) + container.env_from.as_ref().map_or(0, Vec::len);
+    let is_small = entries <= SMALL_ENV_ENTRIES && sources.bytes() == 0 && link_bytes <= SMALL_ENV_LINK_BYTES;
+    let (pod, at, location, memory) =
+        (pod.clone(), at.clone(), containers.location.of_pod(ips), mounter.memory.clone());
+    let compute = move || {
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        let links = memory.reserve(namespace, link_bytes)?;
+        let container = spec::container(&pod, &at.container).ok_or("the Pod has no such container")?;
+        let env = env::environment(&pod, container, &location, &objects, &services).map_err(|err| err.to_string())?;
+        let own = memory.reserve(namespace, env::bytes(&env).saturating_sub(link_bytes))?;
+        Ok(Environment { env: env.into(), own, links })
+    };
+    let computed = if is_small { compute() } else { Box::pin(mounter.compute(namespace, compute)).await };
+    computed.map_err(StartFault::Config)
 }
 
 /// The inputs of [`container_spec`].
@@ -188,7 +216,8 @@ pub(crate) async fn container_spec(
     } else {
         volumes.check_shares(&containers.mounter.shares).await.map_err(StartFault::Config)?;
         let volumes = volumes.clone();
-        containers.mounter.on_disk(move || look(&private, &volumes, &plans, own, files.as_deref())).await
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        containers.mounter.on_disk(namespace, move || look(&private, &volumes, &plans, own, files.as_deref())).await
     };
     let mut view = view.map_err(StartFault::Config)?;
     if spec::has_read_only_root(container) {

@@ -14,6 +14,8 @@ use dhow_image::Image;
 use dhow_types::Uid;
 use parking_lot::Mutex;
 
+use crate::set_up_memory::Reserved;
+
 /// Mappings that no container may take: they are for threads, the allocator, HTTP instances and `exec`.
 const RESERVED_MAPPINGS: u64 = 1_000;
 /// The mappings that a slot is assumed to take until they are counted again.
@@ -49,6 +51,8 @@ pub(crate) struct Lease {
     own: u32,
     /// Its Pod and whether it is a command, once it starts.
     started: Option<(Uid, bool)>,
+    /// The memory of its environment.
+    pub(crate) environment: Reserved,
 }
 
 fn digests(image: &Image) -> impl Iterator<Item = &String> {
@@ -78,7 +82,7 @@ impl Slots {
         let before = inner.programs.len();
         digests(&image).for_each(|digest| *inner.programs.entry(digest.clone()).or_default() += 1);
         inner.used.slots += (inner.programs.len() - before) as u64;
-        Ok(Lease { slots: self.clone(), image, own: 0, started: None })
+        Ok(Lease { slots: self.clone(), image, own: 0, started: None, environment: Reserved::default() })
     }
 
     fn check(&self, inner: &mut Inner, wanted: u64) -> Result<(), StartFault> {

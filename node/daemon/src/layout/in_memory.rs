@@ -2,7 +2,7 @@
 //!
 //! The agent has no permission to mount a file system, so they are in a private directory in the host's `/dev/shm`. The
 //! kernel does not limit their size. It is monitored like that of other volumes, and a Pod that exceeds the limit is
-//! evicted. Secrets are small and written by the agent; as with a kubelet, they do not count toward the Pod's memory.
+//! evicted. Secrets are written by the agent, and count toward their namespace's share of `set_up_memory`.
 
 use std::fs;
 use std::io;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use dhow_engine::Engine;
 use dhow_image::Store;
 use dhow_routes::{INGRESS_PORTS, SERVICE_PORTS};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use super::TaskGroups;
 use super::resources::{ControlPlane, DataDir, Network};
@@ -38,10 +38,11 @@ use crate::pods::runner::Drain;
 use crate::pods::set_up::SandboxSetUp;
 use crate::sandbox::Sandboxes;
 use crate::sandbox::usage::UsageMeters;
+use crate::set_up_memory::SetUpMemory;
 use crate::storage::Storage;
 use crate::volumes::features;
 use crate::volumes::host_path::HostPaths;
-use crate::volumes::mounter::{DISK_WORK_MAX, Mounter};
+use crate::volumes::mounter::{COMPUTATIONS_MAX, DISK_WORK_MAX, Mounter};
 use crate::volumes::shares::Shares;
 use crate::volumes::tokens::Tokens;
 
@@ -63,7 +64,9 @@ impl StartUp {
         let access = ImageAccess::new(config.allow_file_images, config.file_image_dirs.clone());
         let images = Images::new(store, client.clone(), self.engine.clone(), config.registries.clone(), access);
         Arc::new(Mounter {
-            disk: Semaphore::new(DISK_WORK_MAX),
+            disk: dhow_tasks::Shares::new(DISK_WORK_MAX),
+            computations: dhow_tasks::Shares::new(COMPUTATIONS_MAX),
+            memory: SetUpMemory::new(self.capacity.allocatable_memory()),
             registry: self.engine.volumes().clone(),
             tokens: Tokens::new(client.clone()),
             host_paths: HostPaths::new(config.allow_host_paths.clone()),

@@ -5,6 +5,7 @@
 //! none.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use dhow_agent::k8s::{Pod, ResourceRequirements};
 use dhow_agent::volumes::{self, TokenRequest};
 use dhow_api::Tree;
 use dhow_client::Client;
-use dhow_tasks::{Stop, boxed};
+use dhow_tasks::{Share, Shares, Stop, boxed};
 use dhow_types::Uid;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -76,6 +77,7 @@ struct Shown {
 
 /// What is known of one pod.
 struct Known {
+    namespace: String,
     sources: BTreeSet<Source>,
     /// What its downward volumes may show.
     shown: Shown,
@@ -109,11 +111,45 @@ pub(crate) struct RefreshParts {
     pub(crate) events: Recorder,
 }
 
+/// The Pods that wait for a refresh, each at most once. Namespaces take turns, and so do the Pods of each.
+#[derive(Default)]
+struct Due {
+    /// With the Pod that was taken last.
+    namespaces: BTreeMap<String, (Option<Uid>, BTreeMap<Uid, Fault>)>,
+    last: Option<String>,
+}
+
+impl Due {
+    fn push(&mut self, namespace: &str, uid: &Uid, fault: Fault) {
+        self.namespaces.entry(namespace.to_owned()).or_default().1.insert(uid.clone(), fault);
+    }
+
+    fn pop(&mut self) -> Option<(Uid, Fault)> {
+        let namespace = advance(&mut self.last, &self.namespaces)?;
+        let (last, pods) = self.namespaces.get_mut(namespace)?;
+        let next = pods.remove_entry(advance(last, pods)?);
+        if pods.is_empty() {
+            self.namespaces.remove(namespace);
+        }
+        next
+    }
+}
+
+/// Moves a cursor to the next key, or from the last key to the first.
+fn advance<'a, K: Clone + Ord, V>(cursor: &'a mut Option<K>, map: &BTreeMap<K, V>) -> Option<&'a K> {
+    let after = cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
+    let (key, _) = map.range((after, Bound::Unbounded)).next().or_else(|| map.first_key_value())?;
+    Some(cursor.insert(key.clone()))
+}
+
 struct Refresher {
     parts: RefreshParts,
     pods: BTreeMap<Uid, Known>,
     sources: BTreeMap<Source, Watched>,
     watches: JoinSet<()>,
+    /// Has [`WATCHES_MAX`] places.
+    watch_shares: Shares,
+    due: Due,
     news: mpsc::Sender<News>,
 }
 
@@ -121,20 +157,22 @@ struct Refresher {
 pub(crate) async fn refresh_volumes(parts: RefreshParts, mut told: mpsc::Receiver<Uid>, stop: Stop) {
     let (news, mut heard) = mpsc::channel(WATCHES_MAX);
     let (pods, sources, watches) = (BTreeMap::new(), BTreeMap::new(), JoinSet::new());
-    let mut refresher = Refresher { parts, pods, sources, watches, news };
+    let mut refresher =
+        Refresher { parts, pods, sources, watches, watch_shares: Shares::new(WATCHES_MAX), due: Due::default(), news };
     let mut look = tokio::time::interval(LOOK_EVERY);
     look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut contact = refresher.parts.last_known.contact();
     loop {
         let work = async {
             tokio::select! {
-                Some(uid) = told.recv() => refresher.pod(&uid).await,
-                Some(news) = heard.recv() => refresher.source(news).await,
+                Some(uid) = told.recv() => refresher.pod(&uid),
+                Some(news) = heard.recv() => refresher.source(news),
+                () = async {}, if !refresher.due.namespaces.is_empty() => refresher.refresh_next().await,
                 Some(_ended) = refresher.watches.join_next() => {}
-                _ = look.tick() => refresher.all().await,
+                _ = look.tick() => refresher.all(),
                 Ok(()) = contact.changed() => {
                     if !refresher.parts.mounter.objects.is_disconnected() {
-                        refresher.all().await;
+                        refresher.all();
                     }
                 }
             }
@@ -147,7 +185,7 @@ pub(crate) async fn refresh_volumes(parts: RefreshParts, mut told: mpsc::Receive
 
 impl Refresher {
     /// A pod has come, gone or changed.
-    async fn pod(&mut self, uid: &Uid) {
+    fn pod(&mut self, uid: &Uid) {
         let Some(pod) = self.parts.sandboxes.with(uid, |sandbox| sandbox.pod.clone()) else {
             self.forget(uid);
             return;
@@ -161,14 +199,23 @@ impl Refresher {
             Some(known) if known.shown == shown => {}
             Some(known) => {
                 known.shown = shown;
-                self.refresh(uid, Fault::Told).await;
+                self.refresh(uid, Fault::Told);
             }
             None => {
                 let (sources, tokens) = sources(&pod);
                 for source in &sources {
                     self.watch(source, uid);
                 }
-                self.pods.insert(uid.clone(), Known { sources, shown, tokens, stale: false });
+                self.pods.insert(
+                    uid.clone(),
+                    Known {
+                        namespace: pod.metadata.namespace.clone().unwrap_or_default(),
+                        sources,
+                        shown,
+                        tokens,
+                        stale: false,
+                    },
+                );
             }
         }
     }
@@ -187,17 +234,19 @@ impl Refresher {
     }
 
     fn watch(&mut self, source: &Source, uid: &Uid) {
-        let watching = self.sources.values().filter(|watched| watched.task.is_some()).count();
         let watched = self.sources.entry(source.clone()).or_default();
         watched.pods.insert(uid.clone());
-        if watched.task.is_none() && !watched.immutable && watching < WATCHES_MAX {
-            let task = watch(self.parts.client.clone(), source.clone(), self.news.clone());
+        if watched.task.is_none()
+            && !watched.immutable
+            && let Some(share) = self.watch_shares.take(&source.1)
+        {
+            let task = watch(self.parts.client.clone(), source.clone(), self.news.clone(), share);
             watched.task = Some(self.watches.spawn(boxed(task)));
         }
     }
 
     /// A source is there, changed, or gone.
-    async fn source(&mut self, news: News) {
+    fn source(&mut self, news: News) {
         let Some(watched) = self.sources.get_mut(&news.source) else { return };
         if news.immutable {
             watched.immutable = true;
@@ -206,12 +255,12 @@ impl Refresher {
         // Its pods may be about to go as well: whoever deletes all at once is not to be warned.
         let fault = if news.gone { Fault::Kept } else { Fault::Told };
         for uid in watched.pods.clone() {
-            self.refresh(&uid, fault).await;
+            self.refresh(&uid, fault);
         }
     }
 
     /// Looks at everything that nobody watches, and at what pods have come and gone unheard.
-    async fn all(&mut self) {
+    fn all(&mut self) {
         let changeable = self.parts.sandboxes.select(|sandbox| volumes::changeable(&sandbox.pod));
         let gone: Vec<Uid> = self.pods.keys().filter(|uid| !changeable.contains(*uid)).cloned().collect();
         for uid in gone {
@@ -219,9 +268,9 @@ impl Refresher {
         }
         self.parts.mounter.tokens.keep(|uid| self.parts.sandboxes.with(uid, |_| ()).is_some());
         for uid in changeable {
-            self.pod(&uid).await;
+            self.pod(&uid);
             if self.pods.get(&uid).is_some_and(|known| self.needs_a_look(&uid, known)) {
-                self.refresh(&uid, Fault::Told).await;
+                self.refresh(&uid, Fault::Told);
             }
         }
     }
@@ -233,7 +282,14 @@ impl Refresher {
         known.stale || known.sources.iter().any(unwatched) || self.parts.mounter.tokens.is_due(uid, &known.tokens)
     }
 
-    async fn refresh(&mut self, uid: &Uid, fault: Fault) {
+    fn refresh(&mut self, uid: &Uid, fault: Fault) {
+        if let Some(known) = self.pods.get(uid) {
+            self.due.push(&known.namespace, uid, fault);
+        }
+    }
+
+    async fn refresh_next(&mut self) {
+        let Some((ref uid, fault)) = self.due.pop() else { return };
         let found = self.parts.sandboxes.with(uid, |s| (s.pod.clone(), s.ips, s.volumes.clone()));
         let Some((pod, ips, volumes)) = found else { return };
         let pod = granted(&pod);
@@ -259,7 +315,7 @@ fn sources(pod: &Pod) -> (BTreeSet<Source>, BTreeSet<TokenRequest>) {
 }
 
 /// Tells of each change of a source, until nobody listens.
-async fn watch(client: Client, source: Source, news: mpsc::Sender<News>) {
+async fn watch(client: Client, source: Source, news: mpsc::Sender<News>, _share: Share) {
     let (resource, namespace, name) = &source;
     let selected = dhow_client::escape(&format!("metadata.name={name}"));
     let path = format!("/api/v1/namespaces/{namespace}/{resource}?fieldSelector={selected}");
@@ -275,4 +331,22 @@ async fn watch(client: Client, source: Source, news: mpsc::Sender<News>) {
 
 fn is_immutable(tree: &Tree) -> bool {
     dhow_api::meta::truth(tree, "immutable")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_that_keeps_changing_starves_no_pod() {
+        let mut due = Due::default();
+        due.push("b", &Uid::new("b1"), Fault::Told);
+        let order = [(); 5].map(|()| {
+            for pod in ["a1", "a2", "a3"] {
+                due.push("a", &Uid::new(pod), Fault::Told);
+            }
+            due.pop().unwrap().0
+        });
+        assert_eq!(order, ["a1", "b1", "a2", "a3", "a1"].map(Uid::new));
+    }
 }

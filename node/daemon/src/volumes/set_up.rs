@@ -17,12 +17,22 @@ use super::claim::MountedClaim;
 use super::gates::Use;
 use super::{DiskError, VolumeDir, local, mount, open_to_all, remove_if_there, write_files};
 use crate::layout::{AttemptDir, Layout, Removal, in_memory};
+use crate::set_up_memory::Reserved;
 use crate::volumes::host_path::HostPaths;
 use crate::volumes::mounter::Mounter;
 use crate::volumes::shares::Shares;
 
 /// What a volume should hold, or why it cannot.
 type Planned = Result<VolumePlan, String>;
+
+/// The planned volumes of a Pod, with the memory of their files.
+struct Plan {
+    volumes: Vec<Planned>,
+    /// For files that stay in memory.
+    lasting: Reserved,
+    /// For the others, until they are written.
+    _passing: Reserved,
+}
 
 /// The volumes of a pod that is set up.
 #[derive(Debug)]
@@ -46,6 +56,8 @@ pub(crate) struct PodVolumes {
     /// What removes the pod's files, once that has begun: then none is replaced any more. Held while they are replaced, and
     /// while others need them to stay as they are.
     removal: Mutex<Option<Removal>>,
+    /// The memory of its Secrets and tokens.
+    memory: Mutex<Reserved>,
 }
 
 impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
@@ -60,6 +72,7 @@ impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
             size_limits: BTreeMap::new(),
             late_files: AtomicBool::new(false),
             removal: Mutex::default(),
+            memory: Mutex::default(),
         }
     }
 }
@@ -146,7 +159,8 @@ pub(crate) async fn set_up(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair)
     if pod.spec.as_ref().is_none_or(|s| s.volumes.as_ref().is_none_or(Vec::is_empty)) {
         return Ok(BTreeMap::new().into());
     }
-    let plans = Box::pin(plan(mounter, uid, pod, ips)).await?.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let Plan { volumes: plans, lasting, _passing } = Box::pin(plan(mounter, uid, pod, ips)).await?;
+    let plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
     let (mut images, mut share_dirs, mut in_shares) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for VolumePlan { name, content } in &plans {
         let failed = |why| format!("MountVolume.SetUp failed for volume \"{name}\" : {why}");
@@ -164,7 +178,7 @@ pub(crate) async fn set_up(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair)
     let (size_limits, registry) = (local::size_limits(&plans), mounter.registry.clone());
     let _uses = Box::pin(mounter.gates.enter(&plans)).await?;
     let volumes = mounter
-        .on_disk(move || {
+        .on_disk(namespace(pod), move || {
             let prepare = |VolumePlan { name, content }: VolumePlan| {
                 let place = match images.get(&name).map(|(_, files)| files).or(share_dirs.get(&name)) {
                     Some(dir) => dir.clone().into(),
@@ -182,6 +196,7 @@ pub(crate) async fn set_up(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair)
                 local,
                 in_shares,
                 _uses,
+                memory: Mutex::new(lasting),
                 size_limits,
                 ..places.into()
             })
@@ -201,8 +216,17 @@ pub(crate) async fn refresh(
     ips: IpPair,
     volumes: Arc<PodVolumes>,
 ) -> Result<(), String> {
-    let plans = plan(mounter, uid, pod, ips).await?;
-    mounter.on_disk(move || volumes.replace_files(plans)).await
+    let Plan { volumes: plans, lasting, _passing } = plan(mounter, uid, pod, ips).await?;
+    let replace = move || {
+        let replaced = volumes.replace_files(plans);
+        let mut memory = volumes.memory.lock();
+        // After a fault, some volumes keep their old files.
+        if replaced.is_ok() || lasting.bytes() > memory.bytes() {
+            *memory = lasting;
+        }
+        replaced
+    };
+    mounter.on_disk(namespace(pod), replace).await
 }
 
 /// Creates or refreshes the only volume of `alone` when a program accesses it, and returns its directory.
@@ -213,12 +237,12 @@ pub(crate) async fn make_on_demand(
     ips: IpPair,
     volumes: &Arc<PodVolumes>,
 ) -> Result<PathBuf, String> {
-    let plans = plan(mounter, uid, alone, ips).await?;
+    let plans = plan(mounter, uid, alone, ips).await?.volumes;
     let VolumePlan { name, content } = plans.into_iter().next().ok_or("the pod has no such volume")??;
     let node = Disk { layout: mounter.layout.clone(), host_paths: mounter.host_paths.clone() };
     let (uid, volumes) = (uid.clone(), volumes.clone());
     mounter
-        .on_disk(move || {
+        .on_disk(namespace(alone), move || {
             let removal = volumes.lock();
             if removal.is_some() {
                 return Err("the Pod no longer exists".to_owned());
@@ -230,13 +254,24 @@ pub(crate) async fn make_on_demand(
 }
 
 /// What the volumes should hold, as their sources are now.
-async fn plan(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair) -> Result<Vec<Planned>, String> {
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+async fn plan(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair) -> Result<Plan, String> {
     let references = volumes::references(pod);
-    let mut objects = mounter.objects.fetch(namespace, &references).await?;
+    let (mut objects, _sources) = mounter.objects.fetch(namespace(pod), &references, &mounter.memory).await?;
     objects.tokens = mounter.tokens.of(uid, pod, references.tokens).await;
-    let plans = volumes::plan(pod, &mounter.location.of_pod(ips), &objects).into_iter();
-    Ok(plans.map(|plan| plan.map_err(|fault| fault.to_string())).collect())
+    let (copy, location, memory) = (pod.clone(), mounter.location.of_pod(ips), mounter.memory.clone());
+    let plan = move || {
+        let (plans, bytes) = volumes::plan(&copy, &location, &objects);
+        Ok(Plan {
+            volumes: plans.into_iter().map(|plan| plan.map_err(|fault| fault.to_string())).collect(),
+            lasting: memory.reserve(namespace(&copy), bytes.in_memory)?,
+            _passing: memory.reserve(namespace(&copy), bytes.total - bytes.in_memory)?,
+        })
+    };
+    mounter.compute(namespace(pod), plan).await
+}
+
+fn namespace(pod: &Pod) -> &str {
+    pod.metadata.namespace.as_deref().unwrap_or_default()
 }
 
 /// Where volumes may lie.

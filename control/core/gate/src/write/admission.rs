@@ -66,6 +66,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["pods"], default: classes::set_runtime, ..NOTHING },
     Plugin { resources: &["pods"], default: limits::fill, admit: limits::admit_pod, ..NOTHING },
     Plugin { resources: &["pods"], admit: images::admit, ..NOTHING },
+    Plugin { resources: &["pods"], admit: pods::size::admit, ..NOTHING },
     Plugin { resources: &["pods"], admit: limits::admit_resize, ..NOTHING },
     Plugin { resources: &["persistentvolumeclaims"], admit: limits::admit_claim, ..NOTHING },
     Plugin { resources: WORKLOADS, admit: pod_security::admit_workload, ..NOTHING },

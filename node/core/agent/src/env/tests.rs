@@ -226,3 +226,20 @@ fn a_pod_with_host_network_has_the_host_name_of_its_node() {
         assert_eq!(hostname(&pod), wanted);
     }
 }
+
+#[test]
+fn the_number_of_variables_is_limited_even_if_they_are_replaced_or_left_out() {
+    let data = (0..VARIABLES_MAX / 2).map(|number| (format!("k{number}"), Vec::new())).collect();
+    let config_maps = [("many".to_owned(), Arc::new(Entries { data, ..Entries::default() }))].into();
+    let objects = Objects { config_maps, ..Objects::default() };
+    for (prefixes, expected) in [
+        (&["a", "b"][..], Ok(VARIABLES_MAX + 1)),
+        (&["a", "a", "a"], Err(ConfigFault::TooMany)),
+        (&["=", "=", "="], Err(ConfigFault::TooMany)),
+    ] {
+        let sources: Vec<_> =
+            prefixes.iter().map(|it| json!({"prefix": it, "configMapRef": {"name": "many"}})).collect();
+        let container = serde_json::from_value(json!({"name": "c", "envFrom": sources})).unwrap();
+        assert_eq!(environment(&Pod::default(), &container, &place(), &objects, &[]).map(|env| env.len()), expected);
+    }
+}

@@ -300,3 +300,41 @@ fn a_node_lets_go_of_what_is_deleted_and_unused_and_its_own() {
         assert_eq!(found, wanted.map(|removed| ("pvc-1".to_owned(), removed)), "{node} {deleted} {policy}");
     }
 }
+
+fn plan(pod: &Pod, place: &PodLocation, objects: &Objects) -> Vec<Result<VolumePlan, VolumeFault>> {
+    super::plan(pod, place, objects).0
+}
+
+#[test]
+fn the_files_of_a_pod_are_limited_however_they_are_multiplied() {
+    let data = [("k".to_owned(), vec![0; 1_000_000]), ("empty".to_owned(), Vec::new())].into();
+    let secrets = [("big".to_owned(), Arc::new(Entries { data, ..Entries::default() }))].into();
+    let objects = Objects { secrets, ..Objects::default() };
+    let whole = || json!({"name": "v0", "mountPath": "/m"});
+    let part = |field: &str, path: &str| json!({"name": "v0", "mountPath": "/m", field: path});
+    // The memory limit; volumes; items in each; their key; 40 mounts; the limit that is exceeded.
+    for (memory, volumes, items, key, mount, exceeded) in [
+        ("32Mi", 1, 33, "k", whole(), None),
+        ("32Mi", 1, 34, "k", whole(), Some(32)),
+        ("32Mi", 34, 1, "k", whole(), Some(32)),
+        ("1Mi", 1, 16, "k", whole(), None),
+        ("1Mi", 1, 2100, "empty", whole(), Some(16)),
+        ("1Ti", 1, 500, "k", whole(), Some(128)),
+        ("32Mi", 1, 1, "k", part("subPath", "d"), Some(32)),
+        ("32Mi", 1, 1, "k", part("subPath", "./d/0"), Some(32)),
+        ("32Mi", 1, 1, "k", part("subPathExpr", "$(A)"), Some(32)),
+        ("64Mi", 1, 20, "k", part("subPath", "d/1"), None),
+    ] {
+        let listed: Vec<_> = (0..items).map(|n| json!({"key": key, "path": format!("d/{n}")})).collect();
+        let volume = |n| json!({"name": format!("v{n}"), "secret": {"secretName": "big", "items": listed}});
+        let container =
+            json!({"name": "c", "volumeMounts": vec![&mount; 40], "resources": {"limits": {"memory": memory}}});
+        let spec = json!({"containers": [container], "volumes": (0..volumes).map(volume).collect::<Vec<_>>()});
+        let pod = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
+        let found = plan(&pod, &place(), &objects).into_iter().find_map(|plan| match plan.err()? {
+            VolumeFault::TooLarge { mebibytes, .. } => Some(mebibytes),
+            other => panic!("{other}"),
+        });
+        assert_eq!(found, exceeded, "{memory} {volumes} {items} {key} {mount}");
+    }
+}

@@ -4,3 +4,4 @@ pub(crate) mod images;
 pub(crate) mod pod;
 pub(crate) mod pod_security;
 pub(crate) mod pod_status;
+pub(crate) mod size;
