@@ -29,7 +29,7 @@ pub use mounts::external_objects;
 pub use network::{PublishedPort, is_unused_shared_name};
 pub use select::{Condition, Dependency};
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The label with the project's name, on every object of a project.
 pub const PROJECT_LABEL: &str = "dhow.dev/compose-project";
@@ -57,8 +57,18 @@ pub enum Entry {
     Missing,
     /// A file of at most [`FILE_BYTES_MAX`].
     File(Vec<u8>),
-    /// A directory, with the sorted names of its entries.
-    Directory(Vec<String>),
+    Directory(Listing),
+}
+
+/// The entries of a directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Listing {
+    /// Sorted.
+    pub names: Vec<String>,
+    /// The directory's path without symbolic links.
+    pub real_path: PathBuf,
+    /// The entries that are symbolic links, with the real paths of their targets.
+    pub links: Vec<(String, PathBuf)>,
 }
 
 /// Reads a path. The error is the reason, without the path.

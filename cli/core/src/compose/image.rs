@@ -84,7 +84,7 @@ fn build_directory(context: &Context<'_>, build: &Node<'_>) -> Result<PathBuf, S
         return Err(format!("the remote context `{url}` is not supported: clone it, and give its directory"));
     }
     let directory = given.map_or_else(|| context.project.directory.clone(), PathBuf::from);
-    let Ok(Entry::Directory(names)) = (context.read)(&directory) else {
+    let Ok(Entry::Directory(super::Listing { names, .. })) = (context.read)(&directory) else {
         return Err(format!("the context `{}` is not a readable directory", directory.display()));
     };
     let has = |name: &str| names.iter().any(|known| known == name);

@@ -3,7 +3,7 @@
 use super::convert::Context;
 use super::node::{Node, Report};
 use super::shared::SharedVolume;
-use super::{Entry, FILE_BYTES_MAX, Project, Reader, VOLUME_ANNOTATION, anonymous, object_name};
+use super::{Entry, FILE_BYTES_MAX, Listing, Project, Reader, VOLUME_ANNOTATION, anonymous, object_name};
 use crate::run::extras::{claim_spec, is_dns_name};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -96,7 +96,7 @@ impl Mounts {
             }
             ("bind", Some(source)) => {
                 entry.get("bind").get("create_host_path").ignore("a bind mount is a copy of existing files");
-                let files = copy(context.read, Path::new(&source))
+                let files = copy(context.read, &context.project.directory, Path::new(&source))
                     .inspect_err(|why| {
                         entry.error(format!("{why}; bind mounts are copied, so use a named volume for data"))
                     })
@@ -240,15 +240,25 @@ fn set_content(object: &mut Tree, key: &str, bytes: &[u8]) {
     }
 }
 
-/// Reads the files of a bind mount, with their relative paths. That of a single file is empty.
-fn copy(read: Reader<'_>, source: &Path) -> Result<Vec<(String, Vec<u8>)>, String> {
+/// Reads the files of a bind mount, with their relative paths. That of a single file is empty. Symbolic links must
+/// stay within the project or the mounted directory.
+fn copy(read: Reader<'_>, project: &Path, source: &Path) -> Result<Vec<(String, Vec<u8>)>, String> {
+    let real_path = |path| if let Ok(Entry::Directory(listing)) = read(path) { Some(listing.real_path) } else { None };
+    let allowed = [project, source].map(real_path);
+    let is_allowed = |target: &Path| allowed.iter().flatten().any(|root| target.starts_with(root));
     let (mut files, mut pending) = (Vec::new(), vec![String::new()]);
     let (mut entries, mut size) = (0, 0);
     while let Some(relative) = pending.pop() {
         let path = if relative.is_empty() { source.to_owned() } else { source.join(&relative) };
         match read(&path).map_err(|why| format!("{}: {why}", path.display()))? {
             Entry::Missing => return Err(format!("{}: no such file or directory", path.display())),
-            Entry::Directory(names) => {
+            Entry::Directory(Listing { names, links, .. }) => {
+                if let Some((name, _)) = links.iter().find(|(_, target)| !is_allowed(target)) {
+                    return Err(format!(
+                        "{}: is a symbolic link that leads out of the project",
+                        path.join(name).display()
+                    ));
+                }
                 entries += names.len();
                 pending.extend(names.iter().rev().map(|name| Path::new(&relative).join(name).display().to_string()));
             }
@@ -265,4 +275,21 @@ fn copy(read: Reader<'_>, source: &Path) -> Result<Vec<(String, Vec<u8>)>, Strin
         return Err(format!("{}: has no files", source.display()));
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bind_mount_follows_no_link_out_of_the_project() {
+        for (target, is_copied) in [("/project/file", true), ("/mounted/file", true), ("/project-2/key", false)] {
+            let read = |path: &Path| {
+                let (names, links) = (vec!["link".to_owned()], vec![("link".to_owned(), target.into())]);
+                let listing = Listing { names, real_path: path.to_owned(), links };
+                Ok(if path.ends_with("link") { Entry::File(Vec::new()) } else { Entry::Directory(listing) })
+            };
+            assert_eq!(copy(&read, Path::new("/project"), Path::new("/mounted")).is_ok(), is_copied, "{target}");
+        }
+    }
 }

@@ -13,7 +13,11 @@ fn plan(files: &[(&str, &str)], services: &[&str], profiles: &[&str]) -> Result<
         }
         let below = files.iter().filter_map(|(name, _)| Path::new(name).strip_prefix(path).ok()?.iter().next());
         let names: BTreeSet<_> = below.map(|name| name.to_string_lossy().into_owned()).collect();
-        Ok(if names.is_empty() { Entry::Missing } else { Entry::Directory(names.into_iter().collect()) })
+        Ok(if names.is_empty() {
+            Entry::Missing
+        } else {
+            Entry::Directory(Listing { names: names.into_iter().collect(), ..Listing::default() })
+        })
     };
     let sources = Sources {
         directory: "/shop".into(),

@@ -113,7 +113,10 @@ pub(crate) fn read(path: &Path) -> Result<Entry, String> {
         let metadata = std::fs::metadata(path)?;
         if metadata.is_dir() {
             let names = std::fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-            return Ok(Entry::Directory(names.collect::<std::io::Result<BTreeSet<_>>>()?.into_iter().collect()));
+            let names = Vec::from_iter(names.collect::<std::io::Result<BTreeSet<String>>>()?);
+            let links = names.iter().filter(|name| path.join(name).is_symlink());
+            let links = links.filter_map(|name| Some((name.clone(), path.join(name).canonicalize().ok()?))).collect();
+            return Ok(Entry::Directory(compose::Listing { names, real_path: path.canonicalize()?, links }));
         }
         if !metadata.is_file() && path != Path::new("/dev/null") {
             return Err(std::io::Error::other("is not a regular file"));
