@@ -36,7 +36,8 @@ impl Image {
             Content::Plain(upload) => vec![(path.display().to_string(), &upload.program)],
             Content::Spin(app) => app.programs.iter().map(|(id, program)| (id.clone(), &program[..])).collect(),
         };
-        let (mut entry, mut problem) = (None, None);
+        let serves_http = matches!(&content, Content::Spin(app) if app.serves_http);
+        let (mut entry, mut problem) = (serves_http.then_some(EntryPoint::Http), None);
         for (name, program) in programs {
             let description = dhow_engine::describe(program).with_context(|| format!("`{name}`"))?;
             push::check(&format!("`{name}`"), program)?;

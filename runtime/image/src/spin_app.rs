@@ -46,6 +46,8 @@ pub struct SpinApp {
     pub programs: Vec<(String, Bytes)>,
     /// The digest of the lock file, which covers everything else in the image.
     pub digest: String,
+    /// Whether it has an HTTP trigger. With Wagi, its programs do not show that.
+    pub serves_http: bool,
     /// Settings of the manifest that have no effect.
     pub warnings: Vec<String>,
     /// The media type and content of each layer.
@@ -103,13 +105,14 @@ async fn pack(path: &Path) -> Result<SpinApp, String> {
     for (component, directories) in components.iter_mut().zip(directories).filter(|(_, paths)| !paths.is_empty()) {
         component["dhow_directories"] = json!(directories);
     }
+    let serves_http = lock["triggers"].as_array().into_iter().flatten().any(|it| it["trigger_type"] == "http");
     let lock = Bytes::from(lock.to_string());
     if lock.len() > MANIFEST_BYTES_MAX {
         return Err(format!("its settings and the list of its files exceed {} MiB", MANIFEST_BYTES_MAX >> 20));
     }
     let mut layers = layers(&programs, &contents)?;
     layers.push((SPIN_APPLICATION, lock.clone()));
-    Ok(SpinApp { programs, digest: digest_of(&lock), warnings, layers })
+    Ok(SpinApp { programs, digest: digest_of(&lock), serves_http, warnings, layers })
 }
 
 /// Applies a node's checks to a lock file, and returns the IDs of the components that would run.

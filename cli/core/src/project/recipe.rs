@@ -208,7 +208,7 @@ fn table(text: &str) -> Result<Table, String> {
     toml::from_str(text).map_err(|err| err.to_string().trim_end().to_owned())
 }
 
-fn spin(text: &str, _: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
+fn spin(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
     let manifest = table(text)?;
     let components: Vec<&Value> = match manifest.get("component") {
         Some(Value::Table(by_name)) => by_name.values().collect(),
@@ -223,7 +223,8 @@ fn spin(text: &str, _: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
             command => Vec::from_iter(command),
         };
         for command in commands {
-            let command = command.as_str().ok_or("`build.command` must be a string or a list of strings")?.to_owned();
+            let command = command.as_str().ok_or("`build.command` must be a string or a list of strings")?;
+            let command = with_current_target(command, read);
             let directory = build.get("workdir").and_then(Value::as_str).unwrap_or_default().to_owned();
             recipe.steps.push(Step { command, directory, env: Vec::new() });
         }
@@ -231,6 +232,27 @@ fn spin(text: &str, _: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
         recipe.ignore.extend(source.map(|source| format!("/{}", source.trim_start_matches("./"))));
     }
     Ok(Some(recipe))
+}
+
+/// Replaces `wasm32-wasi`, which Rust 1.84 removed, unless the project selects a toolchain by its version.
+fn with_current_target(command: &str, read: Read<'_>) -> String {
+    let toolchain = read("rust-toolchain.toml").or_else(|| read("rust-toolchain")).unwrap_or_default();
+    let is_pinned = command.contains("cargo +1.") || toolchain.contains("1.") || toolchain.contains("nightly-");
+    if is_pinned || !command.contains("cargo ") {
+        return command.to_owned();
+    }
+    let words = command.split_inclusive([' ', '/', '=']);
+    words
+        .map(
+            |word| {
+                if word.contains("wasm32-wasip") {
+                    word.to_owned()
+                } else {
+                    word.replace("wasm32-wasi", "wasm32-wasip1")
+                }
+            },
+        )
+        .collect()
 }
 
 fn wash(text: &str, _: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {

@@ -221,7 +221,7 @@ fn entry(entry: Option<EntryPoint>) -> &'static str {
         Some(EntryPoint::Http) => "HTTP: called for each request",
         Some(EntryPoint::Events) => "events: called for each message or scheduled time",
         Some(EntryPoint::Command) => "command: runs once, to completion",
-        None => "none: it was built as a library, and runs only if another container of its Pod imports it",
+        None => "none: it is a library or has an unsupported handler, and runs only if another container imports it",
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 /// Why pods cannot run a program, though its file is sound.
 fn warning(description: &Description) -> Option<String> {
     if description.entry.is_none() {
-        return Some("no pod can run it on its own: it was built as a library".to_owned());
+        return Some(format!("no pod can run it on its own: {}", description.why_no_entry()));
     }
     let missing = dhow_engine::explain_imports(&description.missing);
     (!missing.is_empty()).then(|| format!("no pod can run it on its own: no node provides {}", missing.join("; ")))

@@ -166,7 +166,10 @@ impl Program {
 pub(crate) fn runnable(name: &str, bytes: &[u8]) -> anyhow::Result<Option<EntryPoint>> {
     let description = dhow_engine::describe(bytes).with_context(|| format!("`{name}`"))?;
     if description.entry.is_none() {
-        bail!("`{name}` cannot run: it was built as a library\nhint: `dhow inspect {name}` shows what it exports");
+        bail!(
+            "`{name}` cannot run: {}\nhint: `dhow inspect` shows the exports of a file or an image",
+            description.why_no_entry()
+        );
     }
     if !description.missing.is_empty() {
         let missing = dhow_engine::explain_imports(&description.missing);
@@ -387,6 +390,7 @@ mod tests {
         let module = |text: &str| wat::parse_str(text).unwrap();
         for (text, says) in [
             ("(module (func (export \"add\")))", "built as a library"),
+            ("(component (instance) (export \"wasi:cli/run@0.9.0\" (instance 0)))", "no node can call its export"),
             (
                 "(module (import \"env\" \"magic\" (func)) (func (export \"_start\")))",
                 "no node provides `env.magic` (from",

@@ -73,6 +73,18 @@ fn may_be_of_a_device(import: &str) -> bool {
 }
 
 impl Description {
+    /// Explains why the program has no entry point.
+    pub fn why_no_entry(&self) -> String {
+        let entry_points = ["wasi:http/", "wasi:cli/run", "inbound-http", "fermyon:", "spin:"];
+        match self.exports.iter().find(|name| entry_points.iter().any(|prefix| name.starts_with(prefix))) {
+            Some(name) if name.contains('#') => {
+                format!("it exports `{name}`, but its `component-type` section was stripped")
+            }
+            Some(name) => format!("no node can call its export `{name}`; rebuild it with a current SDK"),
+            None => "it was built as a library, and exports neither a command nor a handler".to_owned(),
+        }
+    }
+
     fn note(&mut self, payload: &Payload<'_>) {
         match payload {
             Payload::MemorySection(section) => {

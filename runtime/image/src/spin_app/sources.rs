@@ -1,7 +1,7 @@
 //! Loads the program of a component and of its dependencies, from a file or a URL.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use dhow_runtime_contract::bundle::{self, Inherits};
@@ -91,21 +91,33 @@ async fn load_component(root: &Path, component: &Component) -> Result<Bytes, Str
 
 async fn load(root: &Path, source: &Source, build: &Table) -> Result<Bytes, String> {
     match source {
-        Source::Path(path) => super::read(&root.join(path), IMAGE_BYTES_MAX).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => format!("`{path}` does not exist{}", build_hint(root, build)),
-            _ => format!("reading `{path}` failed: {error}"),
-        }),
+        Source::Path(path) => {
+            super::read(&newest_build(root, path), IMAGE_BYTES_MAX).map_err(|error| match error.kind() {
+                io::ErrorKind::NotFound => format!("`{path}` does not exist{}", build_hint(root, build)),
+                _ => format!("reading `{path}` failed: {error}"),
+            })
+        }
         Source::Url { url, digest } => download(url, digest).await,
         Source::Package { package, version, .. } => Err(no_packages(package, version)),
     }
 }
 
+/// Rust has renamed the target `wasm32-wasi`, so a current build of an old application is in another directory.
+fn newest_build(root: &Path, path: &str) -> PathBuf {
+    let (named, renamed) = (root.join(path), root.join(path.replace("/wasm32-wasi/", "/wasm32-wasip1/")));
+    let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
+    if modified(&renamed) > modified(&named) { renamed } else { named }
+}
+
 fn build_hint(root: &Path, build: &Table) -> String {
-    let commands = match build.get("command") {
+    let commands: Vec<&str> = match build.get("command") {
         Some(Value::Array(commands)) => commands.iter().filter_map(Value::as_str).collect(),
         Some(Value::String(command)) => vec![command.as_str()],
         _ => return String::new(),
     };
+    if commands.iter().any(|command| command.split([' ', '=']).any(|word| word == "wasm32-wasi")) {
+        return "\nhint: build it with `dhow build`, which replaces Rust's old target name `wasm32-wasi`".to_owned();
+    }
     let dir = build.get("workdir").and_then(Value::as_str).map_or_else(|| root.to_owned(), |dir| root.join(dir));
     format!("\nhint: build it with `spin build`, or run `{}` in `{}`", commands.join(" && "), dir.display())
 }
@@ -122,5 +134,23 @@ async fn download(url: &str, digest: &str) -> Result<Bytes, String> {
     match digest_of(&bytes) {
         found if found.eq_ignore_ascii_case(digest) => Ok(bytes),
         found => Err(format!("`{url}` has the digest `{found}`, but the manifest expects `{digest}`")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn a_source_for_the_old_target_is_the_newer_of_two_builds() {
+        let root = tempfile::tempdir().unwrap();
+        for (seconds, target) in (1..).zip(["wasm32-wasip1", "wasm32-wasi", "wasm32-wasip1"]) {
+            let built = root.path().join(format!("target/{target}/a.wasm"));
+            std::fs::create_dir_all(built.parent().unwrap()).unwrap();
+            std::fs::File::create(&built).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
+            assert_eq!(newest_build(root.path(), "target/wasm32-wasi/a.wasm"), built);
+        }
     }
 }

@@ -13,6 +13,7 @@ fn path(text: &str) -> Output {
 
 #[test]
 fn each_kind_of_project_runs_its_own_build() {
+    let old_target = "component.a.build.command = 'cargo b --target wasm32-wasi && ls wasm32-wasip2/'";
     let spin = "[component.a]\nsource = 'a.wasm'\nbuild = {command = ['one', 'two'], workdir = 'a'}\n[component.b]\n";
     let wash = "build: {command: make it, component_path: out/a.wasm}";
     let release = "cargo build --target wasm32-wasip2 --release";
@@ -26,6 +27,12 @@ fn each_kind_of_project_runs_its_own_build() {
         (&[("go.mod", "module a")], &["GOOS=wasip1 GOARCH=wasm go build -o app.wasm"], Output::Search),
         (&[("spin.toml", spin), ("Cargo.toml", CDYLIB)], &["one", "two"], path("spin.toml")),
         (&[("spin.toml", "[[component]]\nbuild.command = 'old'")], &["old"], path("spin.toml")),
+        (&[("spin.toml", old_target)], &["cargo b --target wasm32-wasip1 && ls wasm32-wasip2/"], path("spin.toml")),
+        (
+            &[("spin.toml", old_target), ("rust-toolchain", "1.70")],
+            &["cargo b --target wasm32-wasi && ls wasm32-wasip2/"],
+            path("spin.toml"),
+        ),
         (&[(".wash/config.yaml", wash), ("Cargo.toml", CDYLIB)], &["make it"], path("out/a.wasm")),
         (&[(".wash/config.yaml", "dev: {}"), ("Cargo.toml", CDYLIB)], &[&json], Output::Cargo),
         (&[("index.html", ""), ("package.json", "{}")], &[], path(".")),
