@@ -31,6 +31,9 @@ pub struct SpinComponent {
     pub private_route: bool,
     /// The application's routes that need no component. Only the first component that serves HTTP has them.
     pub static_responses: Vec<StaticResponse>,
+    /// The template of its arguments, if it is a command that Wagi runs for each request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wagi_argv: Option<String>,
     /// Its triggers other than HTTP.
     pub triggers: Vec<SpinTrigger>,
 }

@@ -90,7 +90,7 @@ async fn its_end(desired_state: &mut watch::Receiver<DesiredState>, hears: Optio
 }
 
 /// Makes the instance, says so, and runs it.
-async fn call(
+pub(crate) async fn call(
     pre: &CommandPre,
     store: &mut Store<Guest>,
     set_running: impl FnOnce(),

@@ -39,6 +39,7 @@ use crate::io::output::{Capture, Channel, Sink};
 use crate::io::pipe::BytePipe;
 use crate::io::tee::Tee;
 use crate::serve::client_requests::ClientMeter;
+use crate::serve::wagi::Wagi;
 use crate::{command, serve, triggers};
 use connect::{InputSource, StdioEnds, connect};
 use dormancy::{Activity, Record, SavedProgram};
@@ -456,14 +457,14 @@ pub(crate) fn start(
     let count = 1 + others.len();
     let (mut programs, mut specs) = (Vec::with_capacity(count), Vec::with_capacity(count));
     for (program, spec) in iter::once((program.clone(), spec)).chain(others) {
-        programs.push(Routed { program, spin: spec.spin.clone() });
+        programs.push(Routed { program: Wagi::wrap(program, spec.spin.as_deref(), &sink), spin: spec.spin.clone() });
         specs.push(GuestSpec::from(spec));
     }
     let has_own_tasks = within.is_some() || !pumps.is_empty() || !matches!(aside, Ok(None));
     let saved: Option<Box<[_]>> = (!has_own_tasks && dormancy::has_only_http_handlers(&programs))
         .then(|| specs.iter().map(|spec| SavedProgram::new(PackedSpec::new(spec, engine.env_blocks()))).collect());
     let shared = Arc::new(Shared {
-        entry: program.entry(),
+        entry: programs[0].program.entry(),
         env: match &saved {
             Some(saved) => Env::Packed(saved[0].spec.env().clone()),
             None => Env::Whole(specs[0].env.clone()),

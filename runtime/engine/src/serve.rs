@@ -23,6 +23,7 @@ mod request_body;
 mod routes;
 mod scheme;
 mod truncated_responses;
+pub(crate) mod wagi;
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
@@ -137,9 +138,9 @@ impl Service {
                 Ok(Instances::new((number, program.clone()), template, sink.clone(), serving, room, shared.clone()))
             }
             Pre::Events => Err(End::cannot_run("one of its programs has a route but no HTTP handler".to_owned())),
-            Pre::Command(_) => {
-                Err(End::cannot_run("one of its programs is a command and cannot serve requests".to_owned()))
-            }
+            Pre::Command(_) => Err(End::cannot_run(
+                "one of its programs is a command and cannot serve requests, unless its `executor` is Wagi".to_owned(),
+            )),
         });
         let instances: Vec<Arc<Instances>> = made.collect::<Result<_, _>>()?;
         let application = Routes::new(programs.iter().map(|program| program.spin.as_deref())).map(|routes| {

@@ -6,7 +6,9 @@ use wasmtime_wasi::p1::types::Fdflags;
 use wasmtime_wasi::p2::bindings::filesystem::types::DirectoryEntry;
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
 
-/// Descriptors by number. The container's limit on open files bounds the table.
+use crate::socket::posix::Socket;
+
+/// Descriptors by number.
 #[derive(Default)]
 pub(crate) struct Descriptors {
     /// Empty until the module first uses a descriptor.
@@ -17,10 +19,11 @@ pub(crate) struct Descriptors {
 
 /// The target of a descriptor.
 pub(crate) enum Entry {
-    Input { stream: DynInputStream, is_terminal: bool },
+    Input { stream: DynInputStream, is_terminal: bool, is_blocking: bool },
     Output { stream: DynOutputStream, is_terminal: bool },
     File(File),
     Directory(Directory),
+    Socket(Box<Socket>),
 }
 
 pub(crate) struct File {

@@ -15,9 +15,9 @@
 //! |---|---|---|
 //! | 0 | `accounts`, `grants` | limits and permissions |
 //! | 0 | `cluster`, `cluster_api`, `device` | the services of the node |
-//! | 0 | `descriptors`, `error`, `pod`, `state` | plain data |
+//! | 0 | `error`, `pod`, `state` | plain data |
 //! | 1 | `files`, `socket` | mounts, claims and sockets, for all versions of WASI |
-//! | 2 | `tls` | the container's CAs |
+//! | 2 | `descriptors`, `tls` | the descriptors of a module; the container's CAs |
 //! | 3 | `dial`, `http` | outgoing connections and requests |
 //! | 4 | `guest` | the state of a container and of an instance |
 //! | 5 | `dhow`, `p1`, `p2`, `wasi_tls` | imports |
@@ -75,7 +75,8 @@ pub use guest::{Accounts, Guest, History, Services, Setup, Template};
 pub use http::Outgoing;
 pub use http::local::{CallOrigin, LocalCall, LocalCalls};
 pub use link::{Wasi, add_interfaces_to_linker, add_to_linker, imports_lifecycle, is_core_import, released_name};
-pub use p1::add_to_linker as add_p1_to_linker;
+pub use p1::{DHOW_MODULE, add_to_linker as add_p1_to_linker, imports_stop_notice, is_p1_extension, module_bytes};
+pub use p2::candidate::linker_for_candidate;
 pub use p3::add_to_linker as add_p3_to_linker;
 pub use pod::{Environment, PodInfo, StopNotice};
 pub use state::{Slot, State};

@@ -61,9 +61,11 @@ const INTERFACES: [&str; 29] = [
     "wasi:sockets/udp-create-socket",
 ];
 
-/// Release candidates of WASI whose types are those of the release. In the one of 0.2, the timeouts of requests, the
-/// result of `future-trailers.get` and `ipv6-only` differ; a program that imports these fails to link.
-const CANDIDATES: [(&str, &str); 2] = [("@0.2.0", "rc-2023-11-10"), ("@0.3.0", "rc-2026-03-15")];
+/// Release candidates of WASI that are linked as the release. [`p2::candidate`] restores the functions that changed after
+/// `2023-10-18`. In `2023-11-10`, the timeouts of requests, the result of `future-trailers.get` and `ipv6-only` differ; a
+/// program that imports these fails to link.
+const CANDIDATES: [(&str, &str); 3] =
+    [("@0.2.0", "rc-2023-10-18"), ("@0.2.0", "rc-2023-11-10"), ("@0.3.0", "rc-2026-03-15")];
 
 /// The name of an interface without the suffix of a release candidate that is linked as its release.
 pub fn released_name(name: &str) -> &str {

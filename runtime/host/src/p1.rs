@@ -7,18 +7,24 @@
 //! All state is on the host. A module's memory is accessed only where a call points, which runtimes that manage all of
 //! their memory (Go, AssemblyScript) depend on.
 
+mod addresses;
 mod descriptors;
 mod directory;
 mod functions;
 mod metadata;
 mod poll;
+mod random;
+mod replies;
+mod sockets;
 mod transfer;
 
-use wasmtime::Linker;
+use wasmtime::{Linker, Module};
 use wasmtime_wasi::p1::{types, wasi_snapshot_preview1};
 use wiggle::{GuestMemory, GuestPtr};
 
 use crate::guest::Guest;
+
+pub use replies::{DHOW_MODULE, module_bytes};
 
 /// The longest path, as on Linux. A longer one fails with `ENAMETOOLONG` before it is copied.
 const PATH_BYTES_MAX: u32 = 4096;
@@ -26,9 +32,25 @@ const PATH_BYTES_MAX: u32 = 4096;
 /// The error is an errno for the guest, or a trap.
 type Result<T> = std::result::Result<T, types::Error>;
 
-/// Links all functions of `wasi_snapshot_preview1`.
-pub fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
-    wasi_snapshot_preview1::add_to_linker(linker, |guest| guest)
+/// Links all functions of `wasi_snapshot_preview1`, and the extensions for this module.
+pub fn add_to_linker(linker: &mut Linker<Guest>, module: &Module) -> wasmtime::Result<()> {
+    wasi_snapshot_preview1::add_to_linker(linker, |guest| guest)?;
+    sockets::add_to_linker(linker, module)?;
+    replies::add_to_linker(linker)
+}
+
+/// Whether [`add_to_linker`] links a function beyond the standard ones.
+pub fn is_p1_extension(module: &str, function: &str) -> bool {
+    match module {
+        sockets::MODULE => sockets::FUNCTIONS.iter().any(|(name, _)| *name == function),
+        DHOW_MODULE => [replies::STOP_NOTICE, replies::CA_BUNDLE, replies::LOOKUP].contains(&function),
+        _ => false,
+    }
+}
+
+/// Whether a module expects to be notified before it is terminated.
+pub fn imports_stop_notice(module: &Module) -> bool {
+    module.imports().any(|import| (import.module(), import.name()) == (DHOW_MODULE, replies::STOP_NOTICE))
 }
 
 fn read_path(memory: &GuestMemory<'_>, path: GuestPtr<str>) -> Result<String> {

@@ -1,5 +1,6 @@
 //! WASI 0.2: the environment, streams, and the sockets and name lookup of the Pod's network.
 
+pub(crate) mod candidate;
 pub(crate) mod environment;
 pub(crate) mod lookup;
 pub(crate) mod streams;

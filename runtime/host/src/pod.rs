@@ -13,6 +13,13 @@ pub struct Environment {
     pub(crate) working_dir: Option<Arc<str>>,
 }
 
+impl Environment {
+    /// Returns a copy with other arguments and variables.
+    pub fn with(&self, args: Arc<[String]>, variables: Arc<[(String, String)]>) -> Self {
+        Self { args, variables, working_dir: self.working_dir.clone() }
+    }
+}
+
 /// Metadata of a container's Pod, in addition to its network identity.
 #[derive(Clone, Debug, Default)]
 pub struct PodInfo {

@@ -1,5 +1,6 @@
 //! Shared parts of TCP and UDP sockets: address families, options, error codes.
 
+pub(crate) mod posix;
 mod view;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -67,6 +67,23 @@ fn add_rows(linker: &mut Linker<Guest>, wasi: Wasi) -> wasmtime::Result<()> {
     rows().filter(|row| row.wasi == wasi).try_for_each(|row| (row.add_to_linker)(linker))
 }
 
+/// Links all imports of a preview 1 command.
+pub fn add_p1_to_linker(linker: &mut wasmtime::Linker<Guest>, module: &wasmtime::Module) -> wasmtime::Result<()> {
+    #[cfg(feature = "sqlite")]
+    crate::services::sqlite::modules::add_to_linker(linker)?;
+    dhow_host::add_p1_to_linker(linker, module)
+}
+
+/// Whether this build offers an import such as `dhow_v1.stop_notice` to preview 1 commands.
+pub fn is_p1_extension(import: &str) -> bool {
+    let Some((module, function)) = import.split_once('.') else { return false };
+    #[cfg(feature = "sqlite")]
+    if module == dhow_host::DHOW_MODULE && crate::services::sqlite::modules::FUNCTIONS.contains(&function) {
+        return true;
+    }
+    dhow_host::is_p1_extension(module, function)
+}
+
 /// Whether this build implements an import such as `wasi:cli/exit@0.2.3`.
 pub fn is_known_import(name: &str) -> bool {
     find(name).is_some() || dhow_host::is_core_import(name)
@@ -97,6 +114,7 @@ mod tests {
             "wasi:http/client@0.3.2",
             "wasi:http/client@0.3.0-rc-2026-03-15",
             "wasi:io/poll@0.2.0-rc-2023-11-10",
+            "wasi:io/poll@0.2.0-rc-2023-10-18",
         ] {
             assert!(is_known_import(name), "{name}");
         }
@@ -106,7 +124,7 @@ mod tests {
             "wasi:nn/graph@0.2.0",
             "env",
             "wasi:cli/exit@0.2.0-rc-2023",
-            "wasi:io/poll@0.2.0-rc-2023-10-18",
+            "wasi:io/poll@0.2.0-rc-2023-12-05",
             "acme:x/y@1.0.0",
             "dhow:kubernetes/client@0.2.0",
             "dhow:kubernetes/server@0.1.0",

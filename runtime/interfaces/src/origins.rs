@@ -20,7 +20,7 @@ const FEATURES: &[(&str, bool, &[&str])] = &[
     ("postgres", cfg!(feature = "postgres"), &["fermyon:spin/postgres", "spin:postgres/", "wasmcloud:postgres/"]),
     ("redis", cfg!(feature = "redis"), &["fermyon:spin/redis", "spin:redis/"]),
     ("secrets", cfg!(feature = "secrets"), &["wasmcloud:secrets/"]),
-    ("sqlite", cfg!(feature = "sqlite"), &["fermyon:spin/sqlite", "spin:sqlite/"]),
+    ("sqlite", cfg!(feature = "sqlite"), &["fermyon:spin/sqlite", "spin:sqlite/", "dhow_v1.sqlite_"]),
     ("tls", cfg!(feature = "tls"), &["wasi:tls/"]),
     ("variables", cfg!(feature = "variables"), &["fermyon:spin/variables", "fermyon:spin/config", "spin:variables/"]),
 ];
@@ -79,8 +79,11 @@ const ORIGINS: &[(&[&str], &str)] = &[
     (&["wasi_unstable."], "from WASI preview 0; rebuild with a current toolchain for `wasm32-wasip1`"),
     (
         &["wasi_snapshot_preview1.sock_"],
-        "from a runtime's own socket extension, such as WasmEdge's; build for `wasm32-wasip2`, which has sockets",
+        "from a socket extension; Dhow offers only WasmEdge's, and only to commands that import no interfaces; build \
+         such a command, or build for `wasm32-wasip2`",
     ),
+    (&["dhow_v1."], "offered only to commands that import no interfaces; build such a command, or upgrade the node"),
+    (&["wasi_experimental_http."], "from the standalone Wagi server; send requests with a Spin SDK or `wasi:http`"),
     (&["wasi_snapshot_preview1."], "not part of WASI preview 1; build for the standard target `wasm32-wasip1`"),
     (&["extism:"], "from Extism: this is a plug-in for an application; build a WASI command or HTTP handler"),
     (&["env.proxy_"], "from Proxy-Wasm: this is a filter for a proxy such as Envoy; build a `wasi:http` handler"),

@@ -1,4 +1,4 @@
-//! Links programs for release candidates of WASI to the released interfaces, which have the same types.
+//! Links programs for release candidates of WASI to the released interfaces.
 //!
 //! `0.3.0-rc-2026-03-15` is a pre-release, which the linker matches with no other version. `0.3.0+rc-2026-03-15` is
 //! 0.3.0 with build metadata. Changing that one byte moves nothing in the file, and keeps the names distinct in a

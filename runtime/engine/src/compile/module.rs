@@ -21,7 +21,8 @@ pub(crate) fn link(module: &Module) -> Result<Pre, LoadError> {
         _ => return Err(LoadError::NoEntryPoint),
     }
     let mut linker = Linker::new(module.engine());
-    dhow_host::add_p1_to_linker(&mut linker).map_err(|error| LoadError::Failed { why: format!("{error:#}") })?;
+    dhow_interfaces::add_p1_to_linker(&mut linker, module)
+        .map_err(|error| LoadError::Failed { why: format!("{error:#}") })?;
     let pre = linker.instantiate_pre(module).map_err(|error| LoadError::Compile { detail: format!("{error:#}") })?;
-    Ok(Pre::Command(Command { pre: CommandPre::P1(pre), imports_lifecycle: false }))
+    Ok(Pre::Command(Command { pre: CommandPre::P1(pre), imports_lifecycle: dhow_host::imports_stop_notice(module) }))
 }

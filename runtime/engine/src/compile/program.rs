@@ -6,7 +6,8 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use dhow_host::{Guest, HostInterface, Wasi, imports_lifecycle, released_name};
 use dhow_interfaces::{
-    Handlers, SpinHandlerPre, event_export, is_known_import, is_stubbed_import, origin_of, required_wasi,
+    Handlers, SpinHandlerPre, event_export, is_known_import, is_p1_extension, is_stubbed_import, origin_of,
+    required_wasi,
 };
 use dhow_runtime_contract::EntryPoint;
 use wasi_preview1_component_adapter_provider::{
@@ -146,7 +147,8 @@ pub enum LoadError {
     /// The program has no way in.
     #[error(
         "the program exports no entry point: a container must export `wasi:cli/run`, `wasi:http/incoming-handler` \
-         (0.2) or `wasi:http/handler` (0.3), or be a preview 1 module with `_start`; was it built as a library?"
+         (0.2) or `wasi:http/handler` (0.3), or be a preview 1 module with `_start`; was it built as a library, or \
+         for another version of WASI?"
     )]
     NoEntryPoint,
     /// The program is invalid or uses a WebAssembly feature that is off.
@@ -282,18 +284,20 @@ fn shape_of(wasm: &[u8], offers: impl Fn(&str) -> bool) -> Result<Shape, LoadErr
     Ok(Shape { family, adapt: outside.encoding == Encoding::Module && !is_preview1_command(&outside) })
 }
 
-/// Whether a core module with an entry point needs nothing but preview 1, so that it runs as it is.
+/// Whether a core module with an entry point has no interfaces, so that it runs as it is.
 fn is_preview1_command(outside: &ImportsExports) -> bool {
-    outside.family().is_none() && outside.imports.is_subset(preview1_functions())
+    outside.family().is_none() && !outside.imports.iter().any(|name| name.contains(':') || !name.contains('.'))
 }
 
 /// The imports that no node offers, sorted.
 pub(crate) fn missing(outside: &ImportsExports) -> Vec<String> {
+    let is_command = is_preview1_command(outside);
     let known = |name: &str| {
         is_known_import(name)
             || is_stubbed_import(name)
             || outside.only_types.contains(name)
             || preview1_functions().contains(name)
+            || (is_command && is_p1_extension(name))
     };
     outside.imports.iter().filter(|name| !known(name)).cloned().collect()
 }
@@ -496,9 +500,9 @@ mod tests {
     fn all_missing_imports_are_named() {
         let module = wat(r#"(module (import "env" "b" (func)) (import "env" "a" (func))
                 (import "wasi_snapshot_preview1" "fd_write" (func (param i32 i32 i32 i32) (result i32)))
-                (import "wasi_snapshot_preview1" "sock_open" (func)) (func (export "_start")))"#);
+                (import "wasi_snapshot_preview1" "sock_addr_local" (func)) (func (export "_start")))"#);
         let Err(LoadError::UnknownImport { names }) = inspect(&module) else { panic!("accepted") };
-        assert_eq!(names, ["env.a", "env.b", "wasi_snapshot_preview1.sock_open"]);
+        assert_eq!(names, ["env.a", "env.b", "wasi_snapshot_preview1.sock_addr_local"]);
         let component = wat(r#"(component (import "wasi:nn/graph@0.2.0" (instance)) (import "acme" (func)))"#);
         let Err(LoadError::UnknownImport { names }) = inspect(&component) else { panic!("accepted") };
         assert_eq!(names, ["acme", "wasi:nn/graph@0.2.0"]);

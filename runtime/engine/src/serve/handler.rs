@@ -1,10 +1,14 @@
 //! The exports through which a program can handle HTTP requests.
 
+use std::sync::Arc;
+
 use dhow_host::{Guest, Wasi};
 use dhow_interfaces::{SpinHandler, SpinHandlerPre};
 use wasmtime::Store;
 use wasmtime::component::InstancePre;
 use wasmtime_wasi_http::{p2::bindings as p2, p3::bindings as p3};
+
+use crate::serve::wagi::Wagi;
 
 /// A linked HTTP program.
 #[derive(Clone)]
@@ -12,6 +16,7 @@ pub(crate) enum ProxyPre {
     P2(p2::ProxyPre<Guest>),
     P3(p3::ServicePre<Guest>),
     Spin(SpinHandlerPre),
+    Wagi(Arc<Wagi>),
 }
 
 /// An instance of an HTTP program.
@@ -19,6 +24,8 @@ pub(crate) enum Proxy {
     P2(p2::Proxy),
     P3(p3::Service),
     Spin(SpinHandler),
+    /// It is instantiated with the request, which determines its environment.
+    Wagi(Arc<Wagi>),
 }
 
 impl ProxyPre {
@@ -39,6 +46,7 @@ impl ProxyPre {
             Self::P2(pre) => pre.engine(),
             Self::P3(pre) => pre.engine(),
             Self::Spin(pre) => pre.engine(),
+            Self::Wagi(wagi) => wagi.engine(),
         }
     }
 
@@ -47,6 +55,7 @@ impl ProxyPre {
             Self::P2(pre) => pre.instantiate_async(store).await.map(Proxy::P2),
             Self::P3(pre) => pre.instantiate_async(store).await.map(Proxy::P3),
             Self::Spin(pre) => pre.instantiate_async(store).await.map(Proxy::Spin),
+            Self::Wagi(wagi) => Ok(Proxy::Wagi(wagi.clone())),
         }
     }
 }

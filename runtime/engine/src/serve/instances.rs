@@ -513,6 +513,11 @@ impl Instance {
                 proxy.wasi_http_incoming_handler().call_handle(&mut self.store, request, out).await
             }
             Proxy::Spin(handler) => handler.handle(&mut self.store, request).await.map(|answer| reply.send(Ok(answer))),
+            Proxy::Wagi(wagi) => {
+                // A command runs once, whatever reuse its Pod allows.
+                self.served = u32::MAX;
+                Box::pin(wagi.handle(&mut self.store, request)).await.map(|answer| reply.send(Ok(answer)))
+            }
             Proxy::P3(service) => self
                 .store
                 .run_concurrent(async |accessor| {

@@ -1,5 +1,7 @@
 //! Tests WASI preview 1. The tests of `files.rs` cover its limits and accounting.
 
+mod extensions;
+
 use dhow_engine::{Io, LoadError};
 use dhow_runtime_contract::{ContainerSpec, Exit, Scratch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

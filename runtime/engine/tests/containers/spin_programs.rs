@@ -1,6 +1,6 @@
 //! Tests the forms in which Spin's SDKs have built programs: modules, older handlers and release candidates of WASI.
 
-use dhow_runtime_contract::{ContainerSpec, EntryPoint, FaultReason};
+use dhow_runtime_contract::{ContainerSpec, EntryPoint, FaultReason, HttpServing, SpinComponent};
 use http_body_util::{BodyExt, Full};
 
 use crate::rig::{Net, guests, idle, load, memory_limit, output, rig, spec, start, until};
@@ -131,4 +131,54 @@ async fn a_program_may_import_a_candidate_beside_its_release() {
         (instance $run (export "run" (func $run))) (export "wasi:cli/run@0.2.0-rc-2023-11-10" (instance $run))"#;
     let program = rig().load_wat(&format!("(component {imports} {run})")).await.unwrap();
     assert_eq!(start(&program, spec(&[]), Net::new().pod(2)).wait().await.code, 0);
+}
+
+#[tokio::test]
+async fn a_module_for_spin_2_0_handles_and_sends_requests() {
+    let text = include_str!("spin_programs/candidate.wat").replace("@RC", "@0.2.0-rc-2023-10-18");
+    let (mut module, mut resolve) = (wat::parse_str(text).unwrap(), wit_parser::Resolve::default());
+    let package = resolve.push_str("candidate.wit", include_str!("spin_programs/candidate.wit")).unwrap();
+    let world = resolve.select_world(&[package], None).unwrap();
+    wit_component::embed_component_metadata(&mut module, &resolve, world, wit_component::StringEncoding::UTF8).unwrap();
+    let net = Net::new();
+    start(&rig().load_wat(FIRST_SDK).await.unwrap(), spec(&[]), net.pod(3)).running().await.unwrap();
+    let container = start(&rig().load_bytes(&module).await.unwrap(), spec(&[]), net.pod(2));
+    container.running().await.unwrap();
+    assert_eq!(call(&net, "GET", "/", "").await, (201, "host".to_owned()), "{}", output(&container));
+}
+
+/// Prints its input, then its arguments and its environment.
+const WAGI: &str = r#"(module
+    (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))
+    (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+    (import "wasi_snapshot_preview1" "args_get" (func $arguments (param i32 i32) (result i32)))
+    (import "wasi_snapshot_preview1" "environ_get" (func $environment (param i32 i32) (result i32)))
+    (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
+    (memory (export "memory") 1)
+    (data (i32.const 0) "\00\04\00\00\00\08\00\00")
+    (func (export "_start")
+        (drop (call $read (i32.const 0) (i32.const 0) (i32.const 1) (i32.const 8)))
+        (drop (call $arguments (i32.const 16) (i32.const 1100)))
+        (drop (call $environment (i32.const 16) (i32.const 1200)))
+        (call $exit (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))"#;
+
+#[tokio::test]
+async fn wagi_runs_a_command_for_each_request() {
+    let (net, program) = (Net::new(), rig().load_wat(WAGI).await.unwrap());
+    let (routes, wagi_argv) = (vec!["/app/...".to_owned()], Some("x ${ARGS}".to_owned()));
+    let spin = Some(SpinComponent { routes, wagi_argv, ..SpinComponent::default() }.into());
+    let http = HttpServing { reuse: 10, ..HttpServing::default() };
+    let container = start(&program, ContainerSpec { spin, http, ..spec(&[]) }, net.pod(2));
+    container.running().await.unwrap();
+    for (path, query) in [("/one", "a=1"), ("/two", "b")] {
+        let (status, body) = call(&net, "PUT", &format!("/app{path}?{query}"), "Status: 202\n\nhi").await;
+        let words: Vec<&str> = body.split('\0').filter(|word| !word.is_empty()).collect();
+        assert_eq!((status, &words[..3]), (202, &["hi", "x", query][..]));
+        for variable in [&format!("PATH_INFO={path}"), "REQUEST_METHOD=PUT", "SCRIPT_NAME=/app", "HTTP_HOST=test"] {
+            assert!(words.contains(&variable), "{variable}: {words:?}");
+        }
+    }
+    assert_eq!(call(&net, "PUT", "/app", "no headers").await.0, 500);
+    until(|| output(&container).contains("the output of the Wagi program has no empty line")).await;
+    idle(&container).await;
 }

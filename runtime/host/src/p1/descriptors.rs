@@ -8,11 +8,14 @@ use wasmtime_wasi::p2::bindings::cli::{stderr, stdin, stdout, terminal_stderr, t
 use wasmtime_wasi::p2::bindings::filesystem::types::{DescriptorFlags, HostDescriptor};
 
 use super::Result;
+use super::random::Random;
 use crate::descriptors::{Directory, Entry, File, Handle};
 use crate::guest::Guest;
 
 /// The number of the first preopened directory, after the standard streams.
 const FIRST_PREOPEN: usize = 3;
+/// Descriptors of a module, most of them sockets. Each `poll_oneoff` may visit all of them. More fail with `EMFILE`.
+const DESCRIPTORS_MAX: usize = 16_384;
 
 /// The arguments of `path_open` that say how to open.
 pub(super) struct OpenOptions {
@@ -28,17 +31,23 @@ pub(super) fn index(fd: Fd) -> usize {
 
 impl Guest {
     pub(super) fn entry(&mut self, fd: Fd) -> Result<&mut Entry> {
+        self.fill_up_to(index(fd))?;
+        self.descriptors.entries.get_mut(index(fd)).and_then(Option::as_mut).ok_or_else(|| Errno::Badf.into())
+    }
+
+    /// Creates the descriptors that a module starts with, as far as this number needs them.
+    fn fill_up_to(&mut self, number: usize) -> Result<()> {
         if self.descriptors.entries.is_empty() {
             self.descriptors.entries = self.standard_streams().map_err(Error::trap)?.map(Some).into();
         }
-        if index(fd) >= FIRST_PREOPEN && !self.descriptors.has_preopens {
+        if number >= FIRST_PREOPEN && !self.descriptors.has_preopens {
             for (directory, path) in self.preopens().directories().map_err(Error::trap)? {
                 let directory = Directory { handle: Handle(directory.rep()), preopen: Some(path), listing: None };
                 self.descriptors.entries.push(Some(Entry::Directory(directory)));
             }
             self.descriptors.has_preopens = true;
         }
-        self.descriptors.entries.get_mut(index(fd)).and_then(Option::as_mut).ok_or_else(|| Errno::Badf.into())
+        Ok(())
     }
 
     fn standard_streams(&mut self) -> wasmtime::Result<[Entry; FIRST_PREOPEN]> {
@@ -48,6 +57,7 @@ impl Guest {
             Entry::Input {
                 stream: cli.table.delete(streams.0)?,
                 is_terminal: terminal_stdin::Host::get_terminal_stdin(cli)?.is_some(),
+                is_blocking: true,
             },
             Entry::Output {
                 stream: cli.table.delete(streams.1)?,
@@ -71,7 +81,7 @@ impl Guest {
     pub(super) fn seekable(&mut self, fd: Fd) -> Result<&mut File> {
         match self.entry(fd)? {
             Entry::File(file) => Ok(file),
-            Entry::Input { .. } | Entry::Output { .. } => Err(Errno::Spipe.into()),
+            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => Err(Errno::Spipe.into()),
             Entry::Directory(_) => Err(Errno::Badf.into()),
         }
     }
@@ -80,7 +90,7 @@ impl Guest {
         match self.entry(fd)? {
             Entry::Directory(directory) => Ok(directory),
             Entry::File(_) => Err(Errno::Notdir.into()),
-            Entry::Input { .. } | Entry::Output { .. } => Err(Errno::Badf.into()),
+            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => Err(Errno::Badf.into()),
         }
     }
 
@@ -92,7 +102,7 @@ impl Guest {
     pub(super) fn file_or_directory(&mut self, fd: Fd) -> Result<Resource<Descriptor>> {
         match self.entry(fd)? {
             Entry::File(File { handle, .. }) | Entry::Directory(Directory { handle, .. }) => Ok(handle.borrow()),
-            Entry::Input { .. } | Entry::Output { .. } => Err(Errno::Badf.into()),
+            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => Err(Errno::Badf.into()),
         }
     }
 
@@ -106,6 +116,11 @@ impl Guest {
     /// Opens a path under the lowest free number.
     pub(super) async fn open(&mut self, base: Fd, path: String, options: OpenOptions) -> Result<Fd> {
         let OpenOptions { lookup, open, rights, flags } = options;
+        if self.directory(base)?.preopen.as_ref().is_some_and(|preopen| Random::is_at(preopen, &path)) {
+            return self.insert(Entry::Input { stream: Box::new(Random), is_terminal: false, is_blocking: true });
+        }
+        // Before the file is opened, which would otherwise stay open without a number.
+        self.free_number()?;
         let wanted = [
             (rights.contains(Rights::FD_READ), DescriptorFlags::READ),
             (rights.contains(Rights::FD_WRITE), DescriptorFlags::WRITE),
@@ -121,13 +136,27 @@ impl Guest {
             Descriptor::File(_) => Entry::File(File { handle, position: 0, flags }),
             Descriptor::Dir(_) => Entry::Directory(Directory { handle, preopen: None, listing: None }),
         };
-        let entries = &mut self.descriptors.entries;
-        let free = entries.iter().position(Option::is_none).unwrap_or_else(|| {
-            entries.push(None);
-            entries.len() - 1
-        });
-        entries[free] = Some(entry);
+        self.insert(entry)
+    }
+
+    /// Gives an entry the lowest free number.
+    pub(super) fn insert(&mut self, entry: Entry) -> Result<Fd> {
+        let free = self.free_number()?;
+        self.descriptors.entries[free] = Some(entry);
         Ok(u32::try_from(free)?.into())
+    }
+
+    fn free_number(&mut self) -> Result<usize> {
+        self.fill_up_to(FIRST_PREOPEN)?;
+        let entries = &mut self.descriptors.entries;
+        match entries.iter().position(Option::is_none) {
+            Some(free) => Ok(free),
+            None if entries.len() >= DESCRIPTORS_MAX => Err(Errno::Mfile.into()),
+            None => {
+                entries.push(None);
+                Ok(entries.len() - 1)
+            }
+        }
     }
 
     pub(super) fn close(&mut self, fd: Fd) -> Result<()> {

@@ -14,6 +14,7 @@ use super::descriptors::OpenOptions;
 use super::metadata::new_times;
 use super::transfer::{Buffers, Start};
 use super::{Result, read_path, write_truncated};
+use crate::descriptors::Entry;
 use crate::guest::Guest;
 
 impl WasiSnapshotPreview1 for Guest {
@@ -77,6 +78,10 @@ impl WasiSnapshotPreview1 for Guest {
     }
 
     fn fd_fdstat_set_flags(&mut self, _: &mut Memory<'_>, fd: Fd, flags: Fdflags) -> Result<()> {
+        if let Entry::Socket(socket) = self.entry(fd)? {
+            socket.is_blocking = !flags.contains(Fdflags::NONBLOCK);
+            return Ok(());
+        }
         let file = self.file(fd)?;
         if !(Fdflags::APPEND | Fdflags::NONBLOCK).contains(flags) {
             return Err(Errno::Inval.into());
@@ -284,20 +289,21 @@ impl WasiSnapshotPreview1 for Guest {
         Ok(memory.copy_from_slice(&bytes, buffer.as_array(len))?)
     }
 
-    fn sock_accept(&mut self, _: &mut Memory<'_>, fd: Fd, _: Fdflags) -> Result<Fd> {
-        self.not_a_socket(fd)
+    // These three cannot wait here, so `sockets` links its own in their place.
+    fn sock_accept(&mut self, _: &mut Memory<'_>, _: Fd, _: Fdflags) -> Result<Fd> {
+        Err(Errno::Nosys.into())
     }
 
-    fn sock_recv(&mut self, _: &mut Memory<'_>, fd: Fd, _: IovecArray, _: Riflags) -> Result<(u32, Roflags)> {
-        self.not_a_socket(fd)
+    fn sock_recv(&mut self, _: &mut Memory<'_>, _: Fd, _: IovecArray, _: Riflags) -> Result<(u32, Roflags)> {
+        Err(Errno::Nosys.into())
     }
 
-    fn sock_send(&mut self, _: &mut Memory<'_>, fd: Fd, _: CiovecArray, _: Siflags) -> Result<u32> {
-        self.not_a_socket(fd)
+    fn sock_send(&mut self, _: &mut Memory<'_>, _: Fd, _: CiovecArray, _: Siflags) -> Result<u32> {
+        Err(Errno::Nosys.into())
     }
 
-    fn sock_shutdown(&mut self, _: &mut Memory<'_>, fd: Fd, _: Sdflags) -> Result<()> {
-        self.not_a_socket(fd)
+    fn sock_shutdown(&mut self, _: &mut Memory<'_>, fd: Fd, how: Sdflags) -> Result<()> {
+        Ok(self.socket(fd)?.shutdown(how)?)
     }
 }
 
@@ -308,12 +314,6 @@ impl Guest {
 
     fn variables(&self) -> impl Iterator<Item = String> {
         self.environment.variables.iter().map(|(name, value)| format!("{name}={value}\0"))
-    }
-
-    /// Preview 1 cannot create sockets, and a module is given none.
-    fn not_a_socket<T>(&mut self, fd: Fd) -> Result<T> {
-        self.entry(fd)?;
-        Err(Errno::Notsock.into())
     }
 }
 

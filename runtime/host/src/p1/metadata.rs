@@ -9,6 +9,7 @@ use wasmtime_wasi::p2::bindings::filesystem::types::{
 use super::Result;
 use crate::descriptors::Entry;
 use crate::guest::Guest;
+use crate::socket::posix::Protocol;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
@@ -33,6 +34,13 @@ const DIRECTORY_RIGHTS: Rights = Rights::all()
     .difference(FILE_RIGHTS)
     .difference(Rights::SOCK_ACCEPT.union(Rights::SOCK_SHUTDOWN).union(Rights::PATH_FILESTAT_SET_SIZE))
     .union(COMMON_RIGHTS);
+const SOCKET_RIGHTS: Rights = Rights::FD_FDSTAT_SET_FLAGS
+    .union(Rights::FD_FILESTAT_GET)
+    .union(Rights::FD_READ)
+    .union(Rights::FD_WRITE)
+    .union(Rights::POLL_FD_READWRITE)
+    .union(Rights::SOCK_ACCEPT)
+    .union(Rights::SOCK_SHUTDOWN);
 
 impl Guest {
     pub(super) async fn descriptor_status(&mut self, fd: Fd) -> Result<Fdstat> {
@@ -43,7 +51,12 @@ impl Guest {
             fs_rights_inheriting: rights,
         };
         Ok(match self.entry(fd)? {
-            Entry::Input { is_terminal, .. } => status(stream_type(*is_terminal), Fdflags::empty(), Rights::FD_READ),
+            Entry::Input { is_terminal, is_blocking, .. } => {
+                status(stream_type(*is_terminal), stream_flags(*is_blocking), Rights::FD_READ)
+            }
+            Entry::Socket(socket) => {
+                status(socket_type(socket.protocol), stream_flags(socket.is_blocking), SOCKET_RIGHTS)
+            }
             Entry::Output { is_terminal, .. } => status(stream_type(*is_terminal), Fdflags::empty(), Rights::FD_WRITE),
             Entry::Directory(_) => Fdstat {
                 fs_rights_inheriting: DIRECTORY_RIGHTS | FILE_RIGHTS,
@@ -63,8 +76,8 @@ impl Guest {
 
     pub(super) async fn file_status(&mut self, fd: Fd) -> Result<Filestat> {
         let handle = match self.entry(fd)? {
-            Entry::Input { is_terminal, .. } | Entry::Output { is_terminal, .. } => {
-                let filetype = stream_type(*is_terminal);
+            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => {
+                let filetype = self.descriptor_status(fd).await?.fs_filetype;
                 return Ok(Filestat { dev: 0, ino: 0, filetype, nlink: 0, size: 0, atim: 0, mtim: 0, ctim: 0 });
             }
             Entry::File(file) => file.handle,
@@ -105,6 +118,14 @@ pub(super) fn filetype(kind: DescriptorType) -> Filetype {
 /// `isatty` is true for a character device that cannot seek.
 fn stream_type(is_terminal: bool) -> Filetype {
     if is_terminal { Filetype::CharacterDevice } else { Filetype::Unknown }
+}
+
+fn socket_type(protocol: Protocol) -> Filetype {
+    if protocol == Protocol::Tcp { Filetype::SocketStream } else { Filetype::SocketDgram }
+}
+
+fn stream_flags(is_blocking: bool) -> Fdflags {
+    if is_blocking { Fdflags::empty() } else { Fdflags::NONBLOCK }
 }
 
 /// The new access time and modification time.

@@ -1,4 +1,4 @@
-//! Clocks, and `poll_oneoff`: waiting for timers and the standard streams.
+//! Clocks, and `poll_oneoff`: waiting for timers, streams and sockets.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -17,17 +17,18 @@ use super::Result;
 use super::descriptors::index;
 use crate::descriptors::Entry;
 use crate::guest::Guest;
+use crate::socket::posix::Interest;
 
-/// Subscriptions of one call: enough to read and write every file that a container may have open, twice. More fail with
-/// `EINVAL`.
-const SUBSCRIPTIONS_MAX: u32 = 4096;
+/// Subscriptions of one call: enough to read and write every file that a container may have open, twice. A module with
+/// more descriptors may have two for each, and a timer. More fail with `EINVAL`.
+const SUBSCRIPTIONS_MAX: usize = 4096;
 
 /// When a subscription has its event.
 enum Condition {
     /// After this time. A file is always ready, so its time is zero.
     Elapsed(Duration),
-    /// When the standard stream with this number is ready.
-    Stream(usize),
+    /// When the stream or socket with this number is ready.
+    Stream(usize, Interest),
 }
 
 impl Guest {
@@ -57,7 +58,8 @@ impl Guest {
         subscriptions: GuestPtr<[Subscription]>,
         events: GuestPtr<Event>,
     ) -> Result<u32> {
-        if !(1..=SUBSCRIPTIONS_MAX).contains(&subscriptions.len()) {
+        let max = SUBSCRIPTIONS_MAX.max(2 * self.descriptors.entries.len() + 1);
+        if !(1..=max).contains(&(subscriptions.len() as usize)) {
             return Err(Errno::Inval.into());
         }
         let (mut conditions, mut possible_events) = (Vec::new(), Vec::new());
@@ -75,7 +77,7 @@ impl Guest {
         for (condition, event) in conditions.iter().zip(possible_events) {
             let is_met = match condition {
                 Condition::Elapsed(time) => *time <= elapsed,
-                Condition::Stream(number) => ready_streams.contains(number),
+                Condition::Stream(number, interest) => ready_streams.binary_search(&(*number, *interest)).is_ok(),
             };
             if is_met {
                 memory.write(events.add(count)?, event)?;
@@ -97,36 +99,45 @@ impl Guest {
             SubscriptionU::FdWrite(write) => (Eventtype::FdWrite, write.file_descriptor),
         };
         match (kind, self.entry(fd)?) {
-            (Eventtype::FdRead, Entry::Input { .. }) | (Eventtype::FdWrite, Entry::Output { .. }) => {
-                Ok((kind, Condition::Stream(index(fd))))
+            (Eventtype::FdRead, Entry::Input { .. } | Entry::Socket(_)) => {
+                Ok((kind, Condition::Stream(index(fd), Interest::Read)))
+            }
+            (Eventtype::FdWrite, Entry::Output { .. } | Entry::Socket(_)) => {
+                Ok((kind, Condition::Stream(index(fd), Interest::Write)))
             }
             (_, Entry::File(_)) => Ok((kind, Condition::Elapsed(Duration::ZERO))),
             _ => Err(Errno::Badf.into()),
         }
     }
 
-    /// Waits for the first condition. Returns the time that has passed and the numbers of the streams that are ready.
-    async fn wait(&mut self, conditions: &[Condition]) -> (Duration, Vec<usize>) {
+    /// Waits for the first condition. Returns the time that has passed and the streams that are ready, sorted.
+    async fn wait(&mut self, conditions: &[Condition]) -> (Duration, Vec<(usize, Interest)>) {
         let began = Instant::now();
-        let times = conditions.iter().filter_map(|condition| match condition {
-            Condition::Elapsed(time) => Some(*time),
-            Condition::Stream(_) => None,
-        });
-        let timeout = times.min().unwrap_or(Duration::MAX);
-        let is_watched = |number| conditions.iter().any(|one| matches!(one, Condition::Stream(n) if *n == number));
-        let mut streams = Vec::new();
-        for (number, entry) in self.descriptors.entries.iter_mut().enumerate() {
-            match entry {
-                Some(Entry::Input { stream, .. }) if is_watched(number) => streams.push((number, stream.ready())),
-                Some(Entry::Output { stream, .. }) if is_watched(number) => streams.push((number, stream.ready())),
+        let (mut timeout, mut watched) = (Duration::MAX, vec![[None; 2]; self.descriptors.entries.len()]);
+        for condition in conditions {
+            match *condition {
+                Condition::Elapsed(time) => timeout = timeout.min(time),
+                Condition::Stream(number, interest) => watched[number][interest as usize] = Some((number, interest)),
+            }
+        }
+        let (mut streams, mut sockets) = (Vec::new(), Vec::new());
+        for (entry, watched) in self.descriptors.entries.iter_mut().zip(watched) {
+            match (entry, watched) {
+                (Some(Entry::Input { stream, .. }), [Some(key), _]) => streams.push((key, stream.ready())),
+                (Some(Entry::Output { stream, .. }), [_, Some(key)]) => streams.push((key, stream.ready())),
+                (Some(Entry::Socket(socket)), [Some(_), _] | [_, Some(_)]) => sockets.push((watched, socket)),
                 _ => {}
             }
         }
         let mut timer = pin!(sleep(timeout));
         poll_fn(|cx| {
             let polled =
-                streams.iter_mut().filter_map(|(number, ready)| ready.as_mut().poll(cx).is_ready().then_some(*number));
-            let ready: Vec<usize> = polled.collect();
+                streams.iter_mut().filter_map(|(key, ready)| ready.as_mut().poll(cx).is_ready().then_some(*key));
+            let mut ready: Vec<(usize, Interest)> = polled.collect();
+            for (keys, socket) in &mut sockets {
+                ready.extend(keys.iter().flatten().filter(|(_, interest)| socket.poll(*interest, cx).is_ready()));
+            }
+            ready.sort_unstable();
             // A timer of zero would wait for the next millisecond.
             if timeout.is_zero() || timer.as_mut().poll(cx).is_ready() {
                 Poll::Ready((began.elapsed().max(timeout), ready))

@@ -42,7 +42,7 @@ impl Start {
 #[derive(Default)]
 pub(super) struct Buffers {
     parts: VecDeque<GuestPtr<[u8]>>,
-    len: u32,
+    pub(super) len: u32,
 }
 
 impl Buffers {
@@ -84,7 +84,7 @@ impl Buffers {
     }
 
     /// Copies the next chunk out of the guest.
-    fn gather(&mut self, memory: &GuestMemory<'_>) -> Result<Vec<u8>> {
+    pub(super) fn gather(&mut self, memory: &GuestMemory<'_>) -> Result<Vec<u8>> {
         let mut chunk = Vec::with_capacity(self.len.min(CHUNK_BYTES) as usize);
         while let Some(part) = self.pop(CHUNK_BYTES - u32::try_from(chunk.len())?)? {
             chunk.extend_from_slice(&memory.as_cow(part)?);
@@ -93,7 +93,7 @@ impl Buffers {
     }
 
     /// Copies a chunk into the guest.
-    fn scatter(&mut self, memory: &mut GuestMemory<'_>, mut chunk: &[u8]) -> Result<()> {
+    pub(super) fn scatter(&mut self, memory: &mut GuestMemory<'_>, mut chunk: &[u8]) -> Result<()> {
         while let Some(part) = self.pop(u32::try_from(chunk.len())?)? {
             let (bytes, rest) = chunk.split_at(part.len() as usize);
             memory.copy_from_slice(bytes, part)?;
@@ -104,7 +104,7 @@ impl Buffers {
 }
 
 impl Guest {
-    /// Fills the buffers from a file, up to its end, or with the next bytes that standard input has.
+    /// Fills the buffers from a file, up to its end, or with the next bytes that a stream or socket has.
     pub(super) async fn read(
         &mut self,
         memory: &mut GuestMemory<'_>,
@@ -134,13 +134,21 @@ impl Guest {
             (Entry::File(file), Start::Position) => (file.handle, file.position),
             (Entry::File(file), Start::Offset(offset)) => (file.handle, offset),
             (Entry::Input { .. }, Start::Position) if len == 0 => return Ok(Bytes::new()),
-            (Entry::Input { stream, .. }, Start::Position) => {
-                return match stream.blocking_read(len as usize).await {
+            (Entry::Socket(socket), Start::Position) => {
+                let (mut bytes, _from) = socket.receive(len as usize).await?;
+                bytes.truncate(len as usize);
+                return Ok(bytes);
+            }
+            (Entry::Input { stream, is_blocking, .. }, Start::Position) => {
+                let read =
+                    if *is_blocking { stream.blocking_read(len as usize).await } else { stream.read(len as usize) };
+                return match read {
+                    Ok(bytes) if bytes.is_empty() && !*is_blocking => Err(Errno::Again.into()),
                     Err(StreamError::Closed) => Ok(Bytes::new()),
                     read => Ok(read?),
                 };
             }
-            (Entry::Input { .. }, Start::Offset(_)) => return Err(Errno::Spipe.into()),
+            (Entry::Input { .. } | Entry::Socket(_), Start::Offset(_)) => return Err(Errno::Spipe.into()),
             (Entry::Output { .. } | Entry::Directory(_), _) => return Err(Errno::Badf.into()),
         };
         let (chunk, _is_end) = self.guarded_files().read(handle.borrow(), len.into(), offset).await?;
@@ -181,7 +189,8 @@ impl Guest {
         let len = chunk.len() as u64;
         let (handle, offset) = match (self.entry(fd)?, start) {
             (Entry::Input { .. } | Entry::Directory(_), _) => return Err(Errno::Badf.into()),
-            (Entry::Output { .. }, Start::Offset(_)) => return Err(Errno::Spipe.into()),
+            (Entry::Output { .. } | Entry::Socket(_), Start::Offset(_)) => return Err(Errno::Spipe.into()),
+            (Entry::Socket(socket), Start::Position) => return Ok(socket.send(chunk.into(), None).await? as u64),
             _ if len == 0 => return Ok(0),
             (Entry::Output { stream, .. }, Start::Position) => {
                 stream.blocking_write_and_flush(chunk.into()).await?;

@@ -15,6 +15,9 @@ const TRIGGERS_MAX: usize = 500;
 const COMPONENTS_MAX: usize = 500;
 /// The total size of the defaults and addresses that are copied to its components: that of the largest lock file.
 const COPIED_BYTES_MAX: usize = 4 << 20;
+/// The `argv` of a Wagi trigger. Each placeholder copies a part of every request's URL. A larger one is rejected.
+const WAGI_ARGV_BYTES_MAX: usize = 4096;
+const WAGI_PLACEHOLDERS_MAX: usize = 8;
 /// The host features that a component may require. Spin composes middleware when it pushes an application, and leaves
 /// the requirement in the lock file.
 const FEATURES: [&str; 2] = ["middleware", "local_service_chaining"];
@@ -234,7 +237,7 @@ impl<'a> Triggered<'a> {
 
     fn add_http(&mut self, config: &'a Value) -> Result<(), String> {
         if config["executor"]["type"] == "wagi" {
-            return Err("is for Wagi: build its component for `wasi:http`".to_owned());
+            self.add_wagi(config)?;
         }
         let route = config["route"].as_str();
         if route.is_none() && config["route"]["private"] != true {
@@ -256,6 +259,24 @@ impl<'a> Triggered<'a> {
             (None, Target::Response(_)) => return Err("has a `static_response` that no route leads to".to_owned()),
         }
         Ok(())
+    }
+
+    fn add_wagi(&mut self, config: &'a Value) -> Result<(), String> {
+        let executor = &config["executor"];
+        if let Some(name) = executor["entrypoint"].as_str().filter(|name| *name != "_start") {
+            return Err(format!("is for Wagi with the `entrypoint` `{name}`; only `_start` can be called"));
+        }
+        let argv = executor["argv"].as_str().unwrap_or("${SCRIPT_NAME} ${ARGS}");
+        if argv.len() > WAGI_ARGV_BYTES_MAX || argv.matches("${").count() > WAGI_PLACEHOLDERS_MAX {
+            return Err(format!(
+                "has an `argv` with more than {WAGI_ARGV_BYTES_MAX} bytes or {WAGI_PLACEHOLDERS_MAX} placeholders"
+            ));
+        }
+        let id = config["component"].as_str().ok_or("is for Wagi, but has no `component`")?;
+        match self.components.entry(id).or_default().wagi_argv.replace(argv.to_owned()) {
+            Some(other) if other != argv => Err(format!("gives `{id}` a second `argv`; use a component for each")),
+            _ => Ok(()),
+        }
     }
 
     /// Gives each component its routes, and returns the routes that have no component.

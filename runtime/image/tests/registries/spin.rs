@@ -217,7 +217,7 @@ async fn an_application_that_would_run_in_part_is_refused() {
             "has no `address`",
         ),
         (
-            vec![trigger(json!({"component": "a", "route": "/", "executor": {"type": "wagi"}}))],
+            vec![trigger(json!({"component": "a", "route": "/", "executor": {"type": "wagi", "entrypoint": "f"}}))],
             json!({}),
             "the trigger `t` of the Spin application is for Wagi",
         ),

@@ -1,8 +1,9 @@
 //! The first generation of Spin's HTTP interfaces, which pass whole messages instead of streams: the import
-//! `fermyon:spin/http` (`outbound`) and the export `fermyon:spin/inbound-http` (`inbound`).
+//! `fermyon:spin/http` (`outbound`) and the export `fermyon:spin/inbound-http` (`inbound`), and Wagi (`wagi`).
 
 pub(crate) mod inbound;
 mod outbound;
+pub(crate) mod wagi;
 
 use std::pin::pin;
 
@@ -71,7 +72,7 @@ struct Request {
     method: Method,
     uri: String,
     headers: Headers,
-    /// Spin neither fills nor reads this field.
+    /// Spin neither fills nor reads this field. Go's adapter passes an option in it.
     params: Headers,
     body: Option<Vec<u8>>,
 }

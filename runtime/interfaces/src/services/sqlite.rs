@@ -15,6 +15,7 @@ mod file;
 mod functions;
 mod heap;
 mod migrations;
+pub(crate) mod modules;
 mod rules;
 mod session;
 mod task;

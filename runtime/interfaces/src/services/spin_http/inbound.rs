@@ -57,26 +57,42 @@ impl SpinHandler {
         let mut meter = store.data().memory.for_buffer();
         let body = match read_body(body, &mut meter).await? {
             Ok(body) => Some(body),
-            Err(Unread::TooLarge) => return Ok(empty(StatusCode::PAYLOAD_TOO_LARGE)),
-            Err(Unread::Interrupted) => return Ok(empty(StatusCode::BAD_REQUEST)),
+            Err(unread) => return Ok(unread.response()),
         };
         let uri = head.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
         let request = Request { method, uri, headers: to_pairs(&head.headers), params: Vec::new(), body };
         let (response,) = self.0.call_async(&mut *store, (request,)).await?;
         drop(meter);
+        to_http(response, &head.method, store.data().memory.for_buffer()).await
+    }
+}
 
-        let invalid = |why: String| format_err!("the response is invalid: {why}");
-        let status = StatusCode::from_u16(response.status).ok().filter(|status| !status.is_informational());
-        let status = status.ok_or_else(|| invalid(format!("its status is {}", response.status)))?;
-        let mut headers = from_pairs(response.headers.unwrap_or_default()).map_err(invalid)?;
-        if method != Method::Head {
-            headers.remove(header::CONTENT_LENGTH);
-        }
-        let mut body = Counted { bytes: response.body.unwrap_or_default(), meter: store.data().memory.for_buffer() };
-        body.meter.memory_growing(0, body.bytes.len(), None).await?;
-        let mut response = http::Response::new(full_body(Bytes::from_owner(body)));
-        (*response.status_mut(), *response.headers_mut()) = (status, headers);
-        Ok(response)
+/// Validates a guest's response, and counts its body in `meter`.
+pub(super) async fn to_http(
+    response: Response,
+    method: &http::Method,
+    meter: MemoryMeter,
+) -> wasmtime::Result<http::Response<WasiBody>> {
+    let invalid = |why: String| format_err!("the response is invalid: {why}");
+    let status = StatusCode::from_u16(response.status).ok().filter(|status| !status.is_informational());
+    let status = status.ok_or_else(|| invalid(format!("its status is {}", response.status)))?;
+    let mut headers = from_pairs(response.headers.unwrap_or_default()).map_err(invalid)?;
+    if method != http::Method::HEAD {
+        headers.remove(header::CONTENT_LENGTH);
+    }
+    let mut body = Counted { bytes: response.body.unwrap_or_default(), meter };
+    body.meter.memory_growing(0, body.bytes.len(), None).await?;
+    let mut response = http::Response::new(full_body(Bytes::from_owner(body)));
+    (*response.status_mut(), *response.headers_mut()) = (status, headers);
+    Ok(response)
+}
+
+impl Unread {
+    pub(super) fn response(self) -> http::Response<WasiBody> {
+        empty(match self {
+            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Interrupted => StatusCode::BAD_REQUEST,
+        })
     }
 }
 

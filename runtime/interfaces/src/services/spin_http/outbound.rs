@@ -16,6 +16,8 @@ pub(super) const INTERFACE: &str = "fermyon:spin/http";
 const OWN_ORIGIN: &str = "http://self.alt";
 /// Redirects that one request follows. One more is a `request-error`.
 const REDIRECTS_MAX: usize = 10;
+/// The entry of `params` with which a client that handles redirects itself asks to get them.
+const MANUAL_REDIRECTS: (&str, &str) = ("dhow-redirect", "manual");
 
 #[derive(Clone, Copy, ComponentType, Lower)]
 #[component(enum)]
@@ -58,7 +60,8 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
 
 async fn send(guest: &mut Guest, request: Request) -> Result<http::Response<WasiBody>, HttpError> {
     let Request { mut method, uri, headers, params, body } = request;
-    // They are unused and can be large, so they must not be held while the request waits.
+    let is_manual = params.iter().any(|(name, value)| (name.as_str(), value.as_str()) == MANUAL_REDIRECTS);
+    // They can be large, so they must not be held while the request waits.
     drop(params);
     let absolute = if uri.starts_with('/') { format!("{OWN_ORIGIN}{uri}") } else { uri };
     let mut url = Url::parse(&absolute).map_err(|_| HttpError::InvalidUrl)?;
@@ -77,6 +80,7 @@ async fn send(guest: &mut Guest, request: Request) -> Result<http::Response<Wasi
             _ => HttpError::RuntimeError,
         })?;
         let keeps_method = match response.status() {
+            _ if is_manual => return Ok(response),
             StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND => method != Method::Post,
             StatusCode::SEE_OTHER => method == Method::Head,
             StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => true,

@@ -1,0 +1,130 @@
+//! SQLite for preview 1 commands, which cannot import component interfaces.
+//!
+//! Requests and replies are sequences of values; `docs/reference/preview1.md` has the format. A statement does not block
+//! the module, because it may be waiting for a transaction of that same module.
+
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut};
+use dhow_host::{DHOW_MODULE, Guest, module_bytes};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared};
+use wasmtime::component::Resource;
+use wasmtime::{Caller, Linker};
+
+use super::session::Session;
+use super::{Error, QueryResult, Value};
+
+pub(crate) const FUNCTIONS: [&str; 3] = ["sqlite_open", "sqlite_execute", "sqlite_close"];
+
+/// The statement and SQLite's maximum of parameters. A request with more values is an error.
+const VALUES_MAX: usize = 1 + 32_766;
+
+const NULL: u8 = 0;
+const INTEGER: u8 = 1;
+const REAL: u8 = 2;
+const TEXT: u8 = 3;
+const BLOB: u8 = 4;
+
+/// A connection, which its first statement opens.
+struct Connection(Shared<BoxFuture<'static, Result<Arc<Session>, String>>>);
+
+pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    let [open, execute, close] = FUNCTIONS;
+    linker.func_wrap(DHOW_MODULE, open, |mut caller: Caller<'_, Guest>, label: u32, len: u32| {
+        let label = str::from_utf8(module_bytes(&mut caller, label, len)?)?.to_owned();
+        let session = Session::open(caller.data(), label).map(|opened| opened.map_err(message));
+        wasmtime::error::Ok(caller.data_mut().table().push(Connection(session.boxed().shared()))?.rep())
+    })?;
+    linker.func_wrap(DHOW_MODULE, execute, |mut caller: Caller<'_, Guest>, this: u32, request: u32, len: u32| {
+        let request = decode(module_bytes(&mut caller, request, len)?);
+        let session = caller.data_mut().table().get(&Resource::<Connection>::new_borrow(this))?.0.clone();
+        let reply = async move {
+            let (sql, values) =
+                request.ok_or("the statement has invalid UTF-8, too many parameters or a bad encoding")?;
+            run(&*session.await?, sql, values).await.map_err(message)
+        };
+        let reply = reply.map(|reply| reply.unwrap_or_else(|why| encode([Value::Text(why)])).into());
+        caller.data_mut().reply_descriptor(reply.boxed())
+    })?;
+    linker.func_wrap(DHOW_MODULE, close, |mut caller: Caller<'_, Guest>, this: u32| {
+        caller.data_mut().table().delete(Resource::<Connection>::new_own(this))?;
+        wasmtime::error::Ok(())
+    })?;
+    Ok(())
+}
+
+async fn run(session: &Session, sql: String, values: Vec<Value>) -> Result<Vec<u8>, Error> {
+    let QueryResult { columns, rows } = session.execute(sql, values).await?.result;
+    let effects = session.effects();
+    let head = [effects.changes.cast_signed(), effects.last_insert_rowid, columns.len() as i64].map(Value::Integer);
+    let cells = rows.into_iter().flat_map(|row| row.values);
+    Ok(encode(head.into_iter().chain(columns.into_iter().map(Value::Text)).chain(cells)))
+}
+
+fn message(error: Error) -> String {
+    match error {
+        Error::NoSuchDatabase => "no such database".to_owned(),
+        Error::AccessDenied => "access to the database is denied".to_owned(),
+        Error::InvalidConnection => "the connection is closed".to_owned(),
+        Error::DatabaseFull => "the database or its volume is full".to_owned(),
+        Error::Io(why) => why,
+    }
+}
+
+/// Returns the statement and its parameters.
+fn decode(mut request: &[u8]) -> Option<(String, Vec<Value>)> {
+    let mut values = Vec::new();
+    while !request.is_empty() && values.len() < VALUES_MAX {
+        let (tag, word) = (request.try_get_u8().ok()?, request.try_get_u64_le().ok()?);
+        let mut content = || Some(request.split_off(..usize::try_from(word).ok()?)?.to_vec());
+        values.push(match tag {
+            NULL => Value::Null,
+            INTEGER => Value::Integer(word.cast_signed()),
+            REAL => Value::Real(f64::from_bits(word)),
+            TEXT => Value::Text(String::from_utf8(content()?).ok()?),
+            BLOB => Value::Blob(content()?),
+            _ => return None,
+        });
+    }
+    let mut values = values.into_iter();
+    match values.next()? {
+        Value::Text(sql) if request.is_empty() => Some((sql, values.collect())),
+        _ => None,
+    }
+}
+
+fn encode(values: impl IntoIterator<Item = Value>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for value in values {
+        let (tag, word, content) = match value {
+            Value::Null => (NULL, 0, Vec::new()),
+            Value::Integer(number) => (INTEGER, number.cast_unsigned(), Vec::new()),
+            Value::Real(number) => (REAL, number.to_bits(), Vec::new()),
+            Value::Text(text) => (TEXT, text.len() as u64, text.into_bytes()),
+            Value::Blob(blob) => (BLOB, blob.len() as u64, blob),
+        };
+        bytes.put_u8(tag);
+        bytes.put_u64_le(word);
+        bytes.put_slice(&content);
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_fixed_and_a_malformed_request_is_refused() {
+        let request = b"\x03\x01\0\0\0\0\0\0\0?\0\0\0\0\0\0\0\0\0\x01\xfe\xff\xff\xff\xff\xff\xff\xff\
+                        \x02\0\0\0\0\0\0\xf0\x3f\x04\x01\0\0\0\0\0\0\0\xff";
+        let (sql, values) = decode(request).unwrap();
+        assert!(matches!(values[..], [Value::Null, Value::Integer(-2), Value::Real(1.0), Value::Blob(_)]));
+        assert_eq!(encode([Value::Text(sql)].into_iter().chain(values)), request);
+        let too_many = [&request[..10], &vec![0; 9 * VALUES_MAX]].concat();
+        for bad in [&[], &request[..9], &request[..11], &request[10..], &[3; 9], &[9; 9], &too_many[..]] {
+            assert!(decode(bad).is_none(), "{} bytes", bad.len());
+        }
+    }
+}
