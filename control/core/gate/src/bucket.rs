@@ -1,10 +1,13 @@
 //! Validates and plans a node's writes to shared buckets (`dhow_api::bucket`), within their size limits.
 
+mod batch;
+
 use crate::access::user::User;
 use crate::media::PatchType;
 use crate::options::DeleteOptions;
 use crate::view::{Name, View};
 use crate::write::{Context, Part, Patch, Plan, Reply, create, delete, patch};
+use batch::Batch;
 use dhow_api::bucket::{CHANGES_MAX, KEYS_MAX, NAME_PREFIX};
 use dhow_api::decode::{self, Validation};
 use dhow_api::kinds::{CONFIG_MAP, Kind};
@@ -70,14 +73,18 @@ pub fn change(ctx: &Context<'_>, namespace: &str, changes: &Map<String, Tree>) -
     let set: Vec<&str> = changes.iter().filter(|(_, map)| !map.is_null()).map(|(name, _)| name.as_str()).collect();
     check_room(namespace, &set, ctx.view)?;
     let mut rng = Rng::new(ctx.seed);
-    let mut ops = Vec::with_capacity(changes.len());
-    for (name, map) in changes {
-        let ctx = Context { seed: rng.next_u64(), ..*ctx };
+    let mut batch = Batch::new(ctx.view);
+    // Deletions come first, because they make room under a quota.
+    let (removed, stored): (Vec<_>, Vec<_>) = changes.iter().partition(|(_, map)| map.is_null());
+    for (name, map) in removed.into_iter().chain(stored) {
+        let ctx = Context { seed: rng.next_u64(), view: &batch, ..*ctx };
         let name = Name { namespace, name };
         let txn = if map.is_null() { remove(&ctx, name) } else { put(&ctx, name, map) };
-        ops.extend(txn?.into_iter().flat_map(|txn| txn.ops));
+        if let Some(txn) = txn? {
+            batch.add(txn);
+        }
     }
-    let txn = (!ops.is_empty()).then_some(Txn { ops });
+    let txn = batch.into_txn();
     let reply = Reply::Tree(success(&Details::of(&CONFIG_MAP.resource(), "")));
     Ok(Plan { txn, index: None, reply, code: 200, warnings: Vec::new(), lazy: false })
 }
@@ -232,6 +239,8 @@ mod tests {
         let mut state = State::new(HistoryMax::default());
         put(&mut state, "namespaces", "", &json!({"metadata": {"name": "a"}}));
         put(&mut state, "configmaps", "a", &json!({"metadata": {"name": "settings"}}));
+        let quota = json!({"metadata": {"name": "q", "namespace": "a"}, "spec": {"hard": {"configmaps": "4"}}});
+        put(&mut state, "resourcequotas", "a", &quota);
         let map = |value: &str| json!({"metadata": {"labels": {BUCKET: "x"}}, "binaryData": {"value": value}});
         let many = (0..=CHANGES_MAX).map(|number| (format!("{NAME_PREFIX}{number}"), Tree::Null)).collect();
         for (seed, (changes, refused, left)) in [
@@ -247,6 +256,13 @@ mod tests {
             (Tree::Object(many), "change at most 2000 at a time", &["MQ==", "Mw==", ""]),
             (json!({"dhow-keyvalue-1": null, "dhow-keyvalue-2": null, "dhow-keyvalue-4": null}), "", &[""]),
             (json!({"dhow-keyvalue-4": null}), "", &[""]),
+            (
+                json!({"dhow-keyvalue-4": map(""), "dhow-keyvalue-5": map(""), "dhow-keyvalue-6": map("")}),
+                "exceeded quota: q",
+                &[""],
+            ),
+            (json!({"dhow-keyvalue-4": map(""), "dhow-keyvalue-5": map("")}), "", &["", "", ""]),
+            (json!({"dhow-keyvalue-1": map("MQ=="), "dhow-keyvalue-5": null}), "", &["MQ==", "", ""]),
         ]
         .into_iter()
         .enumerate()
