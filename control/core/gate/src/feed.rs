@@ -68,6 +68,8 @@ struct Entry {
     line: Line,
     labels: Labels,
     selectors: Vec<LabelSelector>,
+    /// The size of the selectors: one for each value, and for each requirement without values.
+    terms: usize,
     host_use: Option<Box<HostUse>>,
 }
 
@@ -154,7 +156,8 @@ impl Catalog {
             }
             let kept = trim::object(plural, &tree);
             let (line, selectors) = (trim::line(plural, &kept), trim::selectors(plural, &tree));
-            (Entry { line, labels: object.index.labels.clone(), selectors, host_use: None }, kept)
+            let terms = selectors.iter().map(|selector| selector.to_string().split(',').count()).sum();
+            (Entry { line, labels: object.index.labels.clone(), selectors, terms, host_use: None }, kept)
         });
         if self.objects.get(key).map(|old| (old.line.id, &old.selectors))
             == new.as_ref().map(|(new, _)| (new.line.id, &new.selectors))
@@ -168,7 +171,7 @@ impl Catalog {
         self.invalidate_where(|site, view| match &*key.resource {
             SLICES => true,
             SERVICES => {
-                let is_needed = || new.as_ref().is_some_and(|new| view.needs(site, key, &new.selectors));
+                let is_needed = || new.as_ref().is_some_and(|new| view.needs(site, key, new));
                 is_api(&id) || view.scope.contains(&id) || is_needed()
             }
             _ => key.namespace.is_empty() || view.has_namespace(&key.namespace) || view.foreign.include(key, host_use),

@@ -185,6 +185,23 @@ fn too_many_selectors_or_label_sets_select_everything() {
 }
 
 #[test]
+fn selectors_that_are_costly_to_match_select_everything() {
+    let mut cluster = Cluster::new();
+    for (count, is_all) in [(view::TERMS_MAX, false), (view::TERMS_MAX + 1, true)] {
+        let selector = json!({"matchExpressions": [{"key": "team", "operator": "In", "values": vec!["x"; count]}]});
+        cluster.put(POLICIES, "shop/p", json!({"spec": {"ingress": [{"from": [{"namespaceSelector": selector}]}]}}));
+        assert_eq!(cluster.keys("a1", "namespaces").contains("/other"), is_all);
+    }
+    let labels = |count: usize, value: &str| (0..count).map(|at| (format!("k{at}"), value)).collect::<Tree>();
+    cluster.put(PODS, "shop/large", json!({"metadata": {"labels": labels(1000, "a")}, "spec": {"nodeName": "a1"}}));
+    for (count, is_all) in [(10, false), (view::COMPARISONS_MAX / 1000, true)] {
+        cluster.put(SERVICES, "shop/large", json!({"spec": {"selector": labels(count, "b")}}));
+        let services = cluster.keys("a2", "services");
+        assert_eq!((services.contains("shop/db"), services.contains("hq/payroll")), (is_all, false));
+    }
+}
+
+#[test]
 fn an_unvalidated_site_does_not_break_its_feed() {
     let mut cluster = Cluster::new();
     cluster.put(site::RESOURCE, "a", json!({"spec": {"sharedServices": ["x\ny/z", "/", "hq/prices"]}}));

@@ -1,6 +1,6 @@
 //! Selects the objects that a site and each of its nodes learn about.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use dhow_api::feed::{Line, SCOPES, SHARES};
@@ -20,15 +20,30 @@ const LINGER_MS: u64 = 15 * 60 * 1000;
 pub(super) const LABEL_SETS_MAX: usize = 256;
 /// The selectors of a site's policies that a Namespace is matched against. With more, the site gets all Namespaces.
 pub(super) const SELECTORS_MAX: usize = 256;
+/// The same for the terms of those selectors. All feeds wait while a view is computed, so its cost must be bounded.
+pub(super) const TERMS_MAX: usize = 1024;
+/// The terms of a namespace's Service selectors times the labels in its label sets: about a millisecond of matching. With
+/// more, the site gets all its Services.
+pub(super) const COMPARISONS_MAX: usize = 500_000;
 
 /// The objects that all nodes of a site get.
+#[derive(Default)]
 pub(super) struct View {
     lines: Vec<Line>,
     /// The namespace and name of each Service. A namespace in scope has an entry with an empty name.
     pub(super) scope: BTreeSet<(Arc<str>, Arc<str>)>,
     /// The labels of the site's Pods, with their namespaces.
     pods: BTreeSet<(Arc<str>, Labels)>,
+    /// By namespace.
+    sizes: BTreeMap<Arc<str>, MatchSize>,
     pub(super) foreign: Dependencies,
+}
+
+/// What it takes to match a namespace's Services against its Pods at a site.
+#[derive(Default)]
+struct MatchSize {
+    terms: usize,
+    labels: usize,
 }
 
 impl View {
@@ -37,10 +52,14 @@ impl View {
     }
 
     /// Returns whether a Service of a namespace in scope belongs to the site.
-    pub(super) fn needs(&self, site: &Site, service: &Key, selectors: &[LabelSelector]) -> bool {
+    pub(super) fn needs(&self, site: &Site, service: &Key, entry: &Entry) -> bool {
+        let comparisons = |size: &MatchSize| size.terms.max(entry.terms).saturating_mul(size.labels);
+        if self.sizes.get(&service.namespace).is_some_and(|size| comparisons(size) > COMPARISONS_MAX) {
+            return true;
+        }
         let pods = self.pods.range((service.namespace.clone(), Labels::default())..);
         let mut pods = pods.take_while(|(namespace, _)| *namespace == service.namespace).enumerate();
-        let selects = |labels: &Labels| selectors.iter().all(|selector| selector.matches_labels(labels));
+        let selects = |labels: &Labels| entry.selectors.iter().all(|selector| selector.matches_labels(labels));
         site.shares(service) || pods.any(|(at, (_, labels))| at >= LABEL_SETS_MAX || selects(labels))
     }
 }
@@ -113,12 +132,12 @@ impl Catalog {
     fn view(&mut self, name: &str, now: Time) -> Option<View> {
         let pods = self.members_of(name).filter_map(|node| self.pods.get(node)).flatten();
         let pods = pods.map(|(key, pod)| (key.namespace.clone(), pod.object.index.labels.clone())).collect();
-        let mut view = View { lines: Vec::new(), scope: BTreeSet::new(), pods, foreign: Dependencies::default() };
+        let mut view = View { sizes: self.match_sizes(&pods), pods, ..View::default() };
         let site = self.sites.get(name)?;
         let namespaces = view.pods.iter().map(|pod| &pod.0).chain(site.shared.iter().map(|service| &service.0));
         let mut needed = BTreeSet::new();
         for namespace in namespaces.collect::<BTreeSet<_>>() {
-            let services = self.list(SERVICES, namespace).filter(|(key, one)| view.needs(site, key, &one.selectors));
+            let services = self.list(SERVICES, namespace).filter(|(key, one)| view.needs(site, key, one));
             needed.extend(services.map(|(key, _)| (namespace.clone(), key.name.clone())));
             needed.insert((namespace.clone(), Arc::default()));
         }
@@ -134,7 +153,7 @@ impl Catalog {
         lines.extend(self.line(SERVICES, API_SERVICE.0, API_SERVICE.1));
         lines.extend(self.list(SLICES, API_SERVICE.0).map(|(_, entry)| entry.line.clone()));
         lines.extend(self.routes("").map(|entry| entry.line.clone()));
-        let mut peers: Vec<&LabelSelector> = Vec::new();
+        let mut policies = Vec::new();
         for id @ (namespace, service) in &view.scope {
             if service.is_empty() {
                 lines.push(Line::new(SCOPES, namespace, &json!({})));
@@ -142,7 +161,7 @@ impl Catalog {
                 lines.extend(self.routes(namespace).map(|entry| entry.line.clone()));
                 for (_, policy) in self.list(POLICIES, namespace) {
                     lines.push(policy.line.clone());
-                    peers.extend(&policy.selectors);
+                    policies.push(policy);
                 }
             } else if let Some(line) = self.line(SERVICES, namespace, service) {
                 lines.push(line);
@@ -151,14 +170,33 @@ impl Catalog {
                 lines.extend(trim::merged((namespace, service), slices, if is_shared { &reachable } else { &local }));
             }
         }
-        if !peers.is_empty() {
-            let is_peer = |entry: &&Entry| {
-                peers.len() > SELECTORS_MAX || peers.iter().any(|selector| selector.matches_labels(&entry.labels))
-            };
-            lines.extend(self.list(NAMESPACES, "").map(|(_, entry)| entry).filter(is_peer).map(|one| one.line.clone()));
-        }
+        lines.extend(self.peer_namespaces(&policies));
         lines.sort_by_key(|line| line.id);
         Some(view)
+    }
+
+    fn match_sizes(&self, pods: &BTreeSet<(Arc<str>, Labels)>) -> BTreeMap<Arc<str>, MatchSize> {
+        let mut sizes = BTreeMap::<_, MatchSize>::new();
+        for (namespace, labels) in pods {
+            sizes.entry(namespace.clone()).or_default().labels += labels.len();
+        }
+        for (namespace, size) in &mut sizes {
+            size.terms = self.list(SERVICES, namespace).map(|(_, service)| service.terms).sum();
+        }
+        sizes
+    }
+
+    /// Returns the Namespaces that policies select by label.
+    fn peer_namespaces(&self, policies: &[&Entry]) -> Vec<Line> {
+        let selectors = policies.iter().flat_map(|policy| &policy.selectors);
+        let selectors: Vec<&LabelSelector> = selectors.take(SELECTORS_MAX + 1).collect();
+        if selectors.is_empty() {
+            return Vec::new();
+        }
+        let terms: usize = policies.iter().map(|policy| policy.terms).sum();
+        let is_all = selectors.len() > SELECTORS_MAX || terms > TERMS_MAX;
+        let is_peer = |entry: &&Entry| is_all || selectors.iter().any(|one| one.matches_labels(&entry.labels));
+        self.list(NAMESPACES, "").map(|(_, entry)| entry).filter(is_peer).map(|one| one.line.clone()).collect()
     }
 
     fn members_of<'a>(&'a self, site: &str) -> impl Iterator<Item = &'a str> + use<'a> {
