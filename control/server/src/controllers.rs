@@ -23,10 +23,10 @@ use dhow_gate::request::Query;
 use dhow_gate::write::{self as plan, Name, Part};
 use dhow_state::{Change, Object};
 use dhow_store::WatchItem;
+use dhow_tasks::Shares;
 use dhow_types::{Machine, NodeName, Revision};
 use futures_util::FutureExt;
 use serde_json::json;
-use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,9 +34,9 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tracing::{debug, error, warn};
 
-/// Writes under way at a time: enough to fill the store's group commits, few enough that clients get their turn. Up to a
-/// third of them are events that [rest](EVENT_REST).
-const WRITES_MAX: usize = 192;
+/// Writes under way at a time: enough to fill the store's group commits, few enough that clients get their turn. One
+/// namespace gets 192. Under a quota they run one after another, so it must not get all.
+const WRITES_MAX: usize = 256;
 /// How long an event waits before it is written. What it tells of usually has consequences at once, such as a Pod that is
 /// scheduled and starts: their writes would wait for its sync.
 const EVENT_REST: Duration = Duration::from_millis(20);
@@ -84,9 +84,10 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
         machine.set_ca_pem(executor.certs.ca_pem());
         let mut run = Run {
             machine,
-            waiting: VecDeque::new(),
+            write_places: Shares::new(WRITES_MAX),
+            asked_write_places: Shares::new(ASKED_WRITES_MAX),
             writes: JoinSet::new(),
-            questions: VecDeque::new(),
+            measure_places: Shares::new(MEASURES_MAX),
             measures: JoinSet::new(),
             pulse,
             wishes: Vec::new(),
@@ -107,12 +108,12 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
 
 struct Run {
     machine: Controllers,
-    /// Wishes that wait for their turn. Controllers keep at most one write an object in flight, so this is bounded by
-    /// the number of objects.
-    waiting: VecDeque<(WriteId, &'static str, Write)>,
+    write_places: Shares,
+    asked_write_places: Shares,
+    /// Includes those that wait for a place. The machine bounds their number.
     writes: JoinSet<Written>,
-    /// Questions that wait for their turn: autoscalers ask each only once at a time.
-    questions: VecDeque<Question>,
+    measure_places: Shares,
+    /// Includes those that wait for a place: autoscalers ask each question only once at a time.
     measures: JoinSet<(Question, Answer)>,
     /// Which nodes answer on their links.
     pulse: Liveness,
@@ -145,9 +146,7 @@ impl Run {
             if clock.last_step() != last_step {
                 return warn!("the clock has stepped; restarting the controllers");
             }
-            self.wake_if_due();
-            self.start_writes(executor);
-            self.start_measures(executor);
+            self.wake_if_due(executor);
             let rest = self.rest();
             let event = tokio::select! {
                 biased;
@@ -207,15 +206,15 @@ impl Run {
         self.machine.handle(now(), input, &mut self.wishes);
     }
 
-    fn wake_if_due(&mut self) {
+    fn wake_if_due(&mut self, executor: &Arc<Executor>) {
         let at = now();
         if self.machine.next_wake().is_some_and(|due| due <= at) {
             self.machine.wake(at, &mut self.wishes);
         }
-        for wish in self.wishes.drain(..) {
+        for wish in std::mem::take(&mut self.wishes) {
             match wish {
-                Out::Write { id, by, write } => self.waiting.push_back((id, by, write)),
-                Out::Measure { question } => self.questions.push_back(question),
+                Out::Write { id, by, owner, write } => self.start_write(executor.clone(), owner, id, by, write),
+                Out::Measure { owner, question } => self.start_measure(executor.clone(), owner, question),
             }
         }
     }
@@ -225,25 +224,22 @@ impl Run {
         self.machine.next_wake().map_or(REST_MAX, |due| Duration::from_millis(due.ms_since(at)).min(REST_MAX))
     }
 
-    fn start_measures(&mut self, executor: &Arc<Executor>) {
-        while self.measures.len() < MEASURES_MAX
-            && let Some(question) = self.questions.pop_front()
-        {
-            let executor = executor.clone();
-            self.measures.spawn(async move {
-                let answer = autoscaling::answer(&executor.metrics, &question).await;
-                (question, answer)
-            });
-        }
+    fn start_measure(&mut self, executor: Arc<Executor>, owner: Arc<str>, question: Question) {
+        let places = self.measure_places.clone();
+        self.measures.spawn(async move {
+            let _place = places.wait(&owner).await;
+            let answer = Box::pin(autoscaling::answer(&executor.metrics, &question)).await;
+            (question, answer)
+        });
     }
 
-    fn start_writes(&mut self, executor: &Arc<Executor>) {
-        let writes_max = if executor.store.webhooks.now().is_some() { ASKED_WRITES_MAX } else { WRITES_MAX };
-        while self.writes.len() < writes_max {
-            let Some((id, by, write)) = self.waiting.pop_front() else { return };
-            let executor = executor.clone();
-            // In a box, for it is large and moved several times on its way into a task.
-            self.writes.spawn(Box::pin(webhooks::as_controller(by, async move {
+    fn start_write(&mut self, executor: Arc<Executor>, owner: Arc<str>, id: WriteId, by: &'static str, write: Write) {
+        let has_webhooks = executor.store.webhooks.now().is_some();
+        let places = if has_webhooks { &self.asked_write_places } else { &self.write_places }.clone();
+        self.writes.spawn(async move {
+            let _place = places.wait(&owner).await;
+            // The future is large, so a write that still waits does not have one.
+            Box::pin(webhooks::as_controller(by, async move {
                 if matches!(write, Write::Event { .. }) {
                     tokio::time::sleep(EVENT_REST).await;
                 }
@@ -254,8 +250,9 @@ impl Run {
                     debug!(by, code = error.code, message = %error.message, "a controller's write was rejected");
                 }
                 (id, result.map(|done| done.revision).map_err(fault))
-            })));
-        }
+            }))
+            .await
+        });
     }
 }
 

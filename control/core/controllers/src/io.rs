@@ -81,11 +81,15 @@ pub enum Out {
         id: WriteId,
         /// The controller that asks, as Kubernetes names it (`replicaset-controller`).
         by: &'static str,
+        /// Whose share of the concurrent writes it uses: a namespace, the cluster (empty), the scheduler or the events.
+        owner: Arc<str>,
         /// The write.
         write: Write,
     },
     /// Find out what something uses or does now, and answer with [`In::Measured`].
     Measure {
+        /// The namespace that asks.
+        owner: Arc<str>,
         /// What is to be found out.
         question: Question,
     },

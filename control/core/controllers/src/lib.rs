@@ -9,6 +9,7 @@
 //! Invariants:
 //! * Level-triggered: a controller receives a key, never the event that changed it.
 //! * A key is not reconciled until the cache reflects its own last writes.
+//! * Namespaces take turns (`fair`): the backlog of one does not delay the keys or events of another.
 //! * Names of created objects are derived from observed state, so a repeated decision creates no second object.
 //! * No clock, randomness, I/O or hash order: the same inputs produce the same writes.
 //!
@@ -21,6 +22,7 @@ mod config;
 mod controllers;
 mod drivers;
 mod events;
+mod fair;
 mod io;
 mod machine;
 mod metrics;

@@ -4,6 +4,7 @@ use crate::cache::{Cache, Seen};
 use crate::config::Config;
 use crate::controllers::{CONTROLLERS, Memories, NodeGroupMemory};
 use crate::events::{Events, Note, Pace, PendingEvent, Severity};
+use crate::fair::{FairQueue, OWNER_WRITES_MAX, owner_of};
 use crate::io::{In, Out, Write, WriteFault, WriteId};
 use crate::metrics::{Answer, Metrics, Question};
 use crate::plan::{Controller, Ctx, Plan, Planned, target};
@@ -11,17 +12,17 @@ use crate::queue::{ControllerId, Job, Queue};
 use crate::scheduler::{self, Attempt, Scheduler};
 use dhow_state::{Change, Key};
 use dhow_types::{Machine, Revision, Time};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-/// Writes that wait for their result at one time. Enough to fill a group commit of the store many times over; when it
-/// is reached, no further key is run until results come. One key may go past it by what a single plan holds.
-const WRITES_IN_FLIGHT_MAX: usize = 1024;
-/// Events among them: they must not keep the writes that matter waiting.
+/// The owners of bindings and of events, which must not wait behind a namespace's slow writes. No namespace has such a name.
+const SCHEDULER: &str = ":scheduler";
+const EVENTS: &str = ":events";
+/// Events that wait for their result: they must not keep the writes that matter waiting.
 const EVENTS_IN_FLIGHT_MAX: usize = 64;
-/// Events of each severity that wait to be written, a few hundred bytes each. More are dropped: events are for people,
-/// and so many nobody reads.
+/// Events of each severity that wait to be written, a few hundred bytes each. Those beyond a namespace's share are
+/// dropped.
 const EVENTS_WAITING_MAX: usize = 16_384;
 /// Keys that one wake runs, so that changes are taken in between.
 const RUNS_PER_WAKE_MAX: usize = 256;
@@ -58,10 +59,11 @@ pub struct Controllers {
     queue: Queue,
     scheduler: Scheduler,
     events: Events,
-    events_waiting: VecDeque<PendingEvent>,
+    events_waiting: FairQueue<PendingEvent>,
     /// Warnings, which do not wait behind thousands of good news.
-    warnings_waiting: VecDeque<PendingEvent>,
+    warnings_waiting: FairQueue<PendingEvent>,
     events_in_flight: usize,
+    attempts_in_flight: usize,
     events_pace: Pace,
     in_flight: BTreeMap<WriteId, By>,
     metrics: Metrics,
@@ -83,9 +85,10 @@ impl Controllers {
             synced: false,
             cache: Cache::default(),
             queue: Queue::default(),
-            events_waiting: VecDeque::new(),
-            warnings_waiting: VecDeque::new(),
+            events_waiting: FairQueue::default(),
+            warnings_waiting: FairQueue::default(),
             events_in_flight: 0,
+            attempts_in_flight: 0,
             events_pace: Pace::default(),
             in_flight: BTreeMap::new(),
             metrics: Metrics::default(),
@@ -174,6 +177,7 @@ impl Controllers {
             None => {}
             Some(By::Events) => self.events_in_flight -= 1,
             Some(By::Scheduler(attempt)) => {
+                self.attempts_in_flight -= 1;
                 let note = self.scheduler.written(now, &attempt, result);
                 self.note(now, scheduler::NAME, note);
             }
@@ -217,25 +221,28 @@ impl Controllers {
             Severity::Normal => &mut self.events_waiting,
             Severity::Warning => &mut self.warnings_waiting,
         };
+        let owner = owner_of(&note.about.key);
         if let Some(told) = told
-            && waiting.len() < EVENTS_WAITING_MAX
+            && waiting.has_room(owner, EVENTS_WAITING_MAX)
         {
-            waiting.push_back(told);
+            waiting.push(owner.clone(), told);
         }
     }
 
     fn send(&mut self, by: &'static str, write: Write, answer: By, out: &mut Vec<Out>) {
         self.last_id += 1;
         let id = WriteId(self.last_id);
+        let owner = match &answer {
+            By::Job { job, .. } => owner_of(&job.1).clone(),
+            By::Scheduler(_) => SCHEDULER.into(),
+            By::Events => EVENTS.into(),
+        };
         self.in_flight.insert(id, answer);
-        out.push(Out::Write { id, by, write });
+        out.push(Out::Write { id, by, owner, write });
     }
 
     fn run_jobs(&mut self, now: Time, out: &mut Vec<Out>) {
         for _ in 0..RUNS_PER_WAKE_MAX {
-            if self.in_flight.len() >= WRITES_IN_FLIGHT_MAX {
-                return;
-            }
             let Some((job, history)) = self.queue.pop(now) else { return };
             let controller = &self.table[job.0.0];
             let ctx = Ctx {
@@ -248,7 +255,7 @@ impl Controllers {
                 node_groups: &self.node_groups,
                 scheduler: &self.scheduler,
                 queue: &self.queue,
-                controller: job.0,
+                job: &job,
             };
             // A controller only reads the state, so its panic leaves the other keys unaffected.
             let plan = catch_unwind(AssertUnwindSafe(|| (controller.reconcile)(&ctx, &job.1)));
@@ -265,7 +272,7 @@ impl Controllers {
             }
             for question in plan.questions {
                 if self.metrics.ask(now, &question, &job) {
-                    out.push(Out::Measure { question });
+                    out.push(Out::Measure { owner: owner_of(&job.1).clone(), question });
                 }
             }
             for Planned { write, done, refused } in plan.writes {
@@ -288,8 +295,9 @@ impl Controllers {
     }
 
     fn run_scheduler(&mut self, now: Time, out: &mut Vec<Out>) {
-        let room = WRITES_IN_FLIGHT_MAX.saturating_sub(self.in_flight.len());
+        let room = OWNER_WRITES_MAX.saturating_sub(self.attempts_in_flight);
         let decided = self.scheduler.schedule(now, &self.cache, room);
+        self.attempts_in_flight += decided.writes.len();
         for (attempt, write) in decided.writes {
             self.send(scheduler::NAME, write, By::Scheduler(attempt), out);
         }
@@ -301,7 +309,7 @@ impl Controllers {
     fn send_events(&mut self, now: Time, out: &mut Vec<Out>) {
         while self.events_in_flight < EVENTS_IN_FLIGHT_MAX
             && self.events_pace.wait_ms(now) == 0
-            && let Some(told) = self.warnings_waiting.pop_front().or_else(|| self.events_waiting.pop_front())
+            && let Some(told) = self.warnings_waiting.pop(|_| true).or_else(|| self.events_waiting.pop(|_| true))
         {
             self.events_in_flight += 1;
             self.events_pace.take(now);
@@ -354,10 +362,8 @@ impl Machine for Controllers {
             return Some(self.now);
         }
         let (tick, event) = (Some(self.now + TICK_MS), self.next_event());
-        if self.in_flight.len() >= WRITES_IN_FLIGHT_MAX {
-            return [event, tick].into_iter().flatten().min();
-        }
-        [self.queue.next(), self.scheduler.next(), event, tick].into_iter().flatten().min()
+        let scheduler = self.scheduler.next().filter(|_| self.attempts_in_flight < OWNER_WRITES_MAX);
+        [self.queue.next(), scheduler, event, tick].into_iter().flatten().min()
     }
 
     fn wake(&mut self, now: Time, out: &mut Vec<Out>) {
@@ -437,5 +443,27 @@ mod tests {
         let mut controllers = Controllers::new(Config::default());
         controllers.scheduler.deciding = Some("a".to_owned());
         assert_eq!(first_events(controllers.restart().restart(), &["a", "b"]), ["FailedScheduling b"]);
+    }
+
+    #[test]
+    fn one_namespace_leaves_long_writes_to_the_others() {
+        static SLOW: &[Controller] = &[Controller {
+            name: "slow",
+            wakes: |_, _, _| {},
+            reconcile: |ctx, _| {
+                let write = ctx.may_start(8).then(|| Write::Create { tree: serde_json::json!({}) }.into());
+                Plan { writes: write.into_iter().collect(), ..Plan::default() }
+            },
+        }];
+        let mut controllers = Controllers { table: SLOW, ..Controllers::new(Config::default()) };
+        for (namespace, started) in [("a", 6), ("b", 2)] {
+            let (now, mut out) = (Time::from_secs(1), Vec::new());
+            for number in 0..20 {
+                controllers.queue.add((ControllerId(0), Key::new("secrets", namespace, number.to_string())), now);
+            }
+            controllers.run_jobs(now, &mut out);
+            assert_eq!(out.len(), started);
+            assert!(out.iter().all(|out| matches!(out, Out::Write { owner, .. } if **owner == *namespace)));
+        }
     }
 }

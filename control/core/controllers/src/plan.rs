@@ -6,13 +6,13 @@ use crate::controllers::{Memories, Memory, NodeGroupMemory};
 use crate::events::Note;
 use crate::io::{Disruption, Propagation, Write};
 use crate::metrics::{Metrics, Question};
-use crate::queue::{ControllerId, History, Queue};
+use crate::queue::{History, Job, Queue};
 use crate::scheduler::Scheduler;
-use crate::views::Node;
+use crate::views::{Node, SnapshotContent, Viewed};
 use dhow_api::kinds::Kinds;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
-use dhow_types::{Rng, Time, Uid};
+use dhow_types::{Rng, Time, Uid, is_within_share};
 use std::sync::Arc;
 
 /// How long the first status of a generation waits after the writes that follow from its spec: about as long as a pod takes to
@@ -41,7 +41,7 @@ pub(crate) struct Ctx<'a> {
     /// For decisions that depend on where pods would go.
     pub(crate) scheduler: &'a Scheduler,
     pub(crate) queue: &'a Queue,
-    pub(crate) controller: ControllerId,
+    pub(crate) job: &'a Job,
 }
 
 impl Ctx<'_> {
@@ -74,9 +74,17 @@ impl Ctx<'_> {
         self.lost_at(node).ms_since(self.now) > self.grace_ms(node) / 2
     }
 
-    /// Returns the number of this controller's keys whose writes are under way.
-    pub(crate) fn busy_keys(&self) -> usize {
-        self.queue.busy_keys(self.controller)
+    /// Whether this key's namespace is within its share of the `keys_max` keys for which this controller may have writes
+    /// under way.
+    pub(crate) fn may_start(&self, keys_max: usize) -> bool {
+        // A VolumeSnapshotContent has no namespace, but does the work of one.
+        let owner = |key: &Key| {
+            let content = (*key.resource == *SnapshotContent::RESOURCE).then(|| self.cache.get::<SnapshotContent>(key));
+            content.flatten().map_or(key, |content| &content.snapshot).namespace.clone()
+        };
+        let (controller, key) = self.job;
+        let (own, busy) = (owner(key), self.queue.busy_keys(*controller).map(owner).collect::<Vec<_>>());
+        is_within_share(busy.iter().filter(|other| **other == own).count(), keys_max.saturating_sub(busy.len()))
     }
 }
 

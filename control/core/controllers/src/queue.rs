@@ -2,9 +2,10 @@
 //!
 //! A key is queued once, however often it is woken. It does not run while its own writes are in flight or not yet in
 //! the cache, because a controller that did not see its last write would repeat it. After a rejected write, the key
-//! backs off exponentially.
+//! backs off exponentially. Among the keys that are due, namespaces take turns.
 
 use crate::cache::Cache;
+use crate::fair::{FairQueue, Writes, owner_of};
 use crate::io::WriteFault;
 use dhow_state::Key;
 use dhow_types::{Backoff, Revision, Time};
@@ -84,6 +85,9 @@ pub(crate) struct History {
 pub(crate) struct Queue {
     entries: BTreeMap<Job, Entry>,
     order: BTreeSet<(Time, Job)>,
+    /// Keys that have left `order` because they are due. Time does not go back, so nothing reschedules them.
+    ready: FairQueue<(Time, Job)>,
+    writes: Writes,
     /// Keys that wait for their own writes to be seen.
     unseen: BTreeSet<Job>,
     /// Keys that are forgotten at a time if they are idle then, and looked at again later if not. Every key that has
@@ -109,10 +113,14 @@ impl Queue {
 
     /// The next key that may run at `now`.
     pub(crate) fn pop(&mut self, now: Time) -> Option<(Job, History)> {
-        if self.order.first()?.0 > now {
+        if self.writes.is_full() {
             return None;
         }
-        let (_, job) = self.order.pop_first()?;
+        while self.order.first().is_some_and(|(due, _)| *due <= now) {
+            let (due, job) = self.order.pop_first()?;
+            self.ready.push(owner_of(&job.1).clone(), (due, job));
+        }
+        let (_, job) = self.ready.pop(|owner| self.writes.has_room(owner))?;
         let entry = self.entries.get_mut(&job)?;
         entry.due = None;
         let last_fault = entry.last_fault.take();
@@ -144,6 +152,7 @@ impl Queue {
             return;
         }
         entry.in_flight = writes;
+        self.writes.begin(owner_of(&job.1), writes as usize);
         entry.last_write = Some(now);
         if let Some(due) = entry.due {
             self.order.remove(&(due, job.clone()));
@@ -160,6 +169,7 @@ impl Queue {
     ) {
         let Some(entry) = self.entries.get_mut(job) else { return };
         entry.in_flight = entry.in_flight.saturating_sub(1);
+        self.writes.end_one(owner_of(&job.1));
         match at {
             Ok(Some((key, revision))) if !cache.holds(&key, revision) => {
                 entry.unseen.push((key, revision));
@@ -228,17 +238,18 @@ impl Queue {
         }
     }
 
-    /// Returns the number of a controller's keys whose writes are under way.
-    pub(crate) fn busy_keys(&self, controller: ControllerId) -> usize {
+    /// Returns a controller's keys whose writes are under way.
+    pub(crate) fn busy_keys(&self, controller: ControllerId) -> impl Iterator<Item = &Key> {
         let own = self.entries.range((controller, Key::new("", "", ""))..);
-        own.take_while(|((id, _), _)| *id == controller).filter(|(_, entry)| entry.in_flight > 0).count()
+        let own = own.take_while(move |((id, _), _)| *id == controller);
+        own.filter(|(_, entry)| entry.in_flight > 0).map(|((_, key), _)| key)
     }
 
     /// Returns the number of entries of each set.
     pub(crate) fn sizes(&self) -> [(&'static str, usize); 4] {
         [
             ("keys", self.entries.len()),
-            ("keys in order", self.order.len()),
+            ("keys in order", self.order.len() + self.ready.len()),
             ("keys with unseen writes", self.unseen.len()),
             ("expiring keys", self.fading.len()),
         ]
@@ -248,8 +259,12 @@ impl Queue {
     pub(crate) fn next(&self) -> Option<Time> {
         let unseen = self.unseen.iter().filter_map(|job| self.entries.get(job));
         let overdue = unseen.map(|entry| entry.unseen_since + OWN_WRITE_WAIT_MAX_MS).min();
+        if self.writes.is_full() {
+            return overdue;
+        }
+        let ready = self.ready.peek(|owner| self.writes.has_room(owner)).map(|(_, (due, _))| *due);
         let due = self.order.first().map(|(due, _)| *due);
-        [due, overdue].into_iter().flatten().min()
+        [ready, due, overdue].into_iter().flatten().min()
     }
 }
 
@@ -375,5 +390,23 @@ mod tests {
             queue.forget(at(0) + 3 * FADE_MS);
             assert!(queue.sizes().iter().all(|(_, size)| *size == 0), "after {result:?}: {:?}", queue.sizes());
         }
+    }
+
+    #[test]
+    fn namespaces_take_turns_and_wait_only_for_their_own_writes() {
+        let job = |namespace: &str, number: u32| (ControllerId(0), Key::new("pods", namespace, number.to_string()));
+        let mut queue = Queue::default();
+        (0..9).for_each(|number| queue.add(job("busy", number), at(0)));
+        (0..5).for_each(|number| queue.add(job("quiet", number), at(1)));
+        let mut served = Vec::new();
+        while let Some((job, _)) = queue.pop(at(1)) {
+            queue.ran(&job, if &*job.1.namespace == "busy" { 512 } else { 1 }, 0, at(1));
+            served.push(job.1.namespace);
+        }
+        assert_eq!(served.join(" "), "busy quiet busy quiet quiet quiet quiet");
+        assert_eq!(queue.next(), None, "a namespace that must wait does not wake the machine");
+        queue.written(&job("busy", 0), Ok(None), &Cache::default(), at(2));
+        assert_eq!(queue.next(), Some(at(0)));
+        assert_eq!(queue.pop(at(2)).unwrap().0, job("busy", 2));
     }
 }

@@ -575,8 +575,8 @@ impl World {
         assert_eq!(self.controllers.panics(), 0);
         for wish in out {
             match wish {
-                Out::Write { id, by, write } => self.writes.push((id, by, write)),
-                Out::Measure { question } => self.questions.push(question),
+                Out::Write { id, by, write, .. } => self.writes.push((id, by, write)),
+                Out::Measure { question, .. } => self.questions.push(question),
             }
         }
     }

@@ -120,7 +120,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
             plan.notes.push(failed("CertificateFailed", &why));
             plan.again_in(next.ms_since(ctx.now).min(REMIND_MS));
         }
-        CertificateState::Due { .. } if ctx.busy_keys() >= ORDERS_MAX => plan.again_in(BUSY_MS),
+        CertificateState::Due { .. } if !ctx.may_start(ORDERS_MAX) => plan.again_in(BUSY_MS),
         CertificateState::Due { attempt, directory, class } => {
             let words = format!("a certificate for {} has been ordered for Secret `{secret}`", listed(&wanted.hosts));
             plan.notes.push(Note::normal(asker, "CertificateOrdered", words));

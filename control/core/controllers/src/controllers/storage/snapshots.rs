@@ -36,7 +36,7 @@ const AGAIN_MS: u64 = 15_000;
 
 /// Plans a write that includes a transfer, unless too many are under way.
 fn start(ctx: &Ctx<'_>, planned: Planned, plan: &mut Plan) {
-    if ctx.busy_keys() >= TRANSFERS_MAX {
+    if !ctx.may_start(TRANSFERS_MAX) {
         plan.again_in(BUSY_MS);
     } else {
         plan.writes.push(planned);
