@@ -9,7 +9,11 @@
 
 use crate::error::{Code, Refusal};
 use crate::holdings::Recent;
+use crate::referrers::Subjects;
 use crate::route::Reference;
+use crate::uploads::{OpenUpload, Uploads};
+use crate::usage::{Budget, Usage};
+use dhow_tasks::Shares;
 use http::StatusCode;
 use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
@@ -26,7 +30,7 @@ use tokio::sync::Notify;
 /// The largest blob: 1 GiB, many times the largest Wasm program that anybody ships. More is refused with 413.
 const BLOB_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
-/// The most uploads that may be unfinished at a time: bounds what a client that never finishes can leave behind.
+/// The most unfinished uploads of one owner: bounds what a client that never finishes can leave behind.
 /// The next one is refused with 429.
 pub(crate) const UPLOADS_MAX: usize = 256;
 
@@ -36,6 +40,9 @@ pub(crate) const UPLOAD_IDLE_MAX: Duration = Duration::from_secs(3600);
 /// Pushes are refused while the disk has less free than a twentieth of its size, within these bounds: the cluster's log
 /// lies on the same disk, and without room for it the API takes no writes at all.
 const RESERVE_BYTES: std::ops::RangeInclusive<u64> = (64 << 20)..=(1 << 30);
+
+/// Concurrent jobs on blocking threads, which can read all manifests of a repository. Further ones wait.
+const JOBS_MAX: usize = 8;
 
 /// A SHA-256 digest in its text form, `sha256:<64 hex digits>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,6 +111,10 @@ pub(crate) struct Disk {
     /// Wakes whoever frees disk space: something was removed, or a push was refused for want of room.
     pub(crate) sweep_wanted: Notify,
     pub(crate) recent: Mutex<Recent>,
+    pub(crate) uploads: Uploads,
+    pub(crate) usage: Usage,
+    pub(crate) subjects: Subjects,
+    pub(crate) jobs: Shares,
 }
 
 impl Disk {
@@ -122,6 +133,10 @@ impl Disk {
             removals: Mutex::default(),
             sweep_wanted: Notify::new(),
             recent: Mutex::default(),
+            uploads: Uploads::default(),
+            usage: Usage::default(),
+            subjects: Subjects::default(),
+            jobs: Shares::new(JOBS_MAX),
         })
     }
 
@@ -132,6 +147,11 @@ impl Disk {
     /// Returns whether free space is so low that pushes are rejected.
     pub(crate) fn is_low_on_space(&self, more_bytes: u64) -> bool {
         disk_space(&self.root).is_ok_and(|space| space.free < self.reserve_bytes.saturating_add(more_bytes))
+    }
+
+    /// The free space that pushes may use.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        disk_space(&self.root).map_or(u64::MAX, |space| space.free.saturating_sub(self.reserve_bytes))
     }
 
     /// Fails if the disk has no space for `more_bytes`.
@@ -207,6 +227,7 @@ impl Disk {
         reference: &Reference,
         media_type: &str,
         bytes: &[u8],
+        budget: Budget,
     ) -> Result<Digest, Refusal> {
         let digest = Digest::of(bytes);
         if let Reference::Digest(wanted) = reference
@@ -218,10 +239,10 @@ impl Disk {
             // From now on nothing may name the manifest that the tag named until now: its time begins.
             self.date_manifest(name, &self.tags_dir(name).join(tag), SystemTime::now()).await?;
         }
-        self.write(&self.blob_path(&digest), bytes).await?;
-        self.write(&self.manifests_dir(name).join(digest.hex()), media_type.as_bytes()).await?;
+        self.write(name, budget, &self.blob_path(&digest), bytes).await?;
+        self.write(name, budget, &self.manifests_dir(name).join(digest.hex()), media_type.as_bytes()).await?;
         if let Reference::Tag(tag) = reference {
-            self.write(&self.tags_dir(name).join(tag), digest.as_str().as_bytes()).await?;
+            self.write(name, budget, &self.tags_dir(name).join(tag), digest.as_str().as_bytes()).await?;
         }
         Ok(digest)
     }
@@ -297,30 +318,6 @@ impl Disk {
         Ok(names)
     }
 
-    /// Begins an upload and names it.
-    pub(crate) async fn begin(&self) -> Result<String, Refusal> {
-        self.check_free_space(0)?;
-        let mut open = 0;
-        let mut entries = fs::read_dir(self.root.join("uploads")).await?;
-        while let Some(entry) = entries.next_entry().await? {
-            if is_idle(&entry).await {
-                // Another request may have finished or dropped it in between; both are as good.
-                found(fs::remove_file(entry.path()).await)?;
-            } else {
-                open += 1;
-            }
-        }
-        if open >= UPLOADS_MAX {
-            let message = format!("{UPLOADS_MAX} uploads are in progress: finish or cancel one");
-            return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, Code::TooManyRequests, message));
-        }
-        let mut random = [0; 16];
-        getrandom::fill(&mut random).map_err(|err| Refusal::internal(&err))?;
-        let id: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
-        File::create_new(self.upload_path(&id)?).await?;
-        Ok(id)
-    }
-
     /// An upload, open at its end.
     pub(crate) async fn upload(&self, id: &str) -> Result<Upload, Refusal> {
         let file = found(OpenOptions::new().append(true).open(self.upload_path(id)?).await)?;
@@ -333,30 +330,38 @@ impl Disk {
         Ok(self.upload(id).await?.length)
     }
 
-    /// Makes an upload the blob that it claims to be; one that is something else is dropped.
-    pub(crate) async fn finish(&self, id: &str, digest: &Digest) -> Result<(), Refusal> {
-        let path = self.upload_path(id)?;
-        let mut file = found(File::open(&path).await)?.ok_or_else(|| upload_unknown(id))?;
+    /// Makes an upload the blob that it claims to be.
+    pub(crate) async fn finish(&self, upload: &OpenUpload, digest: &Digest) -> Result<(), Refusal> {
+        let mut file = found(File::open(&upload.path).await)?.ok_or_else(|| upload_unknown(&upload.id))?;
         let actual = Digest::of_file(&mut file).await?;
         if actual != *digest {
-            fs::remove_file(&path).await?;
             return Err(mismatch(digest, &actual));
         }
         file.sync_all().await?;
-        self.rename(&path, &self.blob_path(digest)).await
-    }
-
-    pub(crate) async fn abandon(&self, id: &str) -> Result<(), Refusal> {
-        found(fs::remove_file(self.upload_path(id)?).await)?.ok_or_else(|| upload_unknown(id))
+        let bytes = file.metadata().await?.len();
+        self.usage.release(&upload.repository, &upload.path);
+        self.publish(&upload.repository, &upload.path, &self.blob_path(digest), bytes).await
     }
 
     /// Writes a file so that it is there whole and synced, or not at all.
-    async fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), Refusal> {
-        let temporary = self.upload_path(&self.begin().await?)?;
-        let mut file = OpenOptions::new().append(true).open(&temporary).await?;
+    async fn write(&self, name: &str, budget: Budget, path: &Path, bytes: &[u8]) -> Result<(), Refusal> {
+        self.check_free_space(0)?;
+        self.directories(path).skip(1).try_for_each(|dir| self.usage.charge(name, dir, 0, budget))?;
+        self.usage.charge(name, path, bytes.len() as u64, budget)?;
+        let temporary = Temporary(self.upload_path(&new_upload_id()?)?);
+        let mut file = File::from_std(std::fs::File::create_new(&temporary.0)?);
         file.write_all(bytes).await?;
+        file.flush().await?;
         file.sync_all().await?;
-        self.rename(&temporary, path).await
+        self.publish(name, &temporary.0, path, bytes.len() as u64).await
+    }
+
+    /// Moves a file whose size was within the budget to its place. It is charged before, because the request can be
+    /// canceled, and after, because a sweep releases files that do not exist.
+    async fn publish(&self, name: &str, from: &Path, to: &Path, bytes: u64) -> Result<(), Refusal> {
+        self.usage.charge(name, to, bytes, Budget::Unlimited)?;
+        self.rename(from, to).await?;
+        self.usage.charge(name, to, bytes, Budget::Unlimited)
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> Result<(), Refusal> {
@@ -383,7 +388,7 @@ impl Disk {
         self.root.join("repositories").join(name).join("_manifests")
     }
 
-    fn upload_path(&self, id: &str) -> Result<PathBuf, Refusal> {
+    pub(crate) fn upload_path(&self, id: &str) -> Result<PathBuf, Refusal> {
         if id.len() != 32 || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(upload_unknown(id));
         }
@@ -405,9 +410,21 @@ fn disk_space(dir: &Path) -> io::Result<DiskSpace> {
     })
 }
 
-async fn is_idle(upload: &fs::DirEntry) -> bool {
-    let modified = upload.metadata().await.and_then(|metadata| metadata.modified());
-    modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > UPLOAD_IDLE_MAX))
+pub(crate) fn new_upload_id() -> Result<String, Refusal> {
+    let mut random = [0; 16];
+    getrandom::fill(&mut random).map_err(|err| Refusal::internal(&err))?;
+    Ok(random.iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+/// A file that is removed if its request fails or is canceled.
+struct Temporary(PathBuf);
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        if let Err(refusal) = found(std::fs::remove_file(&self.0)) {
+            tracing::warn!(message = refusal.message, "removing a temporary file failed");
+        }
+    }
 }
 
 /// An unfinished upload, open for more.
@@ -441,7 +458,7 @@ fn mismatch(claimed: &Digest, actual: &Digest) -> Refusal {
     Refusal::new(StatusCode::BAD_REQUEST, Code::DigestInvalid, message)
 }
 
-fn upload_unknown(id: &str) -> Refusal {
+pub(crate) fn upload_unknown(id: &str) -> Refusal {
     Refusal::new(StatusCode::NOT_FOUND, Code::BlobUploadUnknown, format!("upload `{id}` not found"))
 }
 

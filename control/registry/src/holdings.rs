@@ -2,20 +2,22 @@
 //! read one: a repository has a blob only if it was uploaded there, or if one of its manifests refers to it.
 
 use crate::disk::{Digest, Disk};
+use crate::route::namespace_of;
 use crate::sweep::{digest_of, names_in, present};
 use parking_lot::MutexGuard;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::{fs, io};
 
-/// The number of remembered pairs of blob and repository, at most 12 MiB. Beyond it the oldest is forgotten; if it has
-/// no manifest yet, its push fails and must be repeated.
-const RECENT_MAX: usize = 16_384;
+/// The number of remembered pairs of blob and repository, at most 12 MiB. Beyond it, the namespace with the most
+/// loses its oldest; if that has no manifest yet, its push fails and must be repeated.
+pub(crate) const RECENT_MAX: usize = 16_384;
 
 /// Blobs that were recently uploaded to a repository or found in its manifests, as pairs of hex digest and repository.
 #[derive(Default)]
 pub(crate) struct Recent {
     pairs: BTreeSet<(String, String)>,
-    order: VecDeque<(String, String)>,
+    /// By namespace, the oldest first.
+    order: BTreeMap<String, VecDeque<(String, String)>>,
 }
 
 impl Disk {
@@ -35,12 +37,13 @@ impl Disk {
     pub(crate) fn remember(&self, name: &str, digest: &Digest) {
         let (pair, mut recent) = ((digest.hex().to_owned(), name.to_owned()), self.recent());
         if recent.pairs.insert(pair.clone()) {
-            recent.order.push_back(pair);
+            recent.order.entry(namespace_of(name).to_owned()).or_default().push_back(pair);
         }
-        if recent.order.len() > RECENT_MAX
-            && let Some(oldest) = recent.order.pop_front()
+        if recent.pairs.len() > RECENT_MAX
+            && let Some(oldest) = recent.order.values_mut().max_by_key(|own| own.len()).and_then(VecDeque::pop_front)
         {
             recent.pairs.remove(&oldest);
+            recent.order.retain(|_, own| !own.is_empty());
         }
     }
 
@@ -48,8 +51,11 @@ impl Disk {
     pub(crate) fn forget(&self, name: &str, digest: &Digest) -> bool {
         let (pair, mut recent) = ((digest.hex().to_owned(), name.to_owned()), self.recent());
         recent.pairs.remove(&pair);
-        recent.order.retain(|other| *other != pair);
-        recent.order.iter().any(|(hex, _)| hex == digest.hex())
+        recent.order.retain(|_, own| {
+            own.retain(|other| *other != pair);
+            !own.is_empty()
+        });
+        recent.pairs.iter().any(|(hex, _)| hex == digest.hex())
     }
 
     /// Whether a manifest of the repository is the blob or refers to it. The entries of an index do not count, because

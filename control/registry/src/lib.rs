@@ -7,7 +7,7 @@
 //!
 //! Invariants: a blob or manifest becomes visible only when it is complete and synced, and only under the digest of its
 //! content. Both are served only under a repository that has them. A tag is updated by one rename. This crate does
-//! not know the caller: the server authenticates and authorizes first.
+//! not know the caller: the server authenticates and authorizes first, and names the [`Owner`] of a push.
 
 mod archive;
 mod disk;
@@ -16,10 +16,14 @@ mod holdings;
 mod referrers;
 mod route;
 mod sweep;
+mod uploads;
+mod usage;
 
 pub use archive::{Archive, unpack, verify};
 pub use referrers::OCI_SUBJECT;
+pub use route::namespace_in;
 pub use sweep::{Keep, Swept};
+pub use usage::Owner;
 
 use bytes::{Bytes, BytesMut};
 use dhow_tasks::BoxFuture;
@@ -29,12 +33,14 @@ use http::{Method, Request, Response, StatusCode, header};
 use http_body::{Body, Frame};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
-use route::{Reference, Route};
+use route::{Reference, Route, namespace_of};
 use serde_json::json;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::io::AsyncReadExt as _;
+use uploads::OpenUpload;
+use usage::Budget;
 
 /// One type for all request bodies, so that the handlers are compiled once.
 type RequestBody = UnsyncBoxBody<Bytes, String>;
@@ -76,6 +82,16 @@ impl Registry {
         self.disk.is_low_on_space(0)
     }
 
+    /// Whether a repository has a manifest, without reading it. Blocks.
+    pub fn has_manifest(&self, repository: &str, digest: &str) -> bool {
+        let Ok(Route::Manifest { name, reference: Reference::Digest(digest) }) =
+            Route::parse(&format!("/v2/{repository}/manifests/{digest}"))
+        else {
+            return false;
+        };
+        self.disk.manifests_dir(&name).join(digest.hex()).exists() && self.disk.blob_path(&digest).exists()
+    }
+
     /// Answers one request under `/v2/`.
     pub fn handle<B>(&self, request: Request<B>) -> BoxFuture<'_, Response<RegistryBody>>
     where
@@ -106,28 +122,30 @@ impl Registry {
         let (head, body) = request.into_parts();
         let query = head.uri.query().unwrap_or_default();
         let read = matches!(head.method, Method::GET | Method::HEAD);
+        let owner = head.extensions.get::<Owner>();
         match (Route::parse(head.uri.path())?, &head.method) {
             (Route::Base, _) if read => Ok(document(&json!({}))),
             (Route::Catalog, _) if read => {
-                let names = self.blocking(Disk::repositories).await??;
+                let names = self.blocking("", |disk, _| disk.repositories()).await??;
                 list(head.uri.path(), query, names, |names| json!({ "repositories": names }))
             }
             (Route::Tags { name }, _) if read => {
                 let tags = self.disk.tags(&name).await?;
-                if tags.is_empty() && !self.blocking(Disk::repositories).await??.contains(&name) {
+                if tags.is_empty() && !self.blocking(&name, |disk, _| disk.repositories()).await??.contains(&name) {
                     return Err(Refusal::name_unknown(&name));
                 }
                 list(head.uri.path(), query, tags, |tags| json!({ "name": name, "tags": tags }))
             }
             (Route::Referrers { name, subject }, _) if read => {
                 let uri = head.uri.clone();
-                Ok(self.blocking(move |disk| disk.referrers(&name, &subject, &uri)).await??)
+                Ok(self.blocking(&name, move |disk, name| disk.referrers(name, &subject, &uri)).await??)
             }
             (Route::Manifest { name, reference }, _) if read => self.manifest(&name, &reference).await,
             (Route::Manifest { name, reference }, &Method::PUT) => {
                 let media_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
                 let bytes = collect(body, MANIFEST_BYTES_MAX).await?;
-                self.put_manifest(&name, &reference, media_type.unwrap_or_default(), bytes).await
+                let budget = self.budget(&name, owner).await?;
+                self.put_manifest(&name, &reference, media_type.unwrap_or_default(), bytes, budget).await
             }
             (Route::Manifest { name, reference }, &Method::DELETE) => {
                 self.disk.remove_manifest(&name, &reference).await?;
@@ -144,24 +162,29 @@ impl Registry {
             }
             (Route::Blob { name, digest }, &Method::DELETE) => {
                 self.require_blob(&name, &digest).await?;
-                self.blocking(move |disk| disk.remove_blob(&name, &digest)).await??;
+                self.blocking(&name, move |disk, name| disk.remove_blob(name, &digest)).await??;
                 Ok(respond(StatusCode::ACCEPTED, &[], Vec::new()))
             }
-            (Route::Uploads { name }, &Method::POST) => match route::query_value(query, "digest") {
-                Some(digest) => {
-                    let upload = self.disk.begin().await?;
-                    self.append(&upload, body, None).await?;
-                    self.finish(&name, &upload, &digest).await
+            (Route::Uploads { name }, &Method::POST) => {
+                let upload = self.begin(&name, owner).await?;
+                let Some(digest) = route::query_value(query, "digest") else {
+                    return Ok(uploaded(&name, &upload.id, 0, StatusCode::ACCEPTED));
+                };
+                if let Err(refusal) = self.append(&upload, owner, body, None).await {
+                    // The client does not know the upload's ID, so it can neither resume nor cancel it.
+                    self.disk.close(&upload)?;
+                    return Err(refusal);
                 }
-                None => Ok(uploaded(&name, &self.disk.begin().await?, 0, StatusCode::ACCEPTED)),
-            },
+                self.finish(&upload, &digest).await
+            }
             (Route::Upload { name, upload }, _) if read => {
                 let length = self.disk.upload_length(&upload).await?;
                 Ok(uploaded(&name, &upload, length, StatusCode::NO_CONTENT))
             }
             (Route::Upload { name, upload }, &Method::PATCH) => {
                 let from = head.headers.get(header::CONTENT_RANGE).and_then(|value| value.to_str().ok());
-                let length = self.append(&upload, body, from).await?;
+                let claimed = self.disk.claim(&name, &upload)?;
+                let length = self.append(&claimed, owner, body, from).await?;
                 Ok(uploaded(&name, &upload, length, StatusCode::ACCEPTED))
             }
             (Route::Upload { name, upload }, &Method::PUT) => {
@@ -169,11 +192,12 @@ impl Registry {
                     Refusal::new(StatusCode::BAD_REQUEST, Code::DigestInvalid, "the query has no `digest`")
                 })?;
                 let from = head.headers.get(header::CONTENT_RANGE).and_then(|value| value.to_str().ok());
-                self.append(&upload, body, from).await?;
-                self.finish(&name, &upload, &digest).await
+                let upload = self.disk.claim(&name, &upload)?;
+                self.append(&upload, owner, body, from).await?;
+                self.finish(&upload, &digest).await
             }
-            (Route::Upload { upload, .. }, &Method::DELETE) => {
-                self.disk.abandon(&upload).await?;
+            (Route::Upload { name, upload }, &Method::DELETE) => {
+                self.disk.close(&*self.disk.claim(&name, &upload)?)?;
                 Ok(respond(StatusCode::NO_CONTENT, &[], Vec::new()))
             }
             (_, method) => Err(Refusal::new(
@@ -184,15 +208,42 @@ impl Registry {
         }
     }
 
-    /// Does what takes many look-ups on a thread for that.
-    async fn blocking<T: Send + 'static>(&self, work: impl FnOnce(&Disk) -> T + Send + 'static) -> Result<T, Refusal> {
-        let disk = self.disk.clone();
-        dhow_tasks::spawn_blocking(move || work(&disk)).await.map_err(|error| Refusal::internal(&error))
+    /// Runs work for a repository on a blocking thread, when it is the turn of the repository's namespace.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        name: &str,
+        work: impl FnOnce(&Disk, &str) -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let turn = self.disk.jobs.wait(namespace_of(name)).await;
+        let (disk, name) = (self.disk.clone(), name.to_owned());
+        let job = move || {
+            let _turn = turn;
+            work(&disk, &name)
+        };
+        dhow_tasks::spawn_blocking(job).await.map_err(|error| Refusal::internal(&error))
+    }
+
+    async fn budget(&self, name: &str, owner: Option<&Owner>) -> Result<Budget, Refusal> {
+        let Some(&Owner::Namespace { bytes_max }) = owner else { return Ok(Budget::Unlimited) };
+        Ok(self.blocking(name, move |disk, name| disk.budget(name, bytes_max)).await??)
+    }
+
+    async fn begin(&self, name: &str, owner: Option<&Owner>) -> Result<Arc<OpenUpload>, Refusal> {
+        let owner = match owner {
+            Some(Owner::Namespace { .. }) => format!("{}/", namespace_of(name)),
+            Some(Owner::Caller(caller)) => caller.clone(),
+            None => String::new(),
+        };
+        let begin = move |disk: &Disk, name: &str| {
+            disk.close_idle()?;
+            disk.begin(name, &owner)
+        };
+        self.blocking(name, begin).await?
     }
 
     async fn has_blob(&self, name: &str, digest: &Digest) -> Result<bool, Refusal> {
-        let (name, digest) = (name.to_owned(), digest.clone());
-        Ok(self.blocking(move |disk| disk.holds(&name, &digest)).await??)
+        let digest = digest.clone();
+        Ok(self.blocking(name, move |disk, name| disk.holds(name, &digest)).await??)
     }
 
     async fn require_blob(&self, name: &str, digest: &Digest) -> Result<(), Refusal> {
@@ -216,6 +267,7 @@ impl Registry {
         reference: &Reference,
         media_type: &str,
         bytes: Vec<u8>,
+        budget: Budget,
     ) -> Result<Response<RegistryBody>, Refusal> {
         let invalid = |why: String| Refusal::new(StatusCode::BAD_REQUEST, Code::ManifestInvalid, why);
         let tree: serde_json::Value =
@@ -236,8 +288,11 @@ impl Registry {
                 let message = format!("the manifest refers to the missing blob `{digest}`: push it first");
                 return Err(Refusal::new(StatusCode::NOT_FOUND, Code::ManifestBlobUnknown, message));
             }
+            // A sweep may have left a shared blob to the other namespaces that have it.
+            let path = self.disk.blob_path(&digest);
+            self.disk.usage.charge(name, &path, tokio::fs::metadata(&path).await?.len(), budget)?;
         }
-        let digest = self.disk.put_manifest(name, reference, media_type, &bytes).await?;
+        let digest = self.disk.put_manifest(name, reference, media_type, &bytes, budget).await?;
         let location = format!("/v2/{name}/manifests/{digest}");
         let mut fields = vec![(header::LOCATION, location.as_str()), (error::CONTENT_DIGEST, digest.as_str())];
         let subject = tree["subject"]["digest"].as_str().filter(|subject| subject.parse::<Digest>().is_ok());
@@ -262,9 +317,16 @@ impl Registry {
     }
 
     /// Appends a body to an upload; `range` is the `Content-Range` of a chunk, which must begin where the upload ends.
-    async fn append(&self, upload: &str, mut body: RequestBody, range: Option<&str>) -> Result<u64, Refusal> {
+    async fn append(
+        &self,
+        upload: &OpenUpload,
+        owner: Option<&Owner>,
+        mut body: RequestBody,
+        range: Option<&str>,
+    ) -> Result<u64, Refusal> {
         self.disk.check_free_space(body.size_hint().exact().unwrap_or_default())?;
-        let mut file = self.disk.upload(upload).await?;
+        let budget = self.budget(&upload.repository, owner).await?;
+        let mut file = self.disk.upload(&upload.id).await?;
         let mut checked = file.length();
         if let Some(range) = range {
             let begins = range.split('-').next().and_then(|begin| begin.trim_start_matches("bytes ").parse().ok());
@@ -279,6 +341,12 @@ impl Registry {
                 Refusal::new(StatusCode::BAD_REQUEST, Code::BlobUploadInvalid, message)
             })?;
             if let Ok(data) = frame.into_data() {
+                let length = file.length() + data.len() as u64;
+                if let Err(refusal) = self.disk.usage.charge(&upload.repository, &upload.path, length, budget) {
+                    // Otherwise the part that fitted would block smaller pushes.
+                    self.disk.close(upload)?;
+                    return Err(refusal);
+                }
                 file.append(&data).await?;
                 if file.length() - checked >= ROOM_CHECK_BYTES {
                     self.disk.check_free_space(0)?;
@@ -289,9 +357,11 @@ impl Registry {
         file.flush().await
     }
 
-    async fn finish(&self, name: &str, upload: &str, digest: &str) -> Result<Response<RegistryBody>, Refusal> {
+    async fn finish(&self, upload: &OpenUpload, digest: &str) -> Result<Response<RegistryBody>, Refusal> {
         let digest: Digest = digest.parse()?;
-        self.disk.finish(upload, &digest).await?;
+        let (name, finished) = (&upload.repository, self.disk.finish(upload, &digest).await);
+        self.disk.close(upload)?;
+        finished?;
         self.disk.remember(name, &digest);
         let location = format!("/v2/{name}/blobs/{digest}");
         let fields = [(header::LOCATION, location.as_str()), (error::CONTENT_DIGEST, digest.as_str())];

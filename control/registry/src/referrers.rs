@@ -1,6 +1,7 @@
 //! Lists the manifests whose `subject` is another manifest: its signatures, attestations and other attachments.
 //!
-//! The list is computed from the repository's manifests, so there is no index to keep consistent.
+//! The list is computed from the repository's directory, so there is no index to keep consistent. A manifest never
+//! changes, so its subject is read only once.
 
 use crate::disk::{Digest, Disk};
 use crate::route::query_value;
@@ -8,6 +9,7 @@ use crate::sweep::{names_in, present};
 use crate::{RegistryBody, respond};
 use http::header::{self, HeaderName};
 use http::{Response, StatusCode, Uri};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::{fs, io};
@@ -22,29 +24,44 @@ const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 /// A page ends before the entry that would take it beyond this size, and links to the next. Clients read 4 MiB.
 pub(crate) const PAGE_BYTES_MAX: usize = 1 << 20;
 
+/// A page also ends once this much of manifests has been read for it, even if the filter has rejected them.
+const READ_BYTES_MAX: usize = 4 << 20;
+
+/// The subject of each manifest that has been read, both in hex.
+#[derive(Default)]
+pub(crate) struct Subjects(Mutex<BTreeMap<String, Option<String>>>);
+
 impl Disk {
     /// Serves one page of the referrers of `subject`, ordered by digest. Blocks.
     pub(crate) fn referrers(&self, name: &str, subject: &Digest, uri: &Uri) -> io::Result<Response<RegistryBody>> {
         let query = uri.query().unwrap_or_default();
         let wanted = query_value(query, "artifactType").filter(|wanted| !wanted.is_empty());
         let after = query_value(query, "last").unwrap_or_default();
-        let (mut entries, mut bytes, mut last, mut next) = (Vec::new(), 0, String::new(), None);
+        let (mut entries, mut last, mut has_more) = (Vec::new(), String::new(), false);
+        let (mut page_bytes, mut read_bytes) = (0, 0);
         let all = self.referrers_by_subject(name)?.remove(subject.hex()).unwrap_or_default();
         for hex in all.into_iter().filter(|hex| *hex > after) {
-            let Some(entry) = self.descriptor(name, &hex)? else { continue };
-            if wanted.as_ref().is_some_and(|wanted| entry["artifactType"] != *wanted) {
-                continue;
-            }
-            bytes += entry.to_string().len();
-            if bytes > PAGE_BYTES_MAX && !entries.is_empty() {
-                let filter = query.split('&').find(|pair| pair.starts_with("artifactType="));
-                let filter = filter.map(|pair| format!("&{pair}")).unwrap_or_default();
-                next = Some(format!("<{}?last={last}{filter}>; rel=\"next\"", uri.path()));
+            if read_bytes >= READ_BYTES_MAX {
+                has_more = true;
                 break;
             }
-            entries.push(entry);
+            let Some((entry, size)) = self.descriptor(name, &hex)? else { continue };
+            read_bytes += size;
+            if wanted.as_ref().is_none_or(|wanted| entry["artifactType"] == *wanted) {
+                page_bytes += entry.to_string().len();
+                if page_bytes > PAGE_BYTES_MAX && !entries.is_empty() {
+                    has_more = true;
+                    break;
+                }
+                entries.push(entry);
+            }
             last = hex;
         }
+        let next = has_more.then(|| {
+            let filter = query.split('&').find(|pair| pair.starts_with("artifactType="));
+            let filter = filter.map(|pair| format!("&{pair}")).unwrap_or_default();
+            format!("<{}?last={last}{filter}>; rel=\"next\"", uri.path())
+        });
         let mut fields = vec![(header::CONTENT_TYPE, INDEX)];
         fields.extend(wanted.map(|_| (FILTERS_APPLIED, "artifactType")));
         fields.extend(next.as_deref().map(|next| (header::LINK, next)));
@@ -56,16 +73,35 @@ impl Disk {
     pub(crate) fn referrers_by_subject(&self, name: &str) -> io::Result<BTreeMap<String, Vec<String>>> {
         let mut referrers = BTreeMap::<_, Vec<_>>::new();
         for hex in names_in(&self.manifests_dir(name))? {
-            let bytes = present(fs::read(self.root.join("blobs").join(&hex)))?.unwrap_or_default();
-            if let Some(subject) = subject_of(&bytes) {
+            if let Some(subject) = self.subject(&hex)? {
                 referrers.entry(subject).or_default().push(hex);
             }
         }
         Ok(referrers)
     }
 
-    /// Describes a manifest for the list; `None` if it has been removed meanwhile.
-    fn descriptor(&self, name: &str, hex: &str) -> io::Result<Option<Value>> {
+    fn subject(&self, hex: &str) -> io::Result<Option<String>> {
+        if let Some(known) = self.subjects.0.lock().get(hex) {
+            return Ok(known.clone());
+        }
+        let Some(bytes) = present(fs::read(self.root.join("blobs").join(hex)))? else { return Ok(None) };
+        let subject = subject_of(&bytes);
+        // A damaged file can be pushed again.
+        if Digest::of(&bytes).hex() == hex {
+            self.subjects.0.lock().insert(hex.to_owned(), subject.clone());
+        }
+        Ok(subject)
+    }
+
+    /// Forgets the subjects of removed manifests. Blocks.
+    pub(crate) fn prune_subjects(&self) -> io::Result<()> {
+        let blobs = names_in(&self.root.join("blobs"))?;
+        self.subjects.0.lock().retain(|hex, _| blobs.contains(hex));
+        Ok(())
+    }
+
+    /// Describes a manifest for the list, and returns its size; `None` if it has been removed meanwhile.
+    fn descriptor(&self, name: &str, hex: &str) -> io::Result<Option<(Value, usize)>> {
         let media_type = present(fs::read_to_string(self.manifests_dir(name).join(hex)))?;
         let bytes = present(fs::read(self.root.join("blobs").join(hex)))?;
         let Some((media_type, bytes)) = media_type.zip(bytes) else { return Ok(None) };
@@ -79,7 +115,7 @@ impl Disk {
         if manifest["annotations"].as_object().is_some_and(|all| all.values().all(Value::is_string)) {
             entry["annotations"] = manifest["annotations"].clone();
         }
-        Ok(Some(entry))
+        Ok(Some((entry, bytes.len())))
     }
 }
 
@@ -94,5 +130,5 @@ fn subject_of(manifest: &[u8]) -> Option<String> {
         digest: String,
     }
     let Manifest { subject } = serde_json::from_slice(manifest).ok()?;
-    subject.digest.strip_prefix("sha256:").map(str::to_owned)
+    Some(subject.digest.parse::<Digest>().ok()?.hex().to_owned())
 }

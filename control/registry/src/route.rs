@@ -59,6 +59,21 @@ impl Route {
     }
 }
 
+/// The first component of a repository's name; empty if it has only one.
+pub(crate) fn namespace_of(repository: &str) -> &str {
+    repository.split_once('/').map_or("", |(namespace, _)| namespace)
+}
+
+/// Returns the name of the namespace that would own a push to this path, if such a namespace exists.
+pub fn namespace_in(path: &str) -> Option<String> {
+    match Route::parse(path).ok()? {
+        Route::Manifest { name, .. } | Route::Uploads { name } | Route::Upload { name, .. } => {
+            Some(name.split_once('/')?.0.to_owned())
+        }
+        _ => None,
+    }
+}
+
 /// The value of a key in a query, percent-decoded. A `+` stays, because media types have it.
 pub(crate) fn query_value(query: &str, key: &str) -> Option<String> {
     let value = query.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))?;

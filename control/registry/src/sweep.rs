@@ -1,10 +1,11 @@
 //! Garbage collection: removes unreferenced manifests and the blobs that only they used.
 
-use crate::Registry;
 use crate::disk::{Digest, Disk, UPLOAD_IDLE_MAX};
 use crate::error::{Code, Refusal};
+use crate::route::namespace_of;
+use crate::{MANIFEST_BYTES_MAX, Registry};
 use http::StatusCode;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -55,7 +56,8 @@ impl Disk {
     fn sweep(&self, keep: Keep<'_>) -> io::Result<Swept> {
         let began = SystemTime::now() - CLOCK_LAG;
         let untagged_before = began.checked_sub(keep.untagged).unwrap_or(SystemTime::UNIX_EPOCH);
-        let (mut swept, mut blobs) = (Swept::default(), BTreeSet::new());
+        self.close_idle()?;
+        let (mut swept, mut users) = (Swept::default(), BTreeMap::<String, BTreeSet<String>>::new());
         for name in self.repositories()? {
             let needed = self.needed(&name, keep.used, Some(untagged_before))?;
             for hex in names_in(&self.manifests_dir(&name))?.difference(&needed.manifests) {
@@ -63,16 +65,20 @@ impl Disk {
                     swept.manifests.push(format!("sha256:{hex}"));
                 }
             }
-            blobs.extend(needed.blobs);
+            for hex in needed.blobs {
+                users.entry(hex).or_default().insert(namespace_of(&name).to_owned());
+            }
         }
         let age_max = if self.is_pushing()? { PUSH_TIME_MAX } else { UPLOAD_IDLE_MAX };
         let pushed_before = began.checked_sub(age_max).unwrap_or(SystemTime::UNIX_EPOCH);
-        for hex in names_in(&self.root.join("blobs"))?.difference(&blobs) {
+        for hex in names_in(&self.root.join("blobs"))?.iter().filter(|hex| !users.contains_key(*hex)) {
             if let Some(bytes) = self.remove_older(&self.root.join("blobs").join(hex), pushed_before)? {
                 swept.blobs += 1;
                 swept.bytes += bytes;
             }
         }
+        self.settle_accounts(&users);
+        self.prune_subjects()?;
         Ok(swept)
     }
 
@@ -123,7 +129,10 @@ impl Disk {
             if !needed.manifests.insert(hex.clone()) {
                 continue;
             }
-            let bytes = present(fs::read(self.root.join("blobs").join(&hex)))?.unwrap_or_default();
+            // An index can list any blob, including a huge layer.
+            let path = self.root.join("blobs").join(&hex);
+            let is_small = present(fs::metadata(&path))?.is_some_and(|found| found.len() <= MANIFEST_BYTES_MAX as u64);
+            let bytes = if is_small { present(fs::read(path))?.unwrap_or_default() } else { Vec::new() };
             roots.extend(referrers.remove(&hex).unwrap_or_default());
             needed.blobs.insert(hex);
             let tree: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
@@ -144,6 +153,7 @@ impl Disk {
             let message = format!("an image in repository `{name}` uses `{digest}`: remove the image instead");
             return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, Code::Unsupported, message));
         }
+        self.sweep_wanted.notify_one();
         if self.forget(name, digest) {
             return Ok(());
         }
@@ -157,8 +167,9 @@ impl Disk {
     }
 }
 
+/// The digest of a descriptor in hex. It is validated, because it becomes a file name.
 pub(crate) fn digest_of(part: &serde_json::Value) -> Option<String> {
-    part["digest"].as_str()?.strip_prefix("sha256:").map(str::to_owned)
+    Some(part["digest"].as_str()?.parse::<Digest>().ok()?.hex().to_owned())
 }
 
 /// The names of a directory's entries; none if there is no such directory.

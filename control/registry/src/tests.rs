@@ -1,5 +1,7 @@
 //! Request-level tests of the registry, without sockets.
 
+mod tenants;
+
 use super::*;
 use std::collections::BTreeSet;
 use std::fs;
@@ -23,7 +25,11 @@ impl Answer {
 }
 
 async fn ask(registry: &Registry, method: &str, path: &str, body: &[u8]) -> Answer {
-    let request = Request::builder().method(method).uri(path).header("content-type", MANIFEST);
+    send(registry, Request::builder(), method, path, body).await
+}
+
+async fn send(registry: &Registry, request: http::request::Builder, method: &str, path: &str, body: &[u8]) -> Answer {
+    let request = request.method(method).uri(path).header("content-type", MANIFEST);
     let response = registry.handle(request.body(Full::new(Bytes::copy_from_slice(body))).unwrap()).await;
     let (head, body) = response.into_parts();
     let body = body.collect().await.unwrap().to_bytes().to_vec();

@@ -7,6 +7,7 @@
 
 pub(crate) mod compiled;
 mod list;
+mod owner;
 mod sweep;
 
 pub(crate) use list::list;
@@ -146,10 +147,13 @@ pub(crate) fn refusal(error: &ApiError) -> ApiResponse {
 pub(crate) async fn handle(
     images: &Images,
     user: &User,
-    request: Request<RequestBody>,
+    mut request: Request<RequestBody>,
 ) -> Result<ApiResponse, ApiError> {
     let (path, method) = (request.uri().path().to_owned(), request.method().clone());
     let is_read = matches!(method, Method::GET | Method::HEAD);
+    if !is_read && method != Method::DELETE {
+        request.extensions_mut().insert(owner::of_push(&path, user, &images.store.view())?);
+    }
     match what(&path) {
         What::Manifest { repository, reference } if is_read => {
             let digest = resolve(images, repository, reference).await;
@@ -221,14 +225,17 @@ async fn fetch_referrers(images: &Images, repository: &str, subject: &str) {
         debug!(repository, subject, "listing referrers from local state, which may be stale");
     }
     let objects: Vec<_> = images.store.replica.state().list(IMAGES, None).cloned().collect();
-    let named =
-        objects.iter().filter(|object| std::str::from_utf8(object.json()).is_ok_and(|json| json.contains(subject)));
-    let mut records: Vec<Record> = named.map(|object| Record::read(&object.tree())).collect();
-    records.retain(|record| record.repository == repository && record.subject == subject);
-    for Record { digest, .. } in records {
-        if !is_here(images, &format!("/v2/{repository}/manifests/{digest}")).await {
-            fetch_manifest(images, repository, &digest).await;
-        }
+    let (registry, name, subject) = (images.registry.clone(), repository.to_owned(), subject.to_owned());
+    let missing = dhow_tasks::spawn_blocking(move || {
+        let named = objects
+            .iter()
+            .filter(|object| std::str::from_utf8(object.json()).is_ok_and(|json| json.contains(&subject)));
+        let records = named.map(|object| Record::read(&object.tree()));
+        let digests = records.filter(|one| one.repository == name && one.subject == subject).map(|one| one.digest);
+        digests.filter(|digest| !registry.has_manifest(&name, digest)).collect::<BTreeSet<_>>()
+    });
+    for digest in missing.await.unwrap_or_default() {
+        fetch_manifest(images, repository, &digest).await;
     }
 }
 

@@ -103,6 +103,15 @@ impl User {
         self.groups.iter().any(|g| g == group)
     }
 
+    /// The owner of what this caller takes from a shared pool. The service accounts of a namespace count as one, because
+    /// its users can create any number of them.
+    pub fn tenant(&self) -> &str {
+        match self.name.rsplit_once(':') {
+            Some((namespace, _)) if namespace.starts_with(SERVICE_ACCOUNT_PREFIX) => namespace,
+            _ => &self.name,
+        }
+    }
+
     /// The node that the caller is the agent of.
     pub fn node(&self) -> Option<&str> {
         self.is_in(NODES).then(|| self.name.strip_prefix(NODE_USER_PREFIX)).flatten()

@@ -1,0 +1,26 @@
+//! Decides whose limits apply to a push.
+
+use dhow_api::meta;
+use dhow_api::quantity::Quantity;
+use dhow_api::status::{ApiError, Reason};
+use dhow_gate::User;
+use dhow_gate::write::View;
+use dhow_registry::Owner;
+use dhow_state::Key;
+
+/// The annotation of a Namespace that limits the size of the repositories `NAMESPACE/…`.
+const IMAGE_STORAGE: &str = "dhow.dev/image-storage";
+
+pub(super) fn of_push(path: &str, user: &User, view: &dyn View) -> Result<Owner, ApiError> {
+    let namespace = dhow_registry::namespace_in(path).and_then(|name| view.get(&Key::new("namespaces", "", name)));
+    let Some(namespace) = namespace else { return Ok(Owner::Caller(user.tenant().to_owned())) };
+    let parse = |text: &str| {
+        Quantity::parse(text).ok().and_then(|size| u64::try_from(size.value()).ok()).ok_or_else(|| {
+            let name = &namespace.key.name;
+            let message = format!("namespace `{name}` has `{IMAGE_STORAGE}: {text}`: set it to a size, such as `10Gi`");
+            ApiError::new(403, Reason::Forbidden, message)
+        })
+    };
+    let bytes_max = meta::annotation(&namespace.metadata(), IMAGE_STORAGE).map(parse).transpose()?;
+    Ok(Owner::Namespace { bytes_max })
+}
