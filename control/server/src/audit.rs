@@ -76,6 +76,8 @@ pub(crate) struct Record {
     decision: Decision,
     info: RequestInfo,
     received: Time,
+    /// Whose share of the log's queue the events use.
+    tenant: String,
     /// All but the stage and its time.
     event: Mutex<Tree>,
     request: BodyCopy,
@@ -239,8 +241,18 @@ pub(crate) fn begin(audit: &Arc<Audit>, user: Option<&User>, info: &RequestInfo,
         }
     }
     let (info, event) = (info.clone(), Mutex::new(event));
-    let record =
-        Record { audit: audit.clone(), decision, info, received, event, request: request_copy, response, media };
+    let tenant = user.unwrap_or(&nobody).tenant().to_owned();
+    let record = Record {
+        audit: audit.clone(),
+        decision,
+        info,
+        received,
+        tenant,
+        event,
+        request: request_copy,
+        response,
+        media,
+    };
     record.write(Stage::RequestReceived);
     with_slot(record);
 }
@@ -285,7 +297,7 @@ impl Record {
         if let Some(annotations) = annotations {
             event["annotations"] = annotations;
         }
-        self.audit.writer.push(event.to_string());
+        self.audit.writer.push(&self.tenant, event.to_string());
     }
 
     /// Notes what was sent and answered, and that it is over.

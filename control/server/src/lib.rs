@@ -55,6 +55,8 @@
 //! * Shutdown is ordered: no new connections, watches end, requests drain, controllers stop, the store closes, links
 //!   end, the audit log is flushed.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
+
 mod clock;
 mod error;
 

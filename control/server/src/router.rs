@@ -1,9 +1,11 @@
 //! Authenticates and authorizes a request and routes it to its handler. Rejects everything that can be rejected from
 //! the request line and the credentials alone.
 
+mod connections;
 mod headers;
 mod nonresource;
 pub(crate) mod serve;
+mod unsent;
 
 use crate::access::auth::{self, ClientCertificate};
 use crate::access::{Access, accounts, reviews};
@@ -26,15 +28,18 @@ use crate::protocol::request::{Call, header, is_pretty};
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::Store;
 use crate::streams::{Streams, logs, node_proxy, pod_proxy, port_forward, sessions};
+use connections::Connection;
 use dhow_api::discovery;
 use dhow_api::kinds::{COMPONENT_STATUS, Kind, Subresource};
 use dhow_api::status::ApiError;
+use dhow_gate::audit::is_long;
 use dhow_gate::impersonation::impersonate;
 use dhow_gate::keys::Holder;
+use dhow_gate::user::UNAUTHENTICATED;
 use dhow_gate::{Query, RequestInfo, ResourceRequest, Target, User, Verb, media, options};
 use dhow_spans::{Owner, Tracer};
 use futures_util::FutureExt;
-use http::header::{ACCEPT, AUTHORIZATION, USER_AGENT};
+use http::header::{ACCEPT, AUTHORIZATION, UPGRADE, USER_AGENT};
 use http::{Method, Request, Version};
 use hyper::body::Incoming;
 use std::panic::AssertUnwindSafe;
@@ -43,6 +48,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tracing::{Instrument, debug_span, warn};
+use unsent::Unsent;
 
 /// All parts of the server. Only the router and start-up see it; a handler receives the part that it needs.
 pub(crate) struct App {
@@ -60,6 +66,7 @@ pub(crate) struct App {
     pub(crate) compiled: Arc<Compiled>,
     pub(crate) backups: Arc<Backups>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) unsent: Unsent,
     /// Exports a trace span for each request.
     pub(crate) spans: Tracer,
     /// Until start-up is done, webhooks and policies are not in force, and only the status is served.
@@ -84,6 +91,7 @@ struct Observed {
 /// all its watches.
 pub(crate) async fn handle(
     app: Arc<App>,
+    connection: Arc<Connection>,
     certificate: Option<Arc<ClientCertificate>>,
     mut request: Request<Incoming>,
 ) -> ApiResponse {
@@ -103,7 +111,7 @@ pub(crate) async fn handle(
     // own, for otherwise each request would be as large as the largest of them.
     let scope = audit::Scope::new(app.audit.as_deref());
     let (began, observed) = (Instant::now(), Observed::default());
-    let routed = scope.handle(Box::pin(route(&app, certificate.as_deref(), &observed, request)));
+    let routed = scope.handle(Box::pin(route(&app, &connection, certificate.as_deref(), &observed, request)));
     let answer = AssertUnwindSafe(routed).catch_unwind();
     let mut has_panicked = false;
     let answer = async {
@@ -156,6 +164,7 @@ fn span_name(request: &Request<Incoming>) -> String {
 
 async fn route(
     app: &Arc<App>,
+    connection: &Connection,
     certificate: Option<&ClientCertificate>,
     observed: &Observed,
     mut request: Request<RequestBody>,
@@ -196,6 +205,7 @@ async fn route(
         other => other,
     };
     let user = key_check.and(user);
+    let reserved = user.as_ref().ok().filter(|user| !user.is_in(UNAUTHENTICATED)).map(|user| connection.reserve(user));
     if let Some(audit) = &app.audit {
         audit::begin(audit, user.as_ref().ok(), &info, &mut request);
     }
@@ -214,14 +224,23 @@ async fn route(
         return Err(ApiError::unauthorized());
     }
     decision?;
-    let seat = app.access.fairness.enter(&user, &info).await?;
+    // A connection beyond its caller's share is served while there is room. After an upgrade it could not be closed.
+    if matches!(info.target, Target::Resource(_)) && request.headers().contains_key(UPGRADE) {
+        reserved.unwrap_or_else(|| connection.reserve(&user))?;
+    }
+    let mut seat = app.access.fairness.enter(&user, &info).await?;
     let limit = options::time_limit_ms(&info, &query)?;
+    let (is_read, body) = (request.method().is_safe(), request.body_mut().watch());
+    if !is_read {
+        app.unsent.check(&user)?;
+    }
     let answering = pin!(async {
         match aggregation::remote(&app.aggregation, &info.target) {
             Some(remote) => Box::pin(aggregation::forward(&app.aggregation, &user, &remote, request)).await,
             None => dispatch(app, (&user, certificate), (&info, observed), &query, request).await,
         }
     });
+    let answering = app.access.fairness.serve(&user, &mut seat, body, answering);
     let mut answer = match limit {
         None => answering.await?,
         Some(ms) => {
@@ -230,7 +249,12 @@ async fn route(
         }
     };
     seat.name(&mut answer);
-    Ok(answer)
+    match (is_long(&info), is_read) {
+        (true, _) => Ok(answer),
+        (false, true) => app.unsent.admit(&user, answer),
+        // The write has happened, so it is too late to refuse it.
+        (false, false) => Ok(app.unsent.charge(&user, answer)),
+    }
 }
 
 /// Refuses a certificate that is revoked.

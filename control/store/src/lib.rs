@@ -31,6 +31,8 @@
 //! | `dhow-objects` | same as `dhow-log` | with `dhow-replica` |
 //! | `dhow-wal-spare` | the next segment is created on demand | when its file is filled with zeros |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
+
 mod driver;
 mod encryption;
 mod error;

@@ -195,6 +195,7 @@ impl Objects {
     /// as long as `patience`.
     pub(crate) fn load(path: &Path, owner: &Owner, patience: Duration) -> Result<(Self, Option<Image>), OpenError> {
         let progress = Arc::new(AtomicU64::new(0));
+        #[expect(clippy::disallowed_methods, reason = "carries one result, at start-up")]
         let (sender, answer) = mpsc::channel();
         let (counter, own_path, owner) = (progress.clone(), path.to_owned(), owner.clone());
         let work = move || {

@@ -241,7 +241,12 @@ impl Replica {
         let log = Log::start(wal).map_err(no_thread())?;
         let hub = Hub::new(state.revision());
         let shared = Arc::new(Shared { hub, state: RwLock::new(state), applied_state, history_max });
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "drains at the store's pace, and refuses nobody; senders have passed the server's fair queues"
+        )]
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
+        #[expect(clippy::disallowed_methods, reason = "only other control nodes send")]
         let (inbox_sender, inbox) = mpsc::channel(INBOX_MAX);
         let now = RoleStatus { role: consensus.role(), term: consensus.term(), leader: consensus.leader() };
         let (role, role_now) = watch::channel(now);
@@ -264,6 +269,10 @@ impl Replica {
             work: Work::default(),
         };
         start(thread, driver).map_err(no_thread())?;
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "held only until the commit; writers have passed the server's fair queues"
+        )]
         let room = Arc::new(Semaphore::new(REQUEST_BYTES_MAX));
         let (inbox, role, failure, encryption) = (inbox_sender, role_now, failed, config.encryption);
         let dir_of = dir.clone();

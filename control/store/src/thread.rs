@@ -26,6 +26,7 @@ impl Thread {
     /// What is started on it runs once a replica is [open](crate::Replica::open_on).
     pub fn new() -> io::Result<(Thread, ThreadHandle)> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
+        #[expect(clippy::disallowed_methods, reason = "nothing is sent; it only counts handles")]
         let (counted, handles) = mpsc::channel(1);
         let handle = ThreadHandle { runtime: runtime.handle().clone(), _counted: counted };
         Ok((Thread { runtime, handles }, handle))

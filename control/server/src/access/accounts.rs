@@ -31,7 +31,8 @@ const SELF_REVIEW: &str = "io.k8s.api.authentication.v1.SelfSubjectReview";
 pub(crate) async fn create_token(call: &Call<'_, Access>, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let options = options::write_options("CreateOptions", call.query)?;
-    let Decoded { tree, warnings } = read_typed(call.content_type(), body, TOKEN_REQUEST, options.validation).await?;
+    let Decoded { tree, warnings } =
+        read_typed(call.user, call.content_type(), body, TOKEN_REQUEST, options.validation).await?;
     // An agent may have heard of its pod from a member that is ahead of this one.
     call.state.store.barrier().await?;
     let grant = token::plan(&call.state.store.view(), call.user, call.name(), tree, (now(), seed()?))?;
@@ -81,7 +82,7 @@ pub(crate) async fn review(
     let options = options::write_options("CreateOptions", query)?;
     let schema = if is_token { TOKEN_REVIEW } else { SELF_REVIEW };
     let content_type = header(&head.headers, CONTENT_TYPE);
-    let Decoded { mut tree, warnings } = read_typed(content_type, body, schema, options.validation).await?;
+    let Decoded { mut tree, warnings } = read_typed(user, content_type, body, schema, options.validation).await?;
     let status = if is_token { token_status(access, &tree).await? } else { json!({"userInfo": user.info()}) };
     if !is_token {
         meta::set_creation_timestamp(&mut tree, now());

@@ -10,10 +10,12 @@ use dhow_gate::write::View;
 use dhow_gate::{RequestInfo, User, Verb};
 use dhow_metrics::{Labels, Page};
 use dhow_store::{Filter, From, WatchItem};
+use dhow_tasks::Shares;
 use dhow_types::Revision;
 use http::HeaderValue;
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -26,10 +28,19 @@ const WAIT_MAX: Duration = Duration::from_secs(15);
 /// When who is sent away shall come again.
 const RETRY_SECONDS: u32 = 1;
 
+/// A request whose body takes longer gives up its seat. Otherwise a client could hold all seats by sending nothing.
+const SLOW_AFTER: Duration = Duration::from_secs(1);
+
+/// The number of such requests. Beyond a caller's share they get status 429.
+const SLOW_MAX: usize = 1024;
+
 type Tickets = Mutex<Seats<oneshot::Sender<Taken>>>;
 
 /// How requests are let in now.
-pub(crate) struct Fairness(RwLock<Arc<Generation>>);
+pub(crate) struct Fairness {
+    current: RwLock<Arc<Generation>>,
+    slow: Shares,
+}
 
 /// Levels and schemas as they were read once. Who was let in by former ones leaves by those.
 struct Generation {
@@ -51,7 +62,7 @@ impl Generation {
 /// A request that is served now.
 pub(crate) struct Seat {
     /// `None`: nobody waits for it, for it has no limit.
-    _taken: Option<Taken>,
+    taken: Option<Taken>,
     names: Option<[HeaderValue; 2]>,
 }
 
@@ -87,12 +98,12 @@ fn call(seats: &Arc<Tickets>) {
 
 impl Fairness {
     pub(crate) fn read(view: &dyn View) -> Fairness {
-        Fairness(RwLock::new(Generation::read(view)))
+        Fairness { current: RwLock::new(Generation::read(view)), slow: Shares::new(SLOW_MAX) }
     }
 
     /// Adds the metrics of the limited priority levels to a page.
     pub(crate) fn add_to(&self, page: &mut Page) {
-        let now = self.0.read().clone();
+        let now = self.current.read().clone();
         let seats = lock(&now.seats);
         let series = |value: &dyn Fn(usize) -> f64| -> Vec<(Labels, f64)> {
             let limited = now.flows.levels().iter().enumerate().filter(|(_, level)| level.settings.is_some());
@@ -108,8 +119,8 @@ impl Fairness {
 
     /// Waits until the request can be served. It is served until the seat is dropped: for a watch, until it has begun.
     pub(crate) async fn enter(&self, user: &User, info: &RequestInfo) -> Result<Seat, ApiError> {
-        let now = self.0.read().clone();
-        let free = Seat { _taken: None, names: None };
+        let now = self.current.read().clone();
+        let free = Seat { taken: None, names: None };
         // Whoever has a shell in a pod, or follows a log, would keep a seat for hours.
         let is_stream = is_long(info) && info.verb != Verb::Watch;
         let Some(class) = now.flows.classify(user, info).filter(|_| !is_stream) else { return Ok(free) };
@@ -135,13 +146,39 @@ impl Fairness {
             }
             _ => return Err(too_many()),
         };
-        Ok(Seat { _taken: Some(taken), names })
+        Ok(Seat { taken: Some(taken), names })
+    }
+
+    /// Runs a request's handler. If that is still waiting for the `body` after a while, the seat goes to another request.
+    pub(crate) async fn serve<T>(
+        &self,
+        user: &User,
+        seat: &mut Seat,
+        body: Option<Weak<()>>,
+        mut handler: Pin<&mut impl Future<Output = Result<T, ApiError>>>,
+    ) -> Result<T, ApiError> {
+        let Some(body) = body.filter(|_| seat.taken.is_some()) else { return handler.await };
+        if let Ok(done) = tokio::time::timeout(SLOW_AFTER, &mut handler).await {
+            return done;
+        }
+        if body.strong_count() == 0 {
+            return handler.await;
+        }
+        let Some(_place) = self.slow.take(user.tenant()) else {
+            return Err(retry_later(self.slow.refusal(user.tenant(), "requests with a slow body")));
+        };
+        seat.taken = None;
+        handler.await
     }
 }
 
 fn too_many() -> ApiError {
+    retry_later("too many requests, please try again later".to_owned())
+}
+
+/// Returns status 429 with a `Retry-After`.
+pub(crate) fn retry_later(message: String) -> ApiError {
     let details = Details { retry_after_seconds: Some(RETRY_SECONDS), ..Details::default() };
-    let message = "too many requests, please try again later";
     ApiError::new(429, Reason::TooManyRequests, message).with_details(details)
 }
 
@@ -168,7 +205,7 @@ pub(crate) async fn follow(access: Arc<Access>) {
             let [schemas, levels] =
                 FLOW_RESOURCES.map(|resource| access.store.replica.watch(Filter::new(resource, None), From::Now));
             let read = Generation::read(&access.store.view());
-            *access.fairness.0.write() = read;
+            *access.fairness.current.write() = read;
             if let (Ok(mut schemas), Ok(mut levels)) = (schemas, levels) {
                 let mut item = Some(WatchItem::Progress(Revision(0)));
                 while let Some(WatchItem::Progress(_)) = item {
@@ -186,3 +223,33 @@ pub(crate) async fn follow(access: Arc<Access>) {
 
 /// Changes gather for a moment: each new reading makes seats that nobody has taken yet.
 const REREAD_REST: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dhow_gate::Query;
+    use dhow_state::{HistoryMax, State};
+    use std::pin::pin;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_body_trades_its_seat_for_a_place_of_its_namespace() {
+        let fairness = Fairness::read(&State::new(HistoryMax::default()));
+        let info = RequestInfo::parse("POST", "/api/v1/namespaces/a/pods", &Query::default());
+        let _all = fairness.slow.take_many(User::service_account("noisy", "one").tenant(), SLOW_MAX / 4 * 3);
+        let unread = Arc::new(());
+        for (namespace, body, keeps_seat) in [
+            ("quiet", Arc::downgrade(&unread), Ok(false)),
+            ("noisy", Arc::downgrade(&unread), Err(429)),
+            ("noisy", Weak::new(), Ok(true)),
+        ] {
+            let user = User::service_account(namespace, "two");
+            let mut seat = fairness.enter(&user, &info).await.unwrap();
+            let handler = pin!(async {
+                tokio::time::sleep(2 * SLOW_AFTER).await;
+                Ok(())
+            });
+            let served = fairness.serve(&user, &mut seat, Some(body), handler).await;
+            assert_eq!(served.map(|()| seat.taken.is_some()).map_err(|error| error.code), keeps_seat, "{namespace}");
+        }
+    }
+}

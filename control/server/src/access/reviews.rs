@@ -34,7 +34,8 @@ pub(crate) async fn handle(
     let accepted = media::negotiate(header(&head.headers, ACCEPT), Endpoint::Plain)?;
     let options = options::write_options("CreateOptions", query)?;
     let content_type = header(&head.headers, CONTENT_TYPE);
-    let Decoded { mut tree, warnings } = read_typed(content_type, body, &review.schema(), options.validation).await?;
+    let Decoded { mut tree, warnings } =
+        read_typed(user, content_type, body, &review.schema(), options.validation).await?;
     let status = review::answer(review, &tree, &target.namespace, user, (&store.view(), &store.kinds()))?;
     meta::set(&mut tree, "status", status);
     let mut answer = response::tree(201, &tree, style(query, &head.headers, accepted));

@@ -13,12 +13,13 @@ use dhow_gate::feed::Catalog;
 use dhow_gate::write::View;
 use dhow_state::Key;
 use dhow_store::{AllWatch, WatchItem};
+use dhow_tasks::Shares;
 use dhow_types::Revision;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, Notify, Semaphore, watch};
+use tokio::sync::{Mutex, Notify, watch};
 
 /// The pause between two frames of a feed, in which changes are gathered. They compress better together.
 const GATHER: Duration = Duration::from_millis(50);
@@ -37,7 +38,7 @@ pub(crate) struct Feeds {
     /// The revision that the catalog has reached; `None` while there is none.
     applied: watch::Sender<Option<Revision>>,
     hub: Arc<Mutex<Hub>>,
-    compressions: Arc<Semaphore>,
+    compressions: Shares,
     opening: Opening,
 }
 
@@ -76,7 +77,7 @@ struct Hub {
 
 impl Feeds {
     pub(crate) fn new(store: Arc<Store>) -> Self {
-        let compressions = Arc::new(Semaphore::new(COMPRESSIONS_MAX));
+        let compressions = Shares::new(COMPRESSIONS_MAX);
         let (wanted, applied) = (Notify::new(), watch::Sender::new(None));
         Self { store, wanted, applied, hub: Arc::default(), compressions, opening: Opening::default() }
     }
@@ -90,8 +91,8 @@ impl Feeds {
         dhow_tasks::spawn_blocking(move || work(&mut hub)).await.map_err(internal)
     }
 
-    async fn frame(&self, had: Vec<u64>, wanted: Vec<Line>) -> Result<Bytes, ApiError> {
-        let turn = self.compressions.clone().acquire_owned().await.map_err(internal)?;
+    async fn frame(&self, node: &str, had: Vec<u64>, wanted: Vec<Line>) -> Result<Bytes, ApiError> {
+        let turn = self.compressions.wait(node).await;
         let compress = move || {
             let _turn = turn;
             feed::frame(&had, &wanted)
@@ -191,8 +192,10 @@ pub(crate) async fn open(feeds: &Arc<Feeds>, user: &User, body: RequestBody) -> 
     let lines = feeds.with_hub(subscribe).await?.ok_or_else(no_site)?;
     let sent: Vec<u64> = lines.iter().map(|line| line.id).collect();
     let first = match digest {
-        None => feeds.frame(had, lines).await?,
-        Some(digest) if digest == feed::digest(sent.iter().copied()) => feeds.frame(Vec::new(), Vec::new()).await?,
+        None => feeds.frame(&node, had, lines).await?,
+        Some(digest) if digest == feed::digest(sent.iter().copied()) => {
+            feeds.frame(&node, Vec::new(), Vec::new()).await?
+        }
         Some(_) => return Err(ApiError::new(412, Reason::Unknown, "the digest is outdated")),
     };
     let feed = Feed { feeds: feeds.clone(), node, sent, woken, outage, _counted: store.health.count_watch() };
@@ -230,7 +233,7 @@ impl Feed {
             self.woken.has_changed().ok()?;
             let ids: Vec<u64> = lines.iter().map(|line| line.id).collect();
             if ids != self.sent {
-                return self.feeds.frame(std::mem::replace(&mut self.sent, ids), lines).await.ok();
+                return self.feeds.frame(&self.node, std::mem::replace(&mut self.sent, ids), lines).await.ok();
             }
         }
     }

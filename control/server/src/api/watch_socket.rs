@@ -11,9 +11,7 @@ use http::request::Parts;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{self, Message};
@@ -33,8 +31,6 @@ const INCOMING_MAX: usize = 4096;
 pub(crate) struct Closing {
     /// Returns the time that the watch still has.
     pub(crate) signal: Shared<BoxFuture<'static, Duration>>,
-    /// Counts the connection against the server's limit.
-    pub(crate) permit: Arc<OwnedSemaphorePermit>,
 }
 
 /// A request to watch over a WebSocket.
@@ -69,7 +65,7 @@ impl<'a> Socket<'a> {
             Encoding::Json | Encoding::Yaml => Ok(Message::Text(event.try_into()?)),
         });
         streams.tasks.spawn("watch over WebSocket", async move {
-            let Closing { signal, permit: _permit } = closing;
+            let Closing { signal } = closing;
             tokio::select! {
                 () = signal.then(tokio::time::sleep) => {}
                 result = send(upgrade, messages) => tracing::debug!(?result, "a watch over WebSocket ended"),

@@ -57,7 +57,7 @@ async fn read_object<'a>(
     let media = media::body_media(call.content_type())?;
     let body = read_body(body).await?;
     let Decoded { tree, warnings } =
-        decoding(media, &body, || decode::decode_as_written(&body, media, schema, validation)).await?;
+        decoding(call.user, media, &body, || decode::decode_as_written(&body, media, schema, validation)).await?;
     Ok((Given { tree: Some(tree), body, media, schema, validation }, warnings))
 }
 
@@ -218,7 +218,8 @@ async fn apply(
 ) -> Result<ApiResponse, ApiError> {
     let body = read_body(body).await?;
     let Decoded { tree: config, warnings } =
-        decoding(Media::Yaml, &body, || decode::decode_apply(&body, call.kind.schema(), options.validation)).await?;
+        decoding(call.user, Media::Yaml, &body, || decode::decode_apply(&body, call.kind.schema(), options.validation))
+            .await?;
     let of = sub.map_or(plan::Part::Main, plan::Part::of);
     let applied = plan::Apply { config: &config, manager: &options.manager, force: options.force, of };
     let done = call
@@ -258,7 +259,7 @@ async fn read_delete_options(
     } else {
         let media = media::body_media(call.content_type())?;
         let decode = || decode::decode(&bytes, media, Some(DELETE_OPTIONS_SCHEMA), Validation::Ignore);
-        Some(decoding(media, &bytes, decode).await?.tree)
+        Some(decoding(call.user, media, &bytes, decode).await?.tree)
     };
     options::delete_options(call.query, tree.as_ref())
 }

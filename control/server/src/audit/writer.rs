@@ -1,5 +1,6 @@
 //! Writes audit events on a dedicated thread, so that a slow disk does not stall requests.
 
+use dhow_tasks::{Share, Shares};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -8,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::error;
 
-/// Maximum size of the events that wait for the disk: some 60,000 events at the level `Metadata`, or five of the
+/// Maximum size of one caller's events that wait for the disk: some 60,000 events at the level `Metadata`, or five of the
 /// largest ones. An event that does not fit is dropped and its request proceeds. The server's log reports the first
 /// dropped event at once, and their number when the disk has caught up.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 << 20;
@@ -19,11 +20,12 @@ pub(super) struct Writer {
     open: Mutex<Option<Open>>,
     counts: Arc<Counts>,
     bytes_max: usize,
+    /// In bytes, because events differ in size by four orders of magnitude.
+    room: Shares,
 }
 
 struct Open {
-    /// Bounded by [`Counts::queued_bytes`], because events differ in size by four orders of magnitude.
-    lines: mpsc::Sender<String>,
+    lines: mpsc::Sender<(String, Share)>,
     finished: oneshot::Receiver<()>,
 }
 
@@ -41,12 +43,13 @@ impl Writer {
         bytes_max: usize,
         mut write: impl FnMut(&str) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Writer> {
-        let (lines, queue) = mpsc::channel::<String>();
+        #[expect(clippy::disallowed_methods, reason = "each line holds a part of its caller's share")]
+        let (lines, queue) = mpsc::channel::<(String, Share)>();
         let (finish, finished) = oneshot::channel();
         let counts = Arc::new(Counts::default());
         let shared = counts.clone();
         std::thread::Builder::new().name("audit-log".to_owned()).spawn(move || {
-            for line in queue {
+            for (line, _share) in queue {
                 if let Err(error) = write(&line) {
                     error!(%error, "writing to the audit log failed; the event is lost");
                 }
@@ -57,22 +60,27 @@ impl Writer {
             // The receiver is gone if the writer was dropped without being closed.
             let _unobserved = finish.send(());
         })?;
-        Ok(Writer { open: Mutex::new(Some(Open { lines, finished })), counts, bytes_max })
+        Ok(Writer {
+            open: Mutex::new(Some(Open { lines, finished })),
+            counts,
+            bytes_max,
+            room: Shares::new(bytes_max * 4 / 3),
+        })
     }
 
     /// Queues a line. Never waits for the disk.
-    pub(super) fn push(&self, line: String) {
+    pub(super) fn push(&self, tenant: &str, line: String) {
         let bytes = line.len();
         // An empty queue accepts an event of any size.
-        let reserve = |queued| (queued == 0 || queued + bytes <= self.bytes_max).then_some(queued + bytes);
-        if self.counts.queued_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve).is_err() {
+        let Some(share) = self.room.take_many(tenant, bytes.min(self.bytes_max)) else {
             if self.counts.dropped.fetch_add(1, Ordering::Relaxed) == 0 {
-                error!(bytes_max = self.bytes_max, "the audit log's queue is full; dropping events");
+                error!(tenant, bytes_max = self.bytes_max, "the audit log's queue is full; dropping events");
             }
             return;
-        }
+        };
+        self.counts.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         let open = self.open.lock();
-        if open.as_ref().is_none_or(|open| open.lines.send(line).is_err()) {
+        if open.as_ref().is_none_or(|open| open.lines.send((line, share)).is_err()) {
             self.counts.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             error!("the audit log is closed; the event is lost");
         }
@@ -129,7 +137,7 @@ mod tests {
         ];
         for (pushed, expected, dropped) in cases {
             let (writer, resume, lines) = stalled(10);
-            pushed.iter().for_each(|line| writer.push((*line).to_owned()));
+            pushed.iter().for_each(|line| writer.push("a", (*line).to_owned()));
             assert_eq!(writer.counts.dropped.load(Ordering::Relaxed), dropped, "{pushed:?}");
             drop(resume);
             writer.close(TIMEOUT).await;
@@ -141,8 +149,18 @@ mod tests {
     #[tokio::test]
     async fn close_gives_up_on_a_stalled_disk() {
         let (writer, _resume, lines) = stalled(10);
-        writer.push("one".to_owned());
+        writer.push("a", "one".to_owned());
         writer.close(Duration::from_millis(1)).await;
         assert!(lines.try_recv().is_err());
+    }
+
+    #[tokio::test]
+    async fn a_flood_of_events_does_not_drop_those_of_another_caller() {
+        let (writer, resume, lines) = stalled(10);
+        (0..20).for_each(|_| writer.push("a", "x".to_owned()));
+        writer.push("b", "one".to_owned());
+        drop(resume);
+        writer.close(TIMEOUT).await;
+        assert_eq!(lines.try_iter().collect::<String>(), "xxxxxxxxxxone");
     }
 }

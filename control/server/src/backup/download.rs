@@ -87,6 +87,7 @@ pub(super) fn stream(
     images: Option<Archive>,
     volumes: file::Volumes,
 ) -> mpsc::Receiver<io::Result<Bytes>> {
+    #[expect(clippy::disallowed_methods, reason = "belongs to one download")]
     let (send, pieces) = mpsc::channel(PIECES_QUEUE_MAX);
     // It ends when the client does: then nobody takes its pieces.
     drop(dhow_tasks::spawn_blocking(move || {

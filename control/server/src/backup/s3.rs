@@ -71,6 +71,7 @@ async fn read(
     let unread = |error: dhow_s3::Error| Fault::Unread(error.to_string());
     let download = folder.download(name, 0..u64::MAX).await.map_err(unread)?;
     let mut download = download.ok_or_else(|| Fault::Unread("the store has no such object".to_owned()))?;
+    #[expect(clippy::disallowed_methods, reason = "belongs to the check of one backup")]
     let ((send, mut pieces), mut crc) = (tokio::sync::mpsc::channel(1), 0);
     let checking = dhow_tasks::spawn_blocking(move || check(&mut PieceReader::new(|| Ok(pieces.blocking_recv()))));
     while let Some(piece) = download.next().await.map_err(unread)? {

@@ -16,6 +16,7 @@ use dhow_api::status::{ApiError, Reason};
 use dhow_files::{Access, NewFile};
 use dhow_gate::{Query, User};
 use dhow_pki::CodeStatement;
+use dhow_tasks::Shares;
 use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue};
 use http::{Method, Request};
 use http_body_util::BodyExt;
@@ -28,7 +29,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::io::AsyncReadExt;
-use tokio::sync::{Mutex, Semaphore};
 use tracing::{debug, info, warn};
 
 /// The largest program that is taken: what a compiler reads.
@@ -38,8 +38,11 @@ const UPLOAD_MAX: Duration = Duration::from_secs(120);
 /// The size from which a program is compiled in the lane of large ones, so that it does not hold up small ones.
 const LARGE_BYTES: u64 = 2 << 20;
 /// Programs that wait to be compiled. Each lane compiles one at a time, for it uses all cores and hundreds of MiB;
-/// agents beyond this are told to ask again.
+/// agents beyond their share are told to ask again.
 const WAITING_MAX: usize = 256;
+/// A node's concurrent requests that count toward the namespace that it names. Further ones count toward the node, so it
+/// gains little by inventing names.
+const NAMED_MAX: usize = 4;
 /// What the code of all programs may take on the disk. Beyond it goes what was asked for the longest ago: who needs
 /// that again has it compiled again.
 const CODE_BYTES_MAX: u64 = 4 << 30;
@@ -105,8 +108,10 @@ pub(crate) struct Compiled {
     dir: PathBuf,
     compile: Option<Compile>,
     /// For small programs and for large ones.
-    lanes: [Arc<Mutex<()>>; 2],
-    waiting: Semaphore,
+    lanes: [Shares; 2],
+    waiting: Shares,
+    /// Only counts the requests of each node.
+    requests: Shares,
 }
 
 /// Which code is asked for.
@@ -134,7 +139,8 @@ impl Compiled {
                 fs::remove_file(entry.path())?;
             }
         }
-        Ok(Self { certs, dir, compile, lanes: Default::default(), waiting: Semaphore::new(WAITING_MAX) })
+        let (lanes, waiting) = ([Shares::new(1), Shares::new(1)], Shares::new(WAITING_MAX));
+        Ok(Self { certs, dir, compile, lanes, waiting, requests: Shares::new(usize::MAX) })
     }
 
     fn find(&self, wanted: &Wanted) -> io::Result<Option<Found>> {
@@ -213,7 +219,7 @@ impl Compiled {
 }
 
 /// GET and POST `/dhow/v1/compiled/<digest>?settings=…`: the code of a program, if it is here; or of the program that
-/// is the body.
+/// is the body. Programs take turns by the optional parameter `namespace`, or else by node.
 pub(crate) async fn handle(
     compiled: &Arc<Compiled>,
     user: &User,
@@ -229,7 +235,10 @@ pub(crate) async fn handle(
             None => Err(ApiError::new(404, Reason::NotFound, format!("`{digest}` has not been compiled here yet"))),
         },
         Method::POST => {
-            let found = make(compiled, user, &wanted, body).await?;
+            let _counted = compiled.requests.take(user.tenant());
+            let may_name = compiled.requests.held(user.tenant()) <= NAMED_MAX;
+            let namespace = query.non_empty("namespace").filter(|name| may_name && is_word(name));
+            let found = make(compiled, user, namespace.unwrap_or(user.tenant()), &wanted, body).await?;
             send(compiled, &wanted, found).await
         }
         _ => Err(ApiError::method_not_allowed_here()),
@@ -253,18 +262,22 @@ async fn find(compiled: &Arc<Compiled>, wanted: &Wanted) -> Result<Option<Found>
 }
 
 /// Has a program compiled, unless somebody else's turn has just done that.
-async fn make(compiled: &Arc<Compiled>, user: &User, wanted: &Wanted, body: RequestBody) -> Result<Found, ApiError> {
+async fn make(
+    compiled: &Arc<Compiled>,
+    user: &User,
+    owner: &str,
+    wanted: &Wanted,
+    body: RequestBody,
+) -> Result<Found, ApiError> {
     let Some(compile) = compiled.compile.clone() else {
         let message = "this control node was built without a compiler: run a control node or agents that include one";
         return Err(ApiError::new(501, Reason::Unknown, message));
     };
-    let Ok(_waiting) = compiled.waiting.try_acquire() else {
-        return Err(ApiError::unavailable(format!(
-            "{WAITING_MAX} programs are already waiting to be compiled on this control node"
-        )));
+    let Some(_waiting) = compiled.waiting.take(owner) else {
+        return Err(ApiError::unavailable(compiled.waiting.refusal(owner, "programs that wait to be compiled")));
     };
     let lane = usize::from(body.size_hint().upper().is_none_or(|bytes| bytes >= LARGE_BYTES));
-    let turn = compiled.lanes[lane].clone().lock_owned().await;
+    let turn = compiled.lanes[lane].wait(owner).await;
     if let Some(found) = find(compiled, wanted).await? {
         return Ok(found);
     }

@@ -9,18 +9,18 @@ use crate::protocol::response::{ApiResponse, Body as AnswerBody, BodyError};
 use bytes::Bytes;
 use dhow_api::decode::{self, Decoded, Media, Validation};
 use dhow_api::status::ApiError;
-use dhow_gate::media;
+use dhow_gate::{User, media};
+use dhow_tasks::Shares;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::Semaphore;
 use tokio::time::Sleep;
 
 /// The size at which a body is refused: upstream's limit.
@@ -34,7 +34,7 @@ pub(crate) const SMALL_BODY_BYTES_MAX: usize = 256 << 10;
 const INLINE_YAML_BYTES_MAX: usize = 16 << 10;
 
 /// Larger YAML bodies that are decoded at a time, each with up to a second of CPU time and 150 MB. Others wait.
-static YAML_DECODERS: Semaphore = Semaphore::const_new(2);
+static YAML_DECODERS: LazyLock<Shares> = LazyLock::new(|| Shares::new(2));
 
 /// Who has not sent a body of that size by then only holds our memory.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,6 +57,8 @@ pub(crate) struct RequestBody {
     left: Slot,
     /// For the audit log.
     copy: Option<BodyCopy>,
+    /// See [`Self::watch`].
+    watched: Option<Arc<()>>,
 }
 
 /// What is left of a request's body once the request was handled.
@@ -65,7 +67,12 @@ pub(crate) struct UnreadBody(Slot);
 impl RequestBody {
     pub(crate) fn new(body: Incoming) -> (RequestBody, UnreadBody) {
         let left = Slot::default();
-        (RequestBody { body: Some(body), left: left.clone(), copy: None }, UnreadBody(left))
+        (RequestBody { body: Some(body), left: left.clone(), copy: None, watched: None }, UnreadBody(left))
+    }
+
+    /// Returns a reference that is alive until the handler is done with the body, or `None` if the body is empty.
+    pub(crate) fn watch(&mut self) -> Option<Weak<()>> {
+        (!self.is_end_stream()).then(|| Arc::downgrade(self.watched.get_or_insert_default()))
     }
 
     /// Copies what is read of it.
@@ -172,6 +179,7 @@ pub(crate) async fn read_up_to(bytes_max: usize, body: RequestBody) -> Result<By
 
 /// Reads an object of a type that is not stored as it is.
 pub(crate) async fn read_typed(
+    user: &User,
     content_type: Option<&str>,
     body: RequestBody,
     schema: &str,
@@ -179,7 +187,7 @@ pub(crate) async fn read_typed(
 ) -> Result<Decoded, ApiError> {
     let media = media::body_media(content_type)?;
     let body = read_up_to(SMALL_BODY_BYTES_MAX, body).await?;
-    decoding(media, &body, || decode::decode(&body, media, Some(schema), validation)).await
+    decoding(user, media, &body, || decode::decode(&body, media, Some(schema), validation)).await
 }
 
 /// Whether decoding a body takes long enough to delay other requests.
@@ -188,11 +196,11 @@ pub(crate) fn is_expensive(media: Media, body: &[u8]) -> bool {
 }
 
 /// Runs `decode`. If that is expensive, it waits for its turn and hands the thread's other tasks to another thread.
-pub(crate) async fn decoding<T>(media: Media, body: &[u8], decode: impl FnOnce() -> T) -> T {
+pub(crate) async fn decoding<T>(user: &User, media: Media, body: &[u8], decode: impl FnOnce() -> T) -> T {
     if !is_expensive(media, body) || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
         return decode();
     }
-    let _turn = YAML_DECODERS.acquire().await.expect("the semaphore is never closed");
+    let _turn = YAML_DECODERS.wait(user.tenant()).await;
     tokio::task::block_in_place(decode)
 }
 

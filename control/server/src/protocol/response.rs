@@ -26,6 +26,10 @@ pub(crate) type ApiResponse = Response<Body>;
 /// Bodies smaller than this are not worth compressing: upstream's threshold.
 const GZIP_BYTES_MIN: usize = 128 << 10;
 
+/// An extension of a streamed response: the bytes that it keeps in memory until it has been sent.
+#[derive(Clone, Copy)]
+pub(crate) struct Retained(pub(crate) usize);
+
 /// How a client wants JSON written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Style {
@@ -164,22 +168,25 @@ pub(crate) fn json_bytes(code: u16, bytes: Bytes, style: Style) -> ApiResponse {
     if !style.gzip || bytes.len() < GZIP_BYTES_MIN {
         return new(code, style.encoding.content_type(), full(bytes));
     }
-    in_pieces(code, bytes.len(), futures_util::stream::iter([Ok(bytes)]), style)
+    in_pieces(code, bytes.len(), Retained(bytes.len()), futures_util::stream::iter([Ok(bytes)]), style)
 }
 
 /// Streams about `size` bytes in the client's encoding, compressed if the client accepts that and they are many.
 fn in_pieces(
     code: u16,
     size: usize,
+    retained: Retained,
     pieces: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static,
     style: Style,
 ) -> ApiResponse {
-    if !style.gzip || size < GZIP_BYTES_MIN {
-        return new(code, style.encoding.content_type(), streamed(pieces));
+    let is_compressed = style.gzip && size >= GZIP_BYTES_MIN;
+    let body = if is_compressed { streamed(gzip::compress(pieces)) } else { streamed(pieces) };
+    let mut answer = new(code, style.encoding.content_type(), body);
+    answer.extensions_mut().insert(retained);
+    if is_compressed {
+        answer.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        answer.headers_mut().insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     }
-    let mut answer = new(code, style.encoding.content_type(), streamed(gzip::compress(pieces)));
-    answer.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-    answer.headers_mut().insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     answer
 }
 
@@ -264,7 +271,8 @@ pub(crate) fn stored_list(code: u16, head: Bytes, items: Vec<Arc<Object>>, form:
         }
         Some((Ok(piece.freeze()), (head, items, at)))
     });
-    in_pieces(code, size, pieces, style)
+    // The list keeps its objects alive, also after they have been replaced in the store.
+    in_pieces(code, size, Retained(size), pieces, style)
 }
 
 /// Up to this size a list is transcoded once and kept until it is sent; a longer one is transcoded twice, first to learn
@@ -291,7 +299,7 @@ pub(crate) fn protobuf_list(
         items.iter().try_for_each(|item| put(&mut bytes, item))?;
         let len = bytes.len();
         let pieces = [head(len)?, bytes].map(|piece| Ok(Bytes::from(piece)));
-        return Ok(in_pieces(200, len, futures_util::stream::iter(pieces), style));
+        return Ok(in_pieces(200, len, Retained(size), futures_util::stream::iter(pieces), style));
     }
     let (mut scratch, mut len) = (Vec::new(), 0);
     for item in &items {
@@ -310,7 +318,7 @@ pub(crate) fn protobuf_list(
         }
         (!piece.is_empty()).then(|| (Ok(Bytes::from(piece)), (items, kind)))
     });
-    Ok(in_pieces(200, len, head.chain(pieces), style))
+    Ok(in_pieces(200, len, Retained(size), head.chain(pieces), style))
 }
 
 /// Appends objects until the buffer is `full`; answers the index of the first that is not in it.

@@ -6,6 +6,7 @@ use crate::audit::Peer;
 use crate::pki::certs::ActiveCa;
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
+use crate::router::connections::{Connections, Socket};
 use crate::streams::upgrade;
 use dhow_api::site::{self, Profile};
 use dhow_api::status::ApiError;
@@ -14,6 +15,7 @@ use dhow_state::Key;
 use dhow_tasks::{Stop, Tasks};
 use dhow_write_batching::{Gather, InlineExecutor};
 use futures_util::FutureExt;
+use futures_util::future::{AbortHandle, Abortable};
 use http::{Method, Request, Version};
 use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
@@ -23,8 +25,8 @@ use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
@@ -50,20 +52,21 @@ const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs
 /// The same for a node of a Site: a number of its heartbeats, and a timeout for a slow link.
 const SITE_PING: (u64, Duration) = (72, Duration::from_secs(60));
 
-/// Connections at a time. Each may cost some hundred KiB of buffers; beyond this number the next client waits in the
-/// system's own queue.
-const CONNECTIONS_MAX: usize = 10_000;
-
 /// Takes connections until told to stop. Each is one task.
 pub(crate) async fn accept(listener: TcpListener, app: Arc<App>, tasks: Tasks, stop: Stop) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let connections = Connections::new(rlimit::Resource::NOFILE.get().map_or(u64::MAX, |(soft, _)| soft));
     loop {
-        let Some(Ok(place)) = stop.or(places.clone().acquire_owned()).await else { return };
         let Some(accepted) = stop.or(listener.accept()).await else { return };
         match accepted {
-            Ok((socket, peer)) => {
-                let (app, stop) = (app.clone(), stop.clone());
-                tasks.spawn("connection", connection((socket, peer.ip()), Arc::new(place), app, stop));
+            Ok((stream, peer)) => {
+                let (close, closed) = AbortHandle::new_pair();
+                let socket = Socket { stream, connection: Arc::new(connections.add(peer.ip(), close)) };
+                let serving = connection(socket, peer.ip(), app.clone(), stop.clone());
+                tasks.spawn("connection", Abortable::new(serving, closed).map(drop));
+                // Lets an evicted connection close its socket before the next one is opened.
+                if connections.is_full() {
+                    tokio::task::yield_now().await;
+                }
             }
             Err(error) => {
                 warn!(%error, "accepting a connection failed");
@@ -73,8 +76,9 @@ pub(crate) async fn accept(listener: TcpListener, app: Arc<App>, tasks: Tasks, s
     }
 }
 
-async fn connection((socket, peer): (TcpStream, IpAddr), permit: Arc<OwnedSemaphorePermit>, app: Arc<App>, stop: Stop) {
-    if let Err(error) = socket.set_nodelay(true) {
+async fn connection(socket: Socket, peer: IpAddr, app: Arc<App>, stop: Stop) {
+    let connection = socket.connection.clone();
+    if let Err(error) = socket.stream.set_nodelay(true) {
         debug!(%error, "setting TCP_NODELAY failed");
     }
     let handshake = app.certs.ca().acceptor.accept(socket);
@@ -103,10 +107,10 @@ async fn connection((socket, peer): (TcpStream, IpAddr), permit: Arc<OwnedSemaph
         }
         if upgrade::is_websocket(request.headers()) {
             let closing = self::closing(&app, certificate.clone(), app.certs.ca_changes(), stop.clone());
-            request.extensions_mut().insert(Closing { signal: closing.boxed().shared(), permit: permit.clone() });
+            request.extensions_mut().insert(Closing { signal: closing.boxed().shared() });
         }
         let is_aside = request.version() == Version::HTTP_2 && !is_short(&request);
-        let handled = super::handle(app.clone(), certificate.clone(), request);
+        let handled = super::handle(app.clone(), connection.clone(), certificate.clone(), request);
         // Large, and moved several times on its way into a task.
         Box::pin(async move { Ok::<_, Infallible>(if is_aside { aside(handled).await } else { handled.await }) })
     });

@@ -206,6 +206,7 @@ async fn serve(
     let compiled = Arc::new(compiled);
     let app = Arc::new(App {
         feeds: Arc::new(Feeds::new(store.clone())),
+        unsent: Default::default(),
         store,
         certs,
         holders: holders.clone(),

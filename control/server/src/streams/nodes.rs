@@ -22,6 +22,8 @@ use tracing::{debug, info};
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a heartbeat. It limits what a flood of them costs, which the API's fair queuing does not see.
 const HEARTBEAT_REST: Duration = Duration::from_millis(500);
+/// The connections of one node. An agent needs one, and leaves a few behind when it dials again; the oldest is closed.
+const CONNECTIONS_MAX: usize = 8;
 
 /// Handles a healthy node's heartbeat, given the node's name and the heartbeat's interval.
 pub(crate) type OnHeartbeat = Arc<dyn Fn(String, Duration) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -44,8 +46,11 @@ impl<T> Default for Latest<T> {
 }
 
 impl<T: Clone> Latest<T> {
-    fn add(&mut self, name: &str, id: u64, what: T) {
-        self.0.entry(name.to_owned()).or_default().push((id, what));
+    /// Returns the oldest entry of the name if it had to make room.
+    fn add(&mut self, name: &str, id: u64, what: T) -> Option<T> {
+        let all = self.0.entry(name.to_owned()).or_default();
+        all.push((id, what));
+        (all.len() > CONNECTIONS_MAX).then(|| all.remove(0).1)
     }
 
     fn remove(&mut self, name: &str, id: u64) {
@@ -115,7 +120,10 @@ impl Nodes {
             return info!(node, why = error.message, "rejected a node's connection");
         }
         info!(node, "node connected");
-        self.lock().add(node, id, connection.clone());
+        let oldest = self.lock().add(node, id, connection.clone());
+        if let Some(oldest) = oldest {
+            oldest.close();
+        }
         let mut heartbeats = connection.heartbeats();
         let listen = async {
             // Those that arrive during a write or a pause count as one.
@@ -185,7 +193,7 @@ mod tests {
     fn the_latest_that_lives_is_taken() {
         let mut latest = Latest::default();
         let mut step = |ended: Option<u64>, begun: Option<u64>| {
-            begun.into_iter().for_each(|id| latest.add("n", id, id));
+            begun.into_iter().for_each(|id| assert_eq!(latest.add("n", id, id), None));
             ended.into_iter().for_each(|id| latest.remove("n", id));
             (latest.get("n"), latest.0.len())
         };
@@ -195,5 +203,13 @@ mod tests {
         assert_eq!(step(None, Some(3)), (Some(3), 1));
         assert_eq!(step(Some(1), None), (Some(3), 1));
         assert_eq!(step(Some(3), None), (None, 0), "nothing is left of a node that is gone");
+    }
+
+    #[test]
+    fn a_node_with_too_many_connections_loses_its_oldest() {
+        let mut latest = Latest::default();
+        latest.add("quiet", 100, 100);
+        let closed: Vec<u64> = (0..CONNECTIONS_MAX as u64 + 2).filter_map(|id| latest.add("noisy", id, id)).collect();
+        assert_eq!((closed, latest.get("quiet")), (vec![0, 1], Some(100)));
     }
 }

@@ -331,6 +331,7 @@ where
     P: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (mut reader, mut writer) = tokio::io::split(Box::pin(stream));
+    #[expect(clippy::disallowed_methods, reason = "belongs to one client's connection")]
     let (send, mut sends) = mpsc::channel::<SentFrame>(FRAMES_QUEUE_MAX);
     let write = async move {
         let mut headers = HeaderCodec::new()?;
@@ -459,6 +460,7 @@ impl<D> Session<D> {
         if ty == "error" {
             halves.error = Some(id);
         } else {
+            #[expect(clippy::disallowed_methods, reason = "belongs to one client's connection")]
             let (pieces, incoming) = mpsc::channel(PIECES_QUEUE_MAX);
             let (reset, was_reset) = oneshot::channel();
             self.streams.insert(id, Stream { pieces: (!fin).then_some(pieces), reset: Some(reset) });

@@ -155,6 +155,7 @@ where
     P: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (mut messages_out, mut messages_in) = accept_up_to(stream, INPUT_BYTES_MAX).await.split();
+    #[expect(clippy::disallowed_methods, reason = "belongs to one client's connection")]
     let (send, mut sends) = mpsc::channel::<(u8, Bytes)>(MESSAGES_QUEUE_MAX);
     let mut inputs = Vec::with_capacity(ports.len());
     let mut tasks = JoinSet::new();
@@ -163,6 +164,7 @@ where
         for channel in [channel, channel + 1] {
             messages_out.send(encoding.message(channel, &port.to_le_bytes())).await.map_err(io::Error::other)?;
         }
+        #[expect(clippy::disallowed_methods, reason = "belongs to one client's connection")]
         let (input, pieces) = mpsc::channel(MESSAGES_QUEUE_MAX);
         inputs.push(input);
         tasks.spawn(boxed(forward(dial(port), channel, pieces, send.clone())));
