@@ -392,9 +392,10 @@ impl Switch {
         to: SocketAddr,
         node: &NodeName,
     ) -> Result<SocketAddr, NetError> {
-        // The other node lets every node's address pass, so a client with one is judged here.
+        // The other node lets trusted nodes' addresses pass, and does not see the clients of an untrusted node. Such
+        // clients are judged here.
         let (is_inside, is_node) = (self.is_inside(client.ip()), self.tables().is_node(client.ip()));
-        if !is_inside && !is_node {
+        if !is_inside && !is_node && self.tables().is_trusted(self.node()) {
             return Ok(client);
         }
         let judge = || self.judge_far(client.ip(), to, node, Proto::Tcp);
@@ -525,7 +526,9 @@ impl Switch {
         let workload = match &party {
             Party::Far(node) => return Verdict::Unknown(node.clone()),
             Party::Node if contact.is_outside && !self.is_local_program(contact.peer) => None,
-            Party::Node if contact.direction == Direction::Ingress => return Verdict::Allowed,
+            Party::Node if contact.direction == Direction::Ingress && self.is_exempt(contact.peer) => {
+                return Verdict::Allowed;
+            }
             Party::Pod(workload) => Some(workload),
             Party::Node | Party::Address => None,
         };
@@ -533,6 +536,11 @@ impl Switch {
             true => Verdict::Allowed,
             false => Verdict::Denied,
         }
+    }
+
+    /// Returns whether a node's address passes all ingress rules.
+    fn is_exempt(&self, ip: IpAddr) -> bool {
+        ip.is_loopback() || ip == self.node_ip() || self.tables().is_trusted_address(ip)
     }
 
     fn party(&self, ip: IpAddr, is_outside: bool) -> Party {
@@ -795,5 +803,48 @@ mod tests {
         assert_eq!(switch.judge(&server.pod, &through_the_mesh), Verdict::Allowed);
         switch.apply(node("n3", "192.0.2.1"));
         assert!(!passes("192.0.2.1"), "the Pods of a second node on this machine have the same address");
+    }
+
+    #[tokio::test]
+    async fn in_a_hardened_cluster_only_ingress_nodes_pass_policies() {
+        let (switch, [server, _]) = first_node();
+        let node = |number: u8, selected: &str| {
+            let labels = json!({"node-restriction.kubernetes.io/ingress": selected});
+            let node = json!({"metadata": {"name": format!("n{number}"), "labels": labels},
+                "spec": {"podCIDR": format!("10.64.{}.0/18", (number - 1) * 64)},
+                "status": {"addresses": [{"address": format!("192.0.2.{number}")}]}});
+            switch.apply(Update::node(&node).unwrap());
+        };
+        node(2, "true");
+        node(3, "false");
+        let rules = json!([{"from": [{"ipBlock": {"cidr": "203.0.113.0/24"}}]}, {"ports": [{"port": 81}]}]);
+        let spec = json!({"podSelector": {}, "policyTypes": ["Ingress"], "ingress": rules});
+        switch.apply(Update::policy(&json!({"metadata": {"name": "p", "namespace": "n"}, "spec": spec})).unwrap());
+        let _listeners = [80, 81].map(|port| server.listen(SocketAddr::new(server.ip(), port), 64).unwrap());
+        for hardened in ["false", "true"] {
+            let system = json!({"metadata": {"name": "kube-system", "labels": {"dhow.dev/hardened": hardened}}});
+            switch.apply(Update::namespace(&system).unwrap());
+            for (peer, from, port, passes) in [
+                ("n2", "192.0.2.2", 80, true),
+                ("n2", "10.64.64.1", 80, true),
+                ("n2", "203.0.113.7", 80, true),
+                ("n3", "192.0.2.3", 81, true),
+                ("n3", "192.0.2.3", 80, false),
+                ("n3", "10.64.128.1", 80, false),
+                ("n3", "192.0.2.2", 80, false),
+                ("n3", "192.0.2.1", 80, false),
+                ("n3", "127.0.0.1", 80, false),
+                ("n3", "203.0.113.7", 80, false),
+                ("unknown", "192.0.2.2", 80, false),
+            ] {
+                let (from, to) = (SocketAddr::new(from.parse().unwrap(), 4000), SocketAddr::new(server.ip(), port));
+                let accepted = switch.accept_remote(&NodeName::new(peer), from, to).await;
+                assert_eq!(accepted.is_ok(), passes || hardened == "false", "{hardened} {peer} {from} {port}");
+            }
+        }
+        assert_eq!(switch.judge(&server.pod, &Contact::from(switch.node_ip(), 80, Proto::Tcp)), Verdict::Allowed);
+        let version = switch.policy_version();
+        node(2, "false");
+        assert!(switch.policy_version() > version, "open connections are checked again");
     }
 }

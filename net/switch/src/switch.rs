@@ -224,7 +224,14 @@ impl Switch {
     /// Takes one change of the cluster's objects in.
     pub fn apply(&self, update: Update) {
         let is_policy = update.is_policy();
+        let trusted = match &update {
+            Update::Node(node) => Some(node.name.clone()).filter(|name| self.tables().is_trusted(name)),
+            _ => None,
+        };
         self.0.tables.write().apply(update);
+        if trusted.is_some_and(|name| !self.tables().is_trusted(&name)) {
+            self.policies_changed();
+        }
         match is_policy {
             true => self.policies_changed(),
             false => self.announce_change(),
@@ -308,7 +315,7 @@ impl Switch {
     /// Connects a caller on another node with a pod here. `peer` is the node that the caller's address is believed to
     /// be on: it may not speak for the pods of other nodes.
     pub async fn accept_remote(&self, peer: &NodeName, from: SocketAddr, to: SocketAddr) -> Result<Accepted, NetError> {
-        self.check_claim(peer, from.ip())?;
+        let from = self.source_of(peer, from)?;
         let pod = self.pod_at(to.ip()).ok_or(NetError::HostUnreachable)?;
         self.meet(peer, from.ip()).await;
         let (contact, version) = (Contact::from(from.ip(), to.port(), Proto::Tcp), self.policy_version());
@@ -325,7 +332,9 @@ impl Switch {
 
     /// Takes a datagram from another node in; one that nobody wants is dropped.
     pub fn accept_remote_udp(&self, peer: &NodeName, from: SocketAddr, to: SocketAddr, payload: Bytes) {
-        if self.check_claim(peer, from.ip()).is_err() || self.0.udp_gate.answer(from, to, &payload) {
+        if !self.source_of(peer, from).is_ok_and(|source| source.ip() == from.ip())
+            || self.0.udp_gate.answer(from, to, &payload)
+        {
             return;
         }
         if let Some(pod) = self.pod_at(to.ip()) {
@@ -356,16 +365,10 @@ impl Switch {
         *self.0.remote.write() = None;
     }
 
-    /// A node may speak for its own pods and for itself. A range that we do not know yet is let through: our tables
-    /// may be a moment behind, and the peer's certificate is the cluster's.
-    fn check_claim(&self, peer: &NodeName, from: IpAddr) -> Result<(), NetError> {
-        let tables = self.0.tables.read();
-        match tables.node_of(from) {
-            Some(owner) if owner != peer => Err(NetError::Denied),
-            // Policies take that address for a Pod of `kube-system`.
-            _ if tables.dns_ip() == Some(from) => Err(NetError::Denied),
-            _ => Ok(()),
-        }
+    /// Returns the source address that counts for another node's traffic.
+    fn source_of(&self, peer: &NodeName, from: SocketAddr) -> Result<SocketAddr, NetError> {
+        let ip = self.tables().source_of(peer, from.ip()).ok_or(NetError::Denied)?;
+        Ok(SocketAddr::new(ip, from.port()))
     }
 
     pub(crate) fn connect_from(

@@ -4,7 +4,7 @@ use crate::guard::{Direction, Guard, NamespaceLabels};
 use crate::policy::{PolicySpec, Rule};
 use crate::selector::Selector;
 use crate::workload::Workload;
-use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
+use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, ISOLATION_LABEL, ISOLATION_STRICT, is_hardened};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -89,6 +89,12 @@ impl Policies {
     pub(crate) fn is_isolated(&self, namespace: &str) -> bool {
         let mut labels = self.labels.get(namespace).into_iter().flatten();
         labels.any(|(key, value)| key == ISOLATION_LABEL && value == ISOLATION_STRICT)
+    }
+
+    /// Returns whether the cluster is hardened.
+    pub(crate) fn is_hardened(&self) -> bool {
+        let mut labels = self.labels.get(HARDENED_NAMESPACE).into_iter().flatten();
+        labels.any(|(key, value)| key == HARDENED_LABEL && is_hardened(Some(value)))
     }
 
     /// Takes a namespace's labels in. Its own name is among them, as in the API.

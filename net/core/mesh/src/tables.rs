@@ -1,6 +1,7 @@
 //! Routing tables for services and pods: updated from the API, queried at every connect.
 
 mod outside;
+mod trust;
 
 use crate::affinity::Affinity;
 use crate::backends::{Backends, Endpoint, Load};

@@ -161,6 +161,8 @@ pub struct NodeSpec {
     pub zone: Option<String>,
     /// Where its QUIC endpoint answers.
     pub quic_addr: Option<SocketAddr>,
+    /// Whether an administrator has selected it to serve Ingresses and Gateways.
+    pub is_ingress: bool,
 }
 
 /// One change of the world that the tables take in.
@@ -309,7 +311,9 @@ impl Update {
         let name = object.id()?.name;
         let zone = tree.pointer("/metadata/labels").map_or("", |labels| text(labels, ZONE)).to_owned();
         let zone = Some(zone).filter(|zone| !zone.is_empty());
-        Ok(Update::Node(NodeSpec { name: NodeName::new(name), pod_cidrs, addresses, zone, quic_addr }))
+        let selection = tree["metadata"]["labels"][dhow_net_types::INGRESS_NODE_LABEL].as_str();
+        let is_ingress = dhow_net_types::is_ingress_node(selection);
+        Ok(Update::Node(NodeSpec { name: NodeName::new(name), pod_cidrs, addresses, zone, quic_addr, is_ingress }))
     }
 
     /// The node of that name is gone.

@@ -5,6 +5,7 @@
 
 mod cidr;
 mod external;
+mod hardening;
 mod ingress_nodes;
 mod isolation;
 mod pod_ranges;
@@ -14,6 +15,7 @@ mod traffic;
 
 pub use cidr::{Cidr, CidrError};
 pub use external::{EXTERNAL_PORTS_MAX, METADATA_ADDRESSES, external_ip_fault};
+pub use hardening::{HARDENED_LABEL, HARDENED_NAMESPACE, HARDENING_FEATURE, VOLUME_NODE_LABEL, is_hardened};
 pub use ingress_nodes::{INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node};
 pub use isolation::{ISOLATION_LABEL, ISOLATION_STRICT};
 pub use pod_ranges::{EXTRA_POD_RANGES, NODE_PREFIXES, POD_RANGES_MAX, PodRanges, extra_ranges};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dhow_api::feed::{Line, SHARES};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
-use dhow_net_types::EXTRA_POD_RANGES;
+use dhow_net_types::{EXTRA_POD_RANGES, INGRESS_NODE_LABEL};
 use dhow_replication::{RECORD_ANNOTATION, Record};
 use dhow_routes::gateway::Addresses;
 use dhow_routes::{HOSTS_SINCE, Kind};
@@ -138,6 +138,7 @@ pub(super) fn node(tree: &Tree) -> (Line, Line) {
     let mut kept = pick(tree, &["metadata.name", "spec.podCIDR", "spec.podCIDRs", "status.addresses"]);
     let annotations = ["dhow.dev/quic-address", "dhow.dev/key-id", EXTRA_POD_RANGES];
     copy_entries(tree, &mut kept, "metadata.annotations", |key| annotations.contains(&key));
+    copy_entries(tree, &mut kept, "metadata.labels", |key| key == INGRESS_NODE_LABEL);
     let peer = line("nodes", &kept);
     copy_entries(tree, &mut kept, "metadata.labels", |_| true);
     let ready = meta::list(tree, "status.conditions").iter().filter(|one| one["type"] == "Ready");
