@@ -203,7 +203,7 @@ fn wanting(cache: &Cache, binding: &Binding, claim: &Claim) -> Result<UnboundCla
         name: claim.volume_to_make(),
         bytes: claim.wanted.bytes,
         local: class.driver.is_some_and(|driver| driver.on_node_disk),
-        scope: Scope::of_class(class),
+        scope: Scope::of_class(cache, class),
         node: claim.selected_node.clone().or_else(|| binding.promised_at(&claim.volume_to_make())),
     });
     if made.as_ref().is_some_and(|made| binding.chosen.contains_key(&made.name)) {

@@ -14,6 +14,7 @@ use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Claim, Node, Pod, Volume, resource};
 use dhow_api::{Tree, meta};
+use dhow_net_types::HARDENED_NAMESPACE;
 use dhow_replication::steps::{Health, Step, next_step};
 use dhow_replication::{MOVE_ANNOTATION, PROMOTE_ANNOTATION, RECORD_ANNOTATION, REPORTS_ANNOTATION, Record};
 use dhow_state::Key;
@@ -44,7 +45,9 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
             let claim = Key::new(resource::CLAIMS, Arc::clone(&seen.key.namespace), claim.as_str());
             cache.volumes_of(&claim).for_each(&mut wake_managed);
         }
-    } else if seen.is(resource::NODES) && has_changed(seen.views::<Node>()) {
+    } else if (seen.is(resource::NODES) && has_changed(seen.views::<Node>()))
+        || (seen.is(resource::NAMESPACES) && *seen.key.name == *HARDENED_NAMESPACE)
+    {
         cache.all::<Volume>("").for_each(wake_managed);
     }
 }

@@ -7,9 +7,11 @@
 use super::{DRIVER, FEATURE, parameters};
 use crate::cache::Cache;
 use crate::drivers::{Disks, Driver};
-use crate::views::{Class, ConditionStatus, Node, Taint, Volume};
+use crate::views::{Class, ConditionStatus, Node, Taint, Volume, resource};
 use dhow_api::{Tree, meta};
+use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, VOLUME_NODE_LABEL, is_hardened};
 use dhow_replication::Parameters;
+use dhow_state::Key;
 use dhow_types::NodeName;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -47,24 +49,24 @@ struct Home {
 
 impl Scope {
     /// Returns the nodes on which a volume of a class may be created.
-    pub(crate) fn of_class(class: &Class) -> Self {
-        let labels = settings(class.driver, &class.parameters).map(|parameters| parameters.node_selector);
+    pub(crate) fn of_class(cache: &Cache, class: &Class) -> Self {
+        let labels = settings(class.driver, &class.parameters).map(|parameters| required_labels(cache, &parameters));
         Self { area: Area::Anywhere, labels: labels.unwrap_or_default() }
     }
 
     /// Returns the nodes that may hold an existing volume.
     pub(crate) fn of_volume(cache: &Cache, volume: &Volume) -> Self {
         let Some(parameters) = settings(volume.driver, &volume.attributes) else { return Self::default() };
-        Self::new(&parameters, Home::of(cache, volume).and_then(|home| home.site).as_deref())
+        Self::new(cache, &parameters, Home::of(cache, volume).and_then(|home| home.site).as_deref())
     }
 
-    pub(super) fn new(parameters: &Parameters, site: Option<&str>) -> Self {
+    pub(super) fn new(cache: &Cache, parameters: &Parameters, site: Option<&str>) -> Self {
         let area = match site {
             _ if parameters.across_sites => Area::Anywhere,
             Some(site) => Area::Site(site.to_owned()),
             None => Area::OutsideSites,
         };
-        Self { area, labels: parameters.node_selector.clone() }
+        Self { area, labels: required_labels(cache, parameters) }
     }
 
     pub(crate) fn admits(&self, node: &Node) -> bool {
@@ -167,6 +169,16 @@ impl Home {
     fn stored(volume: &Volume) -> Option<Self> {
         serde_json::from_str(meta::annotation(&volume.object.metadata(), HOME_ANNOTATION)?).ok()
     }
+}
+
+/// Returns the labels that a node needs for a copy. A class's own selector is enough in a hardened cluster too, because
+/// admission allows only labels that agents cannot set.
+fn required_labels(cache: &Cache, parameters: &Parameters) -> BTreeMap<String, String> {
+    let system = cache.object(&Key::new(resource::NAMESPACES, "", HARDENED_NAMESPACE));
+    if parameters.node_selector.is_empty() && system.is_some_and(|one| is_hardened(one.index.label(HARDENED_LABEL))) {
+        return BTreeMap::from([(VOLUME_NODE_LABEL.to_owned(), "true".to_owned())]);
+    }
+    parameters.node_selector.clone()
 }
 
 /// Returns the parameters of a class or a volume, if it is replicated.

@@ -96,3 +96,15 @@ fn a_claim_says_that_no_node_has_the_label_of_its_class() {
     run(&mut world, 3);
     assert_eq!(state(&world, "early"), "b* | b | TooFewNodes");
 }
+
+#[test]
+fn hardening_moves_copies_to_labelled_nodes_and_drops_none_before() {
+    let mut world = running(55, &json!({}));
+    world.create(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system"}}));
+    world.edit("namespaces", "kube-system", |system| meta::set_label(system, "dhow.dev/hardened", "true"));
+    run(&mut world, 1);
+    assert_eq!(state(&world, "data"), "a* b | a | Misplaced");
+    label(&mut world, &["a", "c"], "node-restriction.kubernetes.io/storage", "true");
+    run(&mut world, 2);
+    assert_eq!(state(&world, "data"), "a* c | a | InSync");
+}

@@ -63,7 +63,7 @@ pub(super) fn provide(ctx: &Ctx<'_>, claim: &Arc<Claim>, class: &Class, plan: &m
 
 /// Warns about a claim that waits for its first consumer although its class allows no node.
 pub(super) fn check_scope(cache: &Cache, claim: &Claim, class: &Class) -> Option<Note> {
-    let scope = Scope::of_class(class);
+    let scope = Scope::of_class(cache, class);
     (scope != Scope::default() && !cache.all::<Node>("").any(|node| scope.admits(node))).then(|| {
         let message = format!("StorageClass \"{}\" needs a {}, and there is none", class.name(), scope.describe());
         Note::warning(&claim.object, "ProvisioningFailed", message)
@@ -127,7 +127,7 @@ fn provision<'a>(
     origin: Option<&Origin>,
 ) -> Result<(Option<&'a Node>, Provisioned), String> {
     check(claim, driver)?;
-    let node = place(cache, claim, driver, &Scope::of_class(class), origin)?;
+    let node = place(cache, claim, driver, &Scope::of_class(cache, class), origin)?;
     Ok((node, (driver.provision)(cache, &Request { claim, class, node })?))
 }
 
