@@ -290,6 +290,24 @@ impl Evictor {
 }
 
 impl Observation {
+    /// Returns the namespace whose Pods and claims use more of the disk than everything else together, if there is one.
+    pub fn largest_disk_user(&self) -> Option<String> {
+        let disk = self.disk?;
+        let (mut used, mut claims) = (BTreeMap::<&str, u64>::new(), BTreeMap::new());
+        for seen in &self.pods {
+            let namespace = seen.pod.metadata.namespace.as_deref().unwrap_or_default();
+            *used.entry(namespace).or_default() += seen.used(Signal::Disk);
+            for volume in seen.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
+                // Several Pods can mount one claim.
+                let key = (namespace, crate::volumes::claim_name(&seen.pod, volume));
+                claims.extend(seen.claims.get(&volume.name).map(|claim| (key, claim.bytes)));
+            }
+        }
+        claims.into_iter().for_each(|((namespace, _), bytes)| *used.entry(namespace).or_default() += bytes);
+        let half = disk.capacity.saturating_sub(disk.available) / 2;
+        used.into_iter().find(|(_, bytes)| *bytes > half).map(|(namespace, _)| namespace.to_owned())
+    }
+
     fn stock(&self, signal: Signal) -> Option<Availability> {
         match signal {
             Signal::Memory => self.memory,

@@ -73,13 +73,15 @@ pub(crate) async fn run(monitor: Arc<Monitor>, answers: mpsc::Sender<In>, stop: 
         bound_guests(&monitor, own, seen.memory);
         volume_health.observe(now(), &seen.pods).into_iter().for_each(|event| monitor.events.record(event));
         let decision = evictor.observe(now(), &seen);
+        // The first round of a shortage has old measurements, which could blame the wrong namespace.
+        let offender = (decision.reclaim && pressed.disk).then(|| seen.largest_disk_user()).flatten();
         if decision.pressure != pressed {
             tracing::info!(pressure = %decision.pressure, "node pressure changed");
             pressed = decision.pressure;
         }
         monitor.pressure.send_if_modified(|known| std::mem::replace(known, pressed) != pressed);
         monitor.logs.retained.set_disk_pressure(pressed.disk);
-        if decision.reclaim && stop.or(gc::reclaim(&monitor.collector)).await.is_none() {
+        if decision.reclaim && stop.or(gc::reclaim(&monitor.collector, offender)).await.is_none() {
             return;
         }
         for eviction in decision.evictions {

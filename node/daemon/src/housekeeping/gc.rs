@@ -92,12 +92,12 @@ async fn collect(collector: &Collector) {
 }
 
 /// Removes everything that no running container needs, for pods would have to leave else: all unused images, and the logs
-/// of containers that have ended and of deleted Pods.
-pub(crate) async fn reclaim(collector: &Collector) {
+/// of containers that have ended and of deleted Pods. `offender` is the namespace that fills the disk, if it is known.
+pub(crate) async fn reclaim(collector: &Collector, offender: Option<String>) {
     let (layout, attempts) = (collector.layout.clone(), collector.sandboxes.attempts());
     let (retained, readers) = (collector.logs.retained.clone(), collector.logs.readers.clone());
     let pruned = dhow_tasks::spawn_blocking(move || {
-        retained.relieve_pressure();
+        retained.relieve_pressure(offender.as_deref());
         for (pod, container, attempt, runs) in attempts {
             let first_kept = if runs { attempt } else { attempt.saturating_add(1) };
             layout.logs(&pod, &container).into_iter().for_each(|logs| readers.prune(&logs, first_kept, &[]));

@@ -56,6 +56,7 @@ pub(crate) struct Retained {
     /// Held while files are moved, so that a search finds a log either here or in its Pod's directory.
     index: Mutex<Index>,
     has_disk_pressure: AtomicBool,
+    is_hardened: AtomicBool,
     pods: AtomicU64,
     bytes: AtomicU64,
     displaced: AtomicU64,
@@ -76,6 +77,7 @@ impl Retained {
             retention,
             index: Mutex::default(),
             has_disk_pressure: AtomicBool::new(false),
+            is_hardened: AtomicBool::new(false),
             pods,
             bytes,
             displaced,
@@ -146,9 +148,17 @@ impl Retained {
         serde_json::from_slice::<Metadata>(&text).ok().map(|metadata| metadata.pod)
     }
 
-    /// Removes all logs, because the node's disk is nearly full.
-    pub(crate) fn relieve_pressure(&self) {
-        self.shrink(&mut self.lock(), 0);
+    pub(crate) fn set_hardened(&self, is_hardened: bool) {
+        self.is_hardened.store(is_hardened, Ordering::Relaxed);
+    }
+
+    /// Removes all logs, because the node's disk is nearly full. In a hardened cluster, removes only those of the
+    /// namespace that fills it, so that no namespace can erase another's.
+    pub(crate) fn relieve_pressure(&self, offender: Option<&str>) {
+        let (mut index, is_hardened) = (self.lock(), self.is_hardened.load(Ordering::Relaxed));
+        let displaced = index.queue.extract(|pod| !is_hardened || offender == Some(pod.source.namespace.as_str()));
+        self.displaced.fetch_add(displaced.len() as u64, Ordering::Relaxed);
+        self.discard(&mut index, &displaced);
     }
 
     /// Removes expired logs until told to stop.
@@ -319,11 +329,24 @@ mod tests {
         delete(&retained, ("quiet", "q"), 1, 0);
         delete(&retained, ("loud", "l"), 1000, 1);
         retained.set_disk_pressure(true);
-        retained.relieve_pressure();
+        retained.relieve_pressure(Some("loud"));
         delete(&retained, ("loud", "evicted"), 1000, 2);
         assert_eq!((uids(&retained).len(), retained.bytes.load(Ordering::Relaxed)), (0, 0));
         retained.set_disk_pressure(false);
         delete(&retained, ("loud", "later"), 1, 3);
         assert_eq!(uids(&retained), ["later"]);
+    }
+
+    #[test]
+    fn in_a_hardened_cluster_a_full_disk_costs_only_the_offender_its_logs() {
+        let dir = tempfile::tempdir().unwrap();
+        let retained = open(dir.path(), RETENTION);
+        retained.set_hardened(true);
+        delete(&retained, ("quiet", "q"), 100, 0);
+        delete(&retained, ("loud", "l"), 1, 1);
+        retained.relieve_pressure(None);
+        assert_eq!(uids(&retained), ["l", "q"]);
+        retained.relieve_pressure(Some("loud"));
+        assert_eq!(uids(&retained), ["q"]);
     }
 }

@@ -10,8 +10,9 @@ pub(crate) const FEATURES_ANNOTATION: &str = "dhow.dev/volume-features";
 pub(crate) const RUNTIME_SUFFIX: &str = "+volumes";
 
 const FEATURES: &[(&str, bool)] = &[
-    // Not a kind of volume, but it must be withdrawn at a rollback in the same way.
+    // Not kinds of volumes, but they must be withdrawn at a rollback in the same way.
     (dhow_api::site::PREFETCH_FEATURE, true),
+    (dhow_net_types::HARDENING_FEATURE, true),
     ("replication", cfg!(feature = "replication")),
     ("snapshots", cfg!(feature = "snapshots")),
     ("external-stores", cfg!(feature = "services")),

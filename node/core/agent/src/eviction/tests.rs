@@ -284,3 +284,21 @@ fn the_default_memory_threshold_leaves_room_on_a_small_device() {
         assert_eq!(decision.pressure.memory, is_short, "{available} of {capacity} MiB");
     }
 }
+
+#[test]
+fn a_namespace_is_blamed_for_the_disk_only_if_it_uses_most_of_it() {
+    let of = |namespace: &str, disk_mib: u64, claim_mib: u64| {
+        let spec = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]});
+        let mut seen = pod("p", spec, (0, disk_mib), &[]);
+        Arc::make_mut(&mut seen.pod).metadata.namespace = Some(namespace.into());
+        seen.claims.insert("v".into(), ClaimUse { bytes: claim_mib << 20, capacity: 0 });
+        seen
+    };
+    for (pods, want) in [
+        (vec![of("a", 2000, 0), of("b", 1500, 0), of("b", 1500, 0)], Some("b")),
+        (vec![of("a", 10, 0), of("b", 0, 3000)], Some("b")),
+        (vec![of("a", 0, 2000), of("a", 0, 2000)], None),
+    ] {
+        assert_eq!(plenty(pods).largest_disk_user().as_deref(), want);
+    }
+}

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use dhow_api::Tree;
+use dhow_api::{Tree, meta};
+use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, is_hardened};
 use dhow_quic::Roster;
 use dhow_types::NodeName;
 use tokio::sync::watch;
@@ -49,6 +50,10 @@ impl Derived {
                 self.ingress_selection.send_if_modified(|selection| selection.handle_namespace(tree));
                 self.images.access.put_namespace(tree);
                 self.logs.namespaces.put(tree);
+                if name == HARDENED_NAMESPACE {
+                    let is_hardened = is_hardened(meta::label(tree, HARDENED_LABEL));
+                    self.logs.retained.set_hardened(is_hardened);
+                }
             }
             Kind::Slice => self.control.slice(tree),
             Kind::Node => {
