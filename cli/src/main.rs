@@ -10,6 +10,8 @@ mod command;
 mod escape;
 mod flags;
 #[cfg(feature = "control")]
+mod hardening;
+#[cfg(feature = "control")]
 mod kube;
 #[cfg(feature = "control")]
 mod kubeconfig;

@@ -13,6 +13,7 @@ mod dormant;
 mod embedded;
 mod families;
 mod feeds;
+mod hardening;
 mod hardware;
 mod harness;
 mod heartbeats;

@@ -28,6 +28,14 @@ pub fn of_members(status: &Tree) -> Vec<String> {
     problems
 }
 
+/// The problems of a hardened cluster in a response of `/dhow/v1/status`. A leader of an earlier release reports none.
+pub fn of_hardening(status: &Tree) -> Vec<String> {
+    match status["hardeningProblems"].as_array() {
+        Some(problems) => problems.iter().map(text).collect(),
+        None => vec![format!("control node {} cannot enforce hardening: upgrade it", text(&status["leader"]["name"]))],
+    }
+}
+
 /// Whether a Node has a problem, what that is called, and what to do about it.
 type NodeCheck = (fn(&Tree) -> bool, &'static str, &'static str);
 

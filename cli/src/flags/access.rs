@@ -1,4 +1,4 @@
-//! Control node options for authentication, auditing and encryption at rest.
+//! Control node options for hardening, authentication, auditing and encryption at rest.
 
 use dhow_server::{AuditConfig, AuthenticationConfig, Config, OidcConfig};
 use std::path::PathBuf;
@@ -6,6 +6,10 @@ use std::path::PathBuf;
 /// The same for `dhow up` and `dhow server`.
 #[derive(clap::Args)]
 pub(crate) struct AccessArgs {
+    /// Distrust namespaces and nodes: isolate all namespaces strictly, and serve Ingresses and keep replicated volumes
+    /// only on labeled nodes. Applies to the whole cluster, and stays on without the flag
+    #[arg(long)]
+    hardened: bool,
     /// Keep the encryption key in this file instead of in the data directory and in backups
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
@@ -62,6 +66,7 @@ pub(crate) struct AccessArgs {
 impl AccessArgs {
     pub(crate) fn configure(&self, config: &mut Config) {
         let AccessArgs {
+            hardened,
             encryption_key_file,
             audit_policy_file,
             audit_log_path,
@@ -80,6 +85,7 @@ impl AccessArgs {
             oidc_signing_algs,
             token_auth_file,
         } = self;
+        config.hardened = *hardened;
         config.encryption_key_file.clone_from(encryption_key_file);
         config.audit = audit_policy_file.clone().zip(audit_log_path.clone()).map(|(policy, path)| AuditConfig {
             policy,

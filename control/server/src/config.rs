@@ -52,6 +52,8 @@ pub struct Config {
     pub acme: Option<AcmeConfig>,
     /// Let pods fill few nodes instead of spreading them.
     pub packs_pods: bool,
+    /// Turns hardening on for the whole cluster. `false` leaves it as it is.
+    pub hardened: bool,
     /// Where the keys lie that encrypt what is stored, if not in the data directory. They are then in no backup either.
     pub encryption_key_file: Option<PathBuf>,
     /// Where it is written down who does what; nowhere if nothing is said.
@@ -84,6 +86,7 @@ impl Config {
             gateway_address_pool: Vec::new(),
             acme: None,
             packs_pods: false,
+            hardened: false,
             encryption_key_file: None,
             audit: None,
             authentication: AuthenticationConfig::default(),

@@ -42,7 +42,7 @@
 //! | audit log (a thread) | at stop, when its queue is written | logs each lost event; a full queue drops events and logs their number |
 //! | feeds | at stop; idle until a node of a site connects | rebuilds its catalog; the nodes resume |
 //! | expiry sweep | at stop | the next sweep retries |
-//! | members, health, peers, addresses, removal, strangers, images, backups, certificate, CA, encryption, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
+//! | members, health, peers, addresses, removal, strangers, images, backups, certificate, CA, encryption, hardening, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
 //! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client retries |
 //!
 //! # Invariants
@@ -99,8 +99,10 @@ pub use backup::stopped::{Recovered, StoppedNode};
 pub use backup::verify::{Contents, VolumeList, verify};
 pub use backup::{BackupConfig, VOLUMES_HEADER};
 pub use config::{Config, NODE_PREFIXES, parse_pool, pools_overlap};
+pub use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, INGRESS_NODE_LABEL, VOLUME_NODE_LABEL};
 pub use dhow_s3::Bucket;
 pub use error::{Rebuild, ServerError};
 pub use images::compiled::{Compile, CompileJob, CompileRefusal};
+pub use membership::admit::CONFIRMED_CONTROL;
 pub use membership::join::Join;
 pub use server::Server;

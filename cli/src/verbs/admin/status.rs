@@ -1,7 +1,7 @@
 //! `dhow status`: shows the state of the control nodes, and what is wrong with the cluster.
 
-use crate::kube::Global;
-use crate::output;
+use crate::kube::{Global, items};
+use crate::{hardening, output};
 use dhow_cli_core::{members, problems};
 use dhow_client::{Client, ClientError};
 use serde_json::Value as Tree;
@@ -23,10 +23,25 @@ pub(crate) async fn run(Args {}: Args, global: &Global) -> anyhow::Result<()> {
             Ok(nodes) => found.extend(problems::of_nodes(&nodes)),
             Err(error) => output::note(format!("the nodes were not checked: {error}")),
         }
+        match hardening::is_on(&client).await {
+            Ok(true) => {
+                output::line("hardened: yes");
+                found.extend(problems::of_hardening(&answer));
+            }
+            Ok(false) if has_sites(&client).await => output::line(
+                "hardened: no; the devices of Sites are trusted like all other nodes: see `--hardened` in `dhow server --help`",
+            ),
+            Ok(false) => {}
+            Err(error) => output::note(format!("hardening was not checked: {error}")),
+        }
     }
     output::line(if found.is_empty() { "problems: none" } else { "problems:" });
     found.iter().for_each(|problem| output::line(format!("  - {problem}")));
     Ok(())
+}
+
+async fn has_sites(client: &Client) -> bool {
+    client.get(&format!("{}?limit=1", dhow_api::site::PATH)).await.is_ok_and(|sites| !items(&sites).is_empty())
 }
 
 /// Reads a list of members from a control node that has a leader, if there is one: one that is cut off knows little.

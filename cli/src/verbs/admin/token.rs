@@ -1,7 +1,7 @@
 //! `dhow token`: creates, lists and deletes join tokens.
 
 use crate::kube::{Global, Session, escape, items};
-use crate::output;
+use crate::{hardening, output};
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -46,7 +46,8 @@ struct Create {
     /// Restrict the token to agents; control nodes cannot join with it
     #[arg(long)]
     agent: bool,
-    /// Also let control nodes join, which gives full access to the cluster; the default, with a warning
+    /// Also let control nodes join, which gives full access to the cluster; the default, with a warning, unless
+    /// the cluster is hardened
     #[arg(long, conflicts_with_all = ["agent", "name", "once", "site", "node_labels", "node_taints"])]
     control: bool,
     /// Restrict the token to an agent with this name; implies --agent
@@ -116,7 +117,15 @@ async fn create(session: &Session, options: Create) -> anyhow::Result<()> {
     for (key, list) in [(NODE_LABELS, labels), (NODE_TAINTS, taints)].into_iter().filter(|(_, list)| !list.is_empty()) {
         data[key] = list.into();
     }
-    let is_for_agents = agent || once || name.is_some() || enrolls;
+    // If the user may not read the label, the control nodes still refuse the unconfirmed token.
+    let is_for_agents = agent
+        || once
+        || name.is_some()
+        || enrolls
+        || (!control && hardening::is_on(&session.client).await.unwrap_or(false));
+    if control {
+        data[dhow_server::CONFIRMED_CONTROL] = "true".into();
+    }
     if !is_for_agents {
         data["auth-extra-groups"] = CONTROL_NODES.into();
     }

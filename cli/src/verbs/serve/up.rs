@@ -8,7 +8,7 @@ use crate::kube::{Global, items};
 use crate::verbs::objects::apply;
 use crate::verbs::serve::server::SchedulerProfile;
 use crate::verbs::serve::{agent, background, compile_worker, server};
-use crate::{kubeconfig, output, paths, signals};
+use crate::{hardening, kubeconfig, output, paths, signals};
 use anyhow::Context as _;
 use clap::builder::RangedU64ValueParser;
 use dhow_client::{Client, Event};
@@ -149,6 +149,9 @@ async fn serve(
     tokio::select! {
         () = all_ready(&session.client, &names) => {}
         stopped = &mut stop => return stopped.context("waiting for signals"),
+    }
+    if let Err(err) = hardening::trust_own_nodes(&session.client, &names).await.context("labeling the trusted nodes") {
+        output::error(&err);
     }
     if let Some(address) = nodes.iter().find_map(Node::proxy_addr) {
         output::line(format!("proxy: http://{address} and socks5h://{address}"));

@@ -3,9 +3,11 @@
 pub mod authorize;
 mod bucket;
 pub mod certificates;
+pub mod hardening;
 pub mod impersonation;
 mod ingress;
 pub mod keys;
+pub mod log_sources;
 pub mod node;
 pub mod oidc;
 mod pods;

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | a token for any control node | a new name, or that of an unreachable member that never voted (its join was interrupted) |
 //! | a token for one name (`dhow member add NAME`) | that name, even if it is taken, provided its member is unreachable |
-//! | the old member's certificate | its own name |
+//! | the old member's certificate | its own name, unless it is a witness |
 //!
 //! A reusable token is often kept in scripts, so it cannot replace a voter. A token for one name is valid until the
 //! member with that name becomes a voter.
@@ -27,6 +27,7 @@ use bytes::Bytes;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
+use dhow_gate::access::hardening;
 use dhow_gate::write::claims;
 use dhow_pki::token::{MEMBER_NAME, NODE_NAME, SINGLE_USE};
 use dhow_pki::{SigningRequest, Usage};
@@ -58,6 +59,8 @@ const ASK: Duration = Duration::from_secs(2);
 /// it.
 pub(crate) const BOUND_WITNESS: &str = "dhow-member-witness";
 const BOUND_MEMBER: &str = "dhow-member-id";
+/// The key of a token's Secret that confirms that it is meant for control nodes. A hardened cluster requires it.
+pub const CONFIRMED_CONTROL: &str = "dhow-control";
 
 /// What must be the same on all control nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +95,9 @@ struct Request {
     witness: bool,
     #[serde(default)]
     names: Vec<String>,
+    /// Whether its release enforces hardening.
+    #[serde(default)]
+    hardening: bool,
     #[serde(flatten)]
     settings: ClusterSettings,
     permit: Permit,
@@ -143,10 +149,22 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
     let _turn = turn(membership).await;
     let status = membership.store.replica.status().await.map_err(unavailable)?;
     let (may, token) = rights(membership, &request, &status)?;
+    if !request.hardening && hardening::is_on(&membership.store.view()) {
+        return Err(conflict(
+            "the cluster is hardened, which the joining node's release cannot enforce: upgrade it".into(),
+        ));
+    }
     let members = member::all(&membership.store.replica.state());
     let former = place(&members, &status, may, &JoinRequest { name, address: Some(address), witness })?.cloned();
     if let Some(former) = &former {
         check_silent(membership, former, Some(address)).await?;
+        // A full member has the CA's key anyway. A witness's key must not yield new credentials.
+        if former.witness && matches!(may, May::Return(_)) {
+            return Err(ApiError::bad_request(format!(
+                "a witness cannot rejoin with its own certificate: add `--token` with a token from `dhow member add \
+                 {name} --witness`"
+            )));
+        }
         check_removal(former, membership.member.id, &membership.store.replica.status().await.map_err(unavailable)?)?;
     }
     let version = request.settings.version.clone();
@@ -198,7 +216,9 @@ async fn welcome(membership: &Membership, member: &Member, certificate: &str) ->
         "caRecord": ca.record.without_key(),
         "members": members,
     });
-    if member.witness {
+    if member.witness && hardening::is_on(&membership.store.view()) {
+        info!(name = member.name, "the witness gets no administrator certificate, because the cluster is hardened");
+    } else if member.witness {
         // It can make no certificate by itself, its administrator's neither.
         let admin = membership.certs.issue(&pki::admin_subject(), &[], Usage::Client);
         let admin = admin.map_err(|error| ApiError::internal(dhow_types::Chain(&error).to_string()))?;
@@ -276,7 +296,15 @@ fn rights(membership: &Membership, request: &Request, status: &Status) -> Result
     if value(NODE_NAME).or_else(|| value(SINGLE_USE)).is_some() {
         return Err(ApiError::bad_request("the token is for an agent: create one with `dhow member add`"));
     }
-    let Some(bound) = value(MEMBER_NAME) else { return Ok((May::Join, None)) };
+    let Some(bound) = value(MEMBER_NAME) else {
+        if value(CONFIRMED_CONTROL).is_none() && hardening::is_on(&membership.store.view()) {
+            return Err(ApiError::bad_request(
+                "the cluster is hardened, so this token admits only agents: create one with `dhow member add` or \
+                 `dhow token create --control`",
+            ));
+        }
+        return Ok((May::Join, None));
+    };
     let another = format!("create another token with `dhow member add {}`", request.name);
     if bound != request.name {
         return Err(ApiError::bad_request(format!(

@@ -53,7 +53,7 @@ struct JoinResponse {
     founding_ca: Option<KeyPair>,
     /// Earlier releases send none.
     ca_record: Option<CaRecord>,
-    /// The administrator's certificate, which a witness cannot issue.
+    /// The administrator's certificate, which a witness cannot issue. A hardened cluster sends none.
     admin: Option<KeyPair>,
     members: Vec<Member>,
 }
@@ -82,6 +82,7 @@ impl JoiningMember<'_> {
         request["address"] = self.address.to_string().into();
         request["csr"] = dhow_pki::csr_for(key_pem, self.name)?.into();
         request["witness"] = self.witness.into();
+        request["hardening"] = true.into();
         if self.witness {
             request["names"] = self.names.into();
         }
@@ -150,13 +151,8 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     let me = answer.members.iter().find(|member| member.id == answer.id).cloned();
     let me = me.ok_or_else(|| malformed(&"this member is not listed"))?;
     let identity = Identity { cert_pem: answer.certificate, key_pem: key_pem.clone() };
-    let given = match (witness, answer.admin) {
-        (false, _) => None,
-        (true, Some(KeyPair { certificate, key })) => {
-            Some(IssuedCertificates { identity, admin: Some(Identity { cert_pem: certificate, key_pem: key }) })
-        }
-        (true, None) => return Err(malformed(&"the administrator's certificate is missing")),
-    };
+    let admin = answer.admin.map(|KeyPair { certificate, key }| Identity { cert_pem: certificate, key_pem: key });
+    let given = witness.then_some(IssuedCertificates { identity, admin });
     let set_aside = rebuild::set_aside(dir)?;
     let kept = StoredKeys { ca, record, given };
     pki::save(dir, &key_pem, &kept)?;

@@ -210,6 +210,7 @@ pub(crate) async fn create_token(membership: &Membership, what: TokenFor<'_>) ->
     });
     if what != TokenFor::Agents {
         data[auth::EXTRA_GROUPS] = CONTROL_BOOTSTRAPPERS.into();
+        data[admit::CONFIRMED_CONTROL] = "true".into();
     }
     if let TokenFor::Member(Some(name)) | TokenFor::Witness(name) = what {
         data[MEMBER_NAME] = name.into();

@@ -2,7 +2,7 @@
 
 use crate::membership::member::Member;
 use crate::membership::members::client_of;
-use crate::membership::{Membership, witness};
+use crate::membership::{Membership, hardening, witness};
 use dhow_api::{Tree, meta};
 use dhow_store::{Progress, Status};
 use dhow_types::Time;
@@ -57,7 +57,7 @@ pub(crate) fn problems(membership: &Membership, status: Option<&Status>) -> Vec<
 pub(crate) async fn about_self(membership: &Membership) -> Tree {
     let mut about = json!({
         "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),
-        "commit": membership.member.commit, "lastBackup": (membership.backups)().last,
+        "commit": membership.member.commit, "lastBackup": (membership.backups)().last, "hardening": true,
     });
     let ca = membership.certs.ca();
     if ca.has_issued(&membership.certs.identity()) && !witness::has_outdated_admin(membership) {
@@ -129,6 +129,7 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
         "objects": status.objects,
         "members": rows,
         "lastBackup": last_backup,
+        "hardeningProblems": hardening::problems(membership, &members, &told),
     })
 }
 

@@ -2,8 +2,8 @@
 //! control nodes to renew them.
 //!
 //! A witness runs at a site that is less trusted or has few resources. It holds the tail of the log, but neither the
-//! objects nor the CA's key, and its own certificate grants access only to the list of members. Like every control
-//! node, it still has an administrator's kubeconfig, and it gets a new one when it rejoins.
+//! objects nor the CA's key, and its own certificate grants access only to the list of members. Unless the cluster
+//! is hardened, it still has an administrator's kubeconfig.
 
 use crate::clock::now;
 use crate::error::ServerError;
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, Method};
 use dhow_gate::authorize::RENEW_PATH;
+use dhow_gate::keys::REVOKED_ADMINISTRATOR;
 use dhow_pki::{Identity, certificate_info_pem};
 use dhow_types::Chain;
 use serde_json::json;
@@ -37,7 +38,14 @@ pub(crate) async fn renew_own(membership: &Membership) -> Result<Identity, Serve
 
 /// The administrator's, fresh and kept. It is asked for by itself: this member's own certificate gives no right to it.
 pub(crate) async fn renew_admin(membership: &Membership, admin: &Identity) -> Result<Renewed, ServerError> {
-    let admin = renewed(membership, admin.clone()).await?;
+    let admin = match renewed(membership, admin.clone()).await {
+        // Hardening has revoked it. Keeping it would block the next rotation of the CA.
+        Err(ServerError::Refused(why)) if why == REVOKED_ADMINISTRATOR => {
+            pki::remove_admin(&membership.file.lock().0)?;
+            return Ok(Renewed { identity: membership.certs.identity(), is_recorded: true });
+        }
+        other => other?,
+    };
     keep(membership, |given| given.admin = given.admin.as_ref().map(|_| admin.identity.clone()))?;
     Ok(admin)
 }
@@ -94,6 +102,9 @@ async fn renewed(membership: &Membership, identity: Identity) -> Result<Renewed,
                 }
                 let is_recorded = answer["key"].is_string();
                 return Ok(Renewed { identity: Identity { cert_pem, key_pem: identity.key_pem }, is_recorded });
+            }
+            Ok(Err(error)) if error.status().is_some_and(|status| status.message == REVOKED_ADMINISTRATOR) => {
+                return Err(refused(REVOKED_ADMINISTRATOR.to_owned()));
             }
             Ok(Err(error)) => last = format!("`{}` rejected the request: {}", member.name, Chain(&error)),
             Err(_) => last = format!("`{}` did not respond", member.name),

@@ -109,6 +109,13 @@ pub(crate) fn save_issued(data_dir: &Path, given: &IssuedCertificates) -> Result
     write(&dir.join(SERVER_CERT), &given.identity.cert_pem, Access::Public)
 }
 
+/// Deletes a witness's administrator certificate and its key.
+pub(crate) fn remove_admin(data_dir: &Path) -> Result<(), ServerError> {
+    let paths = [ADMIN_KEY, ADMIN_CERT].map(|name| data_dir.join(DIR).join(name));
+    let mut present = paths.into_iter().filter(|path| path.exists());
+    present.try_for_each(|path| std::fs::remove_file(&path).map_err(|source| ServerError::Io { path, source }))
+}
+
 /// This member's private key, made at first. It outlives its certificates: what a peer of QUIC recognises a node by
 /// that has come back follows from it.
 pub(crate) fn server_key(data_dir: &Path) -> Result<String, ServerError> {

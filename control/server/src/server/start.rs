@@ -22,7 +22,8 @@ use crate::membership::links::Links;
 use crate::membership::member::{self, Cluster, ClusterId, FOUNDER, Member, MemberFile};
 use crate::membership::ranges::{Ranges, Wanted};
 use crate::membership::{
-    Membership, addresses, encryption, follow, health, heartbeats, kubeconfig, peers, rebuild, renewal, rotation,
+    Membership, addresses, encryption, follow, hardening, health, heartbeats, kubeconfig, peers, rebuild, renewal,
+    rotation,
 };
 use crate::metrics::Metrics;
 use crate::pki::authority::{self, CaRecord};
@@ -136,7 +137,7 @@ async fn serve(
         spans,
         ..
     } = config;
-    let Config { node_mask, backup_bucket, join, .. } = config;
+    let Config { node_mask, backup_bucket, join, hardened, .. } = config;
     let extra = tls_sans.iter().map(|name| pki::read_san(name)).collect::<Result<Vec<_>, _>>()?;
     if member.witness && !extra.is_empty() {
         info!(
@@ -252,6 +253,7 @@ async fn serve(
     let prepared = settled.inspect_err(|_| [&tasks, &background].into_iter().for_each(Tasks::signal))?;
     rotation::adopt_stored(&app.membership)?;
     rotation::renew_if_due(&app.membership, now()).await;
+    hardening::start(&app.membership, &background, hardened).await;
     let controllers = dhow_controllers::Config {
         cluster_cidr: app.membership.ranges.cluster_cidr.clone(),
         node_mask,
@@ -502,7 +504,7 @@ async fn open_kept(config: &Config, address: SocketAddr, tasks: &Tasks) -> Resul
 }
 
 fn lost(dir: &Path, why: String, rebuild: Rebuild) -> ServerError {
-    let rebuild = Rebuild { has_certificate: former(dir).is_some(), ..rebuild };
+    let rebuild = Rebuild { has_certificate: !rebuild.witness && former(dir).is_some(), ..rebuild };
     ServerError::Lost { dir: dir.to_owned(), why, rebuild }
 }
 

@@ -1,4 +1,4 @@
-//! Handles `/dhow/v1/logs`: authorizes a search, sends it to all nodes and merges their results.
+//! Handles `/dhow/v1/logs`: authorizes a search, sends it to the nodes and merges their results.
 
 use crate::clock;
 use crate::protocol::response::{self, ApiResponse, Body, Style};
@@ -7,12 +7,14 @@ use crate::streams::kubelet::{get, post, text_of};
 use bytes::Bytes;
 use dhow_api::status::{ApiError, Reason};
 use dhow_gate::User;
+use dhow_gate::access::log_sources::LogSources;
 use dhow_gate::authorize::authorize_log;
 use dhow_gate::user::SERVICE_ACCOUNT_PREFIX;
 use dhow_gate::view::{Name, View};
 use dhow_logs::WarningReason::{Busy, Failed, Incomplete, Unreachable, Unsupported};
 use dhow_logs::{
-    NODE_SEARCH_PATH, Newest, NodePage, NodeSearch, PAGE_BYTES_MAX, Page, Query, Scope, Warning, WarningReason, record,
+    Line, NODE_SEARCH_PATH, Newest, NodePage, NodeSearch, PAGE_BYTES_MAX, Page, Query, Scope, Warning, WarningReason,
+    record,
 };
 use dhow_state::Key;
 use dhow_tasks::boxed;
@@ -107,8 +109,12 @@ pub(crate) async fn search(
     let (mut newest, mut warnings) = (Newest::new(query.limit), Vec::new());
     let search = NodeSearch { query, scopes: access.scopes(), caller };
     let request = Bytes::from(serde_json::to_vec(&search).expect("it is serializable"));
-    // Any node may have retained the logs of a deleted Pod.
-    let nodes: Vec<String> = streams.store.view().list("nodes").iter().map(|node| node.key.name.to_string()).collect();
+    let is_searched =
+        |name: &str| access.covers(name) && search.query.namespace.as_ref().is_none_or(|only| only == name);
+    let sources = LogSources::find(&streams.store.view(), is_searched);
+    let mut nodes: Vec<String> =
+        streams.store.view().list("nodes").iter().map(|node| node.key.name.to_string()).collect();
+    nodes.retain(|node| sources.includes(node));
     let deadline = Instant::now() + TIME_MAX;
     let asked = stream::iter(nodes).map(|node| {
         let request = request.clone();
@@ -123,7 +129,11 @@ pub(crate) async fn search(
     });
     let mut responses = asked.buffer_unordered(NODES_AT_ONCE);
     while let Some((response, node)) = responses.next().await {
-        let merged = response.and_then(|page| merge(&mut newest, &node, page, &search.query, &access));
+        let is_own = |line: &Line| {
+            let pod = Name { namespace: &line.namespace, name: &line.pod };
+            sources.allows(&node, pod, &line.uid, &streams.store.view())
+        };
+        let merged = response.and_then(|page| merge(&mut newest, &node, page, &search.query, &access, is_own));
         warnings.extend(merged.err().map(|fault| warning(node, fault)));
     }
     warnings.sort();
@@ -141,8 +151,22 @@ pub(crate) async fn search(
 }
 
 /// Adds a node's lines, unless its page is invalid. Returns an error if lines may be missing.
-fn merge(newest: &mut Newest, node: &str, mut page: NodePage, query: &Query, access: &Access) -> Result<(), Fault> {
+fn merge(
+    newest: &mut Newest,
+    node: &str,
+    mut page: NodePage,
+    query: &Query,
+    access: &Access,
+    is_own: impl Fn(&Line) -> bool,
+) -> Result<(), Fault> {
     page.check(query, |namespace| access.covers(namespace)).map_err(|why| failure(node, why))?;
+    let returned = page.lines.len();
+    page.lines.retain(is_own);
+    if page.lines.len() < returned {
+        // Dropped lines must not displace those of other nodes.
+        page.cut = None;
+        page.incomplete = Some("it returned lines of Pods that it is not known to have run".to_owned());
+    }
     page.lines.iter_mut().for_each(|line| node.clone_into(&mut line.node));
     let incomplete = page.incomplete.take();
     newest.merge(page);
@@ -247,7 +271,6 @@ async fn ask(streams: &Streams, node: &str, request: Bytes) -> Result<NodePage, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dhow_logs::Line;
     use dhow_tasks::Shares;
     use futures_util::FutureExt;
 
@@ -280,13 +303,16 @@ mod tests {
         };
         let (mut newest, query) = (Newest::new(9), Query { limit: 9, ..Query::default() });
         let mut add = |page| {
-            let fault = merge(&mut newest, "n", page, &query, &within(&["shop"])).unwrap_err();
+            let fault =
+                merge(&mut newest, "n", page, &query, &within(&["shop", "far"]), |line| line.namespace != "far")
+                    .unwrap_err();
             warning("n".into(), fault)
         };
         let long = add(NodePage { incomplete: Some("ä".repeat(5000)), ..page("shop") });
         assert_eq!((long.reason, long.message.chars().count()), (Incomplete, 1024));
         assert_eq!(add(NodePage { cut: Some("~".into()), ..NodePage::default() }).reason, Failed);
         assert_eq!(add(page("bank")).message, "the search on node n failed: it returned lines outside the search");
+        assert!(add(page("far")).message.ends_with("Pods that it is not known to have run"));
         let NodePage { lines, cut, .. } = newest.finish();
         let lines: Vec<_> = lines.iter().map(|line| (&*line.namespace, &*line.node)).collect();
         assert_eq!((lines, cut), (vec![("shop", "n")], None));

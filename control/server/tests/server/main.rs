@@ -14,6 +14,7 @@ mod conversion;
 mod feeds;
 mod forms;
 mod gateway_api;
+mod hardening;
 mod identity;
 mod members;
 mod metrics_adapter;

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`NODE_KEYS`], by node name | the keys that authenticate as the node; the labels and taints of its token | when it joins; emptied by `dhow node remove` |
 //! | [`MEMBERS`], by member ID | the key of the control node | when it joins; deleted with the member |
-//! | [`REVOKED_KEYS`], by key | the administrator key of a removed witness | when the witness is removed |
+//! | [`REVOKED_KEYS`], by key | the administrator key of a witness | when the witness is removed, or the cluster is hardened |
 //!
 //! Earlier releases recorded no keys. The first key that connects under such a name becomes its key. A node's record
 //! therefore outlives its Node: without it, a replaced key would count as the first.
@@ -23,6 +23,10 @@ use serde_json::json;
 pub const NODE_KEYS: &str = "nodekeys.dhow.dev";
 /// The resource of revoked administrator keys. No kind has it.
 pub const REVOKED_KEYS: &str = "revokedkeys.dhow.dev";
+
+/// The refusal of a revoked administrator key. A witness that gets it deletes that key.
+pub const REVOKED_ADMINISTRATOR: &str = "this certificate belongs to a witness that was removed, or whose cluster was \
+                                         hardened: use another control node's kubeconfig";
 
 /// Maximum keys of a node. It has one, plus those of approved CertificateSigningRequests; a client that rotates its key
 /// needs two at a time. Beyond the limit, the oldest is revoked.
@@ -105,10 +109,7 @@ impl Credential {
             Holder::Member(id) => {
                 format!("control node {id} was removed: to rejoin, use a token from `dhow member add`")
             }
-            Holder::Administrator => {
-                "this certificate belongs to a witness that was removed: use another control node's kubeconfig"
-                    .to_owned()
-            }
+            Holder::Administrator => REVOKED_ADMINISTRATOR.to_owned(),
         };
         ApiError::new(401, Reason::Unauthorized, message)
     }

@@ -6,6 +6,7 @@
 
 pub(super) mod approval;
 mod classes;
+mod hardening;
 mod limits;
 pub(super) mod network;
 mod node;
@@ -71,6 +72,8 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["persistentvolumeclaims"], admit: limits::admit_claim, ..NOTHING },
     Plugin { resources: WORKLOADS, admit: pod_security::admit_workload, ..NOTHING },
     Plugin { resources: &["namespaces"], admit: pod_security::admit_namespace, ..NOTHING },
+    Plugin { resources: &["namespaces"], default: hardening::label_namespace, ..NOTHING },
+    Plugin { resources: &["pods"], release: hardening::release_pod, ..NOTHING },
     Plugin { resources: ROLES, admit: grant, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], admit: refuse_reserved_resource, ..NOTHING },
     Plugin {
@@ -138,7 +141,8 @@ const ROLES: &[&str] = &[
 ];
 
 /// The resources of the control nodes' own records, which include the CA's key.
-const RESERVED_RESOURCES: [&str; 7] = [
+const RESERVED_RESOURCES: [&str; 8] = [
+    crate::access::log_sources::LOG_SOURCES,
     crate::authorize::MEMBERS,
     crate::keys::NODE_KEYS,
     crate::keys::REVOKED_KEYS,

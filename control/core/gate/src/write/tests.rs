@@ -18,6 +18,7 @@ mod custom;
 mod deletions;
 mod evictions;
 mod forms;
+mod hardening;
 mod last_copy;
 mod nodes;
 mod reads;
