@@ -59,7 +59,7 @@ fn hardening_reaches_sites_and_old_tokens_and_outlasts_its_flag() {
         cluster.dhow(&["apply", "-f", &cluster.manifest("node.yaml", &node)]);
     };
     select("false");
-    eventually(|| get_once(till, "/").map_or(Ok(()), Err));
+    eventually(|| get_once(till, "/").ok().filter(|answer| !answer.is_empty()).map_or(Ok(()), Err));
     select("true");
     assert_eq!(http_get(till, "/"), "hello\n");
 }
