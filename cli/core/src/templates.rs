@@ -13,7 +13,7 @@ use catalog::{Source, Template, templates};
 /// The values of `--lang`.
 pub const LANGUAGES: [&str; 6] = ["rust", "js", "ts", "python", "go", "c"];
 /// The values of `--template`.
-pub const KINDS: [&str; 6] = ["http", "postgres", "sqlite", "cron", "static", "operator"];
+pub const KINDS: [&str; 7] = ["http", "postgres", "sqlite", "handler", "cron", "static", "operator"];
 
 /// The longest name of a CronJob, which is the lowest limit among the templates' objects.
 const NAME_BYTES_MAX: usize = 52;

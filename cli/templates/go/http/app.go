@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"log"
 	"net/http"
 	"os"
 )
 
-// routes returns the application. Each request runs in a new instance, so memory keeps no state.
+// routes returns the application. Package-level variables can outlive a request, but not the container.
 func routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
@@ -21,10 +20,13 @@ func routes() http.Handler {
 		fmt.Fprintf(w, "%s, %s!\n", greeting, r.PathValue("name"))
 	})
 	mux.HandleFunc("POST /echo", func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/octet-stream")
-		if _, err := io.Copy(w, r.Body); err != nil {
-			log.Print(err)
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 32<<20))
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
 		}
+		w.Header().Set("Content-Type", "application/octet-stream")
+		w.Write(body)
 	})
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "ok")

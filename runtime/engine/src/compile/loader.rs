@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use dhow_runtime_contract::EntryPoint;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -193,7 +192,7 @@ impl Loader {
             {
                 // A server without containers has been replaced by a newer version.
                 let mut loaded = slot.program.lock().await;
-                if quick.entry() != EntryPoint::Command && Arc::strong_count(&quick.inner) == 1 {
+                if quick.is_server() && Arc::strong_count(&quick.inner) == 1 {
                     *loaded = WeakProgram::default();
                     return;
                 }

@@ -123,6 +123,16 @@ impl Program {
         }
     }
 
+    /// Whether it is meant to run until its container is replaced, unlike a job.
+    pub(crate) fn is_server(&self) -> bool {
+        match &self.inner.pre {
+            Pre::Command(Command { pre: CommandPre::P1(pre), .. }) => {
+                pre.module().imports().any(|import| import.name() == "sock_listen")
+            }
+            pre => !matches!(pre, Pre::Command(_)),
+        }
+    }
+
     /// The digest that it was loaded under.
     pub fn digest(&self) -> &str {
         &self.inner.digest

@@ -3,11 +3,34 @@
 use super::*;
 
 const GO: Layer = layer!("go": ".gitignore.in", "go.mod.in");
+const HELLO: Layer = layer!("go/http": "app.go", "app_test.go");
+const NOTES: Layer = layer!("go/notes": "app.go", "app_test.go");
+const SERVER: Layer = layer!("go/server": "main.go");
+const BUILD: Layer = layer!("go/server": "dhow.toml");
 
-const ADAPTER: Adapter = Adapter {
+const NETWORK: Adapter = Adapter {
+    name: "go-net",
+    layers: &[
+        layer!("go/server": "internal/wasmnet/wasmnet.go", "internal/wasmnet/native.go"),
+        layer!("go/server": "internal/wasmnet/explain_wasip1.go", "internal/wasmnet/lookup_wasip1.go"),
+        layer!("go/server": "internal/wasmnet/node_wasip1.go", "internal/wasmnet/socket_wasip1.go"),
+    ],
+    unrecorded: None,
+};
+
+const SQLITE_DRIVER: Adapter = Adapter {
+    name: "go-sqlite",
+    layers: &[
+        layer!("go/sqlite": "internal/sqlite/statements.go"),
+        layer!("go/sqlite": "internal/sqlite/driver_wasip1.go", "internal/sqlite/values_wasip1.go"),
+    ],
+    unrecorded: None,
+};
+
+const HANDLER: Adapter = Adapter {
     name: "go",
     layers: &[
-        layer!("go/http": "internal/wasmhttp/doc.go", "internal/wasmhttp/http_wasip1.go", "internal/wasmhttp/memory_wasip1.go"),
+        layer!("go/handler": "internal/wasmhttp/doc.go", "internal/wasmhttp/http_wasip1.go", "internal/wasmhttp/memory_wasip1.go"),
     ],
     unrecorded: Some(Unrecorded {
         sign: ("internal/wasmhttp/http_wasip1.go", "package wasmhttp"),
@@ -28,24 +51,48 @@ const HTTP: Template = Template {
     memory: "256Mi",
     wasi_version: None,
     reuses_instances: false,
-    adapters: &[&ADAPTER],
-    layers: &[
-        GO,
-        layer!("go/http": "app.go", "app_test.go", "dhow.toml", "main.go", "main_wasip1.go"),
-        DEPLOYMENT,
-        SERVICE,
-    ],
+    adapters: &[&NETWORK],
+    layers: &[GO, BUILD, SERVER, HELLO, DEPLOYMENT, SERVICE],
 };
 
 pub(super) const TEMPLATES: &[Template] = &[
     HTTP,
     Template {
+        kind: "postgres",
+        about: "A notes service in Go, with pgx and PostgreSQL.",
+        layers: &[
+            layer!("go": ".gitignore.in"),
+            layer!("go/postgres": "database.go", "go.mod.in", "go.sum"),
+            BUILD,
+            SERVER,
+            NOTES,
+            POSTGRES,
+            POSTGRES_MIGRATIONS,
+            SERVICE,
+        ],
+        ..HTTP
+    },
+    Template {
+        kind: "sqlite",
+        about: "A notes service in Go, with `database/sql` and the node's SQLite.",
+        adapters: &[&NETWORK, &SQLITE_DRIVER],
+        layers: &[GO, BUILD, SERVER, NOTES, layer!("go/sqlite": "database.go"), SQLITE, SERVICE],
+        ..HTTP
+    },
+    Template {
+        kind: "handler",
+        about: "An HTTP handler in Go, which the node calls for each request. It has no sockets.",
+        reuses_instances: true,
+        adapters: &[&HANDLER],
+        layers: &[GO, HELLO, layer!("go/handler": "dhow.toml", "main.go", "main_wasip1.go"), DEPLOYMENT, SERVICE],
+        ..HTTP
+    },
+    Template {
         kind: "cron",
         about: "A scheduled job in Go, which runs every minute. It needs only the standard Go toolchain.",
         source: "main.go",
         memory: "64Mi",
-        adapters: &[],
-        layers: &[GO, layer!("go/cron": "main.go", "main_test.go"), CRON_JOB],
+        layers: &[GO, BUILD, layer!("go/cron": "main.go", "main_test.go"), CRON_JOB],
         ..HTTP
     },
 ];

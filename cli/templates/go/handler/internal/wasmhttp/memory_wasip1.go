@@ -1,3 +1,5 @@
+// Part of Dhow's adapter: `dhow refresh` replaces this file.
+
 package wasmhttp
 
 import (

@@ -1,13 +1,20 @@
+// Part of Dhow's adapter: `dhow refresh` replaces this file.
+
 package wasmhttp
 
 import (
 	"bytes"
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
+	_ "time/tzdata" // A container has no time zone files.
 )
 
 // The names of the interfaces' enum values.
@@ -21,7 +28,14 @@ var handler http.Handler
 // Handle makes h serve all requests, and http.DefaultTransport send through the node. Call it in init.
 func Handle(h http.Handler) {
 	handler = h
-	http.DefaultTransport = transport{}
+	// A clone of the transport keeps this function, but not the protocols.
+	refuse := func(context.Context, string, string) (net.Conn, error) {
+		return nil, errors.New("a handler has no sockets: use http.DefaultTransport itself, or Dhow's template `http`")
+	}
+	standard := &http.Transport{DialContext: refuse}
+	standard.RegisterProtocol("http", transport{})
+	standard.RegisterProtocol("https", transport{})
+	http.DefaultTransport = standard
 	suspendGC()
 }
 
@@ -40,6 +54,8 @@ func handleRequest(method, uri, uriLen, headers, headersLen, _, _, _, body, body
 	}
 	request.Host = request.Header.Get("Host")
 	request.Header.Del("Host")
+	request.RemoteAddr = request.Header.Get("Dhow-Client-Addr")
+	request.Header.Del("Dhow-Client-Addr")
 	// This also frees the previous response.
 	clear(buffers)
 
@@ -104,14 +120,27 @@ func (transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		return nil, fmt.Errorf("unsupported method %q", request.Method)
 	}
 
+	if err := request.Context().Err(); err != nil {
+		return nil, err
+	}
+	header := request.Header.Clone()
+	if _, isSet := header["User-Agent"]; !isSet {
+		header.Set("User-Agent", "Go-http-client/1.1")
+	}
+
 	suspendGC()
 	defer resumeGC()
 	defer clear(buffers)
 	uri := []byte(request.URL.String())
-	headers, headersLen := storeHeaders(request.Header)
+	headers, headersLen := storeHeaders(header)
+	// http.Client follows redirects itself, with its cookie jar and CheckRedirect.
+	options, optionsLen := storeHeaders(http.Header{"dhow-redirect": {"manual"}})
 	result := storeWords(make([]uint32, 8)...)
-	sendRequest(uint32(method), store(uri), uint32(len(uri)), headers, headersLen, 0, 0,
+	sendRequest(uint32(method), store(uri), uint32(len(uri)), headers, headersLen, options, optionsLen,
 		some, store(content), uint32(len(content)), result)
+	if deadline, isSet := request.Context().Deadline(); isSet && time.Now().After(deadline) {
+		return nil, context.DeadlineExceeded
+	}
 
 	// The words are: failed, status or failure, has headers, headers, their number, has body, body, its length.
 	words := loadWords(result, 8)
