@@ -4,16 +4,16 @@ use crate::connect::has_route;
 use crate::exchange::{Answer, Family, Unanswered, ask, forward};
 use crate::settings::Settings;
 use bytes::Bytes;
+use dhow_tasks::Shares;
 use futures_util::future::{BoxFuture, Either, select};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime};
-use tokio::sync::Semaphore;
 
 /// Limit for a whole look-up, all servers and domains together.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -45,13 +45,16 @@ pub enum LookupError {
 
 /// Looks names up and keeps the answers for as long as they hold. Cheap to clone. Works in any tokio runtime.
 #[derive(Clone)]
-pub struct Resolver(Arc<Inner>);
+pub struct Resolver(Arc<Inner>, Owner);
+
+/// Whose share of the questions is used; empty for the process itself.
+type Owner = Arc<str>;
 
 struct Inner {
     /// Whether the settings come from the machine's files and follow them.
     follows_files: bool,
     state: Mutex<State>,
-    questions: Semaphore,
+    questions: Shares,
     turn: AtomicUsize,
 }
 
@@ -69,7 +72,8 @@ impl fmt::Debug for Resolver {
     }
 }
 
-static SYSTEM: LazyLock<Resolver> = LazyLock::new(|| Resolver::make(Settings::default(), true));
+static SYSTEM: LazyLock<Resolver> =
+    LazyLock::new(|| Resolver::make(Settings::default(), true, Shares::new(QUESTIONS_MAX)));
 
 impl Resolver {
     /// The one that follows the machine's files.
@@ -79,10 +83,20 @@ impl Resolver {
 
     /// One with fixed settings.
     pub fn new(settings: Settings) -> Resolver {
-        Resolver::make(settings, false)
+        Resolver::make(settings, false, Shares::new(QUESTIONS_MAX))
     }
 
-    fn make(settings: Settings, follows_files: bool) -> Resolver {
+    /// The same resolver, whose questions count toward the share of `owner`.
+    pub fn on_behalf_of(&self, owner: &Arc<str>) -> Resolver {
+        Resolver(self.0.clone(), owner.clone())
+    }
+
+    /// One with fixed settings and its own answers, whose questions count toward this one's limit.
+    pub fn with_settings(&self, settings: Settings) -> Resolver {
+        Resolver::make(settings, false, self.0.questions.clone()).on_behalf_of(&self.1)
+    }
+
+    fn make(settings: Settings, follows_files: bool, questions: Shares) -> Resolver {
         let state = State {
             settings: Arc::new(settings),
             looked: None,
@@ -90,8 +104,8 @@ impl Resolver {
             answers: BTreeMap::new(),
             preferred: None,
         };
-        let (questions, turn) = (Semaphore::new(QUESTIONS_MAX), AtomicUsize::new(0));
-        Resolver(Arc::new(Inner { follows_files, state: Mutex::new(state), questions, turn }))
+        let turn = AtomicUsize::new(0);
+        Resolver(Arc::new(Inner { follows_files, state: Mutex::new(state), questions, turn }), Owner::default())
     }
 
     /// The addresses of a host, the best ones first.
@@ -126,7 +140,7 @@ impl Resolver {
     pub fn forward(&self, question: Bytes, tcp: bool) -> BoxFuture<'_, Option<Bytes>> {
         Box::pin(async move {
             let settings = self.settings();
-            let _turn = self.0.questions.acquire().await;
+            let _turn = self.0.questions.wait(&self.1).await;
             forward(&settings, &self.servers(&settings), question, tcp || settings.tcp).await
         })
     }
@@ -194,7 +208,7 @@ impl Resolver {
         if let Some(ips) = self.lock().answer(&key) {
             return Ok(ips);
         }
-        let _turn = self.0.questions.acquire().await;
+        let _turn = self.0.questions.wait(&self.1).await;
         // Somebody else may have asked the same meanwhile.
         if let Some(ips) = self.lock().answer(&key) {
             return Ok(ips);
@@ -226,7 +240,12 @@ impl Resolver {
 
     /// Asks the C library, which may know sources beyond DNS (mDNS, LDAP), as `/etc/nsswitch.conf` says.
     async fn by_system(&self, name: &str) -> Result<Vec<IpAddr>, LookupError> {
-        let asked = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((name.to_owned(), 0))).await;
+        let ask = async {
+            let (host, turn) = ((name.to_owned(), 0), self.0.questions.wait(&self.1).await);
+            // The thread keeps the turn, because it outlasts the timeout.
+            dhow_tasks::spawn_blocking(move || (host.to_socket_addrs(), turn).0).await?
+        };
+        let asked = tokio::time::timeout(LOOKUP_TIMEOUT, ask).await;
         let mut ips: Vec<IpAddr> = Vec::new();
         for addr in asked.into_iter().flatten().flatten() {
             if !ips.contains(&addr.ip()) {

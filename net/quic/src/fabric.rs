@@ -21,6 +21,7 @@ use crate::roster::Roster;
 use bytes::Bytes;
 use dhow_mesh::{Reachability, Workload};
 use dhow_switch::{BoxFuture, Duplex, NetError, Remote, Switch};
+use dhow_tasks::Shares;
 use dhow_types::NodeName;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -86,7 +87,7 @@ struct Inner {
     roster: Roster,
     /// How the peers are linked that are.
     paths: watch::Sender<BTreeMap<NodeName, Path>>,
-    slow_datagrams: Arc<Semaphore>,
+    slow_datagrams: Shares,
     probes: Arc<Semaphore>,
     is_cautious: AtomicBool,
     runtime: Handle,
@@ -181,7 +182,7 @@ impl Fabric {
             peers: Mutex::default(),
             roster: Roster::default(),
             paths: watch::Sender::new(BTreeMap::new()),
-            slow_datagrams: Arc::new(Semaphore::new(SLOW_DATAGRAMS_MAX)),
+            slow_datagrams: Shares::new(SLOW_DATAGRAMS_MAX),
             probes: Arc::new(Semaphore::new(health::PROBES_MAX)),
             is_cautious: AtomicBool::new(false),
             runtime: Handle::current(),
@@ -464,7 +465,9 @@ impl Remote for Way {
             }
             return;
         }
-        if let Ok(permit) = inner.slow_datagrams.clone().try_acquire_owned() {
+        // Clients outside the cluster have one share together.
+        let namespace = inner.switch.local_namespace_at(from.ip()).unwrap_or_default();
+        if let Some(permit) = inner.slow_datagrams.take(&namespace) {
             let (sender, node) = (inner.clone(), node.clone());
             inner.spawn(async move {
                 sender.send_slowly(node, from, to, payload).await;

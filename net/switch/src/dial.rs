@@ -17,6 +17,7 @@ use crate::stream::remote_stream::RemoteStream;
 use crate::stream::{Ends, Stream};
 use crate::switch::{Duplex, Switch};
 use dhow_mesh::{Backends, Call, Exchange, HOST_IP, LoadGuard, Origin, Pick, Proto, Route};
+use dhow_tasks::Share;
 use dhow_types::{NodeName, Time};
 use held::ServiceWatch;
 use std::net::{IpAddr, SocketAddr};
@@ -258,7 +259,8 @@ impl Dial {
             Target::Pod(pod) => pod.connect(ends),
             _ => {
                 let (caller, server) = Stream::pair(ends);
-                self.switch.spawn(dns::serve(self.switch.clone(), server));
+                let namespace = self.source.as_ref().map(|pod| pod.identity.namespace.clone()).unwrap_or_default();
+                self.switch.spawn(dns::serve(self.switch.clone(), namespace, server));
                 Ok(caller)
             }
         };
@@ -289,6 +291,16 @@ impl Dial {
         }
     }
 
+    /// Takes a descriptor for the caller's namespace, or else the Service's. The node's other connections have one share.
+    fn descriptor(&self) -> Result<Share, NetError> {
+        let owner: &str = match (&self.source, &self.way) {
+            (Some(pod), _) => &pod.identity.namespace,
+            (None, Way::Service(backends)) => &backends.service.namespace,
+            (None, _) => "",
+        };
+        crate::descriptors::take(owner, 1).ok_or(NetError::NoDescriptor)
+    }
+
     /// Reaches a hop that is not on this node.
     pub(crate) async fn reach(&self, hop: &Hop, from: SocketAddr) -> Result<Reached, NetError> {
         let connect = async {
@@ -303,12 +315,14 @@ impl Dial {
                     Ok(Reached::Duplex(remote.connect(node, from, hop.addr).await?))
                 }
                 Target::Outside if hop.addr.ip() == HOST_IP => {
-                    self.switch.loopback().connect(hop.addr.port()).await.map(Reached::Socket)
+                    let descriptor = self.descriptor()?;
+                    Ok(Reached::Socket(self.switch.loopback().connect(hop.addr.port()).await?, descriptor))
                 }
                 Target::Pod(_) | Target::Dns | Target::Outside => {
                     self.switch.check_egress(hop.addr)?;
+                    let descriptor = self.descriptor()?;
                     let socket = tokio::net::TcpStream::connect(hop.addr).await;
-                    socket.map(Reached::Socket).map_err(|error| NetError::of_connect(&error))
+                    Ok(Reached::Socket(socket.map_err(|error| NetError::of_connect(&error))?, descriptor))
                 }
             }
         };
@@ -340,7 +354,7 @@ enum Tried {
 /// The other end of a connection that is not on this node.
 pub(crate) enum Reached {
     Duplex(Box<dyn Duplex>),
-    Socket(tokio::net::TcpStream),
+    Socket(tokio::net::TcpStream, Share),
 }
 
 /// A connect that has to wait for another machine, or for a pod.
@@ -414,12 +428,12 @@ impl Dial {
                 remote.attach(duplex);
                 Stream::remote(remote, from, self.to)
             }
-            Reached::Socket(socket) => {
+            Reached::Socket(socket, descriptor) => {
                 if let Err(error) = socket.set_nodelay(true) {
                     tracing::debug!(%error, "setting TCP_NODELAY failed");
                 }
                 dhow_outbound::keep_alive(&socket);
-                Stream::host(HostStream::new(socket, self.switch.runtime()), from, self.to)
+                Stream::host(HostStream::new(socket, self.switch.runtime()).holding(descriptor), from, self.to)
             }
         };
         caller_of(self.source.as_ref(), stream, load, to)

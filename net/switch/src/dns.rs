@@ -36,12 +36,13 @@ pub(crate) enum Carrier {
 }
 
 /// Answers the questions on a connection until it ends.
-pub(crate) async fn serve(switch: Switch, mut stream: Stream) {
+pub(crate) async fn serve(switch: Switch, namespace: String, mut stream: Stream) {
     loop {
         let exchange = async {
             let mut question = vec![0; usize::from(stream.read_u16().await?)];
             stream.read_exact(&mut question).await?;
-            let answer = answer(&switch, question.into(), Carrier::Tcp).await.ok_or(io::ErrorKind::InvalidData)?;
+            let answer =
+                answer(&switch, &namespace, question.into(), Carrier::Tcp).await.ok_or(io::ErrorKind::InvalidData)?;
             let len = u16::try_from(answer.len()).map_err(io::Error::other)?;
             stream.write_all(&[&len.to_be_bytes()[..], &answer].concat()).await
         };
@@ -52,7 +53,7 @@ pub(crate) async fn serve(switch: Switch, mut stream: Stream) {
 }
 
 /// The answer to a message; `None` if it is no question.
-pub(crate) async fn answer(switch: &Switch, question: Bytes, carrier: Carrier) -> Option<Bytes> {
+pub(crate) async fn answer(switch: &Switch, namespace: &str, question: Bytes, carrier: Carrier) -> Option<Bytes> {
     let message = Message::from_octets(question.clone()).ok().filter(|message| !message.header().qr())?;
     let Ok(asked) = message.sole_question() else { return Some(format_error(&message)) };
     if message.header().opcode() != Opcode::QUERY {
@@ -61,13 +62,15 @@ pub(crate) async fn answer(switch: &Switch, question: Bytes, carrier: Carrier) -
     if asked.qclass() != Class::IN {
         return refuse(&message, Rcode::REFUSED);
     }
-    match find(switch, asked.qname().to_string(), asked.qtype()).await {
+    match find(switch, namespace, asked.qname().to_string(), asked.qtype()).await {
         Some(found) => encode(&message, &found, &switch.domain(), carrier).ok(),
         None if switch.is_closed() => refuse(&message, Rcode::NXDOMAIN),
-        None => match switch.resolver().forward(question, carrier == Carrier::Tcp).await {
-            Some(answer) => Some(answer),
-            None => refuse(&message, Rcode::SERVFAIL),
-        },
+        None => {
+            match switch.resolver().on_behalf_of(&namespace.into()).forward(question, carrier == Carrier::Tcp).await {
+                Some(answer) => Some(answer),
+                None => refuse(&message, Rcode::SERVFAIL),
+            }
+        }
     }
 }
 
@@ -79,7 +82,7 @@ struct Found {
 }
 
 /// Follows aliases to the records of a name; `None` if the name is not of the cluster.
-async fn find(switch: &Switch, name: String, rtype: Rtype) -> Option<Found> {
+async fn find(switch: &Switch, namespace: &str, name: String, rtype: Rtype) -> Option<Found> {
     let kind = match rtype {
         Rtype::A | Rtype::AAAA => RecordKind::Address,
         Rtype::SRV => RecordKind::Service,
@@ -105,7 +108,8 @@ async fn find(switch: &Switch, name: String, rtype: Rtype) -> Option<Found> {
             Records::NotOurs if found.records.is_empty() => return None,
             Records::NotOurs => {
                 if kind == RecordKind::Address && !switch.is_closed() {
-                    let ips = switch.resolver().addresses(&format!("{name}.")).await.unwrap_or_default();
+                    let resolver = switch.resolver().on_behalf_of(&namespace.into());
+                    let ips = resolver.addresses(&format!("{name}.")).await.unwrap_or_default();
                     let ips = ips.into_iter().filter(|ip| is_open(*ip));
                     found.records.extend(ips.map(|ip| (name.clone(), Record::Address(ip))));
                 }

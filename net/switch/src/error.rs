@@ -18,6 +18,9 @@ pub enum NetError {
     /// The node has no port left from which it could connect there.
     #[error("no free port for the destination")]
     NoFreePort,
+    /// The namespace has used up its share of the [descriptors](crate::descriptors).
+    #[error("the namespace has used up its share of the node's open files and sockets")]
+    NoDescriptor,
     /// No pod has the address, or its node cannot be reached.
     #[error("host unreachable")]
     HostUnreachable,

@@ -14,6 +14,7 @@
 //! HTTP or QUIC.
 
 mod address;
+pub mod descriptors;
 mod dial;
 mod dns;
 mod edges;

@@ -18,13 +18,13 @@ use crate::switch::{BoxFuture, Switch};
 use bytes::Bytes;
 use denials::{Denial, Denials};
 use dhow_mesh::{ConversationState, Direction, Guard, Peer, Proto, Workload};
+use dhow_tasks::Shares;
 use dhow_types::{NodeName, Time, Uid};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use tokio::sync::Semaphore;
 
 /// How long the word of another node about one of its pods counts. An address rests for longer before another pod gets it.
 const FAR_MS: u64 = 5_000;
@@ -113,7 +113,7 @@ pub(crate) struct PolicyCache {
     far_changes: AtomicU64,
     /// Without one, other nodes are believed.
     verifier: OnceLock<Verifier>,
-    held: Arc<Semaphore>,
+    held: Shares,
     dns: Arc<Workload>,
     /// Stand for callers that are not Pods: nodes, their Ingress proxies, external clients and unidentified ones.
     nobodies: [Arc<Workload>; 4],
@@ -130,7 +130,7 @@ impl Default for PolicyCache {
             far: Mutex::default(),
             far_changes: AtomicU64::new(0),
             verifier: OnceLock::new(),
-            held: Arc::new(Semaphore::new(HELD_MAX)),
+            held: Shares::new(HELD_MAX),
             dns: Arc::new(Workload::dns()),
             nobodies: ["node", "ingress", "outside", "unknown"]
                 .map(|name| Arc::new(Workload { name: name.to_owned(), ..Workload::default() })),
@@ -429,7 +429,7 @@ impl Switch {
 
     /// Does something with a datagram as soon as the node has said what its pod is.
     pub(crate) fn after_identifying(&self, node: NodeName, ip: IpAddr, then: impl FnOnce(&Switch) + Send + 'static) {
-        let Ok(turn) = self.known().held.clone().try_acquire_owned() else { return };
+        let Some(turn) = self.known().held.take(node.as_str()) else { return };
         let switch = self.clone();
         self.spawn(async move {
             switch.ask(&node, ip).await;

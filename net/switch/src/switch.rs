@@ -426,7 +426,8 @@ impl Switch {
                             pod.name(&outside, switch.now());
                         }
                     };
-                    self.spawn(lookup(question, done, note));
+                    let resolver = question.resolver.on_behalf_of(&pod.identity.namespace.as_str().into());
+                    self.spawn(lookup(Question { resolver, ..question }, done, note));
                     return Resolving(Resolution::Waits(result));
                 }
                 Err(ips) => Ok(ips),
@@ -529,6 +530,11 @@ impl Switch {
 
     pub(crate) fn all_pods(&self) -> Vec<Arc<Pod>> {
         self.0.pods.read().by_uid.values().cloned().collect()
+    }
+
+    /// The namespace of the Pod on this node that has an address.
+    pub fn local_namespace_at(&self, ip: IpAddr) -> Option<String> {
+        Some(self.pod_at(ip)?.identity.namespace.clone())
     }
 
     pub(crate) fn pod_at(&self, ip: IpAddr) -> Option<Arc<Pod>> {

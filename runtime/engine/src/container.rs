@@ -448,7 +448,9 @@ pub(crate) fn start(
             let file_threads = aside.as_ref().ok().and_then(Option::as_ref).map(Arc::downgrade);
             let pod = engine.pods().open(&spec.pod_uid, spec.pod_limits);
             let memory = pod.as_ref().map(|pod| pod.memory.clone());
-            let files = FileAccount::new(engine.quotas(), &spec.size_limits).with_volumes(engine.volumes().clone());
+            let files = FileAccount::new(engine.quotas(), &spec.size_limits)
+                .with_volumes(engine.volumes().clone())
+                .in_namespace(&net.identity().namespace);
             let accounts = Accounts::new(engine.memory(), memory_terms(&spec.bounds), memory, files);
             (Cpu::new((spec.bounds.cpu_request_m, spec.bounds.cpu_limit_m), pod, file_threads), accounts)
         }

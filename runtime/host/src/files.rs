@@ -14,6 +14,8 @@ use std::sync::{Arc, OnceLock};
 
 use dhow_files::Found;
 use dhow_runtime_contract::{Mount, Scratch};
+use dhow_switch::descriptors;
+use dhow_tasks::Share;
 use dhow_volume::Volume;
 use wasmtime_wasi::filesystem::WasiFilesystemCtx;
 use wasmtime_wasi::{FsPerms, WasiCtxBuilder};
@@ -33,6 +35,7 @@ pub(crate) struct Files {
     /// The volume of each mount, if any of them is a claim.
     claims: Option<Arc<[Option<Arc<Volume>>]>>,
     late: Option<Arc<Late>>,
+    _descriptors: Option<Arc<Share>>,
     pub(crate) access: Option<Arc<AccessDir>>,
 }
 
@@ -56,7 +59,22 @@ impl Files {
     ) -> Result<Self, SetupError> {
         let mounted = open(&mounts)?;
         let late = (!scratch.is_empty()).then(|| Arc::new(Late { scratch, ..Late::default() }));
-        Ok(Self { mounted, mounts: mounts.into(), claims: None, late, access })
+        Ok(Self { mounted, mounts: mounts.into(), claims: None, late, _descriptors: None, access })
+    }
+
+    /// Opens the mounts within a namespace's share of the node's descriptors.
+    pub(crate) fn open_for(
+        namespace: &str,
+        mounts: Vec<Mount>,
+        scratch: Vec<Scratch>,
+        access: Option<Arc<AccessDir>>,
+    ) -> Result<Self, SetupError> {
+        let take = |last: &Mount| {
+            let refused = || SetupError::Mount { guest: last.guest.clone(), detail: descriptors::refusal(namespace) };
+            descriptors::take(namespace, mounts.len()).map(Arc::new).ok_or_else(refused)
+        };
+        let taken = mounts.last().map(take).transpose()?;
+        Ok(Self { _descriptors: taken, ..Self::open(mounts, scratch, access)? })
     }
 
     /// Looks up the mounts that are claims.

@@ -212,7 +212,7 @@ impl Template {
                 variables,
                 working_dir: working_dir.map(Into::into),
             }),
-            files: Files::open(mounts, scratch, access)?.with_claims(&accounts.files),
+            files: Files::open_for(&net.identity().namespace, mounts, scratch, access)?.with_claims(&accounts.files),
             net,
             about: Arc::new(about),
             caller,

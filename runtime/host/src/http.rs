@@ -265,7 +265,7 @@ fn dial_error(error: NetError) -> Error {
         NetError::ResolverFailure => Error::DnsError { rcode: Some("SERVFAIL".to_owned()), info_code: None },
         NetError::Denied => Error::DestinationIpProhibited,
         NetError::HostUnreachable => Error::DestinationIpUnroutable,
-        NetError::NoFreePort => Error::ConnectionLimitReached,
+        NetError::NoFreePort | NetError::NoDescriptor => Error::ConnectionLimitReached,
         other => Error::InternalError(Some(other.to_string())),
     }
 }

@@ -185,6 +185,7 @@ fn error_code(error: NetError) -> ErrorCode {
     match error {
         NetError::Refused => ErrorCode::ConnectionRefused,
         NetError::AddrInUse | NetError::NoFreePort => ErrorCode::AddressInUse,
+        NetError::NoDescriptor => ErrorCode::OutOfMemory,
         NetError::AddrNotAvailable => ErrorCode::AddressNotBindable,
         NetError::HostUnreachable => ErrorCode::RemoteUnreachable,
         NetError::TimedOut => ErrorCode::Timeout,

@@ -192,6 +192,7 @@ pub(crate) fn error_code(error: NetError) -> ErrorCode {
     match error {
         NetError::Refused => ErrorCode::ConnectionRefused,
         NetError::AddrInUse | NetError::NoFreePort => ErrorCode::AddressInUse,
+        NetError::NoDescriptor => ErrorCode::NewSocketLimit,
         NetError::AddrNotAvailable => ErrorCode::AddressNotBindable,
         NetError::HostUnreachable => ErrorCode::RemoteUnreachable,
         NetError::TimedOut => ErrorCode::Timeout,

@@ -3,11 +3,12 @@
 use crate::error::NetError;
 use crate::switch::Switch;
 use dhow_mesh::{Backends, ServiceId};
+use dhow_tasks::Shares;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 /// How long a connection waits: longer than it takes to fetch and compile a program of some megabytes. Then it is refused.
@@ -26,15 +27,12 @@ pub type Waiting = BTreeMap<ServiceId, usize>;
 #[derive(Clone)]
 pub(crate) struct Held {
     waiting: Arc<watch::Sender<Waiting>>,
-    datagrams: Arc<Semaphore>,
+    datagrams: Shares,
 }
 
 impl Held {
     pub(crate) fn new() -> Self {
-        Self {
-            waiting: Arc::new(watch::Sender::new(Waiting::new())),
-            datagrams: Arc::new(Semaphore::new(DATAGRAMS_MAX)),
-        }
+        Self { waiting: Arc::new(watch::Sender::new(Waiting::new())), datagrams: Shares::new(DATAGRAMS_MAX) }
     }
 
     /// Counts a connection as long as the place is kept.
@@ -94,7 +92,7 @@ impl Switch {
         client: IpAddr,
         then: impl FnOnce(&Switch) + Send + 'static,
     ) {
-        let Ok(turn) = self.held().datagrams.clone().try_acquire_owned() else { return };
+        let Some(turn) = self.held().datagrams.take(&asleep.service.namespace) else { return };
         let switch = self.clone();
         self.spawn(async move {
             let mut vigil = ServiceWatch::default();

@@ -72,10 +72,12 @@ impl Switch {
             }
             Target::Outside if is_open(hop.addr.ip()) => {
                 let from = SocketAddr::new(self.node_ip(), 0);
-                let Reached::Socket(socket) = dial.reach(hop, from).await? else { return Err(NetError::Denied) };
+                let Reached::Socket(socket, descriptor) = dial.reach(hop, from).await? else {
+                    return Err(NetError::Denied);
+                };
                 socket.set_nodelay(true).map_err(|error| NetError::of_connect(&error))?;
                 dhow_outbound::keep_alive(&socket);
-                Ok(Stream::host(HostStream::new(socket, self.runtime()), from, hop.addr))
+                Ok(Stream::host(HostStream::new(socket, self.runtime()).holding(descriptor), from, hop.addr))
             }
             Target::Outside | Target::Dns => Err(NetError::Denied),
         }

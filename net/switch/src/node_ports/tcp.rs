@@ -210,7 +210,7 @@ impl Relay {
         reset_on_drop(&socket);
         let relayed = match reached {
             Reached::Duplex(mut duplex) => relay(&mut socket, &mut duplex).await,
-            Reached::Socket(mut other) => {
+            Reached::Socket(mut other, _descriptor) => {
                 reset_on_drop(&other);
                 relay(&mut socket, &mut other).await.inspect(|()| close_on_drop(&other))
             }

@@ -60,7 +60,7 @@ impl PodDns {
         let resolver = match self.policy {
             DnsPolicy::Own => {
                 let settings = Settings::parse(&self.lines(&[], &[], &[]), "");
-                Resolver::new(Settings { servers: self.reachable(switch), ..settings })
+                switch.resolver().with_settings(Settings { servers: self.reachable(switch), ..settings })
             }
             _ => switch.resolver().clone(),
         };

@@ -8,6 +8,7 @@ use crate::policy::{Contact, Verdict};
 use crate::switch::canonical;
 use bytes::Bytes;
 use dhow_mesh::{Backends, Call, Direction, Origin, Proto, Route};
+use dhow_tasks::Share;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -120,7 +121,7 @@ struct Socket {
     mailbox: Arc<Mailbox>,
     flows: Mutex<Flows>,
     /// The host's sockets for destinations outside, of IPv4 and of IPv6, each made at the first of them.
-    outside: [OnceLock<tokio::net::UdpSocket>; 2],
+    outside: [OnceLock<(tokio::net::UdpSocket, Share)>; 2],
     /// For questions to the DNS server that have no answer yet.
     questions: Arc<Semaphore>,
 }
@@ -253,8 +254,9 @@ impl Socket {
     fn ask(&self, question: Bytes, server: SocketAddr) {
         let (switch, mailbox) = (self.net.switch.clone(), self.mailbox.clone());
         let Ok(turn) = self.questions.clone().try_acquire_owned() else { return };
+        let namespace = self.net.identity().namespace.clone();
         self.net.switch.spawn(async move {
-            if let Some(answer) = dns::answer(&switch, question, dns::Carrier::Udp).await {
+            if let Some(answer) = dns::answer(&switch, &namespace, question, dns::Carrier::Udp).await {
                 mailbox.deliver(answer, server);
             }
             drop(turn);
@@ -274,12 +276,14 @@ impl Socket {
         if self.mailbox.poll_ready(cx).is_ready() {
             return Poll::Ready(());
         }
-        let ready = self.outside.iter().filter_map(OnceLock::get).any(|socket| socket.poll_recv_ready(cx).is_ready());
+        let ready =
+            self.outside.iter().filter_map(OnceLock::get).any(|(socket, _)| socket.poll_recv_ready(cx).is_ready());
         if ready { Poll::Ready(()) } else { Poll::Pending }
     }
 
     fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let full = self.outside.iter().filter_map(OnceLock::get).any(|socket| socket.poll_send_ready(cx).is_pending());
+        let full =
+            self.outside.iter().filter_map(OnceLock::get).any(|(socket, _)| socket.poll_send_ready(cx).is_pending());
         if full { Poll::Pending } else { Poll::Ready(()) }
     }
 
@@ -324,11 +328,13 @@ impl Socket {
 
     fn send_outside(&self, payload: &[u8], to: SocketAddr) -> Result<bool, NetError> {
         let place = &self.outside[usize::from(to.is_ipv6())];
-        let socket = match place.get() {
+        let (socket, _) = match place.get() {
             Some(socket) => socket,
             None => {
+                let descriptor =
+                    crate::descriptors::take(&self.net.identity().namespace, 1).ok_or(NetError::NoDescriptor)?;
                 let made = outside_socket(to).map_err(|error| NetError::of_connect(&error))?;
-                let socket = place.get_or_init(|| made);
+                let socket = place.get_or_init(|| (made, descriptor));
                 self.mailbox.nudge();
                 socket
             }
@@ -354,7 +360,7 @@ impl Socket {
         }
         // The kernel cuts what is longer than the buffer: offer it all that a datagram can be.
         let mut buffer = vec![0; PAYLOAD_MAX];
-        for socket in self.outside.iter().filter_map(OnceLock::get) {
+        for (socket, _) in self.outside.iter().filter_map(OnceLock::get) {
             while let Ok((len, from)) = socket.try_recv_from(&mut buffer) {
                 if self.flows.lock().outside.contains(&from) {
                     return Some((Bytes::copy_from_slice(&buffer[..len]), from));

@@ -7,6 +7,7 @@ use crate::error::{ReadError, Reset};
 use crate::stream::pipe::PIPE_BYTES_MAX;
 use crate::stream::{Breaker, KeepAlive};
 use bytes::{Buf, Bytes, BytesMut};
+use dhow_tasks::Share;
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::VecDeque;
@@ -58,6 +59,8 @@ struct Rest {
     /// Nothing more comes; once the queue is empty the kernel is told.
     finished: bool,
     broken: bool,
+    /// Freed with the socket, which a draining task may keep beyond its stream.
+    _descriptor: Option<Share>,
     waker: Option<Waker>,
 }
 
@@ -67,6 +70,12 @@ impl HostStream {
         let (read, write) = stream.into_split();
         let socket = Arc::new(Socket { write, runtime, rest: Mutex::default(), reset: AtomicBool::new(false) });
         HostStream { read, ahead: Mutex::default(), read_ended: AtomicBool::new(false), socket }
+    }
+
+    /// Keeps a share of the [descriptors](crate::descriptors) until the socket is closed.
+    pub(crate) fn holding(self, descriptor: Share) -> HostStream {
+        self.socket.rest.lock()._descriptor = Some(descriptor);
+        self
     }
 
     pub(crate) fn breaker(&self) -> Breaker {

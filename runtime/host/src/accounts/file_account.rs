@@ -1,5 +1,6 @@
 //! Counts the open files of a container and the bytes it reads and writes, and finds the quota of its volumes in memory.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
@@ -7,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use dhow_switch::descriptors;
+use dhow_tasks::Share;
 use dhow_volume::{Volume, Volumes};
 use parking_lot::Mutex;
 use wasmtime_wasi::filesystem::Descriptor;
@@ -26,7 +29,9 @@ pub struct FileAccount {
     writes: AtomicU64,
     written_bytes: AtomicU64,
     /// The volumes whose size is enforced, by the host side of their mounts.
-    quotas: Vec<(PathBuf, Arc<Quota>)>,
+    quotas: Box<[(PathBuf, Arc<Quota>)]>,
+    /// Whose share of the node's descriptors its files use.
+    namespace: Arc<str>,
     /// The claims of the node.
     volumes: Option<Volumes>,
 }
@@ -63,6 +68,19 @@ impl FileAccount {
     /// Makes changes in the directories of these claims pass their volumes.
     pub fn with_volumes(self, volumes: Volumes) -> Self {
         Self { volumes: Some(volumes), ..self }
+    }
+
+    /// Counts its files toward this namespace's share of the node's descriptors.
+    pub fn in_namespace(self, namespace: &str) -> Self {
+        // One copy of each name, because a dormant container keeps its account.
+        static NAMES: Mutex<BTreeSet<Arc<str>>> = Mutex::new(BTreeSet::new());
+        let mut names = NAMES.lock();
+        let namespace = names.get(namespace).cloned().unwrap_or_else(|| {
+            names.retain(|name| Arc::strong_count(name) > 1);
+            namespace.into()
+        });
+        names.insert(namespace.clone());
+        Self { namespace, ..self }
     }
 
     /// Returns the volume of the claim whose directory is the host side of a mount.
@@ -115,6 +133,7 @@ impl FileAccount {
 
     /// Room for one more open file; `None` if there are too many.
     pub fn room(self: &Arc<Self>) -> Option<FilePermit> {
+        let descriptor = descriptors::take(&self.namespace, 1)?;
         let mut open = self.open();
         if open.files.len() + open.coming >= OPEN_FILES_MAX {
             open.files.retain(|file| file.strong_count() > 0);
@@ -124,13 +143,13 @@ impl FileAccount {
             return None;
         }
         open.coming += 1;
-        Some(FilePermit(self.clone()))
+        Some(FilePermit(self.clone(), Some(descriptor)))
     }
 }
 
 /// A reserved slot for a file that is being opened.
 #[derive(Debug)]
-pub struct FilePermit(Arc<FileAccount>);
+pub struct FilePermit(Arc<FileAccount>, Option<Share>);
 
 impl FilePermit {
     /// The file is open, for as long as somebody holds it.
@@ -139,7 +158,10 @@ impl FilePermit {
     }
 
     /// The same for a file that the host has opened for the guest.
-    pub fn hold(self, file: &Arc<File>) {
+    pub fn hold(mut self, file: &Arc<File>) {
+        if let Some(descriptor) = self.1.take() {
+            descriptors::hold(descriptor, file);
+        }
         self.0.open().files.push(Arc::downgrade(file));
     }
 }

@@ -1,0 +1,118 @@
+//! Shares the process's file descriptors among namespaces and the client addresses of the Ingress proxy.
+//!
+//! Files and sockets draw on one pool, because the shares of separate pools would add up to more than the limit.
+
+use dhow_tasks::{Share, Shares};
+use parking_lot::Mutex;
+use rustix::process::{Resource, getrlimit};
+use std::fs::File;
+use std::sync::{Arc, LazyLock, Weak};
+use std::time::{Duration, Instant};
+
+/// The shortest list of files that is searched for closed ones without need.
+const SWEEP_MIN: usize = 64;
+/// The shortest time between two warnings about refusals.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
+static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::new(pool_size()));
+
+struct Pool {
+    shares: Shares,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Nothing reports that a guest's file has been closed, so its share is freed by a sweep.
+    files: Vec<(Weak<File>, Share)>,
+    /// Their number after the last sweep.
+    open: usize,
+    /// Until then a refusal causes no sweep, so that a flood of them takes a tenth of a thread at most.
+    swept_until: Option<Instant>,
+    warned: Option<Instant>,
+}
+
+/// The process's limit of open files.
+pub fn open_files_max() -> usize {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(1 << 30) as usize
+}
+
+/// The descriptors in the pool. An eighth of the limit is left for the node itself.
+pub fn pool_size() -> usize {
+    open_files_max() / 8 * 7
+}
+
+/// Takes descriptors, unless their owner has used up its share. The node's log reports that.
+pub fn take(owner: &str, count: usize) -> Option<Share> {
+    POOL.take(owner, count)
+}
+
+/// The message for an owner that got no descriptors.
+pub fn refusal(owner: &str) -> String {
+    POOL.refusal(owner)
+}
+
+/// Keeps a share until the file is closed.
+pub fn hold(share: Share, file: &Arc<File>) {
+    POOL.hold(share, file);
+}
+
+impl Pool {
+    fn new(size: usize) -> Self {
+        Self { shares: Shares::new(size), state: Mutex::default() }
+    }
+
+    fn take(&self, owner: &str, count: usize) -> Option<Share> {
+        // One request could otherwise take all that is free.
+        let take = || self.shares.take_many(owner, count).filter(|_| count == 1 || self.shares.take(owner).is_some());
+        take().or_else(|| {
+            let (mut state, now) = (self.state.lock(), Instant::now());
+            if state.swept_until.is_none_or(|until| until <= now) {
+                state.sweep();
+                state.swept_until = Some(now + now.elapsed() * 10);
+            }
+            let share = take();
+            if share.is_none() && state.warned.is_none_or(|at| at + WARN_EVERY <= now) {
+                state.warned = Some(now);
+                tracing::warn!(why = self.refusal(owner), "refused a file or socket");
+            }
+            share
+        })
+    }
+
+    fn refusal(&self, owner: &str) -> String {
+        format!("{}; raise the agent's limit of open files", self.shares.refusal(owner, "open files and sockets"))
+    }
+
+    fn hold(&self, share: Share, file: &Arc<File>) {
+        let mut state = self.state.lock();
+        if state.files.len() >= SWEEP_MIN.max(2 * state.open) {
+            state.sweep();
+        }
+        state.files.push((Arc::downgrade(file), share));
+    }
+}
+
+impl State {
+    fn sweep(&mut self) {
+        self.files.retain(|(file, _)| file.strong_count() > 0);
+        self.open = self.files.len();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_counts_until_it_is_closed() {
+        let (pool, open) = (Pool::new(100), || Arc::new(File::open("/dev/null").unwrap()));
+        assert!(pool.take("a", 100).is_none());
+        let kept = open();
+        (0..74).for_each(|_| pool.hold(pool.take("a", 1).unwrap(), &kept));
+        pool.hold(pool.take("a", 1).unwrap(), &open());
+        pool.state.lock().swept_until = None;
+        let _last = pool.take("a", 1).expect("one file is closed");
+        assert!(pool.take("a", 1).is_none() && pool.take("b", 1).is_some());
+    }
+}
