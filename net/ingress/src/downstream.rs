@@ -3,6 +3,7 @@
 pub(crate) mod accept;
 pub(crate) mod balancer;
 pub(crate) mod client;
+pub(crate) mod connections;
 pub(crate) mod datagrams;
 pub(crate) mod mesh;
 pub(crate) mod stream;

@@ -25,12 +25,10 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-/// Connections of clients. Beyond it new ones wait in the kernel's queue, and the host keeps descriptors for itself.
-const CLIENTS_MAX: usize = 16_384;
 /// When a port that could not be opened is tried again.
 const RETRY: Duration = Duration::from_secs(5);
 /// How often connections to endpoints are looked for that nobody wants any more.
@@ -186,7 +184,6 @@ impl Proxy {
             doors: BTreeMap::new(),
             nobody: Arc::new(Backends::nobody()),
             tasks: JoinSet::new(),
-            limit: Arc::new(Semaphore::new(CLIENTS_MAX)),
             copies: Arc::default(),
             handshakes: None,
             connectors: Connectors::default(),
@@ -240,7 +237,6 @@ struct Keeper {
     nobody: Arc<Backends>,
     /// One task a socket; its end closes it.
     tasks: JoinSet<()>,
-    limit: Arc<Semaphore>,
     copies: Arc<Copies>,
     /// Made for the first socket.
     handshakes: Option<Arc<Handshakes>>,
@@ -487,7 +483,6 @@ impl Keeper {
             port,
             real_port: opened.real,
             tls: opened.tls.clone(),
-            limit: self.limit.clone(),
             copies: self.copies.clone(),
             spans: self.config.spans.clone(),
             leaves: opened.leave.subscribe(),

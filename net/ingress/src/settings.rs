@@ -1,6 +1,7 @@
 //! The operator's settings for the proxy of a node, and the state that outlives versions of the routes.
 
 use crate::access_log::AccessLog;
+use crate::downstream::connections::Connections;
 use crate::upstream::remote::Remotes;
 use dhow_mesh::Cidr;
 use dhow_routes::Limiter;
@@ -9,6 +10,7 @@ use http::HeaderValue;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::str::FromStr;
+use std::sync::Arc;
 
 /// Settings that apply to all Ingresses and Gateways of a node.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +48,7 @@ impl FromStr for Hsts {
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
+    pub(crate) connections: Arc<Connections>,
     pub(crate) limiter: Mutex<Limiter>,
     pub(crate) remotes: Remotes,
 }

@@ -1,9 +1,7 @@
 //! Runs slow password hashes off the threads that serve requests, and shares their capacity between namespaces.
 
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
-use tokio::sync::Semaphore;
+use dhow_tasks::Shares;
+use std::sync::Arc;
 
 /// Hashes that a node computes at a time. A namespace has at most one of them.
 const RUNNING_MAX: usize = 2;
@@ -13,9 +11,9 @@ const WAITING_MAX: usize = 256;
 /// The password checks of one proxy.
 #[derive(Debug)]
 pub(crate) struct Hashing {
-    running: Arc<Semaphore>,
-    /// The turn of each namespace. Every request that waits for it holds a strong reference.
-    turns: Mutex<BTreeMap<Arc<str>, Weak<Semaphore>>>,
+    running: Shares,
+    /// Only each namespace's part is limited.
+    waiting: Shares,
 }
 
 /// Too many requests of the namespace are waiting.
@@ -24,7 +22,7 @@ pub(crate) struct Busy;
 
 impl Default for Hashing {
     fn default() -> Self {
-        Self { running: Arc::new(Semaphore::new(RUNNING_MAX)), turns: Mutex::default() }
+        Self { running: Shares::capped(RUNNING_MAX, 1), waiting: Shares::capped(usize::MAX / 2, WAITING_MAX) }
     }
 }
 
@@ -35,25 +33,14 @@ impl Hashing {
         namespace: &Arc<str>,
         check: impl FnOnce() -> bool + Send + 'static,
     ) -> Result<bool, Busy> {
-        let turn = self.turn(namespace)?.acquire_owned().await.map_err(|_| Busy)?;
-        let place = self.running.clone().acquire_owned().await.map_err(|_| Busy)?;
+        let turn = self.waiting.take(namespace).ok_or(Busy)?;
+        let place = self.running.wait(namespace).await;
         // The permits move to the thread, which goes on if the client leaves.
         let checked = dhow_tasks::spawn_blocking(move || {
             let _permits = (turn, place);
             check()
         });
         Ok(checked.await.unwrap_or(false))
-    }
-
-    fn turn(&self, namespace: &Arc<str>) -> Result<Arc<Semaphore>, Busy> {
-        let mut turns = self.turns.lock();
-        if let Some(turn) = turns.get(namespace).and_then(Weak::upgrade) {
-            return if Arc::strong_count(&turn) > WAITING_MAX { Err(Busy) } else { Ok(turn) };
-        }
-        turns.retain(|_, turn| turn.strong_count() > 0);
-        let turn = Arc::new(Semaphore::new(1));
-        turns.insert(namespace.clone(), Arc::downgrade(&turn));
-        Ok(turn)
     }
 }
 

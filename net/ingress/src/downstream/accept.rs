@@ -2,6 +2,7 @@
 
 use crate::downstream::balancer;
 use crate::downstream::client::{ClientOrigin, ClientProtocol, Via, serve_connection};
+use crate::downstream::connections::Place;
 use crate::downstream::stream;
 use crate::proxy::Routing;
 use crate::request::mirror::Copies;
@@ -17,7 +18,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
@@ -40,8 +41,6 @@ pub(crate) struct Acceptor {
     pub(crate) real_port: u16,
     /// For when the routes ask for TLS here: that can change.
     pub(crate) tls: Arc<Handshakes>,
-    /// Connections of all doors together. Beyond, new ones wait in the kernel's queue.
-    pub(crate) limit: Arc<Semaphore>,
     pub(crate) copies: Arc<Copies>,
     pub(crate) spans: Tracer,
     /// Clients are to finish and go.
@@ -69,12 +68,8 @@ impl Acceptor {
         let mut failing = false;
         loop {
             while clients.try_join_next().is_some() {}
-            let accepted = async {
-                let permit = self.limit.clone().acquire_owned().await;
-                (permit, self.listener.accept().await)
-            };
-            let (permit, accepted) = tokio::select! {
-                accepted = accepted => accepted,
+            let accepted = tokio::select! {
+                accepted = self.listener.accept() => accepted,
                 _ = self.leaves.wait_for(|leaves| *leaves) => break,
             };
             match accepted {
@@ -82,10 +77,7 @@ impl Acceptor {
                     failing = false;
                     let Some(arrival) = self.arrival(&socket, addr) else { continue };
                     let (tls, leaves) = (self.tls.clone(), self.leaves.clone());
-                    clients.spawn(async move {
-                        welcome(arrival, socket, tls, leaves).await;
-                        drop(permit);
-                    });
+                    clients.spawn(welcome(arrival, socket, tls, leaves));
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut failing, true) {
@@ -100,7 +92,8 @@ impl Acceptor {
         while clients.join_next().await.is_some() {}
     }
 
-    /// `None` if the port is open only for other addresses than the one that the client has called.
+    /// `None` if the port is open only for other addresses than the one that the client has called, or if the client
+    /// has too many connections.
     fn arrival(&self, socket: &TcpStream, addr: SocketAddr) -> Option<ClientOrigin> {
         let (port, is_tls) = {
             let routing = self.routing.borrow();
@@ -118,6 +111,7 @@ impl Acceptor {
             routing: self.routing.clone(),
             addr,
             port,
+            place: Some(admit(&self.routing, addr)?),
             via: Via::Plain,
             real_port: self.real_port,
             balancer_port: None,
@@ -126,6 +120,11 @@ impl Acceptor {
             spans: self.spans.clone(),
         })
     }
+}
+
+fn admit(routing: &watch::Receiver<Arc<Routing>>, addr: SocketAddr) -> Option<Arc<Place>> {
+    let shared = &routing.borrow().shared;
+    shared.connections.admit(&shared.settings, addr)
 }
 
 async fn welcome(
@@ -141,7 +140,10 @@ async fn welcome(
     dhow_outbound::keep_alive(&socket);
     if is_within(&arrival.routing.borrow().shared.settings.proxy_protocol, arrival.addr.ip()) {
         match timeout(HANDSHAKE_MAX, balancer::read_header(&mut socket)).await.unwrap_or_else(|late| Err(late.into())) {
-            Ok(Some((addr, port))) => (arrival.addr, arrival.balancer_port) = (addr, Some(port)),
+            Ok(Some((addr, port))) => {
+                let Some(place) = admit(&arrival.routing, addr) else { return };
+                (arrival.addr, arrival.balancer_port, arrival.place) = (addr, Some(port), Some(place));
+            }
             Ok(None) => {}
             Err(error) => return tracing::debug!(%error, client = %arrival.addr, "reading a PROXY header failed"),
         }

@@ -1,6 +1,7 @@
 //! Serves one client connection.
 
 use crate::downstream::balancer::Relayed;
+use crate::downstream::connections::Place;
 use crate::downstream::mesh::Caller;
 use crate::proxy::Routing;
 use crate::request::answer::answer;
@@ -60,6 +61,8 @@ pub(crate) struct Client {
     pub(crate) real_port: u16,
     pub(crate) is_tls: bool,
     pub(crate) via: Via,
+    /// `None` for a Pod's connection to a Service, which counts toward the Pod's own limit.
+    pub(crate) place: Option<Arc<Place>>,
     is_http2: bool,
     /// Whether it came through a load balancer. Then the address, the real port and `is_tls` are as the balancer saw them.
     pub(crate) is_relayed: bool,
@@ -95,6 +98,8 @@ pub(crate) struct ClientOrigin {
     pub(crate) balancer_port: Option<u16>,
     pub(crate) is_tls: bool,
     pub(crate) via: Via,
+    /// `None` for a Pod's connection to a Service, which counts toward the Pod's own limit.
+    pub(crate) place: Option<Arc<Place>>,
     pub(crate) copies: Arc<Copies>,
     pub(crate) spans: Tracer,
 }
@@ -152,6 +157,7 @@ impl Client {
             balancer_port,
             is_tls,
             via,
+            place,
             copies,
             spans,
         } = arrival;
@@ -176,6 +182,7 @@ impl Client {
             is_trusted: !matches!(via, Via::Pod(_)) && is_within(&routing.shared.settings.trusted_proxies, addr.ip()),
             shared: routing.shared.clone(),
             via,
+            place,
             forwarded,
             routing: Mutex::new(CachedRouting { latest, routing }),
             chance,
@@ -221,6 +228,7 @@ impl Client {
             balancer_port: None,
             is_tls,
             via: self.via.clone(),
+            place: self.place.clone(),
             copies: self.copies.clone(),
             spans: self.spans.clone(),
         };
@@ -460,6 +468,7 @@ mod tests {
             addr: "192.0.2.1:1".parse().unwrap(),
             port: Frontend::tcp(80),
             via: Via::Plain,
+            place: None,
             real_port: 80,
             balancer_port: None,
             is_tls: false,

@@ -57,6 +57,7 @@ impl Interceptor for Mesh {
                 real_port: caller.port.port,
                 is_tls: false,
                 balancer_port: None,
+                place: None,
                 via: Via::Pod(Arc::new(caller)),
                 copies,
                 spans,

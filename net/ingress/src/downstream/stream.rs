@@ -80,6 +80,9 @@ impl Route {
     pub(crate) async fn pass_on(self, arrival: &ClientOrigin, mut client: impl Inbound) {
         // A client that is turned away, or cut off later, must not take it for an orderly end.
         reset_on_drop(client.socket());
+        if arrival.place.as_ref().is_some_and(|place| !place.enter(&self.rule.origin.namespace)) {
+            return;
+        }
         let Some((stream, tls)) = self.connect(arrival).await else {
             return tracing::debug!(route = %self.rule.origin, "no endpoint accepted the connection");
         };

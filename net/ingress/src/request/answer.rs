@@ -34,6 +34,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 const HEAD_MAX: Duration = Duration::from_secs(60);
 
 const CLOSED: &str = "this route is closed because its configuration cannot be enforced\n";
+const NO_SHARE: &str = "this route's namespace has used up its share of the node's Ingress connections\n";
 const MISDIRECTED: &str = "this host needs a TLS connection with its own server name\n";
 const TOO_COSTLY: &str = "the request is too long for the regular expressions of this host\n";
 const REWRITE_TOO_LONG: &str = "the rewritten address is too long\n";
@@ -80,6 +81,13 @@ async fn respond(
         span.note("http.route", rule.path.text());
     }
     exchange.route(&rule);
+    if client.place.as_ref().is_some_and(|place| !place.enter(&rule.origin.namespace)) {
+        let mut refused = pages::error(StatusCode::SERVICE_UNAVAILABLE, NO_SHARE);
+        if request.version() < Version::HTTP_2 {
+            refused.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        return refused;
+    }
     let policy = &rule.policy;
     if let Some(refused) = refuse(client, &routing, &rule, &host, &request) {
         return refused;

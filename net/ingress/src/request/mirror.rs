@@ -118,6 +118,7 @@ mod tests {
             via: crate::downstream::client::Via::Plain,
             real_port: 80,
             balancer_port: None,
+            place: None,
             is_tls: false,
             copies: Arc::default(),
             spans: dhow_spans::Tracer::default(),
