@@ -65,7 +65,7 @@ async fn fetch_for(
     wanted: &CodeRequest,
     settings: &CodeSettings,
 ) -> Result<CompiledCode, Refusal> {
-    let path = format!("/dhow/v1/compiled/{}?settings={settings}", wanted.digest);
+    let path = format!("/dhow/v1/compiled/{}?settings={settings}&namespace={}", wanted.digest, wanted.namespace);
     let mut answer = ask(client, Method::GET, &path, None).await?;
     if answer.status() == StatusCode::NOT_FOUND {
         wanted.compiling.notify_one();

@@ -9,10 +9,9 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::{EventKind, PodEvent, PodRef};
 use dhow_api::Tree;
 use dhow_client::{Client, ClientError, PatchType, resource_path};
-use dhow_tasks::{Tasks, now};
+use dhow_tasks::{FairQueue, Tasks, now};
 use dhow_types::{Chain, NodeName, Time, Uid};
 use serde_json::json;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::last_known::LastKnown;
@@ -44,25 +43,25 @@ const RETRY: Duration = Duration::from_secs(5);
 /// Takes events. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Recorder {
-    queue: mpsc::Sender<PodEvent>,
+    queue: Arc<FairQueue<PodEvent>>,
 }
 
 impl Recorder {
     /// Starts the task that writes them.
     pub(crate) fn start(tasks: &Tasks, client: Client, node: NodeName, saved: Arc<LastKnown>) -> Self {
-        let (queue, events) = mpsc::channel(QUEUE_MAX);
-        let stop = tasks.stop_token();
+        let queue = Arc::new(FairQueue::new(QUEUE_MAX));
+        let (events, stop) = (queue.clone(), tasks.stop_token());
         let backlog = saved.keys(BACKLOG).into_iter().filter_map(|key| saved.object(&key).map(|event| (key, event)));
         let writer = Writer { backlog: backlog.collect(), saved, client, node, known: BTreeMap::new(), serial: 0 };
         tasks.spawn("events", async move {
-            stop.or(writer.run(events)).await;
+            stop.or(writer.run(&events)).await;
         });
         Self { queue }
     }
 
-    /// Takes an event, or drops it if too many wait.
+    /// Takes an event, or drops it if too many of its namespace wait.
     pub(crate) fn record(&self, event: PodEvent) {
-        if self.queue.try_send(event).is_err() {
+        if self.queue.push(&event.pod.namespace.clone(), event).is_err() {
             tracing::debug!("the event queue is full, dropped an event");
         }
     }
@@ -106,12 +105,12 @@ struct Writer {
 }
 
 impl Writer {
-    async fn run(mut self, mut events: mpsc::Receiver<PodEvent>) {
+    async fn run(mut self, events: &FairQueue<PodEvent>) {
         let (mut pace, mut retry_at) = (Pace::new(Instant::now()), Instant::now());
         loop {
             tokio::select! {
                 biased;
-                Some(event) = events.recv(), if self.backlog.len() < BACKLOG_MAX => {
+                event = events.pop(), if self.backlog.len() < BACKLOG_MAX => {
                     if self.backlog.is_empty() {
                         let rest = Duration::from_millis(REST_MS.saturating_sub(now().ms_since(event.at)));
                         sleep(pace.take(Instant::now()).max(rest)).await;
@@ -122,7 +121,6 @@ impl Writer {
                     let is_sent = self.send_from_backlog().await;
                     retry_at = Instant::now() + if is_sent { pace.take(Instant::now()) } else { RETRY };
                 }
-                else => return,
             }
         }
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 mod built_in;
+pub(crate) mod file_programs;
 pub(crate) mod toolbox;
 
 use std::collections::BTreeSet;
@@ -13,21 +14,24 @@ use std::time::{Duration, Instant};
 use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, PullFault, PulledImage, StartFault};
 use dhow_client::Client;
-use dhow_engine::{CompileStage, Engine, LoadError, Program};
-use dhow_files::Found;
+use dhow_engine::{CompileStage, Engine, LoadError, LoadOptions, Program};
 use dhow_image::{Defaults, Image, Keyring, PullError, PullPlan, Registries, Sources, Store};
 use dhow_runtime_contract::{ContainerSpec, PullPolicy};
+use dhow_tasks::Shares;
 use dhow_types::Chain;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use crate::images::access::ImageAccess;
 use crate::images::built_in::BuiltIn;
+use crate::images::file_programs::FilePrograms;
 use crate::images::toolbox::Toolbox;
 use crate::objects::ObjectReader;
 use crate::singleflight::Singleflight;
 
 /// Different images that are fetched at the same time; more would share the same line.
-const PULLS_MAX: usize = 4;
+const PULLS_MAX: usize = 8;
+/// Those of one namespace, whose registries may be silent.
+const NAMESPACE_PULLS_MAX: usize = 4;
 /// The keys of pull secrets: the form of today, and the one before it.
 const CONFIG_JSON: &str = ".dockerconfigjson";
 const CONFIG: &str = ".dockercfg";
@@ -35,7 +39,8 @@ const CONFIG: &str = ".dockercfg";
 /// What a pull found, to be shared by all who asked.
 type Pulled = Result<(Image, u64), PullFault>;
 
-/// Which pulls are one: the image, the policy, and whose secrets are used (a namespace and their names).
+/// Which pulls are one: the image, the policy, the namespace and its secrets. Namespaces share no pull, or one would
+/// wait for the other's turn.
 type Key = (String, u8, String, BTreeSet<String>);
 
 /// Fetches images and loads programs; those who need the same one at the same time share the work.
@@ -46,8 +51,9 @@ pub(crate) struct Images {
     registries: Registries,
     engine: Engine,
     pub(crate) access: ImageAccess,
+    pub(crate) file_programs: FilePrograms,
     pulls: Singleflight<Key, Pulled>,
-    pulling: Semaphore,
+    pulling: Shares,
     toolbox: Toolbox,
     static_server: BuiltIn,
 }
@@ -69,9 +75,10 @@ impl Images {
         registries: Registries,
         access: ImageAccess,
     ) -> Self {
-        let (pulls, pulling) = (Singleflight::new(), Semaphore::new(PULLS_MAX));
+        let (pulls, pulling) = (Singleflight::new(), Shares::capped(PULLS_MAX, NAMESPACE_PULLS_MAX));
         let (toolbox, static_server) = (Toolbox::new(store.dir()), BuiltIn::static_server(store.dir()));
         Self {
+            file_programs: FilePrograms::new(engine.clone(), store.clone()),
             store,
             opened: Instant::now(),
             client,
@@ -145,8 +152,8 @@ impl Images {
             if asks {
                 began.await;
             }
-            let key = (name.to_owned(), policy as u8, if names.is_empty() { String::new() } else { namespace }, names);
-            self.pulls.get(&key, || Box::pin(self.pull_now(name, policy, &secrets, asks))).await?
+            let key = (name.to_owned(), policy as u8, namespace.clone(), names);
+            self.pulls.get(&key, || Box::pin(self.pull_now(&namespace, name, policy, &secrets, asks))).await?
         };
         if toolbox::is_toolbox(&image) {
             let message = format!("Image \"{name}\" has no WebAssembly program: the toolbox runs in its place");
@@ -194,11 +201,10 @@ impl Images {
         Sources { client: Some(&self.client), registries: &self.registries, secrets, allow_files, had }
     }
 
-    async fn pull_now(&self, name: &str, policy: PullPolicy, secrets: &Keyring, asks: bool) -> Pulled {
+    async fn pull_now(&self, namespace: &str, name: &str, policy: PullPolicy, secrets: &Keyring, asks: bool) -> Pulled {
         let began = tokio::time::Instant::now();
         // What is here does not wait for what is being fetched.
-        let _permit =
-            if asks { Some(self.pulling.acquire().await.expect("the semaphore is never closed")) } else { None };
+        let _permit = if asks { Some(self.pulling.wait(namespace).await) } else { None };
         match self.store.pull(name, policy, self.sources(secrets, &BTreeSet::new())).await {
             Ok(image) => Ok((image, u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX))),
             Err(err) if toolbox::may_stand_in_for(name) && has_no_program(name, &err) => {
@@ -222,42 +228,28 @@ impl Images {
         })
     }
 
-    /// Loads a program from an open file of a container.
-    pub(crate) async fn in_container(&self, found: Found) -> Result<Image, String> {
-        // It stays open until it has been read, so this is the file that was found.
-        let name = format!("file://{}", found.path().display());
-        // What the container may do, its files may: they are no images, and no policy is for them.
-        let (registries, secrets, had) = (Registries::default(), Keyring::default(), BTreeSet::new());
-        let sources = Sources {
-            client: Some(&self.client),
-            registries: &registries,
-            secrets: &secrets,
-            allow_files: true,
-            had: &had,
-        };
-        let pulled = self.store.pull(&name, PullPolicy::IfNotPresent, sources).await;
-        pulled.map_err(|err| {
-            // Where it lies on the node is not for the pod's owner to know.
-            tracing::debug!(err = %Chain(&err), "reading a program in a container failed");
-            "cannot read the program: it must be a WebAssembly file".to_owned()
-        })
+    /// Whether a program must come from an image, because the node demands signatures.
+    pub(crate) fn forbids_unsigned_files(&self) -> bool {
+        self.registries.forbids_unsigned_files()
     }
 
     /// The program of an image. The engine sees to it that those who use the same one share it.
-    pub(crate) async fn program(&self, image: &Image) -> Result<Program, StartFault> {
-        self.engine.load(&image.path, &image.digest).await.map_err(|err| not_loaded(image, err))
+    pub(crate) async fn program(&self, pod: &Pod, image: &Image) -> Result<Program, StartFault> {
+        self.engine.load_with(&image.path, &image.digest, load_options(pod)).await.map_err(|err| not_loaded(image, err))
     }
 
     /// The program of a container that is to be started. Its pod hears of it if the program has to be compiled for that.
     pub(crate) async fn program_for(
         &self,
+        pod: &Pod,
         at: &ContainerRef,
         image: &Image,
         answers: &mpsc::Sender<In>,
     ) -> Result<Program, StartFault> {
         // It has room for both stages.
         let (observer, mut stages) = mpsc::channel(2);
-        let mut loading = pin!(self.engine.load_with_progress(&image.path, &image.digest, observer));
+        let options = LoadOptions { observer: Some(observer), ..load_options(pod) };
+        let mut loading = pin!(self.engine.load_with(&image.path, &image.digest, options));
         let mut began = None;
         let loaded = loop {
             let stage = tokio::select! {
@@ -282,6 +274,11 @@ impl Images {
         }
         Ok(program)
     }
+}
+
+/// Loads a program on behalf of a Pod's namespace.
+pub(crate) fn load_options(pod: &Pod) -> LoadOptions {
+    LoadOptions { namespace: pod.metadata.namespace.clone().unwrap_or_default(), ..LoadOptions::default() }
 }
 
 /// Whether a failed pull means that nobody has a program of that name. Docker Hub has Linux images alone under the names that

@@ -44,7 +44,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use crate::cluster::control_nodes::ControlNodes;
 use crate::containers::{Containers, toolbox};
@@ -61,7 +61,7 @@ const READS_MAX: usize = 680;
 /// The same for sessions and forwarded connections. With the reads, they leave most of a link's 65,536 streams to the
 /// control node's own requests, which no pool limits.
 const UPGRADES_MAX: usize = 16_384;
-/// Connections for metrics that are served at the same time; more wait.
+/// Connections for metrics that are served at the same time. Beyond an address's share they are closed.
 const READERS_MAX: usize = 64;
 /// How long one of them may take to say what it wants, and in all.
 const HEAD_MAX: Duration = Duration::from_secs(5);
@@ -155,17 +155,18 @@ pub(crate) async fn serve(
 
 /// Serves the node's metrics without authentication, one request per connection, until stopped.
 pub(crate) async fn serve_metrics(reports: Arc<Reports>, tasks: Tasks, listener: TcpListener, stop: Stop) {
-    let slots = Arc::new(Semaphore::new(READERS_MAX));
-    while let Some(Ok(slot)) = stop.or(slots.clone().acquire_owned()).await {
-        let stream = match stop.or(listener.accept()).await {
+    let slots = Shares::new(READERS_MAX);
+    loop {
+        let (stream, client) = match stop.or(listener.accept()).await {
             None => return,
-            Some(Ok((stream, _))) => stream,
+            Some(Ok(accepted)) => accepted,
             Some(Err(err)) => {
                 tracing::debug!(%err, "accepting a metrics connection failed");
                 tokio::time::sleep(ACCEPT_REST).await;
                 continue;
             }
         };
+        let Some(slot) = slots.take(&client.ip().to_string()) else { continue };
         let (reports, stop, upgrades) = (reports.clone(), stop.clone(), tasks.clone());
         tasks.spawn("metrics", async move {
             let conversation = converse(reports, upgrades, Scope::Figures, Box::new(stream));

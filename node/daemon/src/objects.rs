@@ -9,9 +9,9 @@ use base64::engine::general_purpose::STANDARD;
 use dhow_agent::env::{ClaimedVolume, Entries, Objects, References};
 use dhow_api::Tree;
 use dhow_client::{Client, ClientError};
+use dhow_tasks::Shares;
 use dhow_types::Chain;
 use serde::de::DeserializeOwned;
-use tokio::sync::Semaphore;
 
 use crate::last_known::sources::{Source, volume_name};
 use crate::last_known::{LastKnown, content};
@@ -32,12 +32,12 @@ pub(crate) struct ObjectReader {
     client: Client,
     last_known: Arc<LastKnown>,
     flights: Singleflight<Key, Found>,
-    reads: Semaphore,
+    reads: Shares,
 }
 
 impl ObjectReader {
     pub(crate) fn new(client: Client, last_known: Arc<LastKnown>) -> Self {
-        Self { client, last_known, flights: Singleflight::new(), reads: Semaphore::new(READS_MAX) }
+        Self { client, last_known, flights: Singleflight::new(), reads: Shares::new(READS_MAX) }
     }
 
     /// Whether no control node has answered since the node was started, and nothing but what it knew can be had.
@@ -136,7 +136,7 @@ impl ObjectReader {
     }
 
     async fn ask(&self, source: Source, namespace: &str, name: &str) -> Result<Tree, ClientError> {
-        let _permit = self.reads.acquire().await.expect("the semaphore is never closed");
+        let _permit = self.reads.wait(namespace).await;
         let tree = match self.client.get(&source.path(namespace, name)).await {
             Ok(tree) if matches!(source, Source::Claim | Source::Volume) => tree,
             Ok(tree) => content(Some(&tree)),

@@ -1,5 +1,6 @@
 //! Turns a WebAssembly file into runnable native code: inspect, adapt, compile, cache.
 
+pub(crate) mod account;
 #[cfg(feature = "compiler")]
 mod adapt;
 mod bounds;

@@ -16,14 +16,13 @@ use dhow_volume::Volumes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
 
+use crate::compile::account::CompileAccount;
 use crate::compile::cache::Cache;
 use crate::compile::linkers::Linkers;
-use crate::compile::loader::Loader;
+use crate::compile::loader::{LoadOptions, Loader};
 use crate::compile::process::Compiler;
 use crate::compile::program::{LoadError, Program};
-use crate::compile::progress::CompileStage;
 use crate::compile::target::Code;
 use crate::container::{self, Container, EnvBlocks, Io};
 use crate::cpu::balance::Balance;
@@ -235,18 +234,27 @@ impl Engine {
     /// Makes the program in the file `wasm`, whose content has this digest, ready to be started. Compiles it unless
     /// that has been done before.
     pub fn load<'a>(&'a self, wasm: &'a Path, digest: &'a str) -> BoxFuture<'a, Result<Program, LoadError>> {
-        Box::pin(self.inner.loader.load(wasm, digest, None))
+        self.load_with(wasm, digest, LoadOptions::default())
     }
 
-    /// As [`load`](Self::load), and sends `observer` each stage if the program has to be compiled. A stage that the
-    /// channel has no room for is dropped.
-    pub fn load_with_progress<'a>(
+    /// As [`load`](Self::load), on behalf of a namespace.
+    pub fn load_with<'a>(
         &'a self,
         wasm: &'a Path,
         digest: &'a str,
-        observer: mpsc::Sender<CompileStage>,
+        options: LoadOptions,
     ) -> BoxFuture<'a, Result<Program, LoadError>> {
-        Box::pin(self.inner.loader.load(wasm, digest, Some(observer)))
+        Box::pin(self.inner.loader.load(wasm, digest, options))
+    }
+
+    /// Opens an account that charges compile time to a container.
+    pub fn compile_account(&self, container: &Container) -> CompileAccount {
+        CompileAccount::new(container.clone(), self.runtime().clone())
+    }
+
+    /// Makes `to` a hard link to a program's cached code. No guest may be able to reach that path. Blocks.
+    pub fn hard_link_code(&self, digest: &str, to: &Path) -> io::Result<()> {
+        self.inner.loader.cache().hard_link(digest, to)
     }
 
     /// The code that was made of programs, by their digests: bytes, and when it was made. Blocks.
@@ -254,8 +262,8 @@ impl Engine {
         self.inner.loader.cache().list()
     }
 
-    /// Removes the code of a program, unless it is in use.
-    pub fn forget<'a>(&'a self, digest: &'a str) -> BoxFuture<'a, ()> {
+    /// Removes the code of a program. Returns `false` if it is in use, and stays.
+    pub fn forget<'a>(&'a self, digest: &'a str) -> BoxFuture<'a, bool> {
         Box::pin(self.inner.loader.forget(digest))
     }
 

@@ -36,9 +36,11 @@ mod serve;
 mod trap;
 mod triggers;
 
+pub use compile::account::CompileAccount;
 pub use compile::bundle::PARTS_MAX;
 pub use compile::features::check;
 pub use compile::inspect::{Description, describe};
+pub use compile::loader::LoadOptions;
 pub use compile::pod::{PodComponent, PodProgram, link_in_pod};
 pub use compile::process::{CompileLimits, Compiler, WASM_BYTES_MAX, Worker};
 pub use compile::program::{LoadError, Program, explain_imports};

@@ -121,7 +121,8 @@ impl Service {
         sink: &Sink,
         shared: &Arc<Shared>,
     ) -> Result<Self, End> {
-        let (claims, pool) = (engine.instance_slots().claims(serving.requests), Arc::<IdlePool>::default());
+        let namespace = &templates[0].net().identity().namespace;
+        let (claims, pool) = (engine.instance_slots().claims(namespace, serving.requests), Arc::<IdlePool>::default());
         let reserve = Arc::new(ProbeReserve::new());
         let may_call =
             |program: &Routed| program.spin.as_ref().is_some_and(|spin| !spin.allowed_outbound_hosts.is_empty());

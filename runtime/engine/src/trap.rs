@@ -5,11 +5,12 @@ use std::fs;
 use std::io;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use dhow_files::Access;
 use dhow_host::{Guest, OutOfMemory};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use dhow_tasks::{Share, Shares};
 use tokio::time::timeout;
 use wasmtime::{FrameInfo, GcHeapOutOfMemory, HeapType, Store, ThrownException, Trap, WasmBacktrace, WasmCoreDump};
 
@@ -18,7 +19,7 @@ use crate::io::output::Sink;
 /// Memory above which no dump is written: it would be made in memory once more before it is on the disk.
 const CORE_BYTES_MAX: u64 = 512 << 20;
 /// Dumps that are written at a time: each is in memory twice until it is on the disk.
-static CORES: Semaphore = Semaphore::const_new(1);
+static CORES: LazyLock<Shares> = LazyLock::new(|| Shares::new(1));
 /// How long a dump waits for the one before it. A container is not started again until its dump is there.
 const CORE_TURN_MAX: Duration = Duration::from_secs(10);
 /// Frames of a backtrace that are shown; the innermost ones tell the story.
@@ -77,7 +78,8 @@ pub(crate) fn should_dump_core(error: &wasmtime::Error, held_bytes: u64) -> bool
 
 /// Writes a core dump of a guest that trapped, and notes it in the container's log.
 pub(crate) async fn write_core_dump(store: Store<Guest>, error: wasmtime::Error, path: PathBuf, sink: &Sink) {
-    let Some(_turn) = core_turn().await else {
+    let namespace = store.data().net().identity().namespace.clone();
+    let Some(_turn) = core_turn(&namespace).await else {
         return sink.note("skipped a core dump because other containers' core dumps were being written");
     };
     // Hundreds of MiB may have to be written.
@@ -88,9 +90,8 @@ pub(crate) async fn write_core_dump(store: Store<Guest>, error: wasmtime::Error,
     }
 }
 
-async fn core_turn() -> Option<SemaphorePermit<'static>> {
-    // The semaphore is never closed.
-    timeout(CORE_TURN_MAX, CORES.acquire()).await.ok()?.ok()
+async fn core_turn(namespace: &str) -> Option<Share> {
+    timeout(CORE_TURN_MAX, CORES.wait(namespace)).await.ok()
 }
 
 /// Writes the memory, the globals and the stack of the guest to a file, in the form that Wasm debuggers read
@@ -211,9 +212,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_dump_is_written_at_a_time() {
-        let first = core_turn().await.unwrap();
-        assert!(core_turn().await.is_none());
-        let (next, ()) = tokio::join!(core_turn(), async { drop(first) });
+        let first = core_turn("a").await.unwrap();
+        assert!(core_turn("a").await.is_none());
+        let (next, ()) = tokio::join!(core_turn("a"), async { drop(first) });
         assert!(next.is_some());
     }
 

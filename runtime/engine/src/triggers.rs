@@ -95,9 +95,12 @@ async fn start(
         Arc::new(move |text| sink.note(text))
     };
     // Apart from those of the HTTP server, because a request may be waiting for a message handler.
-    let claims = Arc::new(engine.instance_slots().claims(serving.requests));
+    let mut claims = None;
     let mut opened = Vec::new();
     for (routed, template) in programs {
+        let namespace = &template.net().identity().namespace;
+        let claims =
+            claims.get_or_insert_with(|| Arc::new(engine.instance_slots().claims(namespace, serving.requests)));
         let sources =
             open_sources(routed.program.inner.handlers.as_ref(), template, routed.spin.as_deref(), &log).await?;
         if sources.is_empty() && matches!(routed.program.inner.pre, Pre::Events) {

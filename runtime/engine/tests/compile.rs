@@ -10,7 +10,9 @@ mod tiers;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use dhow_engine::{CompileLimits, CompileStage, Compiler, Config, Engine, LoadError, Worker, compile_worker};
+use dhow_engine::{
+    CompileLimits, CompileStage, Compiler, Config, Engine, LoadError, LoadOptions, Worker, compile_worker,
+};
 use libtest_mimic::{Arguments, Trial};
 use tokio::sync::mpsc;
 
@@ -46,6 +48,8 @@ fn main() -> ExitCode {
         tiers::a_program_with_a_feature_that_winch_lacks_is_optimized_at_once(),
         tiers::a_small_program_does_not_wait_for_large_ones(),
         tiers::optimization_gives_way_to_a_first_compile_and_outlives_its_command(),
+        tiers::a_namespace_does_not_wait_for_the_backlog_of_another(),
+        tiers::a_container_pays_for_its_compiles_within_its_limit(),
         tiers::a_handler_that_was_replaced_is_not_optimized(),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
@@ -80,7 +84,10 @@ async fn a_child_makes_the_same_code_and_is_not_asked_again() {
     let engine = engine(dir.path(), CompileLimits::default());
     for first in [true, false] {
         let (observer, mut stages) = mpsc::channel(2);
-        engine.load_with_progress(&wasm, "sha256:a", observer).await.unwrap();
+        engine
+            .load_with(&wasm, "sha256:a", LoadOptions { observer: Some(observer), ..LoadOptions::default() })
+            .await
+            .unwrap();
         assert_eq!(stages.try_recv().ok(), first.then_some(CompileStage::Compiling), "it is told when it is compiled");
     }
     let names = compiled(dir.path());
@@ -145,14 +152,17 @@ async fn a_program_that_is_too_costly_ends_its_child_only() {
     let text = format!("(module (memory (export \"memory\") 1) (func (export \"_start\") (local i32) {branches}))");
     let wasm = file(dir.path(), "bomb.wasm", &wat::parse_str(text).unwrap());
     let generous = CompileLimits::default();
-    for (limits, needs) in [
-        (CompileLimits { memory_bytes: 64 << 20, ..generous }, "64 MiB of memory"),
-        (CompileLimits { cpu_s: 1, ..generous }, "1 s of CPU time"),
-        (CompileLimits { wall_s: 0, ..generous }, "0 s"),
+    for (limits, expected) in [
+        (
+            CompileLimits { memory_bytes: 64 << 20, ..generous },
+            "the module needs more than 64 MiB of memory to compile",
+        ),
+        (CompileLimits { cpu_s: 1, ..generous }, "the module needs more than 1 s of CPU time to compile"),
+        (CompileLimits { wall_s: 0, ..generous }, "the node is too busy to compile the program"),
     ] {
         let engine = engine(dir.path(), limits);
         let error = engine.load(&wasm, "sha256:bomb").await.err().unwrap().to_string();
-        assert_eq!(error, format!("the module needs more than {needs} to compile"));
+        assert_eq!(error.split(':').next(), Some(expected));
         assert_eq!(compiled(dir.path()), [""; 0]);
         // The engine goes on.
         let small = file(
@@ -183,7 +193,11 @@ async fn a_refusal_stands_and_a_fault_of_the_node_does_not() {
     // Whoever asked the compiler now would not get that answer.
     std::fs::remove_file(&compiler).unwrap();
     let (observer, mut stages) = mpsc::channel(2);
-    let again = engine.load_with_progress(&invalid, "sha256:invalid", observer).await.err().unwrap();
+    let again = engine
+        .load_with(&invalid, "sha256:invalid", LoadOptions { observer: Some(observer), ..LoadOptions::default() })
+        .await
+        .err()
+        .unwrap();
     assert_eq!((again.to_string(), stages.try_recv().ok()), (first.to_string(), None));
     assert!(matches!(engine.load(&good, "sha256:good").await, Err(LoadError::Io { .. })));
     std::os::unix::fs::symlink(&this, &compiler).unwrap();

@@ -239,6 +239,11 @@ impl Registries {
         self.setting(name, |rule| rule.keys.as_deref()).filter(|keys| !keys.is_empty())
     }
 
+    /// Whether the settings for the prefix `file` demand signatures, which a plain file cannot have.
+    pub fn forbids_unsigned_files(&self) -> bool {
+        self.keys(FILES).is_some()
+    }
+
     /// TLS settings for what lies under `name`.
     pub(crate) fn tls(&self, name: &str) -> Result<Arc<ClientConfig>, rustls::Error> {
         let rules = &self.inner.rules;

@@ -465,7 +465,8 @@ impl Store {
         blocking(write).await.map_err(io_at(&path))
     }
 
-    pub(crate) fn path(&self, digest: &str) -> PathBuf {
+    /// Where the program with this digest is, if the store has it.
+    pub fn path(&self, digest: &str) -> PathBuf {
         self.inner.dir.join(format!("{BLOBS}/{}.wasm", hex(digest)))
     }
 

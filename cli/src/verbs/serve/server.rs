@@ -192,7 +192,9 @@ fn compile_for_agents(refusals: &Refusals, job: &CompileJob) -> Result<String, C
     };
     compiled.map_err(|error| match error {
         LoadError::OtherSettings { .. } => CompileRefusal::Settings(Chain(&error).to_string()),
-        LoadError::Io { .. } | LoadError::Failed { .. } => CompileRefusal::Failed(Chain(&error).to_string()),
+        LoadError::Io { .. } | LoadError::Failed { .. } | LoadError::TimedOut { .. } => {
+            CompileRefusal::Failed(Chain(&error).to_string())
+        }
         // The agent says the rest.
         LoadError::Compile { detail } => CompileRefusal::Program(detail),
         _ => CompileRefusal::Program(Chain(&error).to_string()),

@@ -11,11 +11,12 @@ use std::time::Duration;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, StartFault};
 use dhow_engine::{Container, Io};
-use dhow_image::Image;
 use dhow_runtime_contract::EntryPoint;
 
 use crate::containers::prepare::{SpecRequest, container_spec};
 use crate::containers::{Containers, toolbox};
+use crate::events::warning;
+use crate::images::file_programs::{Allowed, FileError, FileRequest};
 use crate::images::toolbox::is_toolbox;
 use crate::volumes::container_files::{ContainerFiles, WritableFile};
 
@@ -110,15 +111,30 @@ pub(crate) async fn start(
         // The manifest describes the image's own program only.
         spec.spin = None;
     }
-    let image = match which {
+    let images = &containers.images;
+    let loaded = match which {
         Program::File(file) => {
-            let found = dhow_tasks::spawn_blocking(move || file.open()).await.map_err(|err| err.to_string())?;
-            containers.images.in_container(found.map_err(|err| format!("cannot read the program: {err}"))?).await?
+            let private = containers.layout.private(&at.uid, &at.container, attempt);
+            let dir = private.ok_or("the container no longer exists")?.on_disk.join("exec");
+            let allowed = if images.forbids_unsigned_files() {
+                let files = own.files.as_ref().map(|files| images.store().files(files));
+                Allowed::FromImage { files, path: words[0].trim_start_matches('/').into() }
+            } else {
+                Allowed::Any
+            };
+            let request = FileRequest { pod, container: &within, dir, file, allowed };
+            match Box::pin(images.file_programs.load(request)).await {
+                Err(unreadable @ FileError::Read(_)) => return Err(unreadable.to_string()),
+                loaded => loaded.map_err(|err| err.to_string()),
+            }
         }
-        Program::Toolbox => containers.images.toolbox().await?,
-        Program::Own => Image::clone(&own),
+        Program::Toolbox => images.program(pod, &images.toolbox().await?).await.map_err(fault),
+        Program::Own => images.program(pod, &own).await.map_err(fault),
     };
-    let program = containers.images.program(&image).await.map_err(fault)?;
+    let program = loaded.inspect_err(|why| {
+        let message = format!("Cannot load the program of a command in container \"{}\": {why}", at.container);
+        containers.events.record(warning(pod, &at.uid, "FailedExec", message));
+    })?;
     if program.entry() != EntryPoint::Command {
         if is_file {
             return Err("the program has no command to run: it only serves HTTP requests".to_owned());

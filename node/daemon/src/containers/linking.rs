@@ -2,14 +2,16 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, PullFault, StartFault, spec};
 use dhow_engine::{PARTS_MAX, PodComponent, PodProgram, Program, WASM_BYTES_MAX, link_in_pod};
 use dhow_files::Access;
 use dhow_image::Image;
+use dhow_tasks::Shares;
 use dhow_types::Chain;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use crate::containers::Containers;
 use crate::containers::slots::Lease;
@@ -20,7 +22,7 @@ use crate::images::PullRequest;
 const FILE: &str = "linked.wasm";
 
 /// Linking holds the programs of a Pod in the node's memory, so one container is linked at a time.
-static LINKING: Semaphore = Semaphore::const_new(1);
+static LINKING: LazyLock<Shares> = LazyLock::new(|| Shares::new(1));
 
 /// The container whose program is needed.
 pub(crate) struct ProgramRequest<'a> {
@@ -38,7 +40,7 @@ pub(crate) async fn program(
     ProgramRequest { pod, at, image, dir }: ProgramRequest<'_>,
     lease: &mut Lease,
 ) -> Result<Program, StartFault> {
-    let alone = match containers.images.program_for(at, image, answers).await {
+    let alone = match containers.images.program_for(pod, at, image, answers).await {
         Err(StartFault::Create(why)) if image.defaults.spin.is_none() && others(pod, at).next().is_some() => why,
         loaded => return loaded,
     };
@@ -55,7 +57,7 @@ pub(crate) async fn program(
         }
     }
     let path = dir.join(FILE);
-    let turn = LINKING.acquire().await.expect("the semaphore is never closed");
+    let turn = LINKING.wait(pod.metadata.namespace.as_deref().unwrap_or_default()).await;
     let linking = dhow_tasks::spawn_blocking({
         let (path, alone) = (path.clone(), alone.clone());
         move || {
@@ -77,7 +79,7 @@ pub(crate) async fn program(
         containers.events.record(warning(pod, &at.uid, "LibrarySettingsUnused", message));
     }
     lease.take_own()?;
-    containers.images.program_for(at, &Image { digest, path, ..image.clone() }, answers).await
+    containers.images.program_for(pod, at, &Image { digest, path, ..image.clone() }, answers).await
 }
 
 /// The Pod's containers and sidecars.

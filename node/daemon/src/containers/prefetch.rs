@@ -31,7 +31,7 @@ pub(super) async fn compile(
     let request = ProgramRequest { pod, at, image: &image, dir: &private.on_disk };
     linking::program(containers, answers, request, &mut lease).await?;
     for other in &image.others {
-        containers.images.program_for(at, other, answers).await?;
+        containers.images.program_for(pod, at, other, answers).await?;
     }
     let message = "fetched and compiled, but not run".to_owned();
     Ok(Exit { code: 0, reason: ExitReason::Completed, message, started_at, finished_at: now() })

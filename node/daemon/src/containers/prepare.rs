@@ -11,9 +11,9 @@ use dhow_engine::{Io, Program};
 use dhow_image::Image;
 use dhow_runtime_contract::{ContainerSpec, EntryPoint, LogConfig, Mount};
 use dhow_switch::PodNet;
-use dhow_tasks::now;
+use dhow_tasks::{Share, Shares, now};
 use dhow_types::{Chain, IpPair};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 use crate::containers::linking::{self, ProgramRequest};
 use crate::containers::slots::Lease;
@@ -36,7 +36,7 @@ const SMALL_ENV_ENTRIES: usize = 32;
 const SMALL_ENV_LINK_BYTES: usize = 16 << 10;
 
 /// All that the engine needs to start a container.
-pub(crate) struct Prepared<'a> {
+pub(crate) struct Prepared {
     pub(crate) program: Program,
     pub(crate) spec: ContainerSpec,
     /// The other programs of an application.
@@ -45,16 +45,16 @@ pub(crate) struct Prepared<'a> {
     pub(crate) net: PodNet,
     pub(crate) last_word: Option<TerminationMessage>,
     pub(crate) lease: Lease,
-    pub(crate) permit: SemaphorePermit<'a>,
+    pub(crate) permit: Share,
 }
 
-pub(super) async fn prepare<'a>(
+pub(super) async fn prepare(
     containers: &Containers,
-    starts: &'a Semaphore,
+    starts: &Shares,
     answers: &mpsc::Sender<In>,
     AttemptRef { at, attempt }: AttemptRef<'_>,
     pod: Arc<Pod>,
-) -> Result<Prepared<'a>, StartFault> {
+) -> Result<Prepared, StartFault> {
     let gone = || StartFault::Run("the Pod no longer exists".to_owned());
     let (net, ips, volumes, image) = containers
         .sandboxes
@@ -95,10 +95,10 @@ pub(super) async fn prepare<'a>(
     let program = linking::program(containers, answers, request, &mut lease).await?;
     let mut others = Vec::new();
     for (image, spec) in image.others.iter().zip(specs) {
-        others.push((containers.images.program_for(at, image, answers).await?, spec));
+        others.push((containers.images.program_for(&pod, at, image, answers).await?, spec));
     }
     // Only now, or the replicas of a program that is being compiled would hold up all other starts.
-    let permit = starts.acquire().await.expect("the semaphore is never closed");
+    let permit = starts.wait(pod.metadata.namespace.as_deref().unwrap_or_default()).await;
     // A volume may have been expanded during the compilation.
     for (dir, max) in &mut spec.size_limits {
         *max = containers.volume_sizes.read().get(dir).copied().unwrap_or(*max);

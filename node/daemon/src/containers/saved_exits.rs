@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use dhow_agent::exits::SavedExit;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, volumes};
 use dhow_runtime_contract::{EntryPoint, Exit};
+use dhow_tasks::Shares;
 use dhow_types::Uid;
-use tokio::sync::Semaphore;
 
 use crate::containers::Containers;
 use crate::last_known::LastKnown;
@@ -19,7 +20,7 @@ use crate::layout::Layout;
 const UNUSED_SAVED_MAX: u64 = 1_000;
 
 /// Exits that are written at a time; the others wait. Each takes a thread, and a thread takes memory mappings.
-static WRITES: Semaphore = Semaphore::const_new(16);
+static WRITES: LazyLock<Shares> = LazyLock::new(|| Shares::new(16));
 
 /// Returns whether the exit of a container that still counts as running is worth a file.
 pub(crate) fn is_needed(containers: &Containers, at: &ContainerRef) -> bool {
@@ -41,7 +42,7 @@ pub(crate) async fn save(containers: &Containers, at: &ContainerRef, attempt: u3
         path.parent().map(std::fs::create_dir_all).transpose()?;
         std::fs::write(&path, record).map(|()| path)
     };
-    let turn = WRITES.acquire().await.expect("the semaphore is never closed");
+    let turn = WRITES.wait(pod.metadata.namespace.as_deref().unwrap_or_default()).await;
     let written = dhow_tasks::spawn_blocking(write).await.ok()?;
     drop(turn);
     let path = written.inspect_err(|err| tracing::debug!(%err, "saving a container's exit failed")).ok()?;

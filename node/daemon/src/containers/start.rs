@@ -8,8 +8,9 @@ use dhow_agent::{ContainerRef, In, PullFault, StartFault};
 use dhow_engine::Container;
 use dhow_image::Image;
 use dhow_runtime_contract::{Exit, PullPolicy};
+use dhow_tasks::Shares;
 use tokio::sync::oneshot::error::TryRecvError;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::containers::prepare::{Prepared, prepare};
 use crate::containers::slots::Lease;
@@ -79,7 +80,7 @@ pub(crate) async fn pull(
 /// Starts a container and reports it. Its exit goes to `exits`, so that no task waits for it.
 pub(crate) async fn run_container(
     containers: Arc<Containers>,
-    starts: Arc<Semaphore>,
+    starts: Shares,
     answers: mpsc::Sender<In>,
     exits: Exits,
     StartRequest { at, attempt, pod, given_up }: StartRequest,
@@ -157,7 +158,7 @@ impl From<StartFault> for Fault {
 
 async fn start_container(
     containers: &Containers,
-    starts: &Semaphore,
+    starts: &Shares,
     answers: &mpsc::Sender<In>,
     AttemptRef { at, attempt }: AttemptRef<'_>,
     pod: Arc<Pod>,

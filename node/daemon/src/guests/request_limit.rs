@@ -1,19 +1,12 @@
 //! Limits concurrent API requests for guests, and runs them on the agent's threads.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
-
-use parking_lot::Mutex;
+use dhow_tasks::Shares;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
 
 /// Limits the number of concurrent requests; further ones wait. One namespace gets at most three quarters of them.
 pub(crate) struct RequestLimit {
-    places: Arc<Semaphore>,
-    share: usize,
-    /// The turns of each namespace that has requests.
-    namespaces: Mutex<BTreeMap<String, Weak<Semaphore>>>,
+    places: Shares,
     /// The agent's threads. Those of guests may be busy, and the connection is not theirs.
     agent: Handle,
 }
@@ -21,8 +14,7 @@ pub(crate) struct RequestLimit {
 impl RequestLimit {
     /// Works in the runtime that it is made in.
     pub(crate) fn new(requests_max: usize) -> Self {
-        let (places, share) = (Arc::new(Semaphore::new(requests_max)), requests_max - requests_max / 4);
-        Self { places, share, namespaces: Mutex::default(), agent: Handle::current() }
+        Self { places: Shares::new(requests_max), agent: Handle::current() }
     }
 
     pub(crate) fn agent(&self) -> &Handle {
@@ -35,24 +27,13 @@ impl RequestLimit {
         namespace: &str,
         work: F,
     ) -> impl Future<Output = Result<T, JoinError>> + Send + use<T, F> {
-        let (turns, places, mut task) = (self.turns_of(namespace), self.places.clone(), JoinSet::new());
+        let (namespace, places, mut task) = (namespace.to_owned(), self.places.clone(), JoinSet::new());
         let in_turn = async move {
-            let _turn = turns.acquire().await.expect("the semaphore is never closed");
-            let _place = places.acquire().await.expect("the semaphore is never closed");
+            let _place = places.wait(&namespace).await;
             work.await
         };
         task.spawn_on(in_turn, &self.agent);
         async move { task.join_next().await.expect("there is one task") }
-    }
-
-    fn turns_of(&self, namespace: &str) -> Arc<Semaphore> {
-        let mut namespaces = self.namespaces.lock();
-        namespaces.get(namespace).and_then(Weak::upgrade).unwrap_or_else(|| {
-            namespaces.retain(|_, turns| turns.strong_count() > 0);
-            let turns = Arc::new(Semaphore::new(self.share));
-            namespaces.insert(namespace.to_owned(), Arc::downgrade(&turns));
-            turns
-        })
     }
 }
 

@@ -23,6 +23,8 @@ use crate::sandbox::Sandboxes;
 const EVERY: Duration = Duration::from_secs(300);
 /// The interval at which unused images of `dhow dev` are removed.
 const DEVELOPMENT_EVERY: Duration = Duration::from_secs(10);
+/// The interval at which the code of files that containers ran with `exec` is removed.
+const FILE_PROGRAMS_EVERY: Duration = Duration::from_secs(10);
 
 /// Removes unused images, their compiled code, and old logs.
 pub(crate) struct Collector {
@@ -50,7 +52,13 @@ pub(crate) async fn run(collector: Arc<Collector>, stop: Stop) {
             remove_development_images(&collector, checked).await;
         }
     };
-    stop.or(async { tokio::join!(disk, development) }).await;
+    let file_programs = async {
+        loop {
+            tokio::time::sleep(FILE_PROGRAMS_EVERY).await;
+            collector.images.file_programs.collect().await;
+        }
+    };
+    stop.or(async { tokio::join!(disk, development, file_programs) }).await;
 }
 
 /// Removes the images of `dhow dev` that no Pod has used since `since`. Each save adds one, with its compiled code.

@@ -20,7 +20,7 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, ContainerRef, In, Out, PodRef};
 use dhow_client::Event;
 use dhow_runtime_contract::Exit;
-use dhow_tasks::{Stop, boxed};
+use dhow_tasks::{Shares, Stop, boxed};
 use dhow_types::{Machine, NodeName, Time, Uid};
 use futures_util::FutureExt;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -56,8 +56,8 @@ const WRITES_MAX: usize = 48;
 const TELLINGS_MAX: usize = 2;
 /// Statuses in one of them; the control node takes no more.
 const STATUSES_MAX: usize = 256;
-/// Probes that are under way at the same time.
-const PROBES_MAX: usize = 256;
+/// Probes that are under way at the same time: 256 for one namespace.
+const PROBES_MAX: usize = 341;
 /// The pause after a panic of the loop, so that a pod that causes one each time does not keep the node busy.
 const AFTER_PANIC: Duration = Duration::from_secs(5);
 /// The longest time for which the Node keeps its allocatable Pods after a restart. Some Pods may never start.
@@ -65,10 +65,10 @@ const RESTART_MAX: Duration = Duration::from_secs(300);
 
 /// How many things may be under way at once.
 struct Limits {
-    starts: Arc<Semaphore>,
-    writes: Semaphore,
+    starts: Shares,
+    writes: Shares,
     tellings: Arc<Semaphore>,
-    probes: Semaphore,
+    probes: Shares,
 }
 
 /// The progress of stopping the node's containers.
@@ -199,10 +199,10 @@ impl Runner {
             allocatable_memory: pods.location.allocatable_memory,
         });
         let limits = Limits {
-            starts: Arc::new(Semaphore::new(STARTS_MAX)),
-            writes: Semaphore::new(WRITES_MAX),
+            starts: Shares::new(STARTS_MAX),
+            writes: Shares::new(WRITES_MAX),
             tellings: Arc::new(Semaphore::new(TELLINGS_MAX)),
-            probes: Semaphore::new(PROBES_MAX),
+            probes: Shares::new(PROBES_MAX),
         };
         let exits = saved_exits::load(&pods.layout);
         Self {
@@ -517,7 +517,8 @@ impl Runner {
                 let request =
                     ProbeRequest { at, attempt, kind, probe, timeout: Duration::from_millis(timeout_ms), pod };
                 self.leave(async move {
-                    let _permit = limits.probes.acquire().await.expect("the semaphore is never closed");
+                    let namespace = request.pod.metadata.namespace.as_deref().unwrap_or_default();
+                    let _permit = limits.probes.wait(namespace).await;
                     Some(probes::run(&pods.containers, request).await)
                 });
             }
@@ -534,7 +535,7 @@ impl Runner {
             Out::WriteStatus { pod, status } => self.news.push((pod, status)),
             Out::DeletePod(pod) => {
                 self.leave(async move {
-                    let _permit = limits.writes.acquire().await.expect("the semaphore is never closed");
+                    let _permit = limits.writes.wait(&pod.namespace).await;
                     let outcome = api::delete_pod(&pods.client, &pod).await;
                     Some(In::Deleted { uid: pod.uid, outcome })
                 });

@@ -8,12 +8,11 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::volumes::{self, TokenRequest};
 use dhow_api::meta;
 use dhow_client::{Client, ClientError, resource_path};
-use dhow_tasks::now;
+use dhow_tasks::{Shares, now};
 use dhow_types::clocks::SKEW_MAX_MS;
 use dhow_types::{Chain, Time, Uid};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
-use tokio::sync::Semaphore;
 
 /// Requests that are under way at the same time; other pods wait.
 const REQUESTS_MAX: usize = 32;
@@ -48,14 +47,14 @@ impl Kept {
 pub(crate) struct Tokens {
     client: Client,
     kept: Mutex<BTreeMap<Uid, BTreeMap<TokenRequest, Kept>>>,
-    requests: Semaphore,
+    requests: Shares,
     /// Makes chance of a pod's UID, another one on each node.
     chance: RandomState,
 }
 
 impl Tokens {
     pub(crate) fn new(client: Client) -> Self {
-        let (requests, chance) = (Semaphore::new(REQUESTS_MAX), RandomState::new());
+        let (requests, chance) = (Shares::new(REQUESTS_MAX), RandomState::new());
         Self { client, kept: Mutex::default(), requests, chance }
     }
 
@@ -115,7 +114,7 @@ impl Tokens {
             },
         });
         let path = format!("{}/token", resource_path("", "v1", "serviceaccounts", namespace, Some(&wish.account)));
-        let _permit = self.requests.acquire().await.expect("the semaphore is never closed");
+        let _permit = self.requests.wait(namespace.unwrap_or_default()).await;
         let answer = self.client.create(&path, &request).await?;
         let token = meta::text(&answer, "status.token");
         match meta::time(&answer, "status.expirationTimestamp") {

@@ -27,7 +27,7 @@ use crate::compile::linkers::{EngineFamily, Linkers};
 use crate::compile::module;
 use crate::compile::process::{CompileLimits, Compiler, Worker, read_program};
 use crate::compile::program::{self, Linked, LoadError, Pre};
-use crate::compile::queue::Cancellation;
+use crate::compile::queue::CompileJob;
 use crate::compile::refusals::Refusals;
 use crate::compile::target::{Code, Target};
 
@@ -106,14 +106,23 @@ impl Cache {
 
     /// Removes what was made of a program. Who runs it keeps it until its end.
     pub(crate) fn remove(&self, digest: &str) -> io::Result<()> {
-        let begin = format!("{}.", file_name(digest));
-        for entry in fs::read_dir(&self.dir)? {
-            let entry = entry?;
-            if entry.file_name().to_str().is_some_and(|name| name.starts_with(&begin)) {
-                fs::remove_file(entry.path())?;
-            }
+        for name in self.names(digest)? {
+            self.whole.lock().remove(&name);
+            fs::remove_file(self.dir.join(name))?;
         }
         Ok(())
+    }
+
+    /// Makes `to` a hard link to the code of a program, if there is any.
+    pub(crate) fn hard_link(&self, digest: &str, to: &Path) -> io::Result<()> {
+        self.names(digest)?.first().map_or(Ok(()), |name| fs::hard_link(self.dir.join(name), to))
+    }
+
+    /// The files of a program.
+    fn names(&self, digest: &str) -> io::Result<Vec<String>> {
+        let prefix = format!("{}.", file_name(digest));
+        let names = fs::read_dir(&self.dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        Ok(names.filter(|name| name.starts_with(&prefix)).collect())
     }
 
     /// Who compiles.
@@ -128,10 +137,7 @@ impl Cache {
 
     /// The program under this digest, if it has been compiled before. Fails if it was refused lately.
     pub(crate) fn find(&self, digest: &str) -> Result<Option<Linked>, LoadError> {
-        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
-        let prefix = format!("{}.", file_name(digest));
-        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-        let names: Vec<String> = names.filter(|name| name.starts_with(&prefix)).collect();
+        let (prefix, names) = (format!("{}.", file_name(digest)), self.names(digest).unwrap_or_default());
         let families =
             self.codes.iter().flat_map(|code| EngineFamily::ALL.into_iter().filter(|family| family.code == *code));
         let found =
@@ -184,9 +190,8 @@ impl Cache {
 
     /// Compiles a program and keeps the code. Takes seconds and hundreds of MiB for a big program: the caller bounds
     /// how many run at once.
-    pub(crate) fn compile(&self, wasm: &Path, digest: &str) -> Result<Linked, LoadError> {
-        let compiled =
-            self.check(wasm).and_then(|()| self.compile_with(&self.compiler, wasm, digest, &Cancellation::default()));
+    pub(crate) fn compile(&self, wasm: &Path, digest: &str, job: &CompileJob) -> Result<Linked, LoadError> {
+        let compiled = self.check(wasm).and_then(|()| self.compile_with(&self.compiler, wasm, digest, job));
         compiled.inspect_err(|error| self.note_refusal(digest, error))
     }
 
@@ -200,7 +205,7 @@ impl Cache {
         }
         self.check(wasm).inspect_err(|error| self.note_refusal(digest, error))?;
         let file = self.unnamed(digest);
-        let family = self.compiler.compile(wasm, &file, &Target::HostQuick, &Cancellation::default());
+        let family = self.compiler.compile(wasm, &file, &Target::HostQuick, &CompileJob::default());
         let linked = family.and_then(|family| {
             let linker = self.linkers.get_quick(family.wasi).map_err(|why| LoadError::Failed { why })?;
             self.link(linker, &file, digest, family)
@@ -210,7 +215,7 @@ impl Cache {
         match linked {
             Ok(linked) => Ok(Some(linked)),
             // Optimizing would cost even more.
-            Err(error @ LoadError::TooCostly { .. }) => {
+            Err(error @ (LoadError::TooCostly { .. } | LoadError::TimedOut { .. })) => {
                 self.note_refusal(digest, &error);
                 Err(error)
             }
@@ -222,7 +227,7 @@ impl Cache {
     }
 
     /// Compiles a program that already runs from quick code, and keeps the result.
-    pub(crate) fn optimize(&self, wasm: &Path, digest: &str, cancellation: &Cancellation) -> Result<Linked, LoadError> {
+    pub(crate) fn optimize(&self, wasm: &Path, digest: &str, job: &CompileJob) -> Result<Linked, LoadError> {
         let Compiler::Worker(worker) = &self.compiler else { return Err(LoadError::NoCompiler) };
         // A refusal under the digest itself would keep the program from starting at all.
         let key = format!("{digest} optimized");
@@ -231,7 +236,7 @@ impl Cache {
         }
         let wall_s = worker.limits.wall_s.saturating_mul(OPTIMIZE_WALL_FACTOR);
         let patient = Compiler::Worker(Worker { limits: CompileLimits { wall_s, ..worker.limits }, ..worker.clone() });
-        self.compile_with(&patient, wasm, digest, cancellation).inspect_err(|error| self.note_refusal(&key, error))
+        self.compile_with(&patient, wasm, digest, job).inspect_err(|error| self.note_refusal(&key, error))
     }
 
     fn compile_with(
@@ -239,10 +244,10 @@ impl Cache {
         compiler: &Compiler,
         wasm: &Path,
         digest: &str,
-        cancellation: &Cancellation,
+        job: &CompileJob,
     ) -> Result<Linked, LoadError> {
         let unnamed = self.unnamed(digest);
-        let family = compiler.compile(wasm, &unnamed, &Target::here(self.codes[0]), cancellation);
+        let family = compiler.compile(wasm, &unnamed, &Target::here(self.codes[0]), job);
         family.and_then(|family| self.install(&unnamed, digest, family)).map_err(|error| match error {
             // It was made for this engine a moment ago: another attempt would come to the same.
             LoadError::Unfit { detail } => LoadError::Compile { detail: format!("its code cannot be used: {detail}") },

@@ -9,16 +9,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use dhow_tasks::Shares;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, OwnedMutexGuard, mpsc, oneshot};
 
+use crate::compile::account::CompileAccount;
 use crate::compile::cache::Cache;
 use crate::compile::linkers::EngineFamily;
 use crate::compile::process::Compiler;
 use crate::compile::program::{Linked, LoadError, Program};
 use crate::compile::progress::{CompileStage, Progress};
-use crate::compile::queue::{CompileQueue, Size};
+use crate::compile::queue::{CompileJob, CompileQueue, Size};
 use crate::compile::remote_compiler::{CodeRequest, NotCompiled, RemoteCompiler};
 use crate::compile::target::CodeSettings;
 
@@ -27,22 +29,43 @@ const OPTIMIZE_AFTER: Duration = Duration::from_secs(2);
 /// Maximum failures of an optimization for reasons outside the program, such as a full disk. After that the program
 /// keeps its quick code until it is loaded again.
 const OPTIMIZE_FAILURES_MAX: u32 = 3;
+/// Programs that are read from the cache on disk at a time, each on one of the guests' file threads. Others wait.
+const READS_MAX: usize = 8;
+
+/// On whose behalf a program is loaded.
+#[derive(Default)]
+pub struct LoadOptions {
+    /// The namespace whose share of the compilers is used.
+    pub namespace: String,
+    /// Gets each stage if the program has to be compiled. A stage that the channel has no room for is dropped.
+    pub observer: Option<mpsc::Sender<CompileStage>>,
+    /// Pays for the compiler's time. The program is then optimized at once, so no work or use of its file follows.
+    pub account: Option<CompileAccount>,
+}
 
 /// The programs of a node.
 pub(crate) struct Loader {
     cache: Cache,
     queue: Arc<CompileQueue>,
+    reads: Shares,
     /// Programs by digest, as long as something uses them.
     slots: Mutex<BTreeMap<String, Arc<Slot>>>,
     runtime: Handle,
 }
 
 /// The place of one program.
-#[derive(Default)]
 struct Slot {
+    /// Admits one load for each namespace, so that replicas take one place in the queue.
+    loads: Shares,
     /// Its lock makes concurrent loads wait for one compilation.
     program: Arc<tokio::sync::Mutex<WeakProgram>>,
     progress: Progress,
+}
+
+impl Default for Slot {
+    fn default() -> Self {
+        Self { loads: Shares::capped(usize::MAX / 2, 1), program: Arc::default(), progress: Progress::default() }
+    }
 }
 
 #[derive(Default)]
@@ -67,15 +90,23 @@ impl WeakProgram {
     }
 }
 
-/// A program's file and its digest.
+/// A program's file, its digest, and who needs it.
 struct Source {
     wasm: PathBuf,
     digest: String,
+    namespace: String,
+    account: Option<CompileAccount>,
 }
 
 impl Loader {
     pub(crate) fn new(cache: Cache, runtime: Handle) -> Arc<Self> {
-        Arc::new(Self { cache, queue: CompileQueue::new(), slots: Mutex::default(), runtime })
+        Arc::new(Self {
+            cache,
+            queue: CompileQueue::new(),
+            reads: Shares::new(READS_MAX),
+            slots: Mutex::default(),
+            runtime,
+        })
     }
 
     pub(crate) fn cache(&self) -> &Cache {
@@ -86,7 +117,7 @@ impl Loader {
         self: &Arc<Self>,
         wasm: &Path,
         digest: &str,
-        observer: Option<mpsc::Sender<CompileStage>>,
+        LoadOptions { namespace, observer, account }: LoadOptions,
     ) -> Result<Program, LoadError> {
         let slot = self.slot(digest);
         if let Some(program) = slot.program.try_lock().ok().and_then(|program| program.upgrade()) {
@@ -95,19 +126,26 @@ impl Loader {
         if let Some(observer) = observer {
             slot.progress.subscribe(observer);
         }
-        let mut loaded = slot.program.clone().lock_owned().await;
+        let admitted = slot.loads.wait(&namespace).await;
+        let loaded = slot.program.clone().lock_owned().await;
         if let Some(program) = loaded.upgrade() {
             return Ok(program);
         }
-        let (loader, source) = (self.clone(), Arc::new(Source { wasm: wasm.to_owned(), digest: digest.to_owned() }));
+        let source = Arc::new(Source { wasm: wasm.to_owned(), digest: digest.to_owned(), namespace, account });
         // The task holds the lock, so that the next caller gets its result even if this one gives up.
-        let (mut sender, receiver) = oneshot::channel();
+        let (loader, (mut sender, receiver)) = (self.clone(), oneshot::channel());
         self.runtime.spawn(async move {
-            let result = loader.find_or_compile(&source, &slot.progress, sender.closed()).await;
-            slot.progress.finish(result.is_ok());
-            let quick = result.as_ref().ok().filter(|program| program.optimized.is_some()).cloned();
-            *loaded = result.as_ref().map(WeakProgram::of).unwrap_or_default();
-            drop(loaded);
+            let mut quick = None;
+            let found = loader.find_or_compile(&source, &slot, loaded, sender.closed()).await;
+            slot.progress.finish(found.is_ok());
+            let result = found.map(|(program, mut loaded)| {
+                if !loaded.is_in_use() {
+                    *loaded = WeakProgram::of(&program);
+                    quick = program.optimized.is_some().then(|| program.clone());
+                }
+                program
+            });
+            drop(admitted);
             sender.send(result).ok();
             if let Some(quick) = quick {
                 loader.optimize(&source, &slot, quick).await;
@@ -120,12 +158,15 @@ impl Loader {
     async fn find_or_compile(
         self: &Arc<Self>,
         source: &Arc<Source>,
-        progress: &Progress,
+        slot: &Slot,
+        loaded: OwnedMutexGuard<WeakProgram>,
         abandoned: impl Future<Output = ()>,
-    ) -> Result<Program, LoadError> {
-        if let Some(linked) = self.blocking(source, |cache, source| cache.find(&source.digest)).await? {
-            return Ok(Program::of(linked));
+    ) -> Result<(Program, OwnedMutexGuard<WeakProgram>), LoadError> {
+        if let Some(program) = self.find(source, &loaded).await? {
+            return Ok((program, loaded));
         }
+        // Another namespace that needs this program must not wait for this one's turn.
+        drop(loaded);
         if let Compiler::Nowhere = self.cache.compiler() {
             return Err(LoadError::NoCompiler);
         }
@@ -133,21 +174,52 @@ impl Loader {
         let size = Size::of(file.map_err(|error| LoadError::Io { path: source.wasm.clone(), source: error })?.len());
         let _turn = tokio::select! {
             biased;
-            turn = self.queue.turn(size, || progress.report(CompileStage::Queued)) => turn,
+            turn = self.queue.turn(&source.namespace, size, || slot.progress.report(CompileStage::Queued)) => turn,
             () = abandoned => return Err(LoadError::Failed { why: "it is no longer needed".to_owned() }),
         };
+        let loaded = slot.program.clone().lock_owned().await;
+        match self.find(source, &loaded).await? {
+            Some(program) => Ok((program, loaded)),
+            None => Ok((self.compile(source, size, &slot.progress).await?, loaded)),
+        }
+    }
+
+    /// Looks in memory, and then on disk.
+    async fn find(self: &Arc<Self>, source: &Arc<Source>, loaded: &WeakProgram) -> Result<Option<Program>, LoadError> {
+        if let Some(program) = loaded.upgrade() {
+            return Ok(Some(program));
+        }
+        let _read = self.reads.wait(&source.namespace).await;
+        Ok(self.blocking(source, |cache, source| cache.find(&source.digest)).await?.map(Program::of))
+    }
+
+    async fn compile(
+        self: &Arc<Self>,
+        source: &Arc<Source>,
+        size: Size,
+        progress: &Progress,
+    ) -> Result<Program, LoadError> {
         if let Compiler::Remote(remote) = self.cache.compiler() {
             let fetched = self.fetch(remote, source, progress).await;
             return fetched.map(Program::of).inspect_err(|error| self.cache.note_refusal(&source.digest, error));
         }
         progress.report(CompileStage::Compiling);
         if size == Size::Large
+            && source.account.is_none()
             && let Some(quick) =
                 self.blocking(source, |cache, source| cache.compile_quickly(&source.wasm, &source.digest)).await?
         {
             return Ok(Program { inner: Arc::new(quick), optimized: Some(Arc::default()) });
         }
-        self.blocking(source, |cache, source| cache.compile(&source.wasm, &source.digest)).await.map(Program::of)
+        let compile = |cache: &Cache, source: &Source| {
+            let job = CompileJob::default();
+            let compiled = cache.compile(&source.wasm, &source.digest, &job);
+            if let Some(account) = &source.account {
+                account.charge(job.cpu_time());
+            }
+            compiled
+        };
+        self.blocking(source, compile).await.map(Program::of)
     }
 
     /// Gets the code from a control node.
@@ -162,7 +234,8 @@ impl Loader {
         let (to, compiling) = (self.cache.unnamed(&source.digest), Arc::new(Notify::new()));
         let settings: Vec<CodeSettings> = self.cache.codes().iter().map(|code| code.settings()).collect();
         let (wasm, digest) = (source.wasm.clone(), source.digest.clone());
-        let request = CodeRequest { wasm, digest, settings, to: to.clone(), compiling: compiling.clone() };
+        let namespace = source.namespace.clone();
+        let request = CodeRequest { wasm, digest, namespace, settings, to: to.clone(), compiling: compiling.clone() };
         let mut delivery = std::pin::pin!(remote.fetch(request));
         let delivered = tokio::select! {
             biased;
@@ -188,7 +261,7 @@ impl Loader {
         let mut failures = 0;
         let optimized = loop {
             tokio::time::sleep(OPTIMIZE_AFTER).await;
-            let turn = self.queue.background_turn().await;
+            let turn = self.queue.background_turn(&source.namespace).await;
             {
                 // A server without containers has been replaced by a newer version.
                 let mut loaded = slot.program.lock().await;
@@ -197,12 +270,11 @@ impl Loader {
                     return;
                 }
             }
-            let cancellation = turn.cancellation.clone();
-            let optimize =
-                move |cache: &Cache, source: &Source| cache.optimize(&source.wasm, &source.digest, &cancellation);
+            let job = turn.job.clone();
+            let optimize = move |cache: &Cache, source: &Source| cache.optimize(&source.wasm, &source.digest, &job);
             match self.blocking(source, optimize).await {
                 Ok(linked) => break Program::of(linked),
-                Err(_) if turn.cancellation.is_requested() => {}
+                Err(_) if turn.job.is_canceled() => {}
                 Err(error) => {
                     failures += 1;
                     if failures == OPTIMIZE_FAILURES_MAX || error.clone_if_permanent().is_some() {
@@ -219,18 +291,19 @@ impl Loader {
         tracing::info!(digest = source.digest, "optimized a program");
     }
 
-    /// Removes the code of a program, unless it is in use.
-    pub(crate) async fn forget(self: &Arc<Self>, digest: &str) {
+    /// Removes the code of a program. Returns `false` if it is in use, and stays.
+    pub(crate) async fn forget(self: &Arc<Self>, digest: &str) -> bool {
         let slot = self.slot(digest);
         let program = slot.program.lock().await;
         if program.is_in_use() {
-            return;
+            return false;
         }
         let (loader, of) = (self.clone(), digest.to_owned());
         let removed = self.runtime.spawn_blocking(move || loader.cache.remove(&of)).await;
         if let Err(error) = removed.unwrap_or_else(|error| Err(io::Error::other(error))) {
             tracing::warn!(digest, %error, "removing compiled code failed");
         }
+        true
     }
 
     /// Stops the optimization that is running, if any.

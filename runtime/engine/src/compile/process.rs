@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::compile::linkers::EngineFamily;
 use crate::compile::program::LoadError;
-use crate::compile::queue::Cancellation;
+use crate::compile::queue::CompileJob;
 use crate::compile::remote_compiler::RemoteCompiler;
 use crate::compile::target::{CodeSettings, Target};
 
@@ -129,7 +129,7 @@ impl Compiler {
     pub fn compile_for(&self, settings: &CodeSettings, wasm: &Path, to: &Path) -> Result<String, LoadError> {
         let target = settings.target();
         let target = target.map_err(|why| LoadError::OtherSettings { settings: settings.to_string(), why })?;
-        self.compile(wasm, to, &target, &Cancellation::default()).map(|family| family.suffix().to_owned())
+        self.compile(wasm, to, &target, &CompileJob::default()).map(|family| family.suffix().to_owned())
     }
 
     /// Compiles a program into the file `to`, which appears complete or not at all. Blocks for seconds. Only a worker
@@ -139,7 +139,7 @@ impl Compiler {
         wasm: &Path,
         to: &Path,
         target: &Target,
-        cancellation: &Cancellation,
+        job: &CompileJob,
     ) -> Result<EngineFamily, LoadError> {
         let failed = |path: &Path| {
             let path = path.to_owned();
@@ -157,7 +157,7 @@ impl Compiler {
             }
             Self::Worker(worker) => {
                 let into = file.try_clone().map_err(failed(to))?;
-                worker.run(from, into, target, cancellation).map_err(failed(&worker.program))??
+                worker.run(from, into, target, job).map_err(failed(&worker.program))??
             }
             Self::Remote(_) | Self::Nowhere => return Err(LoadError::NoCompiler),
         };
@@ -172,7 +172,7 @@ impl Worker {
         from: File,
         to: File,
         target: &Target,
-        cancellation: &Cancellation,
+        job: &CompileJob,
     ) -> io::Result<Result<EngineFamily, LoadError>> {
         let mut child = Command::new(&self.program)
             .args(&self.args)
@@ -186,18 +186,19 @@ impl Worker {
             .stdout(to)
             .stderr(Stdio::piped())
             .spawn()?;
-        let ended = self.attend(&mut child, cancellation);
+        let ended = self.attend(&mut child, job);
         // Whatever went wrong, no child is left behind.
         if ended.is_err() {
             child.kill().ok();
             child.wait().ok();
         }
-        let (status, words) = ended?;
-        Ok(self.judge(status, &words))
+        let (status, words, cpu_time) = ended?;
+        job.add_cpu_time(cpu_time);
+        Ok(self.judge(status, &words, cpu_time))
     }
 
-    /// Waits for a child, and kills it when it hangs. Gives what it said.
-    fn attend(&self, child: &mut Child, cancellation: &Cancellation) -> io::Result<(ExitStatus, String)> {
+    /// Waits for a child, and kills it when it hangs. Returns its output and its processor time.
+    fn attend(&self, child: &mut Child, job: &CompileJob) -> io::Result<(ExitStatus, String, Duration)> {
         let mut said = child.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let (sender, words) = mpsc::channel();
         thread::Builder::new().name("compile-words".to_owned()).spawn(move || {
@@ -215,21 +216,23 @@ impl Worker {
             match words.recv_timeout(CANCELLATION_CHECK) {
                 Ok(text) => break text,
                 Err(RecvTimeoutError::Disconnected) => break String::new(),
-                Err(RecvTimeoutError::Timeout) if cancellation.is_requested() => {
+                Err(RecvTimeoutError::Timeout) if job.is_canceled() => {
                     return Err(io::ErrorKind::Interrupted.into());
                 }
                 Err(RecvTimeoutError::Timeout) if began.elapsed() >= max => {
+                    let cpu_time = cpu_time(child);
                     child.kill()?;
                     child.wait()?;
-                    return Ok((ExitStatus::from_raw(CODE_TIME << 8), String::new()));
+                    return Ok((ExitStatus::from_raw(CODE_TIME << 8), String::new(), cpu_time));
                 }
                 Err(RecvTimeoutError::Timeout) => {}
             }
         };
-        Ok((child.wait()?, text))
+        let cpu_time = cpu_time(child);
+        Ok((child.wait()?, text, cpu_time))
     }
 
-    fn judge(&self, status: ExitStatus, words: &str) -> Result<EngineFamily, LoadError> {
+    fn judge(&self, status: ExitStatus, words: &str, cpu_time: Duration) -> Result<EngineFamily, LoadError> {
         let CompileLimits { memory_bytes, cpu_s, wall_s } = self.limits;
         let answer = words.lines().rev().find_map(|line| line.strip_prefix(REPORT_PREFIX));
         let answer = answer.and_then(|text| serde_json::from_str(text).ok());
@@ -245,7 +248,9 @@ impl Worker {
             (Some(CompileReport::Compile(detail)), ..) if out_of_memory(&detail) => costly(memory),
             (Some(CompileReport::Compile(detail)), ..) => Err(LoadError::Compile { detail }),
             (Some(CompileReport::Failed(why)), ..) => Err(LoadError::Failed { why }),
-            (_, Some(CODE_TIME), _) => costly(format!("{wall_s} s")),
+            // On one thread, the clock runs out just before the processor time does.
+            (_, Some(CODE_TIME), _) if cpu_time.as_secs() >= cpu_s - cpu_s / 10 => costly(format!("{wall_s} s")),
+            (_, Some(CODE_TIME), _) => Err(LoadError::TimedOut { wall_s, cpu_s: cpu_time.as_secs() }),
             (_, _, Some(libc::SIGXCPU)) => costly(format!("{cpu_s} s of CPU time")),
             _ if out_of_memory(words) => costly(memory),
             (_, _, Some(libc::SIGKILL)) => {
@@ -258,6 +263,14 @@ impl Worker {
             }
         }
     }
+}
+
+/// The processor time of a child that has not been waited for; zero without `/proc`.
+fn cpu_time(child: &Child) -> Duration {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).unwrap_or_default();
+    // `utime` and `stime` are the 12th and 13th field after the name, in hundredths of a second.
+    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    Duration::from_millis(10 * fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<u64>().ok()).sum::<u64>())
 }
 
 fn last_line(words: &str) -> &str {
@@ -293,13 +306,13 @@ pub(crate) fn read(from: &mut File) -> Result<Vec<u8>, LoadError> {
 mod tests {
     use super::*;
 
-    fn judged(raw: i32, words: &str) -> String {
+    fn judged(raw: i32, words: &str, cpu_s: u64) -> String {
         let worker = Worker {
             program: PathBuf::new(),
             args: Vec::new(),
             limits: CompileLimits { memory_bytes: 64 << 20, cpu_s: 3, wall_s: 9 },
         };
-        match worker.judge(ExitStatus::from_raw(raw), words) {
+        match worker.judge(ExitStatus::from_raw(raw), words, Duration::from_secs(cpu_s)) {
             Ok(family) => family.suffix().to_owned(),
             Err(error) => error.to_string(),
         }
@@ -333,9 +346,10 @@ mod tests {
             (libc::SIGSEGV, String::new(), "crashed: signal: 11"),
             (101 << 8, "thread panicked".to_owned(), "crashed: exit status: 101"),
         ] {
-            let said = judged(raw, &words);
+            let said = judged(raw, &words, 3);
             assert!(said.contains(part), "{words}: {said}");
         }
+        assert!(judged(CODE_TIME << 8, "", 1).contains("got only 1 s of CPU time in 9 s"));
     }
 
     #[test]

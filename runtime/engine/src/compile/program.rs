@@ -173,6 +173,17 @@ pub enum LoadError {
         /// The limit that it hit.
         needs: String,
     },
+    /// The compiler ran out of time by the clock, well within its limit of processor time.
+    #[error(
+        "the node is too busy to compile the program: the compiler got only {cpu_s} s of CPU time in {wall_s} s; \
+         reduce the node's load, or set CPU limits on its Pods"
+    )]
+    TimedOut {
+        /// The time that it had.
+        wall_s: u64,
+        /// The processor time that it got.
+        cpu_s: u64,
+    },
     /// Something went wrong at the compiler that does not lie in the program.
     #[error("the program was not compiled: {why}")]
     Failed {
@@ -225,6 +236,7 @@ impl LoadError {
             Self::Compile { detail } => Self::Compile { detail: detail.clone() },
             Self::TooCostly { needs } => Self::TooCostly { needs: needs.clone() },
             Self::Failed { .. }
+            | Self::TimedOut { .. }
             | Self::NoCompiler
             | Self::NotCompiled { .. }
             | Self::Unfit { .. }

@@ -4,13 +4,17 @@
 //! that already runs happens only while both lanes are empty, and is canceled as soon as a first compile arrives.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
+use dhow_tasks::{Share, Shares};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
 
 /// The file size from which a program is large. Optimizing takes about one processor second for each MiB.
 const LARGE_PROGRAM_BYTES: u64 = 2 << 20;
+/// Compilers of one lane. A namespace has at most one, so that its costliest program does not delay another namespace.
+const LANE_COMPILERS_MAX: usize = 2;
 
 /// The lane of a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,12 +29,12 @@ impl Size {
     }
 }
 
-/// Each lane runs one compiler at a time: it uses all cores and, for 12 MiB, 370 MB of memory. The programs that wait
-/// are at most those of the node's Pods.
+/// A compiler uses all cores and, for 12 MiB, 370 MB of memory. The programs that wait are at most those of the node's
+/// containers, and namespaces take turns.
 pub(crate) struct CompileQueue {
-    small: Arc<Semaphore>,
-    large: Arc<Semaphore>,
-    background: Arc<Semaphore>,
+    small: Shares,
+    large: Shares,
+    background: Shares,
     demand: Mutex<Demand>,
     idle: Notify,
 }
@@ -40,65 +44,76 @@ struct Demand {
     /// First compiles that are running or waiting.
     first_compiles: usize,
     /// Cancels the latest optimization.
-    optimization: Cancellation,
+    optimization: CompileJob,
 }
 
-/// Asks a compiler to stop.
+/// Stops the compiler processes of one program, and adds up their processor time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cancellation(Arc<AtomicBool>);
+pub(crate) struct CompileJob {
+    canceled: Arc<AtomicBool>,
+    cpu_ms: Arc<AtomicU64>,
+}
 
-impl Cancellation {
-    pub(crate) fn is_requested(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+impl CompileJob {
+    pub(crate) fn is_canceled(&self) -> bool {
+        self.canceled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add_cpu_time(&self, time: Duration) {
+        self.cpu_ms.fetch_add(time.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn cpu_time(&self) -> Duration {
+        Duration::from_millis(self.cpu_ms.load(Ordering::Relaxed))
     }
 }
 
 /// The right to compile a program for the first time.
 pub(crate) struct Turn {
     queue: Arc<CompileQueue>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Share>,
 }
 
 /// The right to optimize a program, until it is canceled.
 pub(crate) struct BackgroundTurn {
-    pub(crate) cancellation: Cancellation,
-    _permit: OwnedSemaphorePermit,
+    pub(crate) job: CompileJob,
+    _permit: Share,
 }
 
 impl CompileQueue {
     pub(crate) fn new() -> Arc<Self> {
-        let [small, large, background] = [(); 3].map(|()| Arc::new(Semaphore::new(1)));
+        let [small, large, background] = [LANE_COMPILERS_MAX, LANE_COMPILERS_MAX, 1].map(|max| Shares::capped(max, 1));
         Arc::new(Self { small, large, background, demand: Mutex::default(), idle: Notify::new() })
     }
 
     /// Waits for the lane of this size. Calls `queued` first if it is taken.
-    pub(crate) async fn turn(self: &Arc<Self>, size: Size, queued: impl FnOnce()) -> Turn {
+    pub(crate) async fn turn(self: &Arc<Self>, namespace: &str, size: Size, queued: impl FnOnce()) -> Turn {
         self.demand.lock().first_compiles += 1;
         let mut turn = Turn { queue: self.clone(), permit: None };
         self.cancel_optimization();
         let lane = if size == Size::Small { &self.small } else { &self.large };
-        turn.permit = lane.clone().try_acquire_owned().ok();
+        turn.permit = lane.take(namespace);
         if turn.permit.is_none() {
             queued();
-            turn.permit = Some(lane.clone().acquire_owned().await.expect("the semaphore is never closed"));
+            turn.permit = Some(lane.wait(namespace).await);
         }
         turn
     }
 
     /// Stops the optimization that is running, if any.
     pub(crate) fn cancel_optimization(&self) {
-        self.demand.lock().optimization.0.store(true, Ordering::Relaxed);
+        self.demand.lock().optimization.canceled.store(true, Ordering::Relaxed);
     }
 
     /// Waits until nothing else is being compiled or waits for that.
-    pub(crate) async fn background_turn(&self) -> BackgroundTurn {
-        let permit = self.background.clone().acquire_owned().await.expect("the semaphore is never closed");
+    pub(crate) async fn background_turn(&self, namespace: &str) -> BackgroundTurn {
+        let permit = self.background.wait(namespace).await;
         loop {
             {
                 let mut demand = self.demand.lock();
                 if demand.first_compiles == 0 {
-                    demand.optimization = Cancellation::default();
-                    return BackgroundTurn { cancellation: demand.optimization.clone(), _permit: permit };
+                    demand.optimization = CompileJob::default();
+                    return BackgroundTurn { job: demand.optimization.clone(), _permit: permit };
                 }
             }
             // Only the holder of the permit waits here, and a notification before this line is stored.
@@ -123,15 +138,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_program_waits_only_for_those_of_its_own_size() {
+    async fn a_program_waits_only_for_those_of_its_own_size_and_namespace() {
         let (queue, queued) = (CompileQueue::new(), Cell::new(0));
-        let turn = |size| queue.turn(size, || queued.set(queued.get() + 1));
+        let turn = |size| queue.turn("a", size, || queued.set(queued.get() + 1));
         let large = turn(Size::Large).await;
         assert!(turn(Size::Small).now_or_never().is_some());
         assert_eq!(queued.get(), 0);
         let mut second = Box::pin(turn(Size::Large));
         assert!((&mut second).now_or_never().is_none());
         assert_eq!(queued.get(), 1);
+        assert!(queue.turn("b", Size::Large, || panic!("another namespace was queued")).now_or_never().is_some());
         drop(large);
         assert!(second.now_or_never().is_some());
     }
@@ -140,14 +156,14 @@ mod tests {
     async fn optimization_gives_way_to_every_first_compile() {
         let queue = CompileQueue::new();
         for size in [Size::Small, Size::Large] {
-            let optimization = queue.background_turn().await;
-            assert!(!optimization.cancellation.is_requested());
-            let first = queue.turn(size, || panic!("it was queued")).now_or_never().unwrap();
-            assert!(optimization.cancellation.is_requested());
+            let optimization = queue.background_turn("a").await;
+            assert!(!optimization.job.is_canceled());
+            let first = queue.turn("a", size, || panic!("it was queued")).now_or_never().unwrap();
+            assert!(optimization.job.is_canceled());
             drop(optimization);
             // One that gives up waiting does not count any more.
-            assert!(queue.turn(size, || {}).now_or_never().is_none());
-            let mut next = Box::pin(queue.background_turn());
+            assert!(queue.turn("a", size, || {}).now_or_never().is_none());
+            let mut next = Box::pin(queue.background_turn("a"));
             assert!((&mut next).now_or_never().is_none());
             drop(first);
             assert!(next.now_or_never().is_some());

@@ -1,5 +1,5 @@
 //! Caches compiler rejections for ten minutes. A container whose program cannot be compiled is retried every few
-//! minutes, and a hostile program would otherwise occupy the node's only compiler for the full time limit on each
+//! minutes, and a hostile program would otherwise occupy a compiler for the full time limit on each
 //! retry.
 
 use std::collections::VecDeque;
@@ -64,6 +64,7 @@ mod tests {
             (LoadError::Compile { detail: detail() }, true),
             (LoadError::TooCostly { needs: detail() }, true),
             (LoadError::Failed { why: detail() }, false),
+            (LoadError::TimedOut { wall_s: 300, cpu_s: 1 }, false),
             (LoadError::NoCompiler, false),
             (LoadError::NotCompiled { why: detail() }, false),
             (LoadError::Unfit { detail: detail() }, false),

@@ -16,6 +16,8 @@ pub struct CodeRequest {
     /// The program's file.
     pub wasm: PathBuf,
     pub digest: String,
+    /// Whose turn at the compiler it takes.
+    pub namespace: String,
     /// Code of which settings can be used, the best first.
     pub settings: Vec<CodeSettings>,
     /// The file that the code is to be in, in a directory of the engine's own.

@@ -204,6 +204,16 @@ impl Cpu {
         self.charge(0, now())
     }
 
+    /// Charges time that was spent elsewhere, in turns with the guests. One large charge would freeze them until it is paid.
+    pub(crate) async fn pay_in_installments(&self, time: Duration) {
+        // Shorter than a long poll, so that the guests stay out of the slow lane.
+        const INSTALLMENT_NS: u64 = LONG_NS - 1;
+        for _ in 0..time.as_nanos() / u128::from(INSTALLMENT_NS) {
+            self.charge(INSTALLMENT_NS, clock_ns());
+            self.pay().await;
+        }
+    }
+
     /// Waits for a guest's turn and until the container has paid.
     async fn pay(&self) {
         let _turn = self.turns.acquire().await;

@@ -13,6 +13,7 @@ use std::time::Duration;
 use dhow_host::{CallOrigin, Guest, MemoryMeter, StopNotice, Template};
 use dhow_runtime_contract::{FaultReason, HttpServing};
 use dhow_switch::PodNet;
+use dhow_tasks::Share;
 use http::uri::{Authority, Scheme};
 use http::{Request, Response, header};
 use parking_lot::Mutex;
@@ -123,7 +124,7 @@ pub(crate) struct Instance {
     /// Its slot in the program's dedicated pool, if it is there. The store must be dropped first.
     dedicated: Option<Arc<PooledProgram>>,
     /// Its place among those that may be kept, once it has been.
-    warm: Option<OwnedSemaphorePermit>,
+    warm: Option<Share>,
     /// Set if its memory comes from the container's [`ProbeReserve`].
     reserve: Option<OwnedSemaphorePermit>,
 }
@@ -405,7 +406,7 @@ impl Instances {
             limit: account.effective_limit().unwrap_or_default(),
         })?;
         let place = self.slot_claims.take(ticket).await;
-        let place = place.ok_or_else(|| wasmtime::Error::msg("the node has reached its instance limit"))?;
+        let place = place.ok_or_else(|| wasmtime::Error::msg(self.slot_claims.refusal()))?;
         Ok(Room { memory, place, reserve })
     }
 

@@ -107,7 +107,7 @@ impl Calls {
         loop {
             match self.claims.take(self.claims.ticket(Requester::Client)).await {
                 Some(slot) => return slot,
-                None => self.sink.note(&format!("{}: an event waits, the node is at its instance limit", self.name)),
+                None => self.sink.note(&format!("{}: an event waits: {}", self.name, self.claims.refusal())),
             }
         }
     }

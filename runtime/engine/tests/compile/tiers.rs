@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dhow_engine::{CompileLimits, CompileStage, Compiler, LoadError, Program, Worker};
+use dhow_engine::{CompileLimits, CompileStage, Compiler, LoadError, LoadOptions, Program, Worker};
 use dhow_runtime_contract::{ContainerSpec, FaultReason};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -62,12 +62,22 @@ impl Node {
     }
 
     fn load(&self, name: &str, wasm: &[u8]) -> (JoinHandle<Result<Program, LoadError>>, mpsc::Receiver<CompileStage>) {
+        self.load_with(name, wasm, LoadOptions::default())
+    }
+
+    fn load_with(
+        &self,
+        name: &str,
+        wasm: &[u8],
+        options: LoadOptions,
+    ) -> (JoinHandle<Result<Program, LoadError>>, mpsc::Receiver<CompileStage>) {
         let (path, digest) = (self.rig.dir.path().join(name), format!("sha256:{name}"));
         if !path.exists() {
             fs::write(&path, wasm).unwrap();
         }
         let (engine, (observer, stages)) = (self.rig.engine.clone(), mpsc::channel(2));
-        (tokio::spawn(async move { engine.load_with_progress(&path, &digest, observer).await }), stages)
+        let options = LoadOptions { observer: Some(observer), ..options };
+        (tokio::spawn(async move { engine.load_with(&path, &digest, options).await }), stages)
     }
 
     async fn loaded(&self, name: &str, wasm: &[u8]) -> Program {
@@ -193,4 +203,39 @@ pub(crate) async fn a_handler_that_was_replaced_is_not_optimized() {
     let later = node.loaded("later", &large(wat(EMPTY))).await;
     until(|| later.is_optimized()).await;
     assert_eq!(node.compiles(), "quick quick host ");
+}
+
+pub(crate) async fn a_namespace_does_not_wait_for_the_backlog_of_another() {
+    let (node, wasm) = (Node::new(), large(wat(EMPTY)));
+    node.pause("quick");
+    let (first, mut stages) = node.load("first", &wasm);
+    assert_eq!(stages.recv().await, Some(CompileStage::Compiling));
+    let (queued, mut stages) = node.load("common", &wasm);
+    assert_eq!(stages.recv().await, Some(CompileStage::Queued));
+    let (other, _) =
+        node.load_with("common", &wasm, LoadOptions { namespace: "other".into(), ..LoadOptions::default() });
+    until(|| node.compiles() == "quick quick ").await;
+    node.resume("quick");
+    for load in [first, queued, other] {
+        load.await.unwrap().unwrap();
+    }
+    assert_eq!(node.compiles().matches("quick").count(), 2, "each program is compiled once");
+}
+
+pub(crate) async fn a_container_pays_for_its_compiles_within_its_limit() {
+    let (node, net) = (Node::new(), Net::new());
+    let wasm = fs::read(guests().join("tool.wasm")).unwrap();
+    let mut limited = spec(&["sleep"]);
+    limited.bounds.cpu_limit_m = Some(2_000);
+    let container = node.rig.start(&node.loaded("own", &wasm).await, limited, net.pod(2));
+    container.running().await.unwrap();
+    let (account, before_ns) = (node.rig.engine.compile_account(&container), container.usage().cpu_ns);
+    let options = LoadOptions { account: Some(account.clone()), ..LoadOptions::default() };
+    assert!(node.load_with("file", &large(wasm), options).0.await.unwrap().unwrap().is_optimized());
+    until(|| container.usage().cpu_ns >= before_ns + 30_000_000).await;
+    // At two cores, this takes half an hour.
+    account.charge(Duration::from_secs(3_600));
+    assert!(tokio::time::timeout(Duration::from_millis(50), account.settled()).await.is_err());
+    container.kill();
+    account.settled().await;
 }
