@@ -32,6 +32,8 @@ const ROWS: &[&[Row]] = &[
     crate::services::redis::ROWS,
     #[cfg(feature = "llm")]
     crate::services::llm::ROWS,
+    #[cfg(feature = "pbkdf2")]
+    crate::services::pbkdf2::ROWS,
     #[cfg(feature = "otel")]
     crate::drafts::otel::ROWS,
     #[cfg(feature = "tls")]

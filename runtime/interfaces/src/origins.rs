@@ -17,6 +17,7 @@ const FEATURES: &[(&str, bool, &[&str])] = &[
     ("mqtt", cfg!(feature = "mqtt"), &["fermyon:spin/mqtt", "spin:mqtt/"]),
     ("mysql", cfg!(feature = "mysql"), &["fermyon:spin/mysql", "spin:mysql/"]),
     ("otel", cfg!(feature = "otel"), &["wasi:otel/"]),
+    ("pbkdf2", cfg!(feature = "pbkdf2"), &["dhow:crypto/"]),
     ("postgres", cfg!(feature = "postgres"), &["fermyon:spin/postgres", "spin:postgres/", "wasmcloud:postgres/"]),
     ("redis", cfg!(feature = "redis"), &["fermyon:spin/redis", "spin:redis/"]),
     ("secrets", cfg!(feature = "secrets"), &["wasmcloud:secrets/"]),

@@ -11,6 +11,8 @@ pub(crate) mod messaging;
 pub(crate) mod mqtt;
 #[cfg(feature = "mysql")]
 pub(crate) mod mysql;
+#[cfg(feature = "pbkdf2")]
+pub(crate) mod pbkdf2;
 #[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis", feature = "sqlite"))]
 #[cfg_attr(not(feature = "services"), allow(dead_code, unused_imports))]
 pub(crate) mod pool;

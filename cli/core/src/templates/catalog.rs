@@ -102,13 +102,14 @@ const WIT_P3: Layer = wit!(
 const WIT_SQLITE: Layer = wit!("deps/spin.wit");
 const WIT_POSTGRES: Layer = wit!("deps/postgres.wit");
 const WIT_TLS: Layer = wit!("deps/tls.wit");
-pub(super) const WIT: &[Layer] = &[WIT_IO, WIT_WASI, WIT_DHOW, WIT_EXTRAS, WIT_SQLITE, WIT_POSTGRES, WIT_TLS, WIT_P3];
+const WIT_CRYPTO: Layer = wit!("deps/crypto.wit");
+pub(super) const WIT: &[Layer] =
+    &[WIT_IO, WIT_WASI, WIT_DHOW, WIT_EXTRAS, WIT_SQLITE, WIT_POSTGRES, WIT_TLS, WIT_CRYPTO, WIT_P3];
 
 const DEPLOYMENT: Layer = layer!("server": "k8s/deployment.yaml");
 const SERVICE: Layer = layer!("service": "k8s/service.yaml");
 const CRON_JOB: Layer = layer!("cron": "k8s/cronjob.yaml");
 const SQLITE: Layer = layer!("sqlite": "k8s/claim.yaml", "k8s/deployment.yaml", "k8s/migrations.yaml");
-#[allow(dead_code)]
 const POSTGRES: Layer = layer!("postgres": "k8s/deployment.yaml", "k8s.dev/secret.yaml");
 #[allow(dead_code)]
 const POSTGRES_MIGRATIONS: Layer = layer!("postgres": "migrations/0001_notes.sql");
