@@ -118,7 +118,10 @@ fn check_name(name: &str) -> Result<(), TemplateError> {
 impl Template {
     fn files(&self, name: &str) -> Vec<File> {
         let mut files: Vec<_> = self.layers.iter().copied().flatten().map(|source| self.file(source, name)).collect();
-        files.extend(adapters::files(self));
+        // A template's own version of an adapter's file counts as an edit, which `dhow refresh` keeps.
+        let mut adapters = adapters::files(self);
+        adapters.retain(|file| files.iter().all(|own| own.path != file.path));
+        files.extend(adapters);
         let database = match self.kind {
             "postgres" => catalog::README_POSTGRES,
             "sqlite" => catalog::README_SQLITE,

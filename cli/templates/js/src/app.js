@@ -1,6 +1,6 @@
 import { Hono } from "hono";
 
-// Each request runs in a new instance, so memory keeps no state.
+// Top-level code runs during the build. See k8s/deployment.yaml for what persists between requests.
 /** @type {Hono<{ Bindings: Record<string, string | undefined> }>} */
 export const app = new Hono();
 

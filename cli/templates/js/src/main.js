@@ -1,9 +1,7 @@
-import { getEnvironment } from "wasi:cli/environment@0.2.10";
-import { app } from "./app.js";
+// Part of Dhow's adapter: `dhow refresh` replaces this file.
 
-// Top-level code runs during the build, so the environment is read for each request.
-addEventListener("fetch", (received) => {
-  const event = /** @type {FetchEvent} */ (received);
-  const env = Object.fromEntries(getEnvironment());
-  event.respondWith(app.fetch(event.request, env));
-});
+import "./dhow/globals.js";
+import { app } from "./app.js";
+import { serve } from "./dhow/serve.js";
+
+export const incomingHandler = serve(app);

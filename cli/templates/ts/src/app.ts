@@ -3,7 +3,7 @@ import { Hono } from "hono";
 // The container's environment variables.
 type Bindings = { GREETING?: string };
 
-// Each request runs in a new instance, so memory keeps no state.
+// Top-level code runs during the build. See k8s/deployment.yaml for what persists between requests.
 export const app = new Hono<{ Bindings: Bindings }>();
 
 app.get("/", (c) => c.text("Hello from {{name}}!\n"));

@@ -1,0 +1,46 @@
+// Explains the parts of Web Crypto that the engine lacks.
+
+const { subtle } = crypto;
+const importKey = subtle.importKey.bind(subtle);
+
+export function isPbkdf2(algorithm: AlgorithmIdentifier): boolean {
+  return (
+    (typeof algorithm === "string"
+      ? algorithm
+      : algorithm.name
+    ).toUpperCase() === "PBKDF2"
+  );
+}
+
+export function unsupported(what: string): never {
+  throw new DOMException(
+    `crypto.subtle.${what} is missing in this JavaScript engine: use the @noble packages`,
+    "NotSupportedError",
+  );
+}
+
+for (const name of [
+  "decrypt",
+  "deriveBits",
+  "deriveKey",
+  "encrypt",
+  "exportKey",
+  "generateKey",
+  "unwrapKey",
+  "wrapKey",
+]) {
+  Reflect.set(subtle, name, async () => unsupported(name));
+}
+
+Reflect.set(
+  subtle,
+  "importKey",
+  async (...values: Parameters<typeof importKey>): Promise<CryptoKey> => {
+    if (isPbkdf2(values[2]))
+      throw new DOMException(
+        "PBKDF2 needs an import of ./dhow/password.js",
+        "NotSupportedError",
+      );
+    return importKey(...values);
+  },
+);

@@ -1,0 +1,136 @@
+// Exports an application with a `fetch` method as `wasi:http/incoming-handler`.
+
+import { getEnvironment } from "wasi:cli/environment@0.2.10";
+import {
+  type IncomingRequest,
+  OutgoingResponse,
+  ResponseOutparam,
+} from "wasi:http/types@0.2.10";
+import { type Content, lengthOf, readerOf } from "./body.js";
+import { beginRequest, endRequest, remainingWork, report } from "./loop.js";
+import { Request, Response } from "./messages.js";
+import {
+  Received,
+  Sender,
+  SHORT_BYTES_MAX,
+  sendShort,
+  toFields,
+} from "./wire.js";
+
+/** The application declares the types of its variables and its context. */
+type Application = {
+  fetch(request: globalThis.Request, env: never, context: never): unknown;
+  router?: { match?(method: string, path: string): unknown };
+};
+
+let environment: Record<string, string> | undefined;
+
+export function serve(app: Application): {
+  handle(incoming: IncomingRequest, out: object): Promise<void>;
+} {
+  // Hono compiles its routes at the first match. Here that happens during the build, and not in every instance.
+  app.router?.match?.("GET", "/");
+  return {
+    async handle(incoming, out) {
+      beginRequest();
+      environment ??= readEnvironment();
+      const received = new Received(incoming);
+      const tasks: Promise<unknown>[] = [];
+      const context = {
+        waitUntil: (task: unknown) =>
+          tasks.push(Promise.resolve(task).catch(report)),
+      };
+      let departure: AbortController | undefined;
+      const request = toRequest(incoming, received, () => {
+        departure ??= new AbortController();
+        return departure.signal;
+      });
+      let content: Content;
+      let outgoing: OutgoingResponse;
+      try {
+        const response = request
+          ? await app.fetch(
+              request as never,
+              { ...environment } as never,
+              context as never,
+            )
+          : new Response("Bad Request\n", { status: 400 });
+        if (!(response instanceof Response) || response.status === 0)
+          throw new TypeError("the handler did not return a Response");
+        content = response._take();
+        outgoing = new OutgoingResponse(
+          toFields(response.headers, content ? lengthOf(content) : undefined),
+        );
+        if (response.status !== 200) outgoing.setStatusCode(response.status);
+      } catch (error) {
+        report(error);
+        const response = new Response("Internal Server Error\n");
+        content = response._take();
+        outgoing = new OutgoingResponse(
+          toFields(response.headers, lengthOf(content)),
+        );
+        outgoing.setStatusCode(500);
+      }
+      const sending = respond(out, outgoing, content);
+      if (sending && !(await sending.catch(report))) departure?.abort();
+      while (tasks.length > 0) await tasks.pop();
+      const remaining = remainingWork();
+      if (remaining) await remaining;
+      received.close();
+      endRequest();
+    },
+  };
+}
+
+/** Returns a promise if the body takes time. Its value is false if the client has left. */
+function respond(
+  out: object,
+  outgoing: OutgoingResponse,
+  content: Content,
+): Promise<boolean> | undefined {
+  const body = content && outgoing.body();
+  ResponseOutparam.set(out, { tag: "ok", val: outgoing });
+  if (!body || !content) return;
+  if (content instanceof Uint8Array && content.length <= SHORT_BYTES_MAX)
+    sendShort(body, content);
+  else return new Sender(body, readerOf(content)).send();
+}
+
+/** Returns `undefined` if the request has no valid URL. */
+function toRequest(
+  incoming: IncomingRequest,
+  received: Received,
+  signal: () => AbortSignal,
+): Request | undefined {
+  const scheme = incoming.scheme()?.tag === "HTTPS" ? "https" : "http";
+  const host = incoming.authority() || "localhost";
+  const path = incoming.pathWithQuery() ?? "/";
+  // Otherwise the host could change the path that the application sees.
+  if (path[0] !== "/" || /[/\\?#@]/.test(host)) return;
+  let request: Request;
+  try {
+    request = new Request(`${scheme}://${host}${path}`);
+  } catch {
+    return;
+  }
+  const method = incoming.method();
+  request.method = method.val ?? method.tag.toUpperCase();
+  if (method.tag !== "get" && method.tag !== "head")
+    request._content = received;
+  request._signal = signal;
+  request._headers = () => {
+    const headers = received.headers();
+    headers._fields.set("host", [host]);
+    return headers;
+  };
+  return request;
+}
+
+function readEnvironment(): Record<string, string> {
+  const variables = Object.fromEntries(getEnvironment());
+  if (variables.TZ && !variables.TZ.endsWith("UTC"))
+    console.warn(
+      `TZ=${variables.TZ} has no effect: the local time of JavaScript is UTC`,
+    );
+  return variables;
+}

@@ -1,0 +1,23 @@
+import { Hono } from "hono";
+import { db } from "./database.js";
+
+export const app = new Hono();
+
+app.get("/", async (c) => {
+  const notes = db.selectFrom("notes").select(["id", "text"]).orderBy("id");
+  return c.json(await notes.execute());
+});
+
+app.post("/", async (c) => {
+  const text = await c.req.text();
+  if (text.trim() === "") return c.text("the note is empty\n", 400);
+  await db.insertInto("notes").values({ text }).execute();
+  return c.body(null, 201);
+});
+
+app.get("/healthz", (c) => c.text("ok\n"));
+
+app.onError((error, c) => {
+  console.error(`${error}\n${error.stack}`);
+  return c.text("Internal Server Error\n", 500);
+});

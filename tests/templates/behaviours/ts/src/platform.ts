@@ -1,0 +1,148 @@
+// Cases for the globals that the adapter implements. Node.js runs them too, which verifies the expected values.
+
+export type Case = [
+  name: string,
+  observe: (env: Record<string, string>) => unknown,
+  expected: unknown,
+];
+
+const post = (body: BodyInit): Request =>
+  new Request("http://a/b/../c", { method: "post", body });
+const errors = (...calls: (() => unknown)[]): Promise<string[]> =>
+  Promise.all(
+    calls.map((call) =>
+      (async () => call())().then(
+        () => "none",
+        (error) => error.name,
+      ),
+    ),
+  );
+
+export const platform: Case[] = [
+  [
+    "headers",
+    () =>
+      [
+        ...new Headers([
+          ["B", " 1 "],
+          ["b", "é"],
+          ["Set-Cookie", "x"],
+          ["set-cookie", "y"],
+          ["a", ""],
+        ]),
+      ].join("|"),
+    "a,|b,1, é|set-cookie,x|set-cookie,y",
+  ],
+  [
+    "invalid messages",
+    () =>
+      errors(
+        () => new Headers({ "a b": "c" }),
+        () => new Headers({ a: "b\r\nc: d" }),
+        () => new Headers({ a: "ż" }),
+        () => new Request("/relative"),
+        () => new Request("http://a", { body: "b" }),
+        () => new Response("a", { status: 204 }),
+        () =>
+          new Response("--b\r\n", {
+            headers: { "content-type": "multipart/form-data; boundary=b" },
+          }).formData(),
+        () => new Response("a", { status: 99 }),
+        () => fetch("http://127.0.0.1/", { signal: AbortSignal.abort() }),
+      ),
+    [...Array(7).fill("TypeError"), "RangeError", "AbortError"],
+  ],
+  [
+    "copies",
+    async () => {
+      const first = post(new URLSearchParams({ a: "é" }));
+      const clone = first.clone();
+      clone.headers.set("a", "b");
+      const moved = new Request(first);
+      return [
+        moved.url,
+        moved.method,
+        moved.headers.has("a"),
+        await moved.text(),
+        await clone.text(),
+        await errors(() => moved.text()),
+      ];
+    },
+    ["http://a/c", "POST", false, "a=%C3%A9", "a=%C3%A9", ["TypeError"]],
+  ],
+  [
+    "streams",
+    async () => {
+      const response = new Response(new Blob(["a", "b"]).stream());
+      const clone = response.clone();
+      let length = 0;
+      for await (const chunk of response.body ?? []) length += chunk.length;
+      return [length, response.bodyUsed, clone.bodyUsed, await clone.text()];
+    },
+    [2, true, false, "ab"],
+  ],
+  [
+    "form",
+    async () => {
+      const sent = new FormData();
+      sent.append('a"; é', "1\n2");
+      sent.append(
+        "f",
+        new Blob([Uint8Array.of(9, 0, 128, 255).subarray(1)]),
+        "x;y",
+      );
+      const form = await post(sent).formData();
+      const file = form.get("f") as File;
+      return [
+        form.get('a"; é'),
+        file.name,
+        ...new Uint8Array(await file.arrayBuffer()),
+      ];
+    },
+    ["1\r\n2", "x;y", 0, 128, 255],
+  ],
+  [
+    "timers",
+    () =>
+      new Promise((resolve) => {
+        const seen: string[] = [];
+        clearTimeout(setTimeout(() => seen.push("cleared"), 1));
+        setTimeout(
+          (word: string) => Promise.resolve().then(() => seen.push(word)),
+          1,
+          "once",
+        );
+        const id = setInterval(() => {
+          if (seen.push("again") < 3) return;
+          clearInterval(id);
+          resolve(seen);
+        }, 1);
+      }),
+    ["once", "again", "again"],
+  ],
+  [
+    "signals",
+    async () => {
+      const controller = new AbortController();
+      const signal = AbortSignal.any([controller.signal]);
+      const [target, seen] = [new EventTarget(), [] as string[]];
+      target.addEventListener("a", (event) => seen.push(event.type), {
+        signal,
+      });
+      signal.onabort = (event) => seen.push(event.type);
+      target.dispatchEvent(new Event("a"));
+      controller.abort();
+      target.dispatchEvent(new Event("a"));
+      return [...seen, ...(await errors(() => signal.throwIfAborted()))];
+    },
+    ["a", "abort", "AbortError"],
+  ],
+  [
+    "collation",
+    () =>
+      ["B", "a-", "ab", "A", "a", "a_", "10", "9", "~"]
+        .sort((a, b) => a.localeCompare(b))
+        .join(" "),
+    "~ 10 9 a A a_ a- ab B",
+  ],
+];
