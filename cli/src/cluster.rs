@@ -54,8 +54,10 @@ pub(crate) enum Verb {
     Build(project::Args),
     /// Build a project and apply it to the current cluster
     Deploy(develop::deploy::Args),
-    /// Check that the tools of a project are installed
+    /// Check a project's tools, adapters and libraries
     Doctor(project::Args),
+    /// Update the adapters that `dhow new` copied into a project
+    Refresh(develop::refresh::Args),
     /// Run a Compose file, or convert it to Kubernetes YAML
     Compose(develop::compose::Args),
     /// List or print objects
@@ -114,6 +116,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Certificate(args) => Box::pin(admin::certificate::run(args, global)),
         Verb::Encryption(args) => Box::pin(admin::encryption::run(args, global)),
         Verb::New(args) => return develop::new::run(&args),
+        Verb::Refresh(args) => return develop::refresh::run(&args),
         Verb::Wit(args) => return develop::wit::run(&args),
         Verb::Push(args) => Box::pin(develop::push::run(args, global)),
         Verb::Images(args) => Box::pin(develop::images::run(args, global)),

@@ -15,7 +15,13 @@ use serde_json::Value as Tree;
 use std::path::{Path, PathBuf};
 
 /// The folder with the manifests of a project or a component.
-pub(crate) const MANIFESTS: &str = "k8s";
+const MANIFESTS: &str = "k8s";
+
+/// The folder with further manifests that only `dhow dev` applies.
+const DEVELOPMENT_MANIFESTS: &str = "k8s.dev";
+
+/// Both folders, in the syntax of `.gitignore`.
+pub(crate) const MANIFEST_PATTERNS: [&str; 2] = ["/k8s/", "/k8s.dev/"];
 
 /// The levels of folders that are searched for components, as in `services/api`.
 const DEPTH_MAX: usize = 2;
@@ -42,15 +48,13 @@ pub(crate) struct Component {
 pub(crate) struct Project {
     pub(crate) root: PathBuf,
     pub(crate) components: Vec<Component>,
+    profile: Profile,
 }
 
 impl Component {
     fn at(directory: &Path, profile: Profile) -> anyhow::Result<Option<Self>> {
-        let read = |file: &str| {
-            let path = Some(directory.join(file)).filter(|path| path.is_file())?;
-            std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-        };
-        let recipe = Recipe::detect(&read, profile).with_context(|| format!("in `{}`", directory.display()))?;
+        let recipe = Recipe::detect(&|file| read(directory, file), profile)
+            .with_context(|| format!("in `{}`", directory.display()))?;
         let from_folder = || name_from(&directory.file_name().unwrap_or_default().to_string_lossy());
         Ok(recipe.map(|recipe| Self {
             name: recipe.name.clone().unwrap_or_else(from_folder),
@@ -87,13 +91,17 @@ impl Project {
                 bail!("`{}` and `{}` are both named `{name}`\n{hint}", other.directory.display(), directory.display());
             }
         }
-        Ok(Self { root, components })
+        Ok(Self { root, components, profile })
     }
 
-    /// The `k8s` folders of the project and its components. They need not exist.
+    /// The manifest folders of the project and its components. They need not exist.
     pub(crate) fn manifest_directories(&self) -> Vec<PathBuf> {
         let own = self.components.iter().map(|component| &component.directory).filter(|it| **it != self.root);
-        [&self.root].into_iter().chain(own).map(|directory| directory.join(MANIFESTS)).collect()
+        let folders: &[&str] = match self.profile {
+            Profile::Release => &[MANIFESTS],
+            Profile::Development => &[MANIFESTS, DEVELOPMENT_MANIFESTS],
+        };
+        [&self.root].into_iter().chain(own).flat_map(|directory| folders.iter().map(|it| directory.join(it))).collect()
     }
 
     pub(crate) fn manifests(&self) -> anyhow::Result<Vec<Tree>> {
@@ -112,6 +120,12 @@ pub(crate) async fn build_image(session: &Session, directory: &Path, name: &str)
     let component = Component::at(&canonical(directory)?, Profile::Release)?;
     let component = component.with_context(|| format!("`{}` has no {MARKERS}", directory.display()))?;
     build::interruptible(&component).await?.push(session, name).await
+}
+
+/// Reads a file of the component in `directory`.
+pub(crate) fn read(directory: &Path, file: &str) -> Option<String> {
+    let path = Some(directory.join(file)).filter(|path| path.is_file())?;
+    std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn canonical(directory: &Path) -> anyhow::Result<PathBuf> {

@@ -75,3 +75,73 @@ fn wit_writes_all_interfaces_of_the_repository() {
     assert!(written == expected, "{:?} differ from {:?}", written.keys(), expected.keys());
     assert_eq!(dhow(parent.path(), "wit a/b").unwrap(), "wrote 0 files to a/b\n");
 }
+
+/// Turns a new project into one that a release without `dhow.lock` made. Returns the files of the new one.
+fn make_released(project: &Path, language: &str) -> BTreeMap<PathBuf, String> {
+    dhow(project.parent().unwrap(), &format!("new app --lang {language}")).unwrap();
+    fs::write(project.join(format!("src/app.{language}")), "mine").unwrap();
+    let current = tree(project);
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/templates/released");
+    fs::copy(released.join(format!("main.{language}.in")), project.join(format!("src/main.{language}"))).unwrap();
+    fs::copy(released.join("world.wit.in"), project.join("wit/world.wit")).unwrap();
+    fs::remove_dir_all(project.join("src/dhow")).unwrap();
+    fs::remove_file(project.join("dhow.lock")).unwrap();
+    current
+}
+
+/// Returns the report, whether or not the tools are installed.
+fn doctor(project: &Path) -> String {
+    let output = Command::new(DHOW).current_dir(project).args(["doctor", "--kubeconfig", "missing"]).output_in_time();
+    text(&output.unwrap().stdout)
+}
+
+#[test]
+fn refresh_updates_the_adapter_of_a_released_project() {
+    for language in ["js", "ts"] {
+        let parent = tempfile::tempdir().unwrap();
+        let project = parent.path().join("app");
+        let current = make_released(&project, language);
+        assert!(doctor(&project).contains("script): run `dhow refresh`"));
+        dhow(parent.path(), "refresh").unwrap();
+        assert!(tree(&project) == current);
+        assert!(doctor(&project).contains("ok       adapter"));
+        assert_eq!(dhow(&project, "refresh").unwrap(), "the adapters are up to date\n");
+    }
+}
+
+#[test]
+fn refresh_loses_no_edit_and_follows_no_link() {
+    let parent = tempfile::tempdir().unwrap();
+    let project = parent.path().join("app");
+    let mut expected = make_released(&project, "ts");
+    fs::write(project.join("wit/world.wit"), "edited").unwrap();
+    fs::write(project.join("wit/world.wit.orig"), "earlier").unwrap();
+    let before = tree(&project);
+    assert!(dhow(&project, "refresh").unwrap_err().contains("edits of yours: wit/world.wit\n"));
+    std::os::unix::fs::symlink("../k8s", project.join("src/dhow")).unwrap();
+    assert!(dhow(&project, "refresh --force").unwrap_err().contains("has a symbolic link"));
+    fs::remove_file(project.join("src/dhow")).unwrap();
+    assert!(tree(&project) == before);
+    dhow(&project, "refresh --force").unwrap();
+    expected.insert("wit/world.wit.orig".into(), "earlier".into());
+    expected.insert("wit/world.wit.orig.orig".into(), "edited".into());
+    assert!(tree(&project) == expected);
+}
+
+#[test]
+fn doctor_checks_the_dependencies() {
+    let project = tempfile::Builder::new().prefix("app").tempdir().unwrap();
+    let package =
+        r#"{"scripts": {"build": "jco"}, "dependencies": {"express": "5", "hono": "4", "pg": "8", "x": "1"}}"#;
+    fs::write(project.path().join("package.json"), package).unwrap();
+    let report = doctor(project.path());
+    for line in [
+        "express does not work",
+        "Use Hono",
+        "pg needs a change",
+        "ok       libraries: hono\n",
+        "untested libraries: x\n",
+    ] {
+        assert!(report.contains(line), "{report}");
+    }
+}

@@ -1,7 +1,7 @@
 //! Runs the build commands of a component, and finds their result.
 
 use super::image::Image;
-use super::{Component, MANIFESTS, with_gitignore};
+use super::{Component, DEVELOPMENT_MANIFESTS, MANIFEST_PATTERNS, MANIFESTS, with_gitignore};
 use crate::verbs::develop::site;
 use crate::{output, signals};
 use anyhow::{Context as _, anyhow, bail};
@@ -70,7 +70,7 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
             let inside = directory.ancestors().take(super::DEPTH_MAX).take_while(|it| !it.join(".git").exists());
             let parents: Vec<&Path> = inside.filter_map(Path::parent).collect();
             let inherited = parents.into_iter().rev().fold(Rules::default(), with_gitignore);
-            let rules = inherited.with(directory, [format!("/{MANIFESTS}/").as_str(), SETTINGS]);
+            let rules = inherited.with(directory, MANIFEST_PATTERNS.into_iter().chain([SETTINGS]));
             copy_site(directory, published.path(), rules).context("collecting the site's files")?;
             if !site::is_site(published.path()) {
                 bail!(
@@ -81,7 +81,7 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
             image.path = result;
             return Ok(image);
         }
-        if result.join(MANIFESTS).is_dir() {
+        if result.join(MANIFESTS).is_dir() || result.join(DEVELOPMENT_MANIFESTS).is_dir() {
             bail!(
                 "the image of `{}` would contain the manifests in it\nhint: set `output` under `[build]` in {SETTINGS} \
                  to a folder of its own",

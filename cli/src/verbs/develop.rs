@@ -9,6 +9,7 @@ pub(crate) mod images;
 pub(crate) mod inspect;
 pub(crate) mod new;
 pub(crate) mod push;
+pub(crate) mod refresh;
 pub(crate) mod run;
 pub(crate) mod site;
 pub(crate) mod wit;

@@ -1,11 +1,13 @@
-//! `dhow doctor`: lists the tools that a project needs, and the commands that install the missing ones.
+//! `dhow doctor`: checks a project's tools, adapters and libraries, and says how to fix each problem.
 
 use crate::kube::Global;
 use crate::output;
 use crate::project::image::Image;
 use crate::project::{self, Project, build};
+use dhow_cli_core::libraries::{self, Status};
 use dhow_cli_core::project::recipe::Profile;
 use dhow_cli_core::project::tools::Tool;
+use dhow_cli_core::templates::adapters;
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,6 +19,8 @@ pub(crate) async fn run(args: project::Args, global: &Global) -> anyhow::Result<
     let mut problems = 0;
     for component in &project.components {
         problems += report(&component.name, &component.recipe.tools(), &component.directory).await;
+        report_adapters(&component.directory);
+        report_libraries(&component.directory);
         if let Ok(path) = build::locate(component, "")
             && let Ok(image) = Image::load(&path).await
             && let Some(err) = image.problem
@@ -55,4 +59,34 @@ async fn report(heading: &str, tools: &[Tool], directory: &Path) -> usize {
         }
     }
     missing
+}
+
+fn report_adapters(directory: &Path) {
+    match adapters::plan(&|file| project::read(directory, file)) {
+        Ok(None) => {}
+        Ok(Some(plan)) if plan.changes.is_empty() => {
+            output::line(format!("  ok       adapter ({})", plan.adapters.join(", ")))
+        }
+        Ok(Some(plan)) => {
+            output::line(format!("  outdated adapter ({}): run `dhow refresh`", plan.adapters.join(", ")))
+        }
+        Err(err) => output::line(format!("  warning  {err}")),
+    }
+}
+
+fn report_libraries(directory: &Path) {
+    let (mut working, mut untested) = (Vec::new(), Vec::new());
+    for (name, row) in libraries::check(&|file| project::read(directory, file)) {
+        match row.map(|row| (row.status, row.note)) {
+            None => untested.push(name),
+            Some((Status::Works, _)) => working.push(name),
+            Some((Status::Change, note)) => output::line(format!("  note     {name} needs a change. {note}")),
+            Some((Status::Fails, note)) => output::line(format!("  warning  {name} does not work. {note}")),
+        }
+    }
+    for (label, names) in [("ok", working), ("untested", untested)] {
+        if !names.is_empty() {
+            output::line(format!("  {label:<8} libraries: {}", names.join(", ")));
+        }
+    }
 }

@@ -3,7 +3,7 @@
 //! Scans also see saves by renaming and changes on network file systems, and need no inotify watches.
 
 use crate::output;
-use crate::project::{Component, MANIFESTS, Project, with_gitignore};
+use crate::project::{Component, MANIFEST_PATTERNS, Project, with_gitignore};
 use dhow_cli_core::project::fingerprint;
 use dhow_cli_core::project::ignore::{BY_SEGMENT, Rules};
 use dhow_cli_core::project::recipe::PROJECT_FILES;
@@ -185,7 +185,7 @@ impl Scan {
         let inherited = with_gitignore(Rules::default(), root);
         components.iter().for_each(|component| self.component(component, &inherited));
         if components.iter().all(|component| component.directory != *root) {
-            let rules = Rules::default().with(root, NOT_SHARED).with(root, [format!("/{MANIFESTS}/").as_str()]);
+            let rules = Rules::default().with(root, NOT_SHARED).with(root, MANIFEST_PATTERNS);
             let is_shared = |path: &Path| components.iter().all(|component| component.directory != path);
             self.walk(root, &rules, &Role::Shared, &is_shared);
         }
@@ -202,7 +202,7 @@ impl Scan {
         let with_own = |rules: Rules| rules.with(directory, unwatched.iter().map(String::as_str));
         let patterns = recipe.watched();
         if patterns.is_empty() {
-            let rules = with_own(inherited.clone()).with(directory, [format!("/{MANIFESTS}/").as_str()]);
+            let rules = with_own(inherited.clone()).with(directory, MANIFEST_PATTERNS);
             return self.walk(directory, &rules, &role, &|_| true);
         }
         for pattern in patterns {
