@@ -48,7 +48,7 @@ pub(crate) struct Images {
     store: Store,
     opened: Instant,
     client: Client,
-    registries: Registries,
+    pub(crate) registries: Registries,
     engine: Engine,
     pub(crate) access: ImageAccess,
     pub(crate) file_programs: FilePrograms,

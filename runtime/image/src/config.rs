@@ -24,6 +24,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -149,6 +150,9 @@ pub(crate) struct Endpoint {
     pub(crate) base: String,
 }
 
+/// Returns whether a pull may connect to an address.
+type AddressFilter = fn(IpAddr) -> bool;
+
 /// A node's settings for external registries. Empty by default, and cheap to clone.
 #[derive(Clone, Default)]
 pub struct Registries {
@@ -164,6 +168,7 @@ struct Inner {
     system: OnceLock<Vec<CertificateDer<'static>>>,
     /// TLS settings by the place of the rule that they are made for.
     tls: Mutex<BTreeMap<Option<usize>, Arc<ClientConfig>>>,
+    address_filter: Mutex<Option<AddressFilter>>,
 }
 
 impl Registries {
@@ -193,6 +198,19 @@ impl Registries {
             return Err(ConfigError::Setting { prefix: twice[0].prefix.clone(), why });
         }
         Ok(Self { inner: Arc::new(Inner { rules, thresholds: garbage_collection, ..Inner::default() }) })
+    }
+
+    /// Limits the addresses that pulls connect to, here and in all clones. Registries and mirrors that the configuration
+    /// names are exempt.
+    pub fn set_address_filter(&self, allows: Option<fn(IpAddr) -> bool>) {
+        *self.inner.address_filter.lock() = allows;
+    }
+
+    /// Returns the filter for a registry, its token server and the targets of its redirects.
+    pub(crate) fn address_filter(&self, registry: &Endpoint) -> Option<AddressFilter> {
+        let names =
+            |rule: &Rule| rule.prefix.split('/').next() == Some(&registry.authority) || rule.mirrors.contains(registry);
+        self.inner.address_filter.lock().filter(|_| !self.inner.rules.iter().any(names))
     }
 
     /// When images are removed.

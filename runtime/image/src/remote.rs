@@ -5,12 +5,13 @@
 //! token server, and never without TLS unless the configuration allows plain HTTP for that registry.
 
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use dhow_outbound::Proxy;
+use dhow_outbound::{Proxy, Resolver};
 use dhow_types::Backoff;
 use http::uri::Scheme;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
@@ -20,6 +21,7 @@ use rustls::InvalidMessage;
 use rustls_pki_types::ServerName;
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
@@ -123,6 +125,19 @@ struct Token {
     token: String,
     #[serde(default)]
     access_token: String,
+}
+
+/// Connects to the addresses of a host that pass a filter. The name is resolved once, so that it cannot change in between.
+async fn connect_directly(host: &str, port: u16, filter: Option<fn(IpAddr) -> bool>) -> io::Result<TcpStream> {
+    let Some(allows) = filter else { return dhow_outbound::connect(host, port).await };
+    let ips = Resolver::system().addresses(host).await.map_err(io::Error::other)?;
+    let addrs: Vec<_> = ips.into_iter().filter(|ip| allows(*ip)).map(|ip| SocketAddr::new(ip, port)).collect();
+    if addrs.is_empty() {
+        let why = "a hardened cluster pulls from a loopback or link-local address only if the node's registry \
+                   configuration names the registry";
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+    }
+    dhow_outbound::connect_any(&addrs).await
 }
 
 /// Downloads a file of at most the size of a program, through the system's proxy and following redirects.
@@ -380,9 +395,10 @@ impl<'a> Remote<'a> {
             let name = ServerName::try_from(host.clone()).map_err(io::Error::other).map_err(failed)?;
             Some((TlsConnector::from(tls), name))
         };
+        let filter = self.registries.address_filter(&self.endpoint);
         let dial = async {
             let tcp = match proxy {
-                None => dhow_outbound::connect(host, *port).await?,
+                None => connect_directly(host, *port, filter).await?,
                 Some(proxy) if *plain => proxy.connect().await?,
                 Some(proxy) => proxy.tunnel(host, *port).await?,
             };

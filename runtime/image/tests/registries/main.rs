@@ -95,6 +95,26 @@ async fn each(door: AccessRules, test: impl AsyncFn(&TestRegistry)) {
 }
 
 #[tokio::test]
+async fn a_filtered_address_is_reached_only_for_a_configured_registry_or_mirror() {
+    let registry = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
+    push(&registry, "hello", "1", WASM).await;
+    let host = &registry.authority;
+    for (rule, is_reached) in [
+        (json!({"prefix": "*", "plainHttp": true}), false),
+        (json!({"prefix": host, "plainHttp": true}), true),
+        (json!({"prefix": "*", "mirrors": [format!("http://{host}")]}), true),
+    ] {
+        let mut node = Node::new();
+        node.told(&json!([rule]));
+        node.registries.set_address_filter(Some(|ip| !ip.is_loopback()));
+        match node.pull(&format!("{host}/hello:1")).await {
+            Ok(_) => assert!(is_reached, "{rule}"),
+            Err(error) => assert!(!is_reached && error.to_string().contains("a hardened cluster"), "{rule}: {error}"),
+        }
+    }
+}
+
+#[tokio::test]
 async fn plain_http_is_spoken_only_where_it_is_allowed_and_tags_and_digests_are_followed() {
     each(AccessRules::PLAIN, async |registry| {
         let digest = push(registry, "team/hello", "1.0", WASM).await;

@@ -1,9 +1,10 @@
 //! Updates the state that other parts derive from the objects of the network tables.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use dhow_api::{Tree, meta};
-use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, is_hardened};
+use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, external_ip_fault, is_hardened};
 use dhow_quic::Roster;
 use dhow_types::NodeName;
 use tokio::sync::watch;
@@ -53,6 +54,8 @@ impl Derived {
                 if name == HARDENED_NAMESPACE {
                     let is_hardened = is_hardened(meta::label(tree, HARDENED_LABEL));
                     self.logs.retained.set_hardened(is_hardened);
+                    let is_remote: fn(IpAddr) -> bool = |ip| external_ip_fault(ip).is_none();
+                    self.images.registries.set_address_filter(is_hardened.then_some(is_remote));
                 }
             }
             Kind::Slice => self.control.slice(tree),
