@@ -3,6 +3,7 @@
 //! `DHOW_TEST_TRIAL=TEXT` selects the trials whose names contain the text.
 
 mod set_up;
+mod trust;
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -22,6 +23,8 @@ type Trial = (&'static str, fn(&Teams));
 const TRIALS: &[Trial] = &[
     ("variables", set_up::many_variables),
     ("projected files", set_up::one_secret_under_many_paths),
+    ("sparse file", trust::sparse_file_in_a_backup),
+    ("loopback pull", trust::pull_from_the_loopback),
 ];
 
 /// The Ingress has the host that [`get_once`] sends.
