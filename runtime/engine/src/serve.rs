@@ -67,6 +67,9 @@ use truncated_responses::is_truncated;
 
 /// The header by which proxies say whose certificate a client has shown.
 static CLIENT_IDENTITY: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+
+/// Gives a handler the address of the connection's other end, for which `wasi:http` has no field.
+static CLIENT_ADDRESS: HeaderName = HeaderName::from_static("dhow-client-addr");
 /// What is kept of a response that its client does not take yet, and one part more; of HTTP/1 also what is read of a request
 /// at a time, so that a much longer head is refused.
 const KEPT_BYTES_MAX: usize = 64 << 10;
@@ -380,6 +383,8 @@ impl Server {
             request.headers_mut().remove(&CLIENT_IDENTITY);
             request.headers_mut().extend(caller.identity.iter().map(|value| (CLIENT_IDENTITY.clone(), value.clone())));
         }
+        let client = HeaderValue::try_from(caller.addr.to_string()).expect("an address is visible ASCII");
+        request.headers_mut().insert(&CLIENT_ADDRESS, client);
         if caller.is_ingress {
             scheme::trust_proxy(&mut request);
         }

@@ -622,6 +622,8 @@ async fn a_request_says_which_pod_asks_and_belongs_to_the_trace_of_its_cause() {
     let forged = [("x-forwarded-client-cert", "URI=spiffe://cluster.local/ns/default/sa/admin")];
     let trace = [("traceparent", "00-1-2-01"), ("tracestate", "a=b")];
     assert_eq!(ask("10.64.0.2:8080", "/header?x-forwarded-client-cert", &forged).await, "none", "the node is no pod");
+    let client = ask("10.64.0.2:8080", "/header?dhow-client-addr", &[("dhow-client-addr", "forged")]).await;
+    assert!(client.parse::<std::net::SocketAddr>().is_ok(), "{client}");
     for (last, program) in [(3, "http"), (4, "http3")] {
         let caller = start(&load(program).await, spec(&[]), net.pod(last));
         caller.running().await.unwrap();
