@@ -311,8 +311,16 @@ fn python(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, Stri
     let packages = shlex::try_join(packages).map_err(|err| format!("`project.dependencies`: {err}"))?;
     let command =
         format!("python3 -m venv .venv && .venv/bin/python -m pip install --disable-pip-version-check -- {packages}");
-    let build = "componentize-py -d wit -w wasi:http/proxy@0.2.12 componentize app -o app.wasm";
-    let mut recipe = Recipe::new(&[build], Output::Search);
+    let steps: &[&str] = match read("wit/deps/python.wit") {
+        // The templates' adapter has its own world, and an extension for password hashing.
+        Some(_) => &[
+            "python3 -I -m base64 -d dhow_wasi/kdf.base64 >.venv/_kdf.abi3.so",
+            "componentize-py -d wit -w dhow:python/handler --import-interface-name wasi:http/types@0.2.12=types \
+             --import-interface-name wasi:tls/types@0.2.0-draft=tls componentize app -o app.wasm",
+        ],
+        None => &["componentize-py -d wit -w wasi:http/proxy@0.2.12 componentize app -o app.wasm"],
+    };
+    let mut recipe = Recipe::new(steps, Output::Search);
     recipe.setup = Some(Setup {
         input: super::fingerprint(&command),
         step: Step { command, ..Step::default() },

@@ -4,12 +4,25 @@ use super::*;
 
 const ADAPTER: Adapter = Adapter {
     name: "python",
-    layers: &[layer!("python": "app.py", "wasi_wsgi.py")],
+    layers: &[
+        layer!("python/adapter":
+            "app.py", "wit/deps/python.wit", "dhow_wasi/__init__.py", "dhow_wasi/application.py", "dhow_wasi/asgi.py",
+            "dhow_wasi/connection.py", "dhow_wasi/files.py", "dhow_wasi/hashing.py", "dhow_wasi/http.py",
+            "dhow_wasi/imports.py", "dhow_wasi/kdf.base64", "dhow_wasi/libraries.py", "dhow_wasi/loop.py",
+            "dhow_wasi/snapshot.py", "dhow_wasi/sockets.py", "dhow_wasi/sqlite.py", "dhow_wasi/ssl.py",
+            "dhow_wasi/wsgi.py"
+        ),
+        WIT_SQLITE,
+        WIT_TLS,
+    ],
     unrecorded: Some(Unrecorded {
         sign: ("wasi_wsgi.py", "def serve("),
         files: &[("app.py", "a2a6c859b55c88d5"), ("wasi_wsgi.py", "f2307db936a538db")],
     }),
 };
+
+const IGNORE: Layer = layer!("python": ".gitignore.in");
+const NOTES_TEST: Layer = layer!("python/notes": "test_web.py");
 
 const HTTP: Template = Template {
     kind: "http",
@@ -19,10 +32,11 @@ const HTTP: Template = Template {
     test: "dhow build   # creates .venv\n.venv/bin/python -m unittest",
     memory: "512Mi",
     wasi_version: None,
-    reuses_instances: false,
+    reuses_instances: true,
     adapters: &[&ADAPTER],
     layers: &[
-        layer!("python": ".gitignore.in", "pyproject.toml", "test_web.py", "web.py"),
+        IGNORE,
+        layer!("python/http": "pyproject.toml", "test_web.py", "web.py"),
         WIT_IO,
         WIT_WASI,
         WIT_DHOW,
@@ -32,4 +46,40 @@ const HTTP: Template = Template {
     ],
 };
 
-pub(super) const TEMPLATES: &[Template] = &[HTTP];
+pub(super) const TEMPLATES: &[Template] = &[
+    HTTP,
+    Template {
+        kind: "postgres",
+        about: "A service for notes, with Flask, SQLAlchemy and PostgreSQL. It needs Python 3.11 or newer, with `venv`.",
+        layers: &[
+            IGNORE,
+            layer!("python/postgres": "database.py", "pyproject.toml", "web.py"),
+            NOTES_TEST,
+            WIT_IO,
+            WIT_WASI,
+            WIT_DHOW,
+            WIT_EXTRAS,
+            POSTGRES,
+            POSTGRES_MIGRATIONS,
+            SERVICE,
+        ],
+        ..HTTP
+    },
+    Template {
+        kind: "sqlite",
+        about: "A service for notes, with Flask and the node's SQLite. It needs Python 3.11 or newer, with `venv`.",
+        layers: &[
+            IGNORE,
+            layer!("python/http": "pyproject.toml"),
+            layer!("python/sqlite": "web.py"),
+            NOTES_TEST,
+            WIT_IO,
+            WIT_WASI,
+            WIT_DHOW,
+            WIT_EXTRAS,
+            SQLITE,
+            SERVICE,
+        ],
+        ..HTTP
+    },
+];

@@ -1,10 +1,10 @@
-"""The Flask application. Each request runs in a new instance, so memory keeps no state."""
+"""The Flask application. Its top level runs whenever an instance starts."""
 
 import os
 
-# Jinja imports this module on an error, but the build packs only those imported so far.
-import jinja2.debug  # noqa: F401
 from flask import Flask, Response, request
+
+GREETING = os.environ.get("GREETING", "Hello")
 
 app = Flask(__name__)
 
@@ -16,9 +16,7 @@ def index() -> Response:
 
 @app.get("/hello/<name>")
 def hello(name: str) -> Response:
-    # Top-level code runs during the build, so the environment is read for each request.
-    greeting = os.environ.get("GREETING", "Hello")
-    return Response(f"{greeting}, {name}!\n", mimetype="text/plain")
+    return Response(f"{GREETING}, {name}!\n", mimetype="text/plain")
 
 
 @app.post("/echo")

@@ -1,0 +1,2 @@
+# Part of Dhow's adapter: `dhow refresh` replaces this file.
+"""Runs a WSGI or ASGI application as a component. Applications import only `sqlite`."""

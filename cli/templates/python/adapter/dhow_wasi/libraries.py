@@ -1,0 +1,55 @@
+# Part of Dhow's adapter: `dhow refresh` replaces this file.
+"""Adjusts libraries as they are imported."""
+
+import contextvars
+import importlib
+from collections.abc import Callable
+from typing import Any
+
+CODECS = ["ascii", "idna", "latin_1", "unicode_escape", "utf_8_sig"]
+# Modules that a library imports on first use, which each instance would have to compile.
+LATE_IMPORTS = {
+    "httpx": ["certifi", "httpcore"],
+    "anyio": ["anyio._backends._asyncio"],
+    "jinja2": ["jinja2.debug"],
+    "requests": ["netrc"],
+    "encodings": [f"encodings.{codec}" for codec in CODECS],
+}
+
+
+def adapt(module: Any) -> None:
+    match module.__name__:
+        case "anyio.to_thread":
+            module.run_sync = _run_without_thread
+        case "httpcore._backends.anyio":
+            module.AnyIOStream.start_tls = _start_tls
+        case "pg8000.core":
+            # SCRAM's channel binding needs the certificate, which only the node sees.
+            connect = module._make_socket
+            module._make_socket = lambda *args: (connect(*args)[0], None)
+        case "urllib3.util.connection":
+            # Its test socket was refused during the build.
+            module.HAS_IPV6 = True
+
+
+async def _run_without_thread(call: Callable[..., Any], *args: Any, **_: Any) -> Any:
+    return contextvars.copy_context().run(call, *args)
+
+
+async def _start_tls(
+    stream: Any,
+    ssl_context: Any,
+    server_hostname: str | None = None,
+    timeout: float | None = None,
+) -> Any:
+    """Encrypts the connection below asyncio, because wasi:tls cannot work on buffers."""
+    httpcore = importlib.import_module("httpcore")
+    try:
+        descriptor = stream.get_extra_info("socket").fileno()
+        ssl_context.encrypt(descriptor, server_hostname, timeout)
+    except OSError as error:
+        await stream.aclose()
+        if isinstance(error, TimeoutError):
+            raise httpcore.ConnectTimeout(error) from error
+        raise httpcore.ConnectError(error) from error
+    return stream

@@ -1,0 +1,166 @@
+# Part of Dhow's adapter: `dhow refresh` replaces this file.
+"""Puts a `Connection` behind each outgoing TCP socket.
+
+The C library hides the streams that wasi:tls needs. It still provides the descriptor,
+and serves UDP and bound sockets.
+"""
+
+import errno
+import os
+import select
+import selectors
+import socket
+import time
+from collections.abc import Iterable
+from typing import Any
+
+from .connection import Connection, wait, wait_until
+
+# How often `select` looks at the C library's descriptors while it waits for connections.
+MIXED_POLL_SECONDS = 0.01
+PEEK = getattr(socket, "MSG_PEEK", 0)
+
+# By descriptor. This also keeps the collector from freeing resources in the wrong order.
+connections: dict[int, Connection] = {}
+_select = select.select
+
+
+def install() -> None:
+    vars(socket)["socket"] = Socket
+    vars(select)["select"] = select_any
+    # Without `poll`, libraries fall back to `select`.
+    vars(select).pop("poll", None)
+    vars(selectors).pop("PollSelector", None)
+    vars(selectors)["DefaultSelector"] = selectors.SelectSelector
+    selectors.SelectSelector._select = staticmethod(select_any)  # type: ignore[attr-defined]
+
+
+class Socket(socket.socket):
+    is_bound = False
+
+    def bind(self, address: Any) -> None:
+        super().bind(address)
+        self.is_bound = True
+
+    def connect(self, address: Any) -> None:
+        if self.type != socket.SOCK_STREAM or self.is_bound or self.fileno() < 0:
+            return super().connect(address)
+        if self.fileno() in connections:
+            raise OSError(errno.EISCONN, os.strerror(errno.EISCONN))
+        found = socket.getaddrinfo(address[0], address[1], self.family, self.type)
+        connection = connections[self.fileno()] = Connection(self.family, found[0][4])
+        if self.gettimeout() == 0:
+            raise BlockingIOError(errno.EINPROGRESS, os.strerror(errno.EINPROGRESS))
+        try:
+            wait_until(connection.is_settled, connection.on_writable, self.gettimeout())
+            connection.check()
+        except OSError:
+            self._disconnect()
+            raise
+
+    def connect_ex(self, address: Any) -> int:
+        try:
+            self.connect(address)
+        except socket.gaierror:
+            raise
+        except OSError as error:
+            return error.errno or errno.EAGAIN
+        return 0
+
+    def recv(self, size: int, flags: int = 0) -> bytes:
+        if not (connection := self._connection(flags & ~PEEK)):
+            return super().recv(size, flags)
+        data = connection.peek(size, self.gettimeout()) if size else b""
+        if not flags:
+            del connection.received[: len(data)]
+        return data
+
+    def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
+        view = memoryview(buffer).cast("B")
+        data = self.recv(nbytes or len(view), flags)
+        view[: len(data)] = data
+        return len(data)
+
+    def send(self, data: Any, flags: int = 0) -> int:
+        if connection := self._connection(flags):
+            return connection.write(memoryview(data).cast("B"), self.gettimeout())
+        return super().send(data, flags)
+
+    def sendall(self, data: Any, flags: int = 0) -> None:
+        view = memoryview(data).cast("B")
+        while view:
+            view = view[self.send(view, flags) :]
+
+    def shutdown(self, how: int) -> None:
+        connection = self._connection()
+        return connection.shutdown(how) if connection else super().shutdown(how)
+
+    def getpeername(self) -> Any:
+        connection = self._connection()
+        return connection.peer if connection else super().getpeername()
+
+    def getsockname(self) -> Any:
+        connection = self._connection()
+        return connection.local_address() if connection else super().getsockname()
+
+    def getsockopt(self, *args: Any) -> Any:
+        connection = self._connection()
+        if connection and args == (socket.SOL_SOCKET, socket.SO_ERROR):
+            return connection.failure[0] if connection.failure else 0
+        return super().getsockopt(*args)
+
+    def _connection(self, flags: int = 0) -> Connection | None:
+        connection = connections.get(self.fileno())
+        if connection and flags:
+            raise OSError(errno.ENOTSUP, f"the flags {flags} are not supported")
+        return connection
+
+    def _disconnect(self) -> None:
+        if connection := connections.pop(self.fileno(), None):
+            connection.close()
+
+    def _real_close(self) -> None:
+        self._disconnect()
+        super()._real_close()  # type: ignore[misc]
+
+    __del__ = _real_close
+
+
+def select_any(
+    readers: Iterable[Any],
+    writers: Iterable[Any],
+    _: Iterable[Any],
+    timeout: float | None = None,
+) -> tuple[list[Any], list[Any], list[Any]]:
+    (reading, other_readers), (writing, other_writers) = _sort(readers), _sort(writers)
+    has_others = other_readers or other_writers
+    if has_others and not (reading or writing):
+        return _select(other_readers, other_writers, [], timeout)
+    started, has_waited = time.monotonic(), False
+    while True:
+        readable = [item for item, connection in reading if connection.is_readable()]
+        writable = [item for item, connection in writing if connection.is_writable()]
+        if has_others:
+            others = _select(other_readers, other_writers, [], 0)
+            readable, writable = readable + others[0], writable + others[1]
+        left = None if timeout is None else started + timeout - time.monotonic()
+        # Even without a timeout it waits once, which lets the node notice new data.
+        is_late = left is not None and left <= 0 and (has_waited or not reading)
+        if readable or writable or is_late:
+            return readable, writable, []
+        if has_others and (left is None or left > MIXED_POLL_SECONDS):
+            left = MIXED_POLL_SECONDS
+        pollables = [connection.on_readable() for _, connection in reading]
+        wait(pollables + [connection.on_writable() for _, connection in writing], left)
+        has_waited = True
+
+
+def _sort(items: Iterable[Any]) -> tuple[list[tuple[Any, Connection]], list[Any]]:
+    ours, others = [], []
+    for item in items:
+        descriptor = item if isinstance(item, int) else item.fileno()
+        if descriptor in connections:
+            ours.append((item, connections[descriptor]))
+        else:
+            others.append(item)
+    return ours, others

@@ -1,0 +1,32 @@
+"""A service for notes. Its top level runs whenever an instance starts."""
+
+from contextlib import closing
+
+from flask import Flask, Response, jsonify, request
+
+from dhow_wasi import sqlite
+
+app = Flask(__name__)
+
+
+@app.get("/")
+def list_notes() -> Response:
+    with closing(sqlite.connect()) as connection:
+        rows = connection.execute("SELECT id, text FROM notes ORDER BY id")
+        return jsonify([{"id": number, "text": note} for number, note in rows])
+
+
+@app.post("/")
+def add_note() -> tuple[str, int]:
+    note = request.get_data(as_text=True).strip()
+    if not note:
+        return "the note is empty\n", 400
+    with closing(sqlite.connect()) as connection:
+        connection.execute("INSERT INTO notes (text) VALUES (?)", [note])
+        connection.commit()
+    return "", 201
+
+
+@app.get("/healthz")
+def healthz() -> str:
+    return "ok\n"
