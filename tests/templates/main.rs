@@ -2,10 +2,12 @@
 //! behavior in a cluster. The builds download packages from their registries.
 #![allow(missing_docs, unreachable_pub, clippy::unwrap_used)]
 
+mod behaviours;
 mod files;
 #[allow(dead_code, reason = "the end-to-end tests use the rest")]
 #[path = "../e2e/harness.rs"]
 mod harness;
 mod project;
+mod python;
 mod running;
 mod sample;

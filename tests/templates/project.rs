@@ -27,7 +27,7 @@ struct Shared {
 
 pub struct Project {
     pub name: String,
-    parent: TempDir,
+    parent: Arc<TempDir>,
     shared: Arc<Shared>,
 }
 
@@ -35,13 +35,19 @@ impl Shared {
     fn get() -> Arc<Self> {
         let mut weak = SHARED.lock();
         weak.upgrade().unwrap_or_else(|| {
-            let data = tempfile::tempdir().unwrap();
-            let proxy = TcpListener::bind((own_address(data.path()), 0)).unwrap().local_addr().unwrap();
-            let cluster = Cluster::start_without_code(data.path(), &["--proxy-bind-address", &proxy.to_string()]);
-            let shared = Arc::new(Self { cluster, proxy, _data: data });
+            let shared = Self::start(&[]);
             *weak = Arc::downgrade(&shared);
             shared
         })
+    }
+
+    fn start(loopback_ports: &[u16]) -> Arc<Self> {
+        let data = tempfile::tempdir().unwrap();
+        let proxy = TcpListener::bind((own_address(data.path()), 0)).unwrap().local_addr().unwrap();
+        let ports = loopback_ports.iter().map(|port| format!("--allow-loopback-port={port}"));
+        let flags: Vec<_> = ports.chain([format!("--proxy-bind-address={proxy}")]).collect();
+        let cluster = Cluster::start_without_code(data.path(), &flags.iter().map(String::as_str).collect::<Vec<_>>());
+        Arc::new(Self { cluster, proxy, _data: data })
     }
 }
 
@@ -55,6 +61,24 @@ impl Project {
     /// Like [`Project::new`], with another shell command that creates the directory `name`.
     #[track_caller]
     pub fn created_by(command: &str, name: &str, programs: &[&str]) -> Option<Self> {
+        Self::create(command, name, programs, Shared::get)
+    }
+
+    /// Like [`Project::new`], in a cluster of its own whose Pods can reach these ports of the machine.
+    #[track_caller]
+    pub fn with_loopback_ports(name: &str, options: &str, programs: &[&str], ports: &[u16]) -> Option<Self> {
+        Self::create(&format!("dhow new {name} {options}"), name, programs, || Shared::start(ports))
+    }
+
+    /// Creates another project in `../NAME`, for the same cluster.
+    #[track_caller]
+    pub fn sibling(&self, name: &str, options: &str) -> Self {
+        self.run_in(self.parent.path(), &format!("dhow new {name} {options}"));
+        Self { name: name.to_owned(), parent: self.parent.clone(), shared: self.shared.clone() }
+    }
+
+    #[track_caller]
+    fn create(command: &str, name: &str, programs: &[&str], cluster: impl FnOnce() -> Arc<Shared>) -> Option<Self> {
         if !tools().join("templates/node_modules/.bin/biome").exists() {
             skip("the templates' tools are not installed: run `.ci/install templates`");
             return None;
@@ -63,7 +87,7 @@ impl Project {
             return None;
         }
         let parent = tempfile::Builder::new().prefix("with space").tempdir().unwrap();
-        let project = Self { name: name.to_owned(), parent, shared: Shared::get() };
+        let project = Self { name: name.to_owned(), parent: Arc::new(parent), shared: cluster() };
         project.run_in(project.parent.path(), command);
         Some(project)
     }

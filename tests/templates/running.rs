@@ -59,13 +59,6 @@ fn ts_http() {
 }
 
 #[test]
-fn python_http() {
-    let Some(project) = Project::new("py-app", "--lang python --template http", &["python3"]) else { return };
-    check_http(&project);
-    check_sources(&project, LINT_PYTHON, "Ran 1 test");
-}
-
-#[test]
 fn go_http() {
     let Some(project) = Project::new("go-app", "--lang go --template http", &["go", "gofmt"]) else { return };
     check_sources(&project, LINT_GO, "ok  \texample.com/go-app");
@@ -150,7 +143,7 @@ fn static_site() {
 
 /// Lints the project and runs its tests, whose output must contain `passed`.
 #[track_caller]
-fn check_sources(project: &Project, lint: &str, passed: &str) {
+pub fn check_sources(project: &Project, lint: &str, passed: &str) {
     project.run(lint);
     let output = project.run_own_tests();
     assert!(output.contains(passed), "{output}");
@@ -162,7 +155,7 @@ fn check_http(project: &Project) {
 }
 
 /// Deploys an HTTP template, and checks the routes that all of them have.
-fn deploy_http(project: &Project) {
+pub fn deploy_http(project: &Project) {
     project.edit("k8s/deployment.yaml", "value: Hello", "value: Ahoy");
     project.run("dhow deploy");
     assert_eq!(project.front_page(), format!("Hello from {}!\n", project.name));
@@ -176,7 +169,7 @@ fn deploy_http(project: &Project) {
 }
 
 /// Checks that no request has trapped. Deleting the Deployment leaves the processors to the other tests.
-fn check_logs_and_delete(project: &Project) {
+pub fn check_logs_and_delete(project: &Project) {
     let log = project.run(&format!("dhow logs deployment/{0}; dhow delete deployment {0}", project.name));
     assert!(!log.contains("a request failed"), "{log}");
 }

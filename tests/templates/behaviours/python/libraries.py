@@ -1,0 +1,129 @@
+"""Uses libraries and the adapter's parts. `url` is the upstream server's, with HTTPS."""
+
+import asyncio
+import hashlib
+import importlib
+import importlib.metadata
+import os
+import socket
+import sqlite3
+import ssl
+import sys
+import urllib.request
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import httpx
+import jwt
+from flask import current_app, render_template
+
+import preloaded
+from dhow_wasi import sqlite
+
+IN_CLUSTER = sys.platform == "wasi"
+KEY = "k" * 32
+
+
+def check(url: str) -> dict[str, bool]:
+    static = current_app.send_static_file("page.css")
+    return {
+        "httpx": httpx.get(url, timeout=60).json()["method"] == "GET",
+        "httpx with asyncio": asyncio.run(get_twice(url)) == [200, 200],
+        "urllib": urllib.request.urlopen(url).status == 200,
+        "pyjwt": jwt.decode(jwt.encode({"a": 1}, KEY), KEY, ["HS256"]) == {"a": 1},
+        "jinja": render_template("page.html", name="<") == "<p>&lt;</p>",
+        "static file": b"teal" in b"".join(static.iter_encoded()),
+        "relative path": "teal" in Path("static/page.css").read_text(),
+        "private file": Path(__file__).with_name("README.md").exists() != IN_CLUSTER,
+        "late import": importlib.import_module("colorsys").ONE_THIRD == 1 / 3,
+        "metadata": importlib.metadata.version("httpx") == httpx.__version__,
+        "derived keys": derive_keys().startswith("dad9954981e84c44"),
+        "new seed": (preloaded.GENERATOR.getstate() != preloaded.BUILD_STATE)
+        == IN_CLUSTER,
+        **check_sqlite(),
+        **(check_refusals(url) if IN_CLUSTER else {}),
+    }
+
+
+def raises(
+    kind: type[Exception], text: str, call: Callable[..., Any], *args: Any
+) -> bool:
+    try:
+        call(*args)
+    except kind as error:
+        return text in str(error)
+    return False
+
+
+async def get_twice(url: str) -> list[int]:
+    async with httpx.AsyncClient(timeout=60) as client:
+        answers = await asyncio.gather(client.get(url), client.get(url))
+    return [answer.status_code for answer in answers]
+
+
+def derive_keys() -> str:
+    """The native run shows that OpenSSL derives the same keys."""
+    keys = [
+        hashlib.pbkdf2_hmac(name, b"p" * length, b"salt", iterations, 70)
+        for name in ("sha1", "sha256", "sha512")
+        for length in (0, 64, 65, 129)
+        for iterations in (1, 3)
+    ]
+    for n, r, p in ((2, 1, 1), (16, 3, 2), (1024, 8, 1)):
+        keys.append(hashlib.scrypt(b"p", salt=b"s", n=n, r=r, p=p))
+    return hashlib.sha256(b"".join(keys)).hexdigest()
+
+
+def check_sqlite() -> dict[str, bool]:
+    values = (None, -(2**63), 1.5, "é", b"\0\xff")
+    with closing(sqlite.connect()) as connection:
+        run, insert = connection.execute, "INSERT INTO t VALUES (?)"
+        run("CREATE TEMP TABLE t (a UNIQUE)")
+        named = run("SELECT :b, ':a;', :a, :b; -- :c", {"a": 1, "b": 2})
+        return {
+            "values": run("SELECT ?, ?, ?, ?, ?", values).fetchall() == [values],
+            "named parameters": named.fetchone() == (2, ":a;", 1, 2),
+            "row count": connection.executemany(insert, [[1], [2]]).rowcount == 2,
+            "constraint": raises(sqlite3.IntegrityError, "UNIQUE", run, insert, [1]),
+            "missing parameter": raises(sqlite3.Error, "", run, insert),
+            "script": raises(sqlite3.Error, "one statement", run, "SELECT 1; SELECT 2"),
+        }
+
+
+def check_refusals(url: str) -> dict[str, bool]:
+    """Options that the node cannot honour must prevent the connection."""
+    host, port = urlsplit(url).hostname, urlsplit(url).port or 443
+
+    def connect(
+        name: str | None = host, ca: str | None = None, **options: Any
+    ) -> ssl.SSLSocket:
+        context = ssl.create_default_context(cafile=ca)
+        vars(context).update(options)
+        plain = socket.create_connection((host, port))
+        return context.wrap_socket(plain, server_hostname=name)
+
+    def with_changed_variable() -> None:
+        before, os.environ["SSL_CERT_FILE"] = os.environ["SSL_CERT_FILE"], __file__
+        try:
+            connect(ca=__file__)
+        finally:
+            os.environ["SSL_CERT_FILE"] = before
+
+    attempts: dict[str, Callable[[], object]] = {
+        "other CAs": lambda: connect(ca=__file__),
+        "in the Pod": with_changed_variable,
+        "1.2 and 1.3": lambda: connect(minimum_version=ssl.TLSVersion.TLSv1_3),
+        "revocation": lambda: connect(verify_flags=ssl.VERIFY_CRL_CHECK_LEAF),
+        "server_hostname": lambda: connect(None),
+        "turned off": lambda: connect(
+            "other.test", check_hostname=False, verify_mode=ssl.CERT_NONE
+        ),
+        "pinning": lambda: connect().getpeercert(),
+        "client certificates": lambda: ssl.create_default_context().load_cert_chain(
+            "a"
+        ),
+    }
+    return {text: raises(ssl.SSLError, text, call) for text, call in attempts.items()}

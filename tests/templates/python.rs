@@ -1,0 +1,88 @@
+//! The Python templates. A build is slow, so one program contains them all, and the Pod's name selects one.
+
+use crate::behaviours::{DIRECTORY, Trial};
+use crate::harness::eventually;
+use crate::project::Project;
+use crate::running::{LINT_PYTHON, check_logs_and_delete, check_sources, deploy_http};
+use serde_json::json;
+
+const LIBRARIES: &str = r#"dependencies = ["gunicorn==27.0.1", "httpx==0.29.0", "pyjwt==2.15.1",
+    "python-multipart==0.0.37", "requests==2.34.2", "starlette==1.11.2", "#;
+const MERGE: &str = "cp ../py-sqlite/web.py sqlite_web.py; cd ../py-postgres
+    cp web.py ../py-app/postgres_web.py; cp -R database.py migrations pyproject.toml ../py-app";
+/// Makes a project use the packages and the program of `py-app`.
+const REUSE_BUILD: &str = r#"ln -s ../py-app/.venv ../py-app/app.wasm .; rm pyproject.toml
+    printf '[build]\ncommand = "true"\noutput = "app.wasm"\n' >dhow.toml"#;
+const WORLD: &str = "dhow:python/handler --import-interface-name wasi:http/types@0.2.12=types \
+    --import-interface-name wasi:tls/types@0.2.0-draft=tls";
+
+#[test]
+fn python_templates_behave_as_natively() {
+    let Some(trial) = Trial::new("py-app", "--lang python --template http", &["python3"]) else { return };
+    let project = &trial.project;
+    let postgres = project.sibling("py-postgres", "--lang python --template postgres");
+    let sqlite = project.sibling("py-sqlite", "--lang python --template sqlite");
+    trial.add_application("python");
+    project.run(MERGE);
+    project.edit("pyproject.toml", "dependencies = [", LIBRARIES);
+    project.edit("pyproject.toml", "web:app", "entry:app");
+    project.edit("pyproject.toml", "preload = [", r#"preload = ["preloaded", "sqlalchemy.dialects.sqlite", "#);
+
+    deploy_http(project);
+    trial.compare("python", "exec .venv/bin/python -m gunicorn --bind 127.0.0.1:$PORT --timeout 0 entry:app");
+    assert!(!project.run("dhow logs deployment/py-app").contains("a request failed"));
+
+    let data = json!({"url": trial.database_url().replace("verify-full", "disable")});
+    trial.apply(
+        &json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "py-postgres-db"}, "stringData": data}),
+    );
+    check_notes(&postgres);
+    check_notes(&sqlite);
+    check_starlette(&project.sibling("py-starlette", "--lang python"));
+    check_frozen_setting(&trial);
+
+    let lint = LINT_PYTHON.replace("wasi:http/proxy@0.2.12", WORLD).replace("./*.py", "./*.py dhow_wasi");
+    check_sources(project, &lint, "Ran 1 test");
+    project.run(&format!(
+        r#"cache=$PWD/.mypy_cache; cd '{DIRECTORY}'; PATH=$TOOLS/python/bin:$PATH
+        python -m ruff check -n ./*.py; python -m ruff format -n --diff ./*.py
+        python -m mypy --strict --cache-dir "$cache" ./*.py"#
+    ));
+    project.run(&format!("'{}/templates/python/kdf/build.sh' rebuilt", env!("CARGO_MANIFEST_DIR")));
+}
+
+fn check_notes(project: &Project) {
+    project.run(&format!("{REUSE_BUILD}; dhow deploy"));
+    assert_eq!(project.front_page(), "[]\n");
+    assert_eq!(project.request("/", "-d \"it's milk\"").0, 201);
+    assert_eq!(project.request("/", "-d ''").0, 400);
+    project.run(&format!("dhow rollout restart deployment/{0}; dhow rollout status deployment/{0}", project.name));
+    assert_eq!(project.front_page().trim(), r#"[{"id":1,"text":"it's milk"}]"#);
+    check_logs_and_delete(project);
+    assert!(project.run_own_tests().contains("Ran 1 test"));
+}
+
+fn check_starlette(project: &Project) {
+    project.run(&format!("{REUSE_BUILD}; dhow deploy"));
+    assert_eq!(project.front_page(), "Starlette");
+    assert_eq!(project.request("/error", "").0, 500);
+    assert_eq!(project.request("/?a=%C3%A9", ""), (200, "Starletteé".into()));
+    assert!(project.request("/static/page.css", "").1.contains("teal"));
+    let numbers = project.run("seq 30000 | tee numbers");
+    assert!(project.request("/upload", "-F f=@numbers") == (200, numbers), "the upload differs");
+    check_logs_and_delete(project);
+}
+
+/// Checks that a Pod does not serve with the build's value of one of its variables.
+fn check_frozen_setting(trial: &Trial) {
+    trial.change_pods(|pod| {
+        pod["containers"][0]["env"] = json!([{"name": "FROZEN_SETTING", "value": "production"}]);
+        pod["containers"][0]["readinessProbe"].take();
+    });
+    eventually(|| {
+        let (status, _) = trial.project.request("/", "");
+        let log = trial.project.run("dhow logs deployment/py-app || true");
+        (status == 500 && log.contains("preloaded.py read FROZEN_SETTING during the build")).then_some(()).ok_or(log)
+    });
+    check_logs_and_delete(&trial.project);
+}
