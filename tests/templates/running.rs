@@ -11,20 +11,7 @@ pub const LINT_PYTHON: &str = r#"python=$TOOLS/python/bin/python
     "$python" -m ruff check; "$python" -m ruff format --diff ./*.py
     .venv/bin/componentize-py -d wit -w wasi:http/proxy@0.2.12 bindings .bindings
     "$python" -m mypy --python-executable .venv/bin/python ."#;
-const LINT_GO: &str =
-    r#"test -z "$(gofmt -d . | tee /dev/stderr)"; go vet ./...; GOOS=wasip1 GOARCH=wasm go vet ./..."#;
-
-/// A route for the Go template that sends the request's body to `/echo`, and then asks a host that does not exist.
-const GO_RELAY: &str = r#"mux.HandleFunc("POST /relay", func(w http.ResponseWriter, r *http.Request) {
-		echoed, err := http.Post("http://"+r.Host+"/echo", "text/plain", r.Body)
-		if err != nil {
-			panic(err)
-		}
-		_, err = http.Get("http://missing.default.svc.cluster.local/")
-		fmt.Fprintln(w, echoed.Status, echoed.Header.Get("Content-Type"), r.Header["X-Twice"], r.URL.RawQuery, err != nil)
-		io.Copy(w, echoed.Body)
-	})
-	return mux"#;
+pub const LINT_GO: &str = r#"test -z "$(gofmt -d . | tee /dev/stderr)"; go vet ./...; GOOS=wasip1 GOARCH=wasm go vet -tags wasmnet_explain ./..."#;
 
 #[test]
 fn every_template_has_a_test() {
@@ -56,17 +43,6 @@ fn ts_http() {
     let Some(project) = Project::new("ts-app", "--lang ts --template http", &["npm"]) else { return };
     check_http(&project);
     check_sources(&project, LINT_NODE, "pass 1");
-}
-
-#[test]
-fn go_http() {
-    let Some(project) = Project::new("go-app", "--lang go --template http", &["go", "gofmt"]) else { return };
-    check_sources(&project, LINT_GO, "ok  \texample.com/go-app");
-    project.edit("app.go", "return mux", GO_RELAY);
-    deploy_http(&project);
-    let relayed = project.request("/relay?a=1", "-d hello -H 'X-Twice: a' -H 'X-Twice: b'");
-    assert_eq!(relayed, (200, "200 OK application/octet-stream [a b] a=1 true\nhello".into()));
-    check_logs_and_delete(&project);
 }
 
 #[test]

@@ -1,0 +1,82 @@
+//! The Go templates that serve HTTP. Compiling is slow, so one program contains all three servers.
+
+use crate::behaviours::Trial;
+use crate::project::Project;
+use crate::running::{LINT_GO, check_logs_and_delete, check_sources, deploy_http};
+use serde_json::json;
+
+const PROGRAMS: &[&str] = &["go", "gofmt"];
+
+/// Copies the database templates into `go-app` as packages.
+const MERGE: &str = r#"mv go.mod.in go.mod
+    for kind in postgres sqlite; do
+        mkdir $kind; cp ../go-$kind/app.go ../go-$kind/database.go $kind
+        sed -i "s/^package main/package $kind/; s/func routes/func Routes/; s,/go-$kind/,/go-app/," $kind/*.go
+    done
+    cp -R ../go-sqlite/internal .; cp -R ../go-postgres/migrations postgres"#;
+const REUSE_BUILD: &str = r#"printf '[build]\ncommand = "cp ../go-app/app.wasm ."\n' >dhow.toml"#;
+
+/// Routes for the handler. `/relay` sends the request's body to `/echo`, and then asks a host that does not exist.
+const HANDLER_ROUTES: &str = r#"mux.HandleFunc("POST /relay", func(w http.ResponseWriter, r *http.Request) {
+		echoed, err := http.Post("http://"+r.Host+"/echo", "text/plain", r.Body)
+		if err != nil {
+			panic(err)
+		}
+		_, err = http.Get("http://missing.default.svc.cluster.local/")
+		fmt.Fprintln(w, echoed.Status, echoed.Header.Get("Content-Type"), r.Header["X-Twice"], r.URL.RawQuery, err != nil)
+		io.Copy(w, echoed.Body)
+	})
+	mux.Handle("/moved", http.RedirectHandler("/who", 302))
+	mux.HandleFunc("/who", func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, r.UserAgent(), r.RemoteAddr != "") })
+	mux.HandleFunc("/follow", func(w http.ResponseWriter, r *http.Request) {
+		note := func(next *http.Request, _ []*http.Request) error { fmt.Fprintln(w, next.URL.Path); return nil }
+		response, _ := (&http.Client{CheckRedirect: note}).Get("http://" + r.Host + "/moved")
+		io.Copy(w, response.Body)
+		_, err := http.DefaultTransport.(*http.Transport).Clone().RoundTrip(response.Request)
+		fmt.Fprint(w, err)
+	})
+	return mux"#;
+
+#[test]
+fn go_servers_behave_as_natively() {
+    let Some(trial) = Trial::new("go-app", "--lang go --template http", PROGRAMS) else { return };
+    let project = &trial.project;
+    let postgres = project.sibling("go-postgres", "--lang go --template postgres");
+    let sqlite = project.sibling("go-sqlite", "--lang go --template sqlite");
+    trial.add_application("go");
+    project.run(MERGE);
+    project.edit("main.go", "routes()", "selected()");
+    project.run("go build -o native");
+    check_sources(project, LINT_GO, "ok  \texample.com/go-app");
+
+    deploy_http(project);
+    let (_, error) = project.request("/without-dialer", "");
+    assert!(error.contains("give this client wasmnet.DialContext"), "{error}");
+    trial.compare("go", "exec ./native");
+
+    let data = json!({"url": trial.database_url().replace("verify-full", "require")});
+    trial.apply(
+        &json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "go-postgres-db"}, "stringData": data}),
+    );
+    for notes in [postgres, sqlite] {
+        assert!(notes.run_own_tests().contains("ok  \texample.com/go-"));
+        notes.run(&format!("{REUSE_BUILD}; dhow deploy"));
+        assert_eq!(notes.front_page(), "[]");
+        assert_eq!([notes.request("/", "-d \"it's milk\"").0, notes.request("/", "-d ''").0], [201, 400]);
+        notes.run(&format!("dhow rollout restart deployment/{0}; dhow rollout status deployment/{0}", notes.name));
+        assert_eq!(notes.front_page(), r#"[{"id":1,"text":"it's milk"}]"#);
+    }
+}
+
+#[test]
+fn go_handler() {
+    let Some(project) = Project::new("go-handler", "--lang go --template handler", PROGRAMS) else { return };
+    check_sources(&project, LINT_GO, "ok  \texample.com/go-handler");
+    project.edit("app.go", "return mux", HANDLER_ROUTES);
+    deploy_http(&project);
+    let relayed = project.request("/relay?a=1", "-d hello -H 'X-Twice: a' -H 'X-Twice: b'");
+    assert_eq!(relayed, (200, "200 OK application/octet-stream [a b] a=1 true\nhello".into()));
+    let (_, followed) = project.request("/follow", "");
+    assert!(followed.starts_with("/who\nGo-http-client/1.1 true\na handler has no sockets"), "{followed}");
+    check_logs_and_delete(&project);
+}
