@@ -1,6 +1,7 @@
 //! Finds the components and manifests of a project. The submodules build, push and apply them.
 
 pub(crate) mod build;
+pub(crate) mod host_ports;
 pub(crate) mod image;
 pub(crate) mod local;
 pub(crate) mod rollout;

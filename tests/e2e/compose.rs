@@ -21,7 +21,7 @@ services:
       - -c
       - >-
         echo "$$TEXT"; cat /run/secrets/key /data/runs; wget -qO- http://my_web:81/by-name;
-        wget -qO- http://db:$DB_PORT/; wget -qO- http://hidden:8080/ || echo isolated
+        wget -qO- http://db:5432/; wget -qO- http://hidden:8080/ || echo isolated
     environment: {TEXT: "$$(A) no", A: a}
     secrets: [key]
     volumes: ["data:/data"]
@@ -42,7 +42,7 @@ services:
     command: sh -c 'printf run, >> /data/runs'
     volumes: ["data:/data"]
   hidden: {image: "hello:1", networks: [other]}
-  db: {image: "postgres:17", x-dhow-external: localhost}
+  db: {image: "postgres:17", x-dhow-external: localhost, ports: ["$DB_PORT:5432"]}
 volumes: {data: }
 networks: {other: }
 secrets: {key: {environment: KEY}}
@@ -204,11 +204,14 @@ fn a_project_starts_in_order_and_is_removed() {
     let database_port = database.local_addr().unwrap().port().to_string();
     std::thread::spawn(move || {
         for mut stream in database.incoming().map(Result::unwrap) {
-            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+            // `up` connects once to see whether the server is there.
+            if !BufReader::new(&stream).lines().any(|line| line.unwrap().is_empty()) {
+                continue;
+            }
             stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 8\r\n\r\noutside\n").unwrap();
         }
     });
-    let cluster = Cluster::start(dir.path(), &["--allow-loopback-port", &database_port]);
+    let cluster = Cluster::start(dir.path(), &[]);
     cluster.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello:1"]);
     let web = SocketAddr::new(cluster.address(), cluster.free_port());
     let file = cluster.manifest("compose.yaml", SHOP);
@@ -234,6 +237,7 @@ fn a_project_starts_in_order_and_is_removed() {
 
     // The volume outlasts `down`, and the namespace outlasts `down -v` while it has other objects.
     compose("down");
+    assert_eq!(std::fs::read_dir(dir.path().join("host-ports/shop")).unwrap().count(), 0);
     assert_eq!(cluster.dhow(&["get", "pods,services,secrets", "-n", "shop", "-o", "name"]), "");
     compose("up -d");
     assert!(compose("logs -f check").contains("changed,run,run,run,Hello"));

@@ -6,6 +6,7 @@
 pub mod changes;
 pub mod development;
 pub mod endpoint;
+pub mod host_ports;
 pub mod ignore;
 pub mod objects;
 pub mod recipe;

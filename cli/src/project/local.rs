@@ -5,6 +5,7 @@ use crate::verbs::serve::background;
 use crate::{output, paths};
 use anyhow::Context as _;
 use std::net::{IpAddr, TcpListener, UdpSocket};
+use std::path::PathBuf;
 
 /// The default address of `dhow up`. If it is taken, the cluster gets a free port.
 const BIND: &str = "127.0.0.1:6443";
@@ -23,8 +24,7 @@ pub(crate) async fn connect(global: &Global) -> anyhow::Result<Session> {
 /// Starts the cluster of the default data directory in the background, unless it is running or the user has selected
 /// another kubeconfig. Returns `true` if it was started.
 pub(crate) async fn start(global: &Global) -> anyhow::Result<bool> {
-    let from_env = || std::env::var_os("KUBECONFIG").filter(|value| !value.is_empty()).map(Into::into);
-    let selected = global.kubeconfig.clone().or_else(from_env);
+    let selected = selected_kubeconfig(global);
     let Ok(data_dir) = paths::data_dir() else { return Ok(false) };
     if selected.is_some_and(|path| path != paths::kubeconfig(&data_dir)) || background::owner(&data_dir)?.is_some() {
         return Ok(false);
@@ -33,6 +33,12 @@ pub(crate) async fn start(global: &Global) -> anyhow::Result<bool> {
     background::spawn(&data_dir, ["up", "--bind", bind, "--eviction-hard", EVICTION].map(Into::into)).await?;
     output::note(format!("started a local cluster in {}", data_dir.display()));
     Ok(true)
+}
+
+/// Returns the kubeconfig that the flag or the variable names.
+pub(crate) fn selected_kubeconfig(global: &Global) -> Option<PathBuf> {
+    let from_env = || std::env::var_os("KUBECONFIG").filter(|value| !value.is_empty()).map(Into::into);
+    global.kubeconfig.clone().or_else(from_env)
 }
 
 /// Returns the reason for which the cluster is not local. The nodes are checked too, because a tunnel makes a remote

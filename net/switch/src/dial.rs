@@ -16,7 +16,7 @@ use crate::stream::host_stream::HostStream;
 use crate::stream::remote_stream::RemoteStream;
 use crate::stream::{Ends, Stream};
 use crate::switch::{Duplex, Switch};
-use dhow_mesh::{Backends, Call, Exchange, HOST_IP, LoadGuard, Origin, Pick, Proto, Route};
+use dhow_mesh::{Backends, Call, Exchange, LoadGuard, Origin, Pick, Proto, Route, host_alias};
 use dhow_tasks::Share;
 use dhow_types::{NodeName, Time};
 use held::ServiceWatch;
@@ -94,7 +94,7 @@ impl Dial {
             (Some(backends), _) => Way::Service(backends),
             (None, Some(pod)) => Way::Straight(Target::Pod(pod)),
             (None, None) if switch.is_dns(to, Proto::Tcp) => Way::Straight(Target::Dns),
-            (None, None) if to.ip() == HOST_IP => Way::Straight(Target::Outside),
+            (None, None) if host_alias(to.ip()).is_some() => Way::Straight(Target::Outside),
             (None, None) => match switch.route(source.map(Arc::as_ref), to, Proto::Tcp) {
                 Route::Service(backends) => Way::Service(backends),
                 Route::Refused => return Err(NetError::Refused),
@@ -314,9 +314,10 @@ impl Dial {
                     let remote = self.switch.remote().ok_or(NetError::HostUnreachable)?;
                     Ok(Reached::Duplex(remote.connect(node, from, hop.addr).await?))
                 }
-                Target::Outside if hop.addr.ip() == HOST_IP => {
+                Target::Outside if host_alias(hop.addr.ip()).is_some() => {
+                    let namespace = self.source.as_ref().map(|pod| pod.identity.namespace.as_str());
                     let descriptor = self.descriptor()?;
-                    Ok(Reached::Socket(self.switch.loopback().connect(hop.addr.port()).await?, descriptor))
+                    Ok(Reached::Socket(self.switch.loopback().connect(namespace, hop.addr).await?, descriptor))
                 }
                 Target::Pod(_) | Target::Dns | Target::Outside => {
                     self.switch.check_egress(hop.addr)?;

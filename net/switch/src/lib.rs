@@ -41,6 +41,7 @@ pub use pod::{Bound, PodIdentity, PodNet, Traffic};
 pub use policy::Verifier;
 pub use policy::denials::Denial;
 pub use policy::egress::Egress;
+pub use policy::loopback::LoopbackRoutes;
 pub use stream::remote_stream::Accepted;
 pub use stream::splice::splice;
 pub use stream::{KeepAlive, Stream};

@@ -249,6 +249,11 @@ impl Switch {
         self.0.loopback.open(ports);
     }
 
+    /// Opens further ports of the host's loopback to single namespaces. Only the first call has an effect.
+    pub fn route_loopback_ports(&self, routes: crate::LoopbackRoutes) {
+        self.0.loopback.routes.get_or_init(|| routes);
+    }
+
     pub(crate) fn loopback(&self) -> &Loopback {
         &self.0.loopback
     }

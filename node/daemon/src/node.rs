@@ -129,6 +129,12 @@ impl Node {
         self.network.switch.allow_loopback_ports(ports);
     }
 
+    /// For `dhow up`: opens the loopback ports that `dhow dev` and `dhow compose` ask for.
+    #[doc(hidden)]
+    pub fn route_loopback_ports(&self, routes: dhow_switch::LoopbackRoutes) {
+        self.network.switch.route_loopback_ports(routes);
+    }
+
     /// Stops the node, and gives containers up to [`SHUTDOWN_GRACE`] to exit. Its Pods resume at the next start.
     pub async fn stop(self) {
         self.stop_containers(SHUTDOWN_GRACE).await;

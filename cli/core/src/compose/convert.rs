@@ -8,6 +8,7 @@ use super::select::{Condition, Dependency, Selected, enabled, select};
 use super::shared::SharedVolume;
 use super::{Diagnostic, HASH_ANNOTATION, PROJECT_LABEL, Project, Reader, SERVICE_LABEL};
 use super::{anonymous, container, is_label, object_name};
+use crate::project::host_ports::HostPort;
 use serde_json::{Map, Value as Tree, json};
 use sha2::{Digest as _, Sha256};
 use std::cell::RefCell;
@@ -43,6 +44,8 @@ pub struct Plan {
     pub required: Vec<(&'static str, String)>,
     /// The volumes that other projects can have too.
     pub shared: BTreeSet<SharedVolume>,
+    /// The ports of this machine that the services use, including services that are not selected.
+    pub host_ports: BTreeSet<HostPort>,
     /// Keys that have no effect, or another one than in Docker.
     pub warnings: Vec<Diagnostic>,
 }
@@ -153,6 +156,7 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
         defined: root.get("services").entries().iter().map(|(name, _)| (*name).to_owned()).collect(),
         required: Vec::new(),
         shared: BTreeSet::new(),
+        host_ports: network::all_host_ports(&context),
         warnings: Vec::new(),
     };
     let (external, inside): (Vec<_>, Vec<_>) = services.iter().partition(|it| it.node.get(EXTERNAL_KEY).is_set());
@@ -171,7 +175,9 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
     for service in external {
         let (objects, _) = network::external(&context, service, &service.node.get(EXTERNAL_KEY));
         add_objects(&mut plan, &service.node, objects);
-        service.node.warn("runs outside the cluster: only its names are used, and other services do not wait for it");
+        service
+            .node
+            .warn("runs outside the cluster: only its names and ports are used, and other services do not wait for it");
         service.node.skip();
     }
     for service in inside {

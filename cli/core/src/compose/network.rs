@@ -11,6 +11,7 @@ use super::node::Node;
 use super::normalize::port_range;
 use super::select::Selected;
 use super::{PROJECT_LABEL, SERVICE_LABEL, object_name};
+use crate::project::host_ports::{self, HOST_NAME, HostPort};
 use serde_json::{Value as Tree, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -18,8 +19,8 @@ use std::net::IpAddr;
 /// The port on which the node receives messages for a subscriber. A handler must not serve HTTP on it.
 const MESSAGING_PORT: u16 = 4223;
 
-/// The name and the address under which Pods reach the loopback of their node.
-const NODE_LOOPBACK: (&str, &str) = ("host.dhow.internal", "169.254.68.1");
+/// The address of [`HOST_NAME`].
+const HOST_IP: &str = "169.254.68.1";
 
 /// The prefix of the label of the Pods that share a name.
 const NAME_LABEL_PREFIX: &str = "compose-name.dhow.dev/";
@@ -156,7 +157,22 @@ pub(super) fn external(context: &Context<'_>, service: &Selected<'_>, key: &Node
     let expected = "a host name or an IP address, without a port";
     let Some(target) = key.parse(expected, parse) else { return Default::default() };
     let ip = target.parse::<IpAddr>().ok();
-    let is_local = target == "localhost" || target == NODE_LOOPBACK.0 || ip.is_some_and(|ip| ip.is_loopback());
+    let is_local = is_on_this_machine(service);
+    let ports = external_ports(context, service);
+    let target = match (is_local, ports.first().map(|port| port.alias)) {
+        (true, None) => {
+            key.warn("no port of this machine is opened for it: list the server's port in `ports`");
+            HOST_NAME.to_owned()
+        }
+        (true, Some(1)) => HOST_NAME.to_owned(),
+        (true, Some(alias)) => format!("{alias}.{HOST_NAME}"),
+        (false, _) => {
+            for HostPort { called, machine, .. } in ports.iter().filter(|port| port.called != port.machine) {
+                key.warn(format!("ports are translated only for `localhost`: use port {machine} instead of {called}"));
+            }
+            target
+        }
+    };
     let names = host_names(context, service);
     if ip.is_some() && !is_local {
         if service.name.contains('_') {
@@ -166,18 +182,46 @@ pub(super) fn external(context: &Context<'_>, service: &Selected<'_>, key: &Node
     }
     let alias = |name: &String| {
         let mut object = context.object("Service", name, Some(service.name));
-        object["spec"] =
-            json!({"type": "ExternalName", "externalName": if is_local { NODE_LOOPBACK.0 } else { &target }});
+        object["spec"] = json!({"type": "ExternalName", "externalName": target});
         object
     };
     (names.iter().map(alias).collect(), Vec::new())
+}
+
+fn is_on_this_machine(service: &Selected<'_>) -> bool {
+    let target = service.node.raw()[EXTERNAL_KEY].as_str().unwrap_or_default().to_lowercase();
+    target == "localhost" || target == HOST_NAME || target.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Returns the TCP ports of an external service. If any is translated, the service gets an alias of its own.
+fn external_ports(context: &Context<'_>, service: &Selected<'_>) -> Vec<HostPort> {
+    let published = published_ports(&service.node).into_iter().filter(|port| port.protocol == "TCP");
+    let pairs: Vec<(u16, u16)> = published.filter_map(|port| Some((port.target, port.published?))).collect();
+    // Programs may use the published number too, unless it is also a container port.
+    let ports: BTreeMap<u16, u16> = pairs.iter().map(|(_, port)| (*port, *port)).chain(pairs.iter().copied()).collect();
+    let earlier = context.defined.iter().take_while(|other| other.name != service.name);
+    let is_translated = ports.iter().any(|(called, machine)| called != machine);
+    let alias = if is_translated { 2 + earlier.filter(|other| is_on_this_machine(other)).count() } else { 1 };
+    let Ok(alias) = u8::try_from(alias) else {
+        service.node.error("at most 254 external services can be on this machine");
+        return Vec::new();
+    };
+    ports.into_iter().map(|(called, machine)| HostPort { alias, called, machine }).collect()
+}
+
+/// Returns the ports of the external services on this machine, and those that a service's variables name.
+pub(super) fn all_host_ports(context: &Context<'_>) -> BTreeSet<HostPort> {
+    let mut ports = host_ports::in_objects(context.enabled.iter().map(|service| &service.node.raw()["environment"]));
+    let local = context.enabled.iter().filter(|service| is_on_this_machine(service));
+    ports.extend(local.flat_map(|service| external_ports(context, service)));
+    ports
 }
 
 /// Converts `extra_hosts` to `hostAliases`.
 pub(super) fn extra_hosts(service: &Node<'_>) -> Vec<Tree> {
     let parse = |text: &str| {
         let (host, ip) = text.split_once('=').or_else(|| text.split_once(':'))?;
-        let ip = if ip == "host-gateway" { NODE_LOOPBACK.1 } else { ip.trim_matches(['[', ']']) };
+        let ip = if ip == "host-gateway" { HOST_IP } else { ip.trim_matches(['[', ']']) };
         Some(json!({"ip": ip.parse::<IpAddr>().ok()?.to_string(), "hostnames": [host.to_lowercase()]}))
     };
     service.get("extra_hosts").items().iter().filter_map(|entry| entry.parse("HOST=IP", parse)).collect()

@@ -57,6 +57,36 @@ pub fn choose(objects: &[Tree], service: Option<&str>, is_handler: impl Fn(&str)
     })
 }
 
+/// Returns how to reach an Ingress or a Service, as the cluster has stored it.
+pub fn directions(object: &Tree) -> Vec<String> {
+    let (spec, name) = (&object["spec"], name_of(object));
+    let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
+    let point = &object["status"]["loadBalancer"]["ingress"][0];
+    let ip = point["ip"].as_str().map(|ip| if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() });
+    if object["kind"] == "Ingress" {
+        let host = spec["rules"][0]["host"].as_str().map(|host| format!("-H 'Host: {host}' ")).unwrap_or_default();
+        return vec![match ip {
+            Some(ip) => {
+                format!("ingress/{name}: curl {host}http://{ip}:{}/", point["ports"][0]["port"].as_u64().unwrap_or(80))
+            }
+            None => format!("ingress/{name}: no address yet; see `dhow get ingress {name} -n {namespace}`"),
+        }];
+    }
+    let ports = spec["ports"].as_array().filter(|_| spec["selector"].is_object()).into_iter().flatten();
+    let line = |entry: &Tree| match (&entry["port"], &ip, entry["nodePort"].as_u64()) {
+        (port, Some(ip), _) => format!("service/{name}: {ip}:{port}"),
+        (_, None, Some(port)) => format!("service/{name}: port {port} of every node"),
+        (port, ..) => {
+            let local = port.as_u64().map_or(0, |port| if port < 1024 { 8000 + port } else { port });
+            format!(
+                "service/{name}: {name}.{namespace}.svc:{port} in the cluster; for localhost:{local}, run `dhow \
+                 port-forward -n {namespace} service/{name} {local}:{port}`"
+            )
+        }
+    };
+    ports.filter(|port| port["protocol"] != "UDP").map(line).collect()
+}
+
 /// Checks whether the `Host` of a request is this machine's own name or a loopback address.
 pub fn is_local_host(host: &str) -> bool {
     let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
@@ -67,6 +97,26 @@ pub fn is_local_host(host: &str) -> bool {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn directions_name_an_address_or_a_command() {
+        let point = json!({"ip": "::1", "ports": [{"port": 81}]});
+        for (kind, node_port, point, expected) in [
+            ("Service", None, None, "`dhow port-forward -n ns service/web 8080:80`"),
+            ("Service", Some(30001), None, "port 30001 of every node"),
+            ("Service", Some(30001), Some(&point), "[::1]:80"),
+            ("Ingress", None, Some(&point), "curl -H 'Host: a.test' http://[::1]:81/"),
+            ("Ingress", None, None, "`dhow get ingress web -n ns`"),
+        ] {
+            let lines = directions(&json!({
+                "kind": kind,
+                "metadata": {"name": "web", "namespace": "ns"},
+                "spec": {"selector": {}, "ports": [{"port": 80, "nodePort": node_port}], "rules": [{"host": "a.test"}]},
+                "status": {"loadBalancer": {"ingress": [point]}},
+            }));
+            assert!(lines[0].ends_with(expected), "{lines:?}");
+        }
+    }
 
     #[test]
     fn an_ingress_comes_before_the_first_service() {

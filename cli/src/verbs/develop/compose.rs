@@ -8,6 +8,7 @@ mod volumes;
 
 use crate::kube::Global;
 use crate::output;
+use crate::project::host_ports::HostPorts;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::compose::{self, Entry, FILE_BYTES_MAX, Plan, Project, Selection, Sources, status};
 use dhow_cli_core::variables::Variables;
@@ -94,12 +95,18 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
                 }
                 loaded => loaded.map(|project| compose::external_objects(&project)).unwrap_or_default(),
             };
-            down(&stack()?, volumes, &external).await
+            let stack = stack()?;
+            down(&stack, volumes, &external).await?;
+            host_ports(global, &stack).close()
         }
         Action::Ps { services, .. } => ps(&stack()?, &services).await,
         Action::Logs(args) => logs::run(&stack()?, &args).await,
         Action::Convert { services } => convert(&compose::load(&sources)?, &services, &profiles, global).await,
     }
+}
+
+fn host_ports(global: &Global, stack: &Stack) -> HostPorts {
+    HostPorts::new(global, &stack.session.namespace, format!("compose-{}", stack.project))
 }
 
 /// Returns the variables of this process that are valid UTF-8.

@@ -6,6 +6,7 @@ use crate::project::{self, Project, build};
 use crate::verbs::develop::run::SETTLE_TIME;
 use crate::{output, signals};
 use anyhow::anyhow;
+use dhow_cli_core::project::endpoint;
 use dhow_cli_core::project::objects::Images;
 use dhow_cli_core::project::recipe::Profile;
 use dhow_runtime_contract::EntryPoint;
@@ -50,9 +51,13 @@ async fn deploy(args: &Args, session: &Session, project: &Project, manifests: Ve
         images.insert(name.clone(), pushed);
     }
     let mut rollout = Rollout::begin(session).await?;
+    let mut entrances = Vec::new();
     for object in rollout::plan(manifests, &images) {
         let at = rollout.locate(&object).await?;
         output::line(rollout.apply(&at, &object).await?);
+        if object["kind"] == "Service" || object["kind"] == "Ingress" {
+            entrances.push(at);
+        }
     }
     if args.no_wait {
         return Ok(());
@@ -66,5 +71,11 @@ async fn deploy(args: &Args, session: &Session, project: &Project, manifests: Ve
         return Err(failure);
     }
     output::line(format!("deployed to {}, namespace {}", session.client.server(), session.namespace));
+    for at in entrances {
+        // The deployment has succeeded even if an object cannot be read.
+        if let Ok(object) = session.client.get(&at.path()).await {
+            endpoint::directions(&object).iter().for_each(output::line);
+        }
+    }
     Ok(())
 }

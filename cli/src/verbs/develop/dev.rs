@@ -7,6 +7,7 @@ mod proxy;
 mod stream;
 
 use crate::kube::{Global, Session};
+use crate::project::host_ports::HostPorts;
 use crate::project::rollout::{self, Rollout};
 use crate::project::{self, Component, Project, build, local};
 use crate::verbs::develop::run::SETTLE_TIME;
@@ -16,6 +17,7 @@ use anyhow::{Context as _, bail};
 use dhow_cli_core::project::changes::LoopGuard;
 use dhow_cli_core::project::development::Development;
 use dhow_cli_core::project::endpoint::{self, Endpoint};
+use dhow_cli_core::project::host_ports::{self, HostPort};
 use dhow_cli_core::project::objects::Images;
 use dhow_cli_core::project::recipe::Profile;
 use dhow_runtime_contract::EntryPoint;
@@ -56,6 +58,9 @@ pub(crate) struct Args {
     /// Allow a cluster that is not on this machine
     #[arg(long)]
     allow_remote: bool,
+    /// Open this port of host.dhow.internal besides those that the manifests name; can be repeated
+    #[arg(long = "allow-loopback-port", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    allow_loopback_ports: Vec<u16>,
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
@@ -75,6 +80,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         "{:.12}",
         format!("{:x}", Sha256::digest(format!("{}\n{}", project.root.display(), session.namespace)))
     );
+    let host_ports = HostPorts::new(global, &session.namespace, format!("dev-{id}"));
     let mut owned = Owned::new(session.clone(), Development { project: id, keeps_volumes: args.keep_volumes }).await?;
     let banner =
         format!("watching {}; Ctrl-C stops and cleans up, and `dhow ui` opens the dashboard", project.root.display());
@@ -82,6 +88,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let run = Loop {
         session: &session,
         service: args.service.as_deref(),
+        host_ports: &host_ports,
+        more_host_ports: &args.allow_loopback_ports,
         files: Files::new(&project, banner),
         proxy: Proxy::start(listener, session.clone())?,
         stream: Stream::new(session.clone(), owned.selector()),
@@ -92,6 +100,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let Err(signals::Interrupted) = signals::unless_stopped(run.forever()).await;
     output::note("cleaning up; press Ctrl-C again to skip this");
     signals::unless_stopped(async {
+        host_ports.close()?;
         owned.remove_all().await?;
         if has_started_cluster { stop_cluster(&session, users).await } else { Ok(()) }
     })
@@ -128,6 +137,8 @@ async fn stop_cluster(session: &Session, users: Option<File>) -> anyhow::Result<
 struct Loop<'a> {
     session: &'a Session,
     service: Option<&'a str>,
+    host_ports: &'a HostPorts,
+    more_host_ports: &'a [u16],
     project: Project,
     files: Files,
     proxy: Proxy,
@@ -222,6 +233,7 @@ impl Loop<'_> {
         let images: Images = self.built.iter().map(|(name, built)| (name.clone(), built.image.clone())).collect();
         let objects = rollout::plan(self.project.manifests()?, &images);
         let endpoint = self.endpoint(&objects)?;
+        self.open_host_ports(&objects)?;
         let mut rollout = Rollout::begin(self.session).await?;
         let mut hold = Some(self.proxy.hold(endpoint.clone()).await);
         self.stream.follow(self.owned.apply(&mut rollout, objects).await?);
@@ -258,6 +270,17 @@ impl Loop<'_> {
             output::line(format!("ready:{place} ({:.1} s)", began.elapsed().as_secs_f32()));
         }
         Ok(Vec::new())
+    }
+
+    fn open_host_ports(&self, objects: &[Tree]) -> anyhow::Result<()> {
+        let mut ports = host_ports::in_objects(objects);
+        ports.extend(self.more_host_ports.iter().copied().map(HostPort::plain));
+        for component in &self.project.components {
+            let manifest = std::fs::read_to_string(component.directory.join("spin.toml")).unwrap_or_default();
+            let lines = manifest.lines().filter(|line| !line.trim_start().starts_with('#'));
+            ports.extend(lines.flat_map(host_ports::in_text));
+        }
+        self.host_ports.open(&ports)
     }
 
     fn endpoint(&self, objects: &[Tree]) -> anyhow::Result<Option<Endpoint>> {

@@ -97,16 +97,17 @@ pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
         return Ok(());
     }
     let deployments = resource_path("apps", "v1", "deployments", Some(&session.namespace), None);
-    tokio::select! {
-        done = rollout::status(&session, &deployments, &args.name) => done?,
+    let success = tokio::select! {
+        done = rollout::wait(&session, &deployments, &args.name) => done?,
         failed = failure(&session, &application, &extras) => return Err(failed),
-    }
+    };
     // A program that is no HTTP component counts as available while it runs, even if it ends at once.
     if program.entry != Some(EntryPoint::Http)
         && let Ok(failed) = tokio::time::timeout(SETTLE_TIME, failure(&session, &application, &extras)).await
     {
         return Err(failed);
     }
+    output::line(success);
     tell_address(&session, &args, program.entry).await?;
     extras::print_hosts(&session, &args.name, &extras).await
 }

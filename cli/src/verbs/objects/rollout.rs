@@ -79,7 +79,12 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 }
 
 /// Prints how a rollout goes until it is complete.
-pub(crate) async fn status(session: &Session, collection: &str, name: &str) -> anyhow::Result<()> {
+async fn status(session: &Session, collection: &str, name: &str) -> anyhow::Result<()> {
+    wait(session, collection, name).await.map(output::line)
+}
+
+/// Prints the progress of a rollout, and returns the line that reports its success.
+pub(crate) async fn wait(session: &Session, collection: &str, name: &str) -> anyhow::Result<String> {
     let mut watcher = session.client.watch(&format!("{collection}?fieldSelector=metadata.name%3D{}", escape(name)));
     let mut said = String::new();
     loop {
@@ -91,12 +96,12 @@ pub(crate) async fn status(session: &Session, collection: &str, name: &str) -> a
             Event::Deleted(_) => bail!("the deployment was deleted"),
         };
         let (done, text) = progress(&deployment, name)?;
+        if done {
+            return Ok(text);
+        }
         if text != said {
             output::line(&text);
             said = text;
-        }
-        if done {
-            return Ok(());
         }
     }
 }

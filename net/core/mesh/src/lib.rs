@@ -36,7 +36,7 @@ pub use dhow_net_types::{
 };
 pub use flows::{Caller, Flow, Flows, Mask};
 pub use guard::{Direction, Guard, Peer};
-pub use names::{Answer, HOST_IP, HOST_NAME};
+pub use names::{Answer, HOST_IP, HOST_NAME, host_alias};
 pub use path::{PathFinder, PathIn, PathOut};
 pub use policy::PolicySpec;
 pub use records::{Record, RecordKind, Records};

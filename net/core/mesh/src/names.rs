@@ -25,6 +25,20 @@ pub const HOST_NAME: &str = "host.dhow.internal";
 /// Its address. No connection or datagram is ever sent there.
 pub const HOST_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 68, 1));
 
+/// Resolves [`HOST_NAME`], and its aliases `N.host.dhow.internal`, whose ports can be translated.
+pub(crate) fn host_address(name: &str) -> Option<IpAddr> {
+    match name.strip_suffix(HOST_NAME)? {
+        "" => Some(HOST_IP),
+        prefix => Some([169, 254, 68, prefix.strip_suffix('.')?.parse().ok()?].into()),
+    }
+}
+
+/// Returns the number of the alias of [`HOST_NAME`] with this address; 1 for the name itself.
+pub fn host_alias(ip: IpAddr) -> Option<u8> {
+    let IpAddr::V4(ip) = ip else { return None };
+    if let [169, 254, 68, number] = ip.octets() { Some(number) } else { None }
+}
+
 /// A longer text is no name (RFC 1035).
 const NAME_LEN_MAX: usize = 253;
 
@@ -45,8 +59,8 @@ impl Tables {
         if name == "localhost" || name.ends_with(".localhost") {
             return Answer::Addresses(vec![Ipv4Addr::LOCALHOST.into()]);
         }
-        if name == HOST_NAME {
-            return Answer::Addresses(vec![HOST_IP]);
+        if let Some(ip) = host_address(name) {
+            return Answer::Addresses(vec![ip]);
         }
         let inside = self.inside(name);
         let found = if absolute {

@@ -1,6 +1,6 @@
 //! DNS records of the cluster domain, following Kubernetes' DNS specification.
 
-use crate::names::{Answer, HOST_IP, HOST_NAME};
+use crate::names::{Answer, host_address};
 use crate::tables::Tables;
 use crate::update::SliceEndpoint;
 use dhow_net_types::{Proto, ServiceId};
@@ -65,10 +65,8 @@ impl Tables {
         if let Some(ip) = reversed_ip(&name) {
             return self.pointers(ip, kind);
         }
-        if name == HOST_NAME {
-            return Records::Found(
-                (kind == RecordKind::Address).then_some(Record::Address(HOST_IP)).into_iter().collect(),
-            );
+        if let Some(ip) = host_address(name) {
+            return Records::Found((kind == RecordKind::Address).then_some(Record::Address(ip)).into_iter().collect());
         }
         let Some(rest) = self.inside(&name) else { return Records::NotOurs };
         let labels: Vec<&str> = rest.split('.').collect();

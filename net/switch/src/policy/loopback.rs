@@ -4,19 +4,25 @@
 //! to it are redirected here instead, after the Pod's network policies have seen them.
 
 use crate::error::NetError;
+use dhow_mesh::{HOST_IP, host_alias};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::OnceLock;
 use tokio::net::TcpStream;
 
 /// Maximum number of closed ports that the node's log reports. Further ones are refused without a line.
 const REPORTED_MAX: usize = 16;
 
+/// Returns the host's port for a namespace, an alias of `host.dhow.internal` (1 for the name itself) and a port.
+pub type LoopbackRoutes = Box<dyn Fn(&str, u8, u16) -> Option<u16> + Send + Sync>;
+
 /// The open ports; none by default.
 #[derive(Default)]
 pub(crate) struct Loopback {
     open: Mutex<BTreeSet<u16>>,
+    pub(crate) routes: OnceLock<LoopbackRoutes>,
     reported: Mutex<BTreeSet<u16>>,
 }
 
@@ -26,11 +32,13 @@ impl Loopback {
     }
 
     /// Connects to an open port, by IPv4 or else by IPv6.
-    pub(crate) async fn connect(&self, port: u16) -> Result<TcpStream, NetError> {
-        if !self.open.lock().contains(&port) {
-            self.report(port);
+    pub(crate) async fn connect(&self, namespace: Option<&str>, to: SocketAddr) -> Result<TcpStream, NetError> {
+        let is_open = to.ip() == HOST_IP && self.open.lock().contains(&to.port());
+        let routed = || self.routes.get()?(namespace?, host_alias(to.ip())?, to.port());
+        let Some(port) = is_open.then_some(to.port()).or_else(routed) else {
+            self.report(to.port());
             return Err(NetError::LoopbackClosed);
-        }
+        };
         let connected = match TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 TcpStream::connect((Ipv6Addr::LOCALHOST, port)).await.map_err(|_| error)

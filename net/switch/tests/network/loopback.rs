@@ -28,6 +28,11 @@ async fn only_opened_ports_of_the_host_are_reached() {
     }
     assert_eq!(error(HOST_NAME, other_port).await, Some(NetError::LoopbackClosed));
     assert_eq!(error("localhost", port).await, Some(NetError::Refused), "a Pod's loopback stays its own");
+    assert_eq!(error("2.host.dhow.internal", port).await, Some(NetError::LoopbackClosed));
+    let routes = move |namespace: &str, alias, asked| ((namespace, alias, asked) == ("default", 2, 1)).then_some(port);
+    switch.route_loopback_ports(Box::new(routes));
+    assert_eq!(error("2.host.dhow.internal", 1).await, None);
+    assert_eq!(error(HOST_NAME, 1).await, Some(NetError::LoopbackClosed));
     let udp = client.udp_bind("0.0.0.0:0".parse().unwrap()).unwrap();
     assert_eq!(udp.try_send_to(Bytes::from_static(b"x"), (HOST_IP, port).into()), Err(NetError::Denied));
 

@@ -63,6 +63,7 @@ pub(super) async fn run(args: &Args, project: &Project, profiles: &[String], glo
     plan.set_images(&images);
     let is_detached = args.detach || args.wait;
     let work = async {
+        super::host_ports(global, &stack).open(&plan.host_ports)?;
         stack.create_namespace().await?;
         let is_renewed = |name: &str| {
             args.renew_anon_volumes && (args.services.is_empty() || args.services.iter().any(|it| it == name))
