@@ -77,6 +77,25 @@ fn rust_sqlite() {
 }
 
 #[test]
+fn rust_postgres() {
+    let Some(trial) = crate::behaviours::Trial::new("pg", "--lang rust --template postgres", &["cargo"]) else {
+        return;
+    };
+    let (project, url) = (&trial.project, trial.database_url().replace("verify-full", "disable"));
+    trial.apply(&serde_json::json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "pg-db"}, "stringData": {"url": url},
+    }));
+    assert!(project.run("dhow deploy").contains("dhow port-forward -n default service/pg"));
+    assert_eq!(project.front_page(), "[]");
+    assert_eq!(project.request("/", "-d milk").0, 201);
+    project
+        .run("echo \"UPDATE notes SET text = upper(text); UPDATE notes SET text = text || '!';\" >migrations/0002.sql");
+    project.run("dhow deploy");
+    assert_eq!(project.front_page(), r#"[{"id":1,"text":"MILK!"}]"#);
+    check_sources(project, LINT_RUST, "2 passed");
+}
+
+#[test]
 fn rust_cron() {
     let longest = "a".repeat(52);
     let Some(project) = Project::new(&longest, "--lang rust --template cron", &["cargo"]) else { return };

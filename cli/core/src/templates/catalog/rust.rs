@@ -21,7 +21,7 @@ const HTTP: Template = Template {
     test: "cargo test",
     memory: "64Mi",
     wasi_version: None,
-    reuses_instances: false,
+    reuses_instances: true,
     adapters: &[],
     layers: &[RUST, AXUM, layer!("rust/http": "Cargo.toml.in", "src/app.rs"), DEPLOYMENT, SERVICE],
 };
@@ -35,9 +35,24 @@ pub(super) const TEMPLATES: &[Template] = &[
         layers: &[
             RUST,
             AXUM,
-            layer!("rust/sqlite": "Cargo.toml.in", "src/app.rs"),
-            layer!("sqlite": "wit/world.wit"),
+            layer!("rust/sqlite": "Cargo.toml.in", "src/app.rs", "wit/world.wit"),
+            WIT_SQLITE,
             SQLITE,
+            SERVICE,
+        ],
+        ..HTTP
+    },
+    Template {
+        kind: "postgres",
+        about: "An HTTP service in Rust that keeps notes in PostgreSQL. `GET /` lists the notes, and `POST /` adds the \
+                request's body. It needs `rustup target add wasm32-wasip2`.",
+        layers: &[
+            RUST,
+            AXUM,
+            layer!("rust/postgres": "Cargo.toml.in", "build.rs", "src/app.rs", "wit/world.wit"),
+            WIT_POSTGRES,
+            POSTGRES,
+            POSTGRES_MIGRATIONS,
             SERVICE,
         ],
         ..HTTP

@@ -1,4 +1,5 @@
-//! The application. Each request runs in a new instance, so memory keeps no state.
+//! The application. An instance serves several requests and can end after any of them, so keep
+//! only caches in static variables.
 
 use axum::Router;
 use axum::body::Bytes;

@@ -1,4 +1,4 @@
-//! A list of notes in SQLite. Each request runs in a new instance, so memory keeps no state.
+//! A list of notes in SQLite. The node applies the migrations in `k8s/migrations.yaml`.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -8,9 +8,6 @@ use fermyon::spin::sqlite::{Connection, Error, RowResult, Value};
 use serde_json::json;
 
 wit_bindgen::generate!({ generate_all });
-
-const SCHEMA: &str =
-    "CREATE TABLE IF NOT EXISTS notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)";
 
 pub fn router() -> Router {
     Router::new()
@@ -33,9 +30,7 @@ async fn add(text: String) -> Result<Response, Error> {
 }
 
 fn open() -> Result<Connection, Error> {
-    let connection = Connection::open("default")?;
-    connection.execute(SCHEMA, &[])?;
-    Ok(connection)
+    Connection::open("default")
 }
 
 fn note(row: &RowResult) -> Option<serde_json::Value> {
