@@ -16,6 +16,9 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 
 static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::new(pool_size()));
 
+/// A connection's place among those through the node's ports, and its descriptor.
+pub(crate) type PortPermit = Box<[Share; 2]>;
+
 struct Pool {
     shares: Shares,
     state: Mutex<State>,

@@ -10,13 +10,13 @@ pub(crate) mod pipe;
 pub(crate) mod remote_stream;
 pub(crate) mod splice;
 
+use crate::descriptors::PortPermit;
 use crate::edges::Edge;
 use crate::error::{ReadError, Reset};
 use crate::pod::Registration;
 use crate::switch::BoxFuture;
 use bytes::Bytes;
 use dhow_mesh::LoadGuard;
-use dhow_tasks::Share;
 use host_stream::HostStream;
 use pipe::Half;
 use remote_stream::RemoteStream;
@@ -58,7 +58,7 @@ pub struct Stream {
     /// share of a limit.
     registration: Option<Registration>,
     load: Option<LoadGuard>,
-    permit: Option<Share>,
+    permit: Option<PortPermit>,
 }
 
 enum End {
@@ -146,7 +146,7 @@ impl Stream {
         self
     }
 
-    pub(crate) fn with_permit(mut self, permit: Option<Share>) -> Stream {
+    pub(crate) fn with_permit(mut self, permit: Option<PortPermit>) -> Stream {
         self.permit = permit;
         self
     }

@@ -1,6 +1,7 @@
 //! Host ports of individual Pods (`hostPort`). Each forwards to one Pod and is open for that Pod's lifetime.
 
 use super::{CONNECTIONS_MAX, RETRY, is_address_lost, tcp, udp};
+use crate::descriptors::{self, PortPermit};
 use crate::node_ports::service_sockets::ServiceSockets;
 use crate::pod::PodNet;
 use crate::pod::listener::HostIncoming;
@@ -80,6 +81,11 @@ impl Default for OpenPorts {
 }
 
 impl OpenPorts {
+    /// Counts a connection, unless its namespace has used up a share.
+    pub(super) fn admit(&self, namespace: &str) -> Option<PortPermit> {
+        Some(Box::new([self.limit.take(namespace)?, descriptors::take(namespace, 1)?]))
+    }
+
     /// Returns the Pod that listens on exactly this address, or on all addresses if `is_own` says that this is one of the node's.
     pub(crate) fn at(&self, to: SocketAddr, proto: Proto, is_own: impl FnOnce() -> bool) -> Option<Arc<Backends>> {
         let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
@@ -183,7 +189,7 @@ async fn accept(net: &PodNet, listener: TcpListener, target: u16) -> Infallible 
 }
 
 fn hand_over(net: &PodNet, socket: TcpStream, client: SocketAddr, target: u16) {
-    let Some(permit) = net.switch.open_ports().limit.take(&net.identity().namespace) else {
+    let Some(permit) = net.switch.open_ports().admit(&net.identity().namespace) else {
         return tcp::reset_on_drop(&socket);
     };
     if let Err(error) = socket.set_nodelay(true) {

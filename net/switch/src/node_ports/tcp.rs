@@ -1,13 +1,13 @@
 //! TCP through node ports. The accepted socket is passed to the selected Pod, which reads and writes it directly. A
 //! task copies the bytes only if the Pod is on another node.
 
+use crate::descriptors::PortPermit;
 use crate::dial::{Dial, Hop, Reached, Target};
 use crate::error::NetError;
 use crate::node_ports::NodePort;
 use crate::pod::listener::HostIncoming;
 use crate::switch::Switch;
 use dhow_mesh::Proto;
-use dhow_tasks::Share;
 use socket2::SockRef;
 use std::io;
 use std::net::SocketAddr;
@@ -67,7 +67,7 @@ fn route(switch: &Switch, port: u16, socket: TcpStream, client: SocketAddr) -> O
         number => switch.node_port(NodePort { proto: Proto::Tcp, number }, client.ip()),
     };
     let backends = backends.filter(|backends| backends.allows_client(client.ip()));
-    let permit = backends.as_ref().and_then(|backends| switch.open_ports().limit.take(&backends.service.namespace));
+    let permit = backends.as_ref().and_then(|backends| switch.open_ports().admit(&backends.service.namespace));
     let Some((backends, permit)) = backends.zip(permit) else {
         reset_on_drop(&socket);
         return None;
@@ -140,19 +140,19 @@ impl Onward {
 
 /// A socket in one of its two forms.
 enum Carrier {
-    Async(TcpStream, Share),
-    Std(std::net::TcpStream, Share),
+    Async(TcpStream, PortPermit),
+    Std(std::net::TcpStream, PortPermit),
 }
 
 impl Carrier {
-    fn into_std(self) -> Option<(std::net::TcpStream, Share)> {
+    fn into_std(self) -> Option<(std::net::TcpStream, PortPermit)> {
         match self {
             Carrier::Std(socket, permit) => Some((socket, permit)),
             Carrier::Async(socket, permit) => Some((socket.into_std().ok()?, permit)),
         }
     }
 
-    fn into_async(self) -> Option<(TcpStream, Share)> {
+    fn into_async(self) -> Option<(TcpStream, PortPermit)> {
         match self {
             Carrier::Async(socket, permit) => Some((socket, permit)),
             Carrier::Std(socket, permit) => Some((TcpStream::from_std(socket).ok()?, permit)),
@@ -189,7 +189,7 @@ struct Relay {
     hop: Hop,
     socket: TcpStream,
     client: SocketAddr,
-    permit: Share,
+    permit: PortPermit,
 }
 
 impl Relay {

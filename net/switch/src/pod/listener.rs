@@ -1,5 +1,6 @@
 //! Listening sockets of pods: a bounded queue of connections that wait to be accepted.
 
+use crate::descriptors::PortPermit;
 use crate::error::NetError;
 use crate::node_ports::reset_on_drop;
 use crate::pod::{Bound, PodNet};
@@ -7,7 +8,6 @@ use crate::policy::{Contact, Verdict};
 use crate::stream::Stream;
 use crate::stream::host_stream::HostStream;
 use dhow_mesh::{LoadGuard, Proto};
-use dhow_tasks::Share;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpStream};
@@ -47,7 +47,7 @@ pub(crate) struct HostIncoming {
     pub(crate) local: SocketAddr,
     pub(crate) peer: SocketAddr,
     pub(crate) load: Option<LoadGuard>,
-    pub(crate) permit: Option<Share>,
+    pub(crate) permit: Option<PortPermit>,
 }
 
 /// The queue of one listener.
