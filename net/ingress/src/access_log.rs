@@ -45,6 +45,7 @@ impl AccessLog {
     /// Appends to a file, or writes to standard output if the path is `-`.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = (path != Path::new("-")).then(|| open(path)).transpose()?;
+        #[expect(clippy::disallowed_methods, reason = "no request waits for it; a flood loses only log lines")]
         let (lines, queued) = sync_channel(QUEUED_MAX);
         let (dropped, writer) =
             (Arc::<AtomicU64>::default(), Writer { path: path.to_owned(), file, bytes_max: FILE_BYTES_MAX });

@@ -20,6 +20,8 @@
 //! Changing routes closes no connection. Deliberately absent: API access; the caller supplies
 //! routes and keys.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
+
 mod access_log;
 mod auth;
 mod downstream;

@@ -425,6 +425,7 @@ impl Keeper {
             Some(known) => known.clone(),
             None => self.handshakes.insert(Arc::new(Handshakes::new()?)).clone(),
         };
+        #[expect(clippy::disallowed_methods, reason = "it carries no messages")]
         let (leave, (closes, closed)) = (watch::Sender::new(false), mpsc::channel(1));
         let (weak, tasks) = (closes.downgrade(), Vec::new());
         let mut opened = Opened { ips, real, tls, leave, closed, closes: weak, is_told: false, tasks };

@@ -138,6 +138,7 @@ impl Endpoint {
             Ok((endpoint?, socket))
         };
         let (endpoint, socket) = open().map_err(|error| QuicError::Bind { addr, reason: error.to_string() })?;
+        #[expect(clippy::disallowed_methods, reason = "only authenticated nodes get in, and each is handed to a task")]
         let (sender, accepted) = mpsc::channel(ACCEPTED_MAX);
         let (count, strangers) = watch::channel(0);
         let readers = Readers::default();

@@ -183,6 +183,7 @@ impl Fabric {
             roster: Roster::default(),
             paths: watch::Sender::new(BTreeMap::new()),
             slow_datagrams: Shares::new(SLOW_DATAGRAMS_MAX),
+            #[expect(clippy::disallowed_methods, reason = "each node takes at most one place")]
             probes: Arc::new(Semaphore::new(health::PROBES_MAX)),
             is_cautious: AtomicBool::new(false),
             runtime: Handle::current(),

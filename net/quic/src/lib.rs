@@ -11,6 +11,8 @@
 //! address is trusted only from the node that owns it, and kubelet streams are accepted only on connections that this
 //! side dialed to the control node.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
+
 pub mod channels;
 mod connection;
 mod driver;

@@ -1,5 +1,6 @@
 //! Tests two nodes, each with a switch, connected by real QUIC links on loopback.
 
+#![allow(clippy::disallowed_methods, reason = "tests have no tenants")]
 #![allow(clippy::unwrap_used)]
 
 #[path = "links/pod_streams.rs"]

@@ -13,6 +13,8 @@
 //! link's, so a waker that is given to a [`Stream`] must not use or drop any stream. The crate knows nothing about WASI,
 //! HTTP or QUIC.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
+
 mod address;
 pub mod descriptors;
 mod dial;

@@ -89,6 +89,7 @@ impl NodePorts {
     /// as it has the ports. Call it inside a tokio runtime.
     pub fn start(switch: &Switch, host_ips: impl Into<IpPair>) -> (NodePorts, mpsc::Receiver<NodePortEvent>) {
         let host_ips = host_ips.into();
+        #[expect(clippy::disallowed_methods, reason = "nothing waits for it, or depends on its events")]
         let (events, reader) = mpsc::channel(EVENTS_MAX);
         let (stop, stopped) = watch::channel(false);
         let (numbers, known) = watch::channel(BTreeMap::new());

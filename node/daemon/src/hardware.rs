@@ -33,6 +33,7 @@ impl Hardware {
         let mut resources = BTreeMap::new();
         for (name, count) in interfaces.iter().filter_map(HostInterface::counted_as) {
             check_name(name)?;
+            #[expect(clippy::disallowed_methods, reason = "the scheduler and quotas assign these devices")]
             if resources.insert(name.to_owned(), (count, Arc::new(Semaphore::new(count.into())))).is_some() {
                 return Err(format!("the resource `{name}` is configured twice"));
             }

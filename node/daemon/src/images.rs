@@ -247,6 +247,7 @@ impl Images {
         answers: &mpsc::Sender<In>,
     ) -> Result<Program, StartFault> {
         // It has room for both stages.
+        #[expect(clippy::disallowed_methods, reason = "one for each load")]
         let (observer, mut stages) = mpsc::channel(2);
         let options = LoadOptions { observer: Some(observer), ..load_options(pod) };
         let mut loading = pin!(self.engine.load_with(&image.path, &image.digest, options));

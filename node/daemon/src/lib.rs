@@ -47,6 +47,7 @@
 //! | `proxy` | Serves a SOCKS5 and HTTP proxy to programs on the same machine. |
 //! | `toolbox` | Includes the built-in shell and utilities. |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
 // # Layers
 //
 // This crate drives the pure state machines (`dhow-agent`, `dhow-mesh`) with sockets, disks and the runtime. A module
@@ -80,7 +81,6 @@
 // * The engine's callbacks hold only weak references to the parts, so there is no reference cycle.
 // * A name from the API never escapes the data directory (`layout`), nor a link its volume (`volumes`).
 // * Deliberately absent: Wasm (`dhow-engine`), packet formats (`dhow-switch`), QUIC (`dhow-quic`).
-
 #![warn(missing_docs)]
 
 mod address;

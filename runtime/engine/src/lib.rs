@@ -24,6 +24,8 @@
 //!   node (`remote_compiler`). Without the `compiler` feature only the latter is possible.
 //! * Does not know about the Pod lifecycle, restarts, images or Kubernetes.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
+
 mod command;
 mod compile;
 mod container;

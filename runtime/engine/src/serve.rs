@@ -366,6 +366,7 @@ impl Server {
             spans: engine.spans().clone(),
             ticker: engine.ticker().clone(),
             lane: engine.lane().clone(),
+            #[expect(clippy::disallowed_methods, reason = "one for each container")]
             streams: Arc::new(Semaphore::new(http2::STREAMS_MAX)),
             _file_threads: shared.cpu().file_threads(),
         })

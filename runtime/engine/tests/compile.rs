@@ -1,4 +1,5 @@
 //! Tests compilation in a subprocess. This test re-executes itself as that subprocess, so it has its own `main`.
+#![allow(clippy::disallowed_methods, reason = "tests have no tenants")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 #[path = "containers/rig.rs"]

@@ -59,6 +59,7 @@ pub(crate) fn send_copies<'a>(
         let body = if request.body().is_end_stream() {
             RequestBody::empty()
         } else {
+            #[expect(clippy::disallowed_methods, reason = "one for each mirrored request, which has a share")]
             let (copy, parts) = mpsc::channel(BEHIND_MAX);
             request.body_mut().copy_to(copy);
             RequestBody::copied(parts)

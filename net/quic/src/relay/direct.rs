@@ -74,6 +74,7 @@ impl DirectPaths {
     pub(crate) fn search(self: &Arc<Self>, node: NodeAddr) -> Search {
         let mut ours = Mark::default();
         SystemRandom::new().fill(&mut ours).expect("the system's random source is available");
+        #[expect(clippy::disallowed_methods, reason = "one for each peer")]
         let (sender, news) = mpsc::channel(NEWS_MAX);
         let mut nodes = self.nodes.lock();
         let peer = Peer { ours, theirs: None, taken: None, news: sender };

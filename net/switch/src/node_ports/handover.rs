@@ -14,6 +14,7 @@ pub(crate) struct PortKeeper(RwLock<Option<mpsc::Sender<Request>>>);
 
 impl PortKeeper {
     pub(super) fn connect(&self) -> mpsc::Receiver<Request> {
+        #[expect(clippy::disallowed_methods, reason = "only the proxy sends, one request at a time")]
         let (sender, requests) = mpsc::channel(1);
         *self.0.write() = Some(sender);
         requests

@@ -134,6 +134,7 @@ impl UdpSocket {
             mailbox,
             flows: Mutex::default(),
             outside: Default::default(),
+            #[expect(clippy::disallowed_methods, reason = "one for each socket")]
             questions: Arc::new(Semaphore::new(QUESTIONS_MAX)),
         }))
     }

@@ -1,5 +1,6 @@
 //! Tests the network of one node through the interface that guests use.
 
+#![allow(clippy::disallowed_methods, reason = "tests have no tenants")]
 #![allow(clippy::unwrap_used)]
 
 mod connections;

@@ -64,6 +64,7 @@ impl ClusterApi for ApiCalls {
     fn watch(&self, pod: &Uid, kind: &ApiKind, selection: ApiSelection) -> ApiWatch {
         let caller = Caller { credentials: self.credentials.clone(), pod: pod.clone() };
         let path = request::list_path(kind, &selection);
+        #[expect(clippy::disallowed_methods, reason = "one for each watch, which has a share")]
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let place = self.watches.take(&caller.namespace());
         let follow = async move {

@@ -73,6 +73,7 @@ pub(crate) async fn serve(switch: Switch, host: IpPair, stop: Stop) {
 }
 
 async fn accept(switch: Switch, listener: TcpListener, port: (ServiceId, u16)) {
+    #[expect(clippy::disallowed_methods, reason = "one for each Service")]
     let (slots, port) = (Arc::new(Semaphore::new(ASKERS_MAX)), Arc::new(port));
     let mut askers = JoinSet::new();
     while let Ok(slot) = slots.clone().acquire_owned().await {

@@ -70,6 +70,7 @@ pub(crate) async fn serve(
     let proxy = if BUILT.ingress { Some(Proxy::start(&ingress.switch, config)) } else { None };
     // Dropping it ends the watches.
     let mut watches = JoinSet::new();
+    #[expect(clippy::disallowed_methods, reason = "it buffers ordered watches, and drops nothing")]
     let (changed, mut changes) = mpsc::channel(CHANGES_MAX);
     for &kind in kinds {
         watches.spawn(boxed(follow(ingress.feed.clone(), kind, changed.clone())));

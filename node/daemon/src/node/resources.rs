@@ -113,6 +113,7 @@ impl Network {
         let key = KeyId::of_certificate_pem(&tls.cert_pem).map_err(|err| QuicError::Identity(err.to_string()))?;
         let switch = Switch::new(switch_config(&config.name, ip, addresses_of(client.server()).await));
         switch.set_verifier(workloads::verifier(client.clone()));
+        #[expect(clippy::disallowed_methods, reason = "each stream is handed to a task at once")]
         let (accepted, streams) = mpsc::channel(KUBELET_QUEUE_MAX);
         let fabric = Fabric::start(endpoint.clone(), switch.clone(), accepted);
         Ok((Self { ip, key, endpoint, fabric, switch }, streams))

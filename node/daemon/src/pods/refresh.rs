@@ -41,6 +41,7 @@ pub(crate) struct Refresh {
 
 impl Refresh {
     pub(crate) fn new() -> (Self, mpsc::Receiver<Uid>) {
+        #[expect(clippy::disallowed_methods, reason = "nothing waits for it, and a periodic pass makes up for losses")]
         let (told, hears) = mpsc::channel(TOLD_MAX);
         (Self { told }, hears)
     }
@@ -155,6 +156,7 @@ struct Refresher {
 
 /// Refreshes volumes until told to stop.
 pub(crate) async fn refresh_volumes(parts: RefreshParts, mut told: mpsc::Receiver<Uid>, stop: Stop) {
+    #[expect(clippy::disallowed_methods, reason = "its senders are watches, which have shares")]
     let (news, mut heard) = mpsc::channel(WATCHES_MAX);
     let (pods, sources, watches) = (BTreeMap::new(), BTreeMap::new(), JoinSet::new());
     let mut refresher =

@@ -127,6 +127,7 @@ async fn watch_pods(feed: Feed, node: NodeName, events: mpsc::Sender<Event<Compa
 pub(crate) async fn keep_running(pods: Arc<Pods>, mut ipam: Ipam, stop: Stop) {
     while !stop.is_stopped() {
         let mut work = JoinSet::new();
+        #[expect(clippy::disallowed_methods, reason = "it buffers one ordered watch, and drops nothing")]
         let (events, changes) = mpsc::channel(PODS_QUEUE_MAX);
         work.spawn(boxed(watch_pods(pods.feed.clone(), pods.location.node.clone(), events, stop.clone())));
         let runner = Runner::new(pods.clone(), ipam.clone());
@@ -192,6 +193,7 @@ enum Woken {
 
 impl Runner {
     pub(crate) fn new(pods: Arc<Pods>, ipam: Ipam) -> Self {
+        #[expect(clippy::disallowed_methods, reason = "the loop drains it without waiting for any Pod")]
         let (answers, inbox) = mpsc::channel(ANSWERS_MAX);
         let agent = Agent::new(dhow_agent::Config {
             host_ips: pods.location.host_ips,
@@ -201,6 +203,10 @@ impl Runner {
         let limits = Limits {
             starts: Shares::new(STARTS_MAX),
             writes: Shares::new(WRITES_MAX),
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "a request has statuses of all namespaces, one for each Pod"
+            )]
             tellings: Arc::new(Semaphore::new(TELLINGS_MAX)),
             probes: Shares::new(PROBES_MAX),
         };
@@ -212,6 +218,7 @@ impl Runner {
             ipam,
             answers,
             inbox,
+            #[expect(clippy::disallowed_methods, reason = "at most one entry for each container")]
             exited: mpsc::unbounded_channel(),
             work: JoinSet::new(),
             set_ups: SetUpQueue::default(),

@@ -95,6 +95,7 @@ pub(crate) async fn run(storage: Arc<Storage>, fabric: Fabric, stop: Stop) {
     let mut volumes = storage.feed.watch_as::<PersistentVolume>("/api/v1/persistentvolumes", |volume| {
         volume.metadata.resource_version.as_deref()
     });
+    #[expect(clippy::disallowed_methods, reason = "each stream is routed or refused at once")]
     let (accepted, mut streams) = mpsc::channel(STREAMS_QUEUED_MAX);
     let layout = storage.layout.clone();
     let saved = blocking(move || StateFile::all(&layout)).await.unwrap_or_else(|error| {
@@ -169,6 +170,7 @@ impl Drivers {
         let Some(paths) = Paths::new(&self.storage.layout, &handle) else {
             return tracing::warn!(volume = settings.volume, handle, "ignoring a volume with an invalid handle");
         };
+        #[expect(clippy::disallowed_methods, reason = "one for each volume")]
         let ((view, views), (streams, queue)) = (watch::channel(view), mpsc::channel(STREAMS_QUEUED_MAX));
         let context = driver::Context::new(self.storage.clone(), self.fabric.clone(), handle.clone(), settings, paths);
         self.tasks.spawn(boxed(driver::run(context, views, queue, self.stop.clone())));

@@ -60,6 +60,7 @@ impl Transfers {
     async fn session(self: Arc<Self>, stream: impl AsyncRead + AsyncWrite) -> io::Result<()> {
         let (mut incoming, mut outgoing) = tokio::io::split(stream);
         let (_, request) = read_frame(&mut incoming).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        #[expect(clippy::disallowed_methods, reason = "one for each transfer")]
         let ((input, received), (output, mut to_send)) =
             (mpsc::channel(PIECES_QUEUE_MAX), mpsc::channel(PIECES_QUEUE_MAX));
         let (finish, finished) = oneshot::channel();

@@ -63,6 +63,10 @@ impl Shares {
                 ));
             }
             taken.push(real);
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "only a hung server holds up opens, and no Pod waits for a removal"
+            )]
             let [threads, remover] = [THREADS_MAX, 1].map(|permits| Arc::new(Semaphore::new(permits)));
             if shares.insert(name.to_owned(), Share { dir: dir.into(), threads, remover }).is_some() {
                 return Err(format!("the name `{name}` is used twice"));

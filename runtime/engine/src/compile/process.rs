@@ -200,6 +200,7 @@ impl Worker {
     /// Waits for a child, and kills it when it hangs. Returns its output and its processor time.
     fn attend(&self, child: &mut Child, job: &CompileJob) -> io::Result<(ExitStatus, String, Duration)> {
         let mut said = child.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        #[expect(clippy::disallowed_methods, reason = "it carries one message")]
         let (sender, words) = mpsc::channel();
         thread::Builder::new().name("compile-words".to_owned()).spawn(move || {
             let mut text = Vec::new();

@@ -78,6 +78,7 @@ impl Cpu {
         let share = Arc::new(CpuShare::new(request_m.or(limit_m)));
         let (limit, held) = (OnceLock::new(), OnceLock::new());
         let [used_ns, seen_ns, cool_at_ns] = [0; 3].map(AtomicU64::new);
+        #[expect(clippy::disallowed_methods, reason = "one for each container")]
         let turns = Semaphore::new(TURNS_AT_A_TIME);
         let cpu = Self { used_ns, share, cool_at_ns, limit, pod, held, seen_ns, turns, file_threads };
         cpu.set_limit(limit_m, clock_ns());

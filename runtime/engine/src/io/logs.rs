@@ -52,6 +52,7 @@ enum Task {
 impl LogWriter {
     /// Starts the thread; it ends when the last writer and the last pipe are gone.
     pub(crate) fn start() -> io::Result<Self> {
+        #[expect(clippy::disallowed_methods, reason = "each log is queued once, and has a rate limit")]
         let (queue, tasks) = channel();
         thread::Builder::new().name("dhow-logs".to_owned()).spawn(move || write_all(&tasks))?;
         Ok(Self { queue })

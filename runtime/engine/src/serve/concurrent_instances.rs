@@ -160,6 +160,7 @@ impl ConcurrentInstances {
             Arc::new(Load { taken: AtomicU32::new(1), is_queued: AtomicBool::new(is_client), ..Load::default() });
         let first = Job { request, reply, _busy: Busy::new(&load) };
         // No more are ever given than may be worked on at a time.
+        #[expect(clippy::disallowed_methods, reason = "one for each instance")]
         let (jobs, queue) = mpsc::channel(serving.concurrency.min(serving.reuse) as usize);
         let work = work(instances.clone(), (first, ticket), queue, load.clone(), self.linger_max);
         let task = tasks.spawn(meter(Box::pin(work)));

@@ -94,6 +94,7 @@ impl InstanceSlots {
     }
 
     /// For a container that has no instance yet, and works on so many requests at a time.
+    #[expect(clippy::disallowed_methods, reason = "these belong to one container")]
     pub(crate) fn claims(&self, namespace: &str, requests_max: u32) -> SlotClaims {
         let requests_max = requests_max as usize;
         let own_max = REQUESTS_SURE.min(requests_max);
@@ -111,6 +112,7 @@ impl InstanceSlots {
 
 impl SlotClaims {
     /// For one more program of the container.
+    #[expect(clippy::disallowed_methods, reason = "these belong to one program")]
     pub(crate) fn of_program(&self) -> Self {
         Self {
             slots: self.slots.clone(),
@@ -136,6 +138,7 @@ impl SlotClaims {
     pub(crate) async fn request(&self, Ticket { requester, deadline }: Ticket) -> Option<SemaphorePermit<'_>> {
         if requester == Requester::Component {
             // These have a limit of their own, because their callers may hold every permit here.
+            #[expect(clippy::disallowed_methods, reason = "it has more permits than there can be requests")]
             static UNLIMITED: Semaphore = Semaphore::const_new(Semaphore::MAX_PERMITS);
             return UNLIMITED.try_acquire().ok();
         }

@@ -21,6 +21,7 @@ pub(crate) struct ProbeReserve {
 }
 
 impl ProbeReserve {
+    #[expect(clippy::disallowed_methods, reason = "one for each container")]
     pub(crate) fn new() -> Self {
         Self { account: Mutex::default(), instances: Arc::new(Semaphore::new(INSTANCES_MAX)) }
     }

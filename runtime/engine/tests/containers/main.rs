@@ -1,4 +1,5 @@
 //! Tests the behavior, access and isolation of containers, with real guests on a real engine and Pod network.
+#![allow(clippy::disallowed_methods, reason = "tests have no tenants")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod brokers;

@@ -63,6 +63,7 @@ struct Uses {
 
 impl Secrets {
     pub(super) fn new(client: Client, node: NodeName, last_known: Arc<LastKnown>) -> Self {
+        #[expect(clippy::disallowed_methods, reason = "its senders are watches, which have shares")]
         let (tell, news) = mpsc::channel(NEWS_MAX);
         Self { client, node, last_known, known: BTreeMap::new(), watches: JoinSet::new(), tell, news }
     }

@@ -253,7 +253,9 @@ impl Driver {
             rest: COPY_REST,
             scrub_at: Instant::now(),
             is_inspecting: false,
+            #[expect(clippy::disallowed_methods, reason = "one for each volume")]
             inputs: mpsc::channel(INPUTS_QUEUED_MAX),
+            #[expect(clippy::disallowed_methods, reason = "one for each volume")]
             offers: mpsc::channel(1),
             tasks: JoinSet::new(),
         })

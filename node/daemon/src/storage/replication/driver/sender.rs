@@ -72,6 +72,7 @@ impl Sender {
     }
 
     async fn catch_up(&self, manifest: Vec<u8>, writer: &mut WriteHalf<BiStream>) -> Result<Subscription, Failure> {
+        #[expect(clippy::disallowed_methods, reason = "one for each copy of a volume")]
         let (frames, mut queue) = mpsc::channel(FRAMES_QUEUED_MAX);
         let (volume, status, epoch, limits) = (self.volume.clone(), self.status.clone(), self.run, self.context.limits);
         let scan = blocking(move || {
