@@ -34,7 +34,7 @@ use clap::{Parser, ValueEnum};
 use std::time::Duration;
 
 #[global_allocator]
-static ALLOCATOR: heap::Counting = heap::Counting;
+static ALLOCATOR: dhow_node::Allocator<heap::Counting> = dhow_node::Allocator(heap::Counting);
 
 #[derive(Parser)]
 struct Args {

@@ -4,6 +4,7 @@
 //! command line that clap derives. Without the `control` feature the binary is only an agent; without `compiler` it
 //! cannot compile programs.
 
+mod allocator;
 #[cfg(feature = "control")]
 mod cluster;
 mod command;
@@ -42,7 +43,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 /// Objects are made on one thread and freed on another all the time, which the C library's allocator is slow at: it took
 /// a sixth of a busy control node's time.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: dhow_node::Allocator<allocator::Mimalloc> = dhow_node::Allocator(allocator::Mimalloc);
 
 /// Kubernetes for WebAssembly, in one binary.
 #[derive(Parser)]

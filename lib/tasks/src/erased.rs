@@ -23,12 +23,22 @@ pub fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a
 }
 
 /// Like [`tokio::task::spawn_blocking`], but all callers share one task type, at the cost of two allocations.
+///
+/// Memory that the work allocates has the same [`dhow_heap::Owner`] as the caller's.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     Blocking { handle: spawn_erased(Box::new(move || Box::new(work()))), output: PhantomData }
 }
 
 fn spawn_erased(work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
-    tokio::task::spawn_blocking(work)
+    let owner = dhow_heap::Owner::current();
+    tokio::task::spawn_blocking(move || dhow_heap::with_owner(owner.as_ref(), work))
+}
+
+impl<T> Blocking<T> {
+    /// Cancels the work if it has not started.
+    pub fn abort(&self) {
+        self.handle.abort();
+    }
 }
 
 impl<T: 'static> Future for Blocking<T> {

@@ -57,7 +57,8 @@ pub fn refusal(owner: &str) -> String {
 
 /// Keeps a share until the file is closed.
 pub fn hold(share: Share, file: &Arc<File>) {
-    POOL.hold(share, file);
+    // The list is the node's, so the guest whose call grows it does not pay.
+    dhow_heap::with_owner(None, || POOL.hold(share, file));
 }
 
 impl Pool {

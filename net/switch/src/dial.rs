@@ -346,6 +346,7 @@ pub(crate) enum Started {
     Waits(Waiting),
 }
 
+#[allow(clippy::large_enum_variant, reason = "it is never stored, and a box would cost each connect an allocation")]
 enum Tried {
     Done(Stream),
     Failed(SocketAddr, NetError),

@@ -21,6 +21,9 @@ pub enum NetError {
     /// The namespace has used up its share of the [descriptors](crate::descriptors).
     #[error("the namespace has used up its share of the node's open files and sockets")]
     NoDescriptor,
+    /// The container's socket buffers are full.
+    #[error("the container's socket buffers are full; close connections or raise its memory limit")]
+    NoBuffers,
     /// No pod has the address, or its node cannot be reached.
     #[error("host unreachable")]
     HostUnreachable,

@@ -16,6 +16,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
 
 mod address;
+mod buffers;
 pub mod descriptors;
 mod dial;
 mod dns;

@@ -522,7 +522,7 @@ impl PodNet {
         if !self.pod.owns(addr.ip()) {
             return Err(NetError::AddrNotAvailable);
         }
-        let mailbox = Arc::new(Mailbox::default());
+        let mailbox = Arc::new(Mailbox::new());
         let mut sockets = self.pod.sockets.lock();
         if !sockets.open {
             return Err(NetError::Reset);

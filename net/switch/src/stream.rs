@@ -10,12 +10,14 @@ pub(crate) mod pipe;
 pub(crate) mod remote_stream;
 pub(crate) mod splice;
 
+use crate::buffers::Payer;
 use crate::descriptors::PortPermit;
 use crate::edges::Edge;
 use crate::error::{ReadError, Reset};
 use crate::pod::Registration;
 use crate::switch::BoxFuture;
 use bytes::Bytes;
+use dhow_heap::Allowance;
 use dhow_mesh::LoadGuard;
 use host_stream::HostStream;
 use pipe::Half;
@@ -26,6 +28,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -59,6 +62,12 @@ pub struct Stream {
     registration: Option<Registration>,
     load: Option<LoadGuard>,
     permit: Option<PortPermit>,
+    /// Unused for a pipe, whose ends share one.
+    payer: Payer,
+    /// Covers the state of a connection that a guest has accepted.
+    allowance: Option<Allowance>,
+    /// Set from a ready [`Stream::poll_writable`] to the next write, for the window may shrink in between.
+    is_room_promised: AtomicBool,
 }
 
 enum End {
@@ -75,6 +84,7 @@ enum End {
 #[derive(Debug, Default)]
 pub(crate) struct Pipe {
     halves: [Half; 2],
+    payer: Payer,
 }
 
 impl Pipe {
@@ -97,7 +107,7 @@ pub(crate) struct Ends {
 impl Stream {
     /// A new connection in memory: the caller's end and the callee's.
     pub(crate) fn pair(ends: Ends) -> (Stream, Stream) {
-        let pipe = Arc::new(Pipe::default());
+        let pipe = Arc::new(Pipe { halves: Default::default(), payer: Payer::current() });
         let end = |side: usize, local: SocketAddr, peer: SocketAddr| {
             Stream::new(End::Pipe { pipe: pipe.clone(), side }, local, peer)
         };
@@ -115,7 +125,38 @@ impl Stream {
     }
 
     fn new(end: End, local: SocketAddr, peer: SocketAddr) -> Stream {
-        Stream { end, local, peer, reached: peer, registration: None, load: None, permit: None }
+        Stream {
+            end,
+            local,
+            peer,
+            reached: peer,
+            registration: None,
+            load: None,
+            permit: None,
+            payer: Payer::default(),
+            allowance: None,
+            is_room_promised: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn with_allowance(mut self, allowance: Option<Allowance>) -> Stream {
+        self.allowance = allowance;
+        self
+    }
+
+    fn payer(&self) -> &Payer {
+        if let End::Pipe { pipe, .. } = &self.end { &pipe.payer } else { &self.payer }
+    }
+
+    /// Returns the room for writing if the payer's budget limits it. Without room, it registers the waker.
+    fn reduced_room(&self, cx: Option<&Context<'_>>) -> Option<usize> {
+        let window = self.payer().window()?;
+        let room = match &self.end {
+            End::Pipe { pipe, side } => pipe.halves[1 - side].room_within(window, cx),
+            End::Host(host) => host.room_within(window, cx),
+            End::Remote(remote) => remote.room_within(window, cx),
+        };
+        Some(room.max(self.is_room_promised.load(Ordering::Relaxed).into()))
     }
 
     pub(crate) fn with_registration(mut self, registration: Registration) -> Stream {
@@ -192,8 +233,8 @@ impl Stream {
     pub fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<()> {
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[*side].poll_readable(cx),
-            End::Host(host) => host.poll_readable(cx),
-            End::Remote(remote) => remote.poll_readable(cx),
+            End::Host(host) => self.payer.pay(|| host.poll_readable(cx, self.payer.window())),
+            End::Remote(remote) => self.payer.pay(|| remote.poll_readable(cx)),
         }
     }
 
@@ -221,7 +262,12 @@ impl Stream {
     }
 
     /// How many bytes [`Stream::try_write`] takes now. A broken stream shows room, so that readiness is never a lie.
+    ///
+    /// It shrinks when the container's socket buffers fill up. A write beyond it resets the connection once they are full.
     pub fn writable_bytes(&self) -> usize {
+        if let Some(room) = self.reduced_room(None) {
+            return room;
+        }
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].writable_bytes(),
             End::Host(host) => host.writable_bytes(),
@@ -235,20 +281,32 @@ impl Stream {
         if let Some(registration) = &self.registration {
             registration.count_sent(bytes.len());
         }
-        match &self.end {
-            End::Pipe { pipe, side } => pipe.halves[1 - side].try_write(bytes),
-            End::Host(host) => host.try_write(bytes),
-            End::Remote(remote) => remote.try_write(&bytes),
+        let payer = self.payer();
+        // A guest can collect permits for all its connections before it writes to any.
+        if payer.is_exhausted() && bytes.len() > self.writable_bytes() {
+            self.reset();
+            return Err(Reset);
         }
+        self.is_room_promised.store(false, Ordering::Relaxed);
+        payer.pay(|| match &self.end {
+            End::Pipe { pipe, side } => pipe.halves[1 - side].try_write(payer.adopt(bytes)),
+            End::Host(host) => host.try_write(payer.adopt(bytes)),
+            End::Remote(remote) => remote.try_write(&bytes),
+        })
     }
 
     /// Ready when [`Stream::writable_bytes`] is not zero.
     pub fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<()> {
-        match &self.end {
+        if self.reduced_room(Some(cx)) == Some(0) {
+            return Poll::Pending;
+        }
+        let polled = match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].poll_writable(cx),
             End::Host(host) => host.poll_writable(cx),
             End::Remote(remote) => remote.poll_writable(cx),
-        }
+        };
+        self.is_room_promised.store(polled.is_ready(), Ordering::Relaxed);
+        polled
     }
 
     /// Whether all that was written has left this end. In memory it always has.
@@ -336,6 +394,13 @@ impl fmt::Debug for Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        // The host's clients read ahead while their guest waits, and so makes no call at which it could trap.
+        if dhow_heap::is_over_limit() {
+            return Poll::Ready(Err(io::Error::new(
+                io::ErrorKind::OutOfMemory,
+                "the container is at its memory limit",
+            )));
+        }
         let before = buf.filled().len();
         let read = match &mut self.end {
             End::Pipe { pipe, side } => {
@@ -354,11 +419,17 @@ impl AsyncRead for Stream {
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let written = match &self.end {
+        let bytes = match self.reduced_room(Some(cx)) {
+            Some(0) => return Poll::Pending,
+            Some(room) => &bytes[..bytes.len().min(room)],
+            None => bytes,
+        };
+        self.is_room_promised.store(false, Ordering::Relaxed);
+        let written = self.payer().pay(|| match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].poll_write(cx, bytes).map_err(io::Error::from),
             End::Host(host) => host.poll_write_vectored(cx, &[io::IoSlice::new(bytes)]),
             End::Remote(remote) => remote.poll_write(cx, &[io::IoSlice::new(bytes)]).map_err(io::Error::from),
-        };
+        });
         self.sent(written)
     }
 
@@ -368,15 +439,17 @@ impl AsyncWrite for Stream {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match &self.end {
-            End::Pipe { .. } => {
-                let first = bufs.iter().find(|buf| !buf.is_empty()).map_or(&[][..], |buf| &**buf);
-                self.poll_write(cx, first)
-            }
             End::Host(host) => {
                 let written = host.poll_write_vectored(cx, bufs);
                 self.sent(written)
             }
-            End::Remote(remote) => self.sent(remote.poll_write(cx, bufs).map_err(io::Error::from)),
+            End::Remote(remote) if self.payer.window().is_none() => {
+                self.sent(self.payer.pay(|| remote.poll_write(cx, bufs)).map_err(io::Error::from))
+            }
+            End::Pipe { .. } | End::Remote(_) => {
+                let first = bufs.iter().find(|buf| !buf.is_empty()).map_or(&[][..], |buf| &**buf);
+                self.poll_write(cx, first)
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! The switch: the node's Pods, the service network's tables, and the routes to other nodes and external hosts.
 
 use crate::address::NodeAddress;
+use crate::buffers::Payer;
 use crate::dial::held::{Held, Waiting};
 use crate::dial::intercept::{self, Interceptor};
 use crate::dial::{Dial, Started, Target};
@@ -383,6 +384,21 @@ impl Switch {
         to: SocketAddr,
         avoided: &[SocketAddr],
     ) -> Connecting {
+        // Connecting also allocates for the callee and for the node's tables.
+        let payer = Payer::current();
+        if payer.is_exhausted() {
+            return Connecting(State::Done(Some(Err(NetError::NoBuffers))));
+        }
+        payer.pay(|| self.start_connect(source, bound, to, avoided))
+    }
+
+    fn start_connect(
+        &self,
+        source: Option<&Arc<Pod>>,
+        bound: Option<SocketAddr>,
+        to: SocketAddr,
+        avoided: &[SocketAddr],
+    ) -> Connecting {
         let to = canonical(to);
         let dial = match Dial::to(self, source, to) {
             Ok(dial) => dial.avoiding(avoided),
@@ -407,7 +423,7 @@ impl Switch {
             Started::Waits(waiting) => {
                 let (done, result) = oneshot::channel();
                 let runtime = waiting.runtime();
-                self.spawn_on(waiting.run(done), &runtime);
+                self.spawn_on(dhow_heap::inherit(waiting.run(done)), &runtime);
                 Connecting(State::Waits(result))
             }
         }

@@ -135,6 +135,7 @@ pub use config::options::StartOptions;
 pub use config::{Compile, Config, parse_label};
 pub use dhow_agent::eviction::Thresholds;
 pub use dhow_engine::{Code, HostInterface, Value};
+pub use dhow_heap::Allocator;
 pub use dhow_image::Registries;
 pub use dhow_ingress::{AccessLog, Hsts, Settings as IngressSettings};
 pub use dhow_logs::Retention as LogRetention;

@@ -97,6 +97,11 @@ impl Node {
     // Boxed, because a future is compiled in the crate that polls it: the caller would compile the whole agent.
     #[inline(never)]
     pub fn start_with(config: Config, options: StartOptions) -> BoxFuture<'static, Result<Node, NodeError>> {
+        if !dhow_heap::is_installed() {
+            tracing::warn!(
+                "handles and buffers do not count toward memory limits; make `dhow_node::Allocator` the global allocator"
+            );
+        }
         Box::pin(start_up::start(config, options))
     }
 

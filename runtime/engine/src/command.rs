@@ -19,6 +19,8 @@ use crate::trap;
 /// Memory above which giving it back to the system is left to a thread that may block: 1 MiB takes 0.04 ms, 100 MiB
 /// up to 60 ms.
 const DROP_INLINE_BYTES_MAX: u64 = 8 << 20;
+/// Maximum size of one call's arguments, whatever the memory limit. A larger call traps.
+const ARGUMENT_BYTES_MAX: u64 = 128 << 20;
 
 pub(crate) async fn run(
     engine: &Engine,
@@ -29,6 +31,7 @@ pub(crate) async fn run(
     shared: &Arc<Shared>,
 ) -> End {
     let memory = MemoryMeter::new(template.memory().clone());
+    let owner = memory.owner();
     let (stdout, stderr) = sink.outputs();
     let guest = template.guest(memory, input, stdout, stderr);
     let mut store = new_store(pre.engine(), guest);
@@ -49,7 +52,8 @@ pub(crate) async fn run(
             (result, store)
         }
     };
-    let mut guest = Metered::new(guest, shared.cpu().clone(), engine.ticker().clone(), engine.lane().clone());
+    let mut guest =
+        Metered::new(owner.scope(guest), shared.cpu().clone(), engine.ticker().clone(), engine.lane().clone());
     tokio::select! {
         biased;
         desired = its_end(&mut desired_state, imports_lifecycle.then(|| template.stop_notice())) => {
@@ -116,14 +120,25 @@ pub(crate) async fn call(
 }
 
 /// A Store that yields at the first epoch after its guest's turn and counts its memory.
+///
+/// Calls into it must run in the scope of [`MemoryMeter::owner`].
 pub(crate) fn new_store(engine: &wasmtime::Engine, guest: Guest) -> Store<Guest> {
     let mut store = Store::new(engine, guest);
     store.limiter_async(|guest| &mut guest.memory);
+    store.call_hook(|mut store, transition| store.data_mut().memory.on_call(transition));
+    store.set_hostcall_fuel(argument_bytes_max(store.data()));
     store.set_epoch_deadline(1);
-    store.epoch_deadline_callback(|_| {
+    store.epoch_deadline_callback(|mut store| {
+        // The container may have been resized.
+        store.set_hostcall_fuel(argument_bytes_max(store.data()));
         Ok(if is_turn_over() { UpdateDeadline::Yield(1) } else { UpdateDeadline::Continue(1) })
     });
     store
+}
+
+/// Bounds the host's copy of one call's arguments. A list can name the same bytes any number of times.
+fn argument_bytes_max(guest: &Guest) -> usize {
+    guest.memory.limit().min(ARGUMENT_BYTES_MAX) as usize
 }
 
 /// Drops a Store, or what owns one, without holding up the guests that share this thread.

@@ -244,7 +244,7 @@ impl Container {
         let (throttling, files) = (cpu.throttling(), files.used());
         Usage {
             cpu_ns: cpu.used_ns(),
-            memory_bytes: memory.held(),
+            memory_bytes: memory.used(),
             memory_limit: memory.limit(),
             cpu_periods: throttling.periods,
             cpu_throttled_periods: throttling.throttled,

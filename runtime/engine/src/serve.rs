@@ -20,6 +20,7 @@ mod local_calls;
 pub(crate) mod ports;
 mod probe_reserve;
 mod request_body;
+mod request_copy;
 mod routes;
 mod scheme;
 mod truncated_responses;

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use dhow_files::Access;
-use dhow_host::{Guest, OutOfMemory};
+use dhow_host::{Guest, HeldByHost, NodeOutOfMemory, OutOfMemory};
 use dhow_tasks::{Share, Shares};
 use tokio::time::timeout;
 use wasmtime::{FrameInfo, GcHeapOutOfMemory, HeapType, Store, ThrownException, Trap, WasmBacktrace, WasmCoreDump};
@@ -39,7 +39,17 @@ pub(crate) fn out_of_memory(error: &wasmtime::Error) -> Option<String> {
     if error.is::<GcHeapOutOfMemory<()>>() {
         return Some("memory limit reached: the garbage-collected heap is full and cannot grow".to_owned());
     }
-    error.downcast_ref::<OutOfMemory>().map(ToString::to_string)
+    if let Some(kill) = error.downcast_ref::<NodeOutOfMemory>() {
+        return Some(kill.to_string());
+    }
+    error.is::<OutOfMemory>().then(|| cause(error))
+}
+
+fn cause(error: &wasmtime::Error) -> String {
+    match error.downcast_ref::<HeldByHost>() {
+        Some(held) => format!("{}; {held}", error.root_cause()),
+        None => error.root_cause().to_string(),
+    }
 }
 
 /// A trap with its cause and the functions it happened in.
@@ -51,7 +61,7 @@ pub(crate) fn describe(error: &wasmtime::Error) -> String {
         }
         Some(trap) => trap.to_string(),
         None if error.is::<ThrownException>() => "uncaught exception".to_owned(),
-        None => error.root_cause().to_string(),
+        None => cause(error),
     };
     let trace = error.downcast_ref::<WasmBacktrace>().map(WasmBacktrace::frames);
     let frames = trace.or_else(|| error.downcast_ref::<WasmCoreDump>().map(WasmCoreDump::frames)).unwrap_or_default();

@@ -3,7 +3,8 @@
 
 pub(crate) mod api_access;
 pub(crate) mod claims;
-mod reader;
+pub(crate) mod listing;
+pub(crate) mod reader;
 pub(crate) mod view;
 
 use std::io;

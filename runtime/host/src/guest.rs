@@ -135,7 +135,8 @@ pub struct Services {
     pub(crate) hardware: Vec<HostInterface>,
     /// The variables of a Spin component.
     pub variables: Option<Box<Variables>>,
-    /// Covers these and its allowed hosts, because templates can expand a small manifest a thousandfold.
+    /// Covers these and its allowed hosts, because templates can expand a small manifest a thousandfold. Even when
+    /// empty, it keeps the measurements of host memory from one instance to the next.
     _settings: Charge,
     pub spans: dhow_spans::Tracer,
     pub memory: Arc<MemoryAccount>,
@@ -314,7 +315,9 @@ impl Template {
         stderr: impl StdoutStream + 'static,
     ) -> Guest {
         let log = stderr.p2_stream();
-        let mut wasi = WasiCtxBuilder::new().stdin(stdin).stdout(stdout).stderr(stderr).build();
+        let random_max = memory.limit().min(wasmtime_wasi::random::DEFAULT_MAX_SIZE);
+        let mut wasi =
+            WasiCtxBuilder::new().max_random_size(random_max).stdin(stdin).stdout(stdout).stderr(stderr).build();
         *wasi.filesystem() = self.files.mounted();
         let mut table = ResourceTable::new();
         table.set_max_capacity(HANDLES_MAX);

@@ -106,7 +106,7 @@ impl WasiHttpHooks for Outgoing {
         }
         let (client, origin) = (self.client.clone(), Origin::of(&request));
         let (options, depth) = (options.unwrap_or_default(), self.depth);
-        Box::new(async move {
+        Box::new(dhow_heap::inherit(async move {
             let sent = if client.grants.is_spin() && local::is_local(request.uri()) {
                 let response = local::send(&client, request, depth, &options).await;
                 response.map(|response| (response, Box::new(async { Ok(()) }) as Finish))
@@ -114,7 +114,7 @@ impl WasiHttpHooks for Outgoing {
                 send(client.clone(), request, options).await
             };
             sent.inspect_err(|error| client.failures.log(&origin, error))
-        })
+        }))
     }
 
     // The failures below are the guest's to handle; the defaults would write each one into the node's log.

@@ -27,9 +27,9 @@
 //! Invariants:
 //! * No guest ever gets a host socket: an interface that is not listed in [`link`] is a missing import, never a
 //!   fallback.
-//! * A guest's host-side memory is bounded: streams and tables have limits, linear memory and tables are counted in the
-//!   container's [`MemoryAccount`] and the node's [`NodeMemory`], and open files in its [`FileAccount`]. Every file
-//!   operation has a timeout.
+//! * Linear memory, tables and all that the host allocates for a guest are counted in the container's [`MemoryAccount`]
+//!   and the node's [`NodeMemory`]. Work on another task or thread must carry the guest's `dhow_heap::Owner`.
+//! * Open files are counted in the container's [`FileAccount`], and every file operation has a timeout.
 //! * Every change to the files of a claim passes its `dhow_volume::Volume`.
 //! * Nothing here decides when a guest runs; the engine does.
 
@@ -59,7 +59,7 @@ mod wasi_tls;
 pub use accounts::cpu::{add_delegated_cpu_ns, take_delegated_cpu_ns};
 pub use accounts::file_account::{FileAccount, FilePermit, FileUse};
 pub use accounts::memory::{
-    Charge, MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory, NodeOutOfMemory, OutOfMemory,
+    Charge, HeldByHost, MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory, NodeOutOfMemory, OutOfMemory,
 };
 pub use accounts::quota::{Quota, Quotas, SpaceNeeded};
 pub use cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};
@@ -70,11 +70,14 @@ pub use dial::route::Route;
 pub use dial::{DialError, Dialer, handshake};
 pub use error::SetupError;
 pub use files::api_access::{ApiAccess, ApiFiles};
+pub use files::reader::FileReader;
 pub use grants::{Grant, Grants, Notes};
 pub use guest::{Accounts, Guest, History, Services, Setup, Template};
 pub use http::Outgoing;
 pub use http::local::{CallOrigin, LocalCall, LocalCalls};
-pub use link::{Wasi, add_interfaces_to_linker, add_to_linker, imports_lifecycle, is_core_import, released_name};
+pub use link::{
+    Wasi, add_interfaces_to_linker, add_to_linker, core_interfaces, imports_lifecycle, is_core_import, released_name,
+};
 pub use p1::{DHOW_MODULE, add_to_linker as add_p1_to_linker, imports_stop_notice, is_p1_extension, module_bytes};
 pub use p2::candidate::linker_for_candidate;
 pub use p3::add_to_linker as add_p3_to_linker;

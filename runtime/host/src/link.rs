@@ -115,6 +115,13 @@ pub fn is_core_import(name: &str) -> bool {
     }
 }
 
+/// Returns the interfaces that this crate links, each with the major and minor number of its version.
+pub fn core_interfaces() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let wasi = INTERFACES.map(|name| (name, "0.2")).into_iter().chain(p3::INTERFACES.map(|name| (name, "0.3")));
+    let own = [(kubernetes::INTERFACE, kubernetes::LINE), (serial::INTERFACE, serial::LINE)];
+    wasi.chain(own).chain(pod::INTERFACES.map(|name| (name, pod::LINE)))
+}
+
 /// Whether a program with these imports expects to be notified before it is terminated.
 pub fn imports_lifecycle<'a>(mut imports: impl Iterator<Item = &'a str>) -> bool {
     imports.any(|name| name.starts_with(pod::LIFECYCLE))

@@ -188,6 +188,7 @@ fn error_code(error: NetError) -> ErrorCode {
         NetError::NoDescriptor => ErrorCode::OutOfMemory,
         NetError::AddrNotAvailable => ErrorCode::AddressNotBindable,
         NetError::HostUnreachable => ErrorCode::RemoteUnreachable,
+        NetError::NoBuffers => ErrorCode::OutOfMemory,
         NetError::TimedOut => ErrorCode::Timeout,
         NetError::Reset => ErrorCode::ConnectionReset,
         NetError::Denied | NetError::LoopbackClosed => ErrorCode::AccessDenied,

@@ -195,6 +195,7 @@ pub(crate) fn error_code(error: NetError) -> ErrorCode {
         NetError::NoDescriptor => ErrorCode::NewSocketLimit,
         NetError::AddrNotAvailable => ErrorCode::AddressNotBindable,
         NetError::HostUnreachable => ErrorCode::RemoteUnreachable,
+        NetError::NoBuffers => ErrorCode::OutOfMemory,
         NetError::TimedOut => ErrorCode::Timeout,
         NetError::Reset => ErrorCode::ConnectionReset,
         NetError::NameNotFound => ErrorCode::NameUnresolvable,

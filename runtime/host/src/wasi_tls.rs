@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use dhow_heap::{Owner, with_owner};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -40,7 +41,7 @@ impl TlsProvider for Provider {
     ) -> Pin<Box<dyn Future<Output = Result<Box<dyn TlsStream>, Error>> + Send>> {
         let sessions = self.0.state.get_or_init(|| Sessions(Arc::new(Semaphore::new(SESSIONS_MAX))));
         let (permit, dialer) = (sessions.0.clone().try_acquire_owned(), self.0.dialer.clone());
-        Box::pin(async move {
+        Box::pin(dhow_heap::inherit(async move {
             let permit = permit.map_err(|_| {
                 Error::msg(format!("the container has reached its limit of {SESSIONS_MAX} TLS sessions"))
             })?;
@@ -48,13 +49,15 @@ impl TlsProvider for Provider {
             let connector = TlsConnector::from(Arc::new(dialer.tls_config().await.map_err(Error::msg)?));
             let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, connector.connect(name, transport));
             let stream = handshake.await.map_err(|_| Error::msg("the TLS handshake timed out"))??;
-            Ok(Box::new(Session { stream, _permit: permit }) as Box<dyn TlsStream>)
-        })
+            Ok(Box::new(Session { stream, owner: Owner::current(), _permit: permit }) as Box<dyn TlsStream>)
+        }))
     }
 }
 
 struct Session {
     stream: tokio_rustls::client::TlsStream<Box<dyn TlsTransport>>,
+    /// `wasmtime-wasi-tls` writes in tasks of its own.
+    owner: Option<Owner>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -68,7 +71,8 @@ impl AsyncRead for Session {
 
 impl AsyncWrite for Session {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, buf)
+        let Self { stream, owner, .. } = &mut *self;
+        with_owner(owner.as_ref(), || Pin::new(stream).poll_write(cx, buf))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -35,7 +35,9 @@ mod stubs;
 
 pub use events::{Event, Source};
 pub use handlers::{Handler, Handlers, event_export, open_sources};
-pub use optional::{add_p1_to_linker, add_to_linker, is_known_import, is_p1_extension, required_wasi};
+pub use optional::{
+    add_p1_to_linker, add_to_linker, is_known_import, is_p1_extension, optional_interfaces, required_wasi,
+};
 pub use origins::origin_of;
 pub use row::is_compatible;
 pub use services::spin_http::inbound::{SpinHandler, SpinHandlerPre};

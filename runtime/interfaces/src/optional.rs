@@ -48,6 +48,11 @@ fn rows() -> impl Iterator<Item = &'static Row> {
     ROWS.iter().copied().flatten()
 }
 
+/// Returns the names of the optional interfaces of this build.
+pub fn optional_interfaces() -> impl Iterator<Item = &'static str> {
+    rows().flat_map(|row| row.names).copied()
+}
+
 /// The row that serves an import. An exact match comes first, because a later version may need other engines.
 fn find(import: &str) -> Option<&'static Row> {
     let exact = rows().find(|row| row.names.contains(&import));

@@ -1,8 +1,12 @@
 //! A greenhouse with a node in it: `greenhouse SERVER TOKEN DEVICE`. Pods on it measure its temperature and open its window
 //! by the interface in `wit/`. `DEVICE` is a directory with the files `temperature` and `window`, as a driver offers them.
 
-use dhow_node::{Config, HostInterface, Node, Value};
-use std::{env, error::Error, fs};
+use dhow_node::{Allocator, Config, HostInterface, Node, Value};
+use std::{alloc::System, env, error::Error, fs};
+
+/// Counts the memory that the node holds for a container toward that container's limit.
+#[global_allocator]
+static ALLOCATOR: Allocator<System> = Allocator(System);
 
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {

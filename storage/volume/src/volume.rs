@@ -303,7 +303,8 @@ impl Volume {
         let _order = self.order.write();
         self.check()?;
         let _call = self.is_replicated.then(|| self.disk_calls.begin());
-        apply(Some(Recorder(self))).map_err(|error| {
+        // The queue has its own limit. A slow copy must not push the writer over its memory limit.
+        dhow_heap::with_owner(None, || apply(Some(Recorder(self)))).map_err(|error| {
             if self.is_replicated && is_disk_fault(&error) {
                 self.fail(&error);
             }

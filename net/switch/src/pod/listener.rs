@@ -1,5 +1,6 @@
 //! Listening sockets of pods: a bounded queue of connections that wait to be accepted.
 
+use crate::buffers::{TooManyAccepted, allow_accepted};
 use crate::descriptors::PortPermit;
 use crate::error::NetError;
 use crate::node_ports::reset_on_drop;
@@ -167,7 +168,14 @@ impl Listener {
                 },
                 Err(error) => Err(error),
             };
-            return Some(stream.map(|stream| self.bound.count(stream)));
+            let allowance = match (allow_accepted(), &stream) {
+                (Err(TooManyAccepted), Ok(stream)) if !self.bound.net().is_from_node(stream) => {
+                    stream.reset();
+                    continue;
+                }
+                (allowance, _) => allowance.ok().flatten(),
+            };
+            return Some(stream.map(|stream| self.bound.count(stream).with_allowance(allowance)));
         }
     }
 

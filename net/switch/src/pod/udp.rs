@@ -1,5 +1,6 @@
 //! UDP sockets of Pods, each with a bounded receive queue.
 
+use crate::buffers::Payer;
 use crate::dial::Target;
 use crate::dns;
 use crate::error::NetError;
@@ -28,8 +29,7 @@ const QUESTIONS_MAX: usize = 64;
 const FLOWS_MAX: usize = 256;
 
 /// What has come in for a socket.
-#[derive(Default)]
-pub(crate) struct Mailbox(Mutex<Mail>);
+pub(crate) struct Mailbox(Mutex<Mail>, Payer);
 
 #[derive(Default)]
 struct Mail {
@@ -40,6 +40,11 @@ struct Mail {
 }
 
 impl Mailbox {
+    /// Creates one that the current guest pays for.
+    pub(crate) fn new() -> Self {
+        Self(Mutex::default(), Payer::current())
+    }
+
     /// Puts a datagram in, or drops it if there is no room.
     pub(crate) fn deliver(&self, payload: Bytes, from: SocketAddr) {
         let waker = {
@@ -47,8 +52,11 @@ impl Mailbox {
             if mail.closed || mail.waiting.len() >= WAITING_MAX || mail.bytes + payload.len() > WAITING_BYTES_MAX {
                 return;
             }
+            if self.1.is_exhausted() || self.1.window().is_some_and(|window| mail.bytes >= window) {
+                return;
+            }
             mail.bytes += payload.len();
-            mail.waiting.push_back((payload, from));
+            self.1.pay(|| mail.waiting.push_back((self.1.adopt(payload), from)));
             mail.waker.take()
         };
         if let Some(waker) = waker {
@@ -176,7 +184,12 @@ impl Socket {
         }
         let from = self.from(self.net.ip_towards(to.ip()));
         let len = payload.len();
-        let sent = self.send(payload, from, to)?;
+        // It may have to wait for a link, or for a Service's first Pod.
+        let payer = &self.mailbox.1;
+        if payer.is_exhausted() {
+            return Ok(true);
+        }
+        let sent = payer.pay(|| self.send(payer.adopt(payload), from, to))?;
         if sent {
             self.net.pod.count_sent(len);
         }

@@ -98,7 +98,7 @@ impl HostStream {
 
     /// Readiness as the runtime knows it can be out of date; a guest would call that a lie. So this reads ahead, and is
     /// ready when there is something.
-    pub(crate) fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_readable(&self, cx: &mut Context<'_>, window: Option<usize>) -> Poll<()> {
         let mut ahead = self.ahead.lock();
         loop {
             if !ahead.is_empty() || self.check_open().is_err() {
@@ -110,7 +110,7 @@ impl HostStream {
                 Poll::Ready(Err(_)) => return Poll::Ready(()),
                 Poll::Pending => return Poll::Pending,
             }
-            match self.read_kernel(READ_BYTES_MAX) {
+            match self.read_kernel(window.unwrap_or(READ_BYTES_MAX)) {
                 Ok(Some(bytes)) => *ahead = bytes,
                 Ok(None) => {}
                 Err(_) => return Poll::Ready(()),
@@ -176,6 +176,16 @@ impl HostStream {
     pub(crate) fn writable_bytes(&self) -> usize {
         let rest = self.socket.rest.lock();
         if rest.broken || rest.finished { PIPE_BYTES_MAX } else { PIPE_BYTES_MAX.saturating_sub(rest.len) }
+    }
+
+    /// Returns how many more bytes fit into a reduced window. If none do, it registers the writer's waker.
+    pub(crate) fn room_within(&self, window: usize, cx: Option<&Context<'_>>) -> usize {
+        let mut rest = self.socket.rest.lock();
+        let room = if rest.broken || rest.finished { window } else { window.saturating_sub(rest.len) };
+        if let (0, Some(cx)) = (room, cx) {
+            rest.waker = Some(cx.waker().clone());
+        }
+        room
     }
 
     pub(crate) fn try_write(&self, mut bytes: Bytes) -> Result<(), Reset> {

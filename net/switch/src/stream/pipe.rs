@@ -233,6 +233,16 @@ impl Half {
         if state.broken() { state.bytes_max() } else { state.bytes_max().saturating_sub(state.len) }
     }
 
+    /// Returns how many more bytes fit into a reduced window. If none do, it registers the writer's waker.
+    pub(crate) fn room_within(&self, window: usize, cx: Option<&Context<'_>>) -> usize {
+        let mut state = self.0.lock();
+        let room = if state.broken() { window } else { window.saturating_sub(state.len) };
+        if let (0, Some(cx)) = (room, cx) {
+            keep(&mut state.write_waker, cx);
+        }
+        room
+    }
+
     /// Takes all of `bytes`, which the writer keeps within [`Half::writable_bytes`].
     pub(crate) fn try_write(&self, bytes: Bytes) -> Result<(), Reset> {
         let waker = {

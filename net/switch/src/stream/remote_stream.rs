@@ -283,6 +283,16 @@ impl RemoteStream {
         self.state.lock().room()
     }
 
+    /// Returns how many more bytes fit into a reduced window. If none do, it registers the writer's waker.
+    pub(crate) fn room_within(&self, window: usize, cx: Option<&Context<'_>>) -> usize {
+        let state = self.state.lock();
+        let room = if state.writing != Writing::Open { window } else { window.saturating_sub(state.queue.len()) };
+        if let (0, Some(cx)) = (room, cx) {
+            self.room.register(cx);
+        }
+        room
+    }
+
     pub(crate) fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<()> {
         let state = self.state.lock();
         if state.room() > 0 {

@@ -75,7 +75,7 @@ impl ClusterApi for ApiCalls {
             }
         };
         let mut source = JoinSet::new();
-        source.spawn_on(follow, self.turns.agent());
+        source.spawn_on(dhow_heap::inherit(follow), self.turns.agent());
         ApiWatch { events, source }
     }
 }

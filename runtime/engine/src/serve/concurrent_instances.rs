@@ -18,12 +18,12 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
 use crate::command::discard;
-use crate::serve::all;
 use crate::serve::handler::Proxy;
 use crate::serve::instance_slots::{Requester, Ticket};
 use crate::serve::instances::{Failure, IDLE_MAX, Instances, Reply, done, respond};
 use crate::serve::request_body::RequestBody;
 use crate::serve::truncated_responses::OpenResponses;
+use crate::serve::{all, request_copy};
 
 /// For how many aftermaths an instance takes new requests: ten minutes. What hangs in it for a client that has gone ends
 /// with it, however many others come.
@@ -210,6 +210,7 @@ async fn work(
     }
     let Proxy::P3(service) = &instance.proxy else { return };
     let answers = OpenResponses::default();
+    let owner = instance.store.data().memory.owner();
     let ended = instance.store.run_concurrent(async |accessor| {
         let answer = async |job: Job| respond(accessor, service, job.request, &job.reply, &answers).await;
         let mut working = FuturesUnordered::from_iter([answer(first)]);
@@ -219,7 +220,10 @@ async fn work(
                 biased;
                 Some(result) = working.next() => result?,
                 job = queue.recv(), if open => match job {
-                    Some(job) => working.push(answer(job)),
+                    Some(mut job) => {
+                        accessor.with(|mut store| request_copy::for_reused_instance(&mut job.request, store.data_mut()));
+                        working.push(answer(job));
+                    }
                     None => open = false,
                 },
                 // What has been sent until then is still received.
@@ -233,7 +237,7 @@ async fn work(
     // Seen from outside, because a guest that spins lets nothing happen beside it.
     let ended = tokio::select! {
         biased;
-        ended = ended => ended.and_then(|result| result),
+        ended = owner.scope(ended) => ended.and_then(|result| result),
         () = deserted(&load, linger_max) => {
             instances.note_linger_timeout(linger_max);
             Ok(())

@@ -37,8 +37,8 @@ use crate::serve::handler::{Proxy, ProxyPre};
 use crate::serve::instance_slots::{InstanceSlot, Requester, SlotClaims, Ticket};
 use crate::serve::probe_reserve::ProbeReserve;
 use crate::serve::request_body::RequestBody;
-use crate::serve::scheme;
 use crate::serve::truncated_responses::OpenResponses;
+use crate::serve::{request_copy, scheme};
 use crate::trap::{describe, should_dump_core, write_core_dump};
 
 /// How long an instance is kept for a next request. A client that pauses to think finds it still there; a container
@@ -276,7 +276,8 @@ impl Instances {
             () = reply.abandoned() => return,
         };
         instance.served += 1;
-        let result = instance.call(request, &reply).await;
+        let owner = instance.store.data().memory.owner();
+        let result = owner.clone().scope(instance.call(request, &reply)).await;
         let held = instance.store.data().memory.held();
         self.largest.fetch_max(held, Ordering::Relaxed);
         match result {
@@ -285,9 +286,12 @@ impl Instances {
                     self.note_fault(FaultReason::NoAnswer, "the program returned without a response");
                     unanswered.send(Err(Failure::NoAnswer)).ok();
                 }
+                // Freeing is cheaper in the scope of the owner.
                 match self.keep(instance) {
-                    Some(instance) if instance.dedicated.is_some() && held <= RESET_INLINE_BYTES_MAX => drop(instance),
-                    Some(instance) => discard(instance, held).await,
+                    Some(instance) if instance.dedicated.is_some() && held <= RESET_INLINE_BYTES_MAX => {
+                        dhow_heap::with_owner(Some(&owner), || drop(instance));
+                    }
+                    Some(instance) => owner.scope(discard(instance, held)).await,
                     None => {}
                 }
             }
@@ -391,10 +395,12 @@ impl Instances {
     /// Waits for memory and a slot until the ticket's deadline.
     async fn room(&self, ticket: Ticket) -> wasmtime::Result<Room> {
         let (account, needed) = (self.template.memory(), self.largest.load(Ordering::Relaxed));
+        // Clients must not be able to fail a probe through responses that they do not read.
+        let needs_reserve = ticket.requester == Requester::Node && account.is_host_memory_scarce();
         let memory = async {
             tokio::select! {
                 biased;
-                memory = account.meter(needed) => (memory, None),
+                memory = account.meter(needed), if !needs_reserve => (memory, None),
                 (memory, permit) = self.reserve.meter(account, needed), if ticket.requester == Requester::Node => {
                     (memory, Some(permit))
                 }
@@ -415,9 +421,10 @@ impl Instances {
         let dedicated = dedicated.and_then(|pool| pool.reserve(self.instance_bytes(), self.template.memory().node()));
         let pre = dedicated.as_ref().map_or_else(|| self.pre(), |program| &program.pre);
         let (stdout, stderr) = self.sink.outputs();
+        let owner = memory.owner();
         let guest = self.template.guest(memory, Input::empty(), stdout, stderr);
         let mut store = new_store(pre.engine(), guest);
-        let proxy = pre.instantiate_async(&mut store).await?;
+        let proxy = owner.scope(pre.instantiate_async(&mut store)).await?;
         self.largest.fetch_max(store.data().memory.held(), Ordering::Relaxed);
         Ok(Instance { store, proxy, served: 0, _place: place, dedicated, warm: None, reserve })
     }
@@ -498,7 +505,10 @@ impl Instance {
     }
 
     /// Answers one request, and returns when the guest has nothing more to do for it.
-    async fn call(&mut self, request: Request<RequestBody>, reply: &Reply) -> wasmtime::Result<()> {
+    async fn call(&mut self, mut request: Request<RequestBody>, reply: &Reply) -> wasmtime::Result<()> {
+        if self.served > 1 {
+            request_copy::for_reused_instance(&mut request, self.store.data_mut());
+        }
         let answers = OpenResponses::default();
         self.store.data_mut().follow_trace(request.headers());
         self.store.data_mut().set_call_depth(request.extensions().get::<CallOrigin>().map_or(0, |call| call.depth));

@@ -22,6 +22,8 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 use wasmtime_wasi_http::{Error, WasiBody};
 
+use crate::serve::{KEPT_BYTES_MAX, request_copy};
+
 /// A body of a stated length up to this is read away. Above it a new connection costs the client less than the rest.
 const REST_BYTES_MAX: u64 = 1 << 20;
 /// How long the next part of a rest may take. Then the connection is closed, in the middle of a request.
@@ -36,6 +38,8 @@ pub(crate) struct RequestBody {
     unread: Option<(Arc<Unread>, u64)>,
     /// In place of `incoming`, the body of a component's call. The lock only makes it `Sync`.
     local: Option<Mutex<WasiBody>>,
+    /// Stands for the part that hyper has read ahead, in the memory of a reused instance. It is never touched.
+    placeholder: Option<Vec<u8>>,
 }
 
 /// What a connection knows of the body of its current request.
@@ -54,12 +58,18 @@ pub(crate) struct Unread {
 impl RequestBody {
     /// One that may be left unread at no cost.
     pub(crate) fn new(incoming: Incoming) -> Self {
-        Self { incoming: Some(incoming), unread: None, local: None }
+        Self { incoming: Some(incoming), unread: None, local: None, placeholder: None }
     }
 
     /// The body of a request from another component of the container.
     pub(crate) fn local(body: WasiBody) -> Self {
-        Self { incoming: None, unread: None, local: Some(Mutex::new(body)) }
+        Self { incoming: None, unread: None, local: Some(Mutex::new(body)), placeholder: None }
+    }
+
+    /// Makes the current owner pay for this body and its parts for as long as it keeps them.
+    pub(super) fn count_toward_instance(&mut self) {
+        self.placeholder =
+            self.incoming.as_ref().filter(|body| !body.is_end_stream()).map(|_| Vec::with_capacity(KEPT_BYTES_MAX));
     }
 }
 
@@ -88,6 +98,7 @@ impl Unread {
             incoming: Some(incoming),
             unread: has_body.then(|| (self.clone(), number)),
             local: None,
+            placeholder: None,
         })
     }
 
@@ -135,7 +146,12 @@ impl Body for RequestBody {
         if has_ended && let Some((unread, request)) = self.unread.take() {
             unread.end(request);
         }
-        Poll::Ready(frame.map(|frame| frame.map_err(Error::from)))
+        let is_counted = self.placeholder.is_some();
+        if has_ended {
+            self.placeholder = None;
+        }
+        let own = |frame| if is_counted { request_copy::frame(frame) } else { frame };
+        Poll::Ready(frame.map(|frame| frame.map(own).map_err(Error::from)))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -79,8 +79,9 @@ impl Calls {
         // Optimized code may have replaced that of a quick compile.
         let current = self.program.current().inner.handlers.as_ref().and_then(|all| all.same_as(&self.handler));
         let handler = current.as_ref().unwrap_or(&self.handler);
+        let owner = memory.owner();
         let mut store = new_store(handler.engine(), self.template.guest(memory, Input::empty(), stdout, stderr));
-        let outcome = timeout(HANDLER_MAX, handler.call(&mut store, event)).await;
+        let outcome = timeout(HANDLER_MAX, owner.scope(handler.call(&mut store, event))).await;
         let held = store.data().memory.held();
         self.largest.fetch_max(held.max(1), Ordering::Relaxed);
         match outcome {

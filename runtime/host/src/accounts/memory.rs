@@ -1,25 +1,33 @@
 //! Counts the memory of a container's guests, and enforces the limits of the container, its pod and the node.
 
+mod calls;
 mod charge;
+mod host;
 
 use std::iter;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use async_trait::async_trait;
+use dhow_heap::{Kind, Owner};
 use dhow_runtime_contract::MemoryInUse;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, SetOnce};
 use wasmtime::ResourceLimiterAsync;
 
+pub use calls::HeldByHost;
 pub use charge::Charge;
+use host::{Budget, HostMemory};
 
 /// Bytes that one table element takes in this host.
 const TABLE_ELEMENT_BYTES: u64 = size_of::<usize>() as u64;
 /// What the node does not count of each Store: a program of Rust or C declares a memory of one or two MiB and touches some ten
 /// KiB of it, so that ten thousand of them have room where what they declare would not.
 const UNCOUNTED_BYTES: u64 = 2 << 20;
+/// How often a request that waits for host memory looks again. The allocator wakes nobody.
+const HOST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Core instances that one Store may have. A component is a handful of them, a composed one some dozens; each costs the
 /// host memory that is not the guest's own. Beyond it the program cannot be started.
@@ -119,6 +127,19 @@ impl NodeMemory {
         }
     }
 
+    /// Counts memory that cannot wait for room.
+    fn take_now(&self, bytes: u64) {
+        self.held.fetch_add(bytes, Ordering::Relaxed);
+        self.reclaim_excess();
+    }
+
+    fn reclaim_excess(&self) {
+        let missing = self.held().saturating_sub(self.max.load(Ordering::Relaxed));
+        if missing > 0 {
+            self.reclaim(missing);
+        }
+    }
+
     fn give_back(&self, bytes: u64) {
         if bytes == 0 {
             return;
@@ -145,14 +166,14 @@ impl NodeMemory {
     /// Has a container end, unless those that do so already give enough back.
     fn reclaim(&self, missing: u64) {
         let accounts = self.accounts.lock();
-        let holders = accounts.iter().filter_map(Weak::upgrade).filter(|account| account.held() > 0);
+        let holders = accounts.iter().filter_map(Weak::upgrade).filter(|account| account.blamed() > 0);
         let (ending, going_on): (Vec<_>, Vec<_>) = holders.partition(|account| account.oom_kill.initialized());
-        if ending.iter().map(|account| account.held()).sum::<u64>() >= missing {
+        if ending.iter().map(|account| account.blamed()).sum::<u64>() >= missing {
             return;
         }
-        let beyond = |account: &Arc<MemoryAccount>| i128::from(account.held()) - i128::from(account.request());
+        let beyond = |account: &Arc<MemoryAccount>| i128::from(account.blamed()) - i128::from(account.request());
         if let Some(account) = going_on.iter().max_by_key(|account| beyond(account)) {
-            let oom_kill = NodeOutOfMemory { held: account.held(), request: account.request() };
+            let oom_kill = NodeOutOfMemory { held: account.blamed(), request: account.request() };
             // Nobody else sets it: the accounts are locked.
             account.oom_kill.set(oom_kill).ok();
         }
@@ -234,8 +255,7 @@ pub struct MemoryAccount {
     /// What all containers of its pod draw on, if that has a limit as a whole.
     pod: Option<Arc<MemoryTally>>,
     oom_kill: Arc<SetOnce<NodeOutOfMemory>>,
-    /// Host memory for the calls of handlers. Under load, their instances set aside all of `own`.
-    calls: OnceLock<Arc<Self>>,
+    host: Mutex<Weak<HostMemory>>,
 }
 
 /// A container's memory request and limit.
@@ -262,7 +282,7 @@ impl MemoryAccount {
             own: MemoryTally::new(terms.limit),
             pod,
             oom_kill: Arc::default(),
-            calls: OnceLock::new(),
+            host: Mutex::default(),
         });
         node.open(&account);
         account
@@ -276,9 +296,12 @@ impl MemoryAccount {
             own: MemoryTally::new(self.effective_limit()),
             pod: None,
             oom_kill: self.oom_kill.clone(),
-            calls: OnceLock::new(),
+            host: Mutex::default(),
         });
         self.node.open(&account);
+        if let Some(host) = self.host() {
+            host.add_reserve(&account);
+        }
         account
     }
 
@@ -311,9 +334,6 @@ impl MemoryAccount {
         }
         self.request.store(terms.request(), Ordering::Relaxed);
         self.own.limit.store(limit, Ordering::Relaxed);
-        if let Some(calls) = self.calls.get() {
-            calls.own.limit.store(self.effective_limit().unwrap_or(UNLIMITED), Ordering::Relaxed);
-        }
         self.outer().freed.notify_waiters();
         Ok(())
     }
@@ -346,20 +366,46 @@ impl MemoryAccount {
         self.own.held()
     }
 
+    /// Returns all memory that the container uses: [`Self::held`], socket buffers, reserves and handlers' host memory.
+    pub fn used(&self) -> u64 {
+        self.host().map_or(0, |host| host.additional()) + self.held()
+    }
+
+    /// Whether handlers hold so much host memory that clients could soon exhaust it.
+    pub fn is_host_memory_scarce(&self) -> bool {
+        self.host().is_some_and(|host| host.uncharged() > host.limit() / 4)
+    }
+
+    /// Returns the bytes that are compared with its request when the node is out of memory.
+    fn blamed(&self) -> u64 {
+        self.held().max(self.host().map_or(0, |host| host.largest_part()))
+    }
+
+    fn host(&self) -> Option<Arc<HostMemory>> {
+        self.host.lock().upgrade()
+    }
+
     /// A meter for one more instance that is expected to need `bytes`: waits until that much is free, or nothing is
     /// held any more but by commands (then waiting cannot help), and sets it aside.
     pub async fn meter(self: &Arc<Self>, bytes: u64) -> MemoryMeter {
-        let set_aside = self.set_aside(bytes).await;
-        MemoryMeter { account: self.clone(), held: 0, set_aside, last: 0, lasting: false }
+        let host = HostMemory::of(self);
+        let set_aside = self.set_aside(bytes, &host).await;
+        let mut meter = MemoryMeter::empty(host, if self.is_limited() { Budget::Separate } else { Budget::Shared });
+        meter.set_aside = set_aside;
+        meter
     }
 
-    async fn set_aside(&self, bytes: u64) -> u64 {
+    async fn set_aside(&self, bytes: u64, host: &HostMemory) -> u64 {
         if bytes == 0 || !self.is_limited() {
             return 0;
         }
         loop {
             let mut freed = pin!(self.outer().freed.notified());
             freed.as_mut().enable();
+            if self.waits_for_host_memory(bytes, host) {
+                Box::pin(tokio::time::timeout(HOST_POLL_INTERVAL, freed)).await.ok();
+                continue;
+            }
             if self.take(bytes).is_ok() {
                 return bytes;
             }
@@ -367,6 +413,26 @@ impl MemoryAccount {
                 return 0;
             }
             freed.await;
+        }
+    }
+
+    /// Whether the host memory of handlers leaves no room for another instance. Some of it, such as idle connections,
+    /// outlasts all requests, so a single instance may run until it takes the whole limit.
+    fn waits_for_host_memory(&self, bytes: u64, host: &HostMemory) -> bool {
+        let (uncharged, limit, held) = (host.uncharged(), host.limit(), self.held());
+        let has_instances = held > self.own.lasting.load(Ordering::Relaxed);
+        uncharged > 0 && uncharged + if has_instances { held + bytes } else { 0 } > limit
+    }
+
+    fn add_lasting(&self, bytes: u64) {
+        for tally in self.tallies() {
+            tally.lasting.fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
+    fn remove_lasting(&self, bytes: u64) {
+        for tally in self.tallies() {
+            tally.lasting.fetch_sub(bytes, Ordering::Relaxed);
         }
     }
 
@@ -390,7 +456,14 @@ impl MemoryAccount {
 /// One Store's share of its container's account; given back when it is dropped.
 #[derive(Debug)]
 pub struct MemoryMeter {
-    account: Arc<MemoryAccount>,
+    host: Arc<HostMemory>,
+    budget: Budget,
+    owner: Owner,
+    /// Whether the last check found much host memory, so that the next one must notice if it has been freed.
+    was_large: bool,
+    /// Unfinished calls into the instance, and the stacks that `held` includes for them.
+    stacks: u32,
+    counted_stacks: u32,
     held: u64,
     /// Taken from the account and not used yet.
     set_aside: u64,
@@ -403,12 +476,30 @@ pub struct MemoryMeter {
 impl MemoryMeter {
     /// A command's meter, which holds nothing yet.
     pub fn new(account: Arc<MemoryAccount>) -> Self {
-        Self { account, held: 0, set_aside: 0, last: 0, lasting: true }
+        let mut meter = Self::empty(HostMemory::of(&account), Budget::Shared);
+        meter.lasting = true;
+        meter
+    }
+
+    fn empty(host: Arc<HostMemory>, budget: Budget) -> Self {
+        let owner = Owner::new(host.ledger(budget).clone(), Kind::Guest);
+        Self {
+            host,
+            budget,
+            owner,
+            was_large: false,
+            stacks: 0,
+            counted_stacks: 0,
+            held: 0,
+            set_aside: 0,
+            last: 0,
+            lasting: false,
+        }
     }
 
     /// An empty meter on the same account, for a buffer that the host holds for this Store.
     pub fn for_buffer(&self) -> Self {
-        let mut meter = Self::new(self.account.clone());
+        let mut meter = Self::empty(self.host.clone(), self.budget);
         meter.lasting = self.lasting;
         meter
     }
@@ -419,20 +510,26 @@ impl MemoryMeter {
     }
 
     async fn grow(&mut self, bytes: u64) -> wasmtime::Result<bool> {
+        // Host memory may have been freed since the last check. An excess is for the next check to report.
+        self.host.settle(self.budget).ok();
+        // All is counted before the first wait: a guest that is dropped during it gives back what it has not got yet.
+        let counted = self.take(bytes)?;
+        self.host.account.node.take(counted).await;
+        Ok(true)
+    }
+
+    /// Takes `bytes` from the container's account, and returns how many of them the caller must count in the node's.
+    fn take(&mut self, bytes: u64) -> Result<u64, OutOfMemory> {
         let from_aside = bytes.min(self.set_aside);
-        self.account.take(bytes - from_aside)?;
+        self.host.account.take(bytes - from_aside)?;
         self.set_aside -= from_aside;
         let counted = self.counted();
         self.held += bytes;
         self.last = bytes;
         if self.lasting {
-            for tally in self.account.tallies() {
-                tally.lasting.fetch_add(bytes, Ordering::Relaxed);
-            }
+            self.host.account.add_lasting(bytes);
         }
-        // All is counted before the first wait: a guest that is dropped during it gives back what it has not got yet.
-        self.account.node.take(self.counted() - counted).await;
-        Ok(true)
+        Ok(self.counted() - counted)
     }
 
     fn undo(&mut self) {
@@ -440,7 +537,7 @@ impl MemoryMeter {
         let counted = self.counted();
         self.held -= bytes;
         self.give_back(bytes);
-        self.account.node.give_back(counted - self.counted());
+        self.host.account.node.give_back(counted - self.counted());
     }
 
     /// What the node counts of this Store.
@@ -450,11 +547,9 @@ impl MemoryMeter {
 
     fn give_back(&self, bytes: u64) {
         if self.lasting {
-            for tally in self.account.tallies() {
-                tally.lasting.fetch_sub(bytes, Ordering::Relaxed);
-            }
+            self.host.account.remove_lasting(bytes);
         }
-        self.account.give_back(bytes);
+        self.host.account.give_back(bytes);
     }
 }
 
@@ -514,7 +609,11 @@ impl Drop for MemoryMeter {
     fn drop(&mut self) {
         // A command has nothing set aside.
         self.give_back(self.held + self.set_aside);
-        self.account.node.give_back(self.counted());
+        self.host.account.node.give_back(self.counted());
+        if self.was_large {
+            // The instance's resources have been dropped before its meter.
+            self.host.settle(self.budget).ok();
+        }
     }
 }
 

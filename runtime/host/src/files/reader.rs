@@ -5,41 +5,57 @@
 use std::fs::File;
 use std::io::{Error, ErrorKind, Result};
 use std::mem;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::task::{JoinHandle, spawn_blocking};
+use dhow_tasks::{Blocking, spawn_blocking};
 use wasmtime_wasi::p2::{InputStream, Pollable, StreamError, StreamResult};
+
+use crate::accounts::file_account::FilePermit;
 
 /// What is read of a file at a time, however much a guest wants.
 const READ_BYTES_MAX: usize = 64 * 1024;
 
 /// Reads a file from a place on.
-pub(crate) struct FileReader {
+pub struct FileReader {
     file: Arc<File>,
     /// Where the next byte for the guest is.
     at: u64,
+    end: u64,
+    /// Set if no descriptor of the guest covers the file.
+    _permit: Option<FilePermit>,
     step: Step,
 }
 
 /// `Idle → Reading → Read → Idle`.
 enum Step {
     Idle,
-    Reading(JoinHandle<Result<Vec<u8>>>),
+    Reading(Blocking<Result<Vec<u8>>>),
     /// Nothing in it: the file has no more now.
     Read(Result<Bytes>),
 }
 
 impl FileReader {
     pub(crate) fn new(file: Arc<File>, at: u64) -> Self {
-        Self { file, at, step: Step::Idle }
+        Self { file, at, end: u64::MAX, _permit: None, step: Step::Idle }
+    }
+
+    /// Reads only this range of the file.
+    pub fn part(file: File, range: Range<u64>, permit: FilePermit) -> Self {
+        Self { file: file.into(), at: range.start, end: range.end, _permit: Some(permit), step: Step::Idle }
     }
 
     fn begin(&mut self, size: usize) {
         let (file, at) = (self.file.clone(), self.at);
+        let size = (size.min(READ_BYTES_MAX) as u64).min(self.end.saturating_sub(at)) as usize;
         self.step = Step::Reading(spawn_blocking(move || {
-            let mut buffer = vec![0; size.min(READ_BYTES_MAX)];
+            // One `poll` can start the reads of thousands of streams.
+            if dhow_heap::is_over_limit() {
+                return Err(ErrorKind::OutOfMemory.into());
+            }
+            let mut buffer = vec![0; size];
             loop {
                 match file.read_at(&mut buffer, at) {
                     // A network's file system may say so.

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dhow_tasks::spawn_blocking;
 use dhow_volume::{Flush, Offset, Volume};
-use rustix::fs::fstat;
+use rustix::fs::{FileType, fstat};
 use rustix::io::Errno;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 use wasmtime::component::{HasData, Resource, ResourceTableError};
 use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystemCtxView};
@@ -26,6 +26,7 @@ use crate::accounts::file_account::{FileAccount, file_of};
 use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
 use crate::files::api_access::AccessDir;
 use crate::files::claims::{Claimed, Claims, Pair, open_of, times_of};
+use crate::files::listing;
 use crate::files::reader::FileReader;
 
 /// How long one operation on a file may take. A disk that hangs, or a pipe that nobody writes to, is then an error that
@@ -97,7 +98,6 @@ impl HostDescriptor for FilesystemView<'_> {
         sync_data() -> (), changes sync(Flush::Data);
         set_size(size: Filesize) -> (), changes set_size(size);
         set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
-        read_directory() -> Resource<DirectoryEntryStream>;
         sync() -> (), changes sync(Flush::All);
         create_directory_at(path: String) -> (), needs Directory, changes create_dir(path);
         stat() -> DescriptorStat;
@@ -110,6 +110,14 @@ impl HostDescriptor for FilesystemView<'_> {
         unlink_file_at(path: String) -> (), changes remove_file(path);
         metadata_hash() -> MetadataHashValue;
         metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue;
+    }
+
+    async fn read_directory(&mut self, fd: Resource<Descriptor>) -> FsResult<Resource<DirectoryEntryStream>> {
+        self.look(&fd).await?;
+        let Descriptor::Dir(dir) = self.inner.table.get(&fd)? else { return Err(ErrorCode::NotDirectory.into()) };
+        let dir = dir.dir.clone();
+        let entries = bounded(async { io::Result::Ok(spawn_blocking(move || listing::read(&dir)).await??) }).await?;
+        Ok(Resource::new_own(self.inner.table.push::<Entries>(entries.into_iter())?.rep()))
     }
 
     async fn get_flags(&mut self, fd: Resource<Descriptor>) -> FsResult<DescriptorFlags> {
@@ -341,16 +349,30 @@ pub(crate) async fn take(quota: Option<Arc<Quota>>, need: SpaceNeeded) -> io::Re
     if taken { Ok(()) } else { Err(Errno::NOSPC.into()) }
 }
 
+/// What the table holds for a [`DirectoryEntryStream`], which has no public constructor.
+type Entries = std::vec::IntoIter<Result<listing::Entry, Errno>>;
+
 impl HostDirectoryEntryStream for FilesystemView<'_> {
     async fn read_directory_entry(
         &mut self,
         stream: Resource<DirectoryEntryStream>,
     ) -> FsResult<Option<DirectoryEntry>> {
-        self.inner.read_directory_entry(stream).await
+        let entry = self.inner.table.get_mut(&Resource::<Entries>::new_borrow(stream.rep()))?.next();
+        let Some((name, kind)) = entry.transpose().map_err(io::Error::from)? else { return Ok(None) };
+        let type_ = match kind {
+            FileType::RegularFile => DescriptorType::RegularFile,
+            FileType::Directory => DescriptorType::Directory,
+            FileType::Symlink => DescriptorType::SymbolicLink,
+            FileType::CharacterDevice => DescriptorType::CharacterDevice,
+            FileType::BlockDevice => DescriptorType::BlockDevice,
+            FileType::Fifo | FileType::Socket | FileType::Unknown => DescriptorType::Unknown,
+        };
+        Ok(Some(DirectoryEntry { type_, name }))
     }
 
     fn drop(&mut self, stream: Resource<DirectoryEntryStream>) -> wasmtime::Result<()> {
-        HostDirectoryEntryStream::drop(&mut self.inner, stream)
+        drop(self.inner.table.delete(Resource::<Entries>::new_own(stream.rep()))?);
+        Ok(())
     }
 }
 

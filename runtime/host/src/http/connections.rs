@@ -28,9 +28,11 @@ const KEPT_FOR_ONCE_MAX: Duration = Duration::from_secs(1);
 const CONNECTIONS_KEPT_MAX: usize = 64;
 /// Requests that one connection of HTTP/2 carries at a time; more make another one. Servers allow 100 or more.
 const STREAMS_MAX: usize = 32;
-/// What a server may send over HTTP/2 before the guest reads it, and what is kept of a request until the server takes it:
-/// about as much as HTTP/1 reads ahead. Beyond, the sender waits.
+/// What a server may send over HTTP/2 before the guest reads it, and what is kept of a request until the server takes it.
+/// Beyond, the sender waits.
 const WINDOW_BYTES: u32 = 512 << 10;
+/// What HTTP/1 reads ahead, which an idle connection keeps at its container's cost. A much larger head ends the request.
+const BUFFER_BYTES_MAX: usize = 128 << 10;
 /// The size of an answer's head over HTTP/2. A larger one ends the request.
 const HEAD_BYTES_MAX: u32 = 64 << 10;
 
@@ -170,7 +172,8 @@ impl Connections {
             self.keep((to.clone(), endpoint), Connection::Http2(sender.clone(), streams.clone()));
             Connection::Http2(sender, streams)
         } else {
-            let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
+            let (sender, driver) =
+                http1::Builder::new().max_buf_size(BUFFER_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
             self.drive(driver);
             Connection::Http1(sender)
         };
@@ -189,7 +192,7 @@ impl Connections {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(task);
+        tasks.spawn(dhow_heap::inherit(task));
     }
 
     fn keep(self: &Arc<Self>, (to, endpoint): (Destination, SocketAddr), connection: Connection) {

@@ -71,7 +71,7 @@ impl Guest {
                 Err(error) => break Err(error),
             }
         };
-        self.table().delete(stream)?;
+        HostDirectoryEntryStream::drop(&mut files, stream).map_err(Error::trap)?;
         outcome
     }
 

@@ -32,6 +32,7 @@ pub struct TcpSocket {
 }
 
 /// Where a socket is on its way. `start_*` moves to a state in progress, `finish_*` on from it.
+#[allow(clippy::large_enum_variant, reason = "a box would cost each connection an allocation")]
 enum State {
     Unbound,
     /// `start-bind` was called.
@@ -103,7 +104,7 @@ impl SocketsView<'_> {
         parent: &Resource<TcpSocket>,
     ) -> SocketResult<(Resource<DynInputStream>, Resource<DynOutputStream>)> {
         let input: DynInputStream = Box::new(Incoming { stream: stream.clone(), ended: false });
-        let output: DynOutputStream = Box::new(Outgoing { stream: stream.clone() });
+        let output: DynOutputStream = Box::new(Outgoing { stream: stream.clone(), permit: 0 });
         Ok((self.table.push_child(input, parent)?, self.table.push_child(output, parent)?))
     }
 }
@@ -358,7 +359,8 @@ impl InputStream for Incoming {
             return Ok(Bytes::new());
         }
         match self.stream.try_read(size.min(READ_BYTES_MAX)) {
-            Ok(Some(bytes)) => Ok(bytes),
+            // `splice` lets the guest keep these bytes, which must not be at the peer's cost.
+            Ok(Some(bytes)) => Ok(dhow_heap::adopt(bytes.into()).into()),
             Ok(None) => Ok(Bytes::new()),
             Err(ReadError::Eof) => {
                 self.ended = true;
@@ -384,6 +386,8 @@ impl Pollable for Incoming {
 /// The writing half of a connection.
 struct Outgoing {
     stream: Arc<Stream>,
+    /// What is left of the last `check-write`. The connection's window may have shrunk since.
+    permit: usize,
 }
 
 impl OutputStream for Outgoing {
@@ -391,9 +395,10 @@ impl OutputStream for Outgoing {
         if bytes.is_empty() {
             return Ok(());
         }
-        if bytes.len() > self.stream.writable_bytes() {
+        if bytes.len() > self.permit && bytes.len() > self.stream.writable_bytes() {
             return Err(StreamError::trap("write exceeds the size permitted by `check-write`"));
         }
+        self.permit = self.permit.saturating_sub(bytes.len());
         self.stream.try_write(bytes).map_err(|_| connection_reset())
     }
 
@@ -403,7 +408,8 @@ impl OutputStream for Outgoing {
     }
 
     fn check_write(&mut self) -> StreamResult<usize> {
-        Ok(self.stream.writable_bytes())
+        self.permit = self.stream.writable_bytes();
+        Ok(self.permit)
     }
 }
 

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
+use rustix::fs::FileType;
 use tokio::time::timeout;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Destination, StreamProducer, StreamResult, VecBuffer};
@@ -14,6 +14,7 @@ use wasmtime_wasi::p3::bindings::filesystem::types::{DescriptorType, DirectoryEn
 
 use super::filesystem::{Ended, report_end};
 use crate::files::api_access::AccessDir;
+use crate::files::listing;
 use crate::files::view::OPERATION_MAX;
 use crate::guest::Guest;
 
@@ -94,25 +95,9 @@ fn list(dir: &File) -> Entries {
 
 fn add(dir: &File, entries: &mut Vec<DirectoryEntry>) -> Result<(), ErrorCode> {
     let failed = |errno| ErrorCode::from(&io::Error::from(errno));
-    // A preopened directory is an `O_PATH` descriptor, which cannot be read.
-    let readable = openat(dir, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
-    for entry in readable.and_then(Dir::new).map_err(failed)? {
-        let entry = entry.map_err(failed)?;
-        let name = entry.file_name().to_str().map_err(|_| ErrorCode::IllegalByteSequence)?;
-        if [".", ".."].contains(&name) {
-            continue;
-        }
-        // Not every file system tells the type along with the name.
-        let kind = match entry.file_type() {
-            FileType::Unknown => match statat(dir, name, AtFlags::SYMLINK_NOFOLLOW) {
-                Ok(stat) => FileType::from_raw_mode(stat.st_mode),
-                // It was removed meanwhile.
-                Err(rustix::io::Errno::NOENT) => continue,
-                Err(errno) => return Err(failed(errno)),
-            },
-            known => known,
-        };
-        entries.push(DirectoryEntry { type_: type_of(kind), name: name.to_owned() });
+    for entry in listing::read(dir).map_err(failed)? {
+        let (name, kind) = entry.map_err(failed)?;
+        entries.push(DirectoryEntry { type_: type_of(kind), name });
     }
     Ok(())
 }
@@ -132,6 +117,8 @@ fn type_of(kind: FileType) -> DescriptorType {
 
 #[cfg(test)]
 mod tests {
+    use rustix::fs::{Mode, OFlags};
+
     use super::*;
 
     #[test]

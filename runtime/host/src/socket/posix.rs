@@ -34,6 +34,7 @@ pub(crate) struct Socket {
     state: State,
 }
 
+#[allow(clippy::large_enum_variant, reason = "a box would cost each connection an allocation")]
 enum State {
     Unbound,
     Bound(Bound),

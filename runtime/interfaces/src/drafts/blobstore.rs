@@ -13,11 +13,9 @@ mod wasmcloud;
 
 use std::io::{self, Read, Seek};
 
-use dhow_host::{Charge, Guest, Wasi};
-use tokio::io::AsyncReadExt;
+use dhow_host::{Charge, FilePermit, FileReader, Guest, Wasi};
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Linker, LinkerInstance, Resource, ResourceType};
-use wasmtime_wasi::p2::pipe::AsyncReadStream;
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
 
 #[cfg(feature = "s3")]
@@ -58,6 +56,9 @@ struct OutgoingValue {
     taken: bool,
     to: Vec<(Container, String)>,
 }
+
+/// A value on its way out. Its open file counts toward the container's limit.
+struct IncomingValue(Part, FilePermit);
 
 /// Names of objects that have not been told yet.
 struct Names(std::vec::IntoIter<String>, #[expect(dead_code, reason = "dropping it frees the memory")] Charge);
@@ -164,8 +165,11 @@ fn link_objects(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         "[method]container.get-data",
         |mut store: Store<'_>, (this, name, begin, end): (Of, String, u64, u64)| {
             Box::new(async move {
+                let Some(permit) = store.data().file_account.room() else {
+                    return Ok((Err(prose("the container has too many open files")),));
+                };
                 let part = opened(&mut store, &this)?.part(name, begin, end).await.map_err(prose);
-                handed(&mut store, part)
+                handed(&mut store, part.map(|part| IncomingValue(part, permit)))
             })
         },
     )?;
@@ -221,19 +225,21 @@ fn link_names(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
 
 fn link_values(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     type Outgoing = Resource<OutgoingValue>;
-    type Incoming = Resource<Part>;
+    type Incoming = Resource<IncomingValue>;
     l.resource("outgoing-value", ResourceType::host::<OutgoingValue>(), dropped::<OutgoingValue>)?;
-    l.resource("incoming-value", ResourceType::host::<Part>(), dropped::<Part>)?;
+    l.resource("incoming-value", ResourceType::host::<IncomingValue>(), dropped::<IncomingValue>)?;
     l.func_wrap("[static]outgoing-value.new-outgoing-value", |mut store: Store<'_>, (): ()| {
         let body = Body::new(Stores::of(store.data()));
         Ok((store.data_mut().table().push(OutgoingValue { body, taken: false, to: Vec::new() })?,))
     })?;
     l.func_wrap("[method]outgoing-value.outgoing-value-write-body", |mut store: Store<'_>, (this,): (Outgoing,)| {
+        let Some(permit) = store.data().file_account.room() else { return Ok((Err(()),)) };
         let table = store.data_mut().table();
         let value = table.get_mut(&this)?;
         if std::mem::replace(&mut value.taken, true) {
             return Ok((Err(()),));
         }
+        value.body.permit = Some(permit.into());
         let stream: DynOutputStream = Box::new(value.body.clone());
         // Not a child of the value: wasmCloud's templates call `finish` while they still hold the stream.
         Ok((Ok(table.push(stream)?),))
@@ -245,25 +251,20 @@ fn link_values(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         })
     })?;
     l.func_wrap("[method]incoming-value.size", |mut store: Store<'_>, (this,): (Incoming,)| {
-        Ok((store.data_mut().table().get(&this)?.len,))
+        Ok((store.data_mut().table().get(&this)?.0.len,))
     })?;
     l.func_wrap_async(
         "[static]incoming-value.incoming-value-consume-sync",
         |mut store: Store<'_>, (this,): (Incoming,)| {
             Box::new(async move {
-                let value = store.data_mut().table().delete(this)?;
+                let IncomingValue(value, _permit) = store.data_mut().table().delete(this)?;
                 Ok((blocking(move || read_whole(value)).await,))
             })
         },
     )?;
     l.func_wrap("[static]incoming-value.incoming-value-consume-async", |mut store: Store<'_>, (this,): (Incoming,)| {
-        let mut value = store.data_mut().table().delete(this)?;
-        // Within the file: no disk is touched.
-        if let Err(error) = value.file.seek(io::SeekFrom::Start(value.begin)) {
-            return Ok((Err(prose(error)),));
-        }
-        let reader = tokio::fs::File::from_std(value.file).take(value.len);
-        let stream: DynInputStream = Box::new(AsyncReadStream::new(reader));
-        Ok((Ok(store.data_mut().table().push(stream)?),))
+        let IncomingValue(Part { file, begin, len }, permit) = store.data_mut().table().delete(this)?;
+        let stream: DynInputStream = Box::new(FileReader::part(file, begin..begin + len, permit));
+        Ok((Result::Ok(store.data_mut().table().push(stream)?),))
     })
 }

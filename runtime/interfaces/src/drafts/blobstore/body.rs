@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use dhow_host::FilePermit;
+use dhow_tasks::{Blocking, spawn_blocking};
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 use super::backend::Container;
@@ -24,19 +25,21 @@ pub(super) const WRITE_BYTES_MAX: usize = 64 * 1024;
 pub(super) struct Body {
     spool: Arc<Mutex<Spool>>,
     stores: Arc<Stores>,
+    /// Counts its file toward the container's limit, unless the writer does.
+    pub(super) permit: Option<Arc<FilePermit>>,
 }
 
 enum Spool {
     /// The file and its length, once something has been written.
     Idle(Option<(File, u64)>),
-    Writing(JoinHandle<io::Result<(File, u64)>>),
+    Writing(Blocking<io::Result<(File, u64)>>),
     Failed(String),
     Finished,
 }
 
 impl Body {
     pub(super) fn new(stores: Arc<Stores>) -> Self {
-        Self { spool: Arc::new(Mutex::new(Spool::Idle(None))), stores }
+        Self { spool: Arc::new(Mutex::new(Spool::Idle(None))), stores, permit: None }
     }
 
     /// Ready when no write is in progress.
@@ -57,7 +60,7 @@ impl Body {
         let mut spool = self.spool.lock();
         let Spool::Idle(spooled) = &mut *spool else { return false };
         let (spooled, stores) = (spooled.take(), self.stores.clone());
-        *spool = Spool::Writing(tokio::task::spawn_blocking(move || append(spooled, &stores, &bytes)));
+        *spool = Spool::Writing(spawn_blocking(move || append(spooled, &stores, &bytes)));
         true
     }
 

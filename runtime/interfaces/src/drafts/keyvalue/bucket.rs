@@ -53,6 +53,9 @@ impl Bucket {
     /// Opens the volume of this name, else the cluster's bucket if the Pod opts in, else one in the default store.
     pub(super) async fn open(stores: Arc<Stores>, shared: Option<Arc<Shared>>, name: String) -> Result<Self, Error> {
         if let (None, Some(shared)) = (stores.volume(&name), shared) {
+            if name.len() > stores::names::NAME_BYTES_MAX {
+                return Err(Error::NoSuchStore);
+            }
             return Ok(Self::Shared(SharedBucket::new(shared, name)));
         }
         let read_only = stores.location(&name).ok_or(Error::NoSuchStore)?.read_only;

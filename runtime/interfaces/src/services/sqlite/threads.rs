@@ -63,13 +63,14 @@ impl Threads {
         let (sender, receiver) = oneshot::channel();
         let (id, owed_ns) = (Arc::<ThreadId>::default(), self.owed_ns.clone());
         let mut waiting = Waiting { namespace: &self.namespace, thread: Some(Arc::downgrade(&id)) };
+        let owner = dhow_heap::Owner::current();
         std::thread::Builder::new().name("dhow-sqlite".to_owned()).spawn(move || {
             let _slot = slot;
             // A thread inherits the priority of the one that starts it, which may have been lowered already.
             getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICER)).ok();
             // SAFETY: this system call has no arguments and cannot fail.
             *id.lock() = Pid::from_raw(unsafe { libc::syscall(libc::SYS_gettid) } as i32);
-            let result = work();
+            let result = dhow_heap::with_owner(owner.as_ref(), work);
             let spent = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
             owed_ns.fetch_add(spent.as_nanos() as u64, Ordering::Relaxed);
             sender.send(result).ok();

@@ -1,0 +1,206 @@
+//! Applies a container's limit to the host memory that the allocator has measured for it.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use dhow_heap::Ledger;
+use parking_lot::Mutex;
+
+use super::{MemoryAccount, OutOfMemory, UNLIMITED};
+
+/// Measured memory is rounded down to this, so that most checks write nothing.
+const STEP_BYTES: u64 = 256 << 10;
+
+/// How host memory relates to the container's limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Budget {
+    /// It shares the limit with linear memory.
+    Shared,
+    /// It has a limit of the same size. This is for handlers, whose instances set aside the whole limit under load.
+    Separate,
+}
+
+/// The host memory of one container. It exists only while a meter or a charge does, so not for a dormant container.
+#[derive(Debug)]
+pub(super) struct HostMemory {
+    pub(super) account: Arc<MemoryAccount>,
+    books: [Book; 2],
+    /// See [`MemoryAccount::reserve`].
+    reserves: Mutex<Vec<Weak<MemoryAccount>>>,
+}
+
+/// The counts of one [`Budget`].
+#[derive(Debug)]
+struct Book {
+    ledger: Arc<Ledger>,
+    /// Serializes changes to the fields below.
+    changing: Mutex<()>,
+    /// The sum of explicit charges. They describe memory that is also measured, so the larger of the two counts.
+    charged: AtomicU64,
+    /// Bytes that have been granted within the limit.
+    granted: AtomicU64,
+    /// Bytes that the node counts, including sockets and any excess.
+    reported: AtomicU64,
+}
+
+impl Book {
+    fn new(limit: u64) -> Self {
+        let [charged, granted, reported] = [0; 3].map(AtomicU64::new);
+        Self { ledger: Ledger::new(limit), changing: Mutex::new(()), charged, granted, reported }
+    }
+
+    fn measured(&self) -> u64 {
+        round(self.ledger.limited_bytes())
+    }
+
+    fn needed(&self) -> u64 {
+        self.measured().max(self.charged.load(Ordering::Relaxed))
+    }
+
+    fn sockets(&self) -> u64 {
+        round(self.ledger.socket_bytes())
+    }
+}
+
+fn round(bytes: u64) -> u64 {
+    bytes - bytes % STEP_BYTES
+}
+
+impl HostMemory {
+    pub(super) fn of(account: &Arc<MemoryAccount>) -> Arc<Self> {
+        let mut slot = account.host.lock();
+        slot.upgrade().unwrap_or_else(|| {
+            let books = [account.effective_limit().unwrap_or(UNLIMITED); 2].map(Book::new);
+            let host = Arc::new(Self { account: account.clone(), books, reserves: Mutex::default() });
+            *slot = Arc::downgrade(&host);
+            host
+        })
+    }
+
+    pub(super) fn ledger(&self, budget: Budget) -> &Arc<Ledger> {
+        &self.book(budget).ledger
+    }
+
+    /// Updates the accounts to the measurements. Fails if these exceed the limit.
+    pub(super) fn settle(&self, budget: Budget) -> Result<(), OutOfMemory> {
+        let (book, limit) = (self.book(budget), self.limit());
+        if book.ledger.limit() != limit {
+            book.ledger.set_limit(limit);
+        }
+        let needed = book.needed();
+        if needed == book.granted.load(Ordering::Relaxed)
+            && needed + book.sockets() == book.reported.load(Ordering::Relaxed)
+        {
+            return Ok(());
+        }
+        let granted = {
+            let _changing = book.changing.lock();
+            let needed = book.needed();
+            self.report(budget, needed + book.sockets());
+            self.grant(budget, needed)
+        };
+        // Otherwise the guest traps, which frees its memory.
+        if granted.is_ok() {
+            self.account.node.reclaim_excess();
+        }
+        granted
+    }
+
+    /// Changes one explicit charge, unless it grows and the container or the node has no room.
+    pub(super) fn change_charge(&self, budget: Budget, (old, new): (u64, u64)) -> bool {
+        let book = self.book(budget);
+        let _changing = book.changing.lock();
+        let charged = (book.charged.load(Ordering::Relaxed) - old).saturating_add(new);
+        let needed = charged.max(book.measured());
+        let more = needed.saturating_sub(book.granted.load(Ordering::Relaxed));
+        let fits = more <= self.account.node.spare() && self.grant(budget, needed).is_ok();
+        if new > old && !fits {
+            return false;
+        }
+        book.charged.store(charged, Ordering::Relaxed);
+        self.report(budget, needed + book.sockets());
+        true
+    }
+
+    /// Returns the measured bytes of handlers that no explicit charge covers.
+    pub(super) fn uncharged(&self) -> u64 {
+        let book = self.book(Budget::Separate);
+        book.measured().saturating_sub(book.charged.load(Ordering::Relaxed))
+    }
+
+    /// Settles both budgets, and returns the bytes that are not part of [`MemoryAccount::held`].
+    pub(super) fn additional(&self) -> u64 {
+        for budget in [Budget::Shared, Budget::Separate] {
+            // A guest that is over its limit traps at its next call.
+            self.settle(budget).ok();
+        }
+        let reported: u64 = self.books.iter().map(|book| book.reported.load(Ordering::Relaxed)).sum();
+        let reserves = self.reserves.lock().iter().filter_map(Weak::upgrade).map(|reserve| reserve.held()).sum();
+        reported.saturating_sub(self.book(Budget::Shared).granted.load(Ordering::Relaxed)) + round(reserves)
+    }
+
+    /// Returns the largest amount that has a limit of its own. Callers can fill these, so their sum must not make a
+    /// container the node's victim.
+    pub(super) fn largest_part(&self) -> u64 {
+        let handlers = self.book(Budget::Separate).granted.load(Ordering::Relaxed);
+        self.books.iter().map(Book::sockets).fold(handlers, u64::max)
+    }
+
+    pub(super) fn add_reserve(&self, reserve: &Arc<MemoryAccount>) {
+        let mut reserves = self.reserves.lock();
+        reserves.retain(|reserve| reserve.strong_count() > 0);
+        reserves.push(Arc::downgrade(reserve));
+    }
+
+    pub(super) fn limit(&self) -> u64 {
+        self.account.effective_limit().unwrap_or(UNLIMITED)
+    }
+
+    fn book(&self, budget: Budget) -> &Book {
+        &self.books[budget as usize]
+    }
+
+    fn grant(&self, budget: Budget, bytes: u64) -> Result<(), OutOfMemory> {
+        let granted = &self.book(budget).granted;
+        let held = granted.load(Ordering::Relaxed);
+        match budget {
+            Budget::Shared if bytes > held => {
+                self.account.take(bytes - held)?;
+                self.account.add_lasting(bytes - held);
+            }
+            Budget::Shared if bytes < held => {
+                self.account.remove_lasting(held - bytes);
+                self.account.give_back(held - bytes);
+            }
+            Budget::Separate if bytes > held.max(self.limit()) => {
+                return Err(OutOfMemory { limit: self.limit(), held, wanted: bytes - held });
+            }
+            Budget::Shared | Budget::Separate => {}
+        }
+        granted.store(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn report(&self, budget: Budget, bytes: u64) {
+        let before = self.book(budget).reported.swap(bytes, Ordering::Relaxed);
+        if bytes > before {
+            self.account.node.held.fetch_add(bytes - before, Ordering::Relaxed);
+        } else {
+            self.account.node.give_back(before - bytes);
+        }
+    }
+}
+
+impl Drop for HostMemory {
+    fn drop(&mut self) {
+        for budget in [Budget::Shared, Budget::Separate] {
+            let _always_fits = self.grant(budget, 0);
+            self.report(budget, 0);
+        }
+        // The weak pointer would keep this allocation.
+        let mut slot = self.account.host.lock();
+        if slot.strong_count() == 0 {
+            *slot = Weak::new();
+        }
+    }
+}
