@@ -2,6 +2,7 @@
 //!
 //! `DHOW_TEST_TRIAL=TEXT` selects the trials whose names contain the text.
 
+mod memory;
 mod set_up;
 mod trust;
 
@@ -22,6 +23,7 @@ type Trial = (&'static str, fn(&Teams));
 #[rustfmt::skip]
 const TRIALS: &[Trial] = &[
     ("variables", set_up::many_variables),
+    ("handles", memory::hoarded_handles),
     ("projected files", set_up::one_secret_under_many_paths),
     ("sparse file", trust::sparse_file_in_a_backup),
     ("loopback pull", trust::pull_from_the_loopback),

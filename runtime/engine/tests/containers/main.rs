@@ -10,6 +10,7 @@ mod features;
 mod files;
 mod forward;
 mod guests;
+mod host_memory;
 mod http2;
 mod life;
 mod linking;

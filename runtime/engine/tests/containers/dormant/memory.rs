@@ -29,7 +29,7 @@ static HELD_BYTES: AtomicIsize = AtomicIsize::new(0);
 struct Counting;
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: dhow_heap::Allocator<Counting> = dhow_heap::Allocator(Counting);
 
 fn count(size: usize, sign: isize) {
     if IS_COUNTING.load(Ordering::Relaxed) {

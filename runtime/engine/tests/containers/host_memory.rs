@@ -1,0 +1,234 @@
+//! Memory that the host keeps for a guest counts toward its container's limit, and callers cannot turn that against it.
+
+mod cases;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{env, fs};
+
+use dhow_engine::{ApiAnswer, ApiCall, ApiKind, ApiSelection, ApiWatch, ClusterApi, Container, HostInterface};
+use dhow_runtime_contract::{ContainerSpec, ExitReason, HttpServing};
+use dhow_switch::{PodNet, Stream};
+use dhow_testing::{Server, ServerKind, ServerOptions};
+use dhow_types::Uid;
+use futures_util::StreamExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::JoinSet;
+
+use crate::brokers::logged;
+use crate::rig::{Net, Rig, load, memory_limit, output, rig, spec, until, with_data};
+use cases::{CASES, REQUESTS};
+
+const LIMIT: u64 = 32 << 20;
+/// Selects one case, which then runs in the test's own process.
+const CASE_VARIABLE: &str = "DHOW_TEST_HOARD";
+
+/// Resident memory is measured, so each case runs in a child process.
+#[tokio::test]
+async fn no_resource_type_grows_the_process_by_twice_the_limit() {
+    if let Ok(name) = env::var(CASE_VARIABLE) {
+        return run_case(&name).await;
+    }
+    let _compiled = (load("hoard").await, load("hoard_http").await);
+    let run = async |name: &'static str| {
+        let mut child = tokio::process::Command::new(env::current_exe().unwrap());
+        child.args(["--exact", "host_memory::no_resource_type_grows_the_process_by_twice_the_limit", "--nocapture"]);
+        let output = child.env(CASE_VARIABLE, name).kill_on_drop(true).output().await.unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if text.contains("1 passed") { String::new() } else { format!("{name}: {text}") }
+    };
+    let failures: String =
+        futures_util::stream::iter(CASES).map(|case| run(case.0)).buffer_unordered(4).collect().await;
+    assert!(failures.is_empty(), "{failures}");
+}
+
+async fn run_case(name: &str) {
+    let (_, expected, _) = CASES.iter().find(|case| case.0 == name).unwrap();
+    let rig = Rig::with(|config| {
+        (config.workers, config.cluster_api) = (Some(1), Some(Arc::new(SilentApi)));
+        // Opening it creates a new pseudo-terminal.
+        config.interfaces.push(HostInterface::serial_port("line", "/dev/ptmx"));
+    });
+    let (net, data) = (Net::new(), tempfile::tempdir().unwrap());
+    let server = match server_for(name).map(|(kind, options)| Server::start_with(kind, options)) {
+        Some(None) => return,
+        server => server.flatten(),
+    };
+    let _cache = server.as_ref().map(|server| net.forward("cache", 6379, server.port()));
+    let _web = serve_endless_bodies(&net.pod(3));
+    let spec = case_spec(name, data.path(), server.as_ref());
+    let program = rig.load(if name == REQUESTS { "hoard_http" } else { "hoard" }).await;
+
+    let before = resident_bytes();
+    let container = rig.start(&program, spec, net.pod(2));
+    let end =
+        async { if name == REQUESTS { hoard_requests(&net, &container).await } else { end_of(&container).await } };
+    let (mut grown, mut shown) = (0_u64, 0_u64);
+    let exceeded = async {
+        while grown < 2 * LIMIT {
+            grown = grown.max(resident_bytes().saturating_sub(before));
+            shown = shown.max(container.usage().memory_bytes);
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    let end = tokio::select! {
+        end = end => end,
+        () = exceeded => format!("grew by twice the limit: {}", output(&container)),
+    };
+    let report = format!("grew by {} MiB, showed {} MiB: {end}", grown >> 20, shown >> 20);
+    assert!(grown < 2 * LIMIT && grown < shown + LIMIT / 2 && end.contains(expected), "{report}");
+}
+
+fn server_for(case: &str) -> Option<(ServerKind, ServerOptions)> {
+    let kind = match case {
+        "mysql" => ServerKind::MariaDb,
+        "postgres" => ServerKind::Postgres,
+        "redis" | "p2-tls" => ServerKind::Redis,
+        _ => return None,
+    };
+    Some((kind, ServerOptions { tls_name: (case == "p2-tls").then_some("cache"), config: "" }))
+}
+
+fn case_spec(case: &str, data: &Path, server: Option<&Server>) -> ContainerSpec {
+    fs::write(data.join("large"), vec![1; 1 << 20]).unwrap();
+    let mut env = vec![("LARGE".to_owned(), "x".repeat(100 << 10))];
+    if case.ends_with("listings") {
+        fs::create_dir(data.join("names")).unwrap();
+        (0..500).for_each(|number| fs::write(data.join(format!("names/{number:0250}")), "").unwrap());
+    } else if case == "p2-tls" {
+        fs::copy(server.unwrap().ca_file(), data.join("ca")).unwrap();
+        env.push(("SSL_CERT_FILE".to_owned(), "/data/ca".to_owned()));
+    }
+    ContainerSpec {
+        env: env.into(),
+        bounds: memory_limit(LIMIT),
+        stores: Some(data.join("stores")),
+        api_access: Some("/api".to_owned()),
+        extended_resources: vec!["serial.dhow.dev/line".to_owned()],
+        http: HttpServing { reuse: 1_000_000, ..HttpServing::default() },
+        ..with_data(data, false, &["hoard", case])
+    }
+}
+
+/// Waits until the guest has been refused or has ended, and returns why.
+async fn end_of(container: &Container) -> String {
+    let end = tokio::select! {
+        exit = container.wait() => format!("{:?}: {}", exit.reason, exit.message),
+        () = until(|| output(container).split_once("refused").is_some_and(|(_, why)| why.ends_with('\n'))) => output(container),
+    };
+    assert!(output(container).starts_with("created"), "{end}");
+    end
+}
+
+/// Sends large requests to an instance that keeps them, until one fails.
+async fn hoard_requests(net: &Net, container: &Container) -> String {
+    container.running().await.unwrap();
+    let (path, body) = (format!("/{}", "x".repeat(40 << 10)), "x".repeat(10 << 10));
+    while net.request("10.64.0.2:8080", &path, &body).await.0 == 200 {}
+    logged(container, "\n").await;
+    output(container)
+}
+
+fn resident_bytes() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+    line.trim_end_matches("kB").trim().parse::<u64>().unwrap() << 10
+}
+
+/// Answers each request with a body that never ends. For trailers, the client reads on, so it pauses after 1 MiB.
+fn serve_endless_bodies(pod: &PodNet) -> JoinSet<()> {
+    static BODY: [u8; 1 << 20] = [0; 1 << 20];
+    let listener = pod.listen((pod.ip(), 80).into(), 4096).unwrap();
+    async fn answer(mut stream: Stream) -> std::io::Result<usize> {
+        stream.read_u8().await?;
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 1000000000\r\n\r\n").await?;
+        stream.write_all(&BODY).await?;
+        stream.read_to_end(&mut Vec::new()).await
+    }
+    JoinSet::from_iter([async move {
+        let mut answers = JoinSet::new();
+        while let Ok(stream) = listener.accept().await {
+            answers.spawn(answer(stream));
+        }
+    }])
+}
+
+/// A cluster in which nothing happens.
+#[derive(Debug)]
+struct SilentApi;
+
+impl ClusterApi for SilentApi {
+    fn call(&self, _: &Uid, _: &ApiKind, _: ApiCall) -> ApiAnswer {
+        Box::pin(std::future::pending())
+    }
+
+    #[allow(clippy::disallowed_methods, reason = "nothing is sent")]
+    fn watch(&self, _: &Uid, _: &ApiKind, selection: ApiSelection) -> ApiWatch {
+        let (sender, events) = tokio::sync::mpsc::channel(1);
+        let follow = async move {
+            sender.closed().await;
+            drop(selection);
+        };
+        ApiWatch { events, source: JoinSet::from_iter([follow]) }
+    }
+}
+
+fn small(args: &[&str]) -> ContainerSpec {
+    ContainerSpec { bounds: memory_limit(4 << 20), ..spec(args) }
+}
+
+#[tokio::test]
+async fn callers_that_do_not_read_cannot_get_a_server_killed() {
+    let net = Net::new();
+    let server = rig().start(&load("hoard").await, small(&["hoard", "p2-server"]), net.pod(2));
+    logged(&server, "listening").await;
+    // No guest makes these calls, so the server pays for the buffers, as it does for callers on other nodes.
+    let (caller, to, mut open) = (net.pod(3), "10.64.0.2:9000".parse().unwrap(), Vec::new());
+    while let Ok(mut stream) = caller.connect(to).await
+        && stream.read_u8().await.is_ok()
+    {
+        open.push(stream);
+    }
+    let used = server.usage().memory_bytes;
+    assert!(open.len() == 2048 && (4 << 20..12 << 20).contains(&used), "{} connections, {used} bytes", open.len());
+    let mut probe = net.switch.dial(to).await.unwrap();
+    assert_eq!(probe.read_u8().await.unwrap(), b'x');
+}
+
+#[tokio::test]
+async fn unread_responses_make_clients_wait_but_fail_no_probe() {
+    let (rig, net) = (Rig::with(|config| config.queue_max = Duration::from_millis(300)), Net::new());
+    let server = rig.start(&rig.load("hoard_http").await, small(&[]), net.pod(2));
+    server.running().await.unwrap();
+    assert_eq!(net.request("10.64.0.2:8080", "/fields", "").await.0, 500);
+    logged(&server, "handles, headers and buffers").await;
+    let caller = net.pod(3);
+    let call = async || {
+        let (mut stream, mut head) = (caller.connect("10.64.0.2:8080".parse().unwrap()).await.unwrap(), [0; 12]);
+        stream.write_all(b"GET /large HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
+        (stream.read_exact(&mut head).await.is_ok() && head.ends_with(b"200")).then_some(stream)
+    };
+    let mut open = Vec::new();
+    for _ in 0..8 {
+        open.extend(call().await);
+    }
+    assert!((3..8).contains(&open.len()) && server.usage().memory_bytes >= 2 << 20, "{}", open.len());
+    assert_eq!(net.request("10.64.0.2:8080", "/large", "").await.0, 200, "{}", output(&server));
+    drop(open);
+    until(|| server.usage().memory_bytes == 0).await;
+    assert!(call().await.is_some(), "{}", output(&server));
+}
+
+#[tokio::test]
+async fn a_node_without_memory_kills_the_container_that_holds_handles() {
+    let (rig, net) = (Rig::new(1), Net::new());
+    rig.engine.memory().set_max(4 << 20);
+    let hoarder = rig.start(&rig.load("hoard").await, spec(&["hoard", "p2-bodies"]), net.pod(2));
+    let exit = tokio::select! {
+        exit = hoarder.wait() => exit,
+        () = until(|| hoarder.usage().memory_bytes > LIMIT) => panic!("it goes on"),
+    };
+    assert!(exit.reason == ExitReason::OomKilled && exit.message.contains("the node ran out"), "{exit:?}");
+    until(|| rig.engine.memory().held() == 0).await;
+}
