@@ -36,7 +36,9 @@ def is_in_project(path: str) -> bool:
 
 
 def pack(patterns: list[str]) -> None:
-    loaded = {vars(module).get("__file__") for module in sys.modules.values() if module}
+    loaded = {
+        getattr(m, "__dict__", {}).get("__file__") for m in [*sys.modules.values()]
+    }
     for root in filter(os.path.isdir, set(sys.path)):
         for path in _walk(root, TOOLS):
             if is_in_project(path):
@@ -57,7 +59,7 @@ def pack(patterns: list[str]) -> None:
 
 def mount() -> None:
     global is_mounted
-    is_mounted = True
+    is_mounted = sys.dont_write_bytecode = True
 
 
 def install() -> None:

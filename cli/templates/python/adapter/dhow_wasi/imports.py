@@ -34,7 +34,6 @@ def install() -> None:
     def exec_module(loader: SourceFileLoader, module: ModuleType) -> None:
         if files.is_in_project(loader.path):
             return execute(loader, module)
-        sys.dont_write_bytecode = files.is_mounted
         started = time.monotonic()
         libraries.append(loader.name)
         try:

@@ -10,6 +10,7 @@ import enum
 import os
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NoReturn
 
 from wit_world.imports import environment
@@ -191,8 +192,7 @@ class SSLContext:
         if self.verify_flags & VerifyFlags.VERIFY_CRL_CHECK_CHAIN:
             _refuse("revocation lists")
         if self.verify_mode or self.check_hostname:
-            # The node does not see changes to `os.environ`.
-            path = dict(environment.get_environment()).get("SSL_CERT_FILE")
+            path = get_default_verify_paths().cafile
             if not self._trusts_defaults and not (
                 path and Path(path).read_bytes().strip() in self._authorities
             ):
@@ -252,6 +252,12 @@ def create_default_context(
     if not any(locations.values()):
         context.load_default_certs()
     return context
+
+
+def get_default_verify_paths() -> SimpleNamespace:
+    # The node does not see changes to `os.environ`.
+    path = dict(environment.get_environment()).get("SSL_CERT_FILE")
+    return SimpleNamespace(cafile=path, capath=None)
 
 
 _create_default_https_context = create_default_context
