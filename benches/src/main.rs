@@ -25,6 +25,7 @@ mod runtime;
 mod small_agent;
 mod startup;
 mod store;
+mod templates;
 mod traffic;
 mod usage;
 mod volumes;
@@ -125,6 +126,8 @@ enum What {
     Weights,
     /// 100 different applications, idle and under light load, compared with `wasmtime serve` and Kubernetes
     Apps,
+    /// The Hono and Flask templates beside workerd and gunicorn, and 100,000 mixed requests to reused instances
+    Templates,
     /// Runs `links`, `services`, `streams`, `relay` and `endpoints`
     Network,
     /// Part of `network`: HTTP to another node, compared with one node and with hyper and nginx proxies with mutual TLS
@@ -227,6 +230,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Apps) {
         apps::measure(apps::Size { apps: args.programs.unwrap_or(100).max(1), rounds, seconds }).await?;
+    }
+    if wants(What::Templates) {
+        templates::measure(rounds, seconds)?;
     }
     if wants(What::Store) {
         store::measure(args.seconds, (args.members, args.callers)).await?;

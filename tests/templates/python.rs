@@ -6,6 +6,10 @@ use crate::project::Project;
 use crate::running::{LINT_PYTHON, check_logs_and_delete, check_sources, deploy_http};
 use serde_json::json;
 
+const CLI: &str = env!("CARGO_MANIFEST_DIR");
+const LINT_SCRIPTS: &str = r#"python=$TOOLS/python/bin/python
+    "$python" -m ruff check -n ./*.py; "$python" -m ruff format -n --diff ./*.py
+    "$python" -m mypy --strict --cache-dir "$cache" ./*.py"#;
 const LIBRARIES: &str = r#"dependencies = ["gunicorn==27.0.1", "httpx==0.29.0", "pyjwt==2.15.1",
     "python-multipart==0.0.37", "requests==2.34.2", "starlette==1.11.2", "#;
 const MERGE: &str = "cp ../py-sqlite/web.py sqlite_web.py; cd ../py-postgres
@@ -43,12 +47,11 @@ fn python_templates_behave_as_natively() {
 
     let lint = LINT_PYTHON.replace("wasi:http/proxy@0.2.12", WORLD).replace("./*.py", "./*.py dhow_wasi");
     check_sources(project, &lint, "Ran 1 test");
-    project.run(&format!(
-        r#"cache=$PWD/.mypy_cache; cd '{DIRECTORY}'; PATH=$TOOLS/python/bin:$PATH
-        python -m ruff check -n ./*.py; python -m ruff format -n --diff ./*.py
-        python -m mypy --strict --cache-dir "$cache" ./*.py"#
-    ));
-    project.run(&format!("'{}/templates/python/kdf/build.sh' rebuilt", env!("CARGO_MANIFEST_DIR")));
+    for scripts in [DIRECTORY, &format!("{CLI}/../benches/templates")] {
+        project.run(&format!("cache=$PWD/.scripts; cd '{scripts}'; {LINT_SCRIPTS}"));
+    }
+    // The compiler's warnings are errors.
+    project.run(&format!("'{CLI}/templates/python/kdf/build.sh' rebuilt"));
 }
 
 fn check_notes(project: &Project) {
