@@ -3,6 +3,7 @@
 //! `DHOW_TEST_TRIAL=TEXT` selects the trials whose names contain the text.
 
 mod memory;
+mod ports;
 mod set_up;
 mod trust;
 
@@ -22,6 +23,7 @@ type Trial = (&'static str, fn(&Teams));
 /// Each one acts as `team-b`, calls [`Teams::check_quiet_team`] while its load lasts, and removes what it has created.
 #[rustfmt::skip]
 const TRIALS: &[Trial] = &[
+    ("ports", ports::take_ports),
     ("variables", set_up::many_variables),
     ("handles", memory::hoarded_handles),
     ("projected files", set_up::one_secret_under_many_paths),

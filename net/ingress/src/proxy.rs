@@ -12,10 +12,11 @@ use crate::tls::backend_tls::{Connector, Connectors};
 use crate::tls::handshake::Handshakes;
 use crate::tls::keys::Key;
 use crate::upstream::{Peer, Upstream};
+use dhow_mesh::claims::{Reserved, Server, SocketRequest};
 use dhow_mesh::{Backends, Proto};
 use dhow_routes::{Frontend, ObjectName, PortRef, Protocol, Source, Table};
 use dhow_spans::Tracer;
-use dhow_switch::{ServiceWatch, Switch, VacantPort};
+use dhow_switch::{PortLease, ServiceWatch, Switch, VacantPort};
 use dhow_tasks::boxed;
 use dhow_types::IpPair;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,10 +38,6 @@ const SWEEP: Duration = Duration::from_secs(2);
 const GATHER: Duration = Duration::from_millis(10);
 /// How long clients may take to finish when the proxy stops.
 const STOP_MAX: Duration = Duration::from_secs(3);
-/// What is added to a port that needs rights which the process has not: 80 becomes 8080, 443 becomes 8443.
-const UNPRIVILEGED: u16 = 8000;
-/// The ports for which Ingresses and Gateways come before Services.
-const WEB_PORTS: [Frontend; 2] = [Frontend::tcp(80), Frontend::tcp(443)];
 
 /// Where the proxy listens.
 #[derive(Clone, Debug)]
@@ -61,8 +58,7 @@ impl Config {
     pub(crate) fn candidates(&self, frontend: Frontend) -> Vec<u16> {
         match self.ports.get(&frontend.port).filter(|_| frontend == Frontend::tcp(frontend.port)) {
             Some(chosen) => vec![*chosen],
-            None if frontend.port < 1024 => vec![frontend.port, frontend.port + UNPRIVILEGED],
-            None => vec![frontend.port],
+            None => [frontend.port].into_iter().chain(Frontend::fallback(frontend.port)).collect(),
         }
     }
 
@@ -255,6 +251,8 @@ impl Drop for Keeper {
     }
 }
 
+type Leased = (TcpListener, PortLease);
+
 /// An open port.
 struct Opened {
     ips: IpPair,
@@ -270,6 +268,7 @@ struct Opened {
     is_told: bool,
     /// One for each socket.
     tasks: Vec<AbortHandle>,
+    leases: Vec<PortLease>,
 }
 
 impl Opened {
@@ -288,6 +287,7 @@ impl Keeper {
             self.move_to(self.switch.current_ips(configured_ips)).await;
             self.close_unwanted(&routes).await;
             let events = self.open_wanted(&routes).await;
+            let has_listeners = !routes.table.listeners.is_empty();
             let has_mesh = routes.table.has_mesh();
             self.route(routes);
             self.switch.set_interceptor(has_mesh.then(|| Arc::new(self.mesh(&stopped)) as _));
@@ -297,7 +297,7 @@ impl Keeper {
             tokio::select! {
                 _ = stopped.changed() => break,
                 changed = self.wanted.changed() => if changed.is_err() { break },
-                changed = changes.changed(), if is_used || has_mesh || !is_whole || !self.doors.is_empty() || !self.datagrams.is_empty() => {
+                changed = changes.changed(), if is_used || has_mesh || has_listeners => {
                     if changed.is_err() { break }
                     sleep(GATHER).await;
                 }
@@ -355,9 +355,18 @@ impl Keeper {
     /// Closes what is open and not wanted. The sockets are closed then, so that they can be opened again.
     async fn close_unwanted(&mut self, routes: &Routes) {
         let wanted = self.sockets(routes);
-        let unwanted: Vec<Frontend> = self.doors.keys().filter(|port| !wanted.contains(port)).copied().collect();
+        let unwanted: Vec<Frontend> = self
+            .doors
+            .iter_mut()
+            .filter_map(|(port, opened)| {
+                let stays = wanted.contains(port) && opened.leases.iter_mut().all(|lease| lease.renew(&self.switch));
+                (!stays).then_some(*port)
+            })
+            .collect();
         for port in unwanted {
             self.close(port).await;
+            // A Service may be waiting for the socket.
+            self.switch.change_claims(|_| true);
         }
     }
 
@@ -383,10 +392,12 @@ impl Keeper {
                     self.doors.insert(*port, opened);
                     event
                 }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
                 Err(error) => Event::Failed(error.to_string()),
             };
             sockets.insert(*port, event);
         }
+        self.reserve_web_ports(&sockets);
         let mut events = self.datagrams.reconcile(&routes.table, &self.switch, &self.config, &self.routing.subscribe());
         for &frontend in routes.table.listeners.keys() {
             let event = match (sockets.get(&self.config.socket_of(frontend)), frontend.address) {
@@ -401,6 +412,20 @@ impl Keeper {
             events.insert(frontend, event);
         }
         events
+    }
+
+    /// Keeps all claims off the ports that stand for 80 and 443. If none could be opened, host ports must give way.
+    fn reserve_web_ports(&self, sockets: &BTreeMap<Frontend, Event>) {
+        let ports = sockets.iter().filter(|(port, _)| port.is_web()).flat_map(|(port, event)| match event {
+            Event::Open { port, .. } => vec![*port],
+            Event::Failed(_) => self.config.candidates(*port),
+        });
+        self.switch.change_claims(|claims| claims.reserve(Reserved::Ingress, ports.map(|port| (Proto::Tcp, port))));
+    }
+
+    fn bind(&self, frontend: Frontend, socket: SocketAddr) -> io::Result<Leased> {
+        let request = SocketRequest { server: Server::Proxy, frontend, socket };
+        self.switch.open_port(request, |at| accept::listen(at.ip(), at.port()))
     }
 
     /// Says what became of the ports. Returns whether all are open on all addresses.
@@ -420,7 +445,7 @@ impl Keeper {
     async fn open(&mut self, port: Frontend) -> io::Result<Opened> {
         let ips = self.config.ips_of(port).first.into();
         let (listener, vacant) = self.listen(port, &self.config.candidates(port)).await?;
-        let real = listener.local_addr()?.port();
+        let real = listener.0.local_addr()?.port();
         let tls = match &self.handshakes {
             Some(known) => known.clone(),
             None => self.handshakes.insert(Arc::new(Handshakes::new()?)).clone(),
@@ -428,7 +453,8 @@ impl Keeper {
         #[expect(clippy::disallowed_methods, reason = "it carries no messages")]
         let (leave, (closes, closed)) = (watch::Sender::new(false), mpsc::channel(1));
         let (weak, tasks) = (closes.downgrade(), Vec::new());
-        let mut opened = Opened { ips, real, tls, leave, closed, closes: weak, is_told: false, tasks };
+        let mut opened =
+            Opened { ips, real, tls, leave, closed, closes: weak, is_told: false, tasks, leases: Vec::new() };
         self.serve(port, &mut opened, listener, closes);
         if let Some(_vacant) = vacant {
             // An external IP in the second family would be bound again at once.
@@ -439,20 +465,19 @@ impl Keeper {
 
     /// Listens on the first candidate that the host gives. For HTTP and HTTPS, a Service or another listener that has
     /// it must give way.
-    async fn listen(&mut self, port: Frontend, candidates: &[u16]) -> io::Result<(TcpListener, Option<VacantPort>)> {
+    async fn listen(&mut self, port: Frontend, candidates: &[u16]) -> io::Result<(Leased, Option<VacantPort>)> {
         let mut result = Err(io::Error::other("no port to listen on"));
         for real in candidates {
             let mut vacant = None;
-            if WEB_PORTS.contains(&port) {
-                let mut others =
-                    self.doors.iter().filter(|(other, _)| other.address.is_none() && !WEB_PORTS.contains(other));
+            if port.is_web() {
+                let mut others = self.doors.iter().filter(|(other, _)| other.address.is_none() && !other.is_web());
                 if let Some(other) = others.find(|(_, opened)| opened.real == *real).map(|(other, _)| *other) {
                     self.close(other).await;
                 }
                 vacant = self.switch.vacate_port(self.config.ips, *real).await;
             }
-            result = accept::listen(self.config.ips_of(port).first, *real).map(|listener| (listener, vacant));
-            if result.is_ok() {
+            result = self.bind(port, (self.config.ips_of(port).first, *real).into()).map(|listener| (listener, vacant));
+            if !result.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock) {
                 break;
             }
         }
@@ -463,7 +488,7 @@ impl Keeper {
     fn open_second(&mut self, port: Frontend, opened: &mut Opened) {
         let missing = self.config.ips_of(port).second.filter(|_| opened.ips.second.is_none());
         let Some((ip, closes)) = missing.zip(opened.closes.upgrade()) else { return };
-        match accept::listen(ip, opened.real) {
+        match self.bind(port, (ip, opened.real).into()) {
             Ok(listener) => {
                 opened.ips.second = Some(ip);
                 self.serve(port, opened, listener, closes);
@@ -476,7 +501,14 @@ impl Keeper {
         }
     }
 
-    fn serve(&mut self, port: Frontend, opened: &mut Opened, listener: TcpListener, closed: mpsc::Sender<Infallible>) {
+    fn serve(
+        &mut self,
+        port: Frontend,
+        opened: &mut Opened,
+        (listener, lease): Leased,
+        closed: mpsc::Sender<Infallible>,
+    ) {
+        opened.leases.push(lease);
         let acceptor = Acceptor {
             listener,
             switch: self.switch.clone(),

@@ -34,8 +34,8 @@ pub use dial::intercept::{Handler, Interceptor};
 pub use edges::{Edge, EdgeReading, WORKLOAD_NAME_BYTES_MAX, WorkloadName};
 pub use error::{NetError, ReadError, Reset};
 pub use node_ports::{
-    HostPort, HostPortEvent, HostPorts, NodePort, NodePortEvent, NodePorts, VacantPort, close_on_drop, listen,
-    reset_on_drop,
+    HostPort, HostPortEvent, HostPorts, NodePort, NodePortEvent, NodePorts, PortHold, PortLease, VacantPort,
+    close_on_drop, listen, reset_on_drop,
 };
 pub use pod::listener::Listener;
 pub use pod::pod_dns::{DnsPolicy, PodDns};

@@ -1,13 +1,15 @@
 //! Node ports: host sockets, reconciled with the Service tables.
 
 mod handover;
+mod leases;
 mod pod_ports;
 mod service_sockets;
 mod tcp;
 mod udp;
 
 use crate::switch::Switch;
-use dhow_mesh::Proto;
+use dhow_mesh::claims::{Server, SocketRequest};
+use dhow_mesh::{Frontend, Proto};
 use dhow_tasks::boxed;
 use dhow_types::IpPair;
 use service_sockets::{Registration, registered};
@@ -21,6 +23,7 @@ use tokio::time::Instant;
 
 pub(crate) use handover::PortKeeper;
 pub use handover::VacantPort;
+pub use leases::{PortHold, PortLease};
 pub(crate) use pod_ports::OpenPorts;
 pub use pod_ports::{HostPort, HostPortEvent, HostPorts};
 pub use tcp::{close_on_drop, listen, reset_on_drop};
@@ -33,8 +36,6 @@ const CONNECTIONS_MAX: usize = 16_384;
 const RETRY: Duration = Duration::from_secs(5);
 /// Changes within this time are taken in together: each look goes through all services.
 const GATHER: Duration = Duration::from_millis(10);
-/// What is added to a port below 1024 that the process may not have, or that somebody else has: 80 becomes 8080.
-const UNPRIVILEGED: u16 = 8000;
 /// The ports that are held for others than services: see [`Switch::hold_web_ports`].
 const WEB_PORTS: [u16; 2] = [80, 443];
 /// Events that wait for their reader. An event that finds no room is dropped: it is news, not state.
@@ -135,6 +136,18 @@ impl Drop for NodePorts {
     }
 }
 
+/// An open socket. Dropping it ends its task, which closes the socket.
+struct Socket {
+    task: AbortHandle,
+    lease: PortLease,
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
 /// The one owner of all node ports.
 struct Keeper {
     switch: Switch,
@@ -144,9 +157,9 @@ struct Keeper {
     host_ips: IpPair,
     events: mpsc::Sender<NodePortEvent>,
     /// Each with its number on this host, and a task for each socket.
-    open: BTreeMap<NodePort, (u16, Vec<AbortHandle>)>,
+    open: BTreeMap<NodePort, (u16, Vec<Socket>)>,
     /// Sockets with addresses of services.
-    fronts: BTreeMap<SocketAddr, AbortHandle>,
+    fronts: BTreeMap<SocketAddr, Socket>,
     /// When the second address is tried again for ports that have only the first.
     second_due: Instant,
     numbers: watch::Sender<BTreeMap<NodePort, u16>>,
@@ -162,6 +175,7 @@ impl Keeper {
         loop {
             changes.borrow_and_update();
             self.follow_address().await;
+            self.close_lost().await;
             self.adjust();
             let (has_both, has_fronts) = (self.open_second(), self.adjust_fronts());
             tokio::select! {
@@ -175,14 +189,8 @@ impl Keeper {
                 Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     if let Err(error) = ended && error.is_panic() {
                         tracing::error!(%error, "node port listener task ended");
-                        self.open.retain(|_, (_, tasks)| {
-                            let is_whole = !tasks.iter().any(AbortHandle::is_finished);
-                            if !is_whole {
-                                tasks.iter().for_each(AbortHandle::abort);
-                            }
-                            is_whole
-                        });
-                        self.fronts.retain(|_, task| !task.is_finished());
+                        self.open.retain(|_, (_, sockets)| !sockets.iter().any(|socket| socket.task.is_finished()));
+                        self.fronts.retain(|_, socket| !socket.task.is_finished());
                     }
                 }
             }
@@ -193,25 +201,47 @@ impl Keeper {
     /// Closes all ports if the node has moved, so that they open on its new addresses.
     async fn follow_address(&mut self) {
         let current = self.switch.current_ips(self.configured_ips);
+        self.switch.change_claims(|claims| claims.set_own_ips(current));
         if std::mem::replace(&mut self.host_ips, current) != current {
             // One of the two addresses may stay, so the old sockets must be closed first.
             close(std::mem::take(&mut self.open).into_values().flat_map(|(_, tasks)| tasks).collect()).await;
         }
     }
 
-    /// Opens what is wanted and not open, closes what is open and not wanted.
+    /// Closes the sockets that Services no longer want or have lost, and wakes those who wait for them.
+    async fn close_lost(&mut self) {
+        let (switch, mut lost) = (self.switch.clone(), Vec::new());
+        let (ports, fronts) = (switch.node_ports(), switch.outside_fronts());
+        for (port, (real, mut sockets)) in std::mem::take(&mut self.open) {
+            if ports.binary_search(&port).is_ok() && sockets.iter_mut().all(|socket| socket.lease.renew(&switch)) {
+                self.open.insert(port, (real, sockets));
+            } else {
+                lost.extend(sockets);
+                self.tell(NodePortEvent::Closed { port });
+            }
+        }
+        for (at, mut socket) in std::mem::take(&mut self.fronts) {
+            if fronts.binary_search(&at).is_ok() && socket.lease.renew(&switch) {
+                self.fronts.insert(at, socket);
+            } else {
+                lost.push(socket);
+            }
+        }
+        if !lost.is_empty() {
+            close(lost).await;
+            switch.announce_change();
+        }
+    }
+
+    /// Opens what is wanted and not open.
     fn adjust(&mut self) {
+        if self.switch.holds_ports() {
+            return;
+        }
         let mut wanted = self.switch.node_ports();
         if self.switch.holds_web_ports() {
             // What services have already stays theirs.
             wanted.retain(|port| !WEB_PORTS.contains(&port.number) || self.open.contains_key(port));
-        }
-        let unwanted: Vec<_> = self.open.keys().filter(|port| wanted.binary_search(port).is_err()).copied().collect();
-        for port in unwanted {
-            if let Some((_, tasks)) = self.open.remove(&port) {
-                tasks.iter().for_each(AbortHandle::abort);
-                self.tell(NodePortEvent::Closed { port });
-            }
         }
         self.failed.retain(|port, _| wanted.binary_search(port).is_ok());
         for port in wanted {
@@ -244,7 +274,7 @@ impl Keeper {
         for (port, real) in half {
             match (self.serve_on(port, SocketAddr::new(ip, real)), self.open.get_mut(&port)) {
                 (Ok(task), Some((_, tasks))) => tasks.push(task),
-                (Ok(task), None) => task.abort(),
+                (Ok(_), None) => {}
                 (Err(error), _) => {
                     tracing::debug!(%error, %port, "node port is listening on only one address family");
                     is_whole = false;
@@ -258,22 +288,17 @@ impl Keeper {
     /// that take over for each other.
     fn adjust_fronts(&mut self) -> bool {
         let wanted = self.switch.outside_fronts();
-        self.fronts.retain(|at, task| {
-            let stays = wanted.binary_search(at).is_ok();
-            if !stays {
-                task.abort();
-            }
-            stays
-        });
         for at in &wanted {
+            let request =
+                SocketRequest { server: Server::Services, frontend: Frontend::of(*at, Proto::Tcp), socket: *at };
             if !self.fronts.contains_key(at)
-                && let Ok(listener) = tcp::listen(*at)
+                && let Ok((listener, lease)) = self.switch.open_port(request, tcp::listen)
             {
                 tracing::info!(%at, "opened a Service address");
                 let task = tcp::accept(self.switch.clone(), listener, tcp::OF_SERVICE);
                 let port = NodePort { proto: Proto::Tcp, number: tcp::OF_SERVICE };
                 let task = registered(Some(Registration::new(&self.switch, port, *at)), task);
-                self.fronts.insert(*at, self.tasks.spawn(boxed(task)));
+                self.fronts.insert(*at, Socket { task: self.tasks.spawn(boxed(task)), lease });
             }
         }
         self.fronts.len() == wanted.len()
@@ -301,31 +326,35 @@ impl Keeper {
     }
 
     /// Opens the sockets of a port, by another number if need be, and starts their tasks.
-    fn serve(&mut self, port: NodePort) -> io::Result<(u16, Vec<AbortHandle>)> {
-        match self.serve_at(port, port.number) {
-            Err(_) if port.number < 1024 => self.serve_at(port, port.number + UNPRIVILEGED),
-            served => served,
+    fn serve(&mut self, port: NodePort) -> io::Result<(u16, Vec<Socket>)> {
+        match (self.serve_at(port, port.number), Frontend::fallback(port.number)) {
+            (Err(_), Some(fallback)) => self.serve_at(port, fallback),
+            (served, _) => served,
         }
     }
 
-    fn serve_at(&mut self, port: NodePort, real: u16) -> io::Result<(u16, Vec<AbortHandle>)> {
+    fn serve_at(&mut self, port: NodePort, real: u16) -> io::Result<(u16, Vec<Socket>)> {
         let mut tasks = vec![self.serve_on(port, SocketAddr::new(self.host_ips.first, real))?];
         // If this fails, `open_second` goes on with it.
         tasks.extend(self.host_ips.second.and_then(|ip| self.serve_on(port, SocketAddr::new(ip, real)).ok()));
         Ok((real, tasks))
     }
 
-    fn serve_on(&mut self, port: NodePort, addr: SocketAddr) -> io::Result<AbortHandle> {
+    fn serve_on(&mut self, port: NodePort, addr: SocketAddr) -> io::Result<Socket> {
         let (switch, number) = (self.switch.clone(), port.number);
         let register = || (addr.port() != number).then(|| Registration::new(&switch, port, addr));
+        let frontend = Frontend { address: None, port: number, proto: port.proto };
+        let request = SocketRequest { server: Server::Services, frontend, socket: addr };
         Ok(match port.proto {
             Proto::Tcp => {
-                let task = tcp::accept(switch.clone(), tcp::listen(addr)?, number);
-                self.tasks.spawn(boxed(registered(register(), task)))
+                let (listener, lease) = switch.open_port(request, tcp::listen)?;
+                let task = tcp::accept(switch.clone(), listener, number);
+                Socket { task: self.tasks.spawn(boxed(registered(register(), task))), lease }
             }
             Proto::Udp => {
-                let task = udp::receive(switch.clone(), udp::open(&switch, addr, number)?, number);
-                self.tasks.spawn(boxed(registered(register(), task)))
+                let (open, lease) = switch.open_port(request, |at| udp::open(&switch, at, number))?;
+                let task = udp::receive(switch.clone(), open, number);
+                Socket { task: self.tasks.spawn(boxed(registered(register(), task))), lease }
             }
         })
     }
@@ -338,10 +367,10 @@ impl Keeper {
 }
 
 /// Ends the tasks of sockets, and waits until the sockets are closed.
-async fn close(tasks: Vec<AbortHandle>) {
-    for task in tasks {
-        task.abort();
-        while !task.is_finished() {
+async fn close(sockets: Vec<Socket>) {
+    sockets.iter().for_each(|socket| socket.task.abort());
+    for socket in sockets {
+        while !socket.task.is_finished() {
             tokio::task::yield_now().await;
         }
     }

@@ -384,6 +384,15 @@ impl Switch {
         }
     }
 
+    /// Whether the Pod of another node is in a namespace. Agents of the first release do not tell, and are trusted.
+    pub(crate) fn judge_namespace(&self, ip: IpAddr, node: &NodeName, namespace: &str) -> Verdict {
+        match self.known().far(ip, self.now()).map(|heard| heard.workload) {
+            None => Verdict::Unknown(node.clone()),
+            Some(Some(workload)) if workload.namespace != namespace => Verdict::Denied,
+            Some(_) => Verdict::Allowed,
+        }
+    }
+
     /// The address by which a pod of another node sees a client outside. One that is in use inside of the cluster must not be
     /// taken for that pod's: this node shows its own then, and asks the policies itself.
     pub(crate) async fn shown(

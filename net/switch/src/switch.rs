@@ -602,6 +602,14 @@ impl Switch {
         self.0.tables.read().outside_fronts()
     }
 
+    /// Changes the table of claims. If `change` returns true, the owners of sockets renew their leases.
+    pub fn change_claims(&self, change: impl FnOnce(&mut dhow_mesh::claims::Claims) -> bool) {
+        let has_changed = change(self.0.tables.write().claims_mut());
+        if has_changed {
+            self.announce_change();
+        }
+    }
+
     /// Keeps services from having the ports 80 and 443 of the node, or lets them: others may come first.
     pub fn hold_web_ports(&self, held: bool) {
         self.0.holds_web_ports.store(held, Ordering::Relaxed);

@@ -32,7 +32,7 @@ pub use backends::{Backends, Call, Endpoint, Exchange, Load, LoadGuard, Origin, 
 pub use calls::{CallGuard, Calls, CallsReading};
 pub use conversations::{ConversationState, Conversations, Pair};
 pub use dhow_net_types::{
-    Cidr, CidrError, EjectionRule, METADATA_ADDRESSES, Proto, RetryRule, ServiceId, TrafficPolicy,
+    Cidr, CidrError, EjectionRule, Frontend, METADATA_ADDRESSES, Proto, RetryRule, ServiceId, TrafficPolicy, claims,
 };
 pub use flows::{Caller, Flow, Flows, Mask};
 pub use guard::{Direction, Guard, Peer};
@@ -43,7 +43,6 @@ pub use records::{Record, RecordKind, Records};
 pub use retries::{Attempts, KEPT_BODY_MAX, Outcome, RetryBudget};
 pub use tables::{Config, HealthCheck, Route, Tables};
 pub use update::{
-    AddressSource, Addresses, Hints, LoadBalancer, MeshError, NodeSpec, OutsideAddress, ServicePort, ServiceSpec,
-    SliceEndpoint, SliceSpec, Update,
+    Addresses, Hints, LoadBalancer, MeshError, NodeSpec, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec, Update,
 };
 pub use workload::{NamedPort, Workload};

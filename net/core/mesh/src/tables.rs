@@ -10,8 +10,9 @@ use crate::guard::{Direction, Guard};
 use crate::policies::Policies;
 use crate::records::label;
 use crate::topology::Locality;
-use crate::update::{LoadBalancer, NodeSpec, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec, Update};
+use crate::update::{NodeSpec, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec, Update};
 use crate::workload::Workload;
+use dhow_net_types::claims::{Claim, Claims, Usage};
 use dhow_net_types::{Cidr, Proto, ServiceId};
 use dhow_types::{CLUSTER_DOMAIN, NodeName};
 use std::collections::btree_map::Entry;
@@ -76,11 +77,10 @@ pub struct Tables {
     slice_owners: BTreeMap<(Arc<str>, Arc<str>), ServiceId>,
     /// The ports of cluster addresses.
     fronts: BTreeMap<(SocketAddr, Proto), Arc<Port>>,
-    outside: outside::Claims,
+    claims: Claims,
+    /// Counts the claims to each address that a load balancer has assigned.
+    pool_addresses: BTreeMap<IpAddr, usize>,
     addresses: BTreeMap<IpAddr, ServiceId>,
-    node_ports: BTreeMap<(Proto, u16), Arc<Port>>,
-    /// The ports that nodes open as load balancers. Of several services the oldest has it.
-    host_ports: BTreeMap<(Proto, u16), Claimants>,
     nodes: BTreeMap<NodeName, NodeSpec>,
     /// Ranges by their first address.
     pod_ranges: BTreeMap<IpAddr, (Cidr, NodeName)>,
@@ -88,9 +88,6 @@ pub struct Tables {
     node_addresses: BTreeMap<IpAddr, BTreeSet<NodeName>>,
     policies: Policies,
 }
-
-/// Services that ask for one port, by their age.
-type Claimants = BTreeMap<(String, ServiceId), Arc<Port>>;
 
 /// Who answers on a port of a service, for clients of IPv4 and for those of IPv6: the endpoints with addresses of the same family,
 /// or all if there are none. The network carries either to either.
@@ -157,10 +154,9 @@ impl Tables {
             slices: BTreeMap::new(),
             slice_owners: BTreeMap::new(),
             fronts: BTreeMap::new(),
-            outside: outside::Claims::default(),
+            claims: Claims::default(),
+            pool_addresses: BTreeMap::new(),
             addresses: BTreeMap::new(),
-            node_ports: BTreeMap::new(),
-            host_ports: BTreeMap::new(),
             nodes: BTreeMap::new(),
             pod_ranges: BTreeMap::new(),
             node_addresses: BTreeMap::new(),
@@ -171,8 +167,14 @@ impl Tables {
     /// Takes one change in. Its cost follows the size of the one service or node that it concerns.
     pub fn apply(&mut self, update: Update) {
         match update {
-            Update::Service(spec) => self.put_service(spec.into()),
-            Update::ServiceGone(id) => drop(self.take_service(&id)),
+            Update::Service(spec) => {
+                self.put_claims(&spec.id, Some(&spec));
+                self.put_service(spec.into());
+            }
+            Update::ServiceGone(id) => {
+                self.put_claims(&id, None);
+                self.take_service(&id);
+            }
             Update::Slice(slice) => self.put_slice(slice),
             Update::SliceGone(namespace, name) => self.remove_slice(&(namespace, name)),
             Update::Node(node) => self.put_node(node),
@@ -206,40 +208,19 @@ impl Tables {
         self.route_outside(namespace, to, proto)
     }
 
-    /// The ports of this protocol that every node must listen on, in order.
-    pub fn node_ports(&self, proto: Proto) -> impl Iterator<Item = u16> + '_ {
-        let all = (proto, 0)..=(proto, u16::MAX);
-        let host_ports = self.host_ports.range(all.clone()).map(|((_, port), _)| *port);
-        let host_ports = host_ports.filter(move |port| !self.node_ports.contains_key(&(proto, *port)));
-        // The others are from a range of their own, as a rule above them.
-        host_ports.chain(self.node_ports.range(all).map(|((_, port), _)| *port))
-    }
-
-    /// The ports that nodes open as load balancers, in order.
-    pub fn host_ports(&self) -> impl Iterator<Item = (Proto, u16)> + '_ {
-        self.host_ports.keys().copied()
-    }
-
-    /// Who answers on a port of every node, for a client with this address.
-    pub fn node_port(&self, proto: Proto, port: u16, client: IpAddr) -> Option<Arc<Backends>> {
-        let host_port = || self.host_ports.get(&(proto, port)).and_then(|services| services.values().next());
-        Some(self.backends(self.node_ports.get(&(proto, port)).or_else(host_port)?).towards(client).clone())
-    }
-
     /// The ports on which this node tells about its endpoints.
     pub fn health_checks(&self) -> Vec<HealthCheck> {
-        let check = |Service { spec, .. }: &Service| {
-            // First of all: most services have none, and this is asked at each change.
-            let port = spec.health_port?;
-            let all = self.slices_of(&spec.id).flat_map(|slice| &slice.endpoints);
+        let check = |Claim { at, holder, .. }: &Claim| {
+            let service = ServiceId { namespace: holder.namespace.clone(), name: holder.name.clone() };
+            let all = self.slices_of(&service).flat_map(|slice| &slice.endpoints);
             let here = all.filter(|endpoint| endpoint.ready && endpoint.node.as_deref() == Some(&self.config.node));
             let ips: BTreeSet<IpAddr> = here.filter_map(|endpoint| endpoint.addresses.first().copied()).collect();
             // With two families each endpoint is there twice.
             let of_ipv4 = ips.iter().filter(|ip| ip.is_ipv4()).count();
             let endpoints = of_ipv4.max(ips.len() - of_ipv4);
-            Some(HealthCheck { service: spec.id.clone(), port, endpoints })
+            HealthCheck { service, port: at.port, endpoints }
         };
-        self.services.values().filter_map(check).collect()
+        self.claims.firsts().filter(|claim| claim.usage == Usage::HealthCheck).map(check).collect()
     }
 
     /// The Service and its TCP port at a cluster IP.
@@ -328,7 +309,7 @@ impl Tables {
 
     /// Whether an address is one of the cluster: a pod's, a service's.
     pub fn is_inside(&self, ip: IpAddr) -> bool {
-        self.in_cluster_range(ip) || self.addresses.contains_key(&ip) || self.outside.is_balanced(ip)
+        self.in_cluster_range(ip) || self.addresses.contains_key(&ip) || self.pool_addresses.contains_key(&ip)
     }
 
     /// Whether this node has an address.
@@ -399,15 +380,7 @@ impl Tables {
                     self.fronts.insert((at, port.proto), shared.clone());
                 }
             }
-            if let Some(node_port) = port.node_port {
-                self.node_ports.insert((port.proto, node_port), shared.clone());
-            }
-            if let Some(LoadBalancer { created, .. }) = spec.load_balancer.as_deref() {
-                let services = self.host_ports.entry((port.proto, port.port)).or_default();
-                services.insert((created.clone(), spec.id.clone()), shared.clone());
-            }
         }
-        self.outside.insert(&spec, &ports);
         self.governed += usize::from(spec.traffic.is_some());
         self.services.insert(spec.id.clone(), Service { spec, ports });
     }
@@ -415,7 +388,6 @@ impl Tables {
     /// Takes a service out of all tables; entries that another service has claimed since stay.
     fn take_service(&mut self, id: &ServiceId) -> Option<Service> {
         let service = self.services.remove(id)?;
-        self.outside.remove(&service.spec);
         self.governed -= usize::from(service.spec.traffic.is_some());
         for ip in &service.spec.addresses {
             if self.addresses.get(ip) == Some(id) {
@@ -428,18 +400,6 @@ impl Tables {
                 if self.fronts.get(&key).is_some_and(|port| port.service.id == *id) {
                     self.fronts.remove(&key);
                 }
-            }
-            if let Some(LoadBalancer { created, .. }) = service.spec.load_balancer.as_deref()
-                && let Entry::Occupied(mut services) = self.host_ports.entry((port.proto, port.port))
-            {
-                services.get_mut().remove(&(created.clone(), id.clone()));
-                if services.get().is_empty() {
-                    services.remove();
-                }
-            }
-            let key = port.node_port.map(|node_port| (port.proto, node_port));
-            if let Some(key) = key.filter(|key| self.node_ports.get(key).is_some_and(|port| port.service.id == *id)) {
-                self.node_ports.remove(&key);
             }
         }
         Some(service)

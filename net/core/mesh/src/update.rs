@@ -1,8 +1,9 @@
 //! Updates of the tables, read from Services, EndpointSlices, Nodes, Namespaces and NetworkPolicies.
 
 use crate::policy::PolicySpec;
+use dhow_net_types::claims::{Claim, service_claims};
 use dhow_net_types::{
-    Cidr, EXTERNAL_PORTS_MAX, LOAD_BALANCER_CLASS, Proto, ServiceId, TrafficPolicy, external_ip_fault,
+    Cidr, HostPorts, INGRESS_PORTS, LOAD_BALANCER_CLASS, PROXY_NAME_LABEL, Proto, ServiceId, TrafficPolicy,
 };
 use dhow_types::NodeName;
 use serde_json::Value;
@@ -20,8 +21,6 @@ pub struct ServicePort {
     pub proto: Proto,
     /// The port on the service's addresses.
     pub port: u16,
-    /// The port on every node, if the service has one.
-    pub node_port: Option<u16>,
     /// What is spoken there, if the service says so.
     pub app_protocol: Option<String>,
 }
@@ -43,39 +42,17 @@ pub struct ServiceSpec {
     pub internal_local: bool,
     /// `externalTrafficPolicy: Local`.
     pub external_local: bool,
-    /// The addresses outside the cluster's ranges that it claims.
-    pub outside: Box<[OutsideAddress]>,
-    /// The port on which each node tells load balancers whether it has endpoints.
-    pub health_port: Option<u16>,
+    /// The ports that it claims outside the cluster's ranges.
+    pub claims: Box<[Claim]>,
     /// For `type: LoadBalancer`, if the nodes themselves are to be its load balancer.
     pub load_balancer: Option<Box<LoadBalancer>>,
     /// What it asks of its callers, if anything.
     pub traffic: Option<Arc<TrafficPolicy>>,
 }
 
-/// A Service's claim to an address for external clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OutsideAddress {
-    pub ip: IpAddr,
-    pub source: AddressSource,
-    /// When the Service was created.
-    pub created: Arc<str>,
-}
-
-/// The source of an address, in the order of precedence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AddressSource {
-    /// A load balancer, in the Service's status.
-    LoadBalancer,
-    /// The Service's author, in `externalIPs`.
-    Author,
-}
-
 /// What a service asks of nodes that stand in for a load balancer: they open its own ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoadBalancer {
-    /// When the service was made: of two that ask for one port, the older one has it.
-    pub created: String,
     /// The clients that may come; all if empty.
     pub sources: Vec<Cidr>,
 }
@@ -155,6 +132,8 @@ pub struct NodeSpec {
     pub name: NodeName,
     /// The ranges of its pods' addresses.
     pub pod_cidrs: Vec<Cidr>,
+    /// The ports that its proxy listens on.
+    pub proxy_ports: Box<[(Proto, u16)]>,
     /// Its own addresses.
     pub addresses: Vec<IpAddr>,
     /// The zone that it is in, if it says so.
@@ -205,8 +184,6 @@ pub enum MeshError {
 const QUIC_ADDRESS: &str = "dhow.dev/quic-address";
 /// The label by which a slice names its service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
-/// The label that hands a Service to another proxy.
-const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
 /// The label of slices that a Service proxy ignores.
 const HEADLESS: &str = "service.kubernetes.io/headless";
 /// The annotation of the slices of a service whose pods come with the first connection.
@@ -234,7 +211,7 @@ impl Update {
         let ports = array(spec, "ports").filter_map(|port| service_port(&object, port)).collect::<Result<_, _>>()?;
         let traffic = TrafficPolicy::read(tree).0;
         let external_name = (text(spec, "type") == "ExternalName").then(|| text(spec, "externalName").to_owned());
-        let is_proxied = tree["metadata"]["labels"].get(PROXY_NAME).is_none();
+        let is_proxied = tree["metadata"]["labels"].get(PROXY_NAME_LABEL).is_none();
         Ok(Update::Service(ServiceSpec {
             is_proxied,
             id: object.id()?,
@@ -244,9 +221,8 @@ impl Update {
             affinity_secs: (text(spec, "sessionAffinity") == "ClientIP").then(|| affinity_secs(spec)),
             internal_local: text(spec, "internalTrafficPolicy") == "Local",
             external_local: text(spec, "externalTrafficPolicy") == "Local",
-            outside: if is_proxied { outside_addresses(&object, spec) } else { Box::default() },
-            health_port: number(spec, "healthCheckNodePort").filter(|port| *port != 0 && is_proxied),
-            load_balancer: load_balancer(&object, spec).map(Box::new),
+            claims: service_claims(tree).into(),
+            load_balancer: load_balancer(spec).map(Box::new),
             traffic: (!traffic.is_empty()).then(|| traffic.into()),
         }))
     }
@@ -301,6 +277,8 @@ impl Update {
             "" => None,
             addr => Some(addr.parse().map_err(|_| object.fault("metadata.annotations[dhow.dev/quic-address]"))?),
         };
+        let proxy = HostPorts::parse(text(&tree["metadata"]["annotations"], INGRESS_PORTS)).0.into_iter();
+        let proxy_ports = proxy.filter(|(at, _)| at.address.is_none()).map(|(at, real)| (at.proto, real)).collect();
         // Host names are among a node's addresses too; only numbers matter here.
         let addresses = tree
             .get("status")
@@ -313,7 +291,15 @@ impl Update {
         let zone = Some(zone).filter(|zone| !zone.is_empty());
         let selection = tree["metadata"]["labels"][dhow_net_types::INGRESS_NODE_LABEL].as_str();
         let is_ingress = dhow_net_types::is_ingress_node(selection);
-        Ok(Update::Node(NodeSpec { name: NodeName::new(name), pod_cidrs, addresses, zone, quic_addr, is_ingress }))
+        Ok(Update::Node(NodeSpec {
+            name: NodeName::new(name),
+            pod_cidrs,
+            proxy_ports,
+            addresses,
+            zone,
+            quic_addr,
+            is_ingress,
+        }))
     }
 
     /// The node of that name is gone.
@@ -349,23 +335,10 @@ impl Update {
     }
 }
 
-/// Leaves out what admission refuses, which an earlier release may have stored.
-fn outside_addresses(object: &Object<'_>, spec: &Value) -> Box<[OutsideAddress]> {
-    let parse = |text: &str| text.parse().ok().map(|ip: IpAddr| ip.to_canonical());
-    let points = object.tree.pointer("/status/loadBalancer").into_iter().flat_map(|status| array(status, "ingress"));
-    // The other entries are the nodes' addresses.
-    let balanced = points.filter(|point| text(point, "ipMode") == "VIP").filter_map(|point| parse(text(point, "ip")));
-    let chosen = texts(spec, "externalIPs").filter_map(parse).filter(|ip| external_ip_fault(*ip).is_none());
-    let chosen = chosen.take(EXTERNAL_PORTS_MAX / array(spec, "ports").count().max(1));
-    let all = balanced.map(|ip| (ip, AddressSource::LoadBalancer)).chain(chosen.map(|ip| (ip, AddressSource::Author)));
-    all.map(|(ip, source)| OutsideAddress { ip, source, created: object.meta("creationTimestamp").into() }).collect()
-}
-
-fn load_balancer(object: &Object<'_>, spec: &Value) -> Option<LoadBalancer> {
+fn load_balancer(spec: &Value) -> Option<LoadBalancer> {
     let is_ours =
         text(spec, "type") == "LoadBalancer" && matches!(text(spec, "loadBalancerClass"), "" | LOAD_BALANCER_CLASS);
     is_ours.then(|| LoadBalancer {
-        created: object.meta("creationTimestamp").to_owned(),
         sources: texts(spec, "loadBalancerSourceRanges").filter_map(|range| range.trim().parse().ok()).collect(),
     })
 }
@@ -383,7 +356,6 @@ fn service_port(object: &Object<'_>, tree: &Value) -> Option<Result<ServicePort,
         name: text(tree, "name").to_owned(),
         proto,
         port,
-        node_port: number(tree, "nodePort").filter(|port| *port != 0),
         app_protocol: Some(text(tree, "appProtocol").to_owned()).filter(|name| !name.is_empty()),
     }))
 }
@@ -461,9 +433,5 @@ pub(crate) fn number(tree: &Value, field: &str) -> Option<u16> {
 
 /// `None` for a protocol that no guest can speak (SCTP).
 pub(crate) fn proto(tree: &Value) -> Option<Proto> {
-    match text(tree, "protocol") {
-        "" | "TCP" => Some(Proto::Tcp),
-        "UDP" => Some(Proto::Udp),
-        _ => None,
-    }
+    Proto::parse(text(tree, "protocol"))
 }

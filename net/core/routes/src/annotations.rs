@@ -285,12 +285,26 @@ impl Annotations {
 
     /// The path that an Ingress asks for.
     pub(crate) fn path(&self, kind: &str, text: &str, patterns: &mut Patterns) -> Result<Path, PatternError> {
-        let is_pattern = self.has_patterns && text.contains(['(', ')', '[', ']', '*', '+', '?', '|', '^', '$', '\\']);
+        let is_pattern =
+            self.has_patterns && text.contains(['(', ')', '[', ']', '{', '*', '+', '?', '|', '^', '$', '\\']);
         Ok(match kind {
             _ if is_pattern => Path::Pattern { text: text.to_owned(), pattern: patterns.read(text, Extent::Start)? },
             "Exact" => Path::Exact(text.to_owned()),
             _ => Path::prefix(text),
         })
+    }
+
+    /// A second path for a guarded one without special characters. ingress-nginx treats that as an expression too, so its
+    /// guard covers other cases and longer names.
+    pub(crate) fn wider_path(
+        &self,
+        path: &Path,
+        text: &str,
+        patterns: &mut Patterns,
+    ) -> Option<Result<Path, PatternError>> {
+        let is_plain = !matches!(path, Path::Pattern { .. }) && text.len() > 1;
+        (self.has_patterns && is_plain && self.policy.is_guarded() && self.canary.is_none())
+            .then(|| Ok(Path::Pattern { text: text.to_owned(), pattern: patterns.read_plain(text)? }))
     }
 }
 
@@ -298,6 +312,9 @@ impl Annotations {
 fn problem((name, value): (&str, &str), understood: Option<bool>, closes: Closes) -> Option<Problem> {
     let subject = format!("annotation `{PREFIX}{name}`");
     let effect = match closes {
+        Closes::Nothing if name.ends_with("list-source-range") => {
+            "admits only the clients in its valid entries: all others are denied"
+        }
         Closes::Nothing => "is ignored",
         Closes::Paths => "cannot be enforced: all requests to this Ingress are denied",
         Closes::Hosts => "cannot be enforced: all requests to this Ingress and its hosts are denied",

@@ -1,52 +1,8 @@
 //! The places where traffic enters the routing table: sockets of the node, and Services that Pods call.
 
 use crate::PortRef;
-use dhow_net_types::{Proto, ServiceId};
-use std::fmt;
-use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
+use dhow_net_types::{Frontend, ServiceId};
 use std::sync::Arc;
-
-/// A port that external clients connect to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Frontend {
-    /// The dedicated address of a Gateway, or `None` for the nodes' addresses, which Ingresses and Gateways share.
-    pub address: Option<IpAddr>,
-    /// The port that the objects ask for.
-    pub port: u16,
-    /// The transport protocol.
-    pub proto: Proto,
-}
-
-impl Frontend {
-    /// A TCP port on the nodes' addresses.
-    pub const fn tcp(port: u16) -> Self {
-        Self { address: None, port, proto: Proto::Tcp }
-    }
-}
-
-/// `80`, `53/UDP` or `192.0.2.1:80`.
-impl fmt::Display for Frontend {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.address {
-            Some(ip) => write!(f, "{}", SocketAddr::new(ip, self.port))?,
-            None => write!(f, "{}", self.port)?,
-        }
-        f.write_str(if self.proto == Proto::Udp { "/UDP" } else { "" })
-    }
-}
-
-impl FromStr for Frontend {
-    type Err = std::net::AddrParseError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (text, proto) = text.strip_suffix("/UDP").map_or((text, Proto::Tcp), |text| (text, Proto::Udp));
-        match text.parse() {
-            Ok(port) => Ok(Self { address: None, port, proto }),
-            Err(_) => text.parse().map(|at: SocketAddr| Self { address: Some(at.ip()), port: at.port(), proto }),
-        }
-    }
-}
 
 /// The calls that a route with a Service as its parent applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,6 +8,7 @@ mod backend_tls;
 mod backends;
 mod listeners;
 mod lookup;
+mod ports;
 mod read;
 mod references;
 mod resolve;
@@ -15,6 +16,7 @@ mod route;
 mod status;
 
 pub use lookup::{AssumeResolved, ClusterLookup};
+pub use ports::ATTACHED_SINCE;
 pub use read::Addresses;
 pub(crate) use read::{Gateway, ListenerProtocol};
 pub use resolve::Resolved;
@@ -202,10 +204,15 @@ impl Gateways {
     }
 
     /// The same, if the Gateway allows the ListenerSet.
-    fn accepting_gateway<'a>(&'a self, one: &'a Gateway) -> Option<&'a Gateway> {
+    fn allowing_gateway<'a>(&'a self, one: &'a Gateway) -> Option<&'a Gateway> {
         self.gateway_of(one).filter(|gateway| {
             one.kind == ParentKind::Gateway || self.admits(&gateway.sets_from, &gateway.name, &one.name.namespace)
         })
+    }
+
+    /// The same, once admission has dated the attachment.
+    fn accepting_gateway<'a>(&'a self, one: &'a Gateway) -> Option<&'a Gateway> {
+        self.allowing_gateway(one).filter(|_| one.attached.is_some())
     }
 
     /// The served Gateways and the ListenerSets that they allow, each with its Gateway.

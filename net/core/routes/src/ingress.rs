@@ -168,11 +168,15 @@ impl Ingress {
             }
             for path in meta::list(rule, "http.paths") {
                 let text = meta::text(path, "path");
-                match annotations.path(meta::text(path, "pathType"), text, &mut patterns) {
-                    Ok(asked) => {
-                        ingress.draft(&annotations, (host.clone(), asked, path.get("backend")), has_tls, false)
+                let asked = annotations.path(meta::text(path, "pathType"), text, &mut patterns);
+                let wider = asked.as_ref().ok().and_then(|asked| annotations.wider_path(asked, text, &mut patterns));
+                for asked in [asked].into_iter().chain(wider) {
+                    match asked {
+                        Ok(asked) => {
+                            ingress.draft(&annotations, (host.clone(), asked, path.get("backend")), has_tls, false)
+                        }
+                        Err(error) => ingress.skip_pattern(&annotations, (host.clone(), text), error),
                     }
-                    Err(error) => ingress.skip_pattern(&annotations, (host.clone(), text), error),
                 }
             }
         }

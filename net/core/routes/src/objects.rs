@@ -215,6 +215,16 @@ impl Objects {
         Built { table: builder.build().0, ..Built::default() }
     }
 
+    /// The claims of all listeners to ports.
+    pub fn port_claims(&self) -> Vec<dhow_net_types::claims::Claim> {
+        self.gateways.port_claims()
+    }
+
+    /// The date of the latest claim to a host.
+    pub fn latest_host(&self) -> Option<Time> {
+        self.claims().iter().map(|claim| claim.since).max()
+    }
+
     /// The owners of the hosts that the served objects name.
     pub(crate) fn owners(&self) -> Owners {
         Owners::new(&self.claims(), |namespace| self.gateways.is_strict(namespace))

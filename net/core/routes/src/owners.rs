@@ -49,6 +49,11 @@ impl Claimant {
         }
     }
 
+    /// Postpones all of its claims.
+    pub(crate) fn not_before(self, date: Time) -> Self {
+        Self { created: self.created.max(date), ..self }
+    }
+
     /// The time since which the object has named a host.
     pub(crate) fn since(&self, host: &Host) -> Time {
         self.since.get(host.key()).map_or(self.created, |since| self.created.max(*since))

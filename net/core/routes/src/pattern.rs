@@ -79,6 +79,11 @@ pub(crate) struct Patterns {
 }
 
 impl Patterns {
+    /// Reads a path for [`Extent::Start`]. A literal one needs no compiled expression, and costs nothing.
+    pub(crate) fn read_plain(&mut self, text: &str) -> Result<Pattern, PatternError> {
+        if literal_prefix(text) == text { Ok(Pattern::new(text, None, 0)) } else { self.read(text, Extent::Start) }
+    }
+
     pub(crate) fn read(&mut self, text: &str, extent: Extent) -> Result<Pattern, PatternError> {
         if self.attempted >= PATTERNS_MAX {
             return Err(PatternError::TooMany);

@@ -41,6 +41,11 @@ impl Summary {
         };
         Self { claimed: hosts.clone(), hosts, cost, class }
     }
+
+    /// Whether it claims a host that its earlier form did not.
+    pub fn adds_hosts(&self, old: &Self) -> bool {
+        self.claimed.iter().any(|host| *host != Host::Any && (self.class != old.class || !old.claimed.contains(host)))
+    }
 }
 
 impl Objects {

@@ -264,13 +264,19 @@ impl Paths {
         });
         let mut end = path.trim_end_matches('/').len();
         loop {
-            if pattern.is_some_and(|pattern| pattern.rule.path.text().len() >= end) {
-                return pattern.map(|pattern| &pattern.rule);
-            }
-            if let Some(entries) = self.prefixes.get(&path[..end])
+            let pattern = pattern.filter(|pattern| pattern.rule.path.text().len() >= end);
+            // The pattern that widens a guarded prefix of an Ingress comes after that prefix, which has the canaries.
+            let widens = |pattern: &Entry| {
+                pattern.gateway.is_none() && pattern.rule.path.text().trim_end_matches('/') == &path[..end]
+            };
+            if pattern.is_none_or(widens)
+                && let Some(entries) = self.prefixes.get(&path[..end])
                 && let Some(at) = of(entries)
             {
                 return Some(&entries[at].rule);
+            }
+            if let Some(pattern) = pattern {
+                return Some(&pattern.rule);
             }
             end = path[..end].rfind('/')?;
         }

@@ -240,3 +240,32 @@ fn ingresses_of_other_classes_are_left_alone() {
         assert_eq!(classes.have(&Ingress::read(&tree)), ours, "{class:?}");
     }
 }
+
+#[test]
+fn a_guard_with_use_regex_covers_what_the_expression_matches() {
+    let guard = json!({"nginx.ingress.kubernetes.io/use-regex": "true",
+        "nginx.ingress.kubernetes.io/auth-type": "basic", "nginx.ingress.kubernetes.io/auth-secret": "users"});
+    for (kind, path, guarded, open) in [
+        ("Prefix", "/admin", &["/admin", "/admin/x", "/ADMIN", "/admin.php", "/admin;x"][..], "/admi"),
+        ("Exact", "/admin", &["/admin", "/Admin/x"], "/x/admin"),
+        ("Prefix", "/admin/", &["/admin", "/ADMIN/x"], "/admins"),
+        ("ImplementationSpecific", "/v.{1}/admin", &["/v1/admin"], "/v12/admin"),
+        ("ImplementationSpecific", "/v./admin", &["/v1/admin", "/V2/ADMIN"], "/v1/shop"),
+    ] {
+        let table = table(&[
+            ingress("open", json!({}), &[("x", "Prefix", "/", "open")]),
+            ingress("locked", guard.clone(), &[("x", kind, path, "locked")]),
+        ]);
+        for request in guarded {
+            assert_eq!(answer(&table, "x", request, &[], 0), "locked", "{path} {request}");
+        }
+        assert_eq!(answer(&table, "x", open, &[], 0), "open", "{path}");
+    }
+}
+
+#[test]
+fn the_warning_about_a_malformed_allow_list_says_that_clients_are_denied() {
+    let annotations = json!({"nginx.ingress.kubernetes.io/allowlist-source-range": "10.9.9.9;"});
+    let problems = Ingress::read(&ingress("a", annotations, &[("x", "Prefix", "/", "web")])).problems;
+    assert!(problems[0].message.ends_with("all others are denied"), "{problems:?}");
+}

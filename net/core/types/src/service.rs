@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 /// The `loadBalancerClass` that selects the built-in load balancer explicitly.
 pub const LOAD_BALANCER_CLASS: &str = "dhow.dev/node";
+/// The label that hands a Service to another proxy.
+pub const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 
 /// A transport protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -15,6 +17,17 @@ pub enum Proto {
     Tcp,
     /// Datagrams.
     Udp,
+}
+
+impl Proto {
+    /// Reads the `protocol` of a port. `None` for SCTP, which nodes do not serve.
+    pub fn parse(text: &str) -> Option<Self> {
+        match text {
+            "" | "TCP" => Some(Self::Tcp),
+            "UDP" => Some(Self::Udp),
+            _ => None,
+        }
+    }
 }
 
 impl fmt::Display for Proto {

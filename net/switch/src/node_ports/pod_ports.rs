@@ -1,5 +1,6 @@
 //! Host ports of individual Pods (`hostPort`). Each forwards to one Pod and is open for that Pod's lifetime.
 
+use super::leases::{Leases, PortLease};
 use super::{CONNECTIONS_MAX, RETRY, is_address_lost, tcp, udp};
 use crate::descriptors::{self, PortPermit};
 use crate::node_ports::service_sockets::ServiceSockets;
@@ -7,21 +8,22 @@ use crate::pod::PodNet;
 use crate::pod::listener::HostIncoming;
 use crate::policy::{Contact, Verdict};
 use crate::switch::Switch;
-use dhow_mesh::{Backends, Proto};
+use dhow_mesh::claims::{Claim, Holder, HolderKind, Server, SocketRequest, Usage};
+use dhow_mesh::{Backends, Frontend, Proto};
 use dhow_tasks::{Shares, boxed};
+use dhow_types::Time;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// What is added to a port below 1024 that the process may not have: 80 becomes 8080.
-const UNPRIVILEGED: u16 = 8000;
-/// The ports below this one are for the machine's administrator.
-const PRIVILEGED_END: u16 = 1024;
+/// The shortest time between two looks at the table of claims, which every host port takes for itself.
+const RENEW_GAP: Duration = Duration::from_millis(200);
 
 /// A port of the host for a port of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,15 +53,17 @@ pub struct HostPorts {
 
 impl HostPorts {
     /// Opens ports for a pod, those that are taken as soon as they are free. `tell` hears of what is not as it was asked for.
+    /// `since` is the date of the Pod's claims.
     pub fn open(
         net: &PodNet,
         ports: Vec<HostPort>,
+        since: Time,
         tell: impl Fn(HostPort, HostPortEvent) + Send + Sync + 'static,
     ) -> Self {
         let (mut tasks, tell) = (JoinSet::new(), Arc::new(tell));
         for port in ports {
             let (net, tell) = (net.clone(), tell.clone());
-            tasks.spawn(boxed(async move { keep_open(&net, port, |event| tell(port, event)).await }));
+            tasks.spawn(boxed(async move { keep_open(&net, port, since, |event| tell(port, event)).await }));
         }
         Self { _tasks: tasks }
     }
@@ -72,11 +76,17 @@ pub(crate) struct OpenPorts {
     pub(super) of_services: ServiceSockets,
     /// The connections from outside that the node may have through node ports and these.
     pub(super) limit: Shares,
+    pub(super) leases: Leases,
 }
 
 impl Default for OpenPorts {
     fn default() -> Self {
-        Self { of_pods: RwLock::default(), of_services: ServiceSockets::default(), limit: Shares::new(CONNECTIONS_MAX) }
+        Self {
+            of_pods: RwLock::default(),
+            of_services: ServiceSockets::default(),
+            limit: Shares::new(CONNECTIONS_MAX),
+            leases: Leases::default(),
+        }
     }
 }
 
@@ -127,18 +137,52 @@ impl Drop for Published {
     }
 }
 
-async fn keep_open(net: &PodNet, port: HostPort, tell: impl Fn(HostPortEvent)) {
+/// A host port's entry in the table of claims, for as long as it is kept.
+struct Claimed(Switch, Claim);
+
+impl Claimed {
+    fn new(net: &PodNet, at: Frontend, since: Time) -> Self {
+        let pod = net.identity();
+        let holder =
+            Holder { kind: HolderKind::Pod, namespace: pod.namespace.as_str().into(), name: pod.name.as_str().into() };
+        let claim = Claim { at, usage: Usage::HostPort, since, holder: Arc::new(holder), index: 0 };
+        net.switch.change_claims(|claims| {
+            claims.extend([claim.clone()]);
+            true
+        });
+        Self(net.switch.clone(), claim)
+    }
+}
+
+impl Drop for Claimed {
+    fn drop(&mut self) {
+        self.0.change_claims(|claims| claims.withdraw(&self.1));
+    }
+}
+
+async fn keep_open(net: &PodNet, port: HostPort, since: Time, tell: impl Fn(HostPortEvent)) {
     let (mut at, mut told, mut moves) = (port.at, None, net.switch.moves());
+    let (mut claimed, mut changes) = (None::<Claimed>, net.switch.changes());
     loop {
         let ip = net.switch.current_ip(port.at.ip());
         at.set_ip(ip);
+        let frontend = Frontend::of(at, port.proto);
+        claimed.take_if(|old| old.1.at != frontend);
+        let claim = claimed.get_or_insert_with(|| Claimed::new(net, frontend, since)).1.clone();
+        while net.switch.holds_ports() && changes.changed().await.is_ok() {}
+        let request = SocketRequest { server: Server::Pod(claim), frontend, socket: at };
         let moved = async { while moves.changed().await.is_ok() && net.switch.current_ip(port.at.ip()) == ip {} };
         let error = tokio::select! {
-            error = serve(net, at, port) => error,
+            served = serve(net, request, port) => match served {
+                Ok(()) => continue,
+                Err(error) => error,
+            },
             () = moved => continue,
         };
-        if error.kind() == io::ErrorKind::PermissionDenied && at.port() < PRIVILEGED_END {
-            at.set_port(at.port() + UNPRIVILEGED);
+        if error.kind() == io::ErrorKind::PermissionDenied
+            && let Some(fallback) = Frontend::fallback(at.port())
+        {
+            at.set_port(fallback);
             tell(HostPortEvent::Moved(at));
             continue;
         }
@@ -151,27 +195,35 @@ async fn keep_open(net: &PodNet, port: HostPort, tell: impl Fn(HostPortEvent)) {
     }
 }
 
-/// Serves a port for as long as it is polled; gives the reason why it cannot.
-async fn serve(net: &PodNet, at: SocketAddr, port: HostPort) -> io::Error {
+/// Serves a port until its lease ends.
+async fn serve(net: &PodNet, request: SocketRequest, port: HostPort) -> io::Result<()> {
+    let (switch, at) = (&net.switch, request.socket);
     match port.proto {
-        Proto::Tcp => match tcp::listen(at) {
-            Ok(listener) => {
-                let _published = Published::new(net, at, port);
-                match accept(net, listener, port.target).await {}
-            }
-            Err(error) => error,
-        },
-        Proto::Udp => {
-            let backends = Backends::of_pod(SocketAddr::new(net.ip(), port.target));
-            match udp::open_for_pod(&net.switch, at, backends) {
-                Ok(open) => {
-                    let _published = Published::new(net, at, port);
-                    udp::receive(net.switch.clone(), open, at.port()).await;
-                    io::ErrorKind::ConnectionAborted.into()
-                }
-                Err(error) => error,
+        Proto::Tcp => {
+            let (listener, lease) = switch.open_port(request, tcp::listen)?;
+            let _published = Published::new(net, at, port);
+            tokio::select! {
+                never = accept(net, listener, port.target) => match never {},
+                () = until_lost(switch, lease) => Ok(()),
             }
         }
+        Proto::Udp => {
+            let backends = Backends::of_pod(SocketAddr::new(net.ip(), port.target));
+            let (open, lease) = switch.open_port(request, |at| udp::open_for_pod(switch, at, backends))?;
+            let _published = Published::new(net, at, port);
+            tokio::select! {
+                () = udp::receive(switch.clone(), open, at.port()) => Err(io::ErrorKind::ConnectionAborted.into()),
+                () = until_lost(switch, lease) => Ok(()),
+            }
+        }
+    }
+}
+
+async fn until_lost(switch: &Switch, mut lease: PortLease) {
+    let mut changes = switch.changes();
+    while lease.renew(switch) {
+        tokio::time::sleep(RENEW_GAP).await;
+        changes.changed().await.expect("the switch holds the sender");
     }
 }
 
@@ -306,7 +358,8 @@ mod tests {
         let pod = add_pod(&switch, "a", 2);
         let listener = pod.listen("0.0.0.0:80".parse().unwrap(), 8).unwrap();
         let at = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-        let _open = HostPorts::open(&pod, vec![HostPort { proto: Proto::Tcp, at, target: 80 }], |_, _| {});
+        let _open =
+            HostPorts::open(&pod, vec![HostPort { proto: Proto::Tcp, at, target: 80 }], Time::default(), |_, _| {});
         let limit = &switch.open_ports().limit;
         let take_all = |namespace| std::iter::from_fn(|| limit.take(namespace)).collect::<Vec<_>>();
         let (_others, used) = (take_all("b"), || limit.held("a"));

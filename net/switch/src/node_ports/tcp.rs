@@ -4,10 +4,8 @@
 use crate::descriptors::PortPermit;
 use crate::dial::{Dial, Hop, Reached, Target};
 use crate::error::NetError;
-use crate::node_ports::NodePort;
 use crate::pod::listener::HostIncoming;
 use crate::switch::Switch;
-use dhow_mesh::Proto;
 use socket2::SockRef;
 use std::io;
 use std::net::SocketAddr;
@@ -64,7 +62,7 @@ fn route(switch: &Switch, port: u16, socket: TcpStream, client: SocketAddr) -> O
     let local = socket.local_addr().unwrap_or(SocketAddr::new(switch.node_ip(), port));
     let backends = match port {
         OF_SERVICE => switch.front(local),
-        number => switch.node_port(NodePort { proto: Proto::Tcp, number }, client.ip()),
+        number => switch.tables().accepted(number, local, client.ip()),
     };
     let backends = backends.filter(|backends| backends.allows_client(client.ip()));
     let permit = backends.as_ref().and_then(|backends| switch.open_ports().admit(&backends.service.namespace));

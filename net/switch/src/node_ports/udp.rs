@@ -12,7 +12,7 @@ use crate::policy::{Contact, Verdict};
 use crate::switch::Switch;
 use bytes::Bytes;
 use dhow_mesh::{Backends, Call, Caller, Flow, Flows, Mask, Origin, Proto};
-use dhow_types::Time;
+use dhow_types::{NodeName, Time};
 use parking_lot::{Mutex, RwLock};
 use socket2::{Domain, Socket, Type};
 use std::collections::BTreeMap;
@@ -196,7 +196,14 @@ fn forward(switch: &Switch, caller: Caller, payload: Bytes) {
         return switch.when_awake(backends, caller.addr.ip(), move |switch| forward(switch, caller, payload));
     }
     let Some((flow, target)) = flow(switch, &backends, caller) else { return };
+    // As for other routes, a hand-written EndpointSlice must not expose another namespace's Pod through a Gateway.
+    let owner = caller.socket.map(|_| &*backends.service.namespace);
+    let judge_far = |node: &NodeName| match owner.map(|owner| switch.judge_namespace(flow.endpoint.ip(), node, owner)) {
+        None | Some(Verdict::Allowed) => switch.judge_far(caller.addr.ip(), flow.endpoint, node, Proto::Udp),
+        Some(verdict) => verdict,
+    };
     match target {
+        Target::Pod(pod) if owner.is_some_and(|owner| pod.identity.namespace != owner) => {}
         Target::Pod(pod) => {
             let contact = Contact::from_outside(caller.addr.ip(), flow.endpoint.port(), Proto::Udp);
             if switch.judge(&pod, &contact) == Verdict::Allowed
@@ -205,7 +212,7 @@ fn forward(switch: &Switch, caller: Caller, payload: Bytes) {
                 mailbox.deliver(payload, flow.seen_as);
             }
         }
-        Target::Node(node) => match switch.judge_far(caller.addr.ip(), flow.endpoint, &node, Proto::Udp) {
+        Target::Node(node) => match judge_far(&node) {
             Verdict::Allowed => {
                 if let Some(remote) = switch.remote() {
                     remote.send_udp(&node, flow.seen_as, flow.endpoint, payload);
@@ -282,7 +289,6 @@ fn is_shown(switch: &Switch, client: IpAddr, pod: IpAddr) -> bool {
 mod tests {
     use super::*;
     use crate::switch::Config;
-    use dhow_types::NodeName;
 
     #[tokio::test]
     async fn a_client_is_shown_to_pods_that_can_answer_there() {

@@ -307,7 +307,7 @@ async fn a_port_for_datagrams_is_a_pods_or_a_services() {
     let server = pod(&switch, 2);
     let ear = server.udp_bind(at("0.0.0.0:53")).unwrap();
     let taken = HostPort { proto: Proto::Udp, at: (IpAddr::from([127, 0, 0, 2]), number).into(), target: 53 };
-    let _open = HostPorts::open(&server, vec![taken], |_, event| panic!("{event:?}"));
+    let _open = HostPorts::open(&server, vec![taken], Default::default(), |_, event| panic!("{event:?}"));
     let client = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let deadline = Deadline::new("a datagram through the host port");
     while ear.try_recv().is_none() {
@@ -387,4 +387,48 @@ async fn a_client_on_the_machine_of_a_node_does_not_pass_for_the_ingress_proxy()
     asleep(&switch, "web", &["10.64.0.2"]);
     assert!(!server.is_from_ingress(&listener.accept().await.unwrap()));
     ports.stop().await;
+}
+
+#[tokio::test]
+async fn a_gateway_sends_no_datagram_to_a_pod_of_another_namespace() {
+    let switch = switch();
+    let ear = pod(&switch, 2).udp_bind(at("0.0.0.0:53")).unwrap();
+    let backends = ["other", "default"].map(|namespace| {
+        let meta = json!({"name": "s", "namespace": namespace, "labels": {"kubernetes.io/service-name": "s"}});
+        let ports = json!([{"port": 53, "protocol": "UDP"}]);
+        let slice = json!({"metadata": meta, "ports": ports, "endpoints": [{"addresses": ["10.64.0.2"]}]});
+        switch.apply(dhow_mesh::Update::service(&json!({"metadata": meta, "spec": {"ports": ports}})).unwrap());
+        switch.apply(dhow_mesh::Update::slice(&slice).unwrap());
+        switch.service_ports(&dhow_mesh::ServiceId::new(namespace, "s")).remove(0).1
+    });
+    let clients = [(); 2].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+    let (gateway, own) = (([127, 0, 0, 1], free_udp_port().await).into(), clients[1].local_addr().unwrap());
+    let serving = switch.serve_udp(gateway, move |client| Some(backends[usize::from(client == own)].clone())).unwrap();
+    clients[0].send_to(b"other", gateway).unwrap();
+    clients[1].send_to(b"default", gateway).unwrap();
+    tokio::select! {
+        () = serving => unreachable!("the socket stays open"),
+        (first, _) = crate::hear(&ear) => assert_eq!(first, "default"),
+    }
+}
+
+#[tokio::test]
+async fn a_host_port_gives_way_to_an_earlier_claim_that_arrives_later() {
+    let switch = switch();
+    let at = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (news, mut heard) = tokio::sync::watch::channel(None);
+    let (port, since) = (HostPort { proto: Proto::Tcp, at, target: 80 }, dhow_types::Time::from_secs(1));
+    let _open = HostPorts::open(&pod(&switch, 2), vec![port], since, move |_, event| drop(news.send(Some(event))));
+    let (_ports, _events) = NodePorts::start(&switch, at.ip());
+    let deadline = Deadline::new("the host port to open");
+    while tokio::net::TcpStream::connect(at)
+        .await
+        .is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+    {
+        deadline.check();
+        tokio::task::yield_now().await;
+    }
+    service(&switch, "first", json!({"type": "LoadBalancer", "ports": [{"port": at.port()}]}), &[]);
+    tokio::time::timeout(std::time::Duration::from_secs(60), heard.changed()).await.unwrap().unwrap();
+    assert!(format!("{:?}", *heard.borrow()).contains("claimed earlier by Service `first`"));
 }

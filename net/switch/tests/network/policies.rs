@@ -218,7 +218,8 @@ async fn a_pod_has_ports_of_the_host_as_long_as_it_lives() {
         port(Proto::Udp, free, 53),
         port(Proto::Tcp, taken.local_addr().unwrap(), 8080),
     ];
-    let open = HostPorts::open(&server, ports, move |port, event| news.send((port.at, event)).unwrap());
+    let open =
+        HostPorts::open(&server, ports, Default::default(), move |port, event| news.send((port.at, event)).unwrap());
     let (busy, event) = heard.recv().await.unwrap();
     assert!(busy == taken.local_addr().unwrap() && matches!(event, HostPortEvent::Failed(_)));
     let mut call = tokio::net::TcpStream::connect(free).await.unwrap();

@@ -196,6 +196,15 @@ impl ControlNodes {
         }
     }
 
+    /// Keeps Services, Gateways and Pods off their ports, which a stopped control node on this machine needs again.
+    pub(crate) fn reserve_ports(&self, switch: &Switch) {
+        let known = self.known.borrow().clone();
+        let is_local = |at: &SocketAddr| std::net::UdpSocket::bind((at.ip(), 0)).is_ok();
+        let mut ports: Vec<(u16, bool)> = known.members().iter().map(|at| (at.port(), is_local(at))).collect();
+        ports.extend(known.joined.quic.rsplit_once(':').and_then(|(_, port)| Some((port.parse().ok()?, false))));
+        switch.change_claims(|claims| claims.reserve_control_ports(ports));
+    }
+
     /// Keeps a link to each of them, until told to stop.
     pub(crate) async fn keep_links(self, links: LinkParts, stop: Stop) {
         let mut known = self.known.subscribe();
@@ -203,6 +212,7 @@ impl ControlNodes {
         let mut kept: BTreeMap<String, AbortHandle> = BTreeMap::new();
         loop {
             let now = known.borrow_and_update().clone();
+            self.reserve_ports(&links.switch);
             let Some(resolved) = stop.or(resolve(&now.joined.quic)).await else { break };
             let wanted = now.links(&resolved);
             kept.retain(|control, task| {

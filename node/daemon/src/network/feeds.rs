@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use dhow_api::feed::Mirror;
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, Event};
+use dhow_mesh::claims::{AllowedPorts, SETTINGS_NAMESPACE};
 use dhow_mesh::{MeshError, Update};
 use dhow_switch::Switch;
 use dhow_tasks::Stop;
@@ -273,6 +274,9 @@ fn apply(feeder: &Feeder, feed: &Feed, origin: Origin, text: &Text) {
     match (feed.update)(&feeder.last_known.with_ready_endpoints(feeder.node.as_str(), &tree)) {
         Ok(update) => feeder.switch.apply(update),
         Err(err) => tracing::warn!(err = %Chain(&err), "omitting an invalid object from the network tables"),
+    }
+    if feed.kind == Kind::Namespace && name == SETTINGS_NAMESPACE {
+        feeder.switch.change_claims(|claims| claims.allow(AllowedPorts::read(&tree)));
     }
     // The nodes of a site can reach each other offline. Any other node is alone then.
     let is_kept = match (feed.kind, origin) {

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dhow_mesh::{HealthCheck, ServiceId};
-use dhow_switch::Switch;
+use dhow_mesh::claims::{Server, SocketRequest};
+use dhow_mesh::{Frontend, HealthCheck, ServiceId};
+use dhow_switch::{PortLease, Switch};
 use dhow_tasks::{Stop, boxed};
 use dhow_types::IpPair;
 use http::{Request, Response, StatusCode, header};
@@ -37,23 +38,25 @@ const ASKERS_MAX: usize = 64;
 pub(crate) async fn serve(switch: Switch, host: IpPair, stop: Stop) {
     let mut changes = switch.changes();
     // A task for each socket, which ends with its entry.
-    let mut open: BTreeMap<(ServiceId, SocketAddr), JoinSet<()>> = BTreeMap::new();
+    let mut open: BTreeMap<(ServiceId, SocketAddr), (JoinSet<()>, PortLease)> = BTreeMap::new();
     loop {
         changes.borrow_and_update();
         let (checks, host) = (switch.health_checks().into_iter(), switch.current_ips(host));
         let sockets =
             |check: HealthCheck| host.iter().map(move |ip| (check.service.clone(), SocketAddr::new(ip, check.port)));
         let wanted: BTreeSet<_> = checks.flat_map(sockets).collect();
-        open.retain(|socket, _| wanted.contains(socket));
+        open.retain(|socket, (_, lease)| wanted.contains(socket) && lease.renew(&switch));
         let mut is_whole = true;
         for socket in wanted {
             let Entry::Vacant(entry) = open.entry(socket) else { continue };
             let (service, at) = entry.key();
-            match dhow_switch::listen(*at) {
-                Ok(listener) => {
+            let request =
+                SocketRequest { server: Server::HealthChecks, frontend: Frontend::tcp(at.port()), socket: *at };
+            match switch.open_port(request, dhow_switch::listen) {
+                Ok((listener, lease)) => {
                     let mut tasks = JoinSet::new();
                     tasks.spawn(boxed(accept(switch.clone(), listener, (service.clone(), at.port()))));
-                    entry.insert(tasks);
+                    entry.insert((tasks, lease));
                 }
                 Err(error) => {
                     tracing::debug!(%error, %service, %at, "opening a health check port failed");

@@ -14,7 +14,7 @@ use dhow_client::{Client, Event, PatchType, resource_path};
 use dhow_ingress::{Config, Event as PortEvent, Proxy, Routes};
 use dhow_routes::gateway::{AssumeResolved, GROUP, RouteKind};
 use dhow_routes::{Frontend, HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
-use dhow_switch::{NodePort, Switch};
+use dhow_switch::{NodePort, PortHold, Switch};
 use dhow_tasks::{Stop, boxed};
 use dhow_types::{Chain, NodeName};
 use futures_util::future::{Fuse, FutureExt as _};
@@ -59,6 +59,7 @@ pub(crate) async fn serve(
     ingress: Ingress,
     config: Config,
     node_ports: Option<watch::Receiver<BTreeMap<NodePort, u16>>>,
+    hold: PortHold,
     stop: Stop,
 ) {
     if !BUILT.ingress && node_ports.is_some() {
@@ -77,6 +78,7 @@ pub(crate) async fn serve(
     }
     saved::keep_only(&ingress.last_known, kinds);
     let mut has_waited = false;
+    let mut hold = is_reachable.then_some(hold);
     let mut objects = Objects::default();
     let mut secrets = Secrets::new(ingress.client.clone(), ingress.node.clone(), ingress.last_known.clone());
     let mut selection = ingress.selection.clone();
@@ -108,6 +110,9 @@ pub(crate) async fn serve(
                         take(&mut objects, kind, Event::Restarted(list));
                     }
                 }
+                // No Gateway is served without all lists, so Services need not wait for them.
+                ingress.switch.change_claims(|claims| claims.set_listeners(objects.port_claims()));
+                drop(hold.take());
                 due.get_or_insert_with(|| Instant::now() + GATHER);
             }
             () = secrets.changed() => {
@@ -119,6 +124,9 @@ pub(crate) async fn serve(
             // Without all kinds, guards would be missing: strict isolation, or the TLS of a backend.
             () = at(due), if lists.len() == kinds.len() => {
                 due = None;
+                let listeners = objects.port_claims();
+                ingress.switch.change_claims(|claims| claims.set_listeners(listeners));
+                drop(hold.take());
                 let serves = selection.borrow_and_update().serves();
                 let Some(serves) = saved::selection(&ingress.last_known, serves) else { continue };
                 // The constant lets the linker drop the code below.

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use dhow_agent::ipam::Ipam;
 use dhow_image::Store;
+use dhow_mesh::Proto;
+use dhow_mesh::claims::Reserved;
 use dhow_quic::KubeletStream;
-use dhow_switch::NodePorts;
+use dhow_switch::{NodePorts, PortHold};
 use dhow_tasks::Tasks;
 use dhow_types::{Chain, Uid};
 use tokio::net::TcpListener;
@@ -77,11 +79,13 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let reports = node.reports(&pods, &storage);
 
     // Tasks.
+    let hold = node.network.switch.hold_ports();
     let node_ports = node.open_node_ports();
     node.keep_links();
     node.follow_control_nodes();
     node.serve_kubelet(node.kubelet(&containers, &storage), reports.clone(), kubelet_streams);
     let metrics = metrics_listener.and_then(|listener| node.serve_metrics(reports, listener));
+    node.reserve_own_ports(metrics);
     let proxy = proxy_listener.and_then(|listener| node.serve_proxy(listener));
     let (refused, refusals) = watch::channel(false);
     node.follow_contact(refusals.clone());
@@ -93,7 +97,7 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     #[cfg(feature = "replication")]
     node.replicate(storage.clone());
     let refresh = node.refresh_parts(&containers);
-    node.launch(Launch { registration, feeder, storage, refresh, changed_pods, pods: pods.clone() });
+    node.launch(Launch { registration, feeder, storage, refresh, changed_pods, pods: pods.clone(), hold });
 
     let StartUp { data, control, network, tasks, .. } = node;
     Ok(Node { pods, tasks, network, _control: control, node_ports, metrics, proxy, ready, lock: data.lock })
@@ -119,6 +123,14 @@ impl StartUp {
         tasks.spawn("node port events", report_node_ports(events, client, node, tasks.stop_token()));
         tasks.spawn("health checks", health_checks::serve(switch.clone(), ips, tasks.stop_token()));
         Some(node_ports)
+    }
+
+    fn reserve_own_ports(&self, metrics: Option<SocketAddr>) {
+        let Network { endpoint, switch, ip, .. } = &self.network;
+        self.control.nodes.reserve_ports(switch);
+        let metrics = metrics.filter(|at| at.ip() == *ip || !at.ip().is_loopback()).map(|at| (Proto::Tcp, at.port()));
+        let ports = metrics.into_iter().chain([(Proto::Udp, endpoint.local_addr().port())]);
+        switch.change_claims(|claims| claims.reserve(Reserved::Agent, ports));
     }
 
     /// Links to the control nodes, with the timing of the node's Site.
@@ -212,8 +224,11 @@ impl StartUp {
             settings: self.config.ingress.clone(),
             spans: self.config.spans.clone(),
         };
-        let tasks = &self.tasks.ingress;
-        tasks.spawn("ingress", ingress::serve(ingress, config, node_ports.map(NodePorts::numbers), tasks.stop_token()));
+        let (tasks, hold) = (&self.tasks.ingress, self.network.switch.hold_ports());
+        tasks.spawn(
+            "ingress",
+            ingress::serve(ingress, config, node_ports.map(NodePorts::numbers), hold, tasks.stop_token()),
+        );
     }
 
     #[cfg(feature = "replication")]
@@ -235,12 +250,14 @@ struct Launch {
     refresh: RefreshParts,
     changed_pods: mpsc::Receiver<Uid>,
     pods: Arc<Pods>,
+    /// Kept until the tables have the claims of all Services.
+    hold: PortHold,
 }
 
 impl Launch {
     /// Registers the node, fills the network tables, runs the Pods, and then reports the node as ready.
     async fn run(self, pod_tasks: Tasks, background: Tasks) {
-        let Self { mut registration, feeder, storage, refresh, changed_pods, pods } = self;
+        let Self { mut registration, feeder, storage, refresh, changed_pods, pods, hold } = self;
         let stop = pod_tasks.stop_token();
         let registered = async {
             tokio::select! {
@@ -263,6 +280,7 @@ impl Launch {
                 return;
             }
         }
+        drop(hold);
         background.spawn("scale from zero", scale_from_zero::run(switch, client, node, background.stop_token()));
         pod_tasks.spawn("images", gc::run(pods.eviction.collector.clone(), stop.clone()));
         pod_tasks.spawn("volumes", refresh_volumes(refresh, changed_pods, stop.clone()));

@@ -18,10 +18,12 @@ pub(crate) fn open(ips: Option<IpPair>, events: &Recorder, pod: &Pod, net: &PodN
     if ports.is_empty() {
         return HostPorts::default();
     }
+    // Not the creation time: a Pod can wait to be scheduled until somebody else serves the port.
+    let since = pod.status.as_ref().and_then(|status| status.start_time).map_or_else(now, |started| started.0);
     let identity = net.identity();
     let (uid, namespace, name) = (identity.uid.clone(), identity.namespace.clone(), identity.name.clone());
     let (pod, events) = (PodRef { uid, namespace, name }, events.clone());
-    HostPorts::open(net, ports, move |HostPort { proto, at, .. }, event| {
+    HostPorts::open(net, ports, since, move |HostPort { proto, at, .. }, event| {
         let (reason, message) = match event {
             HostPortEvent::Moved(to) => {
                 let why = "the node's process is not permitted to bind ports below 1024";

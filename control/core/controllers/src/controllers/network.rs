@@ -11,4 +11,5 @@ mod hosts;
 pub(super) mod ingress;
 mod ingress_nodes;
 pub(super) mod load_balancer;
+mod ports;
 mod slices;

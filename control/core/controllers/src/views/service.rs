@@ -2,6 +2,7 @@
 
 use super::pod::Pod;
 use dhow_api::{Tree, meta};
+use dhow_net_types::claims::{Claim, service_claims};
 use dhow_state::Object;
 use std::sync::Arc;
 
@@ -38,6 +39,7 @@ pub(crate) struct Service {
     pub(crate) external: bool,
     /// Whether it wants a load balancer.
     pub(crate) is_balanced: bool,
+    pub(crate) claims: Vec<Claim>,
     pub(crate) traffic: Traffic,
 }
 
@@ -96,6 +98,7 @@ impl Service {
             headless: meta::text(&tree, "spec.clusterIP") == "None",
             external: meta::text(&tree, "spec.type") == "ExternalName",
             is_balanced: meta::text(&tree, "spec.type") == "LoadBalancer",
+            claims: service_claims(&tree),
             traffic: match meta::text(&tree, "spec.trafficDistribution") {
                 "PreferClose" | "PreferSameZone" => Traffic::SameZone,
                 "PreferSameNode" => Traffic::SameNode,

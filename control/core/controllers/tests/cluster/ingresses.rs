@@ -121,11 +121,16 @@ fn a_load_balancer_has_the_addresses_of_the_nodes_that_opened_its_ports() {
         "it can be reached by its node port"
     );
     assert_eq!(world.events("PortTaken").len(), 1);
+    let waits = |world: &World, name| {
+        crate::world::reason(&world.get("services", "default", name).unwrap(), "dhow.dev/PortUnavailable")
+    };
+    assert_eq!([waits(&world, "first"), waits(&world, "second")], ["", "PortTaken"]);
     assert_eq!(points(&world, "services", "foreign"), Vec::<String>::new());
     world.edit("services", "first", |tree| tree["spec"]["type"] = "ClusterIP".into());
     world.settle();
     assert_eq!(points(&world, "services", "first"), Vec::<String>::new());
     assert_eq!(points(&world, "services", "second"), ["192.0.2.1 8080"], "the port is free again");
+    assert_eq!(waits(&world, "second"), "");
 }
 
 #[test]

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use dhow_api::feed::{Line, SHARES};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
+use dhow_net_types::claims::PORTS_SINCE;
 use dhow_net_types::{EXTRA_POD_RANGES, INGRESS_NODE_LABEL};
 use dhow_replication::{RECORD_ANNOTATION, Record};
-use dhow_routes::gateway::Addresses;
-use dhow_routes::{HOSTS_SINCE, Kind};
+use dhow_routes::gateway::{ATTACHED_SINCE, Addresses};
+use dhow_routes::{HOSTS_SINCE, HostPorts, INGRESS_PORTS, Kind};
 use serde_json::{Map, json};
 
 /// The label by which an EndpointSlice names its Service.
@@ -18,9 +19,11 @@ const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 /// Prefixes of annotations that only tools read. Unknown annotations stay, because one may be a guard.
 const TOOL_ANNOTATIONS: [&str; 4] =
     ["kubectl.kubernetes.io/", "meta.helm.sh/", "argocd.argoproj.io/", "endpoints.kubernetes.io/"];
-/// The annotations that decide which hosts an object claims, since when, and for which namespaces.
-const CLAIM_ANNOTATIONS: [&str; 5] = [
+/// The annotations that decide which hosts and ports an object claims, since when, and for which namespaces.
+const CLAIM_ANNOTATIONS: [&str; 7] = [
     HOSTS_SINCE,
+    PORTS_SINCE,
+    ATTACHED_SINCE,
     "dhow.dev/share-hosts-with",
     "kubernetes.io/ingress.class",
     "nginx.ingress.kubernetes.io/canary",
@@ -136,6 +139,11 @@ pub(super) fn selectors(plural: &str, tree: &Tree) -> Vec<LabelSelector> {
 /// Trims a Node, first for its peers and then for its own agent.
 pub(super) fn node(tree: &Tree) -> (Line, Line) {
     let mut kept = pick(tree, &["metadata.name", "spec.podCIDR", "spec.podCIDRs", "status.addresses"]);
+    // The ports of Gateways are left out, because any namespace could change them for all sites.
+    let web = HostPorts::parse(meta::annotation(tree, INGRESS_PORTS).unwrap_or("")).web();
+    if !web.0.is_empty() {
+        meta::set_annotation(&mut kept, INGRESS_PORTS, &web.to_string());
+    }
     let annotations = ["dhow.dev/quic-address", "dhow.dev/key-id", EXTRA_POD_RANGES];
     copy_entries(tree, &mut kept, "metadata.annotations", |key| annotations.contains(&key));
     copy_entries(tree, &mut kept, "metadata.labels", |key| key == INGRESS_NODE_LABEL);

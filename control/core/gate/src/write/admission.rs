@@ -24,7 +24,7 @@ use dhow_api::kinds::{self, DEFINITIONS, Kind};
 use dhow_api::status::ApiError;
 use dhow_state::Op;
 use dhow_types::Rng;
-use network::{external_ips, passwords, pod_ranges, ranges, routes, service};
+use network::{external_ips, passwords, pod_ranges, ports, ranges, routes, service};
 use pods::{images, pod, pod_security};
 use volumes::{last_copy, placement, replication, storage};
 
@@ -99,19 +99,22 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["storageclasses.storage.k8s.io"], admit: placement::admit_class, ..NOTHING },
     Plugin { resources: &[replication::VOLUMES], admit: replication::admit_volume, ..NOTHING },
     Plugin { resources: &["ingresses.networking.k8s.io"], default: classes::set_ingress_class, ..NOTHING },
-    Plugin { resources: routes::RESOURCES, default: routes::date_hosts, admit: routes::admit, ..NOTHING },
+    Plugin { resources: &[ports::RESOURCES[2]], default: ports::attach, ..NOTHING },
+    Plugin {
+        resources: routes::RESOURCES,
+        default: routes::date_hosts,
+        admit: routes::admit,
+        claim: routes::claim,
+        ..NOTHING
+    },
     Plugin { resources: &["ingresses.networking.k8s.io"], admit: passwords::admit_ingress, ..NOTHING },
     Plugin { resources: &["secrets"], admit: passwords::admit_secret, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], claim: accept_names, ..NOTHING },
     Plugin { resources: &[super::SERVICE_CIDRS], admit: ranges::admit, ..NOTHING },
     Plugin { resources: &["services"], admit: external_ips::admit, ..NOTHING },
-    Plugin {
-        resources: &["services"],
-        admit: service::annotation_warnings,
-        claim: service::claim,
-        release: service::release,
-        ..NOTHING
-    },
+    Plugin { resources: &["services"], admit: service::annotation_warnings, release: service::release, ..NOTHING },
+    Plugin { resources: ports::RESOURCES, admit: ports::admit, claim: ports::claim, ..NOTHING },
+    Plugin { resources: &["namespaces"], admit: ports::admit_namespace, ..NOTHING },
     Plugin { resources: &[POLICIES[0]], admit: policy::admit_policy, ..NOTHING },
     Plugin { resources: &[POLICIES[1]], admit: policy::admit_policy, claim: policy::check_types, ..NOTHING },
     Plugin { resources: &BINDINGS, admit: policy::admit_binding, ..NOTHING },

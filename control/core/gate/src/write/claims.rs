@@ -21,6 +21,17 @@ pub fn claim(what: &str, holder: &str) -> Op {
     Op::Put { key: claim_key(what), value: Bytes::from(record.to_string()), expect: Expect::Absent, expires: None }
 }
 
+/// The record that orders the writes which add claims to ports and hosts.
+pub(super) const TURN: &str = "ports-and-hosts";
+
+/// An operation that fails if another write has added such a claim since this call. Call it before reading the claims.
+pub(super) fn take_turn(ctx: &Context<'_>) -> Op {
+    let last = ctx.view.get(&claim_key(TURN)).map(|record| record.revision);
+    let record = json!({"metadata": {"name": TURN}, "after": last.unwrap_or_default().0});
+    let expect = last.map_or(Expect::Absent, Expect::At);
+    Op::Put { key: claim_key(TURN), value: Bytes::from(record.to_string()), expect, expires: None }
+}
+
 /// The key of a claim.
 pub fn claim_key(what: &str) -> Key {
     Key::new(CLAIMS, "", what)

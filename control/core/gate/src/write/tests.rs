@@ -21,6 +21,7 @@ mod forms;
 mod hardening;
 mod last_copy;
 mod nodes;
+mod ports;
 mod reads;
 mod routes;
 mod services;

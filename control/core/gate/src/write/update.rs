@@ -1,6 +1,6 @@
 //! PUT and PATCH of whole objects and of their subresources.
 
-use super::admission::network::{pod_ranges, routes};
+use super::admission::network::{pod_ranges, ports, routes};
 use super::admission::pods::pod_status;
 use super::admission::volumes::replication;
 use super::admission::{self, Attributes, approval};
@@ -300,6 +300,7 @@ pub(super) fn plan(
         Part::Status => {
             kind.prepare_status(&mut new, old_tree);
             routes::keep_annotations(&attributes, &mut new);
+            ports::keep_dates(&attributes, &mut new);
             pod_ranges::keep_extra(&attributes, &mut new);
             replication::keep_annotations(&attributes, &mut new);
             if kind.has(Subresource::Approval) {

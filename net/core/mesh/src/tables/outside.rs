@@ -1,92 +1,102 @@
-//! Routes addresses outside the cluster's ranges: `externalIPs`, load balancer addresses and the nodes' own.
-//!
-//! Unlike cluster addresses, these can be claimed by several Services. All claims are kept in the order of precedence,
-//! so the next one applies when a Service is deleted.
+//! Routes addresses outside the cluster's ranges by the table of claims: `externalIPs`, load balancer addresses and the
+//! nodes' own.
 
-use super::{Port, Route, Tables};
-use crate::update::{AddressSource, OutsideAddress, ServiceSpec};
-use dhow_net_types::{Proto, ServiceId};
-use std::collections::BTreeMap;
+use super::{Route, Tables};
+use crate::backends::Backends;
+use crate::update::ServiceSpec;
+use dhow_net_types::claims::{Claim, Claims, Usage};
+use dhow_net_types::{Frontend, Proto, ServiceId};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// A load balancer's address comes first, then the oldest Service.
-type Precedence = (AddressSource, Arc<str>, ServiceId);
-
-/// The claims of all Services.
-#[derive(Debug, Default)]
-pub(super) struct Claims {
-    ports: BTreeMap<(SocketAddr, Proto), BTreeMap<Precedence, Arc<Port>>>,
-    /// Counts the claims to addresses that load balancers have assigned.
-    balanced: BTreeMap<IpAddr, usize>,
-}
-
-impl Claims {
-    pub(super) fn insert(&mut self, service: &ServiceSpec, ports: &[Arc<Port>]) {
-        for address in &service.outside {
-            for port in ports {
-                let key = (SocketAddr::new(address.ip, port.spec().port), port.spec().proto);
-                self.ports.entry(key).or_default().insert(precedence(service, address), port.clone());
-            }
-            if address.source == AddressSource::LoadBalancer {
-                *self.balanced.entry(address.ip).or_default() += 1;
-            }
-        }
-    }
-
-    pub(super) fn remove(&mut self, service: &ServiceSpec) {
-        for address in &service.outside {
-            for key in service.ports.iter().map(|port| (SocketAddr::new(address.ip, port.port), port.proto)) {
-                let Some(claims) = self.ports.get_mut(&key) else { continue };
-                claims.remove(&precedence(service, address));
-                if claims.is_empty() {
-                    self.ports.remove(&key);
-                }
-            }
-            match self.balanced.get_mut(&address.ip).filter(|_| address.source == AddressSource::LoadBalancer) {
-                Some(1) => drop(self.balanced.remove(&address.ip)),
-                Some(count) => *count -= 1,
-                None => {}
-            }
-        }
-    }
-
-    pub(super) fn is_balanced(&self, ip: IpAddr) -> bool {
-        self.balanced.contains_key(&ip)
-    }
-}
-
-fn precedence(service: &ServiceSpec, address: &OutsideAddress) -> Precedence {
-    (address.source, address.created.clone(), service.id.clone())
-}
-
 impl Tables {
+    /// The table of claims.
+    pub fn claims(&self) -> &Claims {
+        &self.claims
+    }
+
+    /// The table of claims, for adding those that are not of Services.
+    pub fn claims_mut(&mut self) -> &mut Claims {
+        &mut self.claims
+    }
+
+    /// The ports of this protocol that Services have on every node, in order.
+    pub fn node_ports(&self, proto: Proto) -> impl Iterator<Item = u16> + '_ {
+        let forwarded = self.claims.firsts().filter(|claim| claim.usage.is_forwarded()).map(|claim| claim.at);
+        forwarded.filter(move |at| at.address.is_none() && at.proto == proto).map(|at| at.port)
+    }
+
+    /// The ports that load balancers ask for.
+    pub fn host_ports(&self) -> impl Iterator<Item = (Proto, u16)> + '_ {
+        let balanced = self.claims.all().filter(|claim| claim.usage == Usage::LoadBalancer);
+        balanced.map(|claim| (claim.at.proto, claim.at.port))
+    }
+
+    /// The endpoints behind a port of every node, for a client with this address.
+    pub fn node_port(&self, proto: Proto, port: u16, client: IpAddr) -> Option<Arc<Backends>> {
+        self.claimed_backends(self.claims.queue(Frontend { address: None, port, proto }).next()?, client)
+    }
+
+    /// The endpoints for a TCP connection that the socket of a node port has accepted. A socket on all addresses also
+    /// accepts the clients of addresses that others have claimed.
+    pub fn accepted(&self, port: u16, local: SocketAddr, client: IpAddr) -> Option<Arc<Backends>> {
+        let frontends = [Frontend::tcp(port), Frontend::of(local, Proto::Tcp)];
+        self.claimed_backends(frontends.into_iter().filter_map(|at| self.claims.queue(at).next()).min()?, client)
+    }
+
     /// The TCP addresses and ports that Services have for external clients, in order.
     pub fn outside_fronts(&self) -> Vec<SocketAddr> {
-        let claimed = self.outside.ports.keys().filter(|(_, proto)| *proto == Proto::Tcp).map(|(at, _)| *at);
-        claimed.filter(|at| !self.in_cluster_range(at.ip()) && !self.is_node_port(*at, Proto::Tcp)).collect()
+        let forwarded = self.claims.firsts().filter(|claim| claim.usage.is_forwarded() && claim.at.proto == Proto::Tcp);
+        let front = |claim: &Claim| {
+            let ip = claim.at.address.filter(|ip| !self.in_cluster_range(*ip))?;
+            self.claims.check(claim, self.node_addresses.contains_key(&ip)).ok()?;
+            Some(SocketAddr::new(ip, claim.at.port))
+        };
+        let mut fronts: Vec<SocketAddr> = forwarded.filter_map(front).collect();
+        fronts.sort();
+        fronts
     }
 
     pub(super) fn route_outside(&self, caller: Option<&str>, to: SocketAddr, proto: Proto) -> Route {
-        let is_node = self.node_addresses.contains_key(&to.ip());
-        let claims = self.outside.ports.get(&(to, proto)).filter(|_| !self.is_node_port(to, proto));
-        let mut claims = claims.into_iter().flatten();
-        let claim = claims.find(|((source, _, service), _)| {
-            let is_foreign = |caller: &str| *service.namespace != *caller && self.policies.is_isolated(caller);
-            *source == AddressSource::LoadBalancer || !caller.is_some_and(is_foreign)
-        });
-        if let Some((_, port)) = claim {
-            return Route::Service(self.backends(port).towards(to.ip()).clone());
+        let nodes = self.node_addresses.get(&to.ip());
+        // Another node's proxy may have other ports than this one's, or Gateways that this node does not watch.
+        let mut others = nodes.into_iter().flatten().filter(|name| **name != self.config.node);
+        if others.any(|name| self.nodes.get(name).is_some_and(|node| node.proxy_ports.contains(&(proto, to.port())))) {
+            return Route::External;
         }
-        match is_node.then(|| self.node_port(proto, to.port(), to.ip())).flatten() {
+        let isolated = caller.filter(|caller| self.policies.is_isolated(caller));
+        let counts = |claim: &Claim| {
+            claim.usage != Usage::ExternalIp || isolated.is_none_or(|caller| *claim.holder.namespace == *caller)
+        };
+        let receiver = self.claims.receiver(Frontend::of(to, proto), nodes.is_some(), counts);
+        match receiver.and_then(|claim| self.claimed_backends(claim, to.ip())) {
             Some(backends) => Route::Service(backends),
-            None if self.outside.is_balanced(to.ip()) => Route::Refused,
+            None if self.pool_addresses.contains_key(&to.ip()) => Route::Refused,
             None => Route::External,
         }
     }
 
-    /// Whether this is a node's address with an allocated node port, which no claim overrides.
-    fn is_node_port(&self, at: SocketAddr, proto: Proto) -> bool {
-        self.node_ports.contains_key(&(proto, at.port())) && self.node_addresses.contains_key(&at.ip())
+    fn claimed_backends(&self, claim: &Claim, client: IpAddr) -> Option<Arc<Backends>> {
+        let id = ServiceId { namespace: claim.holder.namespace.clone(), name: claim.holder.name.clone() };
+        let service = self.services.get(&id).filter(|_| claim.usage.is_forwarded())?;
+        Some(self.backends(service.ports.get(claim.index)?).towards(client).clone())
+    }
+
+    /// Replaces the claims of a Service, before the Service itself is replaced or removed.
+    pub(super) fn put_claims(&mut self, id: &ServiceId, new: Option<&ServiceSpec>) {
+        let old = self.services.get(id).map(|service| &*service.spec);
+        let [old, new] = [old, new].map(|spec| spec.map_or(&[][..], |spec| &spec.claims));
+        let pooled = |claim: &Claim| claim.at.address.filter(|_| claim.usage == Usage::PoolAddress);
+        for ip in old.iter().filter_map(pooled) {
+            match self.pool_addresses.get_mut(&ip) {
+                Some(count @ 2..) => *count -= 1,
+                _ => drop(self.pool_addresses.remove(&ip)),
+            }
+        }
+        new.iter().filter_map(pooled).for_each(|ip| *self.pool_addresses.entry(ip).or_default() += 1);
+        if let Some(claim) = old.first() {
+            self.claims.remove(&claim.holder);
+        }
+        self.claims.extend(new.iter().cloned());
     }
 }

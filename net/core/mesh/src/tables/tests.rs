@@ -632,3 +632,28 @@ fn an_external_address_goes_to_its_load_balancer_and_then_to_the_oldest_service(
     }
     assert_eq!(show(tables.route(at("192.0.2.1:80"), Proto::Tcp)), "External");
 }
+
+#[test]
+fn no_service_diverts_pods_from_the_proxy_of_a_node() {
+    let peer = json!({"metadata": {"name": "n2", "annotations": {"dhow.dev/ingress-ports": "80=8080"}},
+        "status": {"addresses": [{"address": "192.168.7.2"}]}});
+    for mut spec in [json!({"externalIPs": ["192.168.7.1", "192.168.7.2"]}), json!({"type": "LoadBalancer"})] {
+        spec["ports"] = json!([{"port": 80}, {"port": 8080}]);
+        let nodes = [node("n1", "10.64.0.0/18", "127.0.0.1:4001"), Update::node(&peer).unwrap()];
+        let mut tables = tables(nodes.into_iter().chain([foreign("take", 2020, spec)]));
+        tables.claims_mut().reserve(crate::claims::Reserved::Ingress, [(Proto::Tcp, 80)]);
+        let routes =
+            ["192.168.7.1:80", "192.168.7.2:8080", "192.168.7.1:8080"].map(|to| show(tables.route(at(to), Proto::Tcp)));
+        assert_eq!(routes, ["External", "External", "other/take []"]);
+    }
+}
+
+#[test]
+fn a_socket_on_all_addresses_gives_each_pool_address_to_its_service() {
+    let tables = tables(["192.0.2.1", "192.0.2.2"].map(|ip| {
+        let status = json!({"loadBalancer": {"ingress": [{"ip": ip, "ipMode": "VIP"}]}});
+        let spec = json!({"type": "LoadBalancer", "ports": [{"port": 80}]});
+        Update::service(&json!({"metadata": {"name": ip, "namespace": "a"}, "spec": spec, "status": status})).unwrap()
+    }));
+    assert_eq!(&*tables.accepted(80, at("192.0.2.2:80"), ip("192.0.2.9")).unwrap().service.name, "192.0.2.2");
+}

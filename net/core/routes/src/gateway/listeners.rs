@@ -6,7 +6,7 @@ use super::status::{Condition, DEDICATED, GatewayStatus, ListenerStatus};
 use super::{Gateways, ParentKind};
 use crate::objects::{HTTP, HTTPS, KeyUse};
 use crate::owners::{Usage, User};
-use crate::{ClientCheck, ClientMode, Frontend, Host, HostSet, Kind, ObjectName, Owners, Problem};
+use crate::{ClientCheck, ClientMode, Frontend, Host, HostSet, ObjectName, Owners, Problem};
 use dhow_net_types::Proto;
 use dhow_types::Time;
 use std::collections::BTreeMap;
@@ -44,8 +44,6 @@ type Taken<'a> = BTreeMap<Port, (ListenerProtocol, BTreeMap<&'a Host, &'a str>)>
 
 /// The use of the nodes' addresses by all Gateways.
 pub(super) struct Shared<'a> {
-    /// The first listener of each port: its protocol family and its Gateway's namespace.
-    families: BTreeMap<Port, (ListenerProtocol, &'a str)>,
     /// The verification of clients by the first listener of a namespace, port and host. A handshake can only do one.
     checks: BTreeMap<(&'a str, u16, &'a Host), Option<Arc<ClientCheck>>>,
     /// The oldest listener with a host name, by port and [`Host::key`].
@@ -63,9 +61,7 @@ impl<'a> Shared<'a> {
                 *oldest = if own.0 < oldest.0 { own } else { *oldest };
             }
         }
-        // Ingresses have these.
-        let families = [((HTTP, Proto::Tcp), ListenerProtocol::Http), ((HTTPS, Proto::Tcp), ListenerProtocol::Https)];
-        Self { families: families.map(|(port, family)| (port, (family, ""))).into(), checks: BTreeMap::new(), hosts }
+        Self { checks: BTreeMap::new(), hosts }
     }
 
     fn reserve_check(
@@ -106,54 +102,6 @@ impl<'a> Shared<'a> {
         let words =
             format!("Gateway `{}` has an older listener for host `{host}` on port {}", other.name, listener.port);
         Err(Problem::new("HostTaken", words))
-    }
-}
-
-/// Whether listeners can share a port of the nodes. Without host names, the traffic of two namespaces cannot be told apart.
-fn can_share((family, namespace): (ListenerProtocol, &str), other: (ListenerProtocol, &str)) -> bool {
-    family == other.0 && (namespace == other.1 || !matches!(family, ListenerProtocol::Tcp | ListenerProtocol::Udp))
-}
-
-impl Gateways {
-    /// The listeners of an object whose port on the nodes another namespace uses, whichever is older. Without this check
-    /// in admission, editing an old Gateway would take any port.
-    pub(crate) fn port_problems(&self, kind: Kind, name: &ObjectName) -> Vec<Problem> {
-        fn ports(one: &Gateway) -> impl Iterator<Item = (Port, ListenerProtocol)> {
-            one.listeners.iter().filter_map(|listener| {
-                Some(((listener.port, listener.protocol?.transport()), listener.protocol?.family()))
-            })
-        }
-        let object = self.gateways.get(&(ParentKind::of(kind), name.clone())).filter(|one| one.kind.object() == kind);
-        let Some((object, gateway)) = object.and_then(|one| Some((one, self.gateway_of(one)?))) else {
-            return Vec::new();
-        };
-        let own = &*gateway.name.namespace;
-        let others =
-            self.members().filter(|(_, other)| other.addresses == Addresses::Nodes && *other.name.namespace != *own);
-        let mut used: BTreeMap<Port, Vec<(ListenerProtocol, &str)>> = BTreeMap::new();
-        for (one, other) in others {
-            ports(one).for_each(|(port, family)| used.entry(port).or_default().push((family, &other.name.namespace)));
-        }
-        // The protocols of these are fixed, so a listener with another one holds nothing.
-        used.retain(|port, _| ![HTTP, HTTPS].map(|web| (web, Proto::Tcp)).contains(port));
-        let problem = |one: &Gateway, (port, family): (Port, ListenerProtocol)| {
-            let (_, other) = used.get(&port)?.iter().find(|other| !can_share((family, own), **other))?;
-            let place =
-                if std::ptr::eq(one, object) { String::new() } else { format!(" in ListenerSet `{}`", one.name) };
-            let words = format!(
-                "a Gateway of namespace `{other}` uses port {}/{} of the nodes: choose another port{place}",
-                port.0, port.1
-            );
-            Some(Problem::refusal("PortUnavailable", words))
-        };
-        // A change of `allowedListeners` can attach existing ListenerSets, and a selector can match them later.
-        let may_attach = |one: &&Gateway| {
-            let is_selected = matches!(object.sets_from, super::From::Selected(_));
-            let parent = if is_selected { self.gateway_of(one) } else { self.accepting_gateway(one) };
-            one.kind != ParentKind::Gateway && parent.is_some_and(|parent| std::ptr::eq(parent, object))
-        };
-        let all = [object].into_iter().chain(self.gateways.values().filter(may_attach));
-        all.flat_map(|one| ports(one).filter_map(|port| problem(one, port))).collect()
     }
 }
 
@@ -209,12 +157,14 @@ impl<'a> Resolver<'a> {
             (Some(_), _) => Some(Condition::bad("Accepted", "ParentNotAccepted", "the Gateway is not accepted")),
             (None, _) => charged.err().map(|problem| Condition::bad("Accepted", problem.reason, problem.message)),
         };
-        let conflicts = if refusal.is_some() { vec![None; object.listeners.len()] } else { conflicts(object, taken) };
+        let denials = self.denials(object, gateway);
+        let conflicts =
+            if refusal.is_some() { vec![None; object.listeners.len()] } else { conflicts(object, &denials, taken) };
         let mut member =
             Member { object, gateway, listeners: Vec::new(), client_key: None, status: GatewayStatus::default() };
         let mut valid = 0;
-        for (listener, conflict) in object.listeners.iter().zip(conflicts) {
-            let (served, conditions) = self.listener(&member, listener, refusal.as_ref(), conflict);
+        for ((listener, conflict), denial) in object.listeners.iter().zip(conflicts).zip(&denials) {
+            let (served, conditions) = self.listener(&member, listener, refusal.as_ref(), conflict, denial.as_deref());
             if conditions[1].holds || conditions[1].reason == "Pending" {
                 valid += 1;
                 member.status.ports.extend(&served.frontends);
@@ -248,6 +198,7 @@ impl<'a> Resolver<'a> {
         listener: &'a GatewayListener,
         refusal: Option<&Condition>,
         conflict: Option<Conflict>,
+        denial: Option<&str>,
     ) -> (Served, Vec<Condition>) {
         let user = User { namespace: &object.name.namespace, gateway: Some(&gateway.name.namespace) };
         let since = object.claimant.since(&listener.host);
@@ -262,7 +213,7 @@ impl<'a> Resolver<'a> {
         let mut accepted = match (refusal, &conflict) {
             (Some(refusal), _) => refusal.clone(),
             (None, Some((reason, words))) => Condition::bad("Accepted", reason, words),
-            (None, None) => self.reserve_port(gateway, listener),
+            (None, None) => accept_port(gateway, listener, denial),
         };
         let key_fault = self.check_keys(object, listener).err();
         let is_served = accepted.holds && key_fault.is_none();
@@ -299,17 +250,15 @@ impl<'a> Resolver<'a> {
         (served, vec![accepted, programmed, resolved.unwrap_or_else(|| Condition::good("ResolvedRefs")), conflicted])
     }
 
-    /// On the nodes' addresses, the first listener of a port decides which others can share it.
-    fn reserve_port(&mut self, gateway: &'a Gateway, listener: &GatewayListener) -> Condition {
-        let Some(protocol) = listener.protocol else {
-            return Condition::bad("Accepted", "UnsupportedProtocol", "the protocol is not supported");
-        };
-        let (port, own) = ((listener.port, protocol.transport()), (protocol.family(), &*gateway.name.namespace));
-        if gateway.addresses == Addresses::Nodes && !can_share(own, *self.shared.families.entry(port).or_insert(own)) {
-            let words = format!("port {} is in use by another protocol or namespace", port.0);
-            return Condition::bad("Accepted", "PortUnavailable", words);
+    /// For each listener of an object, the reason that the table of claims does not give it its port.
+    fn denials(&self, object: &Gateway, gateway: &Gateway) -> Vec<Option<String>> {
+        let mut denials = vec![None; object.listeners.len()];
+        for claim in object.port_claims(gateway) {
+            if let Err(why) = self.claims.check(&claim, false) {
+                denials[claim.index] = Some(why.message(claim.at));
+            }
         }
-        Condition::good("Accepted")
+        denials
     }
 
     fn check_keys(&self, object: &Gateway, listener: &GatewayListener) -> Result<(), Condition> {
@@ -377,12 +326,28 @@ impl<'a> Resolver<'a> {
     }
 }
 
+/// The `Accepted` condition of a listener without a conflict.
+fn accept_port(gateway: &Gateway, listener: &GatewayListener, denial: Option<&str>) -> Condition {
+    let Some(protocol) = listener.protocol else {
+        return Condition::bad("Accepted", "UnsupportedProtocol", "the protocol is not supported");
+    };
+    let is_shared = gateway.addresses == Addresses::Nodes && protocol.transport() == Proto::Tcp;
+    let denial = match listener.port {
+        HTTP if is_shared && protocol != ListenerProtocol::Http => Some("port 80 of the nodes is only for HTTP"),
+        HTTPS if is_shared && protocol.family() != ListenerProtocol::Https => {
+            Some("port 443 of the nodes is only for HTTPS and TLS")
+        }
+        _ => denial,
+    };
+    denial.map_or_else(|| Condition::good("Accepted"), |words| Condition::bad("Accepted", "PortUnavailable", words))
+}
+
 /// The reason and the message of a `Conflicted` condition.
 type Conflict = (&'static str, String);
 
 /// Finds the conflict of each listener of an object, and adds those without one to `taken`. A listener loses against
-/// those of earlier objects. Within one object, both lose.
-fn conflicts<'a>(object: &'a Gateway, taken: &mut Taken<'a>) -> Vec<Option<Conflict>> {
+/// those of earlier objects. Within one object, both lose. One that is denied its port takes nothing.
+fn conflicts<'a>(object: &'a Gateway, denials: &[Option<String>], taken: &mut Taken<'a>) -> Vec<Option<Conflict>> {
     let port = |one: &GatewayListener| Some(((one.port, one.protocol?.transport()), one.protocol?.family()));
     let protocol = |other: &str| ("ProtocolConflict", format!("listener `{other}` uses another protocol on this port"));
     let host = |other: &str| ("HostnameConflict", format!("listener `{other}` has the same host and port"));
@@ -408,8 +373,8 @@ fn conflicts<'a>(object: &'a Gateway, taken: &mut Taken<'a>) -> Vec<Option<Confl
     };
     let all: Vec<Option<Conflict>> =
         object.listeners.iter().zip(earlier).map(|(one, conflict)| conflict.or_else(|| within(one))).collect();
-    for (one, _) in object.listeners.iter().zip(&all).filter(|(_, conflict)| conflict.is_none()) {
-        if let Some((port, family)) = port(one) {
+    for ((one, conflict), denial) in object.listeners.iter().zip(&all).zip(denials) {
+        if let Some((port, family)) = port(one).filter(|_| conflict.is_none() && denial.is_none()) {
             taken.entry(port).or_insert_with(|| (family, BTreeMap::new())).1.insert(&one.host, &one.name);
         }
     }

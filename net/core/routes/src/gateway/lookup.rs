@@ -2,6 +2,7 @@
 
 use crate::{Frontend, ObjectName, PortRef, Source};
 use dhow_net_types::Proto;
+use dhow_net_types::claims::Claims;
 
 /// Answers questions about the rest of the cluster. By default everything exists.
 pub trait ClusterLookup {
@@ -28,6 +29,11 @@ pub trait ClusterLookup {
     /// Whether an object has a CA certificate.
     fn has_authority(&self, _source: &Source) -> bool {
         true
+    }
+
+    /// The table of claims without those of listeners. A node applies it when it opens a socket instead.
+    fn other_claims(&self) -> Claims {
+        Claims::default()
     }
 
     /// The port on which nodes listen for a frontend, if any node does.

@@ -10,6 +10,7 @@ use crate::{Cost, Host, ObjectName, Owner, Problem};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_net_types::Proto;
+use dhow_net_types::claims::Dates;
 use dhow_types::Time;
 use std::net::IpAddr;
 
@@ -169,6 +170,9 @@ pub(crate) struct Gateway {
     pub(super) refusal: Option<Condition>,
     pub(crate) cost: Cost,
     pub(super) claimant: Claimant,
+    pub(super) dates: Dates,
+    /// The earliest date of its claims. `None` for a ListenerSet that is not attached.
+    pub(super) attached: Option<Time>,
     pub(super) problems: Vec<Problem>,
 }
 
@@ -197,6 +201,7 @@ impl Gateway {
         let default = (None, Validation::read(namespace, tree, "spec.tls.frontend.default.validation"));
         let parent = meta::at(tree, "spec.parentRef").filter(|one| ParentKind::read(one) == ParentKind::Gateway);
         let bytes = listeners.iter().map(|listener| LISTENER_BYTES + listener.certificates.len() * ENTRY_BYTES).sum();
+        let attached = super::ports::attached_since(kind, tree);
         Self {
             kind,
             uid: meta::uid(tree).to_owned(),
@@ -212,7 +217,9 @@ impl Gateway {
             address_fault: None,
             refusal,
             cost: Cost { patterns: 0, bytes },
-            claimant: Claimant::read(tree),
+            claimant: Claimant::read(tree).not_before(attached.unwrap_or_default()),
+            dates: Dates::read(tree),
+            attached,
             problems,
             name,
         }

@@ -7,6 +7,7 @@ use super::{ClusterLookup, Gateway, Gateways, ListenerProtocol, ParentKind, Rout
 use crate::frontend::Place;
 use crate::objects::KeyUse;
 use crate::{Budgets, Draft, Frontend, Host, Kind, ObjectName, Owner, Owners, Problem, Source};
+use dhow_net_types::claims::Claims;
 use dhow_types::ColdSort;
 use std::collections::BTreeMap;
 
@@ -36,6 +37,7 @@ pub(super) struct Resolver<'a> {
     pub(super) all: &'a Gateways,
     pub(super) facts: &'a dyn ClusterLookup,
     pub(super) owners: &'a Owners,
+    pub(super) claims: Claims,
     pub(super) budgets: Budgets<'a>,
     pub(super) shared: Shared<'a>,
     pub(super) backend_tls: BackendTls<'a>,
@@ -48,7 +50,10 @@ pub(super) type Members<'a> = BTreeMap<(ParentKind, &'a ObjectName), Member<'a>>
 impl Gateways {
     /// Joins all objects.
     pub fn resolve(&self, facts: &dyn ClusterLookup, owners: &Owners) -> Resolved {
+        let mut claims = facts.other_claims();
+        claims.extend(self.port_claims());
         let mut resolver = Resolver {
+            claims,
             all: self,
             facts,
             owners,
@@ -79,7 +84,7 @@ impl Gateways {
     }
 
     fn refused_sets(&self) -> impl Iterator<Item = (Kind, ObjectName, GatewayStatus)> {
-        let is_refused = |one: &&Gateway| self.gateway_of(one).is_some() && self.accepting_gateway(one).is_none();
+        let is_refused = |one: &&Gateway| self.gateway_of(one).is_some() && self.allowing_gateway(one).is_none();
         self.gateways.values().filter(is_refused).map(|set| {
             let words = "the Gateway's `allowedListeners` do not include this namespace";
             let conditions = ["Accepted", "Programmed"].map(|kind| Condition::bad(kind, "NotAllowed", words)).into();

@@ -2,7 +2,7 @@
 //!
 //! All objects share one key, because the status of each depends on the others.
 
-use super::{gateway_addresses, hosts};
+use super::{gateway_addresses, hosts, ports};
 use crate::cache::{Cache, Seen};
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
@@ -10,6 +10,7 @@ use crate::views::{Node, Secret, Service, resource};
 use dhow_api::kinds::DEFINITIONS;
 use dhow_api::{Tree, meta};
 use dhow_net_types::Proto;
+use dhow_net_types::claims::Claims;
 use dhow_routes::gateway::{
     ClusterLookup, GATEWAY_CONTROLLER, GROUP, Gateways, class_status, policy_status, route_status,
 };
@@ -44,7 +45,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
         resource::INGRESS_CLASSES | resource::SECRETS | resource::NAMESPACES => true,
         _ => false,
     };
-    if is_own || (may_matter && has_any()) {
+    if is_own || ((may_matter || ports::changes_services(seen)) && has_any()) {
         wake(Key::new(Kind::Gateway.stored(), "", ""));
     }
 }
@@ -73,6 +74,11 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
         cache.everywhere_of(&kind.stored()).for_each(|object| all.put(kind, &object.tree()));
     }
     cache.all_of(resource::NAMESPACES, "").iter().for_each(|object| all.put(Kind::Namespace, &object.metadata()));
+    // Admission records in each of them whether, and since when, it is attached.
+    for set in all.outdated_sets().into_iter().filter_map(|name| cache.object(&key(&Kind::ListenerSet.stored(), name)))
+    {
+        plan.write(Write::Update { tree: set.tree() });
+    }
     assign_addresses(ctx, &mut all);
     let present = Present { cache, open: OnceCell::new() };
     let statuses = all.resolve(&present, &hosts::owners(cache, hosts::served(cache), &all)).statuses;
@@ -189,6 +195,10 @@ impl ClusterLookup for Present<'_> {
             }
         };
         text.is_some_and(|text| dhow_pki::certificate_info_pem(&text).is_ok())
+    }
+
+    fn other_claims(&self) -> Claims {
+        ports::of_services(self.cache)
     }
 
     fn open_port(&self, frontend: Frontend) -> Option<u16> {

@@ -1,21 +1,21 @@
 //! Services of type LoadBalancer: assigns the addresses of the nodes, which open the Service's ports, or an address
-//! from a pool.
+//! from a pool. Also reports the ports that Services of any type wait for.
 //!
 //! All Services share one key, so that an address is never assigned twice while a write is in flight.
 
 use super::address_pool::{AddressRequest, Pool};
+use super::ports::{self, Verdicts};
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
-use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Node, Service, resource};
 use dhow_api::{Tree, meta};
+use dhow_net_types::claims::Usage;
 use dhow_net_types::{LOAD_BALANCER_CLASS, Proto};
 use dhow_state::{Key, Object};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::Arc;
 
 /// Between two complaints that no address is left.
 const COMPLAIN_MS: u64 = 60_000;
@@ -33,80 +33,73 @@ fn wakes(_: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
         }
         false => seen.old.iter().chain(&seen.new).any(is_balanced),
     };
-    if concerns {
+    if concerns || ports::changes_services(seen) || ports::changes_listeners(seen) {
         wake(Key::new(resource::SERVICES, "", ""));
     }
 }
 
 /// A service that wants a load balancer.
 struct Applicant<'a> {
-    object: &'a Arc<Object>,
-    families: &'a [&'static str],
+    view: &'a Service,
     tree: Tree,
     ports: Vec<(u16, Proto)>,
 }
 
 fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     let mut plan = Plan::default();
+    let (verdicts, has_pool) = (Verdicts::new(ctx.cache), !ctx.config.load_balancer_pool.is_empty());
+    let denied = |service: &Service| {
+        // A load balancer with an address from a pool does not depend on the nodes' ports.
+        let mut needed = service.claims.iter().filter(|claim| !has_pool || claim.usage != Usage::LoadBalancer);
+        needed.find_map(|claim| Some((claim.at, verdicts.denial(claim)?)))
+    };
     let mut services: Vec<Applicant<'_>> = Vec::new();
     // A Service that a finalizer holds keeps its addresses until it is gone.
     let mut kept: Vec<IpAddr> = Vec::new();
     for service in ctx.cache.everywhere::<Service>() {
         if service.is_balanced && is_ours(&service.object) {
             services.push(Applicant::of(service));
-        } else if service.object.index.deleting {
+            continue;
+        }
+        let (was_balanced, denied) = (!service.is_balanced && has_status(&service.object), denied(service));
+        if service.object.index.deleting {
             kept.extend(own(&service.object.tree()));
-        } else if !service.is_balanced && has_status(&service.object) {
-            // It was one before.
+        } else if was_balanced || denied.is_some() || ports::is_waiting(service) {
             let mut tree = service.object.tree();
-            meta::set(&mut tree, "status.loadBalancer", json!({}));
-            plan.write(Write::UpdateStatus { tree });
+            if was_balanced {
+                meta::set(&mut tree, "status.loadBalancer", json!({}));
+            }
+            ports::report(ctx, &mut plan, service, tree, denied);
         }
     }
-    // Of two that ask for one port of the nodes, the older one has it.
+    // The older one gets the last address of the pool.
     services.sort_by_cached_key(|service| {
-        (meta::text(&service.tree, "metadata.creationTimestamp").to_owned(), service.object.key.clone())
+        (meta::text(&service.tree, "metadata.creationTimestamp").to_owned(), service.view.object.key.clone())
     });
-    let mut taken = BTreeSet::new();
     let used = services.iter().flat_map(|service| own(&service.tree)).chain(kept);
     let mut addresses = Pool::new(&ctx.config.load_balancer_pool, used);
-    for service in &services {
+    for mut service in services {
+        let object = &service.view.object;
         let points = match &mut addresses {
             Some(pool) => {
                 let given = pool.allocate(&service.request());
                 if !given.faults.is_empty() {
-                    plan.notes.push(Note::warning(service.object, "AllocationFailed", given.faults.join("; ")));
+                    plan.notes.push(Note::warning(object, "AllocationFailed", given.faults.join("; ")));
                     plan.again_in(COMPLAIN_MS);
                 }
-                if given.addresses.is_empty() {
-                    continue;
-                }
-                given.addresses.iter().map(|ip| json!({"ip": ip.to_string(), "ipMode": "VIP"})).collect()
+                let points = given.addresses.iter().map(|ip| json!({"ip": ip.to_string(), "ipMode": "VIP"}));
+                (!given.addresses.is_empty()).then(|| points.collect())
             }
-            None => nodes(ctx.cache, service, &taken),
+            None => Some(nodes(ctx.cache, &service, &verdicts)),
         };
-        let lost: Vec<String> =
-            service.ports.iter().filter(|port| taken.contains(*port)).map(|(port, _)| port.to_string()).collect();
-        taken.extend(service.ports.iter().copied());
-        if meta::list(&service.tree, "status.loadBalancer.ingress") == points {
-            continue;
+        if let Some(points) = points.filter(|new| meta::list(&service.tree, "status.loadBalancer.ingress") != new) {
+            if let Some((port, _)) = service.ports.iter().find(|port| !has_pool && is_of_ingresses(ctx.cache, **port)) {
+                let words = format!("port {port} on the nodes is kept for Ingresses and Gateways: use another port");
+                plan.notes.push(Note::warning(object, "PortTaken", words));
+            }
+            meta::set(&mut service.tree, "status.loadBalancer.ingress", points);
         }
-        if addresses.is_none() && !lost.is_empty() {
-            let words = format!(
-                "port {} on the nodes is in use by an older Service of type LoadBalancer: use the node \
-                 port, or another port",
-                lost.join(", ")
-            );
-            plan.notes.push(Note::warning(service.object, "PortTaken", words));
-        }
-        if let Some(port) = service.ports.iter().find(|port| addresses.is_none() && is_of_ingresses(ctx.cache, **port))
-        {
-            let words = format!("port {} on the nodes is kept for Ingresses and Gateways: use another port", port.0);
-            plan.notes.push(Note::warning(service.object, "PortTaken", words));
-        }
-        let mut tree = service.tree.clone();
-        meta::set(&mut tree, "status.loadBalancer.ingress", points);
-        plan.write(Write::UpdateStatus { tree });
+        ports::report(ctx, &mut plan, service.view, service.tree, denied(service.view));
     }
     plan
 }
@@ -135,12 +128,12 @@ impl<'a> Applicant<'a> {
             Some((u16::try_from(meta::int(port, "port")?).ok()?, proto))
         };
         let ports = meta::list(&tree, "spec.ports").iter().filter_map(port).collect();
-        Self { object: &service.object, families: &service.families, tree, ports }
+        Self { view: service, tree, ports }
     }
 
     fn request(&self) -> AddressRequest {
         AddressRequest {
-            families: self.families.iter().map(|family| *family == "IPv6").collect(),
+            families: self.view.families.iter().map(|family| *family == "IPv6").collect(),
             address: meta::text(&self.tree, "spec.loadBalancerIP").parse().ok(),
             current: own(&self.tree).collect(),
         }
@@ -148,7 +141,10 @@ impl<'a> Applicant<'a> {
 }
 
 /// The nodes that let the service's clients in: those that have all of its ports, or else those that could not open some.
-fn nodes(cache: &Cache, service: &Applicant<'_>, taken: &BTreeSet<(u16, Proto)>) -> Vec<Tree> {
+fn nodes(cache: &Cache, service: &Applicant<'_>, verdicts: &Verdicts<'_>) -> Vec<Tree> {
+    let claims = service.view.claims.iter().filter(|claim| claim.usage == Usage::LoadBalancer);
+    let taken: BTreeSet<(u16, Proto)> =
+        claims.filter_map(|claim| verdicts.denial(claim).map(|_| (claim.at.port, claim.at.proto))).collect();
     let (mut good, mut bad) = (BTreeMap::new(), BTreeMap::new());
     for node in cache.all::<Node>("").filter_map(|node| node.entry()) {
         let real = |(number, proto): &(u16, Proto)| {
@@ -165,7 +161,7 @@ fn nodes(cache: &Cache, service: &Applicant<'_>, taken: &BTreeSet<(u16, Proto)>)
         };
         let ports: Vec<Tree> = real.into_iter().map(status).collect();
         // The addresses of the service's families, and in any case one.
-        let is_wanted = |ip: &&str| service.families.contains(&if ip.contains(':') { "IPv6" } else { "IPv4" });
+        let is_wanted = |ip: &&str| service.view.families.contains(&if ip.contains(':') { "IPv6" } else { "IPv4" });
         let wanted: Vec<&str> = node.addresses().filter(is_wanted).collect();
         for ip in if wanted.is_empty() { vec![node.addresses.0] } else { wanted } {
             let point = json!({"ip": ip, "ipMode": "Proxy", "ports": ports});

@@ -3,15 +3,16 @@
 use super::*;
 
 const INGRESSES: &str = "ingresses.networking.k8s.io";
-const GROUP: &str = "gateway.networking.k8s.io";
+pub(super) const GROUP: &str = "gateway.networking.k8s.io";
 
 /// A cluster with the namespaces `default`, `shop` and `strict`. Each of the last two has an Ingress for `NAMESPACE.test`.
-fn cluster() -> Cluster {
+pub(super) fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
     let open = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     for (plural, kind, scope) in [
         ("gatewayclasses", "GatewayClass", "Cluster"),
         ("gateways", "Gateway", "Namespaced"),
+        ("listenersets", "ListenerSet", "Namespaced"),
         ("httproutes", "HTTPRoute", "Namespaced"),
     ] {
         let approval = json!({"api-approved.kubernetes.io": "https://example.com"});
@@ -38,7 +39,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-fn ingress(name: &str, url: &str, annotations: &[(&str, &str)]) -> Tree {
+pub(super) fn ingress(name: &str, url: &str, annotations: &[(&str, &str)]) -> Tree {
     let (host, path) = url.split_at(url.find('/').unwrap());
     let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
     let rule = json!({"host": host, "http": {"paths": [{"path": path, "pathType": "Prefix", "backend": backend}]}});
@@ -50,17 +51,17 @@ fn ingress(name: &str, url: &str, annotations: &[(&str, &str)]) -> Tree {
     tree
 }
 
-fn of_gateways(kind: &str, spec: Tree) -> Tree {
+pub(super) fn of_gateways(kind: &str, spec: Tree) -> Tree {
     json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": {"name": "dhow"}, "spec": spec})
 }
 
-fn with(mut tree: Tree, path: &str, value: Tree) -> Tree {
+pub(super) fn with(mut tree: Tree, path: &str, value: Tree) -> Tree {
     meta::set(&mut tree, path, value);
     tree
 }
 
 /// The refusal or the warnings of a new object in `default`, which is not stored.
-fn verdict(cluster: &mut Cluster, tree: Tree) -> String {
+pub(super) fn verdict(cluster: &mut Cluster, tree: Tree) -> String {
     let kinds = cluster.state.kinds().clone();
     let kind = kinds.by_kind(meta::api_version(&tree), meta::kind(&tree)).unwrap();
     let (tree, mut warnings) = (with(tree, "metadata.name", json!("new")), Vec::new());

@@ -62,7 +62,12 @@ fn services_get_addresses_and_ports() {
 
 /// What is claimed, without what `kubernetes` would have.
 fn claimed(cluster: &Cluster) -> Vec<String> {
-    cluster.state.list(claims::CLAIMS, None).map(|claim| claim.key.name.to_string()).collect()
+    cluster
+        .state
+        .list(claims::CLAIMS, None)
+        .map(|claim| claim.key.name.to_string())
+        .filter(|name| name != claims::TURN)
+        .collect()
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::write::admission::Attributes;
 use dhow_api::field::{Fault, Faults};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
+use dhow_net_types::claims::NODE_PORTS;
 use dhow_net_types::{Cidr, METADATA_ADDRESSES, external_ip_fault};
 use dhow_state::Key;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -47,8 +48,8 @@ impl ServiceRanges {
             first,
             second,
             pods: Default::default(),
-            node_port_min: 30000,
-            node_port_max: 32767,
+            node_port_min: *NODE_PORTS.start(),
+            node_port_max: *NODE_PORTS.end(),
         })
     }
 

@@ -4,13 +4,14 @@
 //! Nodes apply the same rules when they build their tables, which covers concurrent writes and objects of earlier
 //! releases. Agents of earlier releases do not, and depend on this check.
 
-use crate::write::View;
 use crate::write::admission::Attributes;
+use crate::write::{View, claims};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
+use dhow_routes::gateway::ATTACHED_SINCE;
 use dhow_routes::{Cost, HostSet, Ingress, Kind, Objects, Problem, REPORTED_MAX, Summary};
-use dhow_state::Key;
-use dhow_types::Rng;
+use dhow_state::{Key, Op};
+use dhow_types::{Rng, Time};
 use std::collections::BTreeSet;
 
 /// The resources that name hosts.
@@ -33,6 +34,29 @@ pub(crate) fn date_hosts(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut R
     Ok(())
 }
 
+/// Orders a write that adds hosts behind all concurrent ones. Objects with listeners take their turn with their ports.
+pub(crate) fn claim(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
+    let turn = claims::take_turn(attributes.ctx);
+    let has_listeners = matches!(kind_of(attributes), Some(Kind::Gateway | Kind::ListenerSet));
+    Ok(Vec::from_iter((!has_listeners && date_added_hosts(attributes, tree)).then_some(turn)))
+}
+
+/// Returns whether a write adds hosts, and dates them again: others may have claimed them since the draft was made.
+pub(super) fn date_added_hosts(attributes: &Attributes<'_>, tree: &mut Tree) -> bool {
+    let Some(kind) = kind_of(attributes) else { return false };
+    let summary = Summary::read(kind, tree);
+    let adds = summary.adds_hosts(&attributes.old.map(|old| Summary::read(kind, old)).unwrap_or_default());
+    if adds {
+        related(attributes.ctx.view, &summary.hosts, tree).date_hosts(kind, tree, attributes.old, attributes.ctx.now);
+    }
+    adds
+}
+
+/// The date of the latest claim that may compete with the hosts of a ListenerSet.
+pub(super) fn latest_host(view: &dyn View, set: &Tree) -> Option<Time> {
+    related(view, &Summary::read(Kind::ListenerSet, set).hosts, set).latest_host()
+}
+
 /// Refuses the faults that a write introduces. Those that the object had before are warnings, so that it stays updatable.
 pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     let Some(kind) = kind_of(attributes) else { return Ok(Vec::new()) };
@@ -41,7 +65,7 @@ pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<Stri
     let mut related = related(view, &summary.hosts, tree);
     let problems = related.review(kind, tree);
     if problems.iter().any(|problem| problem.is_refusal) {
-        let before = attributes.old.map(|old| related.review(kind, old)).unwrap_or_default();
+        let before = attributes.old.map(|old| related.review(kind, &attached_like(old, tree))).unwrap_or_default();
         let before: BTreeSet<&str> = before.iter().map(|problem| problem.message.as_str()).collect();
         if let Some(new) = problems.iter().find(|problem| problem.is_refusal && !before.contains(&*problem.message)) {
             return Err(refuse(new));
@@ -51,6 +75,15 @@ pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<Stri
         (cost_of_others(view, kind, tree) + summary.cost).check().map_err(|problem| refuse(&problem))?;
     }
     Ok(problems.into_iter().take(REPORTED_MAX).map(|problem| problem.message).collect())
+}
+
+/// Gives the old form of a ListenerSet the attachment of the new one, which is not its author's doing.
+fn attached_like(old: &Tree, new: &Tree) -> Tree {
+    let mut old = old.clone();
+    if let Some(since) = meta::annotation(new, ATTACHED_SINCE) {
+        meta::set_annotation(&mut old, ATTACHED_SINCE, since);
+    }
+    old
 }
 
 /// Keeps the annotations that admission depends on. An Ingress's status can be written together with its metadata, and
@@ -65,7 +98,7 @@ pub(crate) fn keep_annotations(attributes: &Attributes<'_>, tree: &mut Tree) {
     }
 }
 
-fn kind_of(attributes: &Attributes<'_>) -> Option<Kind> {
+pub(super) fn kind_of(attributes: &Attributes<'_>) -> Option<Kind> {
     let resource = attributes.kind.resource();
     Kind::ALL.into_iter().find(|kind| kind.stored() == resource)
 }

@@ -11,7 +11,7 @@ use dhow_api::field::{Fault, Faults};
 use dhow_api::kinds::Kind;
 use dhow_api::meta;
 use dhow_api::status::ApiError;
-use dhow_net_types::TrafficPolicy;
+use dhow_net_types::{Proto, TrafficPolicy};
 use dhow_state::Op;
 use dhow_types::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,10 +21,18 @@ use std::net::IpAddr;
 const HEALTH_PORT: &str = "spec.healthCheckNodePort";
 const HEALTH_PROTOCOL: &str = "TCP";
 
+/// Whether the table of claims has nothing on a port, so that it can be drawn as a node port.
+type IsFree<'a> = &'a dyn Fn(Proto, u16) -> bool;
+
 /// Gives a Service the addresses and ports that it needs and has not, and claims them; refuses what it asks for and cannot
 /// have.
-pub(crate) fn claim(attributes: &Attributes<'_>, tree: &mut Tree, rng: &mut Rng) -> Result<Vec<Op>, ApiError> {
-    allocate(attributes, tree, rng)?;
+pub(crate) fn claim(
+    attributes: &Attributes<'_>,
+    tree: &mut Tree,
+    rng: &mut Rng,
+    is_free: IsFree<'_>,
+) -> Result<Vec<Op>, ApiError> {
+    allocate(attributes, tree, rng, is_free)?;
     Ok(claims::changes(attributes.ctx, attributes.old.map(needs).unwrap_or_default(), needs(tree), meta::uid(tree)))
 }
 
@@ -38,19 +46,40 @@ pub(crate) fn release(ctx: &Context<'_>, _: &Kind, last: &Tree) -> Vec<Op> {
     claims::changes(ctx, needs(last), BTreeSet::new(), meta::uid(last))
 }
 
-fn allocate(attributes: &Attributes<'_>, tree: &mut Tree, rng: &mut Rng) -> Result<(), ApiError> {
+fn allocate(attributes: &Attributes<'_>, tree: &mut Tree, rng: &mut Rng, is_free: IsFree<'_>) -> Result<(), ApiError> {
     let Attributes { ctx, kind, old, .. } = attributes;
     let mut faults = Faults::new();
     settle_families(ctx, tree, *old, &mut faults);
+    check_unallocated(&ctx.services, tree, *old, &mut faults);
     if faults.is_empty() && needs_look(tree, *old) {
         let uid = meta::uid(tree).to_owned();
         let is_taken = |claim: &str| claims::is_taken(ctx, claim, &uid);
         if wants_address(tree) {
             allocate_addresses(attributes, tree, is_taken, rng, &mut faults);
         }
-        allocate_node_ports(&ctx.services, tree, is_taken, rng, &mut faults);
+        allocate_node_ports(&ctx.services, tree, is_taken, is_free, rng, &mut faults);
     }
     if faults.is_empty() { Ok(()) } else { Err(ApiError::invalid(&kind.qualified(), meta::name(tree), &faults)) }
+}
+
+/// Checks the node ports that a Service adds without having them allocated. Nodes serve them all the same.
+fn check_unallocated(ranges: &ServiceRanges, tree: &Tree, old: Option<&Tree>, faults: &mut Faults) {
+    let had: BTreeSet<i64> = old.into_iter().flat_map(|old| meta::list(old, "spec.ports")).map(node_port).collect();
+    let range = i64::from(ranges.node_port_min)..=i64::from(ranges.node_port_max);
+    for (at, number) in meta::list(tree, "spec.ports").iter().map(node_port).enumerate() {
+        if number != 0 && !range.contains(&number) && !had.contains(&number) && !wants_node_ports(tree) {
+            faults.push(out_of_range(ranges, format!("spec.ports[{at}].nodePort"), number));
+        }
+    }
+}
+
+fn out_of_range(ranges: &ServiceRanges, path: String, number: i64) -> Fault {
+    let (low, high) = (ranges.node_port_min, ranges.node_port_max);
+    Fault::invalid(
+        path,
+        number,
+        format!("provided port is not in the valid range. The range of valid ports is {low}-{high}"),
+    )
 }
 
 /// Refuses families that the cluster has not, and adds the second one to a Service that wants both. One that changes nothing
@@ -249,6 +278,7 @@ fn allocate_node_ports(
     ranges: &ServiceRanges,
     tree: &mut Tree,
     is_taken: impl Fn(&str) -> bool,
+    is_free: IsFree<'_>,
     rng: &mut Rng,
     faults: &mut Faults,
 ) {
@@ -280,8 +310,7 @@ fn allocate_node_ports(
     }
     for (path, protocol, number) in asked {
         if !(low..=high).contains(&number) {
-            let why = format!("provided port is not in the valid range. The range of valid ports is {low}-{high}");
-            faults.push(Fault::invalid(path, number, why));
+            faults.push(out_of_range(ranges, path, number));
         } else if !take(&[protocol], number) {
             faults.push(Fault::invalid(path, number, "provided port is already allocated"));
         }
@@ -289,8 +318,15 @@ fn allocate_node_ports(
     let mut draw = |path: String, protocols: &[&str], preferred: Option<i64>| -> i64 {
         let count = high - low + 1;
         let start = i64::try_from(rng.below(count.unsigned_abs())).unwrap_or(0);
-        let mut numbers = preferred.into_iter().chain((0..count).map(|step| low + (start + step) % count));
-        numbers.find(|number| take(protocols, *number)).unwrap_or_else(|| {
+        let is_unclaimed = |number: &i64| {
+            let mut served = protocols.iter().filter_map(|protocol| Proto::parse(protocol));
+            u16::try_from(*number).is_ok_and(|number| served.all(|proto| is_free(proto, number)))
+        };
+        if !faults.is_empty() {
+            return 0;
+        }
+        let numbers = preferred.into_iter().chain((0..count).map(|step| low + (start + step) % count));
+        numbers.filter(is_unclaimed).find(|number| take(protocols, *number)).unwrap_or_else(|| {
             faults.push(Fault::invalid(path, 0, "failed to allocate a nodePort: range is full"));
             0
         })

@@ -1,7 +1,6 @@
 //! The externally reachable ports of a node, as recorded in its annotations.
 
-use crate::Frontend;
-use dhow_net_types::Proto;
+use crate::{Frontend, Proto};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -28,6 +27,17 @@ impl HostPorts {
     /// The real number of a port on the node's addresses; `None` if the node says nothing of it, 0 if it has none.
     pub fn get(&self, number: u16, proto: Proto) -> Option<u16> {
         self.0.get(&Frontend { address: None, port: number, proto }).copied()
+    }
+
+    /// Only the entries for ports 80 and 443.
+    pub fn web(mut self) -> Self {
+        self.0.retain(|wanted, _| wanted.is_web());
+        self
+    }
+
+    /// Whether the node serves port 80 or 443 on the port of this frontend.
+    pub fn is_web(&self, at: Frontend) -> bool {
+        at.proto == Proto::Tcp && [80, 443].into_iter().any(|web| self.get(web, at.proto) == Some(at.port))
     }
 }
 
