@@ -1,7 +1,7 @@
 //! The address pools for Services of type LoadBalancer and for Gateways, used instead of the nodes' addresses.
 
 use dhow_net_types::Cidr;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 
 /// Addresses of a family that are looked at: those of a network of 16 bits.
@@ -69,6 +69,10 @@ pub fn pools_overlap(one: &[String], other: &[String]) -> bool {
 pub(super) struct Pool {
     ranges: Vec<Range>,
     used: BTreeSet<IpAddr>,
+    /// The addresses of the namespaces that get only a share.
+    limited: BTreeMap<String, BTreeSet<IpAddr>>,
+    /// The namespace that the next addresses are for.
+    taker: String,
 }
 
 /// What a service asks of a pool.
@@ -93,7 +97,32 @@ impl Pool {
     /// `None` if no range is named. `used` are the addresses that services have.
     pub(super) fn new(ranges: &[String], used: impl Iterator<Item = IpAddr>) -> Option<Self> {
         let ranges: Vec<Range> = ranges.iter().filter_map(|text| Range::parse(text)).collect();
-        (!ranges.is_empty()).then(|| Self { ranges, used: used.collect() })
+        (!ranges.is_empty()).then(|| Self {
+            ranges,
+            used: used.collect(),
+            limited: BTreeMap::new(),
+            taker: String::new(),
+        })
+    }
+
+    /// Limits a namespace to three quarters of what others leave of each family, and counts addresses that it has.
+    pub(super) fn limit(&mut self, namespace: &str, held: impl Iterator<Item = IpAddr>) {
+        self.limited.entry(namespace.to_owned()).or_default().extend(held);
+    }
+
+    /// Charges the next addresses to a namespace.
+    pub(super) fn for_namespace(&mut self, namespace: &str) -> &mut Self {
+        namespace.clone_into(&mut self.taker);
+        self
+    }
+
+    fn has_room(&self, is_ipv6: bool) -> bool {
+        let Some(held) = self.limited.get(&self.taker) else { return true };
+        let count = |all: &BTreeSet<IpAddr>| all.iter().filter(|ip| ip.is_ipv6() == is_ipv6 && self.has(**ip)).count();
+        let ranges = self.ranges.iter().filter(|range| range.is_ipv6() == is_ipv6);
+        let size: usize = ranges.map(|range| (range.last - range.first).min(POOL_MAX as u128) as usize + 1).sum();
+        let (held, free) = (count(held), size.min(POOL_MAX).saturating_sub(count(&self.used)));
+        held == 0 || held < (held + free) * 3 / 4
     }
 
     /// Gives an address of each family that the service and the pool have; if there is none, one of the pool's first family. What
@@ -114,18 +143,18 @@ impl Pool {
             let current = request.current.iter().copied().find(|ip| ip.is_ipv6() == is_ipv6 && self.has(*ip));
             let asked = request.address.filter(|ip| ip.is_ipv6() == is_ipv6 && Some(*ip) != current);
             let free = match asked {
-                Some(ip) if self.has(ip) && !self.used.contains(&ip) => Some(ip),
+                Some(ip) if self.take(ip) => Some(ip),
                 Some(ip) => {
                     given.faults.push(format!(
-                        "`loadBalancerIP: {ip}` is not in the load balancer's pool, or is already in use"
+                        "`loadBalancerIP: {ip}` is not in the load balancer's pool, or is already in use or beyond the namespace's share"
                     ));
                     current
                 }
-                None => current.or_else(|| self.first_free(is_ipv6)),
+                None => current.or_else(|| self.first_free(is_ipv6).filter(|ip| self.take(*ip))),
             };
             if free.is_none() && asked.is_none() {
                 let family = if is_ipv6 { "IPv6" } else { "IPv4" };
-                given.faults.push(format!("the load balancer's pool has no free {family} address"));
+                given.faults.push(format!("the load balancer's pool has no free {family} address for this namespace"));
             }
             self.used.extend(free);
             given.addresses.extend(free);
@@ -133,9 +162,13 @@ impl Pool {
         given
     }
 
-    /// Takes an address, if it is in the pool and free.
+    /// Takes an address, if it is in the pool, free, and within the namespace's share.
     pub(super) fn take(&mut self, ip: IpAddr) -> bool {
-        self.has(ip) && self.used.insert(ip)
+        let is_taken = self.has(ip) && self.has_room(ip.is_ipv6()) && self.used.insert(ip);
+        if let Some(held) = self.limited.get_mut(&self.taker).filter(|_| is_taken) {
+            held.insert(ip);
+        }
+        is_taken
     }
 
     /// Takes the first free address, preferably of the pool's first family.
@@ -184,6 +217,15 @@ mod tests {
             });
             assert_eq!(Range::parse(text), range, "{text}");
         }
+    }
+
+    #[test]
+    fn a_limited_namespace_leaves_addresses_to_others() {
+        let mut pool = Pool::new(&["192.0.2.1-192.0.2.16".to_owned()], std::iter::empty()).unwrap();
+        pool.limit("a", std::iter::empty());
+        pool.limit("b", std::iter::empty());
+        let taken = ["a", "b", "c"].map(|name| std::iter::from_fn(|| pool.for_namespace(name).take_any()).count());
+        assert_eq!(taken, [12, 3, 1]);
     }
 
     #[test]

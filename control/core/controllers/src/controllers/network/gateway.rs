@@ -111,9 +111,8 @@ fn assign_addresses(ctx: &Ctx<'_>, all: &mut Gateways) {
     let trees: Vec<Tree> = ctx.cache.everywhere_of(resource::GATEWAYS).map(|object| object.tree()).collect();
     let served: Vec<&Tree> =
         trees.iter().filter(|tree| all.has_class(meta::text(tree, "spec.gatewayClassName"))).collect();
-    for (tree, (addresses, fault)) in
-        served.iter().zip(gateway_addresses::assign(&ctx.config.gateway_address_pool, &served))
-    {
+    let assigned = gateway_addresses::assign(&ctx.config.gateway_address_pool, &served, |name| all.is_strict(name));
+    for (tree, (addresses, fault)) in served.iter().zip(assigned) {
         all.assign(ObjectName::new(meta::namespace(tree), meta::name(tree)), addresses, fault);
     }
 }

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 pub(super) type Assignment = (Addresses, Option<(&'static str, String)>);
 
 /// Returns the assignment of each Gateway. A Gateway keeps the addresses that it has, unless it asks for others.
-pub(super) fn assign(ranges: &[String], gateways: &[&Tree]) -> Vec<Assignment> {
+pub(super) fn assign(ranges: &[String], gateways: &[&Tree], is_strict: impl Fn(&str) -> bool) -> Vec<Assignment> {
     let Some(mut pool) = Pool::new(ranges, std::iter::empty()) else {
         let words = "the Gateway is served on the nodes' addresses; others need the flag `--gateway-address-pool`";
         let asks = |gateway: &Tree| Addresses::requested(gateway).any(|value| !value.is_empty());
@@ -28,6 +28,9 @@ pub(super) fn assign(ranges: &[String], gateways: &[&Tree]) -> Vec<Assignment> {
     let held: Vec<Vec<IpAddr>> = gateways.iter().map(&mut reserve).collect();
     let mut all: Vec<Request<'_>> =
         gateways.iter().zip(held).map(|(gateway, held)| Request::new(gateway, held)).collect();
+    for request in all.iter().filter(|request| is_strict(meta::namespace(request.gateway))) {
+        pool.limit(meta::namespace(request.gateway), request.held.iter().copied());
+    }
     let mut oldest_first: Vec<&mut Request<'_>> = all.iter_mut().collect();
     oldest_first.cold_sort_by_key(|request| meta::creation_timestamp(request.gateway));
     // Named addresses come first, and every Gateway gets one address before any gets several.
@@ -60,6 +63,7 @@ impl<'a> Request<'a> {
     }
 
     fn grant_named(&mut self, pool: &mut Pool) {
+        let pool = pool.for_namespace(meta::namespace(self.gateway));
         for value in Addresses::requested(self.gateway).filter(|value| !value.is_empty()) {
             match value.parse().ok().filter(|ip| self.held.contains(ip) || self.granted.contains(ip) || pool.take(*ip))
             {
@@ -67,7 +71,9 @@ impl<'a> Request<'a> {
                 None => {
                     self.fault = Some((
                         "AddressNotUsable",
-                        format!("address `{value}` is not in the pool, or is already in use"),
+                        format!(
+                            "address `{value}` is not in the pool, or is already in use or beyond the namespace's share"
+                        ),
                     ))
                 }
             }
@@ -75,11 +81,15 @@ impl<'a> Request<'a> {
     }
 
     fn grant_any(&mut self, pool: &mut Pool, count_max: usize) {
+        let pool = pool.for_namespace(meta::namespace(self.gateway));
         for _ in 0..self.unnamed.min(count_max) {
             self.unnamed -= 1;
             match self.held.iter().copied().find(|ip| !self.granted.contains(ip)).or_else(|| pool.take_any()) {
                 Some(ip) => drop(self.granted.insert(ip)),
-                None => self.fault = Some(("AddressNotAssigned", "the pool has no free address".to_owned())),
+                None => {
+                    self.fault =
+                        Some(("AddressNotAssigned", "the pool has no free address for this namespace".to_owned()))
+                }
             }
         }
     }
@@ -106,7 +116,7 @@ mod tests {
             Addresses::Dedicated(all) => all.iter().map(|ip| ip.to_string().replace("192.0.2.", "")).collect(),
             other => format!("{other:?}"),
         } + fault.map_or("", |(reason, _)| reason);
-        assign(&pool, &trees.iter().collect::<Vec<_>>()).into_iter().map(shown).collect::<Vec<_>>().join(" ")
+        assign(&pool, &trees.iter().collect::<Vec<_>>(), |_| false).into_iter().map(shown).collect::<Vec<_>>().join(" ")
     }
 
     #[test]

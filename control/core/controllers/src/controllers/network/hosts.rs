@@ -49,7 +49,12 @@ pub(super) fn owners<'a>(
 ) -> Owners {
     let mut claims = gateways.claims();
     claims.extend(ingresses.flat_map(|ingress| ingress.host_claims.iter().cloned()));
-    Owners::new(&claims, |name| namespace(cache, name).is_some_and(|one| is_strict(one)))
+    Owners::new(&claims, |name| is_isolated(cache, name))
+}
+
+/// Whether a namespace is strictly isolated.
+pub(super) fn is_isolated(cache: &Cache, name: &str) -> bool {
+    namespace(cache, name).is_some_and(|one| is_strict(one))
 }
 
 /// Whether a change of an Ingress changes its hosts or paths.

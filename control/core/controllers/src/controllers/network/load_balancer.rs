@@ -4,6 +4,7 @@
 //! All Services share one key, so that an address is never assigned twice while a write is in flight.
 
 use super::address_pool::{AddressRequest, Pool};
+use super::hosts::is_isolated;
 use super::ports::{self, Verdicts};
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
@@ -78,11 +79,18 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     });
     let used = services.iter().flat_map(|service| own(&service.tree)).chain(kept);
     let mut addresses = Pool::new(&ctx.config.load_balancer_pool, used);
+    if let Some(pool) = &mut addresses {
+        for service in ctx.cache.everywhere::<Service>().filter(|one| one.is_balanced) {
+            if is_isolated(ctx.cache, &service.object.key.namespace) {
+                pool.limit(&service.object.key.namespace, own(&service.object.only("status")));
+            }
+        }
+    }
     for mut service in services {
         let object = &service.view.object;
         let points = match &mut addresses {
             Some(pool) => {
-                let given = pool.allocate(&service.request());
+                let given = pool.for_namespace(&object.key.namespace).allocate(&service.request());
                 if !given.faults.is_empty() {
                     plan.notes.push(Note::warning(object, "AllocationFailed", given.faults.join("; ")));
                     plan.again_in(COMPLAIN_MS);
