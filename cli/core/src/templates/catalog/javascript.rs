@@ -8,8 +8,8 @@ const SQLITE_WORLD: Layer = layer!("node/sqlite": "wit/world.wit");
 /// Both languages use these files. A bundle includes the database clients only if the application imports them.
 const RUNTIME: Layer = layer!("node":
     "src/dhow/README.md", "src/dhow/abort.ts", "src/dhow/bindings.ts", "src/dhow/body.ts", "src/dhow/bytes.ts",
-    "src/dhow/crypto.ts", "src/dhow/fetch.ts", "src/dhow/form.ts", "src/dhow/globals.ts", "src/dhow/headers.ts",
-    "src/dhow/locale.ts", "src/dhow/loop.ts", "src/dhow/messages.ts", "src/dhow/optional.d.ts",
+    "src/dhow/crypto.ts", "src/dhow/direct.ts", "src/dhow/fetch.ts", "src/dhow/form.ts", "src/dhow/globals.ts",
+    "src/dhow/headers.ts", "src/dhow/locale.ts", "src/dhow/loop.ts", "src/dhow/messages.ts", "src/dhow/optional.d.ts",
     "src/dhow/password.ts", "src/dhow/pbkdf2.ts", "src/dhow/pg-types.ts", "src/dhow/pg.ts", "src/dhow/serve.ts",
     "src/dhow/sql.ts", "src/dhow/sqlite.ts", "src/dhow/wasi.d.ts", "src/dhow/wire.ts", "wit/deps/adapter.wit",
     "wit/world.wit"

@@ -12,7 +12,7 @@ import {
   Response,
   WITHOUT_BODY,
 } from "./messages.js";
-import { Received, Sender, toFields } from "./wire.js";
+import { flatten, Received, Sender, toFields } from "./wire.js";
 
 /** The limit of the Fetch standard. */
 const REDIRECTS_MAX = 20;
@@ -98,7 +98,9 @@ async function exchange(request: Request, url: URL): Promise<IncomingResponse> {
   if (!content) request.headers.delete("content-length");
   const hasLength = content || ["POST", "PUT", "PATCH"].includes(method);
   const outgoing = new OutgoingRequest(
-    toFields(request.headers, hasLength ? lengthOf(content) : undefined),
+    toFields(
+      flatten(request.headers, hasLength ? lengthOf(content) : undefined),
+    ),
   );
   outgoing.setMethod({ tag: "other", val: method });
   outgoing.setScheme({ tag: url.protocol === "https:" ? "HTTPS" : "HTTP" });

@@ -3,7 +3,7 @@
 
 import { subscribeDuration } from "wasi:clocks/monotonic-clock@0.2.10";
 import { type Pollable, poll } from "wasi:io/poll@0.2.10";
-import { drop, freeArguments } from "./bindings.js";
+import { drop, forgetArguments, freeArguments } from "./bindings.js";
 
 type Timer = {
   due: number;
@@ -38,6 +38,7 @@ export function requireRequest(what: string): void {
 
 export function beginRequest(): void {
   isServing = true;
+  forgetArguments();
   if (timers.size > 0) {
     const now = performance.now();
     while (runTimer(now));
@@ -69,7 +70,6 @@ export function endRequest(): void {
       "a timer outlived its request, and may run late or never: clear it, or use `waitUntil`",
     );
   }
-  freeArguments();
 }
 
 /** Waits until a stream or future is ready, or until it is closed with `close`. */

@@ -32,6 +32,7 @@ export class Request extends Body {
     this.redirect = init?.redirect ?? base?.redirect ?? "follow";
     this._signal = init?.signal === undefined ? base?._signal : init.signal;
     this._headers = new Headers(init?.headers ?? base?.headers);
+    if (!init && !base) return;
     if (init?.integrity)
       throw new TypeError("the option `integrity` is not supported");
     if (!["follow", "manual", "error"].includes(this.redirect))

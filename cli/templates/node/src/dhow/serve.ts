@@ -6,16 +6,11 @@ import {
   OutgoingResponse,
   ResponseOutparam,
 } from "wasi:http/types@0.2.10";
-import { type Content, lengthOf, readerOf } from "./body.js";
+import { lengthOf, readerOf } from "./body.js";
+import { authorityOf, pathOf, sendShort } from "./direct.js";
 import { beginRequest, endRequest, remainingWork, report } from "./loop.js";
 import { Request, Response } from "./messages.js";
-import {
-  Received,
-  Sender,
-  SHORT_BYTES_MAX,
-  sendShort,
-  toFields,
-} from "./wire.js";
+import { flatten, Received, Sender, toFields } from "./wire.js";
 
 /** The application declares the types of its variables and its context. */
 type Application = {
@@ -45,33 +40,26 @@ export function serve(app: Application): {
         departure ??= new AbortController();
         return departure.signal;
       });
-      let content: Content;
-      let outgoing: OutgoingResponse;
+      let sending: Promise<boolean> | undefined;
       try {
-        const response = request
-          ? await app.fetch(
+        const answer = request
+          ? app.fetch(
               request as never,
               { ...environment } as never,
               context as never,
             )
           : new Response("Bad Request\n", { status: 400 });
-        if (!(response instanceof Response) || response.status === 0)
-          throw new TypeError("the handler did not return a Response");
-        content = response._take();
-        outgoing = new OutgoingResponse(
-          toFields(response.headers, content ? lengthOf(content) : undefined),
+        sending = respond(
+          out,
+          answer instanceof Response ? answer : await answer,
         );
-        if (response.status !== 200) outgoing.setStatusCode(response.status);
       } catch (error) {
         report(error);
-        const response = new Response("Internal Server Error\n");
-        content = response._take();
-        outgoing = new OutgoingResponse(
-          toFields(response.headers, lengthOf(content)),
+        sending = respond(
+          out,
+          new Response("Internal Server Error\n", { status: 500 }),
         );
-        outgoing.setStatusCode(500);
       }
-      const sending = respond(out, outgoing, content);
       if (sending && !(await sending.catch(report))) departure?.abort();
       while (tasks.length > 0) await tasks.pop();
       const remaining = remainingWork();
@@ -83,17 +71,24 @@ export function serve(app: Application): {
 }
 
 /** Returns a promise if the body takes time. Its value is false if the client has left. */
-function respond(
-  out: object,
-  outgoing: OutgoingResponse,
-  content: Content,
-): Promise<boolean> | undefined {
-  const body = content && outgoing.body();
+function respond(out: object, response: unknown): Promise<boolean> | undefined {
+  if (!(response instanceof Response) || response.status === 0)
+    throw new TypeError("the handler did not return a Response");
+  const content = response._take();
+  const fields = flatten(
+    response.headers,
+    content ? lengthOf(content) : undefined,
+  );
+  if (
+    content instanceof Uint8Array &&
+    sendShort(out, response.status, fields, content)
+  )
+    return;
+  const outgoing = new OutgoingResponse(toFields(fields));
+  outgoing.setStatusCode(response.status);
+  const sender = content && new Sender(outgoing.body(), readerOf(content));
   ResponseOutparam.set(out, { tag: "ok", val: outgoing });
-  if (!body || !content) return;
-  if (content instanceof Uint8Array && content.length <= SHORT_BYTES_MAX)
-    sendShort(body, content);
-  else return new Sender(body, readerOf(content)).send();
+  return sender?.send();
 }
 
 /** Returns `undefined` if the request has no valid URL. */
@@ -103,8 +98,8 @@ function toRequest(
   signal: () => AbortSignal,
 ): Request | undefined {
   const scheme = incoming.scheme()?.tag === "HTTPS" ? "https" : "http";
-  const host = incoming.authority() || "localhost";
-  const path = incoming.pathWithQuery() ?? "/";
+  const host = authorityOf(incoming) ?? "localhost";
+  const path = pathOf(incoming) ?? "/";
   // Otherwise the host could change the path that the application sees.
   if (path[0] !== "/" || /[/\\?#@]/.test(host)) return;
   let request: Request;

@@ -23,7 +23,6 @@ declare module "wasi:http/types@0.2.10" {
   export interface OutputStream {
     checkWrite(): bigint;
     write(bytes: Uint8Array): void;
-    blockingWriteAndFlush(bytes: Uint8Array): void;
     subscribe(): Pollable;
   }
   export class Fields {
@@ -40,8 +39,6 @@ declare module "wasi:http/types@0.2.10" {
   export interface IncomingRequest extends Incoming {
     method(): Variant;
     scheme(): Variant | undefined;
-    authority(): string | undefined;
-    pathWithQuery(): string | undefined;
   }
   export interface IncomingResponse extends Incoming {
     status(): number;

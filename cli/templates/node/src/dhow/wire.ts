@@ -10,9 +10,9 @@ import {
 } from "wasi:http/types@0.2.10";
 import { drop, freeArguments, payloadOf } from "./bindings.js";
 import { checkChunk, type Reader } from "./body.js";
-import { encoder, fromLatin1, toLatin1 } from "./bytes.js";
+import { fromLatin1, toLatin1 } from "./bytes.js";
 import { Headers } from "./headers.js";
-import { close, ready, report } from "./loop.js";
+import { close, ready } from "./loop.js";
 
 const READ_BYTES = 65536n;
 
@@ -30,12 +30,12 @@ const NODE_HEADERS = new Set([
   "upgrade",
 ]);
 
-/** A known `length` replaces the header `Content-Length`. */
-export function toFields(headers: Headers, length: number | undefined): Fields {
-  const list: [string, Uint8Array][] =
-    length === undefined
-      ? []
-      : [["content-length", encoder.encode(`${length}`)]];
+/** Returns names and values in turn. A known `length` replaces the header `Content-Length`. */
+export function flatten(
+  headers: Headers,
+  length: number | undefined,
+): string[] {
+  const fields = length === undefined ? [] : ["content-length", `${length}`];
   headers._fields.forEach((values, name) => {
     if (
       NODE_HEADERS.has(name) ||
@@ -43,10 +43,16 @@ export function toFields(headers: Headers, length: number | undefined): Fields {
     )
       return;
     if (name === "set-cookie")
-      for (const value of values) list.push([name, toLatin1(value)]);
-    else
-      list.push([name, toLatin1(values.join(name === "cookie" ? "; " : ", "))]);
+      for (const value of values) fields.push(name, value);
+    else fields.push(name, values.join(name === "cookie" ? "; " : ", "));
   });
+  return fields;
+}
+
+export function toFields(fields: string[]): Fields {
+  const list: [string, Uint8Array][] = [];
+  for (let index = 0; index < fields.length; index += 2)
+    list.push([fields[index], toLatin1(fields[index + 1])]);
   try {
     return Fields.fromList(list);
   } catch (error) {
@@ -178,25 +184,6 @@ export class Sender {
       return false;
     }
   }
-}
-
-/** The most that WASI lets a program write in one blocking call. */
-export const SHORT_BYTES_MAX = 4096;
-
-/** Sends a whole body that fits into the node's buffer. */
-export function sendShort(body: OutgoingBody, bytes: Uint8Array): void {
-  const stream = body.write();
-  try {
-    stream.blockingWriteAndFlush(bytes);
-  } catch (error) {
-    const failure = streamFailure(error);
-    if (failure) report(failure);
-    drop(stream);
-    drop(body);
-    return;
-  }
-  drop(stream);
-  finish(body);
 }
 
 function finish(body: OutgoingBody): void {
