@@ -58,9 +58,10 @@ impl Tables {
     }
 
     pub(super) fn route_outside(&self, caller: Option<&str>, to: SocketAddr, proto: Proto) -> Route {
-        let nodes = self.node_addresses.get(&to.ip());
+        let (nodes, is_pooled) = (self.node_addresses.get(&to.ip()), self.pool_addresses.contains_key(&to.ip()));
         // Another node's proxy may have other ports than this one's, or Gateways that this node does not watch.
-        let mut others = nodes.into_iter().flatten().filter(|name| **name != self.config.node);
+        // A node can report any address, so its word does not count for one from a pool.
+        let mut others = nodes.into_iter().flatten().filter(|name| !is_pooled && **name != self.config.node);
         if others.any(|name| self.nodes.get(name).is_some_and(|node| node.proxy_ports.contains(&(proto, to.port())))) {
             return Route::External;
         }
@@ -71,7 +72,7 @@ impl Tables {
         let receiver = self.claims.receiver(Frontend::of(to, proto), nodes.is_some(), counts);
         match receiver.and_then(|claim| self.claimed_backends(claim, to.ip())) {
             Some(backends) => Route::Service(backends),
-            None if self.pool_addresses.contains_key(&to.ip()) => Route::Refused,
+            None if is_pooled => Route::Refused,
             None => Route::External,
         }
     }
