@@ -246,8 +246,10 @@ fn several_components_run_behind_an_ingress_with_their_logs_and_traps() {
 fn deployed_objects_are_pinned_and_dev_leaves_them_alone() {
     let (dir, cluster) = start_cluster();
     let folder = visits(dir.path());
+    folder.save("k8s.dev/secret.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: local}}");
+    let has_secret = || cluster.dhow(&["get", "secrets", "-o", "name"]).contains("secret/local");
     let (has_deployed, output) = folder.run(Some(&cluster), &["deploy"]);
-    assert!(has_deployed, "{output}");
+    assert!(has_deployed && !has_secret(), "{output}");
     let image = cluster.dhow(&["get", "deployment/visits", "-o", "jsonpath={.spec.template.spec.containers[0].image}"]);
     assert!(image.starts_with("visits:") && image.contains("@sha256:"), "{image}");
     assert!(crate::harness::http_get(cluster.node_port("visits"), "/").contains("visit 1\n"));
@@ -257,6 +259,7 @@ fn deployed_objects_are_pinned_and_dev_leaves_them_alone() {
     cluster.dhow(&["delete", "deployment/visits", "service/visits"]);
     folder.save("notes.txt", "");
     assert_eq!(Browser::at(dev.ready()).get("/"), (200, "visit 2\n".to_owned()));
+    assert!(has_secret());
     dev.interrupt();
     wait_until("only the claim", || objects(&cluster) == "persistentvolumeclaim/visits\n");
 

@@ -8,6 +8,8 @@ mod go;
 #[allow(dead_code, reason = "the end-to-end tests use the rest")]
 #[path = "../e2e/harness.rs"]
 mod harness;
+mod javascript;
+mod notes;
 mod project;
 mod python;
 mod running;

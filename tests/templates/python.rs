@@ -2,6 +2,7 @@
 
 use crate::behaviours::{DIRECTORY, Trial};
 use crate::harness::eventually;
+use crate::notes::check_notes;
 use crate::project::Project;
 use crate::running::{LINT_PYTHON, check_logs_and_delete, check_sources, deploy_http};
 use serde_json::json;
@@ -40,8 +41,11 @@ fn python_templates_behave_as_natively() {
     trial.apply(
         &json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "py-postgres-db"}, "stringData": data}),
     );
-    check_notes(&postgres);
-    check_notes(&sqlite);
+    for project in [postgres, sqlite] {
+        project.run(REUSE_BUILD);
+        check_notes(&project, "[]\n");
+        assert!(project.run_own_tests().contains("Ran 1 test"));
+    }
     check_starlette(&project.sibling("py-starlette", "--lang python"));
     check_frozen_setting(&trial);
 
@@ -52,17 +56,6 @@ fn python_templates_behave_as_natively() {
     }
     // The compiler's warnings are errors.
     project.run(&format!("'{CLI}/templates/python/kdf/build.sh' rebuilt"));
-}
-
-fn check_notes(project: &Project) {
-    project.run(&format!("{REUSE_BUILD}; dhow deploy"));
-    assert_eq!(project.front_page(), "[]\n");
-    assert_eq!(project.request("/", "-d \"it's milk\"").0, 201);
-    assert_eq!(project.request("/", "-d ''").0, 400);
-    project.run(&format!("dhow rollout restart deployment/{0}; dhow rollout status deployment/{0}", project.name));
-    assert_eq!(project.front_page().trim(), r#"[{"id":1,"text":"it's milk"}]"#);
-    check_logs_and_delete(project);
-    assert!(project.run_own_tests().contains("Ran 1 test"));
 }
 
 fn check_starlette(project: &Project) {

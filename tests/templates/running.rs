@@ -39,13 +39,6 @@ fn js_http() {
 }
 
 #[test]
-fn ts_http() {
-    let Some(project) = Project::new("ts-app", "--lang ts --template http", &["npm"]) else { return };
-    check_http(&project);
-    check_sources(&project, LINT_NODE, "pass 1");
-}
-
-#[test]
 fn c_http() {
     let Some(project) = Project::new("c-app", "--lang c --template http", &["make", "cc"]) else { return };
     // The Makefile turns warnings into errors.

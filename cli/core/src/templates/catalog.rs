@@ -111,7 +111,6 @@ const SERVICE: Layer = layer!("service": "k8s/service.yaml");
 const CRON_JOB: Layer = layer!("cron": "k8s/cronjob.yaml");
 const SQLITE: Layer = layer!("sqlite": "k8s/claim.yaml", "k8s/deployment.yaml", "k8s/migrations.yaml");
 const POSTGRES: Layer = layer!("postgres": "k8s/deployment.yaml", "k8s.dev/secret.yaml");
-#[allow(dead_code)]
 const POSTGRES_MIGRATIONS: Layer = layer!("postgres": "migrations/0001_notes.sql");
 
 const OTHERS: &[Template] = &[

@@ -1,0 +1,15 @@
+//! The service that the database templates implement.
+
+use crate::project::Project;
+use crate::running::check_logs_and_delete;
+
+/// Deploys the project, and checks that a note survives a new Pod. `empty` is the page without notes.
+pub fn check_notes(project: &Project, empty: &str) {
+    project.run("dhow deploy");
+    assert_eq!(project.front_page(), empty);
+    assert_eq!(project.request("/", "-d \"it's milk\"").0, 201);
+    assert_eq!(project.request("/", "-d ''").0, 400);
+    project.run(&format!("dhow rollout restart deployment/{0}; dhow rollout status deployment/{0}", project.name));
+    assert_eq!(project.front_page().trim(), r#"[{"id":1,"text":"it's milk"}]"#);
+    check_logs_and_delete(project);
+}
