@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import importlib
 import importlib.metadata
+import inspect
 import os
 import socket
 import sqlite3
@@ -39,6 +40,7 @@ def check(url: str) -> dict[str, bool]:
         "relative path": "teal" in Path("static/page.css").read_text(),
         "private file": Path(__file__).with_name("README.md").exists() != IN_CLUSTER,
         "late import": importlib.import_module("colorsys").ONE_THIRD == 1 / 3,
+        "source": "def encode" in inspect.getsource(jwt.PyJWT),
         "metadata": importlib.metadata.version("httpx") == httpx.__version__,
         "derived keys": derive_keys().startswith("dad9954981e84c44"),
         "new seed": (preloaded.GENERATOR.getstate() != preloaded.BUILD_STATE)

@@ -1,12 +1,10 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """Packs modules and data files into the program, and serves them at their build paths."""
 
-import builtins
 import errno
 import glob
 import io
 import os
-import posix
 import stat
 import sys
 import time
@@ -63,18 +61,22 @@ def mount() -> None:
 
 
 def install() -> None:
-    """Replaces the functions before libraries take references. They change at `mount`."""
-    for owners, name, packed in (
-        ((io, builtins), "open", _open),
-        ((os, posix), "stat", _stat),
-        ((os, posix), "lstat", _stat),
-        ((os, posix), "listdir", _listdir),
-        ((os, posix), "scandir", _Entries),
-        ((os, posix), "access", lambda _, mode, **__: not mode & os.W_OK),
-    ):
-        overlay = _Overlay(getattr(owners[0], name), packed)
-        for owner in owners:
-            setattr(owner, name, overlay)
+    """Replaces the functions, also in modules that have already imported them."""
+    overlays = {
+        id(overlay.real): overlay
+        for overlay in (
+            _Overlay(open, _open),
+            _Overlay(os.stat, _stat),
+            _Overlay(os.lstat, _stat),
+            _Overlay(os.listdir, _listdir),
+            _Overlay(os.scandir, _Entries),
+            _Overlay(os.access, lambda _, mode, **__: not mode & os.W_OK),
+        )
+    }
+    for names in map(vars, sys.modules.values()):
+        names.update(
+            {k: overlays[id(v)] for k, v in names.items() if id(v) in overlays}
+        )
 
 
 def _walk(directory: str, skipped: set[str]) -> Iterator[str]:
