@@ -76,19 +76,21 @@ impl<T> FairQueue<T> {
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
     by_owner: BTreeMap<Arc<str>, usize>,
+    /// An owner adds at most its own limit, so that one huge plan does not stop the others.
     total: usize,
 }
 
 impl Writes {
     pub(crate) fn begin(&mut self, owner: &Arc<str>, count: usize) {
-        *self.by_owner.entry(owner.clone()).or_default() += count;
-        self.total += count;
+        let held = self.by_owner.entry(owner.clone()).or_default();
+        self.total += count.min(OWNER_WRITES_MAX.saturating_sub(*held));
+        *held += count;
     }
 
     pub(crate) fn end_one(&mut self, owner: &str) {
         let Some(count) = self.by_owner.get_mut(owner) else { return };
         *count -= 1;
-        self.total -= 1;
+        self.total -= usize::from(*count < OWNER_WRITES_MAX);
         if *count == 0 {
             self.by_owner.remove(owner);
         }
@@ -101,5 +103,19 @@ impl Writes {
     pub(crate) fn has_room(&self, owner: &str) -> bool {
         let held = self.by_owner.get(owner).copied().unwrap_or(0);
         held < OWNER_WRITES_MAX && is_within_share(held, WRITES_MAX.saturating_sub(self.total))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_huge_plan_stops_only_its_own_namespace() {
+        let mut writes = Writes::default();
+        writes.begin(&"a".into(), WRITES_MAX);
+        assert!(!writes.has_room("a") && writes.has_room("b"));
+        (0..WRITES_MAX).for_each(|_| writes.end_one("a"));
+        assert_eq!((writes.total, writes.by_owner.len()), (0, 0));
     }
 }
