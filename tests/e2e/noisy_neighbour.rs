@@ -2,6 +2,7 @@
 //!
 //! `DHOW_TEST_TRIAL=TEXT` selects the trials whose names contain the text.
 
+mod control;
 mod memory;
 mod ports;
 mod set_up;
@@ -29,6 +30,10 @@ const TRIALS: &[Trial] = &[
     ("projected files", set_up::one_secret_under_many_paths),
     ("sparse file", trust::sparse_file_in_a_backup),
     ("loopback pull", trust::pull_from_the_loopback),
+    ("uploads", control::unfinished_uploads),
+    ("image storage", control::too_many_images),
+    ("unread responses", control::unread_responses),
+    ("rollout under a quota", control::rollout_under_a_quota),
 ];
 
 /// The Ingress has the host that [`get_once`] sends.
