@@ -65,7 +65,7 @@ impl Tables {
         if let Some(ip) = reversed_ip(&name) {
             return self.pointers(ip, kind);
         }
-        if let Some(ip) = host_address(name) {
+        if let Some(ip) = host_address(&name) {
             return Records::Found((kind == RecordKind::Address).then_some(Record::Address(ip)).into_iter().collect());
         }
         let Some(rest) = self.inside(&name) else { return Records::NotOurs };
