@@ -4,6 +4,7 @@
 
 mod control;
 mod memory;
+mod pools;
 mod ports;
 mod set_up;
 mod trust;
@@ -28,6 +29,9 @@ const TRIALS: &[Trial] = &[
     ("variables", set_up::many_variables),
     ("handles", memory::hoarded_handles),
     ("projected files", set_up::one_secret_under_many_paths),
+    ("instance slots", pools::all_instance_slots),
+    ("pulls", pools::silent_registry),
+    ("exec of files", pools::programs_from_files),
     ("sparse file", trust::sparse_file_in_a_backup),
     ("loopback pull", trust::pull_from_the_loopback),
     ("uploads", control::unfinished_uploads),
