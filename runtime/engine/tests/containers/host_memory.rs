@@ -46,7 +46,8 @@ async fn no_resource_type_grows_the_process_by_twice_the_limit() {
 async fn run_case(name: &str) {
     let (_, expected, _) = CASES.iter().find(|case| case.0 == name).unwrap();
     let rig = Rig::with(|config| {
-        (config.workers, config.cluster_api) = (Some(1), Some(Arc::new(SilentApi)));
+        config.workers = Some(1);
+        config.cluster_api = Some(Arc::new(SilentApi));
         // Opening it creates a new pseudo-terminal.
         config.interfaces.push(HostInterface::serial_port("line", "/dev/ptmx"));
     });
