@@ -22,7 +22,7 @@ type Allocate = (
 ) => number;
 
 export const allocate = internal<Allocate>("$realloc");
-export const free = internal<(address: number) => void>("$dealloc");
+const free = internal<(address: number) => void>("$dealloc");
 
 // The bindings copy each string and list argument and keep the copy until the request ends, so a long response would
 // grow the instance by every byte that it sends.

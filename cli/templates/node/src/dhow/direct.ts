@@ -2,14 +2,16 @@
 // interpreted, and take longer for these calls than a small application takes for its whole request.
 
 import type { IncomingRequest } from "wasi:http/types@0.2.10";
-import { allocate, free, internal } from "./bindings.js";
+import { allocate, internal } from "./bindings.js";
 import { decoder, encoder } from "./bytes.js";
 
-/** Returns a handle, or the address of a result that the caller must free. */
+/** Returns a handle, or the address of a result, which the engine frees when the request ends. */
 type Import = (...values: (number | bigint)[]) => number;
 
 const http = (name: string): Import =>
   internal(`$import_wasi_http_types_0_2_10$${name}`);
+const getMethod = http("incomingRequest$method$method");
+const getScheme = http("incomingRequest$method$scheme");
 const getAuthority = http("incomingRequest$method$authority");
 const getPath = http("incomingRequest$method$pathWithQuery");
 const newFields = http("fields$static$fromList");
@@ -34,12 +36,30 @@ const registry = internal<FinalizationRegistry<number>>(
 /** The most that WASI lets a program write in one blocking call. It also bounds the text of the headers here. */
 const BYTES_MAX = 4096;
 
+/** The cases of the variant `method`, without the last one, `other`. */
+const METHODS = "GET HEAD POST PUT DELETE CONNECT OPTIONS TRACE PATCH".split(
+  " ",
+);
+
+/** A view of the memory, which is replaced when the memory has grown past it. */
+let words = new Int32Array();
+
+export function methodOf(request: IncomingRequest): string {
+  const at = locate(getMethod(Reflect.get(request, HANDLE)));
+  return METHODS[words[at] & 0xff] ?? textAt(at + 1);
+}
+
+export function schemeOf(request: IncomingRequest): string {
+  const at = locate(getScheme(Reflect.get(request, HANDLE)));
+  return words[at] & 0xff && (words[at + 1] & 0xff) === 1 ? "https" : "http";
+}
+
 export function authorityOf(request: IncomingRequest): string | undefined {
-  return takeText(getAuthority(Reflect.get(request, HANDLE)));
+  return optionalText(getAuthority(Reflect.get(request, HANDLE)));
 }
 
 export function pathOf(request: IncomingRequest): string | undefined {
-  return takeText(getPath(Reflect.get(request, HANDLE)));
+  return optionalText(getPath(Reflect.get(request, HANDLE)));
 }
 
 /** `fields` alternates names and values. Returns false, and sends nothing, unless they are short, valid and ASCII. */
@@ -71,38 +91,42 @@ export function sendShort(
     list[2 * index] = at;
     list[2 * index + 1] = fields[index].length;
   }
-  const headers = takeHandle(newFields(start + BYTES_MAX, fields.length >> 1));
+  const headers = handleOf(newFields(start + BYTES_MAX, fields.length >> 1));
   if (headers < 0) return false;
   const response = newResponse(headers);
   if (status !== 200) setStatus(response, status | 0);
-  const body = takeHandle(getBody(response));
-  const stream = takeHandle(getStream(body));
+  const body = handleOf(getBody(response));
+  const stream = handleOf(getStream(body));
   registry.unregister(out);
   setResponse(Reflect.get(out, HANDLE), 0, response, 0, 0n, 0, 0, 0, 0);
   new Uint8Array(memory.buffer, start, BYTES_MAX).set(content);
   // The length is right, so these fail only if the client has left.
-  free(write(stream, start, content.length));
+  write(stream, start, content.length);
   dropStream(stream);
-  free(finish(body, 0, 0));
+  finish(body, 0, 0);
   return true;
 }
 
 /** Reads a `result` with a resource. Returns -1 for an error. */
-function takeHandle(address: number): number {
-  const words = new Int32Array(memory.buffer, address, 2);
-  const handle = words[0] & 0xff ? -1 : words[1];
-  free(address);
-  return handle;
+function handleOf(address: number): number {
+  const at = locate(address);
+  return words[at] & 0xff ? -1 : words[at + 1];
 }
 
-/** Reads an `option<string>`. */
-function takeText(address: number): string | undefined {
-  const words = new Int32Array(memory.buffer, address, 3);
-  let text: string | undefined;
-  if (words[0] & 0xff && words[2] > 0) {
-    text = decoder.decode(new Uint8Array(memory.buffer, words[1], words[2]));
-    free(words[1]);
-  }
-  free(address);
-  return text;
+function optionalText(address: number): string | undefined {
+  const at = locate(address);
+  return words[at] & 0xff && words[at + 2] > 0 ? textAt(at + 1) : undefined;
+}
+
+function textAt(at: number): string {
+  return decoder.decode(
+    new Uint8Array(memory.buffer, words[at], words[at + 1]),
+  );
+}
+
+/** Returns the index in `words` of a result of up to four words. */
+function locate(address: number): number {
+  const at = address >>> 2;
+  if (at + 4 > words.length) words = new Int32Array(memory.buffer);
+  return at;
 }

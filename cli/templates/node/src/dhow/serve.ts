@@ -7,7 +7,13 @@ import {
   ResponseOutparam,
 } from "wasi:http/types@0.2.10";
 import { lengthOf, readerOf } from "./body.js";
-import { authorityOf, pathOf, sendShort } from "./direct.js";
+import {
+  authorityOf,
+  methodOf,
+  pathOf,
+  schemeOf,
+  sendShort,
+} from "./direct.js";
 import { beginRequest, endRequest, remainingWork, report } from "./loop.js";
 import { Request, Response } from "./messages.js";
 import { flatten, Received, Sender, toFields } from "./wire.js";
@@ -97,20 +103,18 @@ function toRequest(
   received: Received,
   signal: () => AbortSignal,
 ): Request | undefined {
-  const scheme = incoming.scheme()?.tag === "HTTPS" ? "https" : "http";
   const host = authorityOf(incoming) ?? "localhost";
   const path = pathOf(incoming) ?? "/";
   // Otherwise the host could change the path that the application sees.
   if (path[0] !== "/" || /[/\\?#@]/.test(host)) return;
   let request: Request;
   try {
-    request = new Request(`${scheme}://${host}${path}`);
+    request = new Request(`${schemeOf(incoming)}://${host}${path}`);
   } catch {
     return;
   }
-  const method = incoming.method();
-  request.method = method.val ?? method.tag.toUpperCase();
-  if (method.tag !== "get" && method.tag !== "head")
+  request.method = methodOf(incoming);
+  if (request.method !== "GET" && request.method !== "HEAD")
     request._content = received;
   request._signal = signal;
   request._headers = () => {

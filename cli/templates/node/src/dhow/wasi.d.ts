@@ -36,10 +36,7 @@ declare module "wasi:http/types@0.2.10" {
     headers(): Fields;
     consume(): IncomingBody;
   }
-  export interface IncomingRequest extends Incoming {
-    method(): Variant;
-    scheme(): Variant | undefined;
-  }
+  export type IncomingRequest = Incoming;
   export interface IncomingResponse extends Incoming {
     status(): number;
   }
