@@ -299,7 +299,8 @@ impl Keeper {
                 changed = self.wanted.changed() => if changed.is_err() { break },
                 changed = changes.changed(), if is_used || has_mesh || has_listeners => {
                     if changed.is_err() { break }
-                    sleep(GATHER).await;
+                    // New routes do not wait for further changes of endpoints.
+                    let _elapsed = timeout(GATHER, self.wanted.changed()).await;
                 }
                 () = sleep(RETRY), if !is_whole => {}
                 () = sleep_until(sweep), if is_used || !self.doors.is_empty() => {
