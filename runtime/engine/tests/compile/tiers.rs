@@ -225,7 +225,7 @@ pub(crate) async fn a_namespace_does_not_wait_for_the_backlog_of_another() {
 pub(crate) async fn a_container_pays_for_its_compiles_within_its_limit() {
     let (node, net) = (Node::new(), Net::new());
     let wasm = fs::read(guests().join("tool.wasm")).unwrap();
-    let mut limited = spec(&["sleep"]);
+    let mut limited = spec(&["tool", "sleep"]);
     limited.bounds.cpu_limit_m = Some(2_000);
     let container = node.rig.start(&node.loaded("own", &wasm).await, limited, net.pod(2));
     container.running().await.unwrap();
