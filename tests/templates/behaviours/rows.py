@@ -223,9 +223,10 @@ ROWS: list[tuple[str, Callable[[Client], object], object]] = [
     ("fetch truncated body", lambda c: c.fetch("/cut").status, 502),
     ("https sends", lambda c: seen(c.fetch("/", LARGE, "https", method="POST"), "sha256"), [digest(LARGE)]),
     ("https receives", lambda c: c.fetch(f"/bytes?size={len(LARGE)}", scheme="https")["sha256"], digest(LARGE)),
-    ("https timeout", lambda c: times_out(c, "/wait", "https"), True),
     ("https unknown issuer", lambda c: with_certificate(c, "self-signed"), 502),
     ("https wrong name", lambda c: with_certificate(c, "other name"), 502),
+    # After a timeout, Node.js opens a spare connection, which would hide a change of the certificate.
+    ("https timeout", lambda c: times_out(c, "/wait", "https"), True),
     # The environment
     ("clock", lambda c: time.time() - 2 < c.get("time", zone="UTC", at=0)["now"] < time.time() + 2, True),
     (
