@@ -417,6 +417,16 @@ impl AsyncRead for Stream {
     }
 }
 
+/// Copies the first `len` bytes of the slices.
+fn joined(slices: &[io::IoSlice<'_>], len: usize) -> Bytes {
+    let mut bytes = Vec::<u8>::with_capacity(len);
+    for slice in slices {
+        let count = slice.len().min(len - bytes.len());
+        bytes.extend_from_slice(&slice[..count]);
+    }
+    bytes.into()
+}
+
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let bytes = match self.reduced_room(Some(cx)) {
@@ -446,7 +456,14 @@ impl AsyncWrite for Stream {
             End::Remote(remote) if self.payer.window().is_none() => {
                 self.sent(self.payer.pay(|| remote.poll_write(cx, bufs)).map_err(io::Error::from))
             }
-            End::Pipe { .. } | End::Remote(_) => {
+            End::Pipe { pipe, side } => {
+                std::task::ready!(self.poll_writable(cx));
+                let len = bufs.iter().map(|buf| buf.len()).sum::<usize>().min(self.writable_bytes());
+                self.is_room_promised.store(false, Ordering::Relaxed);
+                let written = pipe.payer.pay(|| pipe.halves[1 - side].try_write(joined(bufs, len)));
+                self.sent(Poll::Ready(written.map(|()| len).map_err(io::Error::from)))
+            }
+            End::Remote(_) => {
                 let first = bufs.iter().find(|buf| !buf.is_empty()).map_or(&[][..], |buf| &**buf);
                 self.poll_write(cx, first)
             }
@@ -454,7 +471,8 @@ impl AsyncWrite for Stream {
     }
 
     fn is_write_vectored(&self) -> bool {
-        !matches!(self.end, End::Pipe { .. })
+        // Otherwise hyper copies a whole part of a response into its own buffer, which counts toward no memory limit.
+        true
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
