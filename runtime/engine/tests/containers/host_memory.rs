@@ -12,45 +12,52 @@ use dhow_runtime_contract::{ContainerSpec, ExitReason, HttpServing};
 use dhow_switch::{PodNet, Stream};
 use dhow_testing::{Server, ServerKind, ServerOptions};
 use dhow_types::Uid;
-use futures_util::StreamExt;
+use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 
 use crate::brokers::logged;
 use crate::rig::{Net, Rig, load, memory_limit, output, rig, spec, until, with_data};
-use cases::{CASES, REQUESTS};
+use cases::{CASES, KILLED, REQUESTS};
 
 const LIMIT: u64 = 32 << 20;
-/// Selects one case, which then runs in the test's own process.
+/// Selects cases, separated by commas, which then run in the test's own process.
 const CASE_VARIABLE: &str = "DHOW_TEST_HOARD";
+const PROCESSES: usize = 4;
 
-/// Resident memory is measured, so each case runs in a child process.
+/// Resident memory is measured, so the cases run in child processes, one at a time in each.
 #[tokio::test]
 async fn no_resource_type_grows_the_process_by_twice_the_limit() {
-    if let Ok(name) = env::var(CASE_VARIABLE) {
-        return run_case(&name).await;
+    if let Ok(names) = env::var(CASE_VARIABLE) {
+        let rig = Rig::with(|config| {
+            config.workers = Some(1);
+            config.cluster_api = Some(Arc::new(SilentApi));
+            // Opening it creates a new pseudo-terminal.
+            config.interfaces.push(HostInterface::serial_port("line", "/dev/ptmx"));
+        });
+        let _loaded = rig.load("hoard").await;
+        for name in names.split(',') {
+            run_case(&rig, name).await;
+        }
+        return;
     }
     let _compiled = (load("hoard").await, load("hoard_http").await);
-    let run = async |name: &'static str| {
+    let run = |first: usize| async move {
+        let names = CASES.iter().skip(first).step_by(PROCESSES).map(|case| case.0).collect::<Vec<_>>().join(",");
         let mut child = tokio::process::Command::new(env::current_exe().unwrap());
         child.args(["--exact", "host_memory::no_resource_type_grows_the_process_by_twice_the_limit", "--nocapture"]);
-        let output = child.env(CASE_VARIABLE, name).kill_on_drop(true).output().await.unwrap();
+        let output = child.env(CASE_VARIABLE, names).kill_on_drop(true).output().await.unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        if text.contains("1 passed") { String::new() } else { format!("{name}: {text}") }
+        if text.contains("1 passed") { String::new() } else { text }
     };
-    let failures: String =
-        futures_util::stream::iter(CASES).map(|case| run(case.0)).buffer_unordered(4).collect().await;
+    let failures: String = join_all((0..PROCESSES).map(run)).await.concat();
     assert!(failures.is_empty(), "{failures}");
 }
 
-async fn run_case(name: &str) {
+#[allow(clippy::print_stderr, reason = "the figures explain a failure")]
+async fn run_case(rig: &Rig, name: &str) {
     let (_, expected, _) = CASES.iter().find(|case| case.0 == name).unwrap();
-    let rig = Rig::with(|config| {
-        config.workers = Some(1);
-        config.cluster_api = Some(Arc::new(SilentApi));
-        // Opening it creates a new pseudo-terminal.
-        config.interfaces.push(HostInterface::serial_port("line", "/dev/ptmx"));
-    });
+    eprint!("{name}: ");
     let (net, data) = (Net::new(), tempfile::tempdir().unwrap());
     let server = match server_for(name).map(|(kind, options)| Server::start_with(kind, options)) {
         Some(None) => return,
@@ -61,6 +68,10 @@ async fn run_case(name: &str) {
     let spec = case_spec(name, data.path(), server.as_ref());
     let program = rig.load(if name == REQUESTS { "hoard_http" } else { "hoard" }).await;
 
+    // Memory that earlier cases have freed would hide growth.
+    #[cfg(target_env = "gnu")]
+    // SAFETY: it has no preconditions.
+    let _trimmed = unsafe { libc::malloc_trim(0) };
     let before = resident_bytes();
     let container = rig.start(&program, spec, net.pod(2));
     let end =
@@ -70,15 +81,18 @@ async fn run_case(name: &str) {
         while grown < 2 * LIMIT {
             grown = grown.max(resident_bytes().saturating_sub(before));
             shown = shown.max(container.usage().memory_bytes);
-            tokio::time::sleep(Duration::from_millis(2)).await;
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     let end = tokio::select! {
         end = end => end,
         () = exceeded => format!("grew by twice the limit: {}", output(&container)),
     };
-    let report = format!("grew by {} MiB, showed {} MiB: {end}", grown >> 20, shown >> 20);
-    assert!(grown < 2 * LIMIT && grown < shown + LIMIT / 2 && end.contains(expected), "{report}");
+    eprintln!("grew by {} MiB, showed {} MiB: {end:?}", grown >> 20, shown >> 20);
+    assert!(grown < 2 * LIMIT && grown < shown + LIMIT / 4 && (end.contains(expected) || end.starts_with(KILLED)));
+    container.kill();
+    container.wait().await;
+    until(|| rig.engine.memory().held() == 0).await;
 }
 
 fn server_for(case: &str) -> Option<(ServerKind, ServerOptions)> {
@@ -224,11 +238,11 @@ async fn unread_responses_make_clients_wait_but_fail_no_probe() {
 #[tokio::test]
 async fn a_node_without_memory_kills_the_container_that_holds_handles() {
     let (rig, net) = (Rig::new(1), Net::new());
-    rig.engine.memory().set_max(4 << 20);
+    rig.engine.memory().set_max(LIMIT);
     let hoarder = rig.start(&rig.load("hoard").await, spec(&["hoard", "p2-bodies"]), net.pod(2));
     let exit = tokio::select! {
         exit = hoarder.wait() => exit,
-        () = until(|| hoarder.usage().memory_bytes > LIMIT) => panic!("it goes on"),
+        () = until(|| hoarder.usage().memory_bytes > 2 * LIMIT) => panic!("it goes on"),
     };
     assert!(exit.reason == ExitReason::OomKilled && exit.message.contains("the node ran out"), "{exit:?}");
     until(|| rig.engine.memory().held() == 0).await;

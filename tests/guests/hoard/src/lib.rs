@@ -59,6 +59,8 @@ wasip3::cli::command::export!(Command);
 impl wasip3::exports::cli::run::Guest for Command {
     async fn run() -> std::result::Result<(), ()> {
         let case = wasip3::cli::environment::get_arguments().pop().ok_or(())?;
+        // With little of its 32 MiB left, the host's own work in an unoptimized build is short.
+        let _ballast = std::hint::black_box(vec![1_u8; if case == "p2-server" { 0 } else { 27 << 20 }]);
         let outcome = match case.split_once('-') {
             Some(("p2", case)) => p2::run(case).await,
             Some(("p3", case)) => p3::run(case).await,

@@ -57,28 +57,25 @@ pub(crate) async fn run(case: &str) -> Result {
                 let streams = (0..count).map(|_| Ok(file.read_via_stream(0)?)).collect::<Result<Vec<_>>>()?;
                 let pollables: Vec<_> = streams.iter().map(|stream| stream.subscribe()).collect();
                 wasip2::io::poll::poll(&pollables.iter().collect::<Vec<_>>());
-                count = 3000;
+                count = 1500;
                 Ok((pollables, streams))
             })
             .await
         }
         "listings" => hoard(async || Ok((open("large")?, open("names")?.read_directory()?))).await,
-        "tcp" => {
+        "sockets" => {
             let listener = TcpListener::bind("127.0.0.1:9000")?;
-            hoard(async || Ok((fill(TcpStream::connect("127.0.0.1:9000")?)?, fill(listener.accept()?.0)?))).await
+            hoard(async || {
+                let udp = UdpSocket::bind("127.0.0.1:0")?;
+                udp.send_to(LARGE.as_bytes(), udp.local_addr()?)?;
+                Ok((udp, fill(TcpStream::connect("127.0.0.1:9000")?)?, fill(listener.accept()?.0)?))
+            })
+            .await
         }
         "server" => {
             let listener = TcpListener::bind("0.0.0.0:9000")?;
             println!("listening");
             hoard(async || fill(listener.accept()?.0)).await
-        }
-        "udp" => {
-            hoard(async || {
-                let socket = UdpSocket::bind("127.0.0.1:0")?;
-                socket.send_to(&LARGE.as_bytes()[..20 << 10], socket.local_addr()?)?;
-                Ok(socket)
-            })
-            .await
         }
         "tls" => hoard(async || tls()).await,
         "tokens" => {

@@ -7,6 +7,7 @@ use std::path::Path;
 use dhow_host::{Guest, Wasi};
 use wasmtime::component::{Linker, ResourceType};
 
+/// Any case may end this way.
 pub(super) const KILLED: &str = "OomKilled";
 /// The case that [`super::hoard_requests`] runs.
 pub(super) const REQUESTS: &str = "requests";
@@ -15,7 +16,7 @@ pub(super) const REQUESTS: &str = "requests";
 /// share the host's type share a case.
 #[rustfmt::skip]
 pub(super) const CASES: &[(&str, &str, &[&str])] = &[
-    // These mostly wait for a pool's timeout, so they start first.
+    // These can wait for a pool's timeout, so each is in another process.
     ("mysql", "connections", &["fermyon:spin/mysql@2.0: connection", "spin:mysql@3.0: connection"]),
     ("postgres", "connections", &["fermyon:spin/postgres@2.0: connection", "spin:postgres@3.0: connection",
         "spin:postgres@4.1: connection", "spin:postgres@4.2: connection"]),
@@ -27,8 +28,7 @@ pub(super) const CASES: &[(&str, &str, &[&str])] = &[
     (REQUESTS, "ran out of memory", &["wasi:http@0.2: incoming-request response-outparam"]),
     ("p2-reads", KILLED, &["wasi:io@0.2: input-stream pollable"]),
     ("p2-listings", KILLED, &["wasi:filesystem@0.2: descriptor directory-entry-stream"]),
-    ("p2-tcp", "OutOfMemory", &["wasi:sockets@0.2: tcp-socket"]),
-    ("p2-udp", "AddrInUse", &["wasi:sockets@0.2: udp-socket incoming-datagram-stream outgoing-datagram-stream"]),
+    ("p2-sockets", "OutOfMemory", &["wasi:sockets@0.2: tcp-socket udp-socket incoming-datagram-stream outgoing-datagram-stream"]),
     ("p2-tls", KILLED, &["wasi:tls@0.2: client-handshake future-client-streams client-connection", "wasi:io@0.2: error"]),
     ("p2-tokens", "no free keys", &["wasi:sockets@0.2: network resolve-address-stream", "wasi:http@0.2: request-options",
         "wasi:cli@0.2: terminal-input terminal-output"]),
@@ -44,7 +44,7 @@ pub(super) const CASES: &[(&str, &str, &[&str])] = &[
     ("serial", "Busy", &["dhow:serial@0.1: port"]),
     ("secrets", "memory limit", &["wasmcloud:secrets@2.1: secret"]),
     ("mqtt", "memory", &["fermyon:spin/mqtt@2.0: connection", "spin:mqtt@3.0: connection"]),
-    ("builders", KILLED, &["spin:postgres@4.1: connection-builder", "spin:postgres@4.2: connection-builder"]),
+    ("builders", "no free keys", &["spin:postgres@4.1: connection-builder", "spin:postgres@4.2: connection-builder"]),
 ];
 
 #[test]
@@ -71,12 +71,14 @@ fn linked_resources() -> BTreeSet<(String, String)> {
     let patch = |line: &str| if line == "0.2" { 12 } else { 0 };
     let core = dhow_host::core_interfaces().map(|(name, line)| format!("{name}@{line}.{}", patch(line)));
     let interfaces: BTreeSet<_> = core.chain(dhow_interfaces::optional_interfaces().map(str::to_owned)).collect();
-    let mut linked = BTreeSet::new();
+    let mut linked = BTreeSet::<(String, String)>::new();
     for interface in interfaces {
         let mut instance = linker.instance(&interface).unwrap();
         let is_linked = |name: &&String| instance.resource(name, ResourceType::host::<()>(), |_, _| Ok(())).is_err();
         linked.extend(names.iter().filter(is_linked).map(|name| (package_of(&interface), name.clone())));
     }
+    // This is a function.
+    linked.retain(|(package, name)| !(package.starts_with("wasmcloud:messaging@") && name == "request"));
     linked
 }
 
