@@ -40,6 +40,7 @@ var (
 
 // withBehaviours adds the routes of ../README.md.
 func withBehaviours(mux *http.ServeMux) http.Handler {
+	chi.RegisterMethod("PROPFIND")
 	router := chi.NewRouter()
 	for path, handler := range map[string]route{
 		"request": request, "request/*": request, "form": form, "json": reserialize, "respond": respond,
