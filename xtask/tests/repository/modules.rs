@@ -58,6 +58,7 @@ const NODE: Layers = &[
         "location",
         "panics",
         "parts",
+        "set_up_memory",
         "singleflight",
         "small_map",
         "workload",
