@@ -45,7 +45,9 @@ impl Global {
             Some(given) => Scope::Given(checked_name("namespace", given.clone())?),
             None => Scope::Default(checked_name("namespace", config.namespace.clone())?),
         };
-        Ok(Session { client: Client::new(config)?, namespace: scope.name().to_owned(), scope })
+        let client = Client::new(config)?;
+        client.on_warning(|text| crate::output::note(format!("warning: {text}")));
+        Ok(Session { client, namespace: scope.name().to_owned(), scope })
     }
 }
 

@@ -44,6 +44,7 @@ pub(crate) struct Inner {
     connection: Mutex<Option<Connection>>,
     /// The connection that all [`Bearer`]s share.
     bearers: Mutex<Option<Connection>>,
+    warn: std::sync::OnceLock<fn(String)>,
 }
 
 /// A caller other than the client itself, known by a token alone.
@@ -83,6 +84,11 @@ impl Response {
     }
 }
 
+/// Reads `299 - "TEXT"`. The API server escapes the text as JSON would.
+fn warning_text(value: &http::HeaderValue) -> Option<String> {
+    serde_json::from_slice(value.as_bytes().strip_prefix(b"299 - ")?).ok()
+}
+
 pub(crate) fn date_of(headers: &http::HeaderMap) -> Option<Time> {
     let date = httpdate::parse_http_date(headers.get(header::DATE)?.to_str().ok()?).ok()?;
     Some(Time::from_secs(i64::try_from(date.duration_since(std::time::UNIX_EPOCH).ok()?.as_secs()).ok()?))
@@ -96,8 +102,16 @@ impl Client {
         let tls = Tls::new(config.ca_pem.as_deref(), config.identity.as_ref())?;
         let target = RwLock::new(Target::new(servers, tls));
         let (connection, bearers) = (Mutex::new(None), Mutex::new(None));
-        let (moved, generation) = Default::default();
-        Ok(Self { inner: Arc::new(Inner { config, target, moved, generation, connection, bearers }), bearer: None })
+        let (moved, generation, warn) = Default::default();
+        Ok(Self {
+            inner: Arc::new(Inner { config, target, moved, generation, connection, bearers, warn }),
+            bearer: None,
+        })
+    }
+
+    /// Passes the server's warnings about writes to `warn`. Only the first call has an effect.
+    pub fn on_warning(&self, warn: fn(String)) {
+        self.inner.warn.get_or_init(|| warn);
     }
 
     /// A client of the same servers for the holder of this token, with the holder's rights alone: a server believes a
@@ -206,6 +220,7 @@ impl Client {
         accept: &str,
         body: Option<(&str, Bytes)>,
     ) -> Result<http::Response<Body>, ClientError> {
+        let warn = self.inner.warn.get().copied().filter(|_| method != Method::GET);
         let uri = Uri::builder().scheme(Scheme::HTTPS).authority(server.authority.clone()).path_and_query(path);
         let mut request = Request::builder()
             .method(method)
@@ -233,6 +248,9 @@ impl Client {
         }
         let answer = answer.map_err(|source| http_error(&server, source))?;
         self.check_generation(&server, answer.headers())?;
+        if let Some(warn) = warn {
+            answer.headers().get_all(header::WARNING).iter().filter_map(warning_text).for_each(warn);
+        }
         Ok(answer)
     }
 

@@ -27,6 +27,18 @@ message: "a\e]0;title\ab\nfake line"
 "#;
 
 #[test]
+fn apply_prints_the_warnings_of_the_server() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    let spec = "spec: {type: LoadBalancer, ports: [{port: 17002}]}";
+    let services =
+        ["a", "b"].map(|name| format!("{{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, {spec}}}"));
+    let file = cluster.manifest("services.yaml", &format!("---\n{}", services.join("\n---\n")));
+    let errors = crate::harness::text(&cluster.run(env!("CARGO_BIN_EXE_dhow"), &["apply", "-f", &file]).stderr);
+    assert!(errors.starts_with("warning: ") && errors.contains("was claimed earlier"), "{errors}");
+}
+
+#[test]
 fn one_namespace_neither_blocks_logs_nor_writes_to_terminals() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
