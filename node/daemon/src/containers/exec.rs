@@ -6,6 +6,7 @@
 //! the container; otherwise an applet of the toolbox, which every node has; otherwise the container's own program,
 //! which receives all the words.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::k8s::Pod;
@@ -122,7 +123,7 @@ pub(crate) async fn start(
             } else {
                 Allowed::Any
             };
-            let request = FileRequest { pod, container: &within, dir, file, allowed };
+            let request = FileRequest { pod, container: &within, dir, file: Arc::new(move || file.open()), allowed };
             match Box::pin(images.file_programs.load(request)).await {
                 Err(unreadable @ FileError::Read(_)) => return Err(unreadable.to_string()),
                 loaded => loaded.map_err(|err| err.to_string()),

@@ -23,7 +23,6 @@ use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::images::load_options;
-use crate::volumes::container_files::WritableFile;
 
 /// Programs of one container whose code is kept. The one that ran longest ago makes room.
 const KEPT_MAX: usize = 16;
@@ -41,13 +40,16 @@ pub(crate) struct FilePrograms {
     digests: Mutex<BTreeSet<Arc<str>>>,
 }
 
+/// Finds a regular file among those of a container. Blocks.
+pub(crate) type FindFile = dyn Fn() -> io::Result<Found> + Send + Sync;
+
 /// A file to run.
 pub(crate) struct FileRequest<'a> {
     pub(crate) pod: &'a Pod,
     pub(crate) container: &'a Container,
     /// A directory of the container's attempt that guests cannot reach.
     pub(crate) dir: PathBuf,
-    pub(crate) file: WritableFile,
+    pub(crate) file: Arc<FindFile>,
     pub(crate) allowed: Allowed,
 }
 
@@ -104,14 +106,14 @@ impl FilePrograms {
     /// Loads a program. A new one waits until the container has paid for the previous one.
     pub(crate) async fn load(&self, request: FileRequest<'_>) -> Result<Program, FileError> {
         let FileRequest { pod, container, dir, file, allowed } = request;
-        let (owner, file) = (self.owner(&dir, container), Arc::new(file));
+        let owner = self.owner(&dir, container);
         let load = async |digest: Arc<str>| {
             let options = LoadOptions { account: Some(owner.account.clone()), ..load_options(pod) };
             self.engine.load_with(&dir.join(&*digest), &digest, options).await
         };
         // The file is not kept open, because any number of commands may wait below.
         let checked = file.clone();
-        let (_, version) = self.blocking(pod, move || open(&checked)).await??;
+        let (_, version) = self.blocking(pod, move || open(&*checked)).await??;
         // This fails if the code has been collected.
         if let Some(digest) = owner.digest_of(version)
             && let Ok(program) = load(digest).await
@@ -131,7 +133,7 @@ impl FilePrograms {
         let (account, to) = (owner.account.clone(), dir.clone());
         let copied = self.blocking(pod, move || {
             let began = thread_cpu_time();
-            let copied = copy(&file, &to, &allowed);
+            let copied = copy(&*file, &to, &allowed);
             account.charge(thread_cpu_time().saturating_sub(began));
             (copied, preparing)
         });
@@ -216,8 +218,8 @@ impl Drop for OwnedFile {
     }
 }
 
-fn open(file: &WritableFile) -> io::Result<(File, Version)> {
-    let (file, mut magic) = (File::open(file.open()?.path())?, [0; 4]);
+fn open(file: &FindFile) -> io::Result<(File, Version)> {
+    let (file, mut magic) = (File::open(file()?.path())?, [0; 4]);
     if file.read_exact_at(&mut magic, 0).is_err() || magic != *b"\0asm" {
         return Err(io::Error::other("it must be a WebAssembly file"));
     }
@@ -230,7 +232,7 @@ fn open(file: &WritableFile) -> io::Result<(File, Version)> {
 
 /// Copies a program into `dir`, and returns its digest. That is also the copy's name, so that a compile which outlives
 /// its command cannot read another program.
-fn copy(file: &WritableFile, dir: &Path, allowed: &Allowed) -> Result<(OwnedFile, Version, Arc<str>), FileError> {
+fn copy(file: &FindFile, dir: &Path, allowed: &Allowed) -> Result<(OwnedFile, Version, Arc<str>), FileError> {
     let required = match allowed {
         Allowed::Any => None,
         Allowed::FromImage { files, path } => {
@@ -260,15 +262,12 @@ fn thread_cpu_time() -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::volumes::container_files::ContainerFiles;
-    use dhow_runtime_contract::Mount;
 
     #[test]
     fn with_signatures_only_the_unchanged_files_of_the_image_are_copied() {
         let [volume, image, copies] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        let (host, below) = (volume.path().to_owned(), PathBuf::new());
-        let mount = Mount { host, below, guest: "/data".to_owned(), read_only: false, volume: None };
-        let file = ContainerFiles { mounts: vec![mount], ..ContainerFiles::default() }.locate("/data/a.wasm").unwrap();
+        let root = volume.path().to_owned();
+        let file = move || Found::open(&root, Path::new("a.wasm"));
         fs::write(volume.path().join("a.wasm"), "\0asm a").unwrap();
         fs::write(image.path().join("same"), "\0asm a").unwrap();
         fs::write(image.path().join("changed"), "\0asm b").unwrap();
