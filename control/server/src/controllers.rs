@@ -151,13 +151,6 @@ impl Run {
             let event = tokio::select! {
                 biased;
                 () = &mut deposed => Event::Stop,
-                Some(written) = self.writes.join_next(), if !self.writes.is_empty() => {
-                    match written {
-                        Ok(written) => Event::Written(written),
-                        // A panic is logged by the runtime; its controller learns nothing, so all begin anew.
-                        Err(_) => return,
-                    }
-                }
                 Some(measured) = self.measures.join_next(), if !self.measures.is_empty() => match measured {
                     Ok((question, answer)) => Event::Measured(question, answer),
                     // A panic is logged by the runtime; the question is asked again.
@@ -165,6 +158,13 @@ impl Run {
                 },
                 _ = pings.tick() => Event::Ping,
                 item = changes.next() => Event::Watched(item),
+                // After the changes, which one namespace's steady results would otherwise keep out. Every round takes the
+                // results that are there.
+                Some(written) = self.writes.join_next(), if !self.writes.is_empty() => match written {
+                    Ok(written) => Event::Written(written),
+                    // A panic is logged by the runtime; its controller learns nothing, so all begin anew.
+                    Err(_) => return,
+                },
                 () = tokio::time::sleep(rest) => Event::Wake,
             };
             match event {
@@ -186,7 +186,8 @@ impl Run {
                 Event::Measured(question, answer) => self.handle(In::Measured { question, answer }),
                 Event::Ping => self.look_for_silent_nodes(executor),
             }
-            while let Some(Ok(written)) = self.writes.try_join_next() {
+            while let Some(written) = self.writes.try_join_next() {
+                let Ok(written) = written else { return };
                 self.written(written);
             }
         }
