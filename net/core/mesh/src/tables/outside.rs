@@ -6,6 +6,7 @@ use crate::backends::Backends;
 use crate::update::ServiceSpec;
 use dhow_net_types::claims::{Claim, Claims, Usage};
 use dhow_net_types::{Frontend, Proto, ServiceId};
+use dhow_types::NodeName;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -58,10 +59,13 @@ impl Tables {
     }
 
     pub(super) fn route_outside(&self, caller: Option<&str>, to: SocketAddr, proto: Proto) -> Route {
-        let (nodes, is_pooled) = (self.node_addresses.get(&to.ip()), self.pool_addresses.contains_key(&to.ip()));
+        // An untrusted node could report the address of any server, and so divert its clients to a load balancer.
+        let is_believed = |name: &NodeName| *name == self.config.node || self.is_trusted(name) || to.ip().is_loopback();
+        let nodes = self.node_addresses.get(&to.ip()).into_iter().flatten().filter(|name| is_believed(name));
+        let (is_node, is_pooled) = (nodes.clone().next().is_some(), self.pool_addresses.contains_key(&to.ip()));
         // Another node's proxy may have other ports than this one's, or Gateways that this node does not watch.
         // A node can report any address, so its word does not count for one from a pool.
-        let mut others = nodes.into_iter().flatten().filter(|name| !is_pooled && **name != self.config.node);
+        let mut others = nodes.filter(|name| !is_pooled && **name != self.config.node);
         if others.any(|name| self.nodes.get(name).is_some_and(|node| node.proxy_ports.contains(&(proto, to.port())))) {
             return Route::External;
         }
@@ -69,7 +73,7 @@ impl Tables {
         let counts = |claim: &Claim| {
             claim.usage != Usage::ExternalIp || isolated.is_none_or(|caller| *claim.holder.namespace == *caller)
         };
-        let receiver = self.claims.receiver(Frontend::of(to, proto), nodes.is_some(), counts);
+        let receiver = self.claims.receiver(Frontend::of(to, proto), is_node, counts);
         match receiver.and_then(|claim| self.claimed_backends(claim, to.ip())) {
             Some(backends) => Route::Service(backends),
             None if is_pooled => Route::Refused,

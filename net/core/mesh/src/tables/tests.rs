@@ -649,6 +649,29 @@ fn no_service_diverts_pods_from_the_proxy_of_a_node() {
 }
 
 #[test]
+fn an_untrusted_node_diverts_no_traffic_with_the_addresses_that_it_reports() {
+    let reporting = |name: &str, is_ingress: &str, addresses: &[&str]| {
+        let metadata = json!({"name": name, "labels": {"node-restriction.kubernetes.io/ingress": is_ingress},
+            "annotations": {"dhow.dev/ingress-ports": "80=8080"}});
+        let addresses: Vec<Value> = addresses.iter().map(|ip| json!({"address": ip})).collect();
+        Update::node(&json!({"metadata": metadata, "status": {"addresses": addresses}})).unwrap()
+    };
+    let mut tables = tables([
+        reporting("n1", "false", &["192.0.2.1"]),
+        reporting("n2", "true", &["192.0.2.2"]),
+        reporting("device", "false", &["192.0.2.1", "203.0.113.7"]),
+        foreign("take", 2020, json!({"type": "LoadBalancer", "ports": [{"port": 5432}, {"port": 8080}]})),
+    ]);
+    let served = "other/take []";
+    for (hardened, expected) in [("false", ["External", served, served]), ("true", [served, served, "External"])] {
+        let system = json!({"metadata": {"name": "kube-system", "labels": {"dhow.dev/hardened": hardened}}});
+        tables.apply(Update::namespace(&system).unwrap());
+        let routes = ["192.0.2.1:8080", "192.0.2.2:5432", "203.0.113.7:5432"];
+        assert_eq!(routes.map(|to| show(tables.route(at(to), Proto::Tcp))), expected, "{hardened}");
+    }
+}
+
+#[test]
 fn a_socket_on_all_addresses_gives_each_pool_address_to_its_service() {
     let tables = tables(["192.0.2.1", "192.0.2.2"].map(|ip| {
         let status = json!({"loadBalancer": {"ingress": [{"ip": ip, "ipMode": "VIP"}]}});
