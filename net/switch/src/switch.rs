@@ -545,6 +545,11 @@ impl Switch {
         self.0.tables.read()
     }
 
+    /// Whether a node of the cluster has this address.
+    pub fn is_node_address(&self, ip: IpAddr) -> bool {
+        self.tables().is_node(ip.to_canonical())
+    }
+
     pub(crate) fn pod_count(&self) -> usize {
         self.0.pods.read().by_uid.len()
     }

@@ -111,7 +111,7 @@ impl Acceptor {
             routing: self.routing.clone(),
             addr,
             port,
-            place: Some(admit(&self.routing, addr)?),
+            place: Some(admit(&self.switch, &self.routing, addr)?),
             via: Via::Plain,
             real_port: self.real_port,
             balancer_port: None,
@@ -122,9 +122,10 @@ impl Acceptor {
     }
 }
 
-fn admit(routing: &watch::Receiver<Arc<Routing>>, addr: SocketAddr) -> Option<Arc<Place>> {
+fn admit(switch: &Switch, routing: &watch::Receiver<Arc<Routing>>, addr: SocketAddr) -> Option<Arc<Place>> {
+    let is_node = switch.is_node_address(addr.ip());
     let shared = &routing.borrow().shared;
-    shared.connections.admit(&shared.settings, addr)
+    shared.connections.admit(&shared.settings, addr, is_node)
 }
 
 async fn welcome(
@@ -141,7 +142,7 @@ async fn welcome(
     if is_within(&arrival.routing.borrow().shared.settings.proxy_protocol, arrival.addr.ip()) {
         match timeout(HANDSHAKE_MAX, balancer::read_header(&mut socket)).await.unwrap_or_else(|late| Err(late.into())) {
             Ok(Some((addr, port))) => {
-                let Some(place) = admit(&arrival.routing, addr) else { return };
+                let Some(place) = admit(&arrival.switch, &arrival.routing, addr) else { return };
                 (arrival.addr, arrival.balancer_port, arrival.place) = (addr, Some(port), Some(place));
             }
             Ok(None) => {}

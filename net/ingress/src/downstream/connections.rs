@@ -49,11 +49,13 @@ impl Connections {
     }
 
     /// Counts a new connection, unless its address has used up its share.
-    pub(crate) fn admit(self: &Arc<Self>, settings: &Settings, addr: SocketAddr) -> Option<Arc<Place>> {
+    pub(crate) fn admit(self: &Arc<Self>, settings: &Settings, addr: SocketAddr, is_node: bool) -> Option<Arc<Place>> {
         let is_balancer = |ip| is_within(&settings.trusted_proxies, ip) || is_within(&settings.proxy_protocol, ip);
         let owner = match addr.ip().to_canonical() {
             // Each of its connections stands for another client.
             ip if is_balancer(ip) => addr.to_string(),
+            // One namespace can have Pods on all of them.
+            _ if is_node => "all nodes".to_owned(),
             IpAddr::V4(ip) => ip.to_string(),
             // One host can use any address of its subnet.
             IpAddr::V6(ip) => format!("{}/64", Ipv6Addr::from(u128::from(ip) >> 64 << 64)),
@@ -112,11 +114,14 @@ mod tests {
             &[("192.0.2.1", "a", 533), ("192.0.2.1", "b", 67)],
             &[("10.0.0.1", "a", 600), ("10.0.0.2", "b", 150)],
             &[("10.0.0.1", "", 800)],
+            // Two nodes, and then an outside client.
+            &[("198.51.100.1", "", 600), ("198.51.100.2", "", 0), ("192.0.2.2", "a", 150)],
         ] {
             let (pools, mut open) = (Arc::new(Connections::new(800)), Vec::new());
             for (ip, namespace, expected) in steps {
-                let admitted =
-                    (1..).map_while(|port| pools.admit(&settings, SocketAddr::new(ip.parse().unwrap(), port)));
+                let admitted = (1..).map_while(|port| {
+                    pools.admit(&settings, SocketAddr::new(ip.parse().unwrap(), port), ip.starts_with("198."))
+                });
                 let places: Vec<_> =
                     admitted.take_while(|place| namespace.is_empty() || place.enter(namespace)).collect();
                 assert_eq!(places.len(), *expected, "{ip} in {steps:?}");
@@ -128,7 +133,7 @@ mod tests {
     #[test]
     fn a_connection_counts_for_its_latest_namespace() {
         let pools = Arc::new(Connections::new(800));
-        let place = pools.admit(&Settings::default(), "192.0.2.1:1".parse().unwrap()).unwrap();
+        let place = pools.admit(&Settings::default(), "192.0.2.1:1".parse().unwrap(), false).unwrap();
         assert!(["a", "b", "b"].iter().all(|namespace| place.enter(namespace)));
         assert_eq!(["a", "b"].map(|namespace| pools.namespaces.held(namespace)), [0, 1]);
     }
