@@ -21,6 +21,7 @@ pub struct Ledger {
     bytes: [AtomicI64; 2],
     allowances: AtomicU64,
     limit: AtomicU64,
+    ceiling: AtomicU64,
 }
 
 /// Exempts some bytes of [`Kind::Guest`] from the limit until it is dropped.
@@ -32,7 +33,8 @@ pub struct Allowance {
 
 impl Ledger {
     pub fn new(limit: u64) -> Arc<Self> {
-        Arc::new(Self { bytes: Default::default(), allowances: AtomicU64::new(0), limit: AtomicU64::new(limit) })
+        let [allowances, limit, ceiling] = [0, limit, limit].map(AtomicU64::new);
+        Arc::new(Self { bytes: Default::default(), allowances, limit, ceiling })
     }
 
     /// Returns the container's memory limit.
@@ -40,8 +42,14 @@ impl Ledger {
         self.limit.load(Ordering::Relaxed)
     }
 
-    pub fn set_limit(&self, limit: u64) {
-        self.limit.store(limit, Ordering::Relaxed);
+    /// Sets the container's limit, and the [limited bytes](Self::limited_bytes) above which background work stops.
+    pub fn set_limits(&self, limit: u64, ceiling: u64) {
+        for (field, value) in [(&self.limit, limit), (&self.ceiling, ceiling)] {
+            // They rarely change, and many threads read them.
+            if field.load(Ordering::Relaxed) != value {
+                field.store(value, Ordering::Relaxed);
+            }
+        }
     }
 
     pub fn bytes(&self, kind: Kind) -> u64 {
@@ -66,7 +74,7 @@ impl Ledger {
     }
 
     pub(crate) fn is_over_limit(&self) -> bool {
-        self.limited_bytes() > self.limit()
+        self.limited_bytes() > self.ceiling.load(Ordering::Relaxed)
     }
 
     pub(crate) fn add(&self, kind: Kind, bytes: i64) {

@@ -514,6 +514,7 @@ impl MemoryMeter {
         self.host.settle(self.budget).ok();
         // All is counted before the first wait: a guest that is dropped during it gives back what it has not got yet.
         let counted = self.take(bytes)?;
+        self.host.update_limits(self.budget);
         self.host.account.node.take(counted).await;
         Ok(true)
     }

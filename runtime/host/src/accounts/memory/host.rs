@@ -83,10 +83,8 @@ impl HostMemory {
 
     /// Updates the accounts to the measurements. Fails if these exceed the limit.
     pub(super) fn settle(&self, budget: Budget) -> Result<(), OutOfMemory> {
-        let (book, limit) = (self.book(budget), self.limit());
-        if book.ledger.limit() != limit {
-            book.ledger.set_limit(limit);
-        }
+        let book = self.book(budget);
+        self.update_limits(budget);
         let needed = book.needed();
         if needed == book.granted.load(Ordering::Relaxed)
             && needed + book.sockets() == book.reported.load(Ordering::Relaxed)
@@ -118,6 +116,7 @@ impl HostMemory {
             return false;
         }
         book.charged.store(charged, Ordering::Relaxed);
+        self.update_limits(budget);
         self.report(budget, needed + book.sockets());
         true
     }
@@ -154,6 +153,19 @@ impl HostMemory {
 
     pub(super) fn limit(&self) -> u64 {
         self.account.effective_limit().unwrap_or(UNLIMITED)
+    }
+
+    /// Tells the ledger how much work in the background may allocate.
+    pub(super) fn update_limits(&self, budget: Budget) {
+        let (book, limit) = (self.book(budget), self.limit());
+        let linear = if budget == Budget::Shared && limit != UNLIMITED {
+            self.account.held().saturating_sub(book.granted.load(Ordering::Relaxed))
+        } else {
+            0
+        };
+        // A charged buffer may have as much spare capacity again. Its charge is to fail first, with a better message.
+        let slack = book.charged.load(Ordering::Relaxed) + STEP_BYTES;
+        book.ledger.set_limits(limit, limit.saturating_sub(linear).saturating_add(slack));
     }
 
     fn book(&self, budget: Budget) -> &Book {
