@@ -21,6 +21,7 @@ mod scale;
 mod update;
 
 pub use crate::view::{Name, View};
+pub use admission::network::ports::RESOURCES as PORT_RESOURCES;
 pub use admission::network::ranges::ServiceRanges;
 pub(crate) use admission::network::ranges::{DEFAULT_SERVICE_CIDR, SERVICE_CIDRS};
 pub use admission::pods::pod::bind;

@@ -10,14 +10,17 @@ use dhow_api::kinds::{Conversions, Kind, Kinds};
 use dhow_api::status::ApiError;
 use dhow_gate::rbac::Policy;
 use dhow_gate::webhook::Consultation;
-use dhow_gate::write::{By, Context, Plan, Reply, View, rejection, scale_of};
+use dhow_gate::write::{By, Context, PORT_RESOURCES, Plan, Reply, View, rejection, scale_of};
 use dhow_state::{Key, Object, Rejected, Txn};
 use dhow_store::WriteError;
+use dhow_tasks::{Share, Shares};
 use dhow_types::Revision;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::block_in_place;
 use tokio::time::Instant;
 
 /// The time after which a write that keeps losing races gives up with a timeout: the limit of a request. Clients without a
@@ -27,6 +30,9 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const REPEATS_MAX: usize = 12;
 /// In a cluster with webhooks, a write that has called none waits this long behind writers that may be calling one.
 const WAIT_MAX_WITHOUT_CALLS: Duration = Duration::from_secs(1);
+
+/// The threads for plans that read all claims to ports, of which each namespace can have thousands.
+static PORT_PLANNERS: LazyLock<Shares> = LazyLock::new(|| Shares::new(2));
 
 /// A write that has been carried out.
 pub(crate) struct CompletedWrite {
@@ -104,11 +110,13 @@ impl Store {
                 return Err(ApiError::timeout("the write kept losing to other writers of the same objects", 1));
             }
             let planned = {
+                let thread = own_thread(&resource).await;
                 let view = PlanView { stored: self.view(), hooks: &hooks, resource: &resource, pinned: &pinned };
                 let (services, by, user) = (self.services, By::Cluster, None);
                 let (now, seed) = moment;
                 let (webhooks, conversions) = (hooks.consultation(), hooks.conversions());
-                plan(&Context { view: &view, now, seed, services, dry_run, by, user, webhooks, conversions })
+                let ctx = Context { view: &view, now, seed, services, dry_run, by, user, webhooks, conversions };
+                if thread.is_some() { run_blocking(&mut plan, &ctx) } else { plan(&ctx) }
             };
             // The plan is repeated with the same time and seed, so it makes the same calls and finds their results.
             if hooks.resolve().await? {
@@ -184,6 +192,19 @@ impl Store {
             _ => {}
         }
     }
+}
+
+/// Waits for the right to block a thread, if a plan for this resource can take long enough to delay other requests.
+async fn own_thread(resource: &str) -> Option<Share> {
+    if !PORT_RESOURCES.contains(&resource) || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
+        return None;
+    }
+    Some(PORT_PLANNERS.wait(resource).await)
+}
+
+/// Takes a trait object, so that Tokio's code is not compiled again for each caller.
+fn run_blocking<T>(plan: &mut dyn FnMut(&Context<'_>) -> T, ctx: &Context<'_>) -> T {
+    block_in_place(|| plan(ctx))
 }
 
 fn shown(kind: &Kind, reply: Reply, stored: Option<Arc<Object>>) -> Result<ResponseObject, ApiError> {

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// The resources that claim ports on all nodes.
-pub(crate) const RESOURCES: &[&str] =
+pub const RESOURCES: &[&str] =
     &["services", "gateways.gateway.networking.k8s.io", "listenersets.gateway.networking.k8s.io"];
 
 /// Refuses the claims that an object may not add, and warns about those that get no traffic.
