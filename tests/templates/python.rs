@@ -34,7 +34,7 @@ fn python_templates_behave_as_natively() {
     project.edit("pyproject.toml", "preload = [", r#"preload = ["preloaded", "sqlalchemy.dialects.sqlite", "#);
 
     deploy_http(project);
-    trial.compare("python", "exec .venv/bin/python -m gunicorn --bind 127.0.0.1:$PORT --timeout 0 entry:app");
+    trial.compare("python", "HOME=$PWD exec .venv/bin/python -m gunicorn -b 127.0.0.1:$PORT -t 0 entry:app");
     assert!(!project.run("dhow logs deployment/py-app").contains("a request failed"));
 
     let data = json!({"url": trial.database_url().replace("verify-full", "disable")});
