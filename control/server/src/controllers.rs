@@ -31,7 +31,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{debug, error, warn};
 
 /// Writes under way at a time: enough to fill the store's group commits, few enough that clients get their turn. One
@@ -47,6 +47,9 @@ const MEASURES_MAX: usize = 16;
 /// Without a wish of its own, a machine is woken this often at the latest; it costs nothing and bounds the harm of a
 /// forgotten wake-up.
 const REST_MAX: Duration = Duration::from_secs(10);
+/// The loop yields at least this often. While changes keep coming it never waits, and the runtime keeps the task that it
+/// has started or woken last on the same thread, where no other thread can take it.
+const YIELD_EVERY: Duration = Duration::from_millis(10);
 
 type Written = (WriteId, Result<Option<Revision>, WriteFault>);
 
@@ -141,12 +144,17 @@ impl Run {
         let mut deposed = std::pin::pin!(executor.store.wait_until_deposed());
         let mut pings = tokio::time::interval(Duration::from_millis(PING_EVERY_MS));
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut yielded = Instant::now();
         loop {
             // Their timers, and what they have just planned, are by another clock.
             if clock.last_step() != last_step {
                 return warn!("the clock has stepped; restarting the controllers");
             }
             self.wake_if_due(executor);
+            if yielded.elapsed() >= YIELD_EVERY {
+                tokio::task::yield_now().await;
+                yielded = Instant::now();
+            }
             let rest = self.rest();
             let event = tokio::select! {
                 biased;
