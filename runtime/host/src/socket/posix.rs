@@ -12,6 +12,12 @@ use wasmtime_wasi::p1::types::{Errno, Sdflags};
 use super::{BACKLOG_MAX, SocketFamily, local_towards};
 use crate::grants::Grants;
 
+/// Reads and writes of a non-blocking socket between two polls, after which the next few fail with `EAGAIN`. Go polls
+/// only when all goroutines wait, so a client that always has data would otherwise starve the others and the probes.
+const STREAK_MAX: u8 = 8;
+/// More than one, because `net/http` ignores the result of its background read.
+const STREAK_REFUSALS: u8 = 3;
+
 type Result<T> = std::result::Result<T, Errno>;
 
 /// The direction that a socket is polled for.
@@ -32,6 +38,8 @@ pub(crate) struct Socket {
     pub(crate) is_blocking: bool,
     family: SocketFamily,
     state: State,
+    /// Reads and writes since the socket was last polled.
+    streak: u8,
 }
 
 #[allow(clippy::large_enum_variant, reason = "a box would cost each connection an allocation")]
@@ -49,7 +57,7 @@ enum State {
 
 impl Socket {
     pub(crate) fn new(family: SocketFamily, protocol: Protocol) -> Self {
-        Self { protocol, is_blocking: true, family, state: State::Unbound }
+        Self { protocol, is_blocking: true, family, state: State::Unbound, streak: 0 }
     }
 
     pub(crate) fn bind(&mut self, net: &PodNet, grants: &Grants, address: SocketAddr) -> Result<()> {
@@ -130,6 +138,7 @@ impl Socket {
 
     /// Returns up to `max` bytes of a stream, or a whole datagram, and the sender.
     pub(crate) async fn receive(&mut self, max: usize) -> Result<(Bytes, SocketAddr)> {
+        self.take_turn()?;
         self.advance();
         loop {
             let received = match &self.state {
@@ -157,6 +166,7 @@ impl Socket {
     /// [`Self::destination`].
     pub(crate) async fn send(&mut self, mut bytes: Bytes, to: Option<SocketAddr>) -> Result<usize> {
         let len = bytes.len();
+        self.take_turn()?;
         self.advance();
         loop {
             match &self.state {
@@ -215,6 +225,7 @@ impl Socket {
 
     /// Ready when an operation in this direction would succeed or fail without waiting.
     pub(crate) fn poll(&mut self, interest: Interest, cx: &mut Context<'_>) -> Poll<()> {
+        self.streak = 0;
         ready!(self.poll_connect(cx));
         match (&self.state, interest) {
             (State::Listening(listener), Interest::Read) => listener.poll_acceptable(cx),
@@ -238,6 +249,13 @@ impl Socket {
     /// Lets a connection attempt progress, also for a program that never polls.
     fn advance(&mut self) {
         let _may_be_pending = self.poll_connect(&mut Context::from_waker(Waker::noop()));
+    }
+
+    fn take_turn(&mut self) -> Result<()> {
+        // The count wraps, so that a program that retries without polling gets through.
+        self.streak = self.streak % (STREAK_MAX + STREAK_REFUSALS) + 1;
+        let must_poll = self.streak > STREAK_MAX && !self.is_blocking && self.protocol == Protocol::Tcp;
+        if must_poll { Err(Errno::Again) } else { Ok(()) }
     }
 
     async fn wait(&mut self, interest: Interest) -> Result<()> {

@@ -97,6 +97,17 @@ async fn sockets_work_in_both_versions_of_the_extension() {
 }
 
 #[tokio::test]
+async fn a_busy_non_blocking_socket_makes_the_module_poll() {
+    const ACCEPT: Step = ("sock_accept", &[3, 4, OUT]);
+    const BLOCKING: Step = ("fd_write", &[4, HI, 1, OUT]);
+    const NON_BLOCKING: Step = ("fd_write", &[5, HI, 1, OUT]);
+    for (write, count, code) in [(BLOCKING, 20, 0), (NON_BLOCKING, 8, 0), (NON_BLOCKING, 9, AGAIN)] {
+        let steps = [vec![TCP, BIND, LISTEN, TCP, CONNECT, ACCEPT], vec![write; count]].concat();
+        assert_eq!(run(&script(&steps).await, spec(&[]), Net::new().pod(2)).await.0.code, code, "{count}");
+    }
+}
+
+#[tokio::test]
 async fn sockets_need_the_grants_of_a_spin_component() {
     let cases: [(&[Step], &str, i32); 5] = [
         (&[TCP, TCP, CONNECT], "tcp://127.0.0.1:80", CONNREFUSED),
