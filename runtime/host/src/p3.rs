@@ -20,7 +20,7 @@ use wasmtime_wasi::{TrappableError, WasiView};
 use crate::files::view::Filesystem;
 use crate::guest::Guest;
 use crate::guest::preopens::{Directories, Preopens};
-use crate::p2::lookup::NAME_BYTES_MAX;
+use crate::socket::NAME_BYTES_MAX;
 use crate::socket::{SocketFamily, Sockets, SocketsView};
 use bindings::wasi::sockets::ip_name_lookup::{self, ErrorCode as LookupError};
 use bindings::wasi::sockets::types::{self, ErrorCode, IpAddress, IpAddressFamily, IpSocketAddress};

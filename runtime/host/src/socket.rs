@@ -13,6 +13,11 @@ use wasmtime_wasi::p2::bindings::sockets::network::{ErrorCode, IpAddressFamily};
 
 pub(crate) use view::{Sockets, SocketsView};
 
+/// The longest name that DNS allows.
+pub(crate) const NAME_BYTES_MAX: usize = 253;
+/// The most that one read hands to a guest: one full pipe.
+pub(crate) const READ_BYTES_MAX: usize = 64 * 1024;
+
 /// The buffer size that a guest reads back until it sets one; the pipes' sizes are fixed.
 const BUFFER_BYTES_DEFAULT: u64 = 64 * 1024;
 /// Connections that wait to be accepted when the guest names no backlog; more are refused.

@@ -12,9 +12,9 @@ const CRATES: &[(&str, Layers)] =
     &[("control/server", SERVER), ("node/daemon", NODE), ("runtime/host", HOST), ("runtime/interfaces", INTERFACES)];
 
 const HOST: Layers = &[
-    &["accounts", "cluster", "cluster_api", "descriptors", "device", "error", "grants", "pod", "state"],
+    &["accounts", "cluster", "cluster_api", "device", "error", "grants", "pod", "state"],
     &["files", "socket"],
-    &["tls"],
+    &["descriptors", "tls"],
     &["dial", "http"],
     &["guest"],
     &["dhow", "p1", "p2", "wasi_tls"],

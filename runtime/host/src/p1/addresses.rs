@@ -9,7 +9,7 @@ use wiggle::{GuestMemory, GuestPtr};
 
 use super::{Result, read_path, write_truncated};
 use crate::guest::Guest;
-use crate::p2::lookup::NAME_BYTES_MAX;
+use crate::socket::NAME_BYTES_MAX;
 use crate::socket::posix::errno;
 
 pub(super) const INET4: u8 = 1;

@@ -14,7 +14,7 @@ use super::addresses::{INET4, INET6, read_address, write_address};
 use super::transfer::{Buffers, Start};
 use crate::descriptors::Entry;
 use crate::guest::Guest;
-use crate::p2::tcp::READ_BYTES_MAX;
+use crate::socket::READ_BYTES_MAX;
 use crate::socket::SocketFamily;
 use crate::socket::posix::{Protocol, Socket};
 

@@ -11,10 +11,8 @@ use wasmtime_wasi::p2::bindings::sockets::network::{ErrorCode, IpAddress, Networ
 use wasmtime_wasi::p2::{DynPollable, Pollable, SocketError, subscribe};
 
 use crate::p2::bindings::wasi::sockets::ip_name_lookup::{Host, HostResolveAddressStream};
+use crate::socket::NAME_BYTES_MAX;
 use crate::socket::SocketsView;
-
-/// The longest name that DNS allows.
-pub(crate) const NAME_BYTES_MAX: usize = 253;
 
 /// The answer to one question, being awaited or being read.
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]

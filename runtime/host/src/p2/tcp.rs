@@ -18,11 +18,9 @@ use wasmtime_wasi::p2::{
 
 use crate::p2::bindings::wasi::sockets::tcp::{Host, HostTcpSocket, ShutdownType};
 use crate::p2::bindings::wasi::sockets::tcp_create_socket;
+use crate::socket::READ_BYTES_MAX;
 use crate::socket::SocketsView;
 use crate::socket::{BACKLOG_MAX, SocketFamily, TcpOptions, destination, error_code, positive_options, set_positive};
-
-/// The most that one read hands to a guest: one full pipe.
-pub(crate) const READ_BYTES_MAX: usize = 64 * 1024;
 
 /// A guest's TCP socket.
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]

@@ -22,7 +22,7 @@ use super::bindings::wasi::sockets::types::{
     ErrorCode, HostTcpSocket, HostTcpSocketWithStore, IpAddressFamily, IpSocketAddress,
 };
 use super::{SocketError, SocketResult, destination, error_code, set_positive, unmapped};
-use crate::p2::tcp::READ_BYTES_MAX;
+use crate::socket::READ_BYTES_MAX;
 use crate::socket::{BACKLOG_MAX, SocketFamily, TcpOptions, positive_options};
 use crate::socket::{Sockets, SocketsView};
 
