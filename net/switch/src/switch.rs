@@ -652,7 +652,7 @@ impl Switch {
     /// Whether a client of a host socket can only be a program of this machine. Another node's address also stands for all of
     /// that node's Pods.
     pub(crate) fn is_local_program(&self, ip: IpAddr) -> bool {
-        ip.is_loopback() || (self.is_own_address(ip) && !self.tables().is_address_of_other_node(ip))
+        ip.is_loopback() || (self.is_own_address(ip) && !self.tables().may_hide_foreign_pods(ip))
     }
 
     /// The address by which a pod of another node sees this node.

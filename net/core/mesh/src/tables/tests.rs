@@ -669,6 +669,7 @@ fn an_untrusted_node_diverts_no_traffic_with_the_addresses_that_it_reports() {
         let routes = ["192.0.2.1:8080", "192.0.2.2:5432", "203.0.113.7:5432"];
         assert_eq!(routes.map(|to| show(tables.route(at(to), Proto::Tcp))), expected, "{hardened}");
     }
+    assert!(tables.may_hide_foreign_pods(at("192.0.2.9:1").ip()), "this node is not trusted either");
 }
 
 #[test]

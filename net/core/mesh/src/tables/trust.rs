@@ -12,6 +12,12 @@ impl Tables {
         !self.policies.is_hardened() || self.nodes.get(node).is_some_and(|node| node.is_ingress)
     }
 
+    /// Returns whether a client with one of this node's addresses may be a Pod of another node. In a hardened cluster, Pods
+    /// call an untrusted node through the host, which gives them that address if both agents run on one machine.
+    pub fn may_hide_foreign_pods(&self, own: IpAddr) -> bool {
+        !self.is_trusted(&self.config.node) || self.is_address_of_other_node(own)
+    }
+
     /// Returns whether a node's address belongs to this node or to a trusted one.
     pub fn is_trusted_address(&self, ip: IpAddr) -> bool {
         let is_trusted = |node: &NodeName| *node == self.config.node || self.is_trusted(node);
