@@ -158,7 +158,15 @@ pub(super) fn external(context: &Context<'_>, service: &Selected<'_>, key: &Node
     let Some(target) = key.parse(expected, parse) else { return Default::default() };
     let ip = target.parse::<IpAddr>().ok();
     let is_local = is_on_this_machine(service);
-    let ports = external_ports(context, service);
+    let ports = external_ports(service);
+    for other in all_host_ports(context).iter().filter(|other| is_local && !ports.contains(other)) {
+        if let Some(own) = ports.iter().find(|own| (own.alias, own.called) == (other.alias, other.called)) {
+            key.error(format!(
+                "ports {} and {} would share an address: publish another one",
+                own.machine, other.machine
+            ));
+        }
+    }
     let target = match (is_local, ports.first().map(|port| port.alias)) {
         (true, None) => {
             key.warn("no port of this machine is opened for it: list the server's port in `ports`");
@@ -193,19 +201,15 @@ fn is_on_this_machine(service: &Selected<'_>) -> bool {
     target == "localhost" || target == HOST_NAME || target.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// Returns the TCP ports of an external service. If any is translated, the service gets an alias of its own.
-fn external_ports(context: &Context<'_>, service: &Selected<'_>) -> Vec<HostPort> {
+/// Returns the TCP ports of an external service. If any is translated, the service gets an alias.
+fn external_ports(service: &Selected<'_>) -> Vec<HostPort> {
     let published = published_ports(&service.node).into_iter().filter(|port| port.protocol == "TCP");
     let pairs: Vec<(u16, u16)> = published.filter_map(|port| Some((port.target, port.published?))).collect();
     // Programs may use the published number too, unless it is also a container port.
     let ports: BTreeMap<u16, u16> = pairs.iter().map(|(_, port)| (*port, *port)).chain(pairs.iter().copied()).collect();
-    let earlier = context.defined.iter().take_while(|other| other.name != service.name);
-    let is_translated = ports.iter().any(|(called, machine)| called != machine);
-    let alias = if is_translated { 2 + earlier.filter(|other| is_on_this_machine(other)).count() } else { 1 };
-    let Ok(alias) = u8::try_from(alias) else {
-        service.node.error("at most 254 external services can be on this machine");
-        return Vec::new();
-    };
+    // Running Pods and unselected Services keep an alias, so it must not depend on the other services.
+    let translated = ports.iter().find(|(called, machine)| called != machine);
+    let alias = translated.and_then(|(_, machine)| u8::try_from(2 + *machine % 254).ok()).unwrap_or(1);
     ports.into_iter().map(|(called, machine)| HostPort { alias, called, machine }).collect()
 }
 
@@ -213,7 +217,7 @@ fn external_ports(context: &Context<'_>, service: &Selected<'_>) -> Vec<HostPort
 pub(super) fn all_host_ports(context: &Context<'_>) -> BTreeSet<HostPort> {
     let mut ports = host_ports::in_objects(context.enabled.iter().map(|service| &service.node.raw()["environment"]));
     let local = context.enabled.iter().filter(|service| is_on_this_machine(service));
-    ports.extend(local.flat_map(|service| external_ports(context, service)));
+    ports.extend(local.flat_map(external_ports));
     ports
 }
 

@@ -341,3 +341,15 @@ fn the_state_of_a_pod_decides_a_condition() {
         assert_eq!(progress(&pod), Progress::Pending(None));
     }
 }
+
+#[test]
+fn an_external_name_never_leads_to_the_port_of_another_service() {
+    let convert = |ports: &[u16]| {
+        let service = |port: &u16| format!("db{port}: {{ports: ['{port}:5432'], x-dhow-external: localhost}}");
+        let text = format!("services: {{{}}}", ports.iter().map(service).collect::<Vec<_>>().join(", "));
+        plan(&[("compose.yaml", text.as_str())], &[], &[])
+    };
+    let (before, after) = (convert(&[5434]).unwrap(), convert(&[5433, 5434]).unwrap());
+    assert!(!before.host_ports.is_empty() && before.host_ports.is_subset(&after.host_ports));
+    assert!(convert(&[5433, 5687]).unwrap_err().contains("ports 5433 and 5687 would share an address"));
+}
