@@ -54,10 +54,19 @@ fn go_servers_behave_as_natively() {
     assert!(error.contains("give this client wasmnet.DialContext"), "{error}");
     trial.compare("go", "exec ./native");
 
-    let data = json!({"url": trial.database_url().replace("verify-full", "require")});
-    trial.apply(
-        &json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "go-postgres-db"}, "stringData": data}),
-    );
+    let set_mode = |mode: &str| {
+        let data = json!({"url": trial.database_url().replace("verify-full", mode)});
+        trial.apply(
+            &json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "go-postgres-db"}, "stringData": data}),
+        );
+    };
+    // These Pods do not have the server's CA.
+    set_mode("require");
+    postgres.run(&format!("{REUSE_BUILD}; dhow deploy"));
+    assert_eq!(postgres.request("/", "--retry 2 --retry-all-errors").0, 500);
+    assert!(postgres.run("dhow logs deployment/go-postgres").contains("unknown authority"));
+    set_mode("disable");
+    postgres.run("dhow delete deployment go-postgres");
     for notes in [postgres, sqlite] {
         assert!(notes.run_own_tests().contains("ok  \texample.com/go-"));
         notes.run(&format!("{REUSE_BUILD}; dhow deploy"));

@@ -9,10 +9,12 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"example.com/{{name}}/internal/wasmnet"
@@ -37,6 +39,7 @@ func database(ctx context.Context) (*sql.DB, error) {
 	if err != nil {
 		return nil, fmt.Errorf("DATABASE_URL: %w", err)
 	}
+	verifyServers(config)
 	config.DialFunc = wasmnet.DialContext
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, 30*time.Second)
 	conn, err := pgx.ConnectConfig(ctx, config)
@@ -54,6 +57,18 @@ func database(ctx context.Context) (*sql.DB, error) {
 	pool.SetMaxIdleConns(10)
 	pool.SetConnMaxLifetime(30 * time.Minute)
 	return pool, nil
+}
+
+// verifyServers treats the modes prefer and require as verify-full. With them, pgx would accept any certificate.
+func verifyServers(config *pgx.ConnConfig) {
+	if config.TLSConfig == nil || config.TLSConfig.VerifyPeerCertificate != nil {
+		return
+	}
+	config.TLSConfig.InsecureSkipVerify, config.TLSConfig.ServerName = false, config.Host
+	config.Fallbacks = slices.DeleteFunc(config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.TLSConfig == nil })
+	for _, f := range config.Fallbacks {
+		f.TLSConfig.InsecureSkipVerify, f.TLSConfig.ServerName = false, f.Host
+	}
 }
 
 // migrate applies the new files in the order of their names. The lock makes other replicas wait.
