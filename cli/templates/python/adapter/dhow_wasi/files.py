@@ -7,10 +7,11 @@ import io
 import os
 import stat
 import sys
+import tempfile
 import time
 import zlib
 from collections.abc import Callable, Iterator
-from typing import Any, Self
+from typing import Any, Self, cast
 
 PROJECT = os.path.dirname(os.path.dirname(__file__))
 STANDARD = "/python"
@@ -66,6 +67,7 @@ def install() -> None:
         id(overlay.real): overlay
         for overlay in (
             _Overlay(open, _open),
+            _Overlay(os.open, _open_descriptor),
             _Overlay(os.stat, _stat),
             _Overlay(os.lstat, _stat),
             _Overlay(os.listdir, _listdir),
@@ -113,8 +115,7 @@ class _Overlay:
         path = _absolute(given)
         is_packed = path in _files or path in _directories
         if is_packed and given and options.get("dir_fd") is None:
-            # A relative path leads into the project only if no volume has it.
-            if given[0] == "/" or not os.path.exists(os.path.abspath(given)):
+            if path == os.path.abspath(given) or not _is_in_container(given):
                 return self.packed(given, *args[1:], **options)
         elif is_in_project(given):
             reason = "Not in the program (see `include` in [tool.dhow])"
@@ -123,7 +124,19 @@ class _Overlay:
 
 
 def _absolute(path: str) -> str:
-    return os.path.normpath(os.path.join(PROJECT, path))
+    """The project also appears at the root, which is the working directory."""
+    path = os.path.abspath(path)
+    if path in _files or path in _directories:
+        return path
+    return os.path.normpath(PROJECT + path)
+
+
+def _is_in_container(path: str) -> bool:
+    try:
+        cast(_Overlay, os.stat).real(path)
+    except OSError:
+        return False
+    return True
 
 
 def _open(
@@ -143,6 +156,16 @@ def _open(
     file = io.BytesIO(zlib.decompress(_files[_absolute(path)][1]))
     file.name = path
     return file if "b" in mode else io.TextIOWrapper(file, encoding, errors, newline)
+
+
+def _open_descriptor(path: str, flags: int, *_: object, **__: object) -> int:
+    """Opens a temporary copy, because only a real file has a descriptor."""
+    mode = "wb" if flags & os.O_WRONLY else "rb"
+    with _open(path, mode) as file, tempfile.NamedTemporaryFile() as copy:
+        with open(copy.name, "wb") as writer:
+            writer.write(file.read())
+        os.utime(copy.name, (BUILT_AT, BUILT_AT))
+        return os.open(copy.name, flags)
 
 
 def _stat(path: str, **_: object) -> os.stat_result:

@@ -10,7 +10,7 @@ CODECS = ["ascii", "idna", "latin_1", "unicode_escape", "utf_8_sig"]
 # Modules that a library imports on first use, which each instance would have to compile.
 LATE_IMPORTS = {
     "httpx": ["certifi", "httpcore"],
-    "anyio": ["anyio._backends._asyncio"],
+    "anyio": ["anyio._backends._asyncio", "anyio._core._fileio"],
     "jinja2": ["jinja2.debug"],
     "requests": ["netrc"],
     "encodings": [f"encodings.{codec}" for codec in CODECS],
