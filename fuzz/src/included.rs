@@ -50,6 +50,7 @@ pub(crate) mod quic {
     pub(crate) mod header;
 }
 
+#[allow(unfulfilled_lint_expectations, reason = "the rule on pools applies only in the server's crate")]
 #[path = "../../control/server/src/streams"]
 pub(crate) mod server {
     pub(crate) mod spdy;

@@ -866,6 +866,7 @@ async fn lookup(
 /// A connect on its way. Ready at once when the other end is on this node; dropped, it is given up.
 pub struct Connecting(State);
 
+#[expect(clippy::large_enum_variant, reason = "a connection on one node is not boxed, to save an allocation")]
 enum State {
     Done(Option<Result<Stream, NetError>>),
     Waits(oneshot::Receiver<Result<Stream, NetError>>),
