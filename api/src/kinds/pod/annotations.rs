@@ -35,6 +35,8 @@ pub(super) fn validate(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
 pub(super) fn warnings(path: &Path<'_>, tree: &Tree) -> Vec<String> {
     let unknown = meta::annotations(tree).filter(|(key, _)| key.starts_with(PREFIX) && !KNOWN.contains(key));
     unknown
+        // `dhow compose` writes and reads these.
+        .filter(|(key, _)| !key.starts_with("dhow.dev/compose-"))
         .map(|(key, _)| format!("{}: unknown annotation; known annotations are {}", path.key(key), KNOWN.join(", ")))
         .collect()
 }
@@ -57,7 +59,8 @@ mod tests {
     #[test]
     fn what_is_mistyped_is_said_and_others_annotations_are_their_own() {
         let tree = json!({"metadata": {"annotations": {
-            CORE_DUMP: "true", HTTP_REUSE: "2", "dhow.dev/http-resue": "2", "example.com/x": "y", "dhow.dev": "z"}}});
+            CORE_DUMP: "true", HTTP_REUSE: "2", "dhow.dev/http-resue": "2", "example.com/x": "y", "dhow.dev": "z",
+            "dhow.dev/compose-hash": "1"}}});
         let want = "metadata.annotations[dhow.dev/http-resue]: unknown annotation; known annotations are dhow.dev/core-dump, \
                     dhow.dev/http-client-identity, dhow.dev/http-concurrency, dhow.dev/http-requests, dhow.dev/http-reuse, dhow.dev/keyvalue";
         assert_eq!(warnings(&Path::root("metadata.annotations"), &tree), [want]);
