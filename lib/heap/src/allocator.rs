@@ -16,7 +16,7 @@ const GRANULE: usize = 16;
 #[derive(Debug)]
 pub struct Allocator<A>(pub A);
 
-/// Where a block has its tag.
+/// The position of a block's tag.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {
     /// At most 8 bytes, and never counted. The pointer to it takes as much, and is counted.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 /// Host memory that counts toward no limit: enough for the state of a few instances and for CA certificates.
 const FREE_BYTES: u64 = 1 << 20;
 
-/// Who decides how long memory is held.
+/// The party that decides how long memory is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The guest does, so it traps when it holds too much.

@@ -1,4 +1,4 @@
-//! What one namespace does in the registry does not stop another.
+//! One namespace's use of the registry does not stop another.
 
 use super::*;
 

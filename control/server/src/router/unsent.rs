@@ -21,7 +21,7 @@ const CALLER_BYTES_MAX: usize = 256 << 20;
 const CHARGE_BYTES_MAX: usize = CALLER_BYTES_MAX / 4;
 /// Smaller responses are not counted. They cost about as much as an open watch.
 const CHARGE_BYTES_MIN: usize = 32 << 10;
-/// What a streamed response counts as for its buffers and its compressor. This also bounds the files of open downloads.
+/// The bytes that a streamed response counts for its buffers and its compressor. This also bounds the files of open downloads.
 const STREAM_BYTES: usize = 512 << 10;
 
 /// The unsent bytes by caller.

@@ -349,7 +349,7 @@ pub(crate) async fn take(quota: Option<Arc<Quota>>, need: SpaceNeeded) -> io::Re
     if taken { Ok(()) } else { Err(Errno::NOSPC.into()) }
 }
 
-/// What the table holds for a [`DirectoryEntryStream`], which has no public constructor.
+/// The table's entry for a [`DirectoryEntryStream`], which has no public constructor.
 type Entries = std::vec::IntoIter<Result<listing::Entry, Errno>>;
 
 impl HostDirectoryEntryStream for FilesystemView<'_> {

@@ -384,7 +384,7 @@ impl Pollable for Incoming {
 /// The writing half of a connection.
 struct Outgoing {
     stream: Arc<Stream>,
-    /// What is left of the last `check-write`. The connection's window may have shrunk since.
+    /// The remainder of the last `check-write`. The connection's window may have shrunk since.
     permit: usize,
 }
 

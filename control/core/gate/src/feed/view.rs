@@ -39,7 +39,7 @@ pub(super) struct View {
     pub(super) foreign: Dependencies,
 }
 
-/// What it takes to match a namespace's Services against its Pods at a site.
+/// The cost of matching a namespace's Services against its Pods at a site.
 #[derive(Default)]
 struct MatchSize {
     terms: usize,

@@ -22,7 +22,7 @@ pub struct Holder {
     pub name: Arc<str>,
 }
 
-/// What a port is claimed for.
+/// The purpose of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Usage {
     NodePort,

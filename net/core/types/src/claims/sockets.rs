@@ -22,7 +22,7 @@ pub enum Server {
 #[derive(Clone, Debug)]
 pub struct SocketRequest {
     pub server: Server,
-    /// What the objects ask for.
+    /// The claims of the objects.
     pub frontend: Frontend,
     /// Where the node would listen.
     pub socket: SocketAddr,

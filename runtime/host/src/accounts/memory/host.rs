@@ -11,7 +11,7 @@ use super::{MemoryAccount, OutOfMemory, UNLIMITED};
 /// Measured memory is rounded down to this, so that most checks write nothing.
 const STEP_BYTES: u64 = 256 << 10;
 
-/// How host memory relates to the container's limit.
+/// The relation of host memory to the container's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Budget {
     /// It shares the limit with linear memory.
