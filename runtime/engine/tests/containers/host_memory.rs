@@ -222,7 +222,9 @@ async fn unread_responses_make_clients_wait_but_fail_no_probe() {
     let call = async || {
         let (mut stream, mut head) = (caller.connect("10.64.0.2:8080".parse().unwrap()).await.unwrap(), [0; 12]);
         stream.write_all(b"GET /large HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
-        (stream.read_exact(&mut head).await.is_ok() && head.ends_with(b"200")).then_some(stream)
+        let is_accepted = stream.read_exact(&mut head).await.is_ok() && head.ends_with(b"200");
+        // The head comes first. Without this wait, instances overlap, and some trap before they write their body.
+        (is_accepted && stream.read_exact(&mut [0; 1024]).await.is_ok()).then_some(stream)
     };
     let mut open = Vec::new();
     for _ in 0..8 {
