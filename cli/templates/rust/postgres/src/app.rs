@@ -34,6 +34,7 @@ async fn add(text: String) -> Result<Response, Error> {
     Ok(StatusCode::CREATED.into_response())
 }
 
+#[allow(clippy::result_large_err, reason = "the interface defines the error")]
 fn open() -> Result<Connection, Error> {
     let url = std::env::var("DATABASE_URL")
         .map_err(|_| Error::ConnectionFailed("DATABASE_URL is not set".into()))?;
