@@ -170,7 +170,7 @@ impl Run {
                 // results that are there.
                 Some(written) = self.writes.join_next(), if !self.writes.is_empty() => match written {
                     Ok(written) => Event::Written(written),
-                    // A panic is logged by the runtime; its controller learns nothing, so all begin anew.
+                    // A panic is logged by the runtime; its controller learns nothing, so all restart.
                     Err(_) => return,
                 },
                 () = tokio::time::sleep(rest) => Event::Wake,

@@ -39,7 +39,7 @@ const CONFIG: &str = ".dockercfg";
 /// What a pull found, to be shared by all who asked.
 type Pulled = Result<(Image, u64), PullFault>;
 
-/// Which pulls are one: the image, the policy, the namespace and its secrets. Namespaces share no pull, or one would
+/// The identity of a pull: the image, the policy, the namespace and its secrets. Namespaces share no pull, or one would
 /// wait for the other's turn.
 type Key = (String, u8, String, BTreeSet<String>);
 

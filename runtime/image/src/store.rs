@@ -465,7 +465,7 @@ impl Store {
         blocking(write).await.map_err(io_at(&path))
     }
 
-    /// Where the program with this digest is, if the store has it.
+    /// The path of the program with this digest, if the store has it.
     pub fn path(&self, digest: &str) -> PathBuf {
         self.inner.dir.join(format!("{BLOBS}/{}.wasm", hex(digest)))
     }

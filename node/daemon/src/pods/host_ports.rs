@@ -18,7 +18,7 @@ pub(crate) fn open(ips: Option<IpPair>, events: &Recorder, pod: &Pod, net: &PodN
     if ports.is_empty() {
         return HostPorts::default();
     }
-    // Not the creation time: a Pod can wait to be scheduled until somebody else serves the port.
+    // Not the creation time: a Pod can wait to be scheduled until another object serves the port.
     let since = pod.status.as_ref().and_then(|status| status.start_time).map_or_else(now, |started| started.0);
     let identity = net.identity();
     let (uid, namespace, name) = (identity.uid.clone(), identity.namespace.clone(), identity.name.clone());

@@ -26,7 +26,7 @@ const TABLE_ELEMENT_BYTES: u64 = size_of::<usize>() as u64;
 /// What the node does not count of each Store: a program of Rust or C declares a memory of one or two MiB and touches some ten
 /// KiB of it, so that ten thousand of them have room where what they declare would not.
 const UNCOUNTED_BYTES: u64 = 2 << 20;
-/// How often a request that waits for host memory looks again. The allocator wakes nobody.
+/// The polling interval of a request that waits for host memory. The allocator wakes no task.
 const HOST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Core instances that one Store may have. A component is a handful of them, a composed one some dozens; each costs the

@@ -28,10 +28,10 @@ const KEPT_FOR_ONCE_MAX: Duration = Duration::from_secs(1);
 const CONNECTIONS_KEPT_MAX: usize = 64;
 /// Requests that one connection of HTTP/2 carries at a time; more make another one. Servers allow 100 or more.
 const STREAMS_MAX: usize = 32;
-/// What a server may send over HTTP/2 before the guest reads it, and what is kept of a request until the server takes it.
+/// Maximum HTTP/2 bytes of a response that the guest has not read, and of a request that the server has not accepted.
 /// Beyond, the sender waits.
 const WINDOW_BYTES: u32 = 512 << 10;
-/// What HTTP/1 reads ahead, which an idle connection keeps at its container's cost. A much larger head ends the request.
+/// The HTTP/1 read buffer, which an idle connection keeps at its container's cost. A much larger head ends the request.
 const BUFFER_BYTES_MAX: usize = 128 << 10;
 /// The size of an answer's head over HTTP/2. A larger one ends the request.
 const HEAD_BYTES_MAX: u32 = 64 << 10;

@@ -24,7 +24,7 @@ pub struct SocketRequest {
     pub server: Server,
     /// The claims of the objects.
     pub frontend: Frontend,
-    /// Where the node would listen.
+    /// The address that the node would listen on.
     pub socket: SocketAddr,
 }
 
