@@ -1,26 +1,29 @@
 //! The switch: the node's Pods, the service network's tables, and the routes to other nodes and external hosts.
 
+mod connect;
+mod resolve;
+
+pub use connect::Connecting;
+pub(crate) use connect::connect_any;
+pub use resolve::Resolving;
+
 use crate::address::NodeAddress;
-use crate::buffers::Payer;
+use crate::dial::Target;
 use crate::dial::held::{Held, Waiting};
-use crate::dial::intercept::{self, Interceptor};
-use crate::dial::{Dial, Started, Target};
+use crate::dial::intercept::Interceptor;
 use crate::dns;
 use crate::error::NetError;
 use crate::node_ports::{NodePort, OpenPorts, PortKeeper, UdpGate};
-use crate::pod::pod_dns::Question;
 use crate::pod::{Pod, PodIdentity, PodNet};
-use crate::policy::egress::{Egress, is_open};
+use crate::policy::PolicyCache;
+use crate::policy::egress::Egress;
 use crate::policy::loopback::Loopback;
-use crate::policy::{Contact, PolicyCache};
-use crate::stream::remote_stream::{Accepted, RemoteStream};
-use crate::stream::{Ends, Stream};
 use bytes::Bytes;
 use dhow_mesh::{
-    Answer, Backends, Call, CallsReading, Exchange, HealthCheck, Origin, Outcome, Pick, Proto, Reachability,
-    RecordKind, Records, Route, ServiceId, ServicePort, Tables, Update, Workload,
+    Backends, Call, CallsReading, Exchange, HealthCheck, Origin, Outcome, Pick, Proto, Reachability, RecordKind,
+    Records, Route, ServiceId, ServicePort, Tables, Update, Workload,
 };
-use dhow_outbound::{LookupError, Resolver};
+use dhow_outbound::Resolver;
 use dhow_types::{NodeName, Rng, Time, Uid};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,11 +33,10 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
-use std::task::{Context, Poll};
 use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 /// How many `ExternalName`s may point to each other before we call it a circle.
@@ -281,73 +283,6 @@ impl Switch {
         self.0.interceptor.read().clone()
     }
 
-    /// Connects from the node itself: probes, for one.
-    pub fn dial(&self, to: SocketAddr) -> Connecting {
-        self.connect_from(None, None, to, &[])
-    }
-
-    /// Connects for a client outside of the cluster, which the pod is to take for one and not for a probe.
-    pub fn dial_for_client(&self, to: SocketAddr) -> Connecting {
-        self.connect_from(None, Some(self.node_source(CLIENT_PORTS)), to, &[])
-    }
-
-    /// Connects for the Ingress proxy. The Pod trusts the `X-Forwarded-Proto` header of requests on this connection.
-    pub fn dial_for_ingress(&self, to: SocketAddr) -> Connecting {
-        self.connect_from(None, Some(self.node_source(INGRESS_PORTS)), to, &[])
-    }
-
-    /// Connects from the node itself to a host by its name, as a pod of the namespace `default` knows it, or by its address.
-    pub async fn dial_host(&self, host: &str, port: u16) -> Result<Stream, NetError> {
-        let ips = match (host.parse(), self.resolve_inside(host, "default")) {
-            (Ok(ip), _) => vec![ip],
-            (_, Resolved::PolicyCache(known)) => known?,
-            (_, Resolved::Outside(name)) => {
-                let question = Question { resolver: self.0.resolver.clone(), names: vec![name], is_machine: true };
-                let (done, result) = oneshot::channel();
-                self.spawn(lookup(question, done, |_| ()));
-                result.await.unwrap_or(Err(NetError::ResolverFailure))?
-            }
-        };
-        connect_any(ips, port, |to| self.dial_for_client(to)).await
-    }
-
-    /// Connects to whatever listens on a pod's port, on its own loopback too, as port-forward does.
-    pub fn dial_pod(&self, uid: &Uid, port: u16) -> Result<Stream, NetError> {
-        let pod = self.0.pods.read().by_uid.get(uid).cloned().ok_or(NetError::HostUnreachable)?;
-        let to = pod.listening_on(port).ok_or(NetError::Refused)?;
-        pod.connect(Ends { from: self.node_source(CLIENT_PORTS), called: to, to })
-    }
-
-    /// Connects a caller on another node with a pod here. `peer` is the node that the caller's address is believed to
-    /// be on: it may not speak for the pods of other nodes.
-    pub async fn accept_remote(&self, peer: &NodeName, from: SocketAddr, to: SocketAddr) -> Result<Accepted, NetError> {
-        let from = self.source_of(peer, from)?;
-        let pod = self.pod_at(to.ip()).ok_or(NetError::HostUnreachable)?;
-        self.meet(peer, from.ip()).await;
-        let (contact, version) = (Contact::from(from.ip(), to.port(), Proto::Tcp), self.policy_version());
-        self.settle(&pod, &contact).await?;
-        let stream = RemoteStream::new(self.runtime());
-        let accepted = Accepted::new(stream.clone());
-        pod.offer(Stream::remote(stream, to, from))?;
-        // The policies may have changed since they were asked, when the connection was not there to be looked at.
-        if version != self.policy_version() {
-            self.settle(&pod, &contact).await?;
-        }
-        Ok(accepted)
-    }
-
-    /// Takes a datagram from another node in; one that nobody wants is dropped.
-    pub fn accept_remote_udp(&self, peer: &NodeName, from: SocketAddr, to: SocketAddr, payload: Bytes) {
-        if !self.source_of(peer, from).is_ok_and(|source| source.ip() == from.ip())
-            || self.0.udp_gate.answer(from, to, &payload)
-        {
-            return;
-        }
-        if let Some(pod) = self.pod_at(to.ip()) {
-            self.deliver(&pod, from, to, payload);
-        }
-    }
-
     /// The services without pods that connections wait for. Somebody has to have a pod made for each.
     pub fn waiting(&self) -> watch::Receiver<Waiting> {
         self.0.held.watch()
@@ -369,147 +304,6 @@ impl Switch {
         pods.by_uid.values().for_each(|pod| pod.close());
         self.0.tasks.lock().abort_all();
         *self.0.remote.write() = None;
-    }
-
-    /// Returns the source address that counts for another node's traffic.
-    fn source_of(&self, peer: &NodeName, from: SocketAddr) -> Result<SocketAddr, NetError> {
-        let ip = self.tables().source_of(peer, from.ip()).ok_or(NetError::Denied)?;
-        Ok(SocketAddr::new(ip, from.port()))
-    }
-
-    pub(crate) fn connect_from(
-        &self,
-        source: Option<&Arc<Pod>>,
-        bound: Option<SocketAddr>,
-        to: SocketAddr,
-        avoided: &[SocketAddr],
-    ) -> Connecting {
-        // Connecting also allocates for the callee and for the node's tables.
-        let payer = Payer::current();
-        if payer.is_exhausted() {
-            return Connecting(State::Done(Some(Err(NetError::NoBuffers))));
-        }
-        payer.pay(|| self.start_connect(source, bound, to, avoided))
-    }
-
-    fn start_connect(
-        &self,
-        source: Option<&Arc<Pod>>,
-        bound: Option<SocketAddr>,
-        to: SocketAddr,
-        avoided: &[SocketAddr],
-    ) -> Connecting {
-        let to = canonical(to);
-        let dial = match Dial::to(self, source, to) {
-            Ok(dial) => dial.avoiding(avoided),
-            Err(error) => return Connecting(State::Done(Some(Err(error)))),
-        };
-        let ip = match source {
-            Some(_) if to.ip().is_loopback() && dial.stays_in_pod() => to.ip(),
-            Some(pod) => pod.identity.ips.towards(to.ip()),
-            None => self.node_ip(),
-        };
-        let from = match (bound, source) {
-            (Some(bound), _) if bound.ip().is_unspecified() => SocketAddr::new(ip, bound.port()),
-            (Some(bound), _) => bound,
-            (None, Some(pod)) => SocketAddr::new(ip, pod.ephemeral(ip)),
-            (None, None) => self.node_source(NODE_PORTS),
-        };
-        if let Some((pod, handler)) = source.and_then(|pod| Some((pod, self.handler(pod, to)?))) {
-            return Connecting(State::Done(Some(intercept::connect(pod, from, to, handler))));
-        }
-        match dial.start(from) {
-            Started::Done(result) => Connecting(State::Done(Some(result))),
-            Started::Waits(waiting) => {
-                let (done, result) = oneshot::channel();
-                let runtime = waiting.runtime();
-                self.spawn_on(dhow_heap::inherit(waiting.run(done)), &runtime);
-                Connecting(State::Waits(result))
-            }
-        }
-    }
-
-    pub(crate) fn resolve_for(&self, pod: &Arc<Pod>, name: &str) -> Resolving {
-        let identity = &pod.identity;
-        let known = match name {
-            name if !name.is_empty() && name == identity.hostname => Ok(identity.ips.iter().collect()),
-            name if !pod.host(name).is_empty() => Ok(pod.host(name)),
-            name if !self.may_resolve(pod, name) => Err(self.deny_lookup(pod)),
-            name => match self.question(pod, name) {
-                Ok(question) if question.names.is_empty() || self.is_closed() => Err(NetError::NameNotFound),
-                Ok(question) => {
-                    let (done, result) = oneshot::channel();
-                    let named = self.allows_name(pod, name).then(|| (self.clone(), pod.clone()));
-                    let note = move |ips: &[IpAddr]| {
-                        if let Some((switch, pod)) = named {
-                            let outside: Vec<IpAddr> =
-                                ips.iter().copied().filter(|ip| !switch.is_inside(*ip)).collect();
-                            pod.name(&outside, switch.now());
-                        }
-                    };
-                    let resolver = question.resolver.on_behalf_of(&pod.identity.namespace.as_str().into());
-                    self.spawn(lookup(Question { resolver, ..question }, done, note));
-                    return Resolving(Resolution::Waits(result));
-                }
-                Err(ips) => Ok(ips),
-            },
-        };
-        Resolving(Resolution::Done(Some(known)))
-    }
-
-    pub(crate) fn governed(&self, pod: &Arc<Pod>, host: &str, port: u16) -> Option<(SocketAddr, Arc<Backends>)> {
-        if !self.tables().has_traffic_policies() {
-            return None;
-        }
-        let ip = match host.parse() {
-            Ok(ip) => ip,
-            Err(_) if host == pod.identity.hostname || !pod.host(host).is_empty() || !self.may_resolve(pod, host) => {
-                return None;
-            }
-            // Of a service with two, either leads to it.
-            Err(_) => *self.question(pod, host).err()?.first()?,
-        };
-        let to = SocketAddr::new(ip, port);
-        match self.route(Some(pod), to, Proto::Tcp) {
-            // With routes, the proxy applies the policy of the Service that it forwards to.
-            Route::Service(backends) if !backends.policy.is_empty() && self.handler(pod, to).is_none() => {
-                Some((to, backends))
-            }
-            _ => None,
-        }
-    }
-
-    /// What to ask outside for a name; the error is the answer that the tables have.
-    fn question(&self, pod: &Pod, name: &str) -> Result<Question, Vec<IpAddr>> {
-        let dns = pod.dns();
-        if !dns.knows_cluster(self) {
-            return Ok(dns.question(self, name));
-        }
-        let mut names = Vec::new();
-        for name in dns.names(name) {
-            match self.resolve_inside(&name, &pod.identity.namespace) {
-                Resolved::PolicyCache(Ok(ips)) => return Err(ips),
-                Resolved::PolicyCache(Err(_)) => {}
-                Resolved::Outside(name) => names.push(name),
-            }
-        }
-        Ok(Question { resolver: self.0.resolver.clone(), names, is_machine: false })
-    }
-
-    fn resolve_inside(&self, name: &str, namespace: &str) -> Resolved {
-        let tables = self.0.tables.read();
-        let mut name = name.to_owned();
-        for _ in 0..ALIASES_MAX {
-            match tables.resolve(&name, namespace) {
-                Answer::Addresses(ips) if ips.is_empty() => return Resolved::PolicyCache(Err(NetError::NameNotFound)),
-                Answer::Addresses(ips) => return Resolved::PolicyCache(Ok(ips)),
-                Answer::NotFound => return Resolved::PolicyCache(Err(NetError::NameNotFound)),
-                Answer::NotOurs => return Resolved::Outside(name),
-                // An alias is a full name: the search list is not for it.
-                Answer::Alias(alias) => name = format!("{}.", alias.trim_end_matches('.')),
-            }
-        }
-        Resolved::PolicyCache(Err(NetError::NameNotFound))
     }
 
     /// Runs a task that ends with the switch at the latest.
@@ -802,104 +596,4 @@ pub(crate) fn canonical(to: SocketAddr) -> SocketAddr {
         IpAddr::V6(_) => std::net::Ipv6Addr::LOCALHOST.into(),
     };
     SocketAddr::new(ip, to.port())
-}
-
-enum Resolved {
-    PolicyCache(Result<Vec<IpAddr>, NetError>),
-    Outside(String),
-}
-
-/// Connects to whichever address of a host answers first, the first ones having a head start.
-pub(crate) async fn connect_any(
-    ips: Vec<IpAddr>,
-    port: u16,
-    connect: impl Fn(SocketAddr) -> Connecting,
-) -> Result<Stream, NetError> {
-    let addrs: Vec<SocketAddr> = ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
-    let attempts = dhow_outbound::in_turn(&addrs).into_iter().map(connect);
-    let made = dhow_outbound::stagger(attempts, dhow_outbound::HEAD_START).await;
-    made.map_err(|errors| errors.last().copied().unwrap_or(NetError::NameNotFound))
-}
-
-/// Looks a name up outside of the cluster; addresses that no pod may reach are left out. `note` sees the others first.
-async fn lookup(
-    question: Question,
-    mut done: oneshot::Sender<Result<Vec<IpAddr>, NetError>>,
-    note: impl FnOnce(&[IpAddr]),
-) {
-    let Question { resolver, names, is_machine } = question;
-    let ask = async {
-        let mut found = Err(LookupError::NotFound(String::new()));
-        for name in names {
-            found = match is_machine {
-                true => resolver.addresses(&name).await,
-                false => resolver.addresses_in_domains(&name).await,
-            };
-            if !matches!(found, Err(LookupError::NotFound(_))) {
-                break;
-            }
-        }
-        found
-    };
-    let found = tokio::select! {
-        found = ask => found,
-        () = done.closed() => return,
-    };
-    let result = match found {
-        Ok(mut ips) => {
-            ips.retain(|ip| is_open(*ip));
-            if ips.is_empty() { Err(NetError::NameNotFound) } else { Ok(ips) }
-        }
-        Err(LookupError::NotFound(_)) => Err(NetError::NameNotFound),
-        Err(error @ LookupError::Unanswered(_)) => {
-            tracing::debug!(%error, "DNS lookup for a Pod failed");
-            Err(NetError::ResolverFailure)
-        }
-    };
-    // Before the answer is there: it may be used at once.
-    if let Ok(ips) = &result {
-        note(ips);
-    }
-    drop(done.send(result));
-}
-
-/// A connect on its way. Ready at once when the other end is on this node; dropped, it is given up.
-pub struct Connecting(State);
-
-#[expect(clippy::large_enum_variant, reason = "a connection on one node is not boxed, to save an allocation")]
-enum State {
-    Done(Option<Result<Stream, NetError>>),
-    Waits(oneshot::Receiver<Result<Stream, NetError>>),
-}
-
-impl Future for Connecting {
-    type Output = Result<Stream, NetError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        match &mut self.0 {
-            State::Done(result) => Poll::Ready(result.take().unwrap_or(Err(NetError::InvalidState))),
-            State::Waits(result) => Pin::new(result).poll(cx).map(|done| done.unwrap_or(Err(NetError::Reset))),
-        }
-    }
-}
-
-/// A name on its way to its addresses.
-pub struct Resolving(Resolution);
-
-enum Resolution {
-    Done(Option<Result<Vec<IpAddr>, NetError>>),
-    Waits(oneshot::Receiver<Result<Vec<IpAddr>, NetError>>),
-}
-
-impl Future for Resolving {
-    type Output = Result<Vec<IpAddr>, NetError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        match &mut self.0 {
-            Resolution::Done(result) => Poll::Ready(result.take().unwrap_or(Err(NetError::InvalidState))),
-            Resolution::Waits(result) => {
-                Pin::new(result).poll(cx).map(|done| done.unwrap_or(Err(NetError::ResolverFailure)))
-            }
-        }
-    }
 }

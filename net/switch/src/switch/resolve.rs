@@ -1,0 +1,183 @@
+//! Resolves names: from the cluster's tables first, then through the node's resolver.
+
+use super::{ALIASES_MAX, Switch, connect_any};
+use crate::error::NetError;
+use crate::pod::Pod;
+use crate::pod::pod_dns::Question;
+use crate::policy::egress::is_open;
+use crate::stream::Stream;
+use dhow_mesh::{Answer, Backends, Proto, Route};
+use dhow_outbound::LookupError;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::sync::oneshot;
+
+impl Switch {
+    /// Connects from the node itself to a host by its name, as a pod of the namespace `default` knows it, or by its address.
+    pub async fn dial_host(&self, host: &str, port: u16) -> Result<Stream, NetError> {
+        let ips = match (host.parse(), self.resolve_inside(host, "default")) {
+            (Ok(ip), _) => vec![ip],
+            (_, Resolved::Inside(known)) => known?,
+            (_, Resolved::Outside(name)) => {
+                let question = Question { resolver: self.0.resolver.clone(), names: vec![name], is_machine: true };
+                let (done, result) = oneshot::channel();
+                self.spawn(lookup(question, done, |_| ()));
+                result.await.unwrap_or(Err(NetError::ResolverFailure))?
+            }
+        };
+        connect_any(ips, port, |to| self.dial_for_client(to)).await
+    }
+
+    pub(crate) fn resolve_for(&self, pod: &Arc<Pod>, name: &str) -> Resolving {
+        let identity = &pod.identity;
+        let known = match name {
+            name if !name.is_empty() && name == identity.hostname => Ok(identity.ips.iter().collect()),
+            name if !pod.host(name).is_empty() => Ok(pod.host(name)),
+            name if !self.may_resolve(pod, name) => Err(self.deny_lookup(pod)),
+            name => match self.question(pod, name) {
+                Ok(question) if question.names.is_empty() || self.is_closed() => Err(NetError::NameNotFound),
+                Ok(question) => {
+                    let (done, result) = oneshot::channel();
+                    let named = self.allows_name(pod, name).then(|| (self.clone(), pod.clone()));
+                    let note = move |ips: &[IpAddr]| {
+                        if let Some((switch, pod)) = named {
+                            let outside: Vec<IpAddr> =
+                                ips.iter().copied().filter(|ip| !switch.is_inside(*ip)).collect();
+                            pod.name(&outside, switch.now());
+                        }
+                    };
+                    let resolver = question.resolver.on_behalf_of(&pod.identity.namespace.as_str().into());
+                    self.spawn(lookup(Question { resolver, ..question }, done, note));
+                    return Resolving(Resolution::Waits(result));
+                }
+                Err(ips) => Ok(ips),
+            },
+        };
+        Resolving(Resolution::Done(Some(known)))
+    }
+
+    pub(crate) fn governed(&self, pod: &Arc<Pod>, host: &str, port: u16) -> Option<(SocketAddr, Arc<Backends>)> {
+        if !self.tables().has_traffic_policies() {
+            return None;
+        }
+        let ip = match host.parse() {
+            Ok(ip) => ip,
+            Err(_) if host == pod.identity.hostname || !pod.host(host).is_empty() || !self.may_resolve(pod, host) => {
+                return None;
+            }
+            // Of a service with two, either leads to it.
+            Err(_) => *self.question(pod, host).err()?.first()?,
+        };
+        let to = SocketAddr::new(ip, port);
+        match self.route(Some(pod), to, Proto::Tcp) {
+            // With routes, the proxy applies the policy of the Service that it forwards to.
+            Route::Service(backends) if !backends.policy.is_empty() && self.handler(pod, to).is_none() => {
+                Some((to, backends))
+            }
+            _ => None,
+        }
+    }
+
+    /// What to ask outside for a name; the error is the answer that the tables have.
+    fn question(&self, pod: &Pod, name: &str) -> Result<Question, Vec<IpAddr>> {
+        let dns = pod.dns();
+        if !dns.knows_cluster(self) {
+            return Ok(dns.question(self, name));
+        }
+        let mut names = Vec::new();
+        for name in dns.names(name) {
+            match self.resolve_inside(&name, &pod.identity.namespace) {
+                Resolved::Inside(Ok(ips)) => return Err(ips),
+                Resolved::Inside(Err(_)) => {}
+                Resolved::Outside(name) => names.push(name),
+            }
+        }
+        Ok(Question { resolver: self.0.resolver.clone(), names, is_machine: false })
+    }
+
+    fn resolve_inside(&self, name: &str, namespace: &str) -> Resolved {
+        let tables = self.0.tables.read();
+        let mut name = name.to_owned();
+        for _ in 0..ALIASES_MAX {
+            match tables.resolve(&name, namespace) {
+                Answer::Addresses(ips) if ips.is_empty() => return Resolved::Inside(Err(NetError::NameNotFound)),
+                Answer::Addresses(ips) => return Resolved::Inside(Ok(ips)),
+                Answer::NotFound => return Resolved::Inside(Err(NetError::NameNotFound)),
+                Answer::NotOurs => return Resolved::Outside(name),
+                // An alias is a full name: the search list is not for it.
+                Answer::Alias(alias) => name = format!("{}.", alias.trim_end_matches('.')),
+            }
+        }
+        Resolved::Inside(Err(NetError::NameNotFound))
+    }
+}
+
+enum Resolved {
+    Inside(Result<Vec<IpAddr>, NetError>),
+    Outside(String),
+}
+
+/// Looks a name up outside of the cluster; addresses that no pod may reach are left out. `note` sees the others first.
+async fn lookup(
+    question: Question,
+    mut done: oneshot::Sender<Result<Vec<IpAddr>, NetError>>,
+    note: impl FnOnce(&[IpAddr]),
+) {
+    let Question { resolver, names, is_machine } = question;
+    let ask = async {
+        let mut found = Err(LookupError::NotFound(String::new()));
+        for name in names {
+            found = match is_machine {
+                true => resolver.addresses(&name).await,
+                false => resolver.addresses_in_domains(&name).await,
+            };
+            if !matches!(found, Err(LookupError::NotFound(_))) {
+                break;
+            }
+        }
+        found
+    };
+    let found = tokio::select! {
+        found = ask => found,
+        () = done.closed() => return,
+    };
+    let result = match found {
+        Ok(mut ips) => {
+            ips.retain(|ip| is_open(*ip));
+            if ips.is_empty() { Err(NetError::NameNotFound) } else { Ok(ips) }
+        }
+        Err(LookupError::NotFound(_)) => Err(NetError::NameNotFound),
+        Err(error @ LookupError::Unanswered(_)) => {
+            tracing::debug!(%error, "DNS lookup for a Pod failed");
+            Err(NetError::ResolverFailure)
+        }
+    };
+    // Before the answer is there: it may be used at once.
+    if let Ok(ips) = &result {
+        note(ips);
+    }
+    drop(done.send(result));
+}
+
+/// A name on its way to its addresses.
+pub struct Resolving(Resolution);
+
+enum Resolution {
+    Done(Option<Result<Vec<IpAddr>, NetError>>),
+    Waits(oneshot::Receiver<Result<Vec<IpAddr>, NetError>>),
+}
+
+impl Future for Resolving {
+    type Output = Result<Vec<IpAddr>, NetError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        match &mut self.0 {
+            Resolution::Done(result) => Poll::Ready(result.take().unwrap_or(Err(NetError::InvalidState))),
+            Resolution::Waits(result) => {
+                Pin::new(result).poll(cx).map(|done| done.unwrap_or(Err(NetError::ResolverFailure)))
+            }
+        }
+    }
+}
