@@ -180,8 +180,9 @@ async fn serve(shared: &Arc<Shared>, record: &mut Record, templates: Vec<Templat
     for (instances, saved) in service.instances().iter().zip(&*saved) {
         instances.expect_instance_bytes(saved.instance_bytes);
     }
-    let idle_max = |requester| {
-        let keeps = serving.reuse > 1 || shared.core_dump.is_some() || templates.iter().any(Template::keeps_state);
+    let idle_max = |requester: Requester| {
+        let keeps_instances = serving.reuse > 1 && requester != Requester::Node;
+        let keeps = keeps_instances || shared.core_dump.is_some() || templates.iter().any(Template::keeps_state);
         idle_max(engine.dormant_after(), requester, keeps)
     };
     let idle_max = templates.iter().all(Template::can_be_rebuilt).then_some(idle_max);

@@ -15,7 +15,7 @@ use http::Request;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::command::discard;
 use crate::serve::handler::Proxy;
@@ -91,6 +91,7 @@ impl Drop for InstanceClient {
 /// One request on its way to an instance.
 struct Job {
     request: Request<RequestBody>,
+    requester: Requester,
     reply: Reply,
     _busy: Busy,
 }
@@ -141,7 +142,8 @@ impl ConcurrentInstances {
             let client = InstanceClient::new(&worker.load, worker.task.clone());
             // Counted before it is sent, so that the instance is not taken for one that nobody asks.
             let taken = worker.load.taken.fetch_add(1, Ordering::Relaxed) + 1;
-            let job = Job { request, reply: reply.clone(), _busy: Busy::new(&worker.load) };
+            let job =
+                Job { request, requester: ticket.requester, reply: reply.clone(), _busy: Busy::new(&worker.load) };
             match worker.jobs.try_send(job) {
                 Ok(()) => {
                     if taken >= serving.reuse {
@@ -158,7 +160,7 @@ impl ConcurrentInstances {
         }
         let load =
             Arc::new(Load { taken: AtomicU32::new(1), is_queued: AtomicBool::new(is_client), ..Load::default() });
-        let first = Job { request, reply, _busy: Busy::new(&load) };
+        let first = Job { request, requester: ticket.requester, reply, _busy: Busy::new(&load) };
         // No more are ever given than may be worked on at a time.
         #[expect(clippy::disallowed_methods, reason = "one for each instance")]
         let (jobs, queue) = mpsc::channel(serving.concurrency.min(serving.reuse) as usize);
@@ -212,13 +214,20 @@ async fn work(
     let answers = OpenResponses::default();
     let owner = instance.store.data().memory.owner();
     let ended = instance.store.run_concurrent(async |accessor| {
-        let answer = async |job: Job| respond(accessor, service, job.request, &job.reply, &answers).await;
+        let answer = async |job: Job| {
+            let requester = job.requester;
+            respond(accessor, service, job.request, &job.reply, &answers).await.and(Ok(requester))
+        };
         let mut working = FuturesUnordered::from_iter([answer(first)]);
-        let mut open = true;
+        let (mut open, mut kept_until) = (true, Instant::now());
         while open || !working.is_empty() {
             tokio::select! {
                 biased;
-                Some(result) = working.next() => result?,
+                Some(result) = working.next() => {
+                    if result? != Requester::Node {
+                        kept_until = Instant::now() + IDLE_MAX;
+                    }
+                }
                 job = queue.recv(), if open => match job {
                     Some(mut job) => {
                         accessor.with(|mut store| request_copy::for_reused_instance(&mut job.request, store.data_mut()));
@@ -227,7 +236,7 @@ async fn work(
                     None => open = false,
                 },
                 // What has been sent until then is still received.
-                () = sleep(IDLE_MAX), if working.is_empty() => queue.close(),
+                () = sleep_until(kept_until), if working.is_empty() => queue.close(),
             }
         }
         drop(working);

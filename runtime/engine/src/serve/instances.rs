@@ -41,8 +41,8 @@ use crate::serve::truncated_responses::OpenResponses;
 use crate::serve::{request_copy, scheme};
 use crate::trap::{describe, should_dump_core, write_core_dump};
 
-/// How long an instance is kept for a next request. A client that pauses to think finds it still there; a container
-/// that nobody asks any more is soon as small as one that never was.
+/// How long an instance is kept after a client's request. Probes use a kept instance but never extend its life, so a
+/// container without clients holds no guest memory.
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(15);
 /// How long after a core dump the next one is written at the earliest: a program may trap at every request.
 const CORE_PAUSE: Duration = Duration::from_secs(60);
@@ -119,6 +119,8 @@ pub(crate) struct Instance {
     pub(crate) proxy: Proxy,
     /// How many requests it has been given.
     served: u32,
+    /// When it last finished a request that did not come from the node.
+    used_at: Option<Instant>,
     /// Its place among the node's instances; given back after the rest is gone.
     _place: InstanceSlot,
     /// Its slot in the program's dedicated pool, if it is there. The store must be dropped first.
@@ -287,7 +289,7 @@ impl Instances {
                     unanswered.send(Err(Failure::NoAnswer)).ok();
                 }
                 // Freeing is cheaper in the scope of the owner.
-                match self.keep(instance) {
+                match self.keep(instance, requester) {
                     Some(instance) if instance.dedicated.is_some() && held <= RESET_INLINE_BYTES_MAX => {
                         dhow_heap::with_owner(Some(&owner), || drop(instance));
                     }
@@ -426,21 +428,26 @@ impl Instances {
         let mut store = new_store(pre.engine(), guest);
         let proxy = owner.scope(pre.instantiate_async(&mut store)).await?;
         self.largest.fetch_max(store.data().memory.held(), Ordering::Relaxed);
-        Ok(Instance { store, proxy, served: 0, _place: place, dedicated, warm: None, reserve })
+        Ok(Instance { store, proxy, served: 0, used_at: None, _place: place, dedicated, warm: None, reserve })
     }
 
     /// Keeps an instance for a next request; gives it back if it has served its time or there are enough.
-    fn keep(&self, mut instance: Instance) -> Option<Instance> {
+    fn keep(&self, mut instance: Instance, requester: Requester) -> Option<Instance> {
         if instance.served >= self.serving.reuse || instance.is_in_reserve() {
             return Some(instance);
         }
+        let now = Instant::now();
+        if requester != Requester::Node {
+            instance.used_at = Some(now);
+        }
+        let Some(since) = instance.used_at.filter(|at| now < *at + IDLE_MAX) else { return Some(instance) };
         if instance.warm.is_none() {
             instance.warm = self.slot_claims.take_warm();
         }
         if instance.warm.is_none() {
             return Some(instance);
         }
-        self.pool.put(Idle { instance, program: self.program, since: Instant::now() });
+        self.pool.put(Idle { instance, program: self.program, since });
         None
     }
 }
@@ -448,7 +455,8 @@ impl Instances {
 impl IdlePool {
     fn put(&self, one: Idle) {
         let mut idle = self.idle.lock();
-        idle.push(one);
+        let at = idle.partition_point(|other| other.since <= one.since);
+        idle.insert(at, one);
         let is_first = idle.len() == 1;
         drop(idle);
         self.one_more.notify_one();
