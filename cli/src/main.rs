@@ -16,6 +16,8 @@ mod hardening;
 mod kube;
 #[cfg(feature = "control")]
 mod kubeconfig;
+#[cfg(feature = "control")]
+mod listing;
 #[cfg_attr(not(feature = "control"), allow(dead_code, reason = "an agent prints little"))]
 mod output;
 #[cfg_attr(not(feature = "control"), allow(dead_code, reason = "an agent has no kubeconfig"))]
