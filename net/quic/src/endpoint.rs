@@ -7,6 +7,7 @@ use crate::relay::detours::Detour;
 use crate::relay::packet::NodeAddr;
 use crate::relay::socket::Socket;
 use crate::runtime::{BatchingRuntime, with_driver};
+use crate::site_peers::SitePeers;
 use crate::tls::Tls;
 use crate::unread::{Readers, STREAM_WINDOW};
 use dhow_tasks::{BoxFuture, boxed};
@@ -74,6 +75,7 @@ struct Inner {
     port: RwLock<(SocketAddr, Arc<Socket>)>,
     /// With what it dials: exchanged when the certificate is renewed.
     client: RwLock<Arc<QuicClientConfig>>,
+    site_peers: SitePeers,
     /// The settings of accepted connections.
     accepting: Arc<TransportConfig>,
     accepted: Mutex<mpsc::Receiver<Connection>>,
@@ -125,8 +127,9 @@ impl Endpoint {
         place: impl Fn(SocketAddr) -> Handle + Send + 'static,
     ) -> Result<Endpoint, QuicError> {
         let accepting = Arc::new(accepting);
-        let server = server_config(tls, &accepting)?;
-        let client = RwLock::new(Arc::new(tls.client()?));
+        let site_peers = SitePeers::default();
+        let server = server_config(tls, &site_peers, &accepting)?;
+        let client = RwLock::new(Arc::new(tls.client(&site_peers)?));
         let config = endpoint_config(tls);
         let addr = socket.local_addr().unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
         let open = || -> io::Result<(quinn::Endpoint, Arc<Socket>)> {
@@ -147,7 +150,8 @@ impl Endpoint {
         let sweeper = tokio::spawn(boxed(readers.clone().watch()));
         let accepted = Mutex::new(accepted);
         let port = RwLock::new((addr, socket));
-        let inner = Inner { endpoint, port, client, accepting, accepted, strangers, readers, acceptor, sweeper };
+        let inner =
+            Inner { endpoint, port, client, site_peers, accepting, accepted, strangers, readers, acceptor, sweeper };
         Ok(Endpoint(Arc::new(inner)))
     }
 
@@ -171,10 +175,15 @@ impl Endpoint {
 
     /// Shows another certificate from now on. Connections that exist go on with the old one.
     pub fn renew(&self, tls: &Tls) -> Result<(), QuicError> {
-        let (server, client) = (server_config(tls, &self.0.accepting)?, Arc::new(tls.client()?));
+        let (server, client) =
+            (server_config(tls, self.site_peers(), &self.0.accepting)?, Arc::new(tls.client(self.site_peers())?));
         self.0.endpoint.set_server_config(Some(server));
         *self.0.client.write() = client;
         Ok(())
+    }
+
+    pub(crate) fn site_peers(&self) -> &SitePeers {
+        &self.0.site_peers
     }
 
     /// The address, with the port that was found.
@@ -328,8 +337,12 @@ impl ConnectionIdGenerator for RandomIds {
     }
 }
 
-fn server_config(tls: &Tls, transport: &Arc<TransportConfig>) -> Result<quinn::ServerConfig, QuicError> {
-    let mut server = quinn::ServerConfig::with_crypto(Arc::new(tls.server()?));
+fn server_config(
+    tls: &Tls,
+    peers: &SitePeers,
+    transport: &Arc<TransportConfig>,
+) -> Result<quinn::ServerConfig, QuicError> {
+    let mut server = quinn::ServerConfig::with_crypto(Arc::new(tls.server(peers)?));
     server.transport_config(transport.clone());
     Ok(server)
 }

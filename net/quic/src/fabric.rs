@@ -7,6 +7,7 @@
 //! A connection can fail silently. A caller that is waiting for a response detects this and dials a second connection.
 
 mod health;
+mod readiness;
 pub(crate) mod volumes;
 
 use crate::NODE_PREFIX;
@@ -82,6 +83,7 @@ struct Inner {
     switch: Switch,
     kubelet: mpsc::Sender<KubeletStream>,
     volumes: OnceLock<mpsc::Sender<volumes::VolumeStream>>,
+    readiness: OnceLock<readiness::Responder>,
     control_links: Mutex<Vec<Connection>>,
     peers: Mutex<BTreeMap<NodeName, Arc<Peer>>>,
     roster: Roster,
@@ -178,6 +180,7 @@ impl Fabric {
             switch: switch.clone(),
             kubelet,
             volumes: OnceLock::new(),
+            readiness: OnceLock::new(),
             control_links: Mutex::default(),
             peers: Mutex::default(),
             roster: Roster::default(),
@@ -642,6 +645,7 @@ async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Ope
             }
         }
         StreamHeader::Changed { ip } => inner.switch.far_workload_changed(&node_of(&peer), ip),
+        StreamHeader::Readiness => Box::pin(readiness::answer(&inner, node_of(&peer), stream)).await,
         StreamHeader::Candidates { mark, addrs } => {
             let node = NodeAddr::of(node_of(&peer).as_str());
             inner.endpoint.socket().direct().shared(node, mark, addrs);

@@ -29,6 +29,8 @@ pub enum StreamHeader {
     },
     /// The kubelet API over HTTP/1.1.
     Kubelet,
+    /// A report of the sender's ready Pods, which the peer answers with its own.
+    Readiness,
     /// Messages of consensus from one control node to another, each behind its length, for as long as the link lives.
     Raft {
         /// The cluster that both are of: two clusters may share a CA, when one was restored from a backup of the other.
@@ -77,6 +79,7 @@ const IDENTIFY: u8 = 6;
 const CHANGED: u8 = 7;
 const CANDIDATES: u8 = 8;
 const VOLUME: u8 = 9;
+const READINESS: u8 = 20;
 
 /// Limit for the addresses that a node names: what is beyond is left out.
 const ADDRS_MAX: usize = 16;
@@ -97,6 +100,7 @@ impl StreamHeader {
                 put_addr(&mut body, *to);
             }
             StreamHeader::Kubelet => body.put_u8(KUBELET),
+            StreamHeader::Readiness => body.put_u8(READINESS),
             StreamHeader::Raft { cluster } => {
                 body.put_u8(RAFT);
                 body.put_slice(cluster);
@@ -142,6 +146,7 @@ impl StreamHeader {
             TCP => Ok(StreamHeader::Tcp { from: get_addr(&mut body)?, to: get_addr(&mut body)? }),
             UDP => Ok(StreamHeader::Udp { from: get_addr(&mut body)?, to: get_addr(&mut body)? }),
             KUBELET => Ok(StreamHeader::Kubelet),
+            READINESS => Ok(StreamHeader::Readiness),
             RAFT => Ok(StreamHeader::Raft { cluster: get_bytes(&mut body)? }),
             SNAPSHOT => Ok(StreamHeader::Snapshot { cluster: get_bytes(&mut body)? }),
             IDENTIFY => Ok(StreamHeader::Identify { ip: get_addr(&mut body)?.ip() }),
@@ -220,6 +225,7 @@ mod tests {
             StreamHeader::Tcp { from: v4, to: v6 },
             StreamHeader::Udp { from: v6, to: v4 },
             StreamHeader::Kubelet,
+            StreamHeader::Readiness,
             StreamHeader::Raft { cluster: [7; 16] },
             StreamHeader::Snapshot { cluster: [9; 16] },
             StreamHeader::Identify { ip: v6.ip() },

@@ -26,6 +26,7 @@ mod reach;
 mod relay;
 mod roster;
 mod runtime;
+mod site_peers;
 mod tls;
 mod unread;
 
@@ -38,6 +39,7 @@ pub use header::StreamHeader;
 pub use heartbeat::Heartbeat;
 pub use relay::{Relay, RelayFigures};
 pub use roster::Roster;
+pub use site_peers::{SiteMember, SitePeers};
 pub use tls::Tls;
 
 /// What a node's certificate is called before its name.

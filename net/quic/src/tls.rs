@@ -2,11 +2,13 @@
 
 use crate::NODE_PREFIX;
 use crate::error::QuicError;
+use crate::site_peers::SitePeers;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::fmt;
@@ -33,7 +35,7 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    pub(crate) fn server(&self) -> Result<QuicServerConfig, QuicError> {
+    pub(crate) fn server(&self, peers: &SitePeers) -> Result<QuicServerConfig, QuicError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider.clone())
             .build()
@@ -41,14 +43,14 @@ impl Tls {
         let mut config = rustls::ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(identity)?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(Arc::new(CallerVerifier(verifier, peers.clone())))
             .with_single_cert(self.chain()?, self.key()?)
             .map_err(identity)?;
         config.alpn_protocols = vec![ALPN.to_vec()];
         QuicServerConfig::try_from(config).map_err(identity)
     }
 
-    pub(crate) fn client(&self) -> Result<QuicClientConfig, QuicError> {
+    pub(crate) fn client(&self, peers: &SitePeers) -> Result<QuicClientConfig, QuicError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()?), provider.clone())
             .build()
@@ -57,7 +59,7 @@ impl Tls {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(identity)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(NodeVerifier(verifier)))
+            .with_custom_certificate_verifier(Arc::new(NodeVerifier(verifier, peers.clone())))
             .with_client_auth_cert(self.chain()?, self.key()?)
             .map_err(identity)?;
         config.alpn_protocols = vec![ALPN.to_vec()];
@@ -91,7 +93,7 @@ fn identity(error: impl fmt::Display) -> QuicError {
 /// Verifies a server by a DNS name in its certificate, or a node by its common name. The certificate of a node lacks
 /// its name as a DNS name if that is also a name of the API server.
 #[derive(Debug)]
-struct NodeVerifier(Arc<WebPkiServerVerifier>);
+struct NodeVerifier(Arc<WebPkiServerVerifier>, SitePeers);
 
 impl ServerCertVerifier for NodeVerifier {
     fn verify_server_cert(
@@ -106,6 +108,7 @@ impl ServerCertVerifier for NodeVerifier {
             let subject = dhow_pki::subject_of(end_entity);
             subject.is_ok_and(|subject| subject.common_name.strip_prefix(NODE_PREFIX) == Some(&*server_name.to_str()))
         };
+        let now = self.1.time_for(end_entity, now);
         match self.0.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
             // The name is checked last, after the chain, the validity and the usage.
             Err(rustls::Error::InvalidCertificate(
@@ -135,5 +138,93 @@ impl ServerCertVerifier for NodeVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.supported_verify_schemes()
+    }
+}
+
+/// Verifies a caller, with the clock rule of [`SitePeers`].
+#[derive(Debug)]
+struct CallerVerifier(Arc<dyn ClientCertVerifier>, SitePeers);
+
+impl ClientCertVerifier for CallerVerifier {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        self.0.verify_client_cert(end_entity, intermediates, self.1.time_for(end_entity, now))
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls12_signature(message, cert, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls13_signature(message, cert, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SiteMember;
+    use dhow_pki::{Ca, KeyId, Subject, Usage, new_csr};
+    use dhow_types::{NodeName, Time};
+    use std::time::Duration;
+
+    #[test]
+    fn only_the_known_key_of_a_site_peer_is_accepted_at_any_time() {
+        let issued = Time::from_secs(1_780_000_000);
+        let [ca, foreign] = ["dhow", "other"].map(|name| Ca::create(name, issued).unwrap());
+        let (csr, key_pem) = new_csr("a").unwrap();
+        let key = KeyId::of_private_key(&key_pem).unwrap();
+        for (signer, name, own_site, known_key, expected) in [
+            (&ca, "system:node:a", Some("shop"), key.as_str(), [true, true, true]),
+            (&ca, "system:node:a", Some("shop"), "replaced", [false, true, false]),
+            (&ca, "system:node:a", Some("depot"), key.as_str(), [false, true, false]),
+            (&ca, "system:node:a", None, key.as_str(), [false, true, false]),
+            (&ca, "system:node:b", Some("shop"), key.as_str(), [false, true, false]),
+            (&foreign, "system:node:a", Some("shop"), key.as_str(), [false, false, false]),
+        ] {
+            let peers = SitePeers::default();
+            peers.set(NodeName::new("a"), Some(SiteMember { site: "shop".to_owned(), key: known_key.to_owned() }));
+            peers.set_own_site(own_site);
+            let subject = Subject { common_name: name.to_owned(), organizations: Vec::new() };
+            let cert_pem = signer.sign_csr(&csr, &subject, &[], Usage::Both, issued, 1).unwrap();
+            let tls = Tls { ca_pem: ca.cert_pem().to_owned(), cert_pem, key_pem: key_pem.clone() };
+            let (roots, provider) =
+                (Arc::new(tls.roots().unwrap()), Arc::new(rustls::crypto::ring::default_provider()));
+            let callers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().unwrap();
+            let servers = WebPkiServerVerifier::builder_with_provider(roots, provider).build().unwrap();
+            let (callers, servers) = (CallerVerifier(callers, peers.clone()), NodeVerifier(servers, peers));
+            let (cert, node) =
+                (tls.chain().unwrap().remove(0), ServerName::try_from(&name[NODE_PREFIX.len()..]).unwrap());
+            let times = [5, 1_780_000_000, 4_000_000_000].map(|at| UnixTime::since_unix_epoch(Duration::from_secs(at)));
+            let row = format!("{name} {own_site:?} {known_key}");
+            assert_eq!(times.map(|now| callers.verify_client_cert(&cert, &[], now).is_ok()), expected, "{row}");
+            assert_eq!(
+                times.map(|now| servers.verify_server_cert(&cert, &[], &node, &[], now).is_ok()),
+                expected,
+                "{row}"
+            );
+        }
     }
 }
