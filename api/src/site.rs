@@ -24,6 +24,15 @@ pub const PREFETCH: &str = "dhow.dev/prefetch";
 /// The feature that an agent announces if it honors [`PREFETCH`].
 pub const PREFETCH_FEATURE: &str = "prefetch";
 
+/// The annotation with which a CronJob asks its node to keep the schedule.
+pub const RUN_OFFLINE: &str = "dhow.dev/run-offline";
+/// The annotation of such a CronJob's Pod: a JSON object with the schedule and the limits of a run.
+pub const SCHEDULE: &str = "dhow.dev/schedule";
+/// The feature of agents that follow that annotation.
+pub const SCHEDULE_FEATURE: &str = "schedule";
+/// The reason for which that Pod's container waits between runs.
+pub const WAITING_FOR_SCHEDULE: &str = "WaitingForSchedule";
+
 /// Valid values of `spec.heartbeatInterval`, in seconds.
 pub const HEARTBEAT_S: RangeInclusive<u64> = 1..=600;
 /// Valid values of `spec.statusInterval`, in seconds.

@@ -10,6 +10,7 @@
 
 mod beneath;
 mod lock;
+pub mod mirrored;
 mod remove;
 mod walk;
 

@@ -146,7 +146,7 @@ pub(super) fn node(tree: &Tree) -> (Line, Line) {
     }
     let annotations = ["dhow.dev/quic-address", "dhow.dev/key-id", EXTRA_POD_RANGES];
     copy_entries(tree, &mut kept, "metadata.annotations", |key| annotations.contains(&key));
-    copy_entries(tree, &mut kept, "metadata.labels", |key| key == INGRESS_NODE_LABEL);
+    copy_entries(tree, &mut kept, "metadata.labels", |key| [INGRESS_NODE_LABEL, dhow_api::site::LABEL].contains(&key));
     let peer = line("nodes", &kept);
     copy_entries(tree, &mut kept, "metadata.labels", |_| true);
     let ready = meta::list(tree, "status.conditions").iter().filter(|one| one["type"] == "Ready");
