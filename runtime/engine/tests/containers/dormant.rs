@@ -213,22 +213,45 @@ async fn a_container_stays_awake_while_anything_runs_in_it() {
 #[tokio::test]
 async fn clients_and_kept_instances_keep_a_container_awake_longer_than_probes() {
     // A probed container is dormant after 1.2 s, and the others after a minute or more.
-    let (rig, net) = (Rig::with(|config| config.dormant_after = Duration::from_secs(60)), Net::new());
+    let (rig, net) = (Rig::with(|config| config.dormant_after = Duration::from_secs(60)), Net::of_clients());
     let (program, http) = (load("http").await, HttpServing { reuse: 2, ..HttpServing::default() });
     let called = rig.start(&program, spec(&[]), net.pod(2));
     let reusing = rig.start(&program, ContainerSpec { http, ..spec(&[]) }, net.pod(3));
-    let probed = rig.start(&program, spec(&[]), net.pod(4));
+    let probed = rig.start(&program, ContainerSpec { http, ..spec(&[]) }, net.pod(4));
     for container in [&called, &reusing, &probed] {
         container.running().await.unwrap();
     }
     drop(net.switch.dial_for_client(APP.parse().unwrap()).await.unwrap());
-    for to in ["10.64.0.3:8080", "10.64.0.4:8080"] {
-        assert_eq!(net.request(to, "/", "").await.0, 200);
-    }
+    assert_eq!(net.request("10.64.0.3:8080", "/", "").await.0, 200);
+    assert_eq!(net.probe("10.64.0.4:8080", "/").await.0, 200);
     dormant(&probed).await;
     assert!(!called.is_dormant() && !reusing.is_dormant());
     rig.engine.shutdown().await;
     assert_eq!((probed.wait().await.code, rig.engine.dormant_containers()), (137, 0));
+}
+
+#[tokio::test]
+async fn probes_use_the_instances_of_clients_but_keep_none() {
+    for (program, concurrency) in [("http", 1), ("http3", 4)] {
+        let (net, http) = (Net::of_clients(), HttpServing { reuse: u32::MAX, concurrency, ..HttpServing::default() });
+        let container = start(&load(program).await, ContainerSpec { http, ..spec(&[]) }, net.pod(2)).await;
+        let _keeps_it_awake = net.switch.dial(APP.parse().unwrap()).await.unwrap();
+        let deadline = Deadline::new("a probe to leave no instance, and another to find a client's");
+        loop {
+            deadline.check();
+            assert_eq!(net.probe(APP, "/").await.0, 200);
+            // The period of the probe.
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            if container.usage().memory_bytes == 0 {
+                break;
+            }
+        }
+        assert_eq!(net.request(APP, "/count", "").await.1, "1", "{program}");
+        while net.probe(APP, "/count").await.1 == "1" {
+            deadline.check();
+        }
+        container.kill();
+    }
 }
 
 #[tokio::test]

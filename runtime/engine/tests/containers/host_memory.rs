@@ -58,7 +58,7 @@ async fn no_resource_type_grows_the_process_by_twice_the_limit() {
 async fn run_case(rig: &Rig, name: &str) {
     let (_, expected, _) = CASES.iter().find(|case| case.0 == name).unwrap();
     eprint!("{name}: ");
-    let (net, data) = (Net::new(), tempfile::tempdir().unwrap());
+    let (net, data) = (Net::of_clients(), tempfile::tempdir().unwrap());
     let server = match server_for(name).map(|(kind, options)| Server::start_with(kind, options)) {
         Some(None) => return,
         server => server.flatten(),

@@ -28,7 +28,7 @@ type Sender = SendRequest<UnsyncBoxBody<Bytes, Infallible>>;
 
 /// A connection, and the task that carries its bytes: without that it is broken.
 async fn connect(net: &Net) -> (Sender, JoinHandle<()>) {
-    let mut stream = net.switch.dial(AT.parse().unwrap()).await.unwrap();
+    let mut stream = net.switch.dial_for_client(AT.parse().unwrap()).await.unwrap();
     let (near, mut far) = duplex(64 << 10);
     let carrier = tokio::spawn(async move {
         let _ended = copy_bidirectional(&mut far, &mut stream).await;

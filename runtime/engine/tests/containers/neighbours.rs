@@ -18,7 +18,7 @@ struct Node {
 
 impl Node {
     fn new(workers: usize) -> Self {
-        Self { rig: Rig::new(workers), net: Net::new() }
+        Self { rig: Rig::new(workers), net: Net::of_clients() }
     }
 
     /// Starts a program in a pod of its own.

@@ -94,12 +94,23 @@ impl Rig {
 
 pub(crate) struct Net {
     pub(crate) switch: Switch,
+    is_client: bool,
 }
 
 impl Net {
     pub(crate) fn new() -> Self {
         let ip = IpAddr::from([127, 0, 0, 1]);
-        Self { switch: Switch::new(dhow_switch::Config::new(NodeName::new("n1"), ip)) }
+        Self { switch: Switch::new(dhow_switch::Config::new(NodeName::new("n1"), ip)), is_client: false }
+    }
+
+    /// Its requests come from a client. Those of [`Self::new`] come from the node, for which no instance is kept.
+    pub(crate) fn of_clients() -> Self {
+        Self { is_client: true, ..Self::new() }
+    }
+
+    /// Sends one request as the node.
+    pub(crate) async fn probe(&self, to: &str, path: &str) -> (u16, String) {
+        Self { switch: self.switch.clone(), is_client: false }.request(to, path, "").await
     }
 
     pub(crate) fn pod(&self, last: u8) -> PodNet {
@@ -115,7 +126,9 @@ impl Net {
 
     /// A connection to an HTTP container, and the task that drives it.
     pub(crate) async fn connect(&self, to: &str) -> (SendRequest<Full<bytes::Bytes>>, JoinHandle<hyper::Result<()>>) {
-        let stream = self.switch.dial(to.parse::<SocketAddr>().unwrap()).await.unwrap();
+        let to = to.parse::<SocketAddr>().unwrap();
+        let dialing = if self.is_client { self.switch.dial_for_client(to) } else { self.switch.dial(to) };
+        let stream = dialing.await.unwrap();
         let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
         (sender, tokio::spawn(connection))
     }

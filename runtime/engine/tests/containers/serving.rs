@@ -86,7 +86,7 @@ async fn a_busy_program_gets_fresh_and_limited_instances_from_its_dedicated_pool
 
 /// Of four requests, the answer to one that traps, and one more.
 async fn counts_of_instances(program: &str, pause: Duration) -> [String; 6] {
-    let net = Net::new();
+    let net = Net::of_clients();
     let spec = ContainerSpec { http: HttpServing { reuse: 3, concurrency: 1, ..HttpServing::default() }, ..spec(&[]) };
     let container = start(&load(program).await, spec, net.pod(2));
     container.running().await.unwrap();
@@ -138,7 +138,7 @@ async fn who_does_not_answer_says_why() {
         ("http", 1, "/hog?30", FaultReason::OomKilled, "memory limit of 20971520 bytes reached"),
         ("http", 1, "/silent", FaultReason::NoAnswer, "the program returned without a response"),
     ] {
-        let net = Net::new();
+        let net = Net::of_clients();
         let http = HttpServing { reuse: 10, concurrency, ..HttpServing::default() };
         let spec = ContainerSpec { http, bounds: memory_limit(20 << 20), ..spec(&[]) };
         let container = start(&load(program).await, spec, net.pod(2));
@@ -158,7 +158,7 @@ async fn who_does_not_answer_says_why() {
 
 #[tokio::test]
 async fn instances_that_wait_leave_room_for_those_that_are_needed() {
-    let net = Net::new();
+    let net = Net::of_clients();
     let http = HttpServing { reuse: 1000, concurrency: 1, ..HttpServing::default() };
     let spec = ContainerSpec { http, bounds: memory_limit(5 << 20), ..spec(&[]) };
     let container = start(&load("http").await, spec, net.pod(2));
@@ -189,7 +189,7 @@ async fn an_instance_that_waits_makes_room_for_another_program() {
 }
 
 async fn makes_room(bounds: Bounds, pod_limits: PodLimits) {
-    let (net, http) = (Net::new(), load("http").await);
+    let (net, http) = (Net::of_clients(), load("http").await);
     let routed = |route: &str| ContainerSpec {
         pod_uid: Uid::new("makes-room"),
         http: HttpServing { reuse: 1000, concurrency: 1, ..HttpServing::default() },
@@ -220,7 +220,7 @@ async fn makes_room(bounds: Bounds, pod_limits: PodLimits) {
 
 #[tokio::test]
 async fn an_instance_of_0_3_answers_several_requests_at_a_time_if_the_pod_says_so() {
-    let net = Net::new();
+    let net = Net::of_clients();
     let handler = load("http3").await;
     let together = async |last, http| {
         let container = start(&handler, ContainerSpec { http, ..spec(&[]) }, net.pod(last));
@@ -281,7 +281,7 @@ async fn a_program_that_is_too_large_for_the_pool_runs_without_it() {
 
 #[tokio::test]
 async fn a_request_that_nobody_waits_for_any_more_has_an_end() {
-    let net = Net::new();
+    let net = Net::of_clients();
     let rig = Rig::with(|config| config.linger_max = Duration::from_millis(20));
     let silent = serve(&load("tool").await, &["tool", "stall", "7000"], net.pod(3)).await;
     let spec =
@@ -443,7 +443,8 @@ async fn a_connection_outlives_a_body_that_the_program_does_not_read() {
         let last = pods.next().unwrap();
         let container = start(&load(program).await, ContainerSpec { http, ..spec(&[]) }, net.pod(last));
         container.running().await.unwrap();
-        let connect = async || net.switch.dial(format!("10.64.0.{last}:8080").parse().unwrap()).await.unwrap();
+        let connect =
+            async || net.switch.dial_for_client(format!("10.64.0.{last}:8080").parse().unwrap()).await.unwrap();
         let mut stream = connect().await;
         for length in [1, 20_000, 300_000] {
             // The body comes when the program has already answered.
@@ -563,7 +564,7 @@ async fn sample(name: &str) -> Program {
 
 #[tokio::test]
 async fn the_programs_of_an_application_answer_by_their_routes() {
-    let net = Net::new();
+    let net = Net::of_clients();
     let routed = |spec: ContainerSpec, route: &str| ContainerSpec { spin: routes(&[route]), ..spec };
     let (http, hello, visits) = (load("http").await, sample("hello-p3").await, sample("visits").await);
     let io = || Io::Capture { max_bytes: 1024 };

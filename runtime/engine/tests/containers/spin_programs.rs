@@ -164,7 +164,7 @@ const WAGI: &str = r#"(module
 
 #[tokio::test]
 async fn wagi_runs_a_command_for_each_request() {
-    let (net, program) = (Net::new(), rig().load_wat(WAGI).await.unwrap());
+    let (net, program) = (Net::of_clients(), rig().load_wat(WAGI).await.unwrap());
     let (routes, wagi_argv) = (vec!["/app/...".to_owned()], Some("x ${ARGS}".to_owned()));
     let spin = Some(SpinComponent { routes, wagi_argv, ..SpinComponent::default() }.into());
     let http = HttpServing { reuse: 10, ..HttpServing::default() };
