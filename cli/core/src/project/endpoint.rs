@@ -32,6 +32,8 @@ pub enum Protocol {
     Http,
     /// Each connection goes to the current version.
     Tcp,
+    /// Like `Tcp`, for a program that serves HTTP on its own socket.
+    HttpServer,
 }
 
 /// Returns the Service `service` if it is given, else the first Ingress, else the first Service with a TCP port.
@@ -50,10 +52,16 @@ pub fn choose(objects: &[Tree], service: Option<&str>, is_handler: impl Fn(&str)
     of_kind("Service").filter(|object| service.is_none_or(|name| name == name_of(object))).find_map(|object| {
         let selector = selector::of_pods(object)?;
         let mut ports = object["spec"]["ports"].as_array()?.iter();
-        let port = u16::try_from(ports.find(|port| port["protocol"] != "UDP")?["port"].as_u64()?).ok()?;
+        let entry = ports.find(|port| port["protocol"] != "UDP")?;
+        let port = u16::try_from(entry["port"].as_u64()?).ok()?;
         let pods = objects.iter().map(|it| if it["kind"] == "Pod" { it } else { &it["spec"]["template"] });
         let is_http = pods.filter(|pod| selector.matches_tree(pod)).flat_map(images_of).any(&is_handler);
-        Some(endpoint(object, Kind::Service(port, if is_http { Protocol::Http } else { Protocol::Tcp })))
+        let protocol = match entry["appProtocol"].as_str().or(entry["name"].as_str()) {
+            _ if is_http => Protocol::Http,
+            Some("http") => Protocol::HttpServer,
+            _ => Protocol::Tcp,
+        };
+        Some(endpoint(object, Kind::Service(port, protocol)))
     })
 }
 
@@ -122,7 +130,7 @@ mod tests {
     fn an_ingress_comes_before_the_first_service() {
         let service = |name: &str, protocol: &str| {
             json!({"kind": "Service", "metadata": {"name": name},
-                "spec": {"selector": {"app": name}, "ports": [{"port": 80, "protocol": protocol}]}})
+                "spec": {"selector": {"app": name}, "ports": [{"name": name, "port": 80, "protocol": protocol}]}})
         };
         let pod = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"image": "handler"}]}});
         let objects = [
@@ -131,11 +139,13 @@ mod tests {
             service("web", "TCP"),
             json!({"kind": "Deployment", "spec": {"template": pod}}),
             json!({"kind": "Ingress", "metadata": {"name": "shop"}, "spec": {"rules": [{"host": "*.shop.test"}]}}),
+            service("http", "TCP"),
         ];
         for (objects, service, expected) in [
             (&objects[..], None, Some(("shop", Kind::Ingress(Some("dev.shop.test".to_owned()))))),
             (&objects[..], Some("web"), Some(("web", Kind::Service(80, Protocol::Http)))),
             (&objects[..4], None, Some(("db", Kind::Service(80, Protocol::Tcp)))),
+            (&objects[..], Some("http"), Some(("http", Kind::Service(80, Protocol::HttpServer)))),
             (&objects[..], Some("dns"), None),
         ] {
             let found = choose(objects, service, |image| image == "handler");

@@ -150,7 +150,9 @@ impl Shared {
         let mut destination = self.destination.subscribe();
         let _has_started =
             timeout(super::HOLD_MAX, destination.wait_for(|it| *it != Destination::Building)).await.is_ok();
-        let is_tcp = self.endpoint().is_ok_and(|endpoint| matches!(endpoint.kind, Kind::Service(_, Protocol::Tcp)));
+        let is_tcp = self
+            .endpoint()
+            .is_ok_and(|endpoint| matches!(endpoint.kind, Kind::Service(_, Protocol::Tcp | Protocol::HttpServer)));
         // HTTP/2, and with it gRPC, is forwarded by connection too.
         if is_tcp || (client.peek(&mut start).await? == start.len() && start == *b"PRI") {
             let mut server = self.pass(async |endpoint| self.connect(&endpoint).await).await?;
