@@ -91,7 +91,7 @@ fn split_words(line: &str) -> Option<Vec<String>> {
     Some(words.iter().map(|word| word.replace('\0', "#")).collect())
 }
 
-fn environment(context: &Context<'_>, service: &Node<'_>) -> Variables {
+pub(super) fn environment(context: &Context<'_>, service: &Node<'_>) -> Variables {
     let mut own = Variables::new();
     let mut unset = Vec::new();
     for (name, value) in service.get("environment").entries() {

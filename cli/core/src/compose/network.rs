@@ -4,6 +4,7 @@
 //! ports are a second Service, of type LoadBalancer, which the nodes open. A name that several services share selects
 //! their Pods by a label.
 
+use super::container::environment;
 use super::convert::{Context, Service};
 use super::image::EXTERNAL_KEY;
 use super::mounts::declared;
@@ -159,7 +160,7 @@ pub(super) fn external(context: &Context<'_>, service: &Selected<'_>, key: &Node
     let ip = target.parse::<IpAddr>().ok();
     let is_local = is_on_this_machine(service);
     let ports = external_ports(service);
-    for other in all_host_ports(context).iter().filter(|other| is_local && !ports.contains(other)) {
+    for other in local_service_ports(context).iter().filter(|other| is_local && !ports.contains(other)) {
         if let Some(own) = ports.iter().find(|own| (own.alias, own.called) == (other.alias, other.called)) {
             key.error(format!(
                 "ports {} and {} would share an address: publish another one",
@@ -215,10 +216,15 @@ fn external_ports(service: &Selected<'_>) -> Vec<HostPort> {
 
 /// Returns the ports of the external services on this machine, and those that a service's variables name.
 pub(super) fn all_host_ports(context: &Context<'_>) -> BTreeSet<HostPort> {
-    let mut ports = host_ports::in_objects(context.enabled.iter().map(|service| &service.node.raw()["environment"]));
-    let local = context.enabled.iter().filter(|service| is_on_this_machine(service));
-    ports.extend(local.flat_map(external_ports));
+    let mut ports = local_service_ports(context);
+    for value in context.enabled.iter().flat_map(|service| environment(context, &service.node).into_values()) {
+        ports.extend(host_ports::in_text(&value));
+    }
     ports
+}
+
+fn local_service_ports(context: &Context<'_>) -> BTreeSet<HostPort> {
+    context.enabled.iter().filter(|service| is_on_this_machine(service)).flat_map(external_ports).collect()
 }
 
 /// Converts `extra_hosts` to `hostAliases`.

@@ -353,3 +353,14 @@ fn an_external_name_never_leads_to_the_port_of_another_service() {
     assert!(!before.host_ports.is_empty() && before.host_ports.is_subset(&after.host_ports));
     assert!(convert(&[5433, 5687]).unwrap_err().contains("ports 5433 and 5687 would share an address"));
 }
+
+#[test]
+fn the_resolved_variables_of_all_enabled_services_open_ports() {
+    let files = [
+        ("compose.yaml", "services: {web: {image: app, env_file: web.env, environment: [B=b, C]}, db: {image: app}}"),
+        ("web.env", "A=host.dhow.internal:1\nB=host.dhow.internal:2\n# D=host.dhow.internal:4"),
+        (".env", "C=host.dhow.internal:3\nE=host.dhow.internal:5"),
+    ];
+    let ports = plan(&files, &["db"], &[]).unwrap().host_ports;
+    assert_eq!(ports.iter().map(|port| port.machine).collect::<Vec<_>>(), [1, 3]);
+}
