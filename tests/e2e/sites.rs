@@ -21,6 +21,14 @@ spec:
   volumeMounts: [{name: site, mountPath: /www}]
 ";
 
+const POD_WITH_SECRET: &str = "
+apiVersion: v1
+kind: Pod
+metadata: {name: project}
+spec:
+  containers: [{name: main, image: project, envFrom: [{secretRef: {name: db}}]}]
+";
+
 #[test]
 fn sites_are_served_and_pods_reach_opened_ports_of_the_host() {
     let (dir, host) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
@@ -48,4 +56,17 @@ fn sites_are_served_and_pods_reach_opened_ports_of_the_host() {
         stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nhost").unwrap();
     });
     assert_eq!(fetch(&format!("http://host.dhow.internal:{port}/")), "host");
+
+    let project = dir.path().join("project");
+    std::fs::create_dir_all(project.join("k8s")).unwrap();
+    std::fs::rename(site, project.join("public")).unwrap();
+    std::fs::write(project.join("dhow.toml"), include_str!("../../cli/templates/static/dhow.toml")).unwrap();
+    std::fs::write(project.join("k8s/pod.yaml"), POD_WITH_SECRET).unwrap();
+    let urls = format!("host.dhow.internal:{port} postgres://host.dhow.internal");
+    let secret = format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: db}}\nstringData: {{urls: '{urls}'}}");
+    cluster.dhow(&["apply", "-f", &cluster.manifest("secret.yaml", &secret)]);
+    let deployed = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["deploy", "--no-wait", project.to_str().unwrap()]);
+    let notes = String::from_utf8_lossy(&deployed.stderr);
+    assert!(deployed.status.success() && notes.contains("--allow-loopback-port 5432`"), "{notes}");
+    assert_eq!(notes.matches("is closed").count(), 1, "{notes}");
 }

@@ -64,6 +64,19 @@ pub fn in_objects<'a>(objects: impl IntoIterator<Item = &'a Tree>) -> BTreeSet<H
     found
 }
 
+/// Returns the resource and name of each Secret and ConfigMap from which an object's Pods take variables or files.
+pub fn settings_of(object: &Tree) -> Vec<(&'static str, &str)> {
+    let mut found: Vec<_> = object.as_array().into_iter().flatten().flat_map(settings_of).collect();
+    for (key, value) in object.as_object().into_iter().flatten() {
+        match (key.as_str(), value["name"].as_str().or(value["secretName"].as_str())) {
+            ("secret" | "secretRef" | "secretKeyRef", Some(name)) => found.push(("secrets", name)),
+            ("configMap" | "configMapRef" | "configMapKeyRef", Some(name)) => found.push(("configmaps", name)),
+            _ => found.extend(settings_of(value)),
+        }
+    }
+    found
+}
+
 /// Returns the ports of [`HOST_NAME`] in the addresses and URLs of a text.
 pub fn in_text(text: &str) -> impl Iterator<Item = HostPort> {
     text.split(['"', '\'', ' ', '\n', ',']).filter_map(|word| {

@@ -2,7 +2,7 @@
 
 use crate::kube::{Global, Session};
 use crate::project::rollout::{self, Rollout};
-use crate::project::{self, Project, build};
+use crate::project::{self, Project, build, host_ports};
 use crate::verbs::develop::run::SETTLE_TIME;
 use crate::{output, signals};
 use anyhow::anyhow;
@@ -34,10 +34,16 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let (manifests, session) = (project.manifests()?, global.session()?);
     // Mistakes that need no build are reported first.
     session.client.get("/version").await?;
-    signals::unless_stopped(deploy(&args, &session, &project, manifests)).await?
+    signals::unless_stopped(deploy(&args, global, &session, &project, manifests)).await?
 }
 
-async fn deploy(args: &Args, session: &Session, project: &Project, manifests: Vec<Tree>) -> anyhow::Result<()> {
+async fn deploy(
+    args: &Args,
+    global: &Global,
+    session: &Session,
+    project: &Project,
+    manifests: Vec<Tree>,
+) -> anyhow::Result<()> {
     let mut built = Vec::new();
     for component in &project.components {
         built.push((&component.name, build::build(component).await?));
@@ -52,13 +58,15 @@ async fn deploy(args: &Args, session: &Session, project: &Project, manifests: Ve
     }
     let mut rollout = Rollout::begin(session).await?;
     let mut entrances = Vec::new();
-    for object in rollout::plan(manifests, &images) {
-        let at = rollout.locate(&object).await?;
-        output::line(rollout.apply(&at, &object).await?);
+    let objects = rollout::plan(manifests, &images);
+    for object in &objects {
+        let at = rollout.locate(object).await?;
+        output::line(rollout.apply(&at, object).await?);
         if object["kind"] == "Service" || object["kind"] == "Ingress" {
             entrances.push(at);
         }
     }
+    host_ports::warn_if_closed(global, session, &objects).await;
     if args.no_wait {
         return Ok(());
     }

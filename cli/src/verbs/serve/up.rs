@@ -203,7 +203,7 @@ async fn start_node(
         .await
         .with_context(|| format!("starting node `{name}`"))?;
     node.allow_loopback_ports(&args.allow_loopback_ports);
-    node.route_loopback_ports(Box::new(crate::project::host_ports::routes(data_dir)?));
+    node.route_loopback_ports(Box::new(crate::project::host_ports::routes(data_dir, &args.allow_loopback_ports)?));
     Ok(node)
 }
 
