@@ -19,12 +19,16 @@ pub mod record;
 mod retention;
 mod runs;
 mod source;
+mod visible;
 
 pub use fair_queue::FairQueue;
 pub use follow::Follower;
 pub use page::{Line, Newest, NodePage, PAGE_BYTES_MAX, PAGE_LINES_MAX, Page, Warning, WarningReason};
 pub use progress::{Mark, Progress};
-pub use query::{Filter, NODE_SEARCH_PATH, NodeSearch, Query, QueryError, Scope, parse_time};
+pub use query::{
+    Around, CONTEXT_LINES_MAX, Filter, NODE_SEARCH_PATH, NodeSearch, Query, QueryError, Scope, parse_time,
+};
 pub use retention::{Retention, plan_tails};
 pub use runs::plan_kept_runs;
 pub use source::{Owner, Source, WORKLOAD_KINDS};
+pub use visible::visible;

@@ -10,10 +10,14 @@ use serde::{Deserialize, Serialize};
 use crate::page::PAGE_LINES_MAX;
 use crate::record::stamp;
 use crate::source::Source;
+use crate::visible::visible;
 
 /// The path of the kubelet API to which a [`NodeSearch`] is posted.
 pub const NODE_SEARCH_PATH: &str = "/searchLogs";
 
+/// Maximum lines on each side of a line. More are refused.
+pub const CONTEXT_LINES_MAX: usize = 100;
+const CONTEXT_LINES_DEFAULT: usize = 10;
 /// The number of lines in a page if the request has no `limit`.
 const LINES_DEFAULT: usize = 1000;
 /// Maximum length of a text or pattern. A longer one is refused.
@@ -49,6 +53,30 @@ pub struct Query {
     pub ignore_case: bool,
     /// Maximum number of lines. The newest ones are returned.
     pub limit: usize,
+    /// Asks for the neighbors of one line. It is left out otherwise, for agents that do not know it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub around: Option<Around>,
+    /// The only node to ask. The control node applies it.
+    #[serde(skip)]
+    pub node: Option<String>,
+}
+
+/// A line and its neighbors in the log of its container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Around {
+    /// The line's ID.
+    pub id: String,
+    /// The number of lines on each side.
+    pub lines: usize,
+}
+
+impl Around {
+    /// Returns the line's timestamp, the UID of its Pod and its container.
+    pub fn parts(&self) -> Option<(&str, &str, &str)> {
+        let mut parts = self.id.split('/');
+        Some((parts.next().filter(|time| Time::parse(time).is_ok())?, parts.next()?, parts.next()?))
+    }
 }
 
 /// A parameter that cannot be used.
@@ -69,7 +97,7 @@ impl Query {
     /// Reads and validates the decoded parameters of a request.
     pub fn parse<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>, now: Time) -> Result<Self, QueryError> {
         let mut query = Self { limit: LINES_DEFAULT, ..Self::default() };
-        let (mut until, mut token) = (None, None);
+        let (mut until, mut token, mut around, mut context) = (None, None, None, None);
         for (key, value) in pairs.filter(|(_, value)| !value.is_empty()) {
             let text = Some(value.to_owned());
             let time = || parse_time(value, now).map(|time| Some(stamp(time))).map_err(|why| invalid(key, why));
@@ -84,6 +112,12 @@ impl Query {
                 "since" => query.since = time()?,
                 "until" => until = time()?,
                 "continue" => token = text,
+                "node" => query.node = text,
+                "around" => around = text,
+                "context" => {
+                    let lines = value.parse::<usize>().ok().filter(|lines| *lines <= CONTEXT_LINES_MAX);
+                    context = Some(lines.ok_or_else(|| invalid(key, format!("expected 0 to {CONTEXT_LINES_MAX}")))?);
+                }
                 "ignoreCase" => {
                     query.ignore_case = value.parse().map_err(|_| invalid(key, "expected true or false"))?
                 }
@@ -103,15 +137,39 @@ impl Query {
             return Err(invalid("continue", "expected the token of the previous page"));
         }
         query.before = until.into_iter().chain(token).min();
+        match (around, context) {
+            (Some(id), lines) => query.set_around(Around { id, lines: lines.unwrap_or(CONTEXT_LINES_DEFAULT) })?,
+            (None, Some(_)) => return Err(invalid("context", "it needs `around`")),
+            (None, None) => {}
+        }
         Filter::new(query.clone())?;
         Ok(query)
+    }
+
+    fn set_around(&mut self, around: Around) -> Result<(), QueryError> {
+        if around.id.len() > PATTERN_BYTES_MAX || around.parts().is_none() {
+            return Err(invalid("around", "expected the ID of a line"));
+        }
+        if [&self.text, &self.grep, &self.since, &self.before].iter().any(|condition| condition.is_some()) {
+            return Err(invalid("around", "it cannot be combined with a text, a pattern or a time"));
+        }
+        self.limit = 2 * around.lines + 1;
+        self.around = Some(around);
+        Ok(())
     }
 }
 
 /// Reads a duration before `now`, or a time in RFC 3339.
 pub fn parse_time(text: &str, now: Time) -> Result<Time, &'static str> {
-    let time = duration_ms(text).map(|ms| now - ms).or_else(|| Time::parse(text).ok());
-    time.ok_or("expected a duration such as 90s, 15m or 48h, or a time such as 2026-01-02T15:04:05Z")
+    let time = age_ms(text).map(|ms| now - ms).or_else(|| Time::parse(text).ok());
+    time.ok_or("expected a duration such as 90s, 15m or 2d, or a time such as 2026-01-02T15:04:05Z")
+}
+
+/// Reads a duration that may start with days, as the ages in tables do.
+fn age_ms(text: &str) -> Option<u64> {
+    let Some((days, rest)) = text.split_once('d') else { return duration_ms(text) };
+    let rest = if rest.is_empty() { 0 } else { duration_ms(rest)? };
+    rest.checked_add(u64::from(days.parse::<u16>().ok()?) * 86_400_000)
 }
 
 /// Logs that a caller may read.
@@ -208,8 +266,9 @@ impl Filter {
         is(&self.query.container, name)
     }
 
-    /// Checks whether the text of a line matches.
+    /// Checks whether the [`visible`] text of a line matches.
     pub fn matches(&self, text: &str) -> bool {
+        let text = &*visible(text);
         match &self.pattern {
             Pattern::Regex(regex) => regex.is_match(text),
             Pattern::Texts(texts) => {
@@ -256,6 +315,10 @@ mod tests {
             (&selector(2049), "labelSelector"),
             ("ignoreCase=yes", "ignoreCase"),
             ("continue=x", "continue"),
+            ("around=x", "around"),
+            ("around=1970-01-01T00:00:00Z/u/c/0/0&text=a", "around"),
+            ("context=3", "context"),
+            ("around=1970-01-01T00:00:00Z/u/c/0/0&context=101", "context"),
             ("follow=true", "follow"),
         ] {
             assert_eq!(parse(text).unwrap_err().parameter, parameter, "{text}");
@@ -264,6 +327,7 @@ mod tests {
 
     #[test]
     fn times_are_durations_or_dates() {
+        assert_eq!(["2d", "1d1s", "d", "-1d"].map(age_ms), [Some(172_800_000), Some(86_401_000), None, None]);
         let query = parse("since=1h&until=1970-01-01T02:30:00.5+01:00").unwrap();
         assert_eq!(query.since.unwrap(), "1970-01-01T01:00:00.000000000Z");
         assert_eq!(query.before.unwrap(), "1970-01-01T01:30:00.500000000Z");
@@ -280,8 +344,12 @@ mod tests {
             ("grep=refused|reset", false),
             (r"grep=^db: t\w+ \(\ds&ignoreCase=true", true),
             ("grep=^Timeout", false),
+            (r"grep=s\)$", true),
+            ("text=0m", false),
         ] {
             assert_eq!(filter(text).matches("db: Timeout (5s)"), expected, "{text}");
+            let colored = "\u{1b}[1mdb\u{1b}[m: \u{1b}[38:5:1m\u{1b}[KTimeout\u{1b}[0m (5s)\r";
+            assert_eq!(filter(text).matches(colored), expected, "{text}");
         }
     }
 

@@ -1,6 +1,6 @@
 //! Formats the lines of a log search.
 
-use dhow_logs::Line;
+use dhow_logs::{Line, visible};
 
 /// The optional parts of a line's prefix.
 #[derive(Clone, Copy, Debug)]
@@ -18,21 +18,8 @@ impl Format {
         let namespace = if self.namespaces { format!("{namespace}/") } else { String::new() };
         let state = if *deleted { " (deleted)" } else { "" };
         let time = if self.timestamps { format!("{time} ") } else { String::new() };
-        format!("[{namespace}pod/{pod}/{container}{state}] {time}{}", without_colors(text.trim_end_matches('\r')))
+        format!("[{namespace}pod/{pod}/{container}{state}] {time}{}", visible(text))
     }
-}
-
-/// Removes the escape sequences that set colors, which would be unreadable once escaped.
-fn without_colors(text: &str) -> String {
-    let mut pieces = text.split("\u{1b}[");
-    let mut plain = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        match piece.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m') {
-            Some(rest) => plain.push_str(rest),
-            None => plain.extend(["\u{1b}[", piece]),
-        }
-    }
-    plain
 }
 
 #[cfg(test)]

@@ -114,7 +114,7 @@ pub(crate) async fn search(
     let sources = LogSources::find(&streams.store.view(), is_searched);
     let mut nodes: Vec<String> =
         streams.store.view().list("nodes").iter().map(|node| node.key.name.to_string()).collect();
-    nodes.retain(|node| sources.includes(node));
+    nodes.retain(|node| sources.includes(node) && search.query.node.as_ref().is_none_or(|only| only == node));
     let deadline = Instant::now() + TIME_MAX;
     let asked = stream::iter(nodes).map(|node| {
         let request = request.clone();
@@ -183,7 +183,7 @@ fn warning(node: String, (reason, message): Fault) -> Warning {
 
 /// Keeps places until a body is sent, for at most [`SEND_MAX`]. A connection would buffer a single piece at once, and a
 /// slice would keep the whole page in memory, so the pieces are small copies.
-fn holding(shares: impl Send + 'static, body: Body) -> Body {
+pub(crate) fn holding(shares: impl Send + 'static, body: Body) -> Body {
     let pieces = body.into_data_stream().map_ok(move |bytes| {
         let _kept = &shares;
         let starts = (0..bytes.len()).step_by(PIECE_BYTES);
@@ -236,7 +236,7 @@ fn access(user: &User, query: &Query, view: &dyn View) -> Result<Access, ApiErro
 }
 
 /// Returns a user's name, or the part that the service accounts of a namespace have in common.
-fn account(user: &str) -> &str {
+pub(crate) fn account(user: &str) -> &str {
     let namespace = user.rsplit_once(':').filter(|_| user.starts_with(SERVICE_ACCOUNT_PREFIX));
     namespace.map_or(user, |(namespace, _)| namespace)
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use dhow_agent::k8s::Pod;
 use dhow_logs::record::{Record, first_boundary, records, stamp};
-use dhow_logs::{Filter, Line, Newest, NodePage, NodeSearch, QueryError, Scope, Source};
+use dhow_logs::{Around, Filter, Line, Newest, NodePage, NodeSearch, QueryError, Scope, Source};
 use dhow_tasks::now;
 use dhow_types::{ColdSort, Time, Uid};
 
@@ -32,6 +32,9 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 const BYTES_MAX: u64 = 1 << 30;
 /// The unit in which files are read. It holds the longest record, with room to spare.
 const BLOCK_BYTES: u64 = 128 << 10;
+/// The part of a file that is read for the lines after a line. The bisection ends up to five blocks after its timestamp,
+/// which all lines of one write share.
+const NEIGHBORS_BYTES: u64 = 16 * BLOCK_BYTES;
 /// A file's modification time is rounded, so its last line may be newer by this much.
 const MODIFIED_SLACK_MS: u64 = 3000;
 
@@ -111,6 +114,8 @@ fn select(
 struct Scan<'a> {
     filter: &'a Filter,
     newest: Newest,
+    /// Only lines whose ID sorts before it are wanted.
+    before: Option<String>,
     deadline: Instant,
     bytes_left: u64,
     cancelled: &'a AtomicBool,
@@ -124,7 +129,8 @@ enum Halt {
 
 impl<'a> Scan<'a> {
     fn new(filter: &'a Filter, deadline: Instant, bytes_max: u64, cancelled: &'a AtomicBool) -> Self {
-        Self { filter, newest: Newest::new(filter.query.limit), deadline, bytes_left: bytes_max, cancelled }
+        let before = filter.query.before.clone();
+        Self { filter, newest: Newest::new(filter.query.limit), before, deadline, bytes_left: bytes_max, cancelled }
     }
 
     fn must_stop(&self) -> bool {
@@ -133,7 +139,15 @@ impl<'a> Scan<'a> {
 
     fn run(mut self, mut files: Vec<(Arc<Source>, LogFile)>, retained: &Path) -> NodePage {
         files.cold_sort_by_key(|(_, file)| (Reverse(file.modified), file.rotation));
+        let around = self.filter.query.around.clone();
+        let narrowed = around.as_ref().map_or(Ok(()), |around| self.narrow(around, &mut files, retained));
         let mut incomplete = None;
+        if narrowed.is_err() {
+            return NodePage {
+                incomplete: Some("reading the following lines failed".to_owned()),
+                ..NodePage::default()
+            };
+        }
         for (source, log) in &files {
             if self.is_too_old(&stamp(log.modified + MODIFIED_SLACK_MS)) {
                 break;
@@ -152,12 +166,41 @@ impl<'a> Scan<'a> {
                 }
             }
         }
-        NodePage { incomplete, ..self.newest.finish() }
+        let NodePage { lines, cut, .. } = self.newest.finish();
+        NodePage { lines, cut: cut.filter(|_| around.is_none()), incomplete }
+    }
+
+    /// Limits the search to the container of a line, and makes it end after the line's following neighbors.
+    fn narrow(
+        &mut self,
+        around: &Around,
+        files: &mut Vec<(Arc<Source>, LogFile)>,
+        retained: &Path,
+    ) -> Result<(), Halt> {
+        let (time, uid, container) = around.parts().unwrap_or_default();
+        files.retain(|(_, log)| log.uid == uid && log.container == container);
+        let mut later = BTreeSet::new();
+        for (_, log) in &*files {
+            let Some(file) = log.open(retained).map_err(Halt::Io)? else { continue };
+            let end = self.find_end(&file, log.bytes, Some(time))?;
+            let begin = end.saturating_sub(NEIGHBORS_BYTES);
+            let block = self.read(&file, begin, end)?;
+            let skipped = if begin == 0 { 0 } else { first_boundary(&block) };
+            let records = records(&block[skipped..]);
+            let id = |record: &Record<'_>| line_id(log, begin + (skipped + record.offset) as u64, record);
+            later.extend(records.iter().map(id).filter(|id| *id > around.id).map(|id| (id, false)));
+            // If the file goes on, the lines of newer files would follow after a gap.
+            later.extend(records.last().filter(|_| end < log.bytes).map(|last| (id(last), true)));
+        }
+        let following: Vec<_> = later.into_iter().take_while(|(_, is_gap)| !is_gap).take(around.lines).collect();
+        self.before = Some(format!("{}/", following.last().map_or(&around.id, |(id, _)| id)));
+        self.newest = Newest::new(around.lines.saturating_add(1 + following.len()));
+        Ok(())
     }
 
     fn scan_file(&mut self, source: &Source, log: &LogFile, retained: &Path) -> Result<(), Halt> {
         let Some(file) = log.open(retained).map_err(Halt::Io)? else { return Ok(()) };
-        let mut end = self.find_end(&file, log.bytes)?;
+        let mut end = self.find_end(&file, log.bytes, self.before.clone().as_deref())?;
         while end > 0 {
             let begin = end.saturating_sub(BLOCK_BYTES);
             let block = self.read(&file, begin, end)?;
@@ -177,13 +220,13 @@ impl<'a> Scan<'a> {
 
     /// Finds by bisection a position after which all lines are too new. It errs by a block, because lines are only
     /// roughly in time order.
-    fn find_end(&mut self, file: &File, length: u64) -> Result<u64, Halt> {
-        let Some(before) = &self.filter.query.before else { return Ok(length) };
+    fn find_end(&mut self, file: &File, length: u64, before: Option<&str>) -> Result<u64, Halt> {
+        let Some(before) = before else { return Ok(length) };
         let (mut low, mut high) = (0, length);
         while high - low > 2 * BLOCK_BYTES {
             let middle = low.midpoint(high);
             let block = self.read(file, middle, middle + BLOCK_BYTES)?;
-            if records(&block[first_boundary(&block)..]).first().is_some_and(|first| first.stamp > before.as_str()) {
+            if records(&block[first_boundary(&block)..]).first().is_some_and(|first| first.stamp > before) {
                 high = middle;
             } else {
                 low = middle;
@@ -201,7 +244,7 @@ impl<'a> Scan<'a> {
     }
 
     fn consider(&mut self, source: &Source, log: &LogFile, position: u64, record: &Record<'_>) -> Result<(), Halt> {
-        let before = self.filter.query.before.as_deref();
+        let before = self.before.as_deref();
         if self.is_too_old(record.stamp) || before.is_some_and(|before| record.stamp >= before) {
             return Ok(());
         }
@@ -214,7 +257,7 @@ impl<'a> Scan<'a> {
         if !self.filter.matches(&text) || Time::parse(record.stamp).is_err() {
             return Ok(());
         }
-        let id = format!("{}/{}/{}/{}/{position:08x}", record.stamp, log.uid, log.container, log.attempt);
+        let id = line_id(log, position, record);
         if before.is_none_or(|before| *id < *before) {
             self.newest.push(Line {
                 id,
@@ -236,6 +279,10 @@ impl<'a> Scan<'a> {
         let cut = self.newest.cut().and_then(|id| Some(id.split_once('/')?.0));
         self.filter.query.since.as_deref().max(cut).is_some_and(|earliest| stamp < earliest)
     }
+}
+
+fn line_id(log: &LogFile, position: u64, record: &Record<'_>) -> String {
+    format!("{}/{}/{}/{}/{position:08x}", record.stamp, log.uid, log.container, log.attempt)
 }
 
 #[cfg(test)]
@@ -326,5 +373,23 @@ mod tests {
         assert_lines(&lines(), 0..1);
         drop(cancel);
         assert_lines(&lines(), 0..0);
+    }
+
+    #[test]
+    fn the_neighbors_of_a_line_come_from_its_container_and_cross_rotations() {
+        let dir = tempfile::tempdir().unwrap();
+        write_log(dir.path());
+        std::fs::write(dir.path().join("n_p_u_d.0.log"), format!("{} stdout F other\n", time_of(7000))).unwrap();
+        let files = files::list(dir.path(), |_| true);
+        for (number, lines, expected) in
+            [(1, 3, 0..5), (3000, 0, 3000..3001), (6998, 9, 6989..7008), (11_998, 3, 11_995..LINES)]
+        {
+            let query =
+                Query { before: Some(time_of(number + 7)), container: Some("c".into()), limit: 7, ..Query::default() };
+            let found = search(&files, query, BYTES_MAX).lines;
+            let id = found.into_iter().find(|line| line.text == format!("line {number}")).unwrap().id;
+            let query = Query { around: Some(Around { id, lines }), limit: 2 * lines + 1, ..Query::default() };
+            assert_lines(&search(&files, query, BYTES_MAX).lines, expected);
+        }
     }
 }
