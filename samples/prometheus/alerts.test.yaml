@@ -198,3 +198,15 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="DhowNodeDiskLow", alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: DhowRouteFailing
+    interval: 1m
+    input_series:
+      - {series: 'dhow_ingress_errors_total{route="bad", code="503", reason="no endpoint is ready"}', values: 1+9x10}
+      - {series: 'dhow_ingress_errors_total{route="brief", code="503", reason="no endpoint is ready"}', values: 1x7 9x3}
+      - {series: 'dhow_ingress_errors_total{route="limited", code="503", reason="your address has exceeded"}', values: 1+9x10}
+      - {series: 'dhow_ingress_errors_total{route="private", code="401", reason="authentication required"}', values: 1+9x10}
+    promql_expr_test:
+      - expr: count by (route) (ALERTS{alertname="DhowRouteFailing", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{route="bad"}', value: 1}]

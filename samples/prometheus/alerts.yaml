@@ -148,3 +148,16 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left.
           fix: Free space on the file system of its data directory, before it evicts Pods. See docs/reference/resources.md#eviction.
+
+  - name: dhow-traffic
+    rules:
+      # A client that exceeds a route's rate limit gets 503 too, as intended.
+      - alert: DhowRouteFailing
+        expr: >-
+          sum by (namespace, route, service, reason)
+          (rate(dhow_ingress_errors_total{code=~"5..|reset", reason!~"your address .*"}[2m])) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The proxy fails requests for {{ $labels.namespace }}/{{ $labels.route }}: {{ $labels.reason }}."
+          fix: Run `dhow status -n {{ $labels.namespace }}`, which follows the route to its Pods. See docs/operate/troubleshooting.md.

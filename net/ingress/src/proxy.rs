@@ -5,6 +5,7 @@ use crate::auth::passwords::Passwords;
 use crate::downstream::accept::{self, Acceptor};
 use crate::downstream::datagrams::Datagrams;
 use crate::downstream::mesh::{Mesh, MeshTasks};
+use crate::errors::ErrorCounts;
 use crate::request::mirror::Copies;
 use crate::settings::{Settings, Shared};
 use crate::tls::authorities::Authorities;
@@ -51,6 +52,8 @@ pub struct Config {
     pub spans: Tracer,
     /// The operator's settings.
     pub settings: Settings,
+    /// Where the proxy counts its own errors.
+    pub errors: Arc<ErrorCounts>,
 }
 
 impl Config {
@@ -169,7 +172,7 @@ impl Proxy {
         let (routes, wanted) = watch::channel(Arc::default());
         let (opened, ports) = watch::channel(BTreeMap::new());
         let (stop, stopped) = watch::channel(false);
-        let shared = Arc::new(Shared::new(config.settings.clone()));
+        let shared = Arc::new(Shared::new(config.settings.clone(), config.errors.clone()));
         let keeper = Keeper {
             switch: switch.clone(),
             config,

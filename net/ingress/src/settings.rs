@@ -2,6 +2,7 @@
 
 use crate::access_log::AccessLog;
 use crate::downstream::connections::Connections;
+use crate::errors::ErrorCounts;
 use crate::upstream::remote::Remotes;
 use dhow_mesh::Cidr;
 use dhow_routes::Limiter;
@@ -51,17 +52,19 @@ pub(crate) struct Shared {
     pub(crate) connections: Arc<Connections>,
     pub(crate) limiter: Mutex<Limiter>,
     pub(crate) remotes: Remotes,
+    pub(crate) errors: Arc<ErrorCounts>,
 }
 
 impl Shared {
-    pub(crate) fn new(settings: Settings) -> Self {
-        Self { settings, ..Self::default() }
+    pub(crate) fn new(settings: Settings, errors: Arc<ErrorCounts>) -> Self {
+        Self { settings, errors, ..Self::default() }
     }
 
     /// Frees what has expired.
     pub(crate) fn sweep(&self, now: Time) {
         self.limiter.lock().sweep(now);
         self.remotes.sweep();
+        self.errors.sweep(now);
     }
 }
 

@@ -244,6 +244,11 @@ impl Switch {
         self.known().denials.read()
     }
 
+    /// Returns the time since each of the [`denials`](Self::denials) last happened.
+    pub fn denial_ages(&self) -> Vec<(Denial, std::time::Duration)> {
+        self.known().denials.ages()
+    }
+
     /// Counts traffic that the policies of a Pod denied.
     fn count_denial(&self, pod: &Pod, contact: &Contact) {
         let name = |workload: Arc<Workload>| (workload.namespace.clone(), workload.name.clone());

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::{ProbeKind, ProbeOutcome};
+use dhow_ingress::ErrorCounts;
 use dhow_metrics::{Histogram, Labels, Page, plain};
 use dhow_types::Time;
 use parking_lot::Mutex;
@@ -23,6 +25,7 @@ struct Values {
     probes: BTreeMap<(ProbeKind, bool), u64>,
     certificate_end: Option<Time>,
     renewal_failures: u64,
+    proxy_errors: Arc<ErrorCounts>,
     clock_offset_ms: Option<i64>,
 }
 
@@ -36,12 +39,17 @@ impl Default for Counters {
             probes: BTreeMap::new(),
             certificate_end: None,
             renewal_failures: 0,
+            proxy_errors: Arc::default(),
             clock_offset_ms: None,
         }))
     }
 }
 
 impl Counters {
+    pub(crate) fn proxy_errors(&self) -> Arc<ErrorCounts> {
+        self.0.lock().proxy_errors.clone()
+    }
+
     pub(crate) fn count_eviction(&self, signal: &'static str) {
         *self.0.lock().evictions.entry(signal).or_default() += 1;
     }

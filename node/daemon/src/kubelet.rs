@@ -8,6 +8,7 @@
 //! | `GET /checkServer` | `ok`; the agent then checks its API server, because a control node has been lost |
 //! | `GET /containerLogs/<ns>/<pod>/<container>?…` | the log, chunked |
 //! | `POST /searchLogs` with a `NodeSearch` | a `NodePage`: the newest matching lines of running and deleted Pods |
+//! | `GET /fault/<ns>/<pod>/<container>` | the last trap of a running handler, or `null` |
 //! | `GET /coreDump/<ns>/<pod>/<container>` | the latest core dump |
 //! | `GET /portForward/<ns>/<pod>/<port>` with `Upgrade: dhow-portforward` | 101, then the bytes of one connection |
 //! | `GET /exec/<ns>/<pod>/<container>?command=…` with `Upgrade: dhow-channels` | 101, then the channels of a command |
@@ -48,7 +49,7 @@ use tokio::sync::mpsc;
 
 use crate::cluster::control_nodes::ControlNodes;
 use crate::containers::{Containers, toolbox};
-use crate::kubelet::reports::{Reports, metrics_page, report};
+use crate::kubelet::reports::{Reports, metrics_page, report, traffic_page};
 use crate::kubelet::sessions::SessionRequest;
 use crate::layout::Layout;
 use crate::logs::Logs;
@@ -208,6 +209,11 @@ async fn answer(
             })
             .await
         }
+        (&Method::GET, ["metrics"])
+            if matches!(scope, Scope::All(..)) && request.uri().query() == Some("only=traffic") =>
+        {
+            traffic_page(reports).await
+        }
         (&Method::GET, ["metrics", which @ ..]) => {
             let (which, headers) =
                 (which.iter().map(|part| (*part).to_owned()).collect::<Vec<_>>(), request.headers().clone());
@@ -270,6 +276,7 @@ async fn answer_for_pod(
         "containerLogs" => {
             Ok(holding(read()?, container_logs(kubelet, target, request.uri().query().unwrap_or_default())?))
         }
+        "fault" => Ok(fault(kubelet, target)),
         "coreDump" => Ok(holding(read()?, core_dump(kubelet, target).await?)),
         "portForward" => port_forward(kubelet, tasks, upgrade()?, target, request),
         "exec" => session(kubelet, tasks, upgrade()?, Session::Exec, target, request),
@@ -354,6 +361,16 @@ async fn search_logs(kubelet: &Kubelet, body: Incoming) -> Result<Response<Body>
         Refusal(status, err.to_string())
     })?;
     Ok(typed("application/json", &page))
+}
+
+fn fault(kubelet: &Kubelet, Target { namespace, name, part: container }: Target<'_>) -> Response<Body> {
+    let sandboxes = &kubelet.sandboxes;
+    let running = sandboxes.find(namespace, name).and_then(|(uid, _)| sandboxes.running(&uid, container));
+    let report = running.and_then(|running| running.container.fault_report()).map(|report| {
+        let (reason, time) = (report.reason.as_str(), report.time.to_rfc3339());
+        serde_json::json!({"reason": reason, "time": time, "message": report.message, "stack": report.stack})
+    });
+    typed("application/json", &report.unwrap_or_default().to_string())
 }
 
 /// The latest dump of a container, piece by piece.

@@ -3,6 +3,7 @@
 mod connect;
 mod dormancy;
 mod end;
+pub(crate) mod faults;
 mod guest_spec;
 mod packed;
 
@@ -31,6 +32,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::compile::program::{Pre, Program};
+use crate::container::faults::{FaultReport, Faults};
 use crate::cpu::meter::Cpu;
 use crate::engine::Engine;
 use crate::host_file_threads::FileThreads;
@@ -55,8 +57,6 @@ pub(crate) use packed::EnvBlocks;
 const FLUSH_MAX: Duration = Duration::from_secs(5);
 /// The warning for a command with ports on a claim that holds responses.
 const NOT_HELD: &str = "warning: the volume holds only responses of `wasi:http` handlers; this program must call `sync` before it responds";
-/// What is kept of the reason why a request failed; its log has all of it.
-const FAULT_BYTES_MAX: usize = 256;
 
 /// The state requested for a container. A later request is never weaker than an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -129,15 +129,15 @@ pub(crate) struct Requests {
     pub(crate) failed: AtomicU64,
     pub(crate) clients: ClientMeter,
     /// Why it did not answer the last one of them.
-    fault: Mutex<Option<RequestFault>>,
+    faults: Mutex<Option<Box<Faults>>>,
 }
 
 impl Requests {
-    /// Notes why a request is not answered; of `why`, the first line.
+    /// Notes why a request is not answered.
     pub(crate) fn note_fault(&self, reason: FaultReason, why: &str) {
-        let line = why.lines().next().unwrap_or_default();
-        let message = line[..line.floor_char_boundary(FAULT_BYTES_MAX)].to_owned();
-        *self.fault.lock() = Some(RequestFault { reason, message });
+        let mut faults = self.faults.lock();
+        let earlier = faults.take().map(|faults| faults.report);
+        *faults = Some(Box::new(Faults::after(earlier, reason, why, now())));
     }
 }
 
@@ -276,7 +276,22 @@ impl Container {
 
     /// Why it did not answer the last request that it did not answer. May come a moment after that was counted.
     pub fn last_fault(&self) -> Option<RequestFault> {
-        self.shared.requests.fault.lock().clone()
+        self.shared.requests.faults.lock().as_ref().map(|faults| faults.last.clone())
+    }
+
+    /// Returns the last trap of a handler, or else its last failure.
+    pub fn fault_report(&self) -> Option<FaultReport> {
+        self.shared.requests.faults.lock().as_ref().map(|faults| faults.report.clone())
+    }
+
+    /// Returns the most memory that its instances have held in the current interval.
+    pub fn peak_memory(&self) -> u64 {
+        self.shared.accounts.memory.peak()
+    }
+
+    /// Returns the same, and starts a new interval.
+    pub fn take_peak_memory(&self) -> u64 {
+        self.shared.accounts.memory.take_peak()
     }
 
     /// Passes on what it writes from now on, until it ends, or until the future is dropped. Its guests wait until they are

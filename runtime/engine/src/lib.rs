@@ -52,6 +52,7 @@ pub use compile::remote_compiler::{CodeRequest, CompiledCode, NotCompiled, Remot
 pub use compile::target::{Code, CodeSettings, Target};
 #[cfg(feature = "compiler")]
 pub use compile::translate::compile_worker;
+pub use container::faults::FaultReport;
 pub use container::{AttachLagged, Container, Io};
 pub use dhow_host::{
     Answer, ApiAccess, ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiFiles, ApiKind, ApiPart, ApiSelection, ApiWatch,

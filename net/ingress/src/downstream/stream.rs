@@ -1,7 +1,9 @@
 //! Routes of whole connections: plain TCP, and TLS that the Service or the node terminates.
 
 use crate::downstream::client::ClientOrigin;
+use crate::errors::ProxyError;
 use crate::proxy::Routing;
+use crate::request::answer::{NO_SERVICE, NO_SHARE};
 use crate::tls::backend_tls::Connector;
 use dhow_routes::Rule;
 use dhow_switch::{ServiceWatch, Stream, close_on_drop, reset_on_drop, splice};
@@ -81,17 +83,24 @@ impl Route {
         // A client that is turned away, or cut off later, must not take it for an orderly end.
         reset_on_drop(client.socket());
         if arrival.place.as_ref().is_some_and(|place| !place.enter(&self.rule.origin.namespace)) {
-            return;
+            return self.count_reset(arrival, None, NO_SHARE);
         }
-        let Some((stream, tls)) = self.connect(arrival).await else {
+        let draw = (arrival.switch.rng().next_u64() >> 32) as u32;
+        let Some(at) = self.rule.choose(&http::HeaderMap::new(), draw).map(|backend| backend.upstream) else {
+            return self.count_reset(arrival, None, NO_SERVICE);
+        };
+        let Some((stream, tls)) = self.connect(arrival, at).await else {
+            self.count_reset(arrival, Some(at), "no endpoint is reachable");
             return tracing::debug!(route = %self.rule.origin, "no endpoint accepted the connection");
         };
         let carried = match tls {
             None => splice(stream, &mut client).await,
             Some(tls) => match timeout(CONNECT_MAX, tls.connect(stream, "", &[])).await {
                 Ok(Ok(mut stream)) => copy_bidirectional(&mut stream, &mut client).await.map(drop),
-                Ok(Err(error)) => Err(error),
-                Err(_) => Err(io::ErrorKind::TimedOut.into()),
+                failed => {
+                    self.count_reset(arrival, Some(at), "the TLS handshake with the endpoint failed");
+                    failed.map_err(io::Error::from).and_then(|handshake| handshake.map(drop))
+                }
             },
         };
         match carried {
@@ -100,10 +109,14 @@ impl Route {
         }
     }
 
+    fn count_reset(&self, arrival: &ClientOrigin, upstream: Option<usize>, reason: &'static str) {
+        let service = upstream.map(|at| self.routing.routes.table.upstreams[at].service.clone());
+        let error = ProxyError { route: Some(self.rule.origin.clone()), service, status: None, reason: reason.into() };
+        self.routing.shared.errors.count(error, arrival.switch.now());
+    }
+
     /// Connects to an endpoint, and returns the TLS settings that it needs.
-    async fn connect(&self, arrival: &ClientOrigin) -> Option<(Stream, Option<Arc<Connector>>)> {
-        let draw = (arrival.switch.rng().next_u64() >> 32) as u32;
-        let at = self.rule.choose(&http::HeaderMap::new(), draw)?.upstream;
+    async fn connect(&self, arrival: &ClientOrigin, at: usize) -> Option<(Stream, Option<Arc<Connector>>)> {
         let (mut upstream, mut tried) = (self.routing.upstreams[at].clone(), Vec::<SocketAddr>::new());
         let mut vigil = ServiceWatch::default();
         loop {

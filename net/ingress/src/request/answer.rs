@@ -4,6 +4,7 @@ use crate::auth::external_auth::{self, Check, Failure, LOOP};
 use crate::auth::hashing::Busy;
 use crate::downstream::client::Client;
 use crate::downstream::mesh::Routed;
+use crate::errors::ProxyError;
 use crate::proxy::Routing;
 use crate::request::body::{RequestBody, ResponseBody};
 use crate::request::exchange::Exchange;
@@ -14,6 +15,7 @@ use crate::request::proxied::{ProxiedRequest, TOO_LONG};
 use crate::tls::handshake::Session;
 use crate::upstream::AttemptTimeouts;
 use crate::upstream::remote::count_hop;
+use bytes::Bytes;
 use dhow_mesh::TrafficPolicy;
 use dhow_routes::{
     BasicAuth, CorsDialect, Https, PathRewrite, Policy, Refusal, Rule, TARGET_BYTES_MAX, Target, Variables,
@@ -34,7 +36,8 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 const HEAD_MAX: Duration = Duration::from_secs(60);
 
 const CLOSED: &str = "this route is closed because its configuration cannot be enforced\n";
-const NO_SHARE: &str = "this route's namespace has used up its share of the node's Ingress connections\n";
+pub(crate) const NO_SERVICE: &str = "the route has no service to forward to\n";
+pub(crate) const NO_SHARE: &str = "this route's namespace has used up its share of the node's Ingress connections\n";
 const MISDIRECTED: &str = "this host needs a TLS connection with its own server name\n";
 const TOO_COSTLY: &str = "the request is too long for the regular expressions of this host\n";
 const REWRITE_TOO_LONG: &str = "the rewritten address is too long\n";
@@ -47,7 +50,13 @@ pub(crate) async fn answer(
 ) -> Response<ResponseBody> {
     let mut span = client.spans.begin(&mut request);
     let is_grpc = pages::is_grpc(request.headers());
-    let response = respond(client, request, &mut span, exchange).await;
+    let mut progress = Progress::default();
+    let response = respond(client, request, &mut span, exchange, &mut progress).await;
+    if let ResponseBody::Own(reason) = response.body()
+        && response.status() >= StatusCode::BAD_REQUEST
+    {
+        count_error(client, &progress, response.status(), reason.as_ref());
+    }
     if let Some(mut span) = span {
         span.note("url.scheme", if client.is_tls { "https" } else { "http" });
         span.note("client.address", client.addr.ip().to_canonical().to_string());
@@ -56,11 +65,33 @@ pub(crate) async fn answer(
     if is_grpc { pages::for_grpc(response) } else { response }
 }
 
+/// How far a request has been routed.
+#[derive(Default)]
+struct Progress {
+    rule: Option<(Arc<Routing>, Arc<Rule>)>,
+    upstream: Option<usize>,
+}
+
+#[cold]
+fn count_error(client: &Client, progress: &Progress, status: StatusCode, reason: Option<&Bytes>) {
+    let found = progress.rule.as_ref();
+    let error = ProxyError {
+        route: found.map(|(_, rule)| rule.origin.clone()),
+        service: found
+            .zip(progress.upstream)
+            .map(|((routing, _), at)| routing.routes.table.upstreams[at].service.clone()),
+        status: Some(status.as_u16()),
+        reason: reason.cloned().unwrap_or_default(),
+    };
+    client.shared.errors.count(error, client.switch.now());
+}
+
 async fn respond(
     client: &Client,
     mut request: Request<Incoming>,
     span: &mut Option<Span>,
     exchange: &mut Exchange,
+    progress: &mut Progress,
 ) -> Response<ResponseBody> {
     let Some(host) = take_host(&mut request) else {
         return pages::error(StatusCode::BAD_REQUEST, "the request has no host\n");
@@ -73,14 +104,14 @@ async fn respond(
         headers: request.headers(),
     };
     let (routing, rule) = match find_rule(client, &target) {
-        Ok(found) => found,
+        Ok(found) => &*progress.rule.insert(found),
         Err((status, words)) => return pages::error(status, words),
     };
     if let Some(span) = span {
         span.name(format!("{} {}", request.method(), rule.path.text()));
         span.note("http.route", rule.path.text());
     }
-    exchange.route(&rule);
+    exchange.route(rule);
     if client.place.as_ref().is_some_and(|place| !place.enter(&rule.origin.namespace)) {
         let mut refused = pages::error(StatusCode::SERVICE_UNAVAILABLE, NO_SHARE);
         if request.version() < Version::HTTP_2 {
@@ -89,10 +120,10 @@ async fn respond(
         return refused;
     }
     let policy = &rule.policy;
-    if let Some(refused) = refuse(client, &routing, &rule, &host, &request) {
+    if let Some(refused) = refuse(client, routing, rule, &host, &request) {
         return refused;
     }
-    if !exchange.admit(client, &rule) {
+    if !exchange.admit(client, rule) {
         return pages::error(StatusCode::SERVICE_UNAVAILABLE, "your address has exceeded this route's limits\n");
     }
     let origin = policy.cors.as_ref().and_then(|cors| {
@@ -108,14 +139,14 @@ async fn respond(
         return pages::preflight(cors, origin.map(|(_, origin)| origin), request.headers());
     }
     if policy.needs_login(client.addr.ip())
-        && let Some(mut refused) = Box::pin(log_in(client, &routing, &rule, &host, &request, exchange)).await
+        && let Some(mut refused) = Box::pin(log_in(client, routing, rule, &host, &request, exchange)).await
     {
         if let Some((cors, origin)) = origin {
             pages::add_cors_headers(cors, origin, refused.headers_mut());
         }
         return refused;
     }
-    if let Some(own) = answer_here(client, &rule, &host, &request) {
+    if let Some(own) = answer_here(client, rule, &host, &request) {
         return own;
     }
     let mark = rule.affinity.as_ref().and_then(|affinity| affinity.of(request.headers())).map(str::to_owned);
@@ -123,14 +154,15 @@ async fn respond(
         rule.sticky_side(request.headers(), |backend| routing.upstreams[backend.upstream].has_mark(mark))
     });
     let chosen = sticky.or_else(|| rule.choose(request.headers(), client.draw()));
+    progress.upstream = chosen.map(|backend| backend.upstream);
     let chosen = chosen.map(|backend| (backend, &routing.upstreams[backend.upstream]));
     let Some((backend, upstream)) = chosen.filter(|(_, upstream)| !upstream.backends.service.name.is_empty()) else {
-        return pages::error(rule.missing, "the route has no service to forward to\n");
+        return pages::error(rule.missing, NO_SERVICE);
     };
-    if let Err((status, words)) = rewrite(&rule, &mut request) {
+    if let Err((status, words)) = rewrite(rule, &mut request) {
         return pages::error(status, words);
     }
-    let upgrade = prepare(client, &rule, host, &mut request);
+    let upgrade = prepare(client, rule, host, &mut request);
     backend.request.apply(request.headers_mut());
     if let Some(auth) = &policy.external_auth {
         external_auth::pass_identity(
@@ -148,7 +180,7 @@ async fn respond(
         let mirrors = rule.mirrors.iter().map(|backend| (backend.weight, &routing.upstreams[backend.upstream]));
         send_copies(client, &mut request, mirrors, times);
     }
-    let proxied = ProxiedRequest { client, routing: &routing, rule: &rule, backend, mark, times };
+    let proxied = ProxiedRequest { client, routing, rule, backend, mark, times };
     let mut response = match proxied.run(request).await {
         Ok(response) => response,
         Err((status, words)) => return pages::error(status, words),

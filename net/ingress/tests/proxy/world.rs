@@ -173,7 +173,13 @@ impl World {
 }
 
 pub(crate) fn config(ips: IpPair) -> Config {
-    Config { ips, ports: BTreeMap::new(), spans: Tracer::default(), settings: Settings::default() }
+    Config {
+        ips,
+        ports: BTreeMap::new(),
+        spans: Tracer::default(),
+        settings: Settings::default(),
+        errors: Arc::default(),
+    }
 }
 
 fn service(name: &str, annotations: &Tree) -> Update {

@@ -4,6 +4,7 @@ use crate::edges::WorkloadName;
 use dhow_mesh::{Direction, Proto};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 /// Maximum distinct denials. A new one replaces the one that was counted least recently.
 const DENIALS_MAX: usize = 1024;
@@ -30,8 +31,8 @@ pub(crate) struct Denials(Mutex<Counts>);
 #[derive(Debug, Default)]
 struct Counts {
     total: u64,
-    /// Each count, with the value that `total` had when it last grew.
-    by_denial: BTreeMap<Denial, (u64, u64)>,
+    /// Each count, with the value that `total` had when it last grew, and the time of that.
+    by_denial: BTreeMap<Denial, (u64, u64, Instant)>,
 }
 
 impl Denials {
@@ -45,16 +46,21 @@ impl Denials {
                 denial.port = None;
             }
         }
-        let (count, last) = by_denial.entry(denial).or_default();
-        (*count, *last) = (*count + 1, *total);
+        let now = Instant::now();
+        let counter = by_denial.entry(denial).or_insert((0, 0, now));
+        *counter = (counter.0 + 1, *total, now);
         if by_denial.len() > DENIALS_MAX {
-            let oldest = by_denial.values().map(|(_, last)| *last).min();
-            by_denial.retain(|_, (_, last)| Some(*last) != oldest);
+            let oldest = by_denial.values().map(|(_, last, _)| *last).min();
+            by_denial.retain(|_, (_, last, _)| Some(*last) != oldest);
         }
     }
 
+    pub(crate) fn ages(&self) -> Vec<(Denial, Duration)> {
+        self.0.lock().by_denial.iter().map(|(denial, (.., at))| (denial.clone(), at.elapsed())).collect()
+    }
+
     pub(crate) fn read(&self) -> Vec<(Denial, u64)> {
-        self.0.lock().by_denial.iter().map(|(denial, (count, _))| (denial.clone(), *count)).collect()
+        self.0.lock().by_denial.iter().map(|(denial, (count, ..))| (denial.clone(), *count)).collect()
     }
 }
 

@@ -11,16 +11,18 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
+use std::time::Duration;
 
 use dhow_agent::k8s::Container;
 use dhow_agent::spec;
 use dhow_api::quantity::Quantity;
+use dhow_ingress::ProxyError;
 use dhow_mesh::{CallsReading, Direction, ServiceId};
 use dhow_metrics::{Family, Histogram, Labels, Page, plain};
 use dhow_quic::Path as LinkPath;
 use dhow_runtime_contract::Usage;
 use dhow_switch::{Denial, EdgeReading, WorkloadName};
-use dhow_types::NodeName;
+use dhow_types::{NodeName, Time};
 
 use crate::counters::Counters;
 use crate::disk_use::FileTotals;
@@ -285,8 +287,8 @@ fn traffic(page: &mut Page, edges: &[EdgeReading]) {
     page.histogram("dhow_traffic_answer_seconds", "Time until the start of the HTTP response", times.collect());
 }
 
-fn denials(page: &mut Page, denials: &[(Denial, u64)]) {
-    let series = |(denial, count): &(Denial, u64)| {
+fn denials(page: &mut Page, network: &Network) {
+    let labels = |denial: &Denial| {
         let direction = match denial.direction {
             Direction::Ingress => "ingress",
             Direction::Egress => "egress",
@@ -297,10 +299,36 @@ fn denials(page: &mut Page, denials: &[(Denial, u64)]) {
             None => ("other".to_owned(), "other".to_owned()),
         };
         labels.extend([("direction", direction.to_owned()), ("port", port), ("protocol", protocol)]);
-        (labels, *count as f64)
+        labels
     };
     let help = "Connections, datagrams and DNS lookups that network policies denied";
-    page.counter("dhow_traffic_denied", help, denials.iter().map(series).collect());
+    page.counter(
+        "dhow_traffic_denied",
+        help,
+        network.denials.iter().map(|(denial, count)| (labels(denial), *count as f64)).collect(),
+    );
+    let ages = network.denial_ages.iter().map(|(denial, age)| (labels(denial), age.as_secs_f64()));
+    page.gauge("dhow_traffic_last_denial_age_seconds", "Time since the last denial", ages.collect());
+}
+
+fn proxy_errors(page: &mut Page, errors: &[(ProxyError, u64, Time)], now: Time) {
+    let labels = |ProxyError { route, service, status, reason }: &ProxyError| -> Labels {
+        let (namespace, route) = route.as_ref().map_or(("", ""), |route| (&*route.namespace, &*route.name));
+        let service = service.as_ref().filter(|service| !service.name.is_empty());
+        vec![
+            ("namespace", namespace.to_owned()),
+            ("route", route.to_owned()),
+            ("service", service.map(ToString::to_string).unwrap_or_default()),
+            ("code", status.map_or_else(|| "reset".to_owned(), |status| status.to_string())),
+            ("reason", String::from_utf8_lossy(reason).trim_end().to_owned()),
+        ]
+    };
+    // A sum is then 0, and not absent, on a node without errors.
+    let mut counts = plain(errors.is_empty().then_some(0.0));
+    counts.extend(errors.iter().map(|(error, count, _)| (labels(error), *count as f64)));
+    page.counter("dhow_ingress_errors", "Errors that the proxy produced itself", counts);
+    let ages = errors.iter().map(|(error, _, last)| (labels(error), now.ms_since(*last) as f64 / 1e3));
+    page.gauge("dhow_ingress_last_error_age_seconds", "Time since the last of these errors", ages.collect());
 }
 
 fn ends(source: &WorkloadName, destination: &WorkloadName) -> Labels {
@@ -333,6 +361,10 @@ fn links(page: &mut Page, paths: &Paths) {
 pub(crate) struct Network {
     pub(crate) edges: Vec<EdgeReading>,
     pub(crate) denials: Vec<(Denial, u64)>,
+    pub(crate) denial_ages: Vec<(Denial, Duration)>,
+    pub(crate) proxy_errors: Vec<(ProxyError, u64, Time)>,
+    /// By the clock of the switch.
+    pub(crate) now: Time,
     /// By service and port.
     pub(crate) calls: Vec<(ServiceId, u16, CallsReading)>,
     /// To other nodes.
@@ -355,6 +387,14 @@ fn calls(page: &mut Page, calls: &[(ServiceId, u16, CallsReading)]) {
     counter("dhow_service_refused_requests", "HTTP requests rejected by the Service's request limit", |calls| {
         calls.refusals
     });
+}
+
+/// Adds the families that describe the traffic of workloads.
+pub(crate) fn add_traffic(page: &mut Page, network: &Network) {
+    traffic(page, &network.edges);
+    denials(page, network);
+    calls(page, &network.calls);
+    proxy_errors(page, &network.proxy_errors, network.now);
 }
 
 /// `/metrics`
@@ -385,9 +425,7 @@ pub(crate) fn agent(
         "Bytes available on the file system of the node's data directory",
         plain(disk.map(|disk| disk.available as f64)),
     );
-    traffic(&mut page, &network.edges);
-    denials(&mut page, &network.denials);
-    calls(&mut page, &network.calls);
+    add_traffic(&mut page, network);
     let spans = |value: fn(&dhow_spans::Counts) -> u64| plain(network.spans.as_ref().map(|spans| value(spans) as f64));
     page.counter("dhow_trace_spans_exported", "Spans accepted by the collector", spans(|spans| spans.exported));
     let help = "Spans dropped because the queue was full or the collector did not accept them";
@@ -432,7 +470,7 @@ mod tests {
     use crate::small_map::SmallMap;
     use dhow_agent::eviction::Availability;
     use dhow_switch::Traffic;
-    use dhow_types::{Time, Uid};
+    use dhow_types::Uid;
     use serde_json::json;
 
     fn reading() -> Reading {
@@ -456,6 +494,7 @@ mod tests {
         let container = ContainerReading {
             name: "c\"1".into(),
             attempt: 2,
+            peak_bytes: 4096,
             started_at: Time::from_ms(1_000),
             usage,
             rate: None,

@@ -44,6 +44,33 @@ pub(super) async fn report(
     made.await.map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, err.to_string()))?
 }
 
+/// Returns the traffic families of `/metrics`. They need no pass over all Pods, so they do not wait for one.
+pub(super) async fn traffic_page(reports: Arc<Reports>) -> Result<Response<Body>, Refusal> {
+    let failed = |why: String| Refusal(StatusCode::INTERNAL_SERVER_ERROR, why);
+    let made = dhow_tasks::spawn_blocking(move || {
+        let mut page = dhow_metrics::Page::default();
+        metrics::add_traffic(&mut page, &network(&reports));
+        page.text()
+    });
+    let page = made.await.map_err(|err| failed(err.to_string()))?.map_err(|err| failed(err.to_string()))?;
+    let (kind, text) = dhow_metrics::in_accepted_format(page, "");
+    Ok(typed(kind, &text))
+}
+
+fn network(reports: &Reports) -> metrics::Network {
+    let paths = reports.paths.borrow().clone();
+    metrics::Network {
+        edges: reports.switch.edges(),
+        denials: reports.switch.denials(),
+        denial_ages: reports.switch.denial_ages(),
+        proxy_errors: reports.counters.proxy_errors().read(),
+        now: reports.switch.now(),
+        calls: reports.switch.calls(),
+        paths,
+        spans: reports.spans.counts(),
+    }
+}
+
 pub(super) fn metrics_page(
     reports: &Reports,
     which: &[&str],
@@ -52,16 +79,7 @@ pub(super) fn metrics_page(
     let (reading, data_dir) = (usage::read(&reports.meters), reports.layout.root());
     let page = match which {
         [] => {
-            let (edges, calls, paths) =
-                (reports.switch.edges(), reports.switch.calls(), reports.paths.borrow().clone());
-            let network = metrics::Network {
-                edges,
-                denials: reports.switch.denials(),
-                calls,
-                paths,
-                spans: reports.spans.counts(),
-            };
-            let mut page = metrics::agent(&reports.node, &reading, data_dir, &network, &reports.counters);
+            let mut page = metrics::agent(&reports.node, &reading, data_dir, &network(reports), &reports.counters);
             reports.logs.add_to(&mut page);
             #[cfg(feature = "replication")]
             reports.replication.add_to(&mut page);

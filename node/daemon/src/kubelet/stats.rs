@@ -91,6 +91,9 @@ struct Memory<'a> {
     rss_bytes: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     available_bytes: Option<u64>,
+    /// Not a kubelet's field: the most that a container used in the last seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peak_bytes: Option<u64>,
 }
 
 /// Returns the document as JSON. It is written Pod by Pod, because a tree of it takes ten times the memory.
@@ -189,7 +192,10 @@ fn container_stats<'a>(
         own: OfContainer { name: &container.name, http },
         start_time: Some(container.started_at.to_rfc3339()),
         cpu: cpu(time, container.rate, usage.cpu_ns),
-        memory: memory(time, usage.memory_bytes, usage.memory_limit),
+        memory: Memory {
+            peak_bytes: Some(container.peak_bytes),
+            ..memory(time, usage.memory_bytes, usage.memory_limit)
+        },
         more,
     }
 }
@@ -206,7 +212,7 @@ fn cpu(time: &str, rate: Option<Rate>, total_ns: u64) -> Cpu<'_> {
 
 fn memory(time: &str, bytes: u64, limit: Option<u64>) -> Memory<'_> {
     let available_bytes = limit.map(|limit| limit.saturating_sub(bytes));
-    Memory { time, usage_bytes: bytes, working_set_bytes: bytes, rss_bytes: bytes, available_bytes }
+    Memory { time, usage_bytes: bytes, working_set_bytes: bytes, rss_bytes: bytes, available_bytes, peak_bytes: None }
 }
 
 fn disk(at: Time, fs: Option<FileSystem>, used: FileTotals) -> Value {
@@ -239,6 +245,7 @@ mod tests {
         let container = |name: &str, cpu_ns, per_s| ContainerReading {
             name: name.into(),
             attempt: 0,
+            peak_bytes: 120,
             started_at: Time::from_ms(1_000),
             usage: Usage { cpu_ns, memory_bytes: 100, memory_limit: Some(150), ..Usage::default() },
             rate: Some(Rate { per_s, window_ms: 15_000 }),
@@ -286,6 +293,7 @@ mod tests {
             ("/pods/0/containers/0/cpu/time", json!("1970-01-01T00:00:02Z")),
             ("/pods/0/containers/0/logs/usedBytes", json!(2)),
             ("/pods/0/containers/0/http/milliRequestsPerSecond", json!(2500)),
+            ("/pods/0/containers/0/memory/peakBytes", json!(120)),
             ("/pods/0/network/rxBytes", json!(11)),
             ("/pods/0/volume/0/name", json!("data")),
             ("/pods/0/volume/1/usedBytes", json!(8)),

@@ -222,6 +222,7 @@ impl StartUp {
             ips: both_addresses(self.config.node_port_ip.unwrap_or(Ipv4Addr::LOCALHOST.into())),
             ports: self.config.ingress_ports.clone(),
             settings: self.config.ingress.clone(),
+            errors: self.counters.proxy_errors(),
             spans: self.config.spans.clone(),
         };
         let (tasks, hold) = (&self.tasks.ingress, self.network.switch.hold_ports());

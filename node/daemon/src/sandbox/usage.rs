@@ -23,6 +23,9 @@ use crate::host;
 use crate::layout::Layout;
 use crate::sandbox::{LivePod, RunningContainer, Sandboxes};
 
+/// The samples that a peak of memory covers: 15 s, and the interval that has begun.
+const PEAKS: usize = 3;
+
 /// The samples of one run of a container, once it has any.
 pub(crate) type MeterSlot = Arc<Mutex<Option<Box<Meter>>>>;
 
@@ -51,11 +54,24 @@ pub(crate) struct Meter {
     throttled_ns: u64,
     /// How many requests it had not answered then.
     failures: u64,
+    /// The peaks of memory in the last intervals, each with its end.
+    peaks: [(Time, u64); PEAKS],
 }
 
 impl Meter {
     fn new(container: &Container) -> Self {
-        Self { samples: Samples::since(container.started_at()), clients: None, throttled_ns: 0, failures: 0 }
+        Self {
+            samples: Samples::since(container.started_at()),
+            clients: None,
+            throttled_ns: 0,
+            failures: 0,
+            peaks: Default::default(),
+        }
+    }
+
+    fn peak_memory(&self, now: Time) -> u64 {
+        let recent = self.peaks.iter().filter(|(at, _)| now.ms_since(*at) < PEAKS as u64 * SAMPLE_EVERY_MS);
+        recent.map(|(_, bytes)| *bytes).max().unwrap_or(0)
     }
 
     /// Fills in the samples until `at` that were skipped while the container was dormant.
@@ -70,6 +86,8 @@ impl Meter {
     fn sample(&mut self, at: Time, before: Time, container: &Container) -> [Option<Degradation>; 2] {
         let usage = container.usage();
         self.hold_until(before);
+        self.peaks.rotate_right(1);
+        self.peaks[0] = (at, container.take_peak_memory().max(usage.memory_bytes));
         self.samples.push(Sample { at, count: usage.cpu_ns });
         if let Some(clients) = usage.clients.filter(|clients| clients.asked > 0) {
             let begun = || Box::new(ClientSamples::beginning(before.max(container.started_at())));
@@ -174,6 +192,8 @@ pub(crate) struct ContainerReading {
     pub(crate) attempt: u32,
     pub(crate) started_at: Time,
     pub(crate) usage: Usage,
+    /// The most memory in the last seconds. A handler holds none between its requests.
+    pub(crate) peak_bytes: u64,
     pub(crate) rate: Option<Rate>,
     /// `None` if it answers no requests.
     pub(crate) load: Option<ClientLoad>,
@@ -221,7 +241,8 @@ fn pod_reading(inner: &Inner, live: LivePod, at: Time) -> PodReading {
             Some(samples) => samples.load(at, clients),
             None => ClientSamples::beginning(inner.sampled.max(started_at)).load(at, clients),
         });
-        ContainerReading { name, attempt: running.attempt, started_at, usage, rate, load }
+        let peak_bytes = meter.peak_memory(at).max(running.container.peak_memory()).max(usage.memory_bytes);
+        ContainerReading { name, attempt: running.attempt, started_at, usage, peak_bytes, rate, load }
     });
     let containers = containers.collect();
     PodReading { uid, pod, traffic, containers, disk: disk.unwrap_or_default() }

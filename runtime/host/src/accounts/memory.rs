@@ -252,6 +252,8 @@ pub struct MemoryAccount {
     node: Arc<NodeMemory>,
     request: AtomicU64,
     own: MemoryTally,
+    /// The most that was held since [`Self::take_peak`].
+    peak: AtomicU64,
     /// What all containers of its pod draw on, if that has a limit as a whole.
     pod: Option<Arc<MemoryTally>>,
     oom_kill: Arc<SetOnce<NodeOutOfMemory>>,
@@ -280,6 +282,7 @@ impl MemoryAccount {
             node: node.clone(),
             request: AtomicU64::new(terms.request()),
             own: MemoryTally::new(terms.limit),
+            peak: AtomicU64::default(),
             pod,
             oom_kill: Arc::default(),
             host: Mutex::default(),
@@ -294,6 +297,7 @@ impl MemoryAccount {
             node: self.node.clone(),
             request: AtomicU64::new(self.request()),
             own: MemoryTally::new(self.effective_limit()),
+            peak: AtomicU64::default(),
             pod: None,
             oom_kill: self.oom_kill.clone(),
             host: Mutex::default(),
@@ -371,6 +375,16 @@ impl MemoryAccount {
         self.host().map_or(0, |host| host.additional()) + self.held()
     }
 
+    /// Returns the most that was [held](Self::held) in the current interval.
+    pub fn peak(&self) -> u64 {
+        self.peak.load(Ordering::Relaxed)
+    }
+
+    /// Returns the peak, and starts a new interval.
+    pub fn take_peak(&self) -> u64 {
+        self.peak.swap(self.held(), Ordering::Relaxed)
+    }
+
     /// Whether handlers hold so much host memory that clients could soon exhaust it.
     pub fn is_host_memory_scarce(&self) -> bool {
         self.host().is_some_and(|host| host.uncharged() > host.limit() / 4)
@@ -444,6 +458,11 @@ impl MemoryAccount {
             // Not given back aloud: who waits for the pod would wake itself by trying.
             self.own.held.fetch_sub(bytes, Ordering::Relaxed);
             return Err(error);
+        }
+        // Only a new peak is written, so a steady load pays for no atomic update.
+        let held = self.held();
+        if held > self.peak() {
+            self.peak.fetch_max(held, Ordering::Relaxed);
         }
         Ok(())
     }
