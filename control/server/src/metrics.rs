@@ -2,14 +2,17 @@
 
 mod adapters;
 pub(crate) mod autoscaling;
+pub(crate) mod namespaced;
 pub(crate) mod prometheus;
 pub(crate) mod requests;
+mod series;
 mod summary;
 pub(crate) mod usage;
 
 use crate::pki::certs::Certs;
 use crate::store::Store;
 use crate::streams::Streams;
+use dhow_tasks::Shares;
 use std::sync::Arc;
 use usage::NodeSummaries;
 
@@ -21,6 +24,7 @@ pub(crate) struct Metrics {
     /// The URL of this control node.
     url: String,
     usage: NodeSummaries,
+    reports: Shares,
     pub(crate) requests: requests::Requests,
 }
 
@@ -32,6 +36,7 @@ impl Metrics {
             streams,
             url,
             usage: NodeSummaries::default(),
+            reports: Shares::new(namespaced::REPORTS_MAX),
             requests: Default::default(),
         }
     }

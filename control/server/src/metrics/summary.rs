@@ -85,6 +85,11 @@ impl Summary {
         &self.node
     }
 
+    /// Returns the entry of a Pod as JSON.
+    pub(crate) fn pod_text(&self, uid: &str) -> Option<&[u8]> {
+        self.pods.get(uid).map(|text| &text[..])
+    }
+
     /// Parses the entry of a Pod.
     pub(crate) fn pod(&self, uid: &str) -> Option<Tree> {
         serde_json::from_slice(self.pods.get(uid)?).ok()

@@ -7,7 +7,7 @@ use crate::api::{feed, replication, statuses, volumes, workloads, write};
 use crate::backup;
 use crate::images::{self, compiled};
 use crate::membership::{agents, encryption, members, renewal, rotation};
-use crate::metrics::prometheus;
+use crate::metrics::{namespaced, prometheus};
 use crate::pki::certs;
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::{header, style};
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, discovery, openapi};
-use dhow_gate::authorize::{ISSUER_PATH, JWKS_PATH, LOGS_PATH, RENEW_PATH};
+use dhow_gate::authorize::{FAULT_PATH, ISSUER_PATH, JWKS_PATH, LOGS_PATH, RENEW_PATH, TRAFFIC_PATH, USAGE_PATH};
 use dhow_gate::media::{self, Accepted, Encoding, Endpoint, Shape};
 use dhow_gate::{Query, User};
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
@@ -49,6 +49,9 @@ pub(crate) async fn handle(
     }
     if path == LOGS_PATH && request.method() == Method::GET {
         return log_search::search(&app.streams, user, query, request.headers()).await;
+    }
+    if [FAULT_PATH, TRAFFIC_PATH, USAGE_PATH].contains(&path) && request.method() == Method::GET {
+        return namespaced::handle(&app.metrics, user, path, query, request.headers()).await;
     }
     if let Some(step) = path.strip_prefix("/dhow/v1/rotation/") {
         return rotate(app, certificate, request.method(), step).await;

@@ -20,7 +20,7 @@ pub const RULES: [Rule; 11] = [
     public_paths,
     discovery,
     own_review,
-    log_search,
+    self_authorizing,
     issuer_discovery,
     bootstrappers,
     nodes,
@@ -123,12 +123,23 @@ fn own_review(user: &User, info: &RequestInfo, _: &dyn View) -> bool {
 
 /// The path of the log search.
 pub const LOGS_PATH: &str = "/dhow/v1/logs";
+/// The path of a handler's last trap.
+pub const FAULT_PATH: &str = "/dhow/v1/fault";
+/// The path of the traffic counters of a namespace, or of all.
+pub const TRAFFIC_PATH: &str = "/dhow/v1/traffic";
+/// The path of the usage of the Pods of a namespace, or of all.
+pub const USAGE_PATH: &str = "/dhow/v1/usage";
 
-/// Any authenticated user may start a search. It covers only the logs for which [`authorize_log`] passes.
-fn log_search(user: &User, info: &RequestInfo, _: &dyn View) -> bool {
+/// Any authenticated user may ask. The handlers return only what [`authorize_log`] or [`authorize_metrics`] allows.
+fn self_authorizing(user: &User, info: &RequestInfo, _: &dyn View) -> bool {
     user.is_in(AUTHENTICATED)
         && info.verb == Verb::Get
-        && matches!(&info.target, Target::Path(path) if path == LOGS_PATH)
+        && matches!(&info.target, Target::Path(path) if [LOGS_PATH, FAULT_PATH, TRAFFIC_PATH, USAGE_PATH].contains(&path.as_str()))
+}
+
+/// Authorizes `list` on `pods.metrics.k8s.io`. An empty namespace stands for all namespaces.
+pub fn authorize_metrics(user: &User, namespace: &str, view: &dyn View) -> Result<(), ApiError> {
+    authorize(user, &super::rbac::ask("list", "metrics.k8s.io", "pods", (namespace, "")), view)
 }
 
 /// Authorizes `get` on `pods/log`. An empty name stands for all Pods, and an empty namespace for all namespaces.
