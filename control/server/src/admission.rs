@@ -39,6 +39,17 @@ impl Admission {
         dry_run: bool,
         plan: impl FnMut(&Context<'_>) -> Result<Plan, ApiError>,
     ) -> impl Future<Output = Result<CompletedWrite, ApiError>> {
+        self.write_in("", kind, dry_run, plan)
+    }
+
+    /// The same for a client's write, whose plan counts toward a namespace's share if it is expensive.
+    pub(crate) fn write_in<'a>(
+        &'a self,
+        namespace: &'a str,
+        kind: &'a Kind,
+        dry_run: bool,
+        plan: impl FnMut(&Context<'_>) -> Result<Plan, ApiError>,
+    ) -> impl Future<Output = Result<CompletedWrite, ApiError>> {
         let hooks = Hooks {
             admission: self,
             kind,
@@ -46,7 +57,7 @@ impl Admission {
             conversions: Conversions::default(),
             asking: AdmissionCalls::begin(&self.store),
         };
-        self.store.write(kind, dry_run, hooks, plan)
+        self.store.write(namespace, kind, dry_run, hooks, plan)
     }
 }
 

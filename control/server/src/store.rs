@@ -25,7 +25,7 @@ use dhow_types::Revision;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use view::{CachedPolicy, PodHints, ReplicaView};
+use view::{CachedPolicy, Indexes, PodHints, ReplicaView};
 
 /// The resource of what the cluster as a whole has: who it is, and the key of its CA.
 pub(crate) const CLUSTERS: &str = "clusters.dhow.dev";
@@ -46,6 +46,7 @@ pub(crate) struct Store {
     pub(crate) services: ServiceRanges,
     policy: CachedPolicy,
     hints: PodHints,
+    indexes: Indexes,
     turns: turns::Turns,
     /// The registered admission webhooks.
     pub(crate) webhooks: Cache<Webhooks>,
@@ -74,6 +75,7 @@ impl Store {
             services,
             policy: CachedPolicy::default(),
             hints: PodHints::default(),
+            indexes: Indexes::default(),
             turns: turns::Turns::default(),
             webhooks: Cache::default(),
             policies: Cache::default(),
@@ -87,7 +89,7 @@ impl Store {
 
     /// The present state, looked at shortly for each question.
     pub(crate) fn view(&self) -> ReplicaView<'_> {
-        ReplicaView { replica: &self.replica, policy: &self.policy, hints: &self.hints }
+        ReplicaView { replica: &self.replica, policy: &self.policy, hints: &self.hints, indexes: &self.indexes }
     }
 
     /// The kinds that are served now.

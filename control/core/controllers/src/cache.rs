@@ -3,12 +3,13 @@
 
 use crate::controllers::called_service;
 use crate::views::{
-    Claim, Class, ConditionStatus, Label, Node, Pod, ReplicaSet, Site, View, Viewed, Volume, evicts_by_condition,
-    has_lost_pods, resource, view_after,
+    Claim, Class, ConditionStatus, Ingress, Label, Node, Pod, ReplicaSet, Site, View, Viewed, Volume,
+    evicts_by_condition, has_lost_pods, resource, view_after,
 };
 use dhow_api::kinds::{DEFINITIONS, Kinds};
 use dhow_api::selector::LabelSelector;
 use dhow_api::site::Profile;
+use dhow_routes::{Directory, HostSet, ObjectName};
 use dhow_state::{Change, Key, Object};
 use dhow_types::{NodeName, Revision, Time};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -125,6 +126,8 @@ pub(crate) struct Cache {
     volumes_by_claim: BTreeMap<String, BTreeSet<Key>>,
     /// Claims that have never been bound.
     unbound_claims: BTreeSet<Key>,
+    /// The hosts and costs of Ingresses.
+    pub(crate) ingresses: Directory,
     heartbeats: BTreeMap<String, Time>,
     ready_seen: BTreeMap<String, Time>,
     absences: BTreeMap<String, Absence>,
@@ -212,6 +215,12 @@ impl Cache {
         }
         self.link_pod(key, old.and_then(|side| side.get::<Pod>()), new.and_then(|side| side.get::<Pod>()));
         self.link_storage(key, old, new);
+        let name = || ObjectName::new(&key.namespace, &key.name);
+        match seen.views::<Ingress>() {
+            (_, Some(new)) => self.ingresses.put(name(), new.routes.hosts.clone(), new.routes.cost),
+            (Some(_), None) => self.ingresses.remove(&name()),
+            (None, None) => {}
+        }
         match seen.views::<ReplicaSet>() {
             (_, Some(set)) if set.controller.is_none() => drop(self.sets_without_controller.insert(key.clone())),
             (Some(_), _) => drop(self.sets_without_controller.remove(key)),
@@ -435,6 +444,12 @@ impl Cache {
     /// The objects of a kind in all namespaces.
     pub(crate) fn everywhere<'a, T: Viewed>(&'a self) -> impl Iterator<Item = &'a Arc<T>> + use<'a, T> {
         self.objects.get(T::RESOURCE).into_iter().flat_map(BTreeMap::values).filter_map(|(_, view)| T::of(view))
+    }
+
+    /// The Ingresses whose hosts overlap with these.
+    pub(crate) fn ingresses_with<'a>(&'a self, hosts: &HostSet) -> impl Iterator<Item = &'a Arc<Ingress>> + use<'a> {
+        let names = self.ingresses.overlapping(hosts).into_iter();
+        names.filter_map(|one| self.get(&Key::new(resource::INGRESSES, one.namespace, one.name)))
     }
 
     /// The class of claims that name none: the youngest one that says so of itself.
@@ -675,6 +690,7 @@ impl Cache {
         });
         BTreeMap::from([
             ("uids", format!("{uids:?}")),
+            ("hosts of ingresses", format!("{:?}", self.ingresses)),
             ("dependents", format!("{:?}", self.dependents)),
             ("pods by controller", format!("{:?}", of_controllers.collect::<Vec<_>>())),
             ("pods without controller", format!("{:?}", self.pods_without_controller)),

@@ -105,6 +105,11 @@ pub(crate) struct Plan {
     pub(crate) cost_us: u64,
 }
 
+/// Estimates the microseconds that parsing an object takes, for [`Plan::cost_us`].
+pub(crate) fn parse_cost_us(object: &Object) -> u64 {
+    object.json().len() as u64 / 100
+}
+
 /// A write with what to say about it.
 #[derive(Debug)]
 pub(crate) struct Planned {

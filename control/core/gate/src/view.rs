@@ -1,6 +1,13 @@
 //! Read-only access to the cluster state, for authorization, admission and write planning.
 
+mod hosts;
+mod index;
+mod ports;
 pub(crate) mod roles;
+
+pub use hosts::HostIndex;
+pub use index::{Index, Indexed, Locked};
+pub use ports::PortIndex;
 
 use dhow_api::kinds::Kinds;
 use dhow_state::{Key, Object, State};
@@ -19,6 +26,14 @@ pub trait View {
     fn policy(&self) -> Arc<Policy>;
     /// The kinds that are currently served.
     fn kinds(&self) -> Kinds;
+    /// Locks the current index of claims to ports.
+    fn ports(&self) -> Locked<'_, PortIndex> {
+        Indexed::<PortIndex>::read(self)
+    }
+    /// Locks the current index of hosts. A caller that needs both locks [`View::ports`] first.
+    fn hosts(&self) -> Locked<'_, HostIndex> {
+        Indexed::<HostIndex>::read(self)
+    }
     /// Returns the Pod that last answered a question about a node's access, if this view remembers such Pods.
     fn pod_hint(&self, _question: u64) -> Option<Key> {
         None

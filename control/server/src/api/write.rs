@@ -107,7 +107,7 @@ pub(crate) async fn create(call: &Call<'_, Admission>, body: RequestBody) -> Res
     let (mut given, warnings) = read_object(call, body, call.kind.schema(), options.validation).await?;
     let done = call
         .state
-        .write(call.kind, options.dry_run, |ctx| {
+        .write_in(&call.target.namespace, call.kind, options.dry_run, |ctx| {
             let (namespace, tree) = (&call.target.namespace, given.take()?);
             bucket::check(call.user, call.kind, Name { namespace, name: meta::name(&tree) }, ctx.view)?;
             plan::create(&ctx.by(writer(call, &options)).of(call.user), call.kind, namespace, tree)
@@ -135,7 +135,7 @@ pub(crate) async fn update(call: &Call<'_, Admission>, body: RequestBody) -> Res
     let (mut given, warnings) = read_object(call, body, call.kind.schema(), options.validation).await?;
     let done = call
         .state
-        .write(call.kind, options.dry_run, |ctx| {
+        .write_in(&call.target.namespace, call.kind, options.dry_run, |ctx| {
             let ctx = ctx.by(writer(call, &options));
             plan::update(&ctx.of(call.user), call.kind, call.name(), given.take()?)
         })
@@ -155,7 +155,7 @@ pub(crate) async fn update_part(
     let part = plan::Part::of(sub);
     let done = call
         .state
-        .write(call.kind, options.dry_run, |ctx| {
+        .write_in(&call.target.namespace, call.kind, options.dry_run, |ctx| {
             let ctx = ctx.by(writer(call, &options));
             plan::update_part(&ctx.of(call.user), call.kind, call.name(), given.take()?, part)
         })
@@ -171,7 +171,7 @@ pub(crate) async fn update_scale(call: &Call<'_, Admission>, body: RequestBody) 
     let tree = given.take()?;
     let done = call
         .state
-        .write(call.kind, options.dry_run, |ctx| {
+        .write_in(&call.target.namespace, call.kind, options.dry_run, |ctx| {
             plan::update_scale(&ctx.by(writer(call, &options)).of(call.user), call.kind, call.name(), &tree)
         })
         .await?;
@@ -195,7 +195,7 @@ pub(crate) async fn patch(
     let patch = Patch { ty, body: &body, validation: options.validation, of };
     let done = call
         .state
-        .write(call.kind, options.dry_run, |ctx| match sub {
+        .write_in(&call.target.namespace, call.kind, options.dry_run, |ctx| match sub {
             Some(Subresource::Scale) => {
                 plan::patch_scale(&ctx.by(writer(call, &options)).of(call.user), call.kind, call.name(), patch)
             }
@@ -224,7 +224,7 @@ async fn apply(
     let applied = plan::Apply { config: &config, manager: &options.manager, force: options.force, of };
     let done = call
         .state
-        .write(call.kind, options.dry_run, |ctx| match sub {
+        .write_in(&call.target.namespace, call.kind, options.dry_run, |ctx| match sub {
             Some(Subresource::Scale) => plan::apply_scale(&ctx.of(call.user), call.kind, call.name(), applied),
             _ => {
                 bucket::check(call.user, call.kind, call.name(), ctx.view)?;
@@ -274,7 +274,9 @@ pub(crate) async fn delete(call: &Call<'_, Admission>, body: RequestBody) -> Res
     let options = read_delete_options(call, body).await?;
     let done = call
         .state
-        .write(call.kind, options.dry_run, |ctx| plan::delete(&ctx.of(call.user), call.kind, call.name(), &options))
+        .write_in(&call.target.namespace, call.kind, options.dry_run, |ctx| {
+            plan::delete(&ctx.of(call.user), call.kind, call.name(), &options)
+        })
         .await?;
     Ok(finish(call, accepted, done, Vec::new()))
 }
@@ -295,7 +297,9 @@ pub(crate) async fn delete_collection(call: &Call<'_, Admission>, body: RequestB
         let name = Name { namespace: &object.key.namespace, name: &object.key.name };
         match call
             .state
-            .write(call.kind, options.dry_run, |ctx| plan::delete(&ctx.of(call.user), call.kind, name, options))
+            .write_in(&call.target.namespace, call.kind, options.dry_run, |ctx| {
+                plan::delete(&ctx.of(call.user), call.kind, name, options)
+            })
             .await
         {
             // What goes gracefully is shown as it is now, what is gone as it was.

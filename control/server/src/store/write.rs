@@ -9,6 +9,7 @@ use dhow_api::index::Index;
 use dhow_api::kinds::{Conversions, Kind, Kinds};
 use dhow_api::status::ApiError;
 use dhow_gate::rbac::Policy;
+use dhow_gate::view::{HostIndex, Locked, PortIndex};
 use dhow_gate::webhook::Consultation;
 use dhow_gate::write::{By, Context, PORT_RESOURCES, Plan, Reply, View, rejection, scale_of};
 use dhow_state::{Key, Object, Rejected, Txn};
@@ -31,7 +32,7 @@ const REPEATS_MAX: usize = 12;
 /// In a cluster with webhooks, a write that has called none waits this long behind writers that may be calling one.
 const WAIT_MAX_WITHOUT_CALLS: Duration = Duration::from_secs(1);
 
-/// The threads for plans that read all claims to ports, of which each namespace can have thousands.
+/// The threads for plans of objects that claim ports, of which one object can have thousands.
 static PORT_PLANNERS: LazyLock<Shares> = LazyLock::new(|| Shares::new(2));
 
 /// A write that has been carried out.
@@ -95,6 +96,7 @@ impl Store {
     /// acknowledged before.
     pub(crate) async fn write(
         &self,
+        namespace: &str,
         kind: &Kind,
         dry_run: bool,
         mut hooks: impl WriteHooks,
@@ -110,7 +112,7 @@ impl Store {
                 return Err(ApiError::timeout("the write kept losing to other writers of the same objects", 1));
             }
             let planned = {
-                let thread = own_thread(&resource).await;
+                let thread = own_thread(&resource, namespace).await;
                 let view = PlanView { stored: self.view(), hooks: &hooks, resource: &resource, pinned: &pinned };
                 let (services, by, user) = (self.services, By::Cluster, None);
                 let (now, seed) = moment;
@@ -195,11 +197,11 @@ impl Store {
 }
 
 /// Waits for the right to block a thread, if a plan for this resource can take long enough to delay other requests.
-async fn own_thread(resource: &str) -> Option<Share> {
+async fn own_thread(resource: &str, namespace: &str) -> Option<Share> {
     if !PORT_RESOURCES.contains(&resource) || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
         return None;
     }
-    Some(PORT_PLANNERS.wait(resource).await)
+    Some(PORT_PLANNERS.wait(namespace).await)
 }
 
 /// Takes a trait object, so that Tokio's code is not compiled again for each caller.
@@ -255,6 +257,14 @@ impl<H: WriteHooks> View for PlanView<'_, H> {
 
     fn policy(&self) -> Arc<Policy> {
         self.stored.policy()
+    }
+
+    fn ports(&self) -> Locked<'_, PortIndex> {
+        self.stored.ports()
+    }
+
+    fn hosts(&self) -> Locked<'_, HostIndex> {
+        self.stored.hosts()
     }
 
     fn kinds(&self) -> Kinds {

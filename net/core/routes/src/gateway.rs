@@ -146,7 +146,7 @@ impl Gateways {
     }
 
     /// Forgets the objects of a kind that do not stay.
-    pub(crate) fn retain(&mut self, kind: Kind, stays: impl Fn(&ObjectName) -> bool) {
+    pub fn retain(&mut self, kind: Kind, stays: impl Fn(&ObjectName) -> bool) {
         match kind {
             Kind::GatewayClass => self.classes.retain(|name| stays(&ObjectName::new("", name))),
             Kind::Gateway | Kind::ListenerSet => {

@@ -16,7 +16,7 @@ pub use dates::{Dates, PORTS_SINCE};
 pub use service::service_claims;
 pub use sockets::{Server, SocketRequest};
 
-use crate::{Frontend, Proto};
+use crate::{Frontend, HostPorts, Proto};
 use dhow_types::{IpPair, Time};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,12 +160,26 @@ impl Claims {
         std::mem::replace(&mut self.allowed, allowed) != self.allowed
     }
 
-    /// Starts a table on a control node, from [`SETTINGS_NAMESPACE`] and the Endpoints of the Service `kubernetes`.
-    pub fn of_cluster(settings: &Value, api_endpoints: &Value) -> Self {
-        let mut table = Self { allowed: AllowedPorts::read(settings), ..Self::default() };
+    /// Configures a table on a control node, from [`SETTINGS_NAMESPACE`] and the Endpoints of the Service `kubernetes`.
+    pub fn configure(&mut self, settings: &Value, api_endpoints: &Value) {
+        self.allowed = AllowedPorts::read(settings);
         let ports = items(&api_endpoints["subsets"]).flat_map(|subset| items(&subset["ports"]));
-        table.reserve_control_ports(ports.filter_map(|port| Some((number(&port["port"])?, false))));
-        table
+        self.reserve_control_ports(ports.filter_map(|port| Some((number(&port["port"])?, false))));
+    }
+
+    /// The claims of an object.
+    pub fn of(&self, holder: &Holder) -> impl Iterator<Item = &Claim> + use<'_> {
+        self.by_holder.get(holder).into_iter().flatten()
+    }
+
+    fn of_namespace<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Claim> {
+        let kinds = [HolderKind::Gateway, HolderKind::ListenerSet, HolderKind::Service, HolderKind::Pod];
+        kinds.into_iter().flat_map(move |kind| {
+            let first = Arc::new(Holder { kind, namespace: namespace.into(), name: Arc::default() });
+            let later = self.by_holder.range::<Arc<Holder>, _>(first..);
+            let own = later.take_while(move |(holder, _)| holder.kind == kind && *holder.namespace == *namespace);
+            own.flat_map(|(_, claims)| claims)
+        })
     }
 
     /// All claims, in the order of their holders.
@@ -209,6 +223,23 @@ impl Claims {
         first.map_or(Ok(()), |first| Err(Denial::by(first, &claim.holder.namespace)))
     }
 
+    /// Returns where and why a claim gets no traffic: on its own frontend, or else on one address of a node that an
+    /// earlier claim names. `node` gives the proxy's ports for an address of a node.
+    pub fn denial(&self, claim: &Claim, node: impl Fn(IpAddr) -> Option<HostPorts>) -> Option<(Frontend, Denial)> {
+        let proxy = claim.at.address.and_then(&node);
+        if proxy.as_ref().is_some_and(|ports| ports.is_web(claim.at)) {
+            return Some((claim.at, Denial::Reserved(Reserved::Ingress)));
+        }
+        if let Err(why) = self.check(claim, proxy.is_some()) {
+            return Some((claim.at, why));
+        }
+        let queues = self.queues_of(key(claim.at).0).take_while(|_| claim.at.address.is_none());
+        let first = queues
+            .filter_map(BTreeSet::first)
+            .find(|first| *first < claim && !first.can_share(claim) && first.at.address.and_then(&node).is_some())?;
+        Some((first.at, Denial::by(first, &claim.holder.namespace)))
+    }
+
     /// Checks a claim against the administrators' limit, which does not apply to the range of node ports.
     pub fn check_allowed(&self, claim: &Claim) -> Result<(), Denial> {
         let is_allocated = claim.usage.is_allocated() && NODE_PORTS.contains(&claim.at.port);
@@ -227,7 +258,7 @@ impl Claims {
                     && ports.contains(&claim.at.port)
             };
             let [old, new] = [old, new].map(|claims| claims.iter().filter(counts).count());
-            if new > old && new + self.all().filter(counts).count() > most {
+            if new > old && new + self.of_namespace(namespace).filter(counts).count() > most {
                 return Err(error);
             }
         }

@@ -134,6 +134,22 @@ fn a_load_balancer_has_the_addresses_of_the_nodes_that_opened_its_ports() {
 }
 
 #[test]
+fn a_load_balancer_hears_of_an_earlier_external_ip_on_a_node() {
+    let mut world = World::new(2, &["n1", "n2"]);
+    world.create(service("first", json!({"type": "ClusterIP", "externalIPs": ["192.0.2.1"]})));
+    world.pass(60_000);
+    world.create(service("second", json!({})));
+    let waits = |world: &World| {
+        crate::world::reason(&world.get("services", "default", "second").unwrap(), "dhow.dev/PortUnavailable")
+    };
+    open(&mut world, "n2", &["192.0.2.2"], "", "80=80");
+    assert_eq!(waits(&world), "", "no node has that address");
+    open(&mut world, "n1", &["192.0.2.1"], "", "80=0");
+    assert_eq!(waits(&world), "PortTaken");
+    assert_eq!(points(&world, "services", "second"), ["192.0.2.2 80"]);
+}
+
+#[test]
 fn a_load_balancer_hears_that_ingresses_have_its_port() {
     let mut world = World::new(2, &["n1"]);
     world.create(service("first", json!({})));

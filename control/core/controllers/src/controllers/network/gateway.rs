@@ -5,7 +5,7 @@
 use super::{gateway_addresses, hosts, ports};
 use crate::cache::{Cache, Seen};
 use crate::io::Write;
-use crate::plan::{Controller, Ctx, Plan};
+use crate::plan::{Controller, Ctx, Plan, parse_cost_us};
 use crate::views::{Node, Secret, Service, resource};
 use dhow_api::kinds::DEFINITIONS;
 use dhow_api::{Tree, meta};
@@ -51,7 +51,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
 }
 
 fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
-    let mut plan = Plan::default();
+    let mut plan = Plan { cost_us: ports::cost_us(ctx.cache), ..Plan::default() };
     let cache = ctx.cache;
     let mut all = Gateways::default();
     let class = Kind::GatewayClass.stored();
@@ -71,7 +71,10 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
         }
     }
     for kind in Kind::OF_GATEWAYS.into_iter().chain([Kind::ReferenceGrant, Kind::BackendTlsPolicy]) {
-        cache.everywhere_of(&kind.stored()).for_each(|object| all.put(kind, &object.tree()));
+        for object in cache.everywhere_of(&kind.stored()) {
+            plan.cost_us += parse_cost_us(object);
+            all.put(kind, &object.tree());
+        }
     }
     cache.all_of(resource::NAMESPACES, "").iter().for_each(|object| all.put(Kind::Namespace, &object.metadata()));
     // Admission records in each of them whether, and since when, it is attached.
@@ -79,6 +82,7 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     {
         plan.write(Write::Update { tree: set.tree() });
     }
+    plan.cost_us += hosts::served(cache).count() as u64;
     assign_addresses(ctx, &mut all);
     let present = Present { cache, open: OnceCell::new() };
     let statuses = all.resolve(&present, &hosts::owners(cache, hosts::served(cache), &all)).statuses;

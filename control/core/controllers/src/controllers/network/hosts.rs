@@ -11,14 +11,21 @@ use std::sync::Arc;
 
 /// The Ingresses that the nodes serve.
 pub(super) fn served(cache: &Cache) -> impl Iterator<Item = &dhow_routes::Ingress> {
+    served_of(cache, cache.everywhere::<Ingress>())
+}
+
+fn served_of<'a>(
+    cache: &'a Cache,
+    ingresses: impl Iterator<Item = &'a Arc<Ingress>>,
+) -> impl Iterator<Item = &'a dhow_routes::Ingress> {
     let classes: Vec<Tree> = cache.all_of(resource::INGRESS_CLASSES, "").iter().map(|class| class.tree()).collect();
     let classes = IngressClasses::read(&classes);
-    cache.everywhere::<Ingress>().map(|ingress| &ingress.routes).filter(move |ingress| classes.have(ingress))
+    ingresses.map(|ingress| &ingress.routes).filter(move |ingress| classes.have(ingress))
 }
 
 /// The served Ingresses whose hosts overlap with `hosts`, and the owners of `hosts`.
 pub(super) fn related<'a>(cache: &'a Cache, hosts: &HostSet) -> (Vec<&'a dhow_routes::Ingress>, Owners) {
-    let ingresses: Vec<_> = served(cache).filter(|ingress| ingress.hosts.overlaps(hosts)).collect();
+    let ingresses: Vec<_> = served_of(cache, cache.ingresses_with(hosts)).collect();
     let mut gateways = Gateways::default();
     cache.everywhere_of(resource::GATEWAYS).for_each(|gateway| gateways.put(Kind::Gateway, &gateway.tree()));
     if !gateways.is_empty() {
@@ -75,9 +82,7 @@ pub(super) fn wake_affected(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(&Ar
             sides().filter_map(|side| side.get::<Ingress>()).filter(|_| changes_claims(seen)).collect();
         // A new Ingress is the youngest, and takes nothing unless it closes hosts.
         if changed.iter().any(|one| seen.old.is_some() || one.routes.closes_hosts()) {
-            all()
-                .filter(|one| changed.iter().any(|other| other.routes.hosts.overlaps(&one.routes.hosts)))
-                .for_each(wake);
+            changed.iter().flat_map(|one| cache.ingresses_with(&one.routes.hosts)).for_each(wake);
         }
     } else if seen.is(resource::NAMESPACES) {
         if sides().filter(|side| is_strict(&side.object)).count() == 1 {

@@ -94,6 +94,9 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
 /// Charges an Ingress to the budget of its namespace after the older ones, as the nodes do.
 fn charge(cache: &Cache, classes: &IngressClasses, ingress: &Ingress) -> Result<(), Problem> {
     let (own, namespace) = (&ingress.routes, &*ingress.object.key.namespace);
+    if (cache.ingresses.cost_beside(&own.name) + own.cost).check().is_ok() {
+        return Ok(());
+    }
     let all = cache.all::<Ingress>(namespace).map(|other| &other.routes);
     let mut older: Vec<_> =
         all.filter(|other| classes.have(other) && (other.created, &other.name) < (own.created, &own.name)).collect();

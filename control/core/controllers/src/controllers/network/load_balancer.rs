@@ -8,7 +8,7 @@ use super::hosts::is_isolated;
 use super::ports::{self, Verdicts};
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
-use crate::plan::{Controller, Ctx, Plan};
+use crate::plan::{Controller, Ctx, Plan, parse_cost_us};
 use crate::views::{Node, Service, resource};
 use dhow_api::{Tree, meta};
 use dhow_net_types::claims::Usage;
@@ -47,17 +47,18 @@ struct Applicant<'a> {
 }
 
 fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
-    let mut plan = Plan::default();
+    let mut plan = Plan { cost_us: ports::cost_us(ctx.cache), ..Plan::default() };
     let (verdicts, has_pool) = (Verdicts::new(ctx.cache), !ctx.config.load_balancer_pool.is_empty());
     let denied = |service: &Service| {
         // A load balancer with an address from a pool does not depend on the nodes' ports.
         let mut needed = service.claims.iter().filter(|claim| !has_pool || claim.usage != Usage::LoadBalancer);
-        needed.find_map(|claim| Some((claim.at, verdicts.denial(claim)?)))
+        needed.find_map(|claim| verdicts.denial(claim))
     };
     let mut services: Vec<Applicant<'_>> = Vec::new();
     // A Service that a finalizer holds keeps its addresses until it is gone.
     let mut kept: Vec<IpAddr> = Vec::new();
     for service in ctx.cache.everywhere::<Service>() {
+        plan.cost_us += parse_cost_us(&service.object);
         if service.is_balanced && is_ours(&service.object) {
             services.push(Applicant::of(service));
             continue;
@@ -151,8 +152,10 @@ impl<'a> Applicant<'a> {
 /// The nodes that let the service's clients in: those that have all of its ports, or else those that could not open some.
 fn nodes(cache: &Cache, service: &Applicant<'_>, verdicts: &Verdicts<'_>) -> Vec<Tree> {
     let claims = service.view.claims.iter().filter(|claim| claim.usage == Usage::LoadBalancer);
-    let taken: BTreeSet<(u16, Proto)> =
-        claims.filter_map(|claim| verdicts.denial(claim).map(|_| (claim.at.port, claim.at.proto))).collect();
+    let taken: BTreeSet<(u16, Proto)> = claims
+        .filter(|claim| verdicts.is_denied_everywhere(claim))
+        .map(|claim| (claim.at.port, claim.at.proto))
+        .collect();
     let (mut good, mut bad) = (BTreeMap::new(), BTreeMap::new());
     for node in cache.all::<Node>("").filter_map(|node| node.entry()) {
         let real = |(number, proto): &(u16, Proto)| {

@@ -7,7 +7,7 @@ use crate::io::Write;
 use crate::plan::{Ctx, Plan};
 use crate::views::{Node, Service, resource};
 use dhow_api::{Tree, meta};
-use dhow_net_types::claims::{Claim, Claims, Denial, Reserved, SETTINGS_NAMESPACE};
+use dhow_net_types::claims::{Claim, Claims, Denial, SETTINGS_NAMESPACE};
 use dhow_net_types::{Frontend, HostPorts};
 use dhow_routes::Kind;
 use dhow_routes::gateway::Gateways;
@@ -26,7 +26,8 @@ fn settings() -> [Key; 2] {
 /// The table without the claims of listeners.
 pub(super) fn of_services(cache: &Cache) -> Claims {
     let [namespace, endpoints] = settings().map(|key| cache.object(&key).map(|one| one.tree()).unwrap_or_default());
-    let mut table = Claims::of_cluster(&namespace, &endpoints);
+    let mut table = Claims::default();
+    table.configure(&namespace, &endpoints);
     table.extend(cache.everywhere::<Service>().flat_map(|service| service.claims.iter().cloned()));
     table
 }
@@ -71,11 +72,19 @@ impl<'a> Verdicts<'a> {
         Self { table, nodes }
     }
 
-    pub(super) fn denial(&self, claim: &Claim) -> Option<Denial> {
-        let node = claim.at.address.and_then(|ip| self.nodes.get(&ip));
-        let of_proxy = node.filter(|ports| ports.is_web(claim.at)).map(|_| Denial::Reserved(Reserved::Ingress));
-        of_proxy.or_else(|| self.table.check(claim, node.is_some()).err())
+    pub(super) fn denial(&self, claim: &Claim) -> Option<(Frontend, Denial)> {
+        self.table.denial(claim, |ip| self.nodes.get(&ip).map(|ports| HostPorts::clone(ports)))
     }
+
+    /// Whether a claim to a port of all nodes gets it on none of them.
+    pub(super) fn is_denied_everywhere(&self, claim: &Claim) -> bool {
+        self.table.check(claim, true).is_err()
+    }
+}
+
+/// Estimates the microseconds that [`of_services`] takes.
+pub(super) fn cost_us(cache: &Cache) -> u64 {
+    cache.everywhere::<Service>().map(|service| 1 + service.claims.len() as u64).sum()
 }
 
 /// Whether a Service has the condition.

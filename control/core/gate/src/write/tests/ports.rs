@@ -2,6 +2,7 @@
 
 use super::routes::{GROUP, cluster, ingress, of_gateways, verdict, with};
 use super::*;
+use crate::view::{Index, Indexed, PortIndex};
 use dhow_net_types::claims::{ALLOWED_PORTS, Claims, PORTS_SINCE, service_claims};
 use dhow_routes::Objects;
 
@@ -137,10 +138,13 @@ fn the_writer_hears_of_ports_that_are_taken_reserved_or_forbidden() {
         "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}});
     cluster.create("nodes", node).unwrap();
     add(&mut cluster, claimant("shop", "balancer", 5432)).unwrap();
+    add(&mut cluster, with(claimant("shop", "external IP", 6000), "metadata.name", json!("y"))).unwrap();
     for (usage, port, outcome, words) in [
         ("balancer", 5433, "ok", ""),
         ("node port", PORT, "ok", ""),
         ("balancer", 5432, "ok", "port 5432/TCP of the nodes was claimed earlier"),
+        ("balancer", 6000, "ok", "port 6000/TCP of 192.0.2.1 was claimed earlier"),
+        ("listener", 6000, "ok", "port 6000/TCP of 192.0.2.1 was claimed earlier"),
         ("listener", 5432, "ok", "was claimed earlier"),
         ("external IP", 5432, "ok", "was claimed earlier"),
         ("external IP", 8080, "ok", "is reserved for Ingresses"),
@@ -171,4 +175,47 @@ fn a_namespace_has_a_budget_of_ports_and_stored_services_stay_updatable() {
     cluster.merge("services", "x", json!({"metadata": {"labels": {"a": "b"}}})).unwrap();
     let drawn = add(&mut cluster, claimant("shop", "node port", 0)).unwrap();
     assert_eq!(drawn["spec"]["ports"][0]["nodePort"], 32_767, "the only node port that nobody has claimed");
+}
+
+/// Counts the objects that an index of ports has parsed.
+#[derive(Default)]
+struct Counted(PortIndex, usize);
+
+impl Index for Counted {
+    fn resources() -> Vec<String> {
+        PortIndex::resources()
+    }
+
+    fn put(&mut self, key: &dhow_state::Key, object: Option<&std::sync::Arc<dhow_state::Object>>) {
+        self.0.put(key, object);
+        self.1 += 1;
+    }
+
+    fn finish(&mut self) {
+        self.0.finish();
+    }
+}
+
+#[test]
+fn a_kept_index_parses_only_what_has_changed_and_equals_a_new_one() {
+    let (mut cluster, mut kept) = (cluster(), Indexed::<Counted>::default());
+    add(&mut cluster, claimant("shop", "balancer", 9)).unwrap();
+    kept.update(&cluster.state, None);
+    let mut check = |cluster: &Cluster| {
+        kept.index.1 = 0;
+        kept.update(&cluster.state, None);
+        let new = crate::view::View::ports(&cluster.state);
+        assert_eq!(Vec::from_iter(kept.index.0.table.all()), Vec::from_iter(new.table.all()));
+        assert_eq!(kept.index.1, 1);
+        new.table.all().for_each(|claim| kept.index.0.hide(&claim.holder));
+    };
+    for usage in USES {
+        let added = add(&mut cluster, claimant("default", usage, PORT)).unwrap();
+        check(&cluster);
+        edit(&mut cluster, claimant("default", usage, PORT + 1)).unwrap();
+        check(&cluster);
+        let (kind, name) = (kind(&cluster, &added), Name { namespace: "default", name: "x" });
+        cluster.run(|ctx| delete(ctx, &kind, name, &DeleteOptions::default())).unwrap();
+        check(&cluster);
+    }
 }

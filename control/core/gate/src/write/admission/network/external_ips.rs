@@ -3,12 +3,12 @@
 //! Only what a write adds is checked, so that a Service from an earlier release can still be updated. Nodes ignore such
 //! a Service's invalid addresses.
 
-use crate::write::View;
+use crate::view::PortIndex;
 use crate::write::admission::Attributes;
 use dhow_api::field::{Fault, Faults};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use dhow_net_types::claims::{Claim, Claims, HolderKind, Usage};
+use dhow_net_types::claims::{Claim, HolderKind, Usage};
 use dhow_net_types::{EXTERNAL_PORTS_MAX, Frontend, ISOLATION_LABEL, ISOLATION_STRICT, Proto, external_ip_fault};
 use dhow_state::Key;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ pub(super) fn check_owners(
     attributes: &Attributes<'_>,
     tree: &Tree,
     added: &[&Claim],
-    table: &Claims,
+    index: &PortIndex,
 ) -> Result<(), ApiError> {
     let (view, own) = (attributes.ctx.view, meta::namespace(tree));
     let added: BTreeSet<Frontend> =
@@ -58,7 +58,7 @@ pub(super) fn check_owners(
         return Ok(());
     }
     let foreign =
-        table.all().filter(|claim| claim.holder.kind == HolderKind::Service && *claim.holder.namespace != *own);
+        index.table.all().filter(|claim| claim.holder.kind == HolderKind::Service && *claim.holder.namespace != *own);
     let foreign: Vec<&Claim> = foreign.filter(|claim| claim.at.address.is_some_and(|ip| ips.contains(&ip))).collect();
     let mut reasons = BTreeMap::new();
     for claim in &foreign {
@@ -68,7 +68,7 @@ pub(super) fn check_owners(
             reasons.insert(claim.at.address, why);
         }
     }
-    for at in foreign.iter().map(|claim| claim.at).chain(published(view, own, &ips)).filter(|at| added.contains(at)) {
+    for at in foreign.iter().map(|claim| claim.at).chain(published(index, own, &ips)).filter(|at| added.contains(at)) {
         reasons.insert(at.address, format!("a Service in another namespace uses its port {}/{}", at.port, at.proto));
     }
     let fault = |(at, ip): (usize, IpAddr)| {
@@ -78,9 +78,9 @@ pub(super) fn check_owners(
 }
 
 /// The ports that the load balancers of other namespaces publish on some addresses, which may be fallback ports.
-fn published(view: &dyn View, own: &str, ips: &BTreeSet<IpAddr>) -> Vec<Frontend> {
+fn published(index: &PortIndex, own: &str, ips: &BTreeSet<IpAddr>) -> Vec<Frontend> {
     let mut found = Vec::new();
-    for other in view.list("services").iter().filter(|other| *other.key.namespace != *own) {
+    for other in index.balancers.values().filter(|other| *other.key.namespace != *own) {
         for point in other.part("status.loadBalancer.ingress").as_array().into_iter().flatten() {
             let Some(ip) = meta::text(point, "ip").parse().ok().filter(|ip| ips.contains(ip)) else { continue };
             let spec = other.part("spec");

@@ -4,23 +4,21 @@
 //! its namespace's budget, and gets a warning for each port that it must wait for.
 
 use super::{external_ips, routes, service};
+use crate::view::{Locked, PortIndex};
 use crate::write::admission::Attributes;
-use crate::write::{View, claims};
+use crate::write::claims;
 use dhow_api::field::Fault;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_net_types::claims::{
-    ALLOWED_PORTS, AllowedPorts, Claim, Claims, Dates, Denial, PORTS_SINCE, Reserved, SETTINGS_NAMESPACE, Usage,
+    ALLOWED_PORTS, AllowedPorts, Claim, Claims, Dates, Holder, HolderKind, PORTS_SINCE, SETTINGS_NAMESPACE, Usage,
     service_claims,
 };
-use dhow_net_types::{HostPorts, INGRESS_PORTS};
 use dhow_routes::gateway::{ATTACHED_SINCE, Gateways};
 use dhow_routes::{Kind, REPORTED_MAX};
-use dhow_state::{Key, Object, Op};
+use dhow_state::{Key, Op};
 use dhow_types::Rng;
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 /// The resources that claim ports on all nodes.
 pub const RESOURCES: &[&str] =
@@ -33,15 +31,11 @@ pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<Stri
     if claims.is_empty() {
         return Ok(Vec::new());
     }
-    let table = survey.table();
+    let index = survey.index();
     // A load balancer with an address from a pool does not depend on the nodes' ports.
-    let has_pool = table.all().chain(&claims).any(|claim| claim.usage == Usage::PoolAddress);
-    let nodes = OnceCell::new();
-    let warning = |claim: &Claim| {
-        let node = claim.at.address.and_then(|ip| nodes.get_or_init(|| proxy_ports(attributes.ctx.view)).get(&ip));
-        let of_proxy = node.filter(|ports| ports.is_web(claim.at)).map(|_| Denial::Reserved(Reserved::Ingress));
-        of_proxy.or_else(|| table.check(claim, node.is_some()).err()).map(|why| why.message(claim.at))
-    };
+    let has_pool = !index.pooled.is_empty();
+    let warning =
+        |claim: &Claim| index.table.denial(claim, |ip| index.proxy_ports(ip)).map(|(at, why)| why.message(at));
     let needed = claims.iter().filter(|claim| !has_pool || claim.usage != Usage::LoadBalancer);
     Ok(needed.filter_map(warning).take(REPORTED_MAX).collect())
 }
@@ -89,20 +83,19 @@ pub(crate) fn admit_namespace(attributes: &Attributes<'_>, tree: &Tree) -> Resul
     Err(ApiError::invalid(&attributes.kind.qualified(), meta::name(tree), &[fault]))
 }
 
-/// The stored objects around a write. They are read on first use, because most Services claim nothing.
+/// The stored objects around a write. Their index is locked on first use, because most Services claim nothing.
 struct Survey<'a> {
     attributes: &'a Attributes<'a>,
     /// `None` for a Service.
     kind: Option<Kind>,
     key: Key,
-    gateways: OnceCell<Gateways>,
-    table: OnceCell<Claims>,
+    index: OnceCell<Locked<'a, PortIndex>>,
 }
 
 impl<'a> Survey<'a> {
     fn new(attributes: &'a Attributes<'a>, tree: &Tree) -> Self {
         let key = Key::new(attributes.kind.resource(), meta::namespace(tree), meta::name(tree));
-        Self { attributes, kind: routes::kind_of(attributes), key, gateways: OnceCell::new(), table: OnceCell::new() }
+        Self { attributes, kind: routes::kind_of(attributes), key, index: OnceCell::new() }
     }
 
     /// Returns the object's claims with their dates, and whether it adds any.
@@ -129,7 +122,7 @@ impl<'a> Survey<'a> {
         for claim in added.iter().filter(|claim| !claim.usage.is_allocated()) {
             table.check_allowed(claim).map_err(|why| refuse(format!("port {} {why}", claim.at)))?;
         }
-        external_ips::check_owners(self.attributes, tree, &added, table)?;
+        external_ips::check_owners(self.attributes, tree, &added, self.index())?;
         Ok((claims, true))
     }
 
@@ -153,64 +146,31 @@ impl<'a> Survey<'a> {
     }
 
     fn gateways(&self) -> &Gateways {
-        self.gateways.get_or_init(|| {
-            let (view, mut all) = (self.attributes.ctx.view, Gateways::default());
-            let mut namespaces = std::collections::BTreeSet::from([self.key.namespace.clone()]);
-            for kind in [Kind::GatewayClass, Kind::Gateway, Kind::ListenerSet] {
-                for object in view.list(&kind.stored()) {
-                    all.put(kind, &object.without(&["metadata.managedFields", "status.listeners"]));
-                    namespaces.insert(object.key.namespace.clone());
-                }
-            }
-            for namespace in namespaces.into_iter().filter_map(|name| view.get(&Key::new("namespaces", "", name))) {
-                all.put(Kind::Namespace, &namespace.metadata());
-            }
-            all
-        })
+        &self.index().gateways
     }
 
     /// The claims of all other objects.
     fn table(&self) -> &Claims {
-        self.table.get_or_init(|| {
+        &self.index().table
+    }
+
+    fn index(&self) -> &PortIndex {
+        let locked = self.index.get_or_init(|| {
             let view = self.attributes.ctx.view;
             let tree = |key: Key| view.get(&key).map(|object| object.tree()).unwrap_or_default();
             let settings = tree(Key::new("namespaces", "", SETTINGS_NAMESPACE));
-            let mut table = Claims::of_cluster(&settings, &tree(Key::new("endpoints", "default", "kubernetes")));
-            table.extend(self.gateways().port_claims());
-            let services = view.list(RESOURCES[0]);
-            table.extend(services.iter().filter(|one| one.key != self.key).flat_map(|one| stored_claims(one)));
-            if let Some(own) = self.attributes.old.and_then(|old| self.claims_of(old).pop()) {
-                table.remove(&own.holder);
-            }
-            table
-        })
+            let kind = match self.kind {
+                None => HolderKind::Service,
+                Some(Kind::Gateway) => HolderKind::Gateway,
+                Some(_) => HolderKind::ListenerSet,
+            };
+            let mut index = view.ports();
+            index.table.configure(&settings, &tree(Key::new("endpoints", "default", "kubernetes")));
+            index.hide(&Holder { kind, namespace: self.key.namespace.clone(), name: self.key.name.clone() });
+            index
+        });
+        locked.as_ref()
     }
-}
-
-/// Parses only the Services that can have claims, and not the status that lists every node.
-fn stored_claims(service: &Object) -> Vec<Claim> {
-    let has = |path: &str, words: &[&str]| {
-        let text = service.text(path).and_then(|text| str::from_utf8(text).ok()).unwrap_or("");
-        words.iter().any(|word| text.contains(word))
-    };
-    match (has("spec", &["nodePort", "LoadBalancer", "externalIPs"]), has("status", &["VIP"])) {
-        (_, true) => service_claims(&service.without(&["metadata.managedFields"])),
-        (true, _) => service_claims(&service.without(&["metadata.managedFields", "status"])),
-        _ => Vec::new(),
-    }
-}
-
-/// The ports of the proxy at each address of a node.
-fn proxy_ports(view: &dyn View) -> BTreeMap<IpAddr, HostPorts> {
-    let mut all = BTreeMap::<IpAddr, HostPorts>::new();
-    for node in view.list("nodes") {
-        let ports = HostPorts::parse(node.part("metadata.annotations")[INGRESS_PORTS].as_str().unwrap_or("")).web();
-        let addresses = node.part("status.addresses");
-        for ip in addresses.as_array().into_iter().flatten().filter_map(|one| meta::text(one, "address").parse().ok()) {
-            all.entry(ip).or_default().0.extend(&ports.0);
-        }
-    }
-    all
 }
 
 fn set_annotation(tree: &mut Tree, name: &str, value: Option<&str>) {

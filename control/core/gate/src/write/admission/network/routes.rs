@@ -9,7 +9,7 @@ use crate::write::{View, claims};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_routes::gateway::ATTACHED_SINCE;
-use dhow_routes::{Cost, HostSet, Ingress, Kind, Objects, Problem, REPORTED_MAX, Summary};
+use dhow_routes::{Cost, Host, HostSet, Ingress, Kind, ObjectName, Objects, Problem, REPORTED_MAX, Summary};
 use dhow_state::{Key, Op};
 use dhow_types::{Rng, Time};
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ pub(crate) const RESOURCES: &[&str] = &[
 /// Records since when the object has named each host that another namespace named first.
 pub(crate) fn date_hosts(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     let Some(kind) = kind_of(attributes) else { return Ok(()) };
-    let related = related(attributes.ctx.view, &Summary::read(kind, tree).hosts, tree);
+    let related = related(attributes.ctx.view, kind, &Summary::read(kind, tree).hosts, tree);
     related.date_hosts(kind, tree, attributes.old, attributes.ctx.now);
     Ok(())
 }
@@ -47,14 +47,19 @@ pub(super) fn date_added_hosts(attributes: &Attributes<'_>, tree: &mut Tree) -> 
     let summary = Summary::read(kind, tree);
     let adds = summary.adds_hosts(&attributes.old.map(|old| Summary::read(kind, old)).unwrap_or_default());
     if adds {
-        related(attributes.ctx.view, &summary.hosts, tree).date_hosts(kind, tree, attributes.old, attributes.ctx.now);
+        related(attributes.ctx.view, kind, &summary.hosts, tree).date_hosts(
+            kind,
+            tree,
+            attributes.old,
+            attributes.ctx.now,
+        );
     }
     adds
 }
 
 /// The date of the latest claim that may compete with the hosts of a ListenerSet.
 pub(super) fn latest_host(view: &dyn View, set: &Tree) -> Option<Time> {
-    related(view, &Summary::read(Kind::ListenerSet, set).hosts, set).latest_host()
+    related(view, Kind::ListenerSet, &Summary::read(Kind::ListenerSet, set).hosts, set).latest_host()
 }
 
 /// Refuses the faults that a write introduces. Those that the object had before are warnings, so that it stays updatable.
@@ -62,7 +67,7 @@ pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<Stri
     let Some(kind) = kind_of(attributes) else { return Ok(Vec::new()) };
     let (view, summary) = (attributes.ctx.view, Summary::read(kind, tree));
     let refuse = |problem: &Problem| ApiError::refused(&kind.stored(), meta::name(tree), &problem.message);
-    let mut related = related(view, &summary.hosts, tree);
+    let mut related = related(view, kind, &summary.hosts, tree);
     let problems = related.review(kind, tree);
     if problems.iter().any(|problem| problem.is_refusal) {
         let before = attributes.old.map(|old| related.review(kind, &attached_like(old, tree))).unwrap_or_default();
@@ -104,12 +109,21 @@ pub(super) fn kind_of(attributes: &Attributes<'_>) -> Option<Kind> {
 }
 
 /// The stored objects that decide who may use some hosts.
-fn related(view: &dyn View, hosts: &HostSet, tree: &Tree) -> Objects {
+fn related(view: &dyn View, written: Kind, hosts: &HostSet, tree: &Tree) -> Objects {
     let mut objects = Objects::default();
     let mut namespaces = BTreeSet::from([meta::namespace(tree).into()]);
-    for kind in [Kind::IngressClass, Kind::GatewayClass, Kind::Ingress].into_iter().chain(Kind::OF_GATEWAYS) {
-        let is_filtered = matches!(kind, Kind::Ingress | Kind::Route(_));
-        for object in view.list(&kind.stored()).iter().filter(|one| !is_filtered || hosts.may_overlap(one.json())) {
+    // A route or listener without a host takes the hosts of what it is attached to.
+    let needs_all = written != Kind::Ingress && hosts.iter().any(|host| *host == Host::Any);
+    let mut index = view.hosts();
+    let stored = |kind: Kind| {
+        let is_filtered = !needs_all && matches!(kind, Kind::Ingress | Kind::Route(_));
+        (kind, if is_filtered { index.overlapping(kind, hosts) } else { view.list(&kind.stored()) })
+    };
+    let kinds = [Kind::IngressClass, Kind::GatewayClass, Kind::Ingress].into_iter().chain(Kind::OF_GATEWAYS);
+    let found: Vec<_> = kinds.map(stored).collect();
+    drop(index);
+    for (kind, of_kind) in found {
+        for object in of_kind {
             // The status of a Gateway says whether it shares the nodes' addresses.
             let status = if kind == Kind::Gateway { "status.listeners" } else { "status" };
             objects.put(kind, &object.without(&["metadata.managedFields", status]));
@@ -125,10 +139,10 @@ fn related(view: &dyn View, hosts: &HostSet, tree: &Tree) -> Objects {
 /// The cost of the other objects that share a budget with this one.
 fn cost_of_others(view: &dyn View, kind: Kind, tree: &Tree) -> Cost {
     let sharing = if kind == Kind::Ingress { &[Kind::Ingress][..] } else { &Kind::OF_GATEWAYS };
+    let mut index = view.hosts();
     let of_kind = |of: &Kind| {
-        let all = view.list_in(&of.stored(), meta::namespace(tree));
-        let others = all.iter().filter(|one| *of != kind || *one.key.name != *meta::name(tree));
-        others.map(|one| Summary::read(*of, &one.without(&["metadata.managedFields", "status"])).cost).sum::<Cost>()
+        let name = if *of == kind { meta::name(tree) } else { "" };
+        index.of(*of).cost_beside(&ObjectName::new(meta::namespace(tree), name))
     };
     sharing.iter().map(of_kind).sum()
 }
