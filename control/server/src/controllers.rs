@@ -246,12 +246,12 @@ impl Run {
         let has_webhooks = executor.store.webhooks.now().is_some();
         let places = if has_webhooks { &self.asked_write_places } else { &self.write_places }.clone();
         self.writes.spawn(async move {
+            if matches!(write, Write::Event { .. }) {
+                tokio::time::sleep(EVENT_REST).await;
+            }
             let _place = places.wait(&owner).await;
             // The future is large, so a write that still waits does not have one.
             Box::pin(webhooks::as_controller(by, async move {
-                if matches!(write, Write::Event { .. }) {
-                    tokio::time::sleep(EVENT_REST).await;
-                }
                 // The controller retries this write like any that failed, and the others go on.
                 let result = AssertUnwindSafe(carry_out(&executor, write)).catch_unwind().await;
                 let result = result.unwrap_or_else(|_| Err(ApiError::internal("the write panicked; this is a bug")));

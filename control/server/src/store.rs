@@ -20,7 +20,7 @@ use dhow_gate::webhook::Webhooks;
 use dhow_gate::write::ServiceRanges;
 use dhow_state::{Applied, Prepared, Txn};
 use dhow_store::{Replica, Role, RoleStatus, WriteError};
-use dhow_tasks::{Stop, Tasks};
+use dhow_tasks::{Shares, Stop, Tasks};
 use dhow_types::Revision;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -37,6 +37,11 @@ pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(3);
 
 /// The rest between two attempts while there is a leader that does not answer.
 const LEADER_REST: Duration = Duration::from_millis(50);
+
+/// Open watches: about twice what 5,000 agents need.
+const WATCHES_MAX: usize = 200_000;
+/// Those of one caller. Each adds to the work of the replica's thread for every change that it matches.
+const CALLER_WATCHES_MAX: usize = 10_000;
 
 /// The replicated state, and the caches that are derived from it alone.
 pub(crate) struct Store {
@@ -56,6 +61,8 @@ pub(crate) struct Store {
     pub(crate) remotes: Cache<Remotes>,
     pub(crate) clock: ClockMonitor,
     pub(crate) health: health::Health,
+    /// The places of open watches.
+    pub(crate) watches: Shares,
     /// Ends watches and streams.
     pub(crate) stop: Stop,
     /// Ends the controllers and other background tasks, after the last request.
@@ -82,6 +89,7 @@ impl Store {
             remotes: Cache::default(),
             clock,
             health: health::Health::default(),
+            watches: Shares::capped(WATCHES_MAX, CALLER_WATCHES_MAX),
             stop: requests.stop_token(),
             background_stop: background.stop_token(),
         }

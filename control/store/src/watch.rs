@@ -280,7 +280,10 @@ impl Hub {
         watchers.group(filter).remove(&id);
         let Some(filter) = filter else { return };
         if let Some(scopes) = watchers.by_resource.get_mut(&filter.resource) {
-            scopes.retain(|_, group| !group.is_empty());
+            let scope = (filter.namespace.clone(), filter.node.clone());
+            if scopes.get(&scope).is_some_and(Group::is_empty) {
+                scopes.remove(&scope);
+            }
             if scopes.is_empty() {
                 watchers.by_resource.remove(&filter.resource);
             }

@@ -2,7 +2,7 @@
 
 use crate::cache::{Cache, Seen};
 use crate::config::Config;
-use crate::controllers::{CONTROLLERS, Memories, NodeGroupMemory};
+use crate::controllers::{CONTROLLERS, Memories, NodeGroupMemory, Tally};
 use crate::events::{Events, Note, Pace, PendingEvent, Severity};
 use crate::fair::{FairQueue, OWNER_WRITES_MAX, owner_of};
 use crate::io::{In, Out, Write, WriteFault, WriteId};
@@ -69,6 +69,7 @@ pub struct Controllers {
     metrics: Metrics,
     memories: Memories,
     node_groups: NodeGroupMemory,
+    tallies: BTreeMap<Key, Tally>,
     panics: u64,
     last_id: u64,
     now: Time,
@@ -94,6 +95,7 @@ impl Controllers {
             metrics: Metrics::default(),
             memories: Memories::default(),
             node_groups: NodeGroupMemory::default(),
+            tallies: BTreeMap::new(),
             panics: 0,
             last_id: 0,
             now: Time::default(),
@@ -123,6 +125,7 @@ impl Controllers {
             ("events remembered", self.events.len()),
             ("questions", self.metrics.len()),
             ("autoscalers remembered", self.memories.len()),
+            ("tallies of quotas", self.tallies.len()),
             ("entries of node groups", self.node_groups.len()),
         ];
         let parts = self.cache.sizes().into_iter().chain(self.queue.sizes()).chain(self.scheduler.sizes());
@@ -253,6 +256,7 @@ impl Controllers {
                 metrics: &self.metrics,
                 memories: &self.memories,
                 node_groups: &self.node_groups,
+                tally: self.tallies.get(&job.1),
                 scheduler: &self.scheduler,
                 queue: &self.queue,
                 job: &job,
@@ -270,6 +274,7 @@ impl Controllers {
             if let Some(memory) = plan.node_groups {
                 self.node_groups = memory;
             }
+            self.tallies.extend(plan.tally.map(|tally| (job.1.clone(), tally)));
             for question in plan.questions {
                 if self.metrics.ask(now, &question, &job) {
                     out.push(Out::Measure { owner: owner_of(&job.1).clone(), question });
@@ -337,6 +342,7 @@ impl Machine for Controllers {
                 if let Some(uid) = seen.ended() {
                     self.events.forget(uid);
                     self.memories.forget(&seen.key);
+                    self.tallies.remove(&seen.key);
                 }
                 if self.synced {
                     self.cache.note_call(now, &seen);

@@ -2,7 +2,7 @@
 
 use crate::cache::{Cache, Seen};
 use crate::config::Config;
-use crate::controllers::{Memories, Memory, NodeGroupMemory};
+use crate::controllers::{Memories, Memory, NodeGroupMemory, Tally};
 use crate::events::Note;
 use crate::io::{Disruption, Propagation, Write};
 use crate::metrics::{Metrics, Question};
@@ -38,6 +38,8 @@ pub(crate) struct Ctx<'a> {
     pub(crate) metrics: &'a Metrics,
     pub(crate) memories: &'a Memories,
     pub(crate) node_groups: &'a NodeGroupMemory,
+    /// The last tally, if the key is a quota's.
+    pub(crate) tally: Option<&'a Tally>,
     /// For decisions that depend on where pods would go.
     pub(crate) scheduler: &'a Scheduler,
     pub(crate) queue: &'a Queue,
@@ -99,6 +101,8 @@ pub(crate) struct Plan {
     pub(crate) memory: Option<Memory>,
     /// Replaces what is remembered of node groups.
     pub(crate) node_groups: Option<NodeGroupMemory>,
+    /// Replaces the tally of a quota.
+    pub(crate) tally: Option<Tally>,
     pub(crate) again_in_ms: Option<u64>,
     /// About how many microseconds the decision took. An estimate from what was looked at: a measured time would make
     /// the decisions depend on the machine.

@@ -15,6 +15,7 @@ mod explain;
 pub(crate) mod external_stores;
 mod filter;
 mod groups;
+mod line;
 mod needs;
 mod pending;
 mod placement;
@@ -39,8 +40,9 @@ use account::Account;
 use choose::FitError;
 use dhow_state::Key;
 use dhow_types::{Rng, Time};
+use line::Line;
 use needs::Needs;
-use pending::{RETRY_MS, Rank, Waiting};
+use pending::{RETRY_MS, Waiting};
 use pod_topology::{Assumed, ClusterView, TopologyCache};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -79,7 +81,7 @@ pub(crate) struct Decided {
 pub(crate) struct Scheduler {
     account: Account,
     waiting: BTreeMap<Key, Waiting>,
-    line: BTreeSet<Rank>,
+    line: Line,
     /// Pods that are put off, by the time when they are tried again.
     due: BTreeSet<(Time, Key)>,
     /// Those of them that were put off after the last change that may help.
@@ -122,7 +124,7 @@ impl Scheduler {
         Self {
             account: Account::default(),
             waiting: BTreeMap::new(),
-            line: BTreeSet::new(),
+            line: Line::default(),
             due: BTreeSet::new(),
             stuck: BTreeSet::new(),
             assumed: BTreeMap::new(),
@@ -283,7 +285,7 @@ impl Scheduler {
         // Pods of one template that fitted nowhere a moment ago fit nowhere now: the nodes only got fuller since.
         let mut hopeless: BTreeMap<Needs, Hopeless> = BTreeMap::new();
         for _ in 0..room.min(BATCH_MAX) {
-            let Some((.., key)) = self.line.pop_first() else { break };
+            let Some(key) = self.line.pop() else { break };
             let Some(pod) = cache.get::<Pod>(&key).filter(|pod| !self.skipped.contains(pod.uid())).cloned() else {
                 self.leave(&key);
                 continue;

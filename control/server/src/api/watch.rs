@@ -1,5 +1,6 @@
 //! Handles WATCH: sends the current state if the client requests it, then every change.
 
+use crate::access::fairness::retry_later;
 use crate::admission::{Admission, versions};
 use crate::api::read::{in_meta_version, include};
 use crate::api::watch_socket::Socket;
@@ -16,10 +17,11 @@ use dhow_gate::access::node::may_show_secret;
 use dhow_gate::list::Page;
 use dhow_gate::media::{Accepted, Encoding, Endpoint, Shape};
 use dhow_gate::options::{self, At, ListOptions, Selection};
+use dhow_gate::user::MASTERS;
 use dhow_gate::watch::{EventType, Shown};
 use dhow_state::Object;
 use dhow_store::{Filter, From, Watch, WatchItem};
-use dhow_tasks::Stop;
+use dhow_tasks::{Share, Shares, Stop};
 use dhow_types::Revision;
 use futures_util::StreamExt;
 use serde_json::json;
@@ -43,6 +45,7 @@ pub(crate) async fn watch(call: &Call<'_, Admission>, socket: Option<Socket<'_>>
     if let Some(why) = &*outage.borrow() {
         return Err(ApiError::unavailable(why.clone()));
     }
+    let place = take_place(&call.state.store.watches, call.user)?;
     let accepted = call.accepted(Endpoint::Watch)?;
     let options = options::watch_options(call.kind, call.query, &call.target.name)?;
     let namespace = Some(call.target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
@@ -90,6 +93,7 @@ pub(crate) async fn watch(call: &Call<'_, Admission>, socket: Option<Socket<'_>>
         phase: Phase::Open,
         stop: call.state.store.stop.clone(),
         outage,
+        _place: place,
         _counted: call.state.store.health.count_watch(),
     };
     let pieces =
@@ -98,6 +102,14 @@ pub(crate) async fn watch(call: &Call<'_, Admission>, socket: Option<Socket<'_>>
             |mut stream| async move { stream.next().await.map(|piece| (piece, stream)) },
         );
     respond(socket, accepted.encoding, pieces)
+}
+
+/// Takes a place of the caller's share. Administrators need none, so that they can watch a full server.
+fn take_place(watches: &Shares, user: &User) -> Result<Option<Share>, ApiError> {
+    if user.is_in(MASTERS) {
+        return Ok(None);
+    }
+    watches.take(user.tenant()).map(Some).ok_or_else(|| retry_later(watches.refusal(user.tenant(), "open watches")))
 }
 
 fn respond(
@@ -144,6 +156,7 @@ struct Stream {
     phase: Phase,
     stop: Stop,
     outage: tokio::sync::watch::Receiver<Option<String>>,
+    _place: Option<Share>,
     _counted: Arc<()>,
 }
 
@@ -347,4 +360,20 @@ fn put_line(piece: &mut BytesMut, ty: EventType, object: &[u8]) {
     piece.put_slice(b"\",\"object\":");
     piece.put_slice(object);
     piece.put_slice(b"}\n");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_accounts_of_a_namespace_share_a_limit_of_watches() {
+        let watches = Shares::capped(8, 1);
+        let open = |namespace: &str, name: &str| take_place(&watches, &User::service_account(namespace, name));
+        let first = open("noisy", "one").unwrap();
+        assert_eq!(open("noisy", "two").unwrap_err().code, 429);
+        assert!(open("quiet", "one").is_ok());
+        drop(first);
+        assert!(open("noisy", "two").is_ok());
+    }
 }

@@ -3,13 +3,15 @@
 //! Admission adds the usage of a new object in the transaction that creates it. This controller subtracts deleted
 //! objects and computes the initial usage of a new quota.
 
+mod tally;
+
+pub(crate) use tally::Tally;
+
 use crate::cache::{Cache, Seen};
+use crate::controllers::workloads::pods::cost_us;
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Pod, Quota, resource};
-use dhow_api::kinds::pod_requests::Amounts as _;
-use dhow_api::quantity::Quantity;
-use dhow_api::quota::{self, Usage};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
 use serde_json::json;
@@ -17,8 +19,6 @@ use std::sync::Arc;
 
 /// Between two writes of a quota: each follows a count of all objects that it limits.
 const INTERVAL_MS: u64 = 1_000;
-/// About what it costs to read one object whole.
-const COST_PER_OBJECT_US: u64 = 20;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "resourcequota-controller", wakes, reconcile };
 
@@ -54,7 +54,13 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         return plan;
     }
     let mut tree = quota.object.tree();
-    let used = count(ctx, quota, &tree, &mut plan);
+    let tally = ctx.tally.unwrap_or(&Tally::default()).updated(ctx.cache, quota, &tree, ctx.now);
+    if tally.is_partial {
+        return Plan { tally: Some(tally), again_in_ms: Some(1), ..plan };
+    }
+    let used = tally.used();
+    plan.cost_us = cost_us(tally.len());
+    plan.tally = Some(tally);
     let used = used.iter().map(|(name, amount)| (name.clone(), amount.to_canonical().into()));
     let used = used.collect::<serde_json::Map<String, Tree>>();
     let status = json!({"hard": meta::at(&tree, "spec.hard"), "used": used});
@@ -63,21 +69,4 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         plan.write(Write::UpdateStatus { tree });
     }
     plan
-}
-
-/// What is used of all that a quota limits.
-fn count(ctx: &Ctx<'_>, quota: &Quota, tree: &Tree, plan: &mut Plan) -> Usage {
-    let hard = meta::map(tree, "spec.hard").into_iter().flatten();
-    let mut used: Usage = hard.map(|(name, _)| (name.clone(), Quantity::from_milli(0))).collect();
-    for resource in &quota.resources {
-        for object in ctx.cache.all_of(resource, &quota.object.key.namespace) {
-            plan.cost_us += COST_PER_OBJECT_US;
-            let object = object.tree();
-            if quota::counts(tree, resource, &object) {
-                let needs = quota::usage(resource, &object, ctx.now);
-                used.add(&needs.into_iter().filter(|(name, _)| used.contains_key(name)).collect());
-            }
-        }
-    }
-    used
 }

@@ -92,7 +92,9 @@ impl Scheduler {
         if fit >= min {
             seats.into_iter().for_each(|Seat { pod, place, .. }| self.assume(cache, &pod, place, decided));
             // The group runs. If this pod is one too many, it is looked at alone.
-            self.line.extend(self.waiting.get(&pod.object.key).map(|waiting| waiting.rank.clone()));
+            if let Some(waiting) = self.waiting.get(&pod.object.key) {
+                self.line.insert(waiting.rank.clone());
+            }
             return;
         }
         if rooms.is_empty() {

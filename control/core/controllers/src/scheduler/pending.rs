@@ -1,5 +1,4 @@
-//! The scheduling queue, ordered by priority and then by age. An unschedulable Pod waits for a relevant change or a
-//! timeout.
+//! The Pods that wait for a node. An unschedulable Pod leaves the line until a relevant change or a timeout.
 
 use super::Scheduler;
 use crate::views::Pod;
