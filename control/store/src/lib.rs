@@ -49,7 +49,7 @@ mod thread;
 mod wal;
 mod watch;
 
-pub use dhow_consensus::{ChangeError, MemberChange, Members, Position, Progress, Role};
+pub use dhow_consensus::{ChangeError, MemberChange, Members, Position, Progress, Role, witness_may_send};
 pub use encryption::{DataKey, DataKeyId, Encryption};
 pub use error::{Failure, OpenError, SnapshotError, WriteError};
 pub use image::{ImageError, Snapshot};

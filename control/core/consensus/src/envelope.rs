@@ -165,6 +165,12 @@ pub fn sender_of(message: &[u8]) -> Option<u64> {
     Some(Sender::of(u64::from_le_bytes(*word)).member)
 }
 
+/// Whether a witness may have a reason to send a message. It serves no clients, so it proposes nothing and asks for no
+/// reads or transfers. It needs all of a leader's messages: it must lead when it alone has the newest committed entries.
+pub fn witness_may_send(message: &[u8]) -> bool {
+    matches!(message.first(), Some(&(ENGINE | VERDICTS | ANSWER_READ | REMOVED)))
+}
+
 /// A message without content, which stands in for those of a removed member. Its only effect is that a leader tells that
 /// member of its removal.
 pub fn empty_message(from: u64) -> Bytes {

@@ -32,7 +32,7 @@ mod reads;
 mod tail;
 
 pub use consensus::Consensus;
-pub use envelope::{empty_message, sender_of};
+pub use envelope::{empty_message, sender_of, witness_may_send};
 pub use io::{
     Committed, Config, In, Install, LagMax, Message, Out, Persist, Progress, ProposalId, ReadId, Refusal, Restored,
     Role, StartError,

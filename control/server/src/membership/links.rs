@@ -19,13 +19,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 use dhow_gate::user::{CONTROL_NODES, CONTROL_USER_PREFIX};
 use dhow_pki::KeyId;
 use dhow_quic::{BiStream, Connection, Endpoint, Opened, QuicError, StreamHeader};
-use dhow_store::{Peers, Replica, Snapshot, ThreadHandle};
+use dhow_store::{Peers, Replica, Snapshot, ThreadHandle, witness_may_send};
 use dhow_tasks::{Stop, Tasks, boxed};
 use dhow_types::Backoff;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -89,6 +90,8 @@ struct Peer {
     candidates: Mutex<Vec<SocketAddr>>,
     /// The key in its record.
     key: Mutex<Option<KeyId>>,
+    /// Whether its record says that it is a witness. Its own messages are not trusted with that.
+    is_witness: AtomicBool,
     connection: Mutex<Option<Connection>>,
     queue: Queue,
 }
@@ -208,6 +211,7 @@ impl Links {
             let peer = self.peer(member.id);
             *peer.address.lock() = Some(member.address);
             peer.key.lock().clone_from(&member.key_id);
+            peer.is_witness.store(member.witness, Ordering::Relaxed);
         }
         for peer in self.0.peers.lock().values() {
             if !members.iter().any(|member| member.id == peer.id) {
@@ -273,8 +277,8 @@ impl Links {
         if let Some(peer) = peers.get(&id) {
             return peer.clone();
         }
-        let (address, candidates, key, connection, queue) = Default::default();
-        let peer = Arc::new(Peer { id, address, candidates, key, connection, queue });
+        let (address, candidates, key, is_witness, connection, queue) = Default::default();
+        let peer = Arc::new(Peer { id, address, candidates, key, is_witness, connection, queue });
         peers.insert(id, peer.clone());
         drop(peers);
         let (links, sending) = (self.clone(), peer.clone());
@@ -453,6 +457,9 @@ impl Links {
             StreamHeader::Snapshot { .. } if self.is_removed(from) => {
                 return warn!(from, "rejected a snapshot from a removed control node");
             }
+            StreamHeader::Snapshot { .. } if self.peer(from).is_witness.load(Ordering::Relaxed) => {
+                return warn!(from, "rejected a snapshot from a witness; if it was stolen, run `dhow member remove`");
+            }
             StreamHeader::Snapshot { .. } => {
                 let received = receive_snapshot(from, replica.clone(), stream);
                 on(&self.0.workers, received).await.and_then(|received| received)
@@ -496,6 +503,7 @@ async fn write_both(stream: &mut BiStream, before: &[u8], message: &[u8]) -> io:
 }
 
 async fn receive_messages(links: &Links, from: u64, replica: &Replica, mut stream: BiStream) -> io::Result<()> {
+    let peer = links.peer(from);
     loop {
         let length = stream.read_u32().await? as usize;
         if length > MESSAGE_BYTES_MAX {
@@ -510,6 +518,9 @@ async fn receive_messages(links: &Links, from: u64, replica: &Replica, mut strea
         }
         if links.is_removed(from) {
             replica.receive_from_removed(from);
+        } else if peer.is_witness.load(Ordering::Relaxed) && !witness_may_send(&message) {
+            warn!(from, "rejected a request that no witness makes; if it was stolen, run `dhow member remove`");
+            return Err(io::ErrorKind::PermissionDenied.into());
         } else {
             replica.receive(from, message.freeze());
         }

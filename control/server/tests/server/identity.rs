@@ -10,6 +10,7 @@ use dhow_pki::token::{JoinToken, NODE_NAME, SINGLE_USE};
 use dhow_pki::{Ca, Identity, San, Subject, Usage};
 use dhow_quic::{Connection, Endpoint, StreamHeader, Tls};
 use dhow_server::{AuthenticationConfig, Config, Server, ServerError};
+use dhow_state::{Expect, Key, Op, Txn};
 use dhow_types::Time;
 use futures_util::FutureExt;
 use http::{Method, Request};
@@ -224,6 +225,24 @@ async fn a_token_can_be_for_one_name_and_for_one_use() {
     server.stop().await;
 }
 
+/// Proposes a ConfigMap to a leader in each early term, without the mark of a witness. Returns when the stream has ended.
+async fn propose(to: &Server, identity: &Identity, cluster: [u8; 16], sender: u64) {
+    let (_endpoint, connection) = link(to, identity).await;
+    let mut stream = connection.open(&StreamHeader::Raft { cluster }).await.unwrap();
+    let key = Key::new("configmaps", "default", "by-witness");
+    let value = json!({"metadata": {"namespace": "default", "name": "by-witness"}}).to_string().into();
+    let txn = Txn::one(Op::Put { key, value, expect: Expect::Any, expires: None }).encode();
+    let (mut all, length) = (Vec::<u8>::new(), |bytes: &[u8]| u32::try_from(bytes.len()).unwrap());
+    for term in 1..8 {
+        let words = [sender, term, 1, 1, 1].map(u64::to_le_bytes).concat();
+        let message = [&[2_u8][..], &words, &[0], &length(&txn).to_le_bytes(), &txn].concat();
+        all.extend(length(&message).to_be_bytes().into_iter().chain(message));
+    }
+    all.extend([0xff_u8; 4]);
+    stream.write_all(&all).await.unwrap();
+    assert!(timeout(PATIENCE, stream.read_u8()).await.unwrap().is_err());
+}
+
 /// Tells a member over a link with this certificate, in the name of `sender`, that it was removed. Returns when the member
 /// has read that.
 async fn announce_removal(to: &Server, identity: &Identity, cluster: [u8; 16], sender: u64) {
@@ -255,6 +274,14 @@ async fn a_removed_witness_is_neither_served_nor_heard() {
     };
     announce_removal(trio.server(1), &own, cluster, 1).await;
     assert!(is_unmoved("forged").await, "a member cannot speak for another");
+    propose(trio.server(0), &own, cluster, 3).await;
+    assert!(is_unmoved("proposed").await);
+    let proposed = admin(trio.server(0)).get("/api/v1/namespaces/default/configmaps/by-witness").await;
+    assert!(proposed.unwrap_err().is(404), "a witness proposes no writes");
+    let (_endpoint, connection) = link(trio.server(1), &own).await;
+    let mut snapshot = connection.open(&StreamHeader::Snapshot { cluster }).await.unwrap();
+    assert!(timeout(PATIENCE, snapshot.read_u8()).await.unwrap().is_err(), "its snapshot is not even read");
+    connection.close();
 
     let client = with_certificate(trio.server(0), its_admin.clone());
     answered("the removal", async || client.delete("/dhow/v1/members/m3", None).await).await.unwrap();
