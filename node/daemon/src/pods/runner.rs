@@ -48,8 +48,8 @@ const ANSWERS_MAX: usize = 1024;
 const PODS_QUEUE_MAX: usize = 256;
 /// Pods in one page of a list. All Pods of a full node could exceed the size of one response.
 const PAGE: usize = 10_000;
-/// Containers that are being started at the same time.
-const STARTS_MAX: usize = 64;
+/// Containers that are being started at the same time: 64 for one namespace.
+const STARTS_MAX: usize = 85;
 /// Deletions at the API server that are under way at the same time; they share one HTTP/2 connection.
 const WRITES_MAX: usize = 48;
 /// Requests that tell how pods are, each with the news of many. While some are on their way, the next one gathers.
