@@ -176,7 +176,10 @@ fn pods_in_an_extra_range_run_and_are_reachable_from_another_node() {
     let addresses = server.dhow(&["get", "pods", "-o", "jsonpath={.items[*].status.podIP}"]);
     let last = addresses.split_whitespace().map(|ip| ip.parse::<std::net::Ipv4Addr>().unwrap()).max().unwrap();
     assert!(last.octets()[..3] == [172, 24, 0] && last.octets()[3] > 64, "{addresses}");
-    let script = format!("wget -qO- http://{last}:8080/");
+    let script = format!("cat /etc/resolv.conf; wget -qO- http://{last}:8080/");
     apply(&server, &shell_pod("client", &script, "emptyDir: {}", "nodeName: n2, restartPolicy: OnFailure,"));
-    shows(&server, &["logs", "client"], "Hello from");
+    let output = shows(&server, &["logs", "client"], "Hello from");
+    assert!(output.contains("nameserver 172.20.0.10"), "the node has learned the ranges: {output}");
+    server.dhow(&["annotate", "namespace", "kube-system", "dhow.dev/cluster-cidr-"]);
+    shows(&server, &["get", "namespace", "kube-system", "-o", "json"], "172.24.0.0/16");
 }

@@ -5,6 +5,7 @@ mod alarms;
 pub(crate) mod bootstrap;
 mod conditions;
 mod definitions;
+mod ranges;
 
 use crate::access::Access;
 use crate::admission::Admission;
@@ -67,6 +68,7 @@ async fn lead(leader: &Arc<Leader>, prepared: Option<u64>) {
         () = keep_members(leader) => {}
         () = alarms::run(leader) => {}
         () = conditions::run(leader) => {}
+        () = ranges::keep(leader) => {}
         () = keep_service(leader) => {}
         () = keep_authentication(leader) => {}
         () = aggregation::reconcile(&leader.aggregation) => {}

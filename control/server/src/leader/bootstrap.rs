@@ -61,7 +61,14 @@ pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
         }
         Ok(())
     };
-    try_join!(renewed, kinds, publish_service_range(leader), publish_authentication(leader)).map(drop)
+    try_join!(
+        renewed,
+        kinds,
+        publish_service_range(leader),
+        super::ranges::publish(leader),
+        publish_authentication(leader)
+    )
+    .map(drop)
 }
 
 /// The ranges that the addresses of Services are from. A cluster that began with one keeps it until somebody adds the second.

@@ -24,7 +24,7 @@ fn cidrs(text: &str) -> impl Iterator<Item = Cidr> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Ranges {
-    service_cidr: String,
+    pub(crate) service_cidr: String,
     pub(crate) cluster_cidr: String,
 }
 

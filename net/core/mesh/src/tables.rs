@@ -27,7 +27,7 @@ const DNS_PORT: u16 = 53;
 pub struct Config {
     /// The node whose tables these are.
     pub node: NodeName,
-    /// The ranges that all pods' addresses come from, at most one a family.
+    /// The ranges that all pods' addresses come from.
     pub cluster_cidrs: Vec<Cidr>,
     /// The ranges that services' addresses come from. The DNS server has an address of the first.
     pub service_cidrs: Vec<Cidr>,
@@ -183,6 +183,19 @@ impl Tables {
             Update::PolicyGone(namespace, name) => self.policies.remove(&namespace, &name),
             Update::Namespace(name, labels) => self.policies.put_namespace(&name, labels),
             Update::NamespaceGone(name) => self.policies.remove_namespace(&name),
+            Update::Ranges { pods, services } => self.set_ranges(pods, services),
+        }
+    }
+
+    fn set_ranges(&mut self, pods: Vec<Cidr>, services: Vec<Cidr>) {
+        self.config.cluster_cidrs = pods;
+        let old_dns = self.dns_ip();
+        self.config.service_cidrs = services;
+        // Only a Service of `kube-system` may have the DNS server's port.
+        for ip in [old_dns, self.dns_ip()].into_iter().flatten() {
+            if let Some(service) = self.addresses.get(&ip).cloned() {
+                self.refresh(&service);
+            }
         }
     }
 

@@ -165,6 +165,11 @@ pub enum Update {
     Namespace(Arc<str>, Vec<(String, String)>),
     /// A namespace is gone.
     NamespaceGone(Arc<str>),
+    /// The cluster's address ranges. All other addresses are outside.
+    Ranges {
+        pods: Vec<Cidr>,
+        services: Vec<Cidr>,
+    },
 }
 
 /// An object that the network cannot use.
@@ -300,6 +305,15 @@ impl Update {
             quic_addr,
             is_ingress,
         }))
+    }
+
+    /// Reads the ranges that the control nodes publish on `kube-system`. `None` if any is missing or malformed.
+    pub fn ranges(namespace: &Value) -> Option<Update> {
+        let [pods, services] = dhow_net_types::CLUSTER_RANGES.map(|name| {
+            let ranges = text(&namespace["metadata"]["annotations"], name).split(',');
+            ranges.map(|range| range.trim().parse().ok()).collect::<Option<Vec<Cidr>>>()
+        });
+        Some(Update::Ranges { pods: pods?, services: services? })
     }
 
     /// The node of that name is gone.

@@ -24,7 +24,7 @@ pub use hardening::{HARDENED_LABEL, HARDENED_NAMESPACE, HARDENING_FEATURE, VOLUM
 pub use host_ports::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 pub use ingress_nodes::{INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node};
 pub use isolation::{ISOLATION_LABEL, ISOLATION_STRICT};
-pub use pod_ranges::{EXTRA_POD_RANGES, NODE_PREFIXES, POD_RANGES_MAX, PodRanges, extra_ranges};
+pub use pod_ranges::{CLUSTER_RANGES, EXTRA_POD_RANGES, NODE_PREFIXES, POD_RANGES_MAX, PodRanges, extra_ranges};
 pub use rules::{BACKOFF_MS, EjectionRule, RETRIES_MAX, RetryRule};
 pub use service::{LOAD_BALANCER_CLASS, PROXY_NAME_LABEL, Proto, ServiceId};
 pub use traffic::TrafficPolicy;

@@ -5,6 +5,9 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+/// The annotations of `kube-system` with the cluster's Pod and Service ranges, each separated by commas. A cluster with
+/// the default ranges needs none.
+pub const CLUSTER_RANGES: [&str; 2] = ["dhow.dev/cluster-cidr", "dhow.dev/service-cidr"];
 /// The prefix lengths that a node's IPv4 range can have. A `/18` has more addresses than a node can run Pods.
 pub const NODE_PREFIXES: RangeInclusive<u8> = 18..=28;
 

@@ -277,6 +277,9 @@ fn apply(feeder: &Feeder, feed: &Feed, origin: Origin, text: &Text) {
     }
     if feed.kind == Kind::Namespace && name == SETTINGS_NAMESPACE {
         feeder.switch.change_claims(|claims| claims.allow(AllowedPorts::read(&tree)));
+        if let Some(ranges) = Update::ranges(&tree) {
+            feeder.switch.apply(ranges);
+        }
     }
     // The nodes of a site can reach each other offline. Any other node is alone then.
     let is_kept = match (feed.kind, origin) {

@@ -681,3 +681,21 @@ fn a_socket_on_all_addresses_gives_each_pool_address_to_its_service() {
     }));
     assert_eq!(&*tables.accepted(80, at("192.0.2.2:80"), ip("192.0.2.9")).unwrap().service.name, "192.0.2.2");
 }
+
+#[test]
+fn only_the_published_ranges_are_inside() {
+    let ranges = |pods: &str| {
+        let annotations = json!({"dhow.dev/cluster-cidr": pods, "dhow.dev/service-cidr": "172.20.0.0/16"});
+        Update::ranges(&json!({"metadata": {"annotations": annotations}}))
+    };
+    assert!(ranges("").is_none() && ranges("172.24.0.0/16,x").is_none());
+    let mut tables = Tables::new(Config::new(NodeName::new("n")));
+    let outside = |tables: &Tables| {
+        ["10.96.0.20:80", "10.43.7.7:80", "172.25.0.9:80", "172.20.0.9:80"]
+            .map(|to| matches!(tables.route(at(to), Proto::Tcp), Route::External))
+    };
+    assert_eq!(outside(&tables), [false, false, true, true]);
+    tables.apply(ranges("172.24.0.0/16, 172.25.0.0/16").unwrap());
+    assert_eq!(outside(&tables), [true, true, false, false]);
+    assert_eq!(tables.dns_ip(), Some(ip("172.20.0.10")));
+}

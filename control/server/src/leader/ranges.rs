@@ -1,0 +1,47 @@
+//! Publishes the cluster's address ranges on `kube-system`, which every node receives and saves for offline starts.
+
+use super::{Leader, SERVICE_AGAIN};
+use crate::membership::ranges::Ranges;
+use dhow_api::kinds::Kinds;
+use dhow_api::meta;
+use dhow_api::status::ApiError;
+use dhow_gate::write::{self as plan, Name};
+use dhow_net_types::CLUSTER_RANGES;
+use dhow_net_types::claims::SETTINGS_NAMESPACE;
+use dhow_store::{Filter, From};
+
+/// Sets the annotations to the recorded ranges.
+pub(super) async fn publish(leader: &Leader) -> Result<(), ApiError> {
+    let kind = Kinds::built_in().by_kind("v1", "Namespace").ok_or_else(ApiError::no_such_path)?;
+    let name = Name { namespace: "", name: SETTINGS_NAMESPACE };
+    let ranges = Ranges::stored(&leader.store.replica.state()).unwrap_or_default();
+    let stored = leader.store.replica.state().get(&plan::key_of(kind, name)).cloned();
+    let Some(mut tree) = stored.map(|namespace| namespace.tree()) else { return Ok(()) };
+    let wanted = [ranges.cluster_cidr.as_str(), ranges.service_cidr.as_str()];
+    let found = CLUSTER_RANGES.map(|annotation| meta::annotation(&tree, annotation));
+    if found == wanted.map(Some) || (found == [None; 2] && ranges == Ranges::default()) {
+        return Ok(());
+    }
+    for (annotation, value) in CLUSTER_RANGES.into_iter().zip(wanted) {
+        meta::set_annotation(&mut tree, annotation, value);
+    }
+    leader.admission.write(kind, false, |ctx| plan::update(&ctx.unasked(), kind, name, tree.clone())).await.map(drop)
+}
+
+/// Restores the annotations whenever they are changed or removed.
+pub(super) async fn keep(leader: &Leader) {
+    while let Ok(mut namespaces) = leader.store.replica.watch(Filter::new("namespaces", None), From::Now) {
+        match publish(leader).await {
+            Ok(()) => {
+                if namespaces.next().await.is_none() {
+                    return;
+                }
+            }
+            Err(error) if error.code == 409 => {}
+            Err(error) => {
+                tracing::warn!(error = error.message, "publishing the cluster's address ranges failed; retrying");
+                tokio::time::sleep(SERVICE_AGAIN).await;
+            }
+        }
+    }
+}
