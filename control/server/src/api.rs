@@ -2,6 +2,7 @@
 
 pub(crate) mod components;
 pub(crate) mod feed;
+mod peers;
 pub(crate) mod read;
 pub(crate) mod replication;
 pub(crate) mod statuses;

@@ -3,6 +3,7 @@
 pub(crate) mod cache;
 pub(crate) mod expiry;
 pub(crate) mod health;
+pub(crate) mod peers;
 mod turns;
 mod view;
 mod write;
@@ -52,6 +53,7 @@ pub(crate) struct Store {
     policy: CachedPolicy,
     hints: PodHints,
     indexes: Indexes,
+    pub(crate) trimmed_nodes: peers::TrimmedNodes,
     turns: turns::Turns,
     /// The registered admission webhooks.
     pub(crate) webhooks: Cache<Webhooks>,
@@ -83,6 +85,7 @@ impl Store {
             policy: CachedPolicy::default(),
             hints: PodHints::default(),
             indexes: Indexes::default(),
+            trimmed_nodes: peers::TrimmedNodes::default(),
             turns: turns::Turns::default(),
             webhooks: Cache::default(),
             policies: Cache::default(),

@@ -7,6 +7,8 @@ mod hosts;
 mod trim;
 mod view;
 
+pub use trim::watched_peer;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock, OnceLock};
 

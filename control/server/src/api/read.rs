@@ -1,6 +1,7 @@
 //! Handles GET and LIST.
 
 use crate::admission::{Admission, versions};
+use crate::api::peers::PeerView;
 use crate::clock::now;
 use crate::protocol::request::Call;
 use crate::protocol::response::{self, ApiResponse, Items, Style};
@@ -100,7 +101,7 @@ pub(crate) async fn list(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiE
     // Pages after the first show the state of the first, which this member must have reached.
     let at = options.resume.as_ref().map_or(options.at, |resume| At::NotOlderThan(resume.revision));
     call.state.store.catch_up(at).await?;
-    let page = match versions::list(call.state, call.kind, namespace, &options).await {
+    let mut page = match versions::list(call.state, call.kind, namespace, &options).await {
         Ok(page) => page,
         Err(error) => {
             let mut status = error.error.to_tree();
@@ -110,6 +111,9 @@ pub(crate) async fn list(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiE
             return Ok(response::status(&error.error, &status, style));
         }
     };
+    if let Some(peers) = PeerView::of(call) {
+        peers.trim(&mut page.items);
+    }
     show_list(call, accepted, page)
 }
 

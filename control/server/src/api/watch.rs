@@ -2,6 +2,7 @@
 
 use crate::access::fairness::retry_later;
 use crate::admission::{Admission, versions};
+use crate::api::peers::PeerView;
 use crate::api::read::{in_meta_version, include};
 use crate::api::watch_socket::Socket;
 use crate::clock::{now, seed};
@@ -50,12 +51,16 @@ pub(crate) async fn watch(call: &Call<'_, Admission>, socket: Option<Socket<'_>>
     let options = options::watch_options(call.kind, call.query, &call.target.name)?;
     let namespace = Some(call.target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
     let show = Show { kind: call.kind.clone(), accepted, include: include(call.query), told_columns: false };
-    let initial = if options.starts_with_state() {
+    let mut initial = if options.starts_with_state() {
         call.state.store.catch_up(options.at).await?;
         Some(initial_state(call, namespace, &options.selection, options.at).await?)
     } else {
         None
     };
+    let peers = PeerView::of(call);
+    if let (Some(peers), Some(page)) = (&peers, &mut initial) {
+        peers.trim(&mut page.items);
+    }
     let after = match (&initial, options.at) {
         (Some(page), _) => page.revision,
         // This member may not have come as far: then nothing is shown until it is farther.
@@ -79,6 +84,7 @@ pub(crate) async fn watch(call: &Call<'_, Admission>, socket: Option<Socket<'_>>
     let stream = Stream {
         admission: call.state.clone(),
         secrets_of: (call.user.node().is_some() && call.kind.resource() == "secrets").then(|| call.user.clone()),
+        peers,
         watch,
         show,
         // A message holds one event.
@@ -138,6 +144,7 @@ struct Stream {
     admission: Arc<Admission>,
     /// The user, if a node watches Secrets: each change is authorized again.
     secrets_of: Option<User>,
+    peers: Option<PeerView>,
     watch: Watch,
     show: Show,
     /// A piece gets no further event once it has this size.
@@ -253,7 +260,15 @@ impl Stream {
                     let gone = self.show.shaped(json!({"apiVersion": "v1", "kind": "Secret", "metadata": meta}));
                     piece.put(self.show.line(EventType::Deleted, &gone));
                 }
-                Ok(Some((ty, shown))) => self.show.put(piece, ty, &shown),
+                Ok(Some((ty, shown))) => {
+                    let shown = match &self.peers {
+                        Some(peers) => peers.show(&change, ty, shown),
+                        None => Some(shown),
+                    };
+                    if let Some(shown) = shown {
+                        self.show.put(piece, ty, &shown);
+                    }
+                }
                 Err(error) => {
                     piece.put(self.show.line(EventType::Error, &error.to_tree()));
                     self.phase = Phase::Ended;

@@ -53,3 +53,29 @@ async fn a_refused_head_request_has_no_body() {
     assert_eq!(answer.status, 401);
     server.stop().await;
 }
+
+#[tokio::test]
+async fn an_agent_hears_only_of_the_network_settings_of_its_peers() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let admin = admin(&server);
+    for (name, range) in [("n1", "10.64.0.0/18"), ("n2", "10.64.64.0/18")] {
+        let tree = json!({"metadata": {"name": name, "labels": {"a": "1"}}, "spec": {"podCIDR": range}});
+        admin.create("/api/v1/nodes", &tree).await.unwrap();
+    }
+    let mut nodes = node(&server, "n1").watch("/api/v1/nodes?view=peers");
+    let Event::Restarted(list) = nodes.next().await else { panic!("a watch begins with a list") };
+    assert_eq!([0_usize, 1].map(|at| list[at]["metadata"]["labels"]["a"].as_str()), [Some("1"), None]);
+    assert_eq!(list[1]["spec"]["podCIDR"], "10.64.64.0/18");
+    let annotations = json!({"dhow.dev/quic-address": "192.0.2.2:7000", "dhow.dev/ingress-ports": "9000=9000"});
+    for metadata in [json!({"labels": {"a": "2"}}), json!({"annotations": annotations})] {
+        admin.patch("/api/v1/nodes/n2", PatchType::Merge, &json!({"metadata": metadata})).await.unwrap();
+    }
+    admin.delete("/api/v1/nodes/n2", None).await.unwrap();
+    let mut changes = Vec::new();
+    while let Event::Applied(tree) = nodes.next().await {
+        changes.extend((tree["metadata"]["name"] == "n2").then(|| tree["metadata"]["annotations"].clone()));
+    }
+    assert_eq!(changes, [annotations]);
+    server.stop().await;
+}

@@ -93,7 +93,12 @@ const FEEDS: [Feed; 5] = [
         gone: Update::policy_gone,
         kind: Kind::Policy,
     },
-    Feed { path: "/api/v1/nodes", update: Update::node, gone: |_, name| Update::node_gone(name), kind: Kind::Node },
+    Feed {
+        path: "/api/v1/nodes?view=peers",
+        update: Update::node,
+        gone: |_, name| Update::node_gone(name),
+        kind: Kind::Node,
+    },
     Feed { path: "/api/v1/services", update: Update::service, gone: Update::service_gone, kind: Kind::Service },
     Feed {
         path: "/apis/discovery.k8s.io/v1/endpointslices",

@@ -136,17 +136,34 @@ pub(super) fn selectors(plural: &str, tree: &Tree) -> Vec<LabelSelector> {
     trees.iter().filter_map(|tree| LabelSelector::from_tree(tree).ok()).collect()
 }
 
+/// Keeps the fields of a Node that all its peers read.
+fn peer(tree: &Tree) -> Tree {
+    let mut kept = pick(tree, &["metadata.name", "spec.podCIDR", "spec.podCIDRs", "status.addresses"]);
+    let annotations = ["dhow.dev/quic-address", "dhow.dev/key-id", EXTRA_POD_RANGES];
+    copy_entries(tree, &mut kept, "metadata.annotations", |key| annotations.contains(&key));
+    copy_entries(tree, &mut kept, "metadata.labels", |key| [INGRESS_NODE_LABEL, dhow_api::site::LABEL].contains(&key));
+    kept
+}
+
+/// Trims a Node for the other nodes outside sites, which watch Nodes instead of a feed. It has no revision.
+pub fn watched_peer(tree: &Tree) -> Tree {
+    let mut kept = peer(tree);
+    meta::set(&mut kept, "apiVersion", "v1");
+    meta::set(&mut kept, "kind", "Node");
+    if let Some(ports) = meta::annotation(tree, INGRESS_PORTS) {
+        meta::set_annotation(&mut kept, INGRESS_PORTS, ports);
+    }
+    kept
+}
+
 /// Trims a Node, first for its peers and then for its own agent.
 pub(super) fn node(tree: &Tree) -> (Line, Line) {
-    let mut kept = pick(tree, &["metadata.name", "spec.podCIDR", "spec.podCIDRs", "status.addresses"]);
+    let mut kept = peer(tree);
     // The ports of Gateways are left out, because any namespace could change them for all sites.
     let web = HostPorts::parse(meta::annotation(tree, INGRESS_PORTS).unwrap_or("")).web();
     if !web.0.is_empty() {
         meta::set_annotation(&mut kept, INGRESS_PORTS, &web.to_string());
     }
-    let annotations = ["dhow.dev/quic-address", "dhow.dev/key-id", EXTRA_POD_RANGES];
-    copy_entries(tree, &mut kept, "metadata.annotations", |key| annotations.contains(&key));
-    copy_entries(tree, &mut kept, "metadata.labels", |key| [INGRESS_NODE_LABEL, dhow_api::site::LABEL].contains(&key));
     let peer = line("nodes", &kept);
     copy_entries(tree, &mut kept, "metadata.labels", |_| true);
     let ready = meta::list(tree, "status.conditions").iter().filter(|one| one["type"] == "Ready");
@@ -246,4 +263,16 @@ pub(super) fn volume(tree: &Tree) -> Option<Volume> {
     let mut kept = pick(tree, &["metadata", "spec"]);
     meta::remove(&mut kept, "metadata.managedFields");
     Some(Volume { line: Line::new("persistentvolumes", meta::uid(tree), &kept), handle: handle.to_owned(), nodes })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_site_learns_the_web_ports_of_a_peer_beside_its_other_annotations() {
+        let annotations = json!({INGRESS_PORTS: "80=8080,9000=9000", "dhow.dev/key-id": "k"});
+        let text = format!("{:?}", node(&json!({"metadata": {"name": "n", "annotations": annotations}})).0);
+        assert!(text.contains("80=8080") && !text.contains("9000=") && text.contains("key-id"), "{text}");
+    }
 }
