@@ -130,6 +130,8 @@ impl Nodes {
         for (number, token) in tokens.into_iter().enumerate() {
             let mut urls: Vec<String> = controls.iter().map(|control| control.url().to_owned()).collect();
             urls.rotate_left(number % controls.len());
+            // Like agents, the nodes of one control node differ in their second choice.
+            urls[1..].rotate_left(number / controls.len() % (controls.len() - 1).max(1));
             let (site, turns, reconnect) = (site.clone(), turns.clone(), reconnect.subscribe());
             nodes.spawn(async move {
                 let turn = turns.acquire_owned().await?;
@@ -312,7 +314,7 @@ impl Node {
 
     /// Watches all Nodes, and reports whether this one is stored as Ready.
     async fn watch_nodes(self, is_stored_ready: watch::Sender<bool>) -> anyhow::Result<()> {
-        let mut nodes = Summary::watch(&self.client, "/api/v1/nodes");
+        let mut nodes = Summary::watch(&self.client, "/api/v1/nodes?view=peers");
         loop {
             if let Some(own) = Summary::present(nodes.next().await).iter().find(|node| node.name() == self.name) {
                 is_stored_ready.send_replace(own.is_ready());

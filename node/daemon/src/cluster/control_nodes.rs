@@ -70,19 +70,28 @@ impl Known {
         if named.is_empty() { self.remembered.clone() } else { named }
     }
 
-    /// Everybody who may answer, in the order in which a client tries them.
-    fn urls(&self) -> Vec<String> {
-        let first = &self.joined.url;
-        let members = self.members().into_iter().map(|addr| format!("https://{addr}"));
-        std::iter::once(first.clone()).chain(members.filter(|url| url != first)).collect()
+    /// The members' URLs in an order that differs from node to node, and changes little when members come and go.
+    fn ranked(&self, node: &NodeName) -> Vec<String> {
+        let rank = |member: SocketAddr| (Sha256::digest(format!("{node} {member}")), format!("https://{member}"));
+        self.members().into_iter().map(rank).collect::<BTreeMap<_, _>>().into_values().rev().collect()
+    }
+
+    /// All servers, beginning where the node joined. A client fails over to the next one in a circle, so the nodes of a
+    /// lost member spread over all others.
+    fn urls(&self, node: &NodeName) -> Vec<String> {
+        let mut urls = self.ranked(node);
+        match urls.iter().position(|url| *url == self.joined.url) {
+            Some(at) => urls.rotate_left(at),
+            None => urls.insert(0, self.joined.url.clone()),
+        }
+        urls
     }
 
     /// The URL of the member that this node should use, so that nodes spread evenly and few move when members change.
     /// `None` if the node joined through a load balancer or a NAT, behind which the members may be unreachable.
     fn preferred(&self, node: &NodeName, resolved: &BTreeSet<SocketAddr>) -> Option<String> {
         let members = self.members();
-        let best = members.iter().max_by_key(|member| Sha256::digest(format!("{node} {member}")))?;
-        (members.len() > 1 && !members.is_disjoint(resolved)).then(|| format!("https://{best}"))
+        self.ranked(node).into_iter().next().filter(|_| members.len() > 1 && !members.is_disjoint(resolved))
     }
 
     /// Whom to keep a link to. Where the node joined is one of the members under another name, unless none of them can
@@ -100,6 +109,7 @@ impl Known {
 /// The control nodes. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ControlNodes {
+    node: NodeName,
     known: watch::Sender<Known>,
     /// How many links are up.
     links: watch::Sender<usize>,
@@ -113,16 +123,16 @@ pub(crate) struct ControlNodes {
 
 impl ControlNodes {
     /// Those of the last start, and where the node joined.
-    pub(crate) fn new(joined: JoinedServer, file: &Path) -> Self {
+    pub(crate) fn new(node: NodeName, joined: JoinedServer, file: &Path) -> Self {
         let remembered = remembered(file);
         let known = watch::Sender::new(Known { joined, remembered, slices: BTreeMap::new() });
         let (links, ca_bundle, suspicion, members_changed) = Default::default();
-        Self { known, links, ca_bundle, suspicion, members_changed }
+        Self { node, known, links, ca_bundle, suspicion, members_changed }
     }
 
     /// Their addresses for an API client, as URLs, the first one to be tried first.
     pub(crate) fn urls(&self) -> Vec<String> {
-        self.known.borrow().urls()
+        self.known.borrow().urls(&self.node)
     }
 
     /// The URL of the control node that this node should use, if it has a choice.
@@ -184,7 +194,7 @@ impl ControlNodes {
         let mut known = self.known.subscribe();
         while let Some(Ok(())) = stop.or(known.changed()).await {
             let now = known.borrow_and_update().clone();
-            if let Err(err) = client.set_servers(&now.urls()) {
+            if let Err(err) = client.set_servers(&now.urls(&self.node)) {
                 tracing::warn!(err = %Chain(&err), "cannot use the control node addresses");
             }
             let members = now.members();
@@ -475,7 +485,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("servers");
         std::fs::write(&file, "192.0.2.8:6443\nnonsense\n").unwrap();
-        let nodes = ControlNodes::new(joined(), &file);
+        let nodes = ControlNodes::new(NodeName::new("n3"), joined(), &file);
         assert_eq!(nodes.urls(), ["https://dhow.example:6443", "https://192.0.2.8:6443"]);
         nodes.slice(&slice("a", &["192.0.2.1"]));
         nodes.slice(&slice("b", &["192.0.2.2"]));
@@ -498,6 +508,22 @@ mod tests {
             assert_eq!(known.preferred(&node, &set(&["203.0.113.1:6443"])), None);
         }
         assert!(counts.len() == 3 && counts.values().all(|count| *count > 70), "{counts:?}");
+    }
+
+    #[test]
+    fn the_nodes_of_a_lost_member_spread_over_the_others() {
+        let members = set(&["192.0.2.1:6443", "192.0.2.2:6443", "192.0.2.3:6443"]);
+        for url in ["https://dhow.example:6443", "https://192.0.2.1:6443"] {
+            let joined = JoinedServer { url: url.to_owned(), ..joined() };
+            let known = Known { joined, remembered: members.clone(), ..Known::default() };
+            let mut moves: BTreeMap<(String, String), usize> = BTreeMap::new();
+            for node in (0..300).map(|number| NodeName::new(format!("n{number}"))) {
+                let (urls, from) = (known.urls(&node), known.preferred(&node, &members).unwrap());
+                let next = urls.iter().position(|url| *url == from).unwrap() + 1;
+                *moves.entry((from, urls[next % urls.len()].clone())).or_default() += 1;
+            }
+            assert!(moves.len() == 6 && moves.values().all(|count| *count > 30), "{moves:?}");
+        }
     }
 
     #[test]

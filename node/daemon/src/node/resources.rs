@@ -75,7 +75,7 @@ impl ControlPlane {
     /// Creates the list of control nodes and the API client that uses it.
     pub(super) fn new(config: &Config, layout: &Layout) -> Result<Self, NodeError> {
         let joined = JoinedServer { url: config.client.server.clone(), quic: config.control_quic.clone() };
-        let nodes = ControlNodes::new(joined, &layout.servers());
+        let nodes = ControlNodes::new(config.name.clone(), joined, &layout.servers());
         let client = Client::new(config.client.clone())?;
         // Before any of them has been reached: the one that the node joined through may be gone.
         client.set_servers(&nodes.urls())?;
