@@ -21,6 +21,7 @@ mod offline;
 mod outage;
 mod pods;
 mod programs;
+mod reconnect;
 mod runtime;
 mod small_agent;
 mod startup;
@@ -50,7 +51,7 @@ struct Args {
     /// For `links` and `services`: runs only these cases and paths, such as `kept,same,other`
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     only: Vec<String>,
-    /// For `fleet` and `traffic`: number of simulated agents
+    /// For `fleet`, `reconnect` and `traffic`: number of simulated agents
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=4000))]
     agents: u16,
     /// Number of replicas in the large Deployment [default: 1000; 10000 for `workloads` and `dashboard`]
@@ -163,13 +164,15 @@ enum What {
     Flash,
     /// Simulated agents join three control nodes and survive a change of leader; memory and processor time
     Fleet,
+    /// Latency of a write while the simulated devices of many Sites reconnect at once
+    Reconnect,
     /// The web dashboard in Chromium, with 10,000 Pods and during a rollout
     Dashboard,
     /// Replicated volumes beside `local`: SQLite commits and reads, failover, and the bytes copied after a restart
     Volumes,
     /// Memory of the agent without a compiler, with ten HTTP Pods in a cgroup of 64 MB
     SmallAgent,
-    /// Bytes of an idle device among simulated nodes, with and without Sites; API latency while they reconnect
+    /// Bytes of an idle device among simulated nodes, with and without Sites
     Traffic,
 }
 
@@ -257,6 +260,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Fleet) {
         fleet::measure(args.agents.into()).await?;
+    }
+    if wants(What::Reconnect) {
+        reconnect::measure(args.agents.into()).await?;
     }
     if wants(What::Dashboard) {
         dashboard::measure(args.replicas.unwrap_or(10_000))?;

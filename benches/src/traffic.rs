@@ -1,5 +1,4 @@
-//! Measures the traffic of a real agent with five Pods among simulated nodes, with and without Sites, and the latency
-//! of the API while all simulated nodes reconnect.
+//! Measures the traffic of a real agent with five Pods among simulated nodes, with and without Sites.
 //!
 //! Runs itself again in new user and network namespaces, so it needs `unshare`, `nsenter` and `ip`, but not root.
 
@@ -28,8 +27,6 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 const SETTLE: Duration = Duration::from_secs(15);
 /// Time in which a new agent moves to its preferred control node.
 const FIRST_MOVE: Duration = Duration::from_secs(30);
-/// Time in which the API's latency is sampled, and the rest between two samples.
-const SAMPLING: (Duration, Duration) = (Duration::from_secs(20), Duration::from_millis(50));
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
 /// The size of a run.
@@ -106,15 +103,6 @@ async fn run(size: Size, has_sites: bool) -> anyhow::Result<()> {
         month += bytes as f64 / status_every.as_secs_f64() * MONTH_S;
     }
     figure("  a month of an idle device with five Pods", format!("{:.1} MB", month / 1e6));
-
-    figure("  latency of a write, at rest", nodes.during(latency(&client)).await??);
-    nodes.reconnect();
-    figure("  latency of a write, while all nodes reconnect", nodes.during(latency(&client)).await??);
-    // A node that has not come back stays Ready for its grace period.
-    nodes.during(sleep(Duration::from_millis(Profile::default().grace_ms()))).await?;
-    let listed = client.get("/api/v1/nodes").await?;
-    let ready = listed["items"].as_array().into_iter().flatten().filter(|node| is_ready(node)).count();
-    figure("  Nodes that are Ready afterwards", format!("{ready} of {all}"));
     Ok(())
 }
 
@@ -167,19 +155,4 @@ async fn status_bytes(client: &Client, device: &Device) -> anyhow::Result<u64> {
     };
     report().await?;
     Ok(device.count(report()).await?.total())
-}
-
-async fn latency(client: &Client) -> anyhow::Result<String> {
-    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "probe-"}});
-    let (begun, mut times, mut failures) = (Instant::now(), Vec::new(), 0);
-    while begun.elapsed() < SAMPLING.0 {
-        let sent = Instant::now();
-        failures += u32::from(client.create("/api/v1/namespaces/default/configmaps", &object).await.is_err());
-        times.push(sent.elapsed());
-        sleep(SAMPLING.1).await;
-    }
-    times.sort();
-    let [median, p99, maximum] =
-        [50, 99, 100].map(|percent| times[(times.len() - 1) * percent / 100].as_secs_f64() * 1e3);
-    Ok(format!("median {median:.1} ms, p99 {p99:.1} ms, maximum {maximum:.1} ms, {failures} of {} failed", times.len()))
 }

@@ -27,6 +27,7 @@ use serde_json::{Value as Tree, json};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 use summary::Summary;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -35,6 +36,9 @@ use tokio::task::JoinSet;
 pub(crate) const NODES: usize = 100;
 const DEPLOYMENTS: usize = 100;
 const REPLICAS: usize = 100;
+
+/// The links and feeds that simulated nodes have opened so far.
+pub(crate) static OPENED: AtomicUsize = AtomicUsize::new(0);
 
 /// Maximum nodes between their first request and their first status, so that their number does not set the load.
 const JOINS_MAX: usize = 16;

@@ -1,11 +1,12 @@
 //! Follows the feed that a simulated node of a Site receives instead of watches.
 
-use super::{RETRY, is_ready};
+use super::{OPENED, RETRY, is_ready};
 use dhow_api::feed::{Mirror, PATH};
 use dhow_client::{Client, Event, jitter};
 use serde_json::Value as Tree;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::sync::{mpsc, watch};
 
 /// Reconnects forever. Passes on the changes of the node's Pods, and whether the node is stored as Ready.
@@ -20,6 +21,7 @@ pub(super) async fn follow(
         let opened = client.frames(PATH, mirror.request(is_exact, &[])).await;
         is_exact = opened.as_ref().is_err_and(|error| error.is(412));
         if let Ok(mut frames) = opened {
+            OPENED.fetch_add(1, Ordering::Relaxed);
             while let Ok(Some(frame)) = frames.next().await {
                 backoff.reset();
                 mirror.apply(&frame)?;

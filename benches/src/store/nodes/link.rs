@@ -1,5 +1,6 @@
 //! Keeps a simulated node's QUIC link to one control node.
 
+use super::OPENED;
 use anyhow::Context as _;
 use bytes::Bytes;
 use dhow_api::site::Profile;
@@ -12,6 +13,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -36,6 +38,7 @@ pub(super) async fn keep(
             None => endpoint.connect(address, CONTROL_NAME).await,
         };
         if let Ok(connection) = dialed {
+            OPENED.fetch_add(1, Ordering::Relaxed);
             backoff.reset();
             tokio::select! {
                 () = serve(&connection, &suspicion) => {}
