@@ -20,7 +20,6 @@ pub(crate) mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +27,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_agent::k8s::Pod;
+use dhow_agent::readiness::View;
 use dhow_api::Tree;
 use dhow_pki::SealKey;
 use dhow_tasks::Stop;
@@ -100,8 +100,8 @@ pub(crate) struct LastKnown {
     hurry: Notify,
     has_earlier_state: bool,
     contact: watch::Sender<Contact>,
-    /// The namespaces of the ready Pods by address while the node is disconnected, and shortly afterwards; otherwise empty.
-    pub(crate) ready: watch::Sender<BTreeMap<IpAddr, String>>,
+    /// The readiness of this node's Pods, which corrects the saved EndpointSlices.
+    pub(crate) ready: watch::Sender<View>,
 }
 
 /// A snapshot of the saved Pods and Namespaces.
@@ -176,8 +176,14 @@ impl LastKnown {
 
     /// Returns the objects under a prefix, without those that a list has yet to confirm; `None` if one is unreadable.
     pub(crate) fn all<T: DeserializeOwned>(&self, prefix: &str) -> Option<Vec<T>> {
-        let is_confirmed = |key: &&String| !self.changes.lock().unconfirmed.contains(*key);
-        self.keys(prefix).iter().filter(is_confirmed).map(|key| self.object(key)).collect()
+        self.confirmed_keys(prefix).iter().map(|key| self.object(key)).collect()
+    }
+
+    /// Returns the keys of those objects.
+    pub(crate) fn confirmed_keys(&self, prefix: &str) -> BTreeSet<String> {
+        let mut keys = self.keys(prefix);
+        keys.retain(|key| !self.changes.lock().unconfirmed.contains(key));
+        keys
     }
 
     /// Returns one object, decrypted if it is a Secret.

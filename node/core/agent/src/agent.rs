@@ -1,7 +1,6 @@
 //! The state machine for all Pods of one node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use dhow_types::{IpPair, Machine, Time, Uid};
@@ -13,6 +12,7 @@ use crate::message::{In, Out};
 use crate::pod::PodRun;
 use crate::pod::admission::OtherPods;
 use crate::pod::resize::PodRequests;
+use crate::readiness::{PodReadiness, View};
 
 /// What the agent must know about its node.
 #[derive(Clone, Debug)]
@@ -67,6 +67,7 @@ pub struct Agent {
     resizing: BTreeSet<Uid>,
     wakes: BTreeSet<(Time, Uid)>,
     totals: Totals,
+    has_readiness_change: bool,
     /// The longest grace period, once the agent is stopping.
     shutdown_grace_ms: Option<u64>,
 }
@@ -80,6 +81,7 @@ impl Agent {
             resizing: BTreeSet::new(),
             wakes: BTreeSet::new(),
             totals: Totals::default(),
+            has_readiness_change: true,
             shutdown_grace_ms: None,
         }
     }
@@ -112,6 +114,7 @@ impl Agent {
     /// Stops all containers with their hooks, each within its Pod's grace period or `grace_ms`, and starts no more.
     pub fn shut_down(&mut self, now: Time, grace_ms: u64, out: &mut Vec<Out>) {
         self.shutdown_grace_ms = Some(grace_ms);
+        self.has_readiness_change = true;
         for uid in self.pods.keys().cloned().collect::<Vec<_>>() {
             if let Some(pod) = self.pods.get_mut(&uid) {
                 self.totals.subtract(pod);
@@ -152,16 +155,20 @@ impl Agent {
         }
     }
 
-    /// Returns the addresses and namespaces of the Pods that are ready, whether or not their statuses have been written.
-    pub fn ready_addresses(&self) -> BTreeMap<IpAddr, String> {
-        let runs = self.pods.values().filter(|pod| pod.sandboxed() && !pod.over() && !pod.deleting());
-        let ready = runs.filter(|pod| pod.serving().all(ContainerRun::ready) && pod.closed_gate().is_none());
-        let mut addresses = BTreeMap::new();
-        for run in ready {
-            let ips = run.ips.into_iter().flat_map(|ips| [Some(ips.first), ips.second]).flatten();
-            addresses.extend(ips.map(|ip| (ip, run.pod.metadata.namespace.clone().unwrap_or_default())));
+    /// Returns the readiness of the Pods that have addresses, whether or not their statuses have been written.
+    pub fn readiness(&self) -> View {
+        let mut view = View::new();
+        for run in self.pods.values() {
+            let Some((ips, ready)) = readiness_of(run) else { continue };
+            let namespace = run.pod.metadata.namespace.as_deref().unwrap_or_default();
+            view.extend(ips.iter().map(|ip| (ip, PodReadiness { namespace: namespace.to_owned(), ready })));
         }
-        addresses
+        view
+    }
+
+    /// Returns whether [`Self::readiness`] may have changed since the last call.
+    pub fn take_readiness_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_readiness_change)
     }
 
     fn add(&mut self, now: Time, mut pod: PodRun, out: &mut Vec<Out>) {
@@ -180,6 +187,7 @@ impl Agent {
             self.wakes.remove(&(at, uid.clone()));
         }
         self.totals.subtract(pod);
+        let readiness = readiness_of(pod);
         if let Some(input) = input {
             pod.handle(now, input, out);
         }
@@ -189,9 +197,11 @@ impl Agent {
         if pod.asks(now) && self.shutdown_grace_ms.is_none() {
             // Others may have waited for the same room, and come before it.
             self.totals.add(pod);
+            self.has_readiness_change = true;
             return self.resize(now, out);
         }
         pod.advance(now, &self.config, &self.totals, out);
+        self.has_readiness_change |= readiness_of(pod) != readiness;
         self.totals.add(pod);
         if let Some(at) = pod.wake() {
             self.wakes.insert((at, uid.clone()));
@@ -245,6 +255,12 @@ impl Machine for Agent {
             self.step(now, &uid, None, out);
         }
     }
+}
+
+fn readiness_of(pod: &PodRun) -> Option<(IpPair, bool)> {
+    let ips = pod.ips.filter(|_| pod.sandboxed())?;
+    let is_ending = pod.over() || pod.deleting() || pod.shutdown_grace_ms.is_some();
+    Some((ips, !is_ending && pod.serving().all(ContainerRun::ready) && pod.closed_gate().is_none()))
 }
 
 fn uid_of(input: &In) -> Option<Uid> {

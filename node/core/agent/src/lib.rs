@@ -33,6 +33,7 @@ mod message;
 mod pod;
 pub mod probe;
 pub mod rate;
+pub mod readiness;
 pub mod renewal;
 pub mod spec;
 mod status;

@@ -1,13 +1,11 @@
 //! Tracks whether the node has contact with its control nodes, and so when it acts on its saved state.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dhow_api::Tree;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::{LastKnown, RANGE};
 
@@ -111,62 +109,5 @@ impl LastKnown {
     pub(crate) async fn fallback_range(&self) -> String {
         let Some(range) = self.fallback(RANGE).await.pop() else { return std::future::pending().await };
         range
-    }
-
-    /// Marks the endpoints of an EndpointSlice as ready whose Pods are in [`Self::ready`]. A slice from the time of a
-    /// reboot or a lost link says that they are not, and no controller can correct it.
-    pub(crate) fn with_ready_endpoints<'a>(&self, node: &str, slice: &'a Tree) -> Cow<'a, Tree> {
-        let (ready, mut result) = (self.ready.borrow(), Cow::Borrowed(slice));
-        for (at, endpoint) in slice["endpoints"].as_array().into_iter().flatten().enumerate() {
-            let address = endpoint["addresses"][0].as_str().and_then(|address| address.parse().ok());
-            // The address in an outdated slice may now belong to a Pod of another namespace.
-            let namespace = address.and_then(|address| ready.get(&address));
-            if endpoint["conditions"]["ready"] == false
-                && endpoint["nodeName"] == node
-                && namespace.is_some_and(|namespace| namespace == dhow_api::meta::namespace(slice))
-            {
-                result.to_mut()["endpoints"][at]["conditions"] = serde_json::json!({"ready": true, "serving": true});
-            }
-        }
-        result
-    }
-}
-
-/// Decides when the Pod loop publishes [`LastKnown::ready`].
-#[derive(Default)]
-pub(crate) struct ReadyTimer {
-    is_disconnected: bool,
-    /// The end of the time after a reconnection in which the addresses are still published.
-    until: Option<Instant>,
-    due: Option<Instant>,
-}
-
-impl ReadyTimer {
-    /// Limits the cost on a node with thousands of Pods. It is multiplied for each further [`Self::GATHER_PODS`].
-    const GATHER: Duration = Duration::from_millis(50);
-    const GATHER_PODS: usize = 2_500;
-    /// Gives statuses and EndpointSlices the time to catch up after a reconnection.
-    const LINGER: Duration = Duration::from_secs(30);
-
-    /// Notes that a Pod or the contact may have changed.
-    pub(crate) fn touch(&mut self, now: Instant, is_disconnected: bool, pods: usize) {
-        if std::mem::replace(&mut self.is_disconnected, is_disconnected) && !is_disconnected {
-            self.until = Some(now + Self::LINGER);
-        }
-        if is_disconnected || self.until.is_some() {
-            let soon = now + Self::GATHER * (1 + pods / Self::GATHER_PODS) as u32;
-            self.due = Some(self.due.map_or(soon, |due| due.min(soon)));
-        }
-    }
-
-    pub(crate) fn due(&self) -> Option<Instant> {
-        self.due
-    }
-
-    /// Returns whether the ready addresses count now.
-    pub(crate) fn fire(&mut self, now: Instant) -> bool {
-        self.until = self.until.filter(|until| now < *until);
-        self.due = self.until;
-        self.is_disconnected || self.until.is_some()
     }
 }

@@ -125,29 +125,3 @@ async fn the_saved_state_is_used_after_a_wait_that_depends_on_the_contact() {
         task.abort();
     }
 }
-
-#[test]
-fn own_ready_pods_count_as_ready_while_disconnected_and_for_a_while_afterwards() {
-    let dir = tempfile::tempdir().unwrap();
-    let known = open(dir.path(), &KeepSecrets::No);
-    known.ready.send_replace(BTreeMap::from([(IpAddr::from([10, 64, 0, 2]), "ns".to_owned())]));
-    for (address, node, namespace, want) in [
-        ("10.64.0.2", "n", "ns", true),
-        ("10.64.0.3", "n", "ns", false),
-        ("10.64.0.2", "other", "ns", false),
-        ("10.64.0.2", "n", "other", false),
-    ] {
-        let endpoint = json!({"addresses": [address], "nodeName": node, "conditions": {"ready": false}});
-        let slice = json!({"metadata": {"namespace": namespace}, "endpoints": [endpoint]});
-        assert_eq!(known.with_ready_endpoints("n", &slice)["endpoints"][0]["conditions"]["ready"], want);
-    }
-    let (mut timer, now) = (contact::ReadyTimer::default(), Instant::now());
-    timer.touch(now, false, 1);
-    assert_eq!(timer.due(), None);
-    timer.touch(now, true, 1);
-    assert!(timer.fire(timer.due().unwrap()) && timer.due().is_none());
-    timer.touch(now, false, 1);
-    assert!(timer.fire(timer.due().unwrap()));
-    assert_eq!(timer.due(), Some(now + Duration::from_secs(30)));
-    assert!(!timer.fire(timer.due().unwrap()) && timer.due().is_none());
-}

@@ -1,6 +1,7 @@
 //! Keeps the switch's tables, and other state derived from the same objects, in sync with the API server.
 
 pub(crate) mod derived;
+pub(crate) mod readiness;
 mod site;
 
 use std::borrow::Cow;
@@ -46,6 +47,7 @@ pub(crate) struct Feeder {
     pub(crate) sandboxes: Arc<Sandboxes>,
     pub(crate) switch: Switch,
     pub(crate) derived: Derived,
+    pub(crate) readiness: readiness::Readiness,
 }
 
 /// One kind of object that the tables are made of.
@@ -117,7 +119,7 @@ pub(crate) fn start(feeder: Feeder, stop: Stop) -> (impl Future<Output = ()> + S
     let (tables, lists): (Vec<Table>, _) = FEEDS.into_iter().map(table).unzip();
     let task = async move {
         let restored = join_all(tables.iter().map(|table| table.restore(&feeder)));
-        stop.or(join3(restored, follow(&feeder, &tables), follow_readiness(&feeder))).await;
+        stop.or(join3(restored, follow(&feeder, &tables), readiness::follow(&feeder))).await;
     };
     (task, lists)
 }
@@ -134,21 +136,6 @@ async fn follow(feeder: &Feeder, tables: &[Table]) {
             frames = site::joined(feeder) => frames,
         };
         site::follow(feeder, tables, frames).await;
-    }
-}
-
-/// Applies the saved slices again when the readiness of this node's Pods changes while no controller can record it.
-async fn follow_readiness(feeder: &Feeder) {
-    let mut ready = feeder.last_known.ready.subscribe();
-    while ready.changed().await.is_ok() {
-        for text in feeder.last_known.all::<Text>(Kind::Slice.kept_as()).into_iter().flatten() {
-            let Ok(slice) = serde_json::from_str::<Tree>(text.get()) else { continue };
-            if has_endpoint_on(feeder.node.as_str(), &slice)
-                && let Ok(update) = Update::slice(&feeder.last_known.with_ready_endpoints(feeder.node.as_str(), &slice))
-            {
-                feeder.switch.apply(update);
-            }
-        }
     }
 }
 
@@ -276,7 +263,7 @@ fn apply(feeder: &Feeder, feed: &Feed, origin: Origin, text: &Text) {
             return tracing::warn!(%namespace, name, %err, "omitting an unreadable object from the network tables");
         }
     };
-    match (feed.update)(&feeder.last_known.with_ready_endpoints(feeder.node.as_str(), &tree)) {
+    match (feed.update)(&readiness::corrected(feeder, &tree)) {
         Ok(update) => feeder.switch.apply(update),
         Err(err) => tracing::warn!(err = %Chain(&err), "omitting an invalid object from the network tables"),
     }

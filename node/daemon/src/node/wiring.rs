@@ -29,6 +29,7 @@ use crate::location::Location;
 use crate::logs::Logs;
 use crate::network::feeds::Feeder;
 use crate::network::feeds::derived::Derived;
+use crate::network::feeds::readiness::Readiness;
 use crate::network::ingress::Ingress;
 use crate::network::service_links::ServiceLinks;
 use crate::objects::ObjectReader;
@@ -154,6 +155,7 @@ impl StartUp {
             pod_cidrs: watch::Sender::default(),
             ingress_selection: watch::Sender::default(),
             roster: self.network.fabric.roster(),
+            site_peers: self.network.fabric.site_peers(),
             service_links: containers.service_links.clone(),
             node: self.config.name.clone(),
             site: self.control.site.clone(),
@@ -172,6 +174,7 @@ impl StartUp {
             sandboxes: containers.sandboxes.clone(),
             switch: self.network.switch.clone(),
             derived,
+            readiness: Readiness::new(self.network.fabric.clone()),
         }
     }
 

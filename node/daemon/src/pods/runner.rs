@@ -34,7 +34,6 @@ use crate::containers::start::{Attempt, Exits, StartRequest, finish, pull, run_c
 use crate::containers::{limit_files, saved_exits};
 use crate::feed::Feed;
 use crate::housekeeping::eviction;
-use crate::last_known::contact::ReadyTimer;
 use crate::layout;
 use crate::panics::catch_panic;
 use crate::pods::clock::PodClock;
@@ -62,6 +61,9 @@ const PROBES_MAX: usize = 341;
 const AFTER_PANIC: Duration = Duration::from_secs(5);
 /// The longest time for which the Node keeps its allocatable Pods after a restart. Some Pods may never start.
 const RESTART_MAX: Duration = Duration::from_secs(300);
+/// Changes of readiness gather this long for each [`READINESS_PODS`] Pods, because publishing them reads all Pods.
+const READINESS_DELAY: Duration = Duration::from_millis(50);
+const READINESS_PODS: usize = 1_000;
 
 /// How many things may be under way at once.
 struct Limits {
@@ -242,15 +244,14 @@ impl Runner {
         shutdown.mark_changed();
         let mut is_stopping = false;
         self.pods.drain.send_replace(Drain::Running);
-        let (mut contact, mut ready_timer) = (self.pods.last_known.contact(), ReadyTimer::default());
+        let (mut contact, mut ready_at) = (self.pods.last_known.contact(), None::<tokio::time::Instant>);
         contact.mark_changed();
-        self.publish_ready(false);
+        self.publish_ready();
         loop {
             let now = self.now();
             let wake = self.agent.next_wake().map(|at| Duration::from_millis(at.ms_since(now)));
             let restarted = self.restarting_until.map(|until| until.saturating_duration_since(Instant::now()));
             let wake = [wake, self.set_ups.due_in(Instant::now()), restarted].into_iter().flatten().min();
-            let ready_at = ready_timer.due();
             let woken = tokio::select! {
                 () = stop.stopped() => Woken::Stop,
                 Some(event) = changes.recv() => Woken::Pods(event),
@@ -280,7 +281,8 @@ impl Runner {
                 }
                 Woken::Contact => self.start_saved_pods(&mut out),
                 Woken::PublishReady => {
-                    self.publish_ready(ready_timer.fire(tokio::time::Instant::now()));
+                    ready_at = None;
+                    self.publish_ready();
                     continue;
                 }
                 Woken::Shutdown => {
@@ -298,7 +300,10 @@ impl Runner {
             self.fulfil_all(&mut out);
             self.tell();
             self.publish_allocatable();
-            ready_timer.touch(tokio::time::Instant::now(), contact.borrow().is_disconnected(), self.agent.len());
+            if self.agent.take_readiness_change() && ready_at.is_none() {
+                let rounds = u32::try_from(1 + self.agent.len() / READINESS_PODS).unwrap_or(u32::MAX);
+                ready_at = Some(tokio::time::Instant::now() + READINESS_DELAY * rounds);
+            }
             if is_stopping && self.inbox.is_empty() && !self.agent.is_busy() {
                 let drain = if self.agent.has_unwritten_status() { Drain::ContainersEnded } else { Drain::Done };
                 self.pods.drain.send_replace(drain);
@@ -359,10 +364,9 @@ impl Runner {
         }
     }
 
-    /// Publishes the addresses of the ready Pods, or none if the EndpointSlices are to decide.
-    fn publish_ready(&self, counts: bool) {
-        let ready = if counts { self.agent.ready_addresses() } else { BTreeMap::new() };
-        self.pods.last_known.ready.send_if_modified(|known| std::mem::replace(known, ready) != *known);
+    fn publish_ready(&self) {
+        let view = self.agent.readiness();
+        self.pods.last_known.ready.send_if_modified(|known| std::mem::replace(known, view) != *known);
     }
 
     fn publish_allocatable(&mut self) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dhow_api::{Tree, meta};
 use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, external_ip_fault, is_hardened};
-use dhow_quic::Roster;
+use dhow_quic::{Roster, SiteMember, SitePeers};
 use dhow_types::NodeName;
 use tokio::sync::watch;
 
@@ -26,6 +26,7 @@ pub(crate) struct Derived {
     pub(crate) pod_cidrs: watch::Sender<Option<String>>,
     pub(crate) ingress_selection: watch::Sender<Selection>,
     pub(crate) roster: Roster,
+    pub(crate) site_peers: SitePeers,
     pub(crate) service_links: ServiceLinks,
     pub(crate) node: NodeName,
     pub(crate) site: Site,
@@ -42,6 +43,7 @@ impl Derived {
             Kind::Node if name == self.node.as_str() => {
                 self.ingress_selection.send_if_modified(|selection| selection.handle_node(tree));
                 self.site.handle_node(tree);
+                self.site_peers.set_own_site(dhow_api::site::of_node(tree));
                 self.pod_cidrs.send_if_modified(|known| std::mem::replace(known, pod_cidrs(tree)) != *known);
                 if origin != Origin::Disk {
                     self.standing.send_replace(StoredNodeState::of(tree));
@@ -62,6 +64,9 @@ impl Derived {
             Kind::Node => {
                 let key = tree["metadata"]["annotations"][KEY_ANNOTATION].as_str();
                 self.roster.insert(NodeName::new(name.as_str()), key.map(str::to_owned));
+                let member = dhow_api::site::of_node(tree).zip(key);
+                let member = member.map(|(site, key)| SiteMember { site: site.to_owned(), key: key.to_owned() });
+                self.site_peers.set(NodeName::new(name.as_str()), member);
             }
             Kind::Policy => {}
         }
@@ -72,7 +77,10 @@ impl Derived {
         match kind {
             Kind::Service => self.service_links.remove(&format!("{namespace}/{name}")),
             Kind::Node if *name == self.node.as_str() => _ = self.standing.send_replace(StoredNodeState::Unknown),
-            Kind::Node => self.roster.remove(&NodeName::new(name.as_str())),
+            Kind::Node => {
+                self.roster.remove(&NodeName::new(name.as_str()));
+                self.site_peers.set(NodeName::new(name.as_str()), None);
+            }
             Kind::Namespace => {
                 self.images.access.remove_namespace(name);
                 self.logs.namespaces.remove(name);

@@ -1,0 +1,147 @@
+//! Keeps the endpoints in the tables true to this node's Pods, and to the reports of the other nodes of its Site.
+//!
+//! Only a node without a control node starts an exchange of reports, so an online Site sends nothing.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use dhow_agent::readiness::{self, View};
+use dhow_api::{Tree, meta};
+use dhow_mesh::Update;
+use dhow_quic::Fabric;
+use dhow_types::NodeName;
+use futures_util::future::{join, join_all};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::{Feeder, Kind, SERVICE_NAME};
+
+/// The interval of reports while nothing changes.
+const REPORT_EVERY: Duration = Duration::from_secs(3);
+/// The shortest pause between two rounds of reports or corrections.
+const REST: Duration = Duration::from_millis(50);
+/// A report counts this long, which gives statuses and EndpointSlices the time to catch up after a reconnection.
+const REPORT_LIFE: Duration = Duration::from_secs(30);
+/// The peers that a node reports to, each on a link of its own. For the others, the slices decide.
+const PEERS_MAX: usize = 128;
+/// The addresses in a report, which then fits the stream's limit. For the others, the slices decide.
+const ADDRESSES_MAX: usize = 2_000;
+
+/// The last report of each peer, with its time of arrival.
+type Reports = watch::Sender<BTreeMap<String, (Instant, View)>>;
+
+pub(crate) struct Readiness {
+    fabric: Fabric,
+    reports: Reports,
+    /// The keys of the saved slices that are corrected, or that list a Pod of this node as not ready.
+    disputed: Mutex<BTreeSet<String>>,
+}
+
+impl Readiness {
+    pub(crate) fn new(fabric: Fabric) -> Self {
+        Self { fabric, reports: Reports::default(), disputed: Mutex::default() }
+    }
+}
+
+/// Returns a slice as the tables should have it. Other objects are unchanged.
+pub(super) fn corrected<'a>(feeder: &Feeder, slice: &'a Tree) -> Cow<'a, Tree> {
+    let (this, namespace) = (feeder.node.as_str(), meta::namespace(slice));
+    let (own, reports) = (feeder.last_known.ready.borrow(), feeder.readiness.reports.borrow());
+    let view_of = |node: &str| if node == this { Some(&*own) } else { reports.get(node).map(|(_, view)| view) };
+    let publishes_all = || {
+        let name = meta::label(slice, SERVICE_NAME).unwrap_or_default();
+        let service = feeder.last_known.object::<Tree>(&format!("{}{namespace}/{name}", Kind::Service.kept_as()));
+        service.is_some_and(|service| meta::truth(&service, "spec.publishNotReadyAddresses"))
+    };
+    // Online, the slice may be ahead of this node's published view.
+    let may_withdraw = |node: &str| (node != this || feeder.last_known.is_disconnected()) && !publishes_all();
+    let result = readiness::correct(slice, view_of, may_withdraw);
+    let is_doubted = |one: &Tree| one["nodeName"] == this && one["conditions"]["ready"] == false;
+    if matches!(result, Cow::Owned(_)) || meta::list(slice, "endpoints").iter().any(is_doubted) {
+        feeder.readiness.disputed.lock().insert(format!("{}{namespace}/{}", Kind::Slice.kept_as(), meta::name(slice)));
+    }
+    result
+}
+
+/// Never returns.
+pub(super) async fn follow(feeder: &Feeder) {
+    let (reports, own) = (feeder.readiness.reports.clone(), feeder.last_known.ready.subscribe());
+    feeder.readiness.fabric.accept_readiness(move |node, report| {
+        record(&reports, &node, report);
+        encode(&own.borrow())
+    });
+    join(correct_tables(feeder), report(feeder)).await;
+}
+
+/// Applies saved slices again whenever a view changes.
+async fn correct_tables(feeder: &Feeder) {
+    let (saved, Readiness { reports, disputed, .. }) = (&feeder.last_known, &feeder.readiness);
+    let (mut own, mut peers, mut contact) = (saved.ready.subscribe(), reports.subscribe(), saved.contact());
+    loop {
+        let has_reports = !reports.borrow().is_empty();
+        let is_changed = tokio::select! {
+            _ = own.changed() => true,
+            _ = peers.changed() => true,
+            _ = contact.changed() => true,
+            () = sleep(REPORT_EVERY), if has_reports => false,
+        };
+        reports.send_if_modified(|all| {
+            let before = all.len();
+            all.retain(|_, (arrived, _)| arrived.elapsed() < REPORT_LIFE);
+            all.len() < before
+        });
+        if !is_changed {
+            continue;
+        }
+        let mut keys = std::mem::take(&mut *disputed.lock());
+        if saved.is_disconnected() || !reports.borrow().is_empty() {
+            keys = saved.confirmed_keys(Kind::Slice.kept_as());
+        }
+        for slice in keys.iter().filter_map(|key| saved.object::<Tree>(key)) {
+            if let Ok(update) = Update::slice(&corrected(feeder, &slice)) {
+                feeder.switch.apply(update);
+            }
+        }
+        sleep(REST).await;
+    }
+}
+
+/// Exchanges reports with the Site's other nodes while this one is disconnected.
+async fn report(feeder: &Feeder) {
+    let (saved, Readiness { fabric, reports, .. }) = (&feeder.last_known, &feeder.readiness);
+    let (mut own, mut paths, mut contact) = (saved.ready.subscribe(), fabric.paths(), saved.contact());
+    while contact.wait_for(|contact| contact.is_disconnected()).await.is_ok() {
+        let report = encode(&own.borrow_and_update());
+        let report = report.as_slice();
+        let exchange = |node: NodeName| async move {
+            if let Some(answer) = fabric.exchange_readiness(&node, report).await {
+                record(reports, &node, &answer);
+            }
+        };
+        let exchanges: Vec<_> = fabric.site_peers().names().into_iter().take(PEERS_MAX).map(exchange).collect();
+        join(join_all(exchanges), sleep(REST)).await;
+        tokio::select! {
+            _ = own.changed() => {}
+            _ = paths.changed() => {}
+            () = sleep(REPORT_EVERY) => {}
+        }
+    }
+}
+
+fn encode(view: &View) -> Vec<u8> {
+    let first: BTreeMap<_, _> = view.iter().take(ADDRESSES_MAX).collect();
+    serde_json::to_vec(&first).expect("addresses are serializable as keys")
+}
+
+fn record(reports: &Reports, node: &NodeName, report: &[u8]) {
+    let Some(view) = str::from_utf8(report).ok().and_then(|text| serde_json::from_str::<View>(text).ok()) else {
+        return tracing::debug!(%node, "ignoring a malformed readiness report");
+    };
+    reports.send_if_modified(|all| {
+        let is_news = all.get(node.as_str()).is_none_or(|(_, known)| *known != view);
+        all.insert(node.as_str().to_owned(), (Instant::now(), view));
+        is_news
+    });
+}
