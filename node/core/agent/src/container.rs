@@ -33,7 +33,7 @@ pub(crate) enum ContainerRole {
 }
 
 /// What an end that nobody saw is called, and the code that it gets.
-const LOST: &str = "ContainerStatusUnknown";
+pub(crate) const LOST: &str = "ContainerStatusUnknown";
 const CODE_KILLED: i32 = 137;
 
 /// The end of one attempt of a container, as a status shows it.

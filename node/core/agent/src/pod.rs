@@ -35,8 +35,10 @@ pub(crate) mod resize;
 mod restart_all;
 mod shift;
 mod shutdown;
+mod timetable;
 
 use resize::{PendingResize, PodRequests};
+use timetable::Timetable;
 
 /// How long `ContainerCreating` may stay unwritten: most pods are ready before, and need one write instead of two.
 const CREATING_WRITE_MS: u64 = 1_500;
@@ -132,6 +134,7 @@ pub(crate) struct PodRun {
     judged_at: Option<Time>,
     deletion: Deletion,
     delete_backoff: Backoff,
+    timetable: Option<Box<Timetable>>,
     wake: Option<Time>,
 }
 
@@ -165,11 +168,13 @@ impl PodRun {
             judged_at: None,
             deletion: Deletion::Open { until: None },
             delete_backoff: Backoff::writes(),
+            timetable: None,
             wake: None,
             pod,
         };
         if !archived {
             this.containers = adopt(now, &this.pod);
+            this.timetable = Timetable::of(&this, now);
             this.report.touch_later(now + CREATING_WRITE_MS);
             if this.conditions.ready() {
                 this.report.touch(now + REGAIN_MS);
@@ -410,15 +415,16 @@ impl PodRun {
     fn drive(&mut self, at: usize, now: Time, out: &mut Vec<Out>) {
         match self.containers[at].step {
             ContainerStep::Idle { until } => {
-                if self.due(until, now) {
-                    self.begin_pull(at, out);
-                } else {
+                if !self.due(until, now) {
                     self.turn_into_backoff(at, now, out);
+                } else if !self.awaits_schedule(at, now) {
+                    self.begin_pull(at, out);
                 }
             }
             ContainerStep::Running { halt: Halt::No, .. } => {
                 self.ask_probes(at, |_| true, now, out);
                 self.fit(at, now, out);
+                self.limit_run(at, now, out);
             }
             _ => {}
         }
@@ -690,6 +696,9 @@ impl PodRun {
             )
         };
         let Some(at) = self.find(at, runs) else { return };
+        if self.ends_rehearsal(at, now) {
+            return;
+        }
         match self.containers[at].step {
             ContainerStep::Starting { .. } if self.containers[at].next_attempt() != attempt => return,
             ContainerStep::Starting { .. } if exit.reason == ExitReason::ContainerCannotRun => {
@@ -742,6 +751,9 @@ impl PodRun {
     }
 
     fn start_again(&mut self, at: usize, end: Terminated, now: Time, out: &mut Vec<Out>) {
+        if self.ends_run(at, &end, now, out) {
+            return;
+        }
         let reference = self.reference();
         let container = &mut self.containers[at];
         container.last = Some(end);

@@ -1,7 +1,7 @@
 //! Prepares the containers of a Pod with the label [`PREFETCH`] without running them.
 
 use dhow_agent::k8s::Pod;
-use dhow_agent::{In, StartFault};
+use dhow_agent::{In, StartFault, env, spec};
 use dhow_api::site::PREFETCH;
 use dhow_runtime_contract::{Exit, ExitReason};
 use dhow_tasks::now;
@@ -32,6 +32,11 @@ pub(super) async fn compile(
     linking::program(containers, answers, request, &mut lease).await?;
     for other in &image.others {
         containers.images.program_for(pod, at, other, answers).await?;
+    }
+    if let Some(container) = spec::container(pod, &at.container) {
+        // Reading the sources of its variables saves them for a start without a control node.
+        let (namespace, sources) = (pod.metadata.namespace.as_deref().unwrap_or_default(), env::references(container));
+        containers.objects.fetch(namespace, &sources, &containers.mounter.memory).await.map_err(StartFault::Config)?;
     }
     let message = "fetched and compiled, but not run".to_owned();
     Ok(Exit { code: 0, reason: ExitReason::Completed, message, started_at, finished_at: now() })

@@ -50,7 +50,8 @@ pub(crate) async fn save(containers: &Containers, at: &ContainerRef, attempt: u3
         containers.last_known.put_initialized(&at.uid);
     }
     let policy = pod.spec.as_ref()?.restart_policy.as_deref();
-    let is_finished = policy == Some("Never") || policy == Some("OnFailure") && exit.code == 0;
+    let is_scheduled = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(dhow_api::site::SCHEDULE));
+    let is_finished = is_scheduled || policy == Some("Never") || policy == Some("OnFailure") && exit.code == 0;
     // Elsewhere the status records it at once, and three syncs for each Pod would slow down Jobs.
     (is_finished && (containers.last_known.is_disconnected() || containers.last_known.is_edge())).then_some(path)
 }

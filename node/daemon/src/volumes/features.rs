@@ -12,6 +12,7 @@ pub(crate) const RUNTIME_SUFFIX: &str = "+volumes";
 const FEATURES: &[(&str, bool)] = &[
     // Not kinds of volumes, but they must be withdrawn at a rollback in the same way.
     (dhow_api::site::PREFETCH_FEATURE, true),
+    (dhow_api::site::SCHEDULE_FEATURE, true),
     (dhow_net_types::HARDENING_FEATURE, true),
     ("replication", cfg!(feature = "replication")),
     ("snapshots", cfg!(feature = "snapshots")),

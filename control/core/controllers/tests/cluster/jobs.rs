@@ -261,3 +261,30 @@ fn a_quick_job_without_time_to_live_stays_long_enough_to_be_seen() {
     world.pass(3_000);
     assert_eq!(jobs(&world), 0);
 }
+
+#[test]
+fn a_cron_job_has_either_jobs_or_one_pod_whose_node_keeps_the_schedule() {
+    use dhow_api::site::{RUN_OFFLINE, SCHEDULE, SCHEDULE_FEATURE};
+    let mut world = World::new(1, &["a"]);
+    let schedules = |world: &World| -> Vec<Tree> {
+        let of = |pod: &Tree| serde_json::from_str::<Tree>(meta::annotation(pod, SCHEDULE)?).ok();
+        world.pods().iter().filter_map(of).map(|rules| rules["schedule"].clone()).collect()
+    };
+    let mut cron = cron_job("idle", json!({}));
+    meta::set_annotation(&mut cron, RUN_OFFLINE, "true");
+    meta::set(&mut cron, "spec.jobTemplate.spec.template.spec.nodeName", "a");
+    world.create(cron);
+    world.pass(65_000);
+    assert!(world.events("CannotRunOffline")[0].contains("its agent needs an upgrade"));
+    assert_eq!((jobs(&world), schedules(&world)), (1, vec![]));
+    world.edit("nodes", "a", |node| meta::set_annotation(node, "dhow.dev/volume-features", SCHEDULE_FEATURE));
+    for (field, value, expected) in [
+        ("suspend", json!(false), vec![json!("* * * * *")]),
+        ("schedule", json!("*/2 * * * *"), vec![json!("*/2 * * * *")]),
+        ("suspend", json!(true), vec![]),
+    ] {
+        world.edit("cronjobs.batch", "tick", |cron| cron["spec"][field] = value.clone());
+        world.pass(180_000);
+        assert_eq!((jobs(&world), schedules(&world)), (1, expected), "{field}");
+    }
+}

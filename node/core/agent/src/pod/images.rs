@@ -68,9 +68,10 @@ impl PodRun {
             )
         };
         self.event(now, Some(at), EventKind::Normal, "Pulled", message, out);
+        let pod = self.pod_to_start(at);
         let (reference, container) = (self.container_ref(at), &mut self.containers[at]);
         container.step = ContainerStep::Starting { halt: Halt::No };
-        out.push(Out::Start { at: reference, attempt: container.next_attempt(), pod: self.pod.clone() });
+        out.push(Out::Start { at: reference, attempt: container.next_attempt(), pod });
     }
 
     pub(super) fn compile_queued(&mut self, now: Time, at: &ContainerRef, out: &mut Vec<Out>) {

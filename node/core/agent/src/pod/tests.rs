@@ -12,6 +12,7 @@ mod lifecycle;
 mod resize;
 mod restart_all;
 mod shutdown;
+mod timetable;
 mod writes;
 
 use crate::Agent;
@@ -165,6 +166,11 @@ impl Sim {
                 }
                 let image = PulledImage { image_id: "id".into(), size: 7, already_present: true, took_ms: 1 };
                 Some(In::Pulled { at, result: self.pull.clone().map(|()| image) })
+            }
+            Out::Start { at, attempt, pod } if timetable::is_rehearsal(&pod) => {
+                self.seen.push("rehearse".to_owned());
+                self.exit(&at.container, attempt, 0);
+                None
             }
             Out::Start { at, attempt, .. } => {
                 self.seen.push(format!("start {} {attempt}", at.container));

@@ -3,6 +3,8 @@
 //! A Job's name is derived from its scheduled time, so no run starts twice. Creating the Job and updating the status
 //! take two reconciles; in between, an existing Job counts as started.
 
+mod on_node;
+
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::{Propagation, Write};
@@ -27,6 +29,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     if seen.is(resource::CRON_JOBS) {
         wake(seen.key.clone());
     }
+    on_node::wakes(cache, seen, wake);
     let (old, new) = seen.views::<Job>();
     for uid in [old, new].into_iter().flatten().filter_map(|job| job.controller.as_ref()) {
         let owner = cache.by_uid(uid).filter(|owner| &*owner.key.resource == resource::CRON_JOBS);
@@ -40,7 +43,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let own = |job: &&Arc<Job>| job.controller.as_deref() == Some(cron.uid());
     let jobs: Vec<&Arc<Job>> = ctx.cache.all::<Job>(&key.namespace).filter(own).collect();
     let mut tree = cron.object.tree();
-    let is_changed = update_status(cron, (&jobs, ctx.now), &mut tree, &mut plan);
+    let is_changed = update_status(ctx, cron, &jobs, &mut tree, &mut plan);
     if is_changed {
         plan.write(Write::UpdateStatus { tree });
     }
@@ -52,14 +55,15 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         return plan;
     }
     forget_old(cron, &jobs, &mut plan);
-    if !cron.suspended {
+    if !on_node::reconcile(ctx, cron, &mut plan) && !cron.suspended {
         run(ctx, cron, &jobs, &mut plan);
     }
     plan
 }
 
 /// Brings the list of active jobs and the times of the last runs up to date.
-fn update_status(cron: &CronJob, (jobs, now): (&[&Arc<Job>], Time), tree: &mut Tree, plan: &mut Plan) -> bool {
+fn update_status(ctx: &Ctx<'_>, cron: &CronJob, jobs: &[&Arc<Job>], tree: &mut Tree, plan: &mut Plan) -> bool {
+    let now = ctx.now;
     let listed = meta::list(tree, "status.active").to_vec();
     let mut active = Vec::new();
     for entry in &listed {
@@ -91,6 +95,9 @@ fn update_status(cron: &CronJob, (jobs, now): (&[&Arc<Job>], Time), tree: &mut T
     }
     succeeded = succeeded.filter(is_past);
     meta::remove(tree, "status.lastSuccessfulTime");
+    for (started, finished) in ctx.cache.pods_of(cron.uid()).map(|pod| on_node::last_run(pod)) {
+        (scheduled, succeeded) = (scheduled.max(started.filter(is_past)), succeeded.max(finished.filter(is_past)));
+    }
     for job in jobs {
         succeeded = succeeded.max(job.completed.filter(is_past));
         // Jobs that a user has made from the template have no such time.

@@ -5,7 +5,7 @@ use super::*;
 const DAY_MS: i64 = 86_400_000;
 
 impl Sim {
-    fn step_clock(&mut self, step_ms: i64) {
+    pub(super) fn step_clock(&mut self, step_ms: i64) {
         self.agent.shift(self.now, step_ms);
         self.now = self.now.shifted(step_ms);
     }
