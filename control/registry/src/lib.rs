@@ -36,9 +36,9 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use route::{Reference, Route, namespace_of};
 use serde_json::json;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
 use uploads::OpenUpload;
 use usage::Budget;
 
@@ -90,6 +90,12 @@ impl Registry {
             return false;
         };
         self.disk.manifests_dir(&name).join(digest.hex()).exists() && self.disk.blob_path(&digest).exists()
+    }
+
+    /// Returns the file that a blob of any repository has, if the digest is well-formed. The file may not exist.
+    pub fn blob_file(&self, digest: &str) -> Option<PathBuf> {
+        let Ok(Route::Blob { digest, .. }) = Route::parse(&format!("/v2/any/blobs/{digest}")) else { return None };
+        Some(self.disk.blob_path(&digest))
     }
 
     /// Answers one request under `/v2/`.
@@ -158,7 +164,7 @@ impl Registry {
                     self.disk.remove_damaged(&digest).await?;
                     self.disk.refresh(&digest)?;
                 }
-                self.blob(&digest).await
+                self.blob(&digest, route::query_value(query, "offset").and_then(|offset| offset.parse().ok())).await
             }
             (Route::Blob { name, digest }, &Method::DELETE) => {
                 self.require_blob(&name, &digest).await?;
@@ -300,8 +306,11 @@ impl Registry {
         Ok(respond(StatusCode::CREATED, &fields, Vec::new()))
     }
 
-    async fn blob(&self, digest: &Digest) -> Result<Response<RegistryBody>, Refusal> {
-        let (file, length) = self.disk.blob(digest).await?.ok_or_else(|| Refusal::blob_unknown(digest.as_str()))?;
+    /// Sends a blob, from `offset` on if that is within it.
+    async fn blob(&self, digest: &Digest, offset: Option<u64>) -> Result<Response<RegistryBody>, Refusal> {
+        let (mut file, length) = self.disk.blob(digest).await?.ok_or_else(|| Refusal::blob_unknown(digest.as_str()))?;
+        let offset = offset.filter(|offset| *offset < length).unwrap_or(0);
+        file.seek(io::SeekFrom::Start(offset)).await?;
         let pieces = futures_util::stream::try_unfold(file, |mut file| async move {
             let mut piece = BytesMut::with_capacity(PIECE_BYTES);
             let read = file.read_buf(&mut piece).await?;
@@ -310,7 +319,8 @@ impl Registry {
         let body = StreamBody::new(pieces).boxed_unsync();
         Response::builder()
             .header(header::CONTENT_TYPE, "application/octet-stream")
-            .header(header::CONTENT_LENGTH, length)
+            .header(header::CONTENT_LENGTH, length - offset)
+            .status(if offset > 0 { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK })
             .header(error::CONTENT_DIGEST, digest.as_str())
             .body(body)
             .map_err(|err| Refusal::internal(&err))

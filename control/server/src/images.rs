@@ -161,6 +161,7 @@ pub(crate) async fn handle(
             read(images, user, &method, &path, || fetch_manifest(images, repository, &digest)).await
         }
         What::Blob { repository, digest } if is_read => {
+            let path = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
             read(images, user, &method, &path, || fetch_blob(images, repository, digest)).await
         }
         What::Referrers { repository, subject } if is_read => {

@@ -1,23 +1,20 @@
 //! Fetches compiled code from a control node, for an agent that has no compiler or is configured not to use it.
 //!
-//! The agent requests code by digest and settings. If the control node has not compiled the program yet, the agent
-//! uploads it. The request uses the agent's connection, but the code is trusted only because the cluster's CA signed
-//! it.
+//! The agent requests code by digest and settings. If the control node has not compiled the program yet, and its
+//! registry lacks it, the agent uploads it. The request uses the agent's connection, but the code is trusted only
+//! because the cluster's CA signed it.
 
-use std::fmt;
-use std::io::Write;
 use std::path::Path;
 
 use bytes::Bytes;
 use dhow_client::{Body, Client, ClientError};
 use dhow_engine::{CodeRequest, CodeSettings, CompiledCode, NotCompiled, RemoteCompiler};
-use dhow_files::{Access, NewFile};
+use dhow_image::{Download, Downloads};
 use dhow_pki::{CodeStatement, verify_code};
 use dhow_types::Chain;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
 /// The largest code that is taken: programs have at most 256 MiB, and code is some three times as large.
@@ -36,10 +33,14 @@ enum Refusal {
 }
 
 /// Everything compiled by the control nodes of this cluster.
-pub(crate) fn by_control_node(client: Client, trusted: watch::Receiver<String>) -> RemoteCompiler {
+pub(crate) fn by_control_node(
+    client: Client,
+    trusted: watch::Receiver<String>,
+    downloads: Downloads,
+) -> RemoteCompiler {
     let fetch = move |wanted| {
-        let (client, ca_pem) = (client.clone(), trusted.borrow().clone());
-        async move { fetch(&client, &ca_pem, wanted).await }
+        let (client, ca_pem, downloads) = (client.clone(), trusted.borrow().clone(), downloads.clone());
+        async move { fetch(&client, &ca_pem, &downloads, wanted).await }
     };
     // SAFETY: code gets its file only after the signature was verified that the cluster's CA has made under the program,
     // the settings, the kind and the code itself. Control nodes sign nothing but what their own compiler made, and they
@@ -47,10 +48,15 @@ pub(crate) fn by_control_node(client: Client, trusted: watch::Receiver<String>) 
     unsafe { RemoteCompiler::new(fetch) }
 }
 
-async fn fetch(client: &Client, ca_pem: &str, wanted: CodeRequest) -> Result<CompiledCode, NotCompiled> {
+async fn fetch(
+    client: &Client,
+    ca_pem: &str,
+    downloads: &Downloads,
+    wanted: CodeRequest,
+) -> Result<CompiledCode, NotCompiled> {
     let mut refused = String::new();
     for settings in &wanted.settings {
-        match fetch_for(client, ca_pem, &wanted, settings).await {
+        match fetch_for(client, ca_pem, downloads, &wanted, settings).await {
             Ok(delivered) => return Ok(delivered),
             Err(Refusal::Settings(why)) => refused = why,
             Err(Refusal::Other(why)) => return Err(why),
@@ -62,24 +68,53 @@ async fn fetch(client: &Client, ca_pem: &str, wanted: CodeRequest) -> Result<Com
 async fn fetch_for(
     client: &Client,
     ca_pem: &str,
+    downloads: &Downloads,
     wanted: &CodeRequest,
     settings: &CodeSettings,
 ) -> Result<CompiledCode, Refusal> {
-    let path = format!("/dhow/v1/compiled/{}?settings={settings}&namespace={}", wanted.digest, wanted.namespace);
-    let mut answer = ask(client, Method::GET, &path, None).await?;
+    let settings = settings.to_string();
+    let code = format!("/dhow/v1/compiled/{}?settings={settings}", wanted.digest);
+    let unusable = |why: String| failed(format!("cannot use the code from the control node: {why}"));
+    let mut download = downloads.open(&code, CODE_BYTES_MAX).await.map_err(|error| unusable(error.to_string()))?;
+    let mut has_begun = false;
+    let headers = loop {
+        let path = format!("{code}&namespace={}&offset={}", wanted.namespace, download.size());
+        let failure = match request(client, wanted, &path).await {
+            Ok(answer) => {
+                let headers = answer.headers().clone();
+                match download.receive(answer).await.map_err(|error| unusable(error.to_string()))? {
+                    Some(why) => unusable(format!("its download {why}")),
+                    None => break headers,
+                }
+            }
+            Err(failure @ Refusal::Other(NotCompiled::Failed(_))) if has_begun => failure,
+            Err(failure) => return Err(failure),
+        };
+        has_begun = true;
+        if !download.pause().await {
+            return Err(failure);
+        }
+    };
+    accept(ca_pem, (&wanted.digest, &settings), &headers, download, &wanted.to).await.map_err(unusable)
+}
+
+/// Returns a response with code, after having the program compiled if necessary.
+async fn request(client: &Client, wanted: &CodeRequest, path: &str) -> Result<http::Response<Body>, Refusal> {
+    let mut answer = ask(client, Method::GET, path, None).await?;
     if answer.status() == StatusCode::NOT_FOUND {
         wanted.compiling.notify_one();
+        answer = ask(client, Method::POST, &format!("{path}&source=registry"), None).await?;
+    }
+    // A control node of an earlier release takes that request for an empty upload.
+    if matches!(answer.status(), StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST) {
         let program = tokio::fs::read(&wanted.wasm).await;
         let program = program.map_err(|error| failed(format!("cannot read the program: {error}")))?;
-        answer = ask(client, Method::POST, &path, Some(program.into())).await?;
+        answer = ask(client, Method::POST, path, Some(program.into())).await?;
     }
-    let (head, body) = answer.into_parts();
-    if head.status != StatusCode::OK {
-        return Err(refusal(head.status, body).await);
+    match answer.status() {
+        StatusCode::OK | StatusCode::PARTIAL_CONTENT => Ok(answer),
+        status => Err(refusal(status, answer.into_body()).await),
     }
-    let settings = settings.to_string();
-    let received = receive(ca_pem, (&wanted.digest, &settings), &head.headers, body, &wanted.to).await;
-    received.map_err(|why| failed(format!("cannot use the code from the control node: {why}")))
 }
 
 /// Asks a control node; the next one if that one cannot serve.
@@ -122,42 +157,30 @@ fn failed(why: String) -> Refusal {
     Refusal::Other(NotCompiled::Failed(why))
 }
 
-/// Takes code in. It gets its file if the cluster vouches for it.
-async fn receive<B>(
+/// Moves downloaded code to its file if the cluster vouches for it, and discards it otherwise.
+async fn accept(
     ca_pem: &str,
     (program, settings): (&str, &str),
     headers: &HeaderMap,
-    mut body: B,
+    download: Download,
     to: &Path,
-) -> Result<CompiledCode, String>
-where
-    B: hyper::body::Body<Data = Bytes> + Unpin,
-    B::Error: fmt::Display,
-{
+) -> Result<CompiledCode, String> {
+    let code = download.digest().await.map_err(|error| error.to_string())?;
     let header = |name: &str| {
         let value = headers.get(name).and_then(|value| value.to_str().ok());
         value.map(str::to_owned).ok_or_else(|| format!("the response lacks `{name}`"))
     };
-    let (kind, signature) = (header("dhow-code-kind")?, header("dhow-code-signature")?);
-    let mut file = NewFile::create(to, Access::Private).map_err(|error| error.to_string())?;
-    let (mut hash, mut bytes) = (Sha256::new(), 0);
-    while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|error| format!("the response was interrupted: {error}"))?.into_data() else {
-            continue;
-        };
-        bytes += data.len() as u64;
-        if bytes > CODE_BYTES_MAX {
+    let verify = || {
+        if download.size() > CODE_BYTES_MAX {
             return Err(format!("it exceeds {CODE_BYTES_MAX} bytes"));
         }
-        hash.update(&data);
-        // To the page cache, in pieces of a frame's size.
-        file.write_all(&data).map_err(|error| error.to_string())?;
-    }
-    let code = hash.finalize().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"));
-    let statement = CodeStatement { program, settings, kind: &kind, code: &code };
-    verify_code(ca_pem, &statement, &signature).map_err(|error| Chain(&error).to_string())?;
-    let committed = dhow_tasks::spawn_blocking(move || file.commit()).await;
-    committed.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        let (kind, signature) = (header("dhow-code-kind")?, header("dhow-code-signature")?);
+        let statement = CodeStatement { program, settings, kind: &kind, code: &code };
+        verify_code(ca_pem, &statement, &signature).map_err(|error| Chain(&error).to_string())?;
+        Ok(kind)
+    };
+    let kind = verify().inspect_err(|_| download.discard())?;
+    download.finish(to.to_owned()).await.map_err(|error| error.to_string())?;
     Ok(CompiledCode { kind })
 }
 
@@ -184,7 +207,9 @@ mod tests {
             for (name, value) in [("dhow-code-kind", kind), ("dhow-code-signature", signature)] {
                 headers.extend(value.map(|value| (http::HeaderName::from_static(name), value.parse().unwrap())));
             }
-            let received = receive(ca.cert_pem(), asked, &headers, Full::<Bytes>::from(body), &to).await;
+            let mut download = Downloads(dir.path().to_owned()).open("key", CODE_BYTES_MAX).await.unwrap();
+            download.receive(http::Response::new(Full::<Bytes>::from(body))).await.unwrap();
+            let received = accept(ca.cert_pem(), asked, &headers, download, &to).await;
             received.map(|delivered| delivered.kind)
         };
         let (asked, kind, signature) = (("sha256:a", "1-x"), Some("command"), Some(good.as_str()));

@@ -18,6 +18,7 @@ mod archive;
 mod challenge;
 mod config;
 mod credentials;
+mod download;
 mod manifest;
 mod pack;
 mod pull;
@@ -30,6 +31,7 @@ mod store;
 
 pub use config::{ConfigError, Registries, Thresholds};
 pub use credentials::{Credential, InvalidKeyring, Keyring};
+pub use download::{Download, Downloads};
 pub use manifest::Defaults;
 pub use pack::{PackError, pack, pack_site};
 pub use pull::{PullError, Sources};

@@ -6,26 +6,20 @@ mod spin;
 
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
 use dhow_client::{Client, ClientError};
-use dhow_files::{Access, NewFile};
 use http::{HeaderMap, Method, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use serde::Deserialize;
-use sha2::{Digest, Sha256};
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use crate::config::{Registries, full_name};
 use crate::credentials::{Credential, Keyring};
-use crate::manifest::{
-    Content, Descriptor, INDEX, Index, MANIFEST_ACCEPT, MANIFEST_BYTES_MAX, Manifest, digest_of, hex_of,
-};
+use crate::download::Download;
+use crate::manifest::{Content, Descriptor, INDEX, Index, MANIFEST_ACCEPT, MANIFEST_BYTES_MAX, Manifest, digest_of};
 use crate::reference::{InvalidReference, is_digest};
 use crate::remote::{Remote, Resource, body_excerpt};
 use crate::signature::{self, PAYLOAD_BYTES_MAX, PublicKey};
@@ -34,15 +28,6 @@ use crate::{IMAGE_BYTES_MAX, Reference};
 
 /// How long a manifest may take to come.
 const DOCUMENT_MAX: Duration = Duration::from_secs(60);
-/// How long a layer may stop coming.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// A layer comes at least this fast, on average, once it has been coming for as long as it may be silent: else a few
-/// registries that drip would take all the places of a node's pulls.
-const BYTES_PER_S_MIN: u64 = 4096;
-/// How often a layer that breaks off is gone on with, each time after a longer pause.
-const RESUMED_MAX: u32 = 3;
-/// Pieces of a layer that wait for the disk; then the registry is held back.
-const PIECES_MAX: usize = 32;
 
 /// Why there is no image. [`reason`](Self::reason) is what a Pod's status says.
 #[derive(Debug, thiserror::Error)]
@@ -292,7 +277,7 @@ impl Pull<'_> {
         };
         let record = Record { manifest: digest, parts, signed_by, shown };
         self.store.name(self.name, &record).await?;
-        manifest.layers.iter().for_each(|layer| self.store.drop_layer(&layer.digest));
+        manifest.layers.iter().for_each(|layer| self.store.downloads().remove(&self.download_key(layer)));
         Ok(self.store.image(self.name, &record, already_present))
     }
 
@@ -440,9 +425,8 @@ impl Pull<'_> {
     async fn bare(&mut self, layer: Descriptor) -> Result<Parts, PullError> {
         self.check(&layer)?;
         if self.store.whole(&layer.digest).await?.is_none() {
-            let path = self.store.path(&layer.digest);
-            let file = self.download(&layer, &path).await?;
-            self.store.keep(&layer.digest, file).await?;
+            let download = self.download(&layer).await?;
+            self.store.keep(&layer.digest, download).await?;
         }
         Ok(Parts::bare(layer.digest, layer.size))
     }
@@ -485,47 +469,55 @@ impl Pull<'_> {
         Ok(body.to_bytes().to_vec())
     }
 
-    /// A blob in a file that has not yet its name, with the digest that it should have.
-    async fn download(&mut self, layer: &Descriptor, path: &Path) -> Result<NewFile, PullError> {
-        let blob = format!("blobs/{}", layer.digest);
-        let first = self.open(&Resource::new(&blob, "*/*")).await?;
-        let (pieces, mut queue) = mpsc::channel::<Bytes>(PIECES_MAX);
-        let target = path.to_owned();
-        // Hashing and writing are work for a thread that may block.
-        let writer = dhow_tasks::spawn_blocking(move || {
-            let mut file = NewFile::create(&target, Access::Public)?;
-            let mut hash = Sha256::new();
-            while let Some(piece) = queue.blocking_recv() {
-                hash.update(&piece);
-                file.write_all(&piece)?;
+    fn download_key(&self, layer: &Descriptor) -> String {
+        format!("{} {} {}", self.name, layer.digest, layer.size)
+    }
+
+    /// Downloads the missing part of a layer, and verifies all of it.
+    async fn download(&mut self, layer: &Descriptor) -> Result<Download, PullError> {
+        let (downloads, mut may_start_over) = (self.store.downloads(), true);
+        loop {
+            let mut download =
+                downloads.open(&self.download_key(layer), layer.size).await.map_err(io_at(&downloads.0))?;
+            let is_resumed = download.size() > 0;
+            if download.size() < layer.size {
+                self.receive(&format!("blobs/{}", layer.digest), &mut download, layer.size).await?;
             }
-            Ok((file, hash.finalize()))
-        });
-        let mut receiving = Receiving { pieces, expected: layer.size, size: 0, began: Instant::now() };
-        let mut broke = receiving.receive(first).await;
-        for resumed in 0..RESUMED_MAX {
-            let Err(Broken { why, may_go_on: true }) = &broke else { break };
-            tracing::debug!(why, layer = layer.digest, "resuming a layer download");
-            sleep(Duration::from_secs(resumed.into())).await;
-            broke = match self.open(&Resource { offset: receiving.size, ..Resource::new(&blob, "*/*") }).await {
-                Ok(answer) => receiving.receive(answer).await,
-                Err(error) => {
-                    Err(Broken { why: format!("{why}, and resuming failed: {}", chain(&error)), may_go_on: true })
-                }
+            let (size, digest) = (download.size(), download.digest().await.map_err(io_at(download.path()))?);
+            if size == layer.size && digest == layer.digest {
+                return Ok(download);
+            }
+            download.discard();
+            if !is_resumed || !std::mem::take(&mut may_start_over) {
+                let (promised, bytes) = (&layer.digest, layer.size);
+                let got =
+                    if size > bytes { "more".to_owned() } else { format!("{size} bytes with the digest `{digest}`") };
+                return Err(self.corrupt(format!("its layer `{promised}` should be {bytes} bytes, but got {got}")));
+            }
+            tracing::warn!(path = %download.path().display(), "a resumed download is damaged; starting over");
+        }
+    }
+
+    async fn receive(&mut self, blob: &str, download: &mut Download, size: u64) -> Result<(), PullError> {
+        let mut interruption: Option<String> = None;
+        loop {
+            let why = match self.open(&Resource { offset: download.size(), ..Resource::new(blob, "*/*") }).await {
+                Ok(answer) => match download.receive(answer).await.map_err(io_at(download.path()))? {
+                    Some(why) if download.size() < size => interruption.insert(why).clone(),
+                    _ => return Ok(()),
+                },
+                Err(error) => match (&interruption, &error) {
+                    (Some(why), PullError::Unreachable { detail, .. }) => {
+                        format!("{why}, and resuming failed: {detail}")
+                    }
+                    _ => return Err(error),
+                },
             };
+            if !download.pause().await {
+                return Err(self.unreachable(format!("a layer download {why}")));
+            }
+            tracing::debug!(why, blob, "resuming a layer download");
         }
-        let size = receiving.size;
-        drop(receiving);
-        let written = writer.await.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-        let (file, hash) = written.map_err(io_at(path))?;
-        broke.map_err(|Broken { why, .. }| self.unreachable(why))?;
-        let digest = hex_of(&hash);
-        if size != layer.size || digest != layer.digest {
-            let (promised, bytes) = (&layer.digest, layer.size);
-            let got = if size > bytes { "more".to_owned() } else { format!("{size} bytes with the digest `{digest}`") };
-            return Err(self.corrupt(format!("its layer `{promised}` should be {bytes} bytes, but got {got}")));
-        }
-        Ok(file)
     }
 
     /// An answer that holds what was asked for.
@@ -543,7 +535,8 @@ impl Pull<'_> {
         match &mut self.from {
             Source::Remote(remote) => remote.ask(wanted).await,
             Source::Cluster(client) => {
-                let path = format!("/v2/{}/{}", self.repository, wanted.path);
+                let query = if wanted.offset > 0 { format!("?offset={}", wanted.offset) } else { String::new() };
+                let path = format!("/v2/{}/{}{query}", self.repository, wanted.path);
                 let answer = client.stream(Method::GET, &path, wanted.accept, None).await;
                 answer.map_err(|error: ClientError| self.unreachable(chain(&error)))
             }
@@ -571,59 +564,6 @@ impl Pull<'_> {
                 PullError::Unauthorized { name, detail: body_excerpt(&body) }
             }
             (status, _) => self.unreachable(format!("the registry returned {status}{later}: {}", body_excerpt(&body))),
-        }
-    }
-}
-
-/// A layer on its way to the disk, maybe by several answers.
-struct Receiving {
-    pieces: mpsc::Sender<Bytes>,
-    /// The size that the layer should have.
-    expected: u64,
-    /// What has come of it so far.
-    size: u64,
-    began: Instant,
-}
-
-/// Why a layer has stopped coming.
-struct Broken {
-    why: String,
-    /// Whether another answer may bring the rest.
-    may_go_on: bool,
-}
-
-impl Receiving {
-    /// Takes what an answer holds beyond what is there already.
-    async fn receive(&mut self, answer: Response<Incoming>) -> Result<(), Broken> {
-        // Without this status an answer begins at zero.
-        let mut known = if answer.status() == StatusCode::PARTIAL_CONTENT { 0 } else { self.size };
-        let mut body = answer.into_body();
-        loop {
-            let elapsed = self.began.elapsed();
-            if elapsed > SILENCE_MAX && self.size < elapsed.as_secs() * BYTES_PER_S_MIN {
-                let why = format!("a layer download is too slow: {} bytes in {} s", self.size, elapsed.as_secs());
-                return Err(Broken { why, may_go_on: false });
-            }
-            let why = match timeout(SILENCE_MAX, body.frame()).await {
-                Ok(None) => return Ok(()),
-                Ok(Some(Ok(frame))) => {
-                    let Ok(mut piece) = frame.into_data() else { continue };
-                    let skipped = known.min(piece.len() as u64);
-                    known -= skipped;
-                    piece.advance(skipped as usize);
-                    self.size += piece.len() as u64;
-                    // The writer ends before its queue only if the disk fails, which it says itself.
-                    if self.size > self.expected || self.pieces.send(piece).await.is_err() {
-                        return Ok(());
-                    }
-                    continue;
-                }
-                Ok(Some(Err(error))) => {
-                    format!("a layer download was interrupted after {} bytes: {}", self.size, chain(&error))
-                }
-                Err(_) => format!("a layer download stalled after {} bytes", self.size),
-            };
-            return Err(Broken { why, may_go_on: true });
         }
     }
 }

@@ -12,12 +12,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use dhow_files::{Access, NewFile};
+use dhow_files::{Access, mirrored};
 use dhow_runtime_contract::PullPolicy;
 use dhow_tasks::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::config::file_name;
+use crate::download::{Download, Downloads};
 use crate::manifest::{Defaults, digest_of};
 use crate::pull::{self, PullError, Sources};
 use crate::{IMAGE_BYTES_MAX, Reference};
@@ -34,8 +35,6 @@ const FILES: &str = "files";
 const SCRATCH: &str = "unpacking";
 /// Layers of images that have not come whole yet, so that the next attempt has them.
 const LAYERS: &str = "layers";
-/// An image whose layers are older has been given up; they go with the next layer that comes.
-const LAYERS_AGE: Duration = Duration::from_secs(3600);
 /// How long a container waits for an image that is already here to be read again.
 const REREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the old record is used after that has failed, before the next container tries again.
@@ -132,17 +131,19 @@ impl Store {
         let dir = dir.as_ref().to_owned();
         let blobs = dir.join(BLOBS);
         fs::create_dir_all(&blobs).and_then(|()| dhow_files::remove_unfinished(&blobs)).map_err(io_at(&blobs))?;
-        for passing in [SCRATCH, LAYERS] {
-            match fs::remove_dir_all(dir.join(passing)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_at(&dir)(error)),
-                _ => {}
-            }
+        match fs::remove_dir_all(dir.join(SCRATCH)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_at(&dir)(error)),
+            _ => {}
         }
         let names = dir.join(NAMES);
-        let names = match fs::read(&names) {
+        let names = match mirrored::read(&names, Access::Public, |text| {
+            serde_json::from_slice::<BTreeMap<String, Record>>(text).is_ok()
+        }) {
             // The map only saves questions: one that cannot be read is forgotten, and names are asked for again.
             Ok(text) => serde_json::from_slice(&text).unwrap_or_default(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
+                BTreeMap::new()
+            }
             Err(error) => return Err(io_at(&names)(error)),
         };
         let files = dir.join(FILES);
@@ -291,6 +292,12 @@ impl Store {
                 self.files(files).exists()
             });
             if !files || self.whole(&one.program).await?.is_none() {
+                let lost = one
+                    .files
+                    .as_ref()
+                    .filter(|_| !files)
+                    .map_or_else(|| self.path(&one.program), |files| self.files(files));
+                tracing::warn!(path = %lost.display(), "a part of a stored image is missing, and must be fetched again");
                 return Ok(false);
             }
         }
@@ -344,34 +351,9 @@ impl Store {
         Ok(Scratch(dir))
     }
 
-    /// Keeps a layer, whose digest has been checked, until [`Store::drop_layer`].
-    pub(crate) fn keep_layer(&self, digest: &str, at: &Path) {
-        let dir = self.inner.dir.join(LAYERS);
-        let kept = fs::create_dir_all(&dir).and_then(|()| {
-            inventory::remove_older(&dir, LAYERS_AGE)?;
-            fs::hard_link(at, dir.join(hex(digest)))
-        });
-        match kept {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                tracing::debug!(%error, "keeping a layer for the next attempt failed");
-            }
-            _ => {}
-        }
-    }
-
-    /// Gives a layer the name `at` too, if an earlier attempt has left it here.
-    pub(crate) fn has_layer(&self, digest: &str, at: &Path) -> bool {
-        fs::hard_link(self.inner.dir.join(LAYERS).join(hex(digest)), at).is_ok()
-    }
-
-    /// Forgets a layer of an image that has come whole.
-    pub(crate) fn drop_layer(&self, digest: &str) {
-        match fs::remove_file(self.inner.dir.join(LAYERS).join(hex(digest))) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(%error, digest, "removing a layer failed");
-            }
-            _ => {}
-        }
+    /// The unfinished downloads.
+    pub fn downloads(&self) -> Downloads {
+        Downloads(self.inner.dir.join(LAYERS))
     }
 
     /// The size of the file under `digest`, if it is there and has that digest.
@@ -406,8 +388,8 @@ impl Store {
     }
 
     /// Keeps a file whose digest has been checked.
-    pub(crate) async fn keep(&self, digest: &str, file: NewFile) -> Result<(), PullError> {
-        blocking(move || file.commit()).await.map_err(io_at(&self.path(digest)))?;
+    pub(crate) async fn keep(&self, digest: &str, file: Download) -> Result<(), PullError> {
+        file.finish(self.path(digest)).await.map_err(io_at(&self.path(digest)))?;
         self.came(digest);
         Ok(())
     }
@@ -458,7 +440,7 @@ impl Store {
                 return Ok(());
             }
             state.names.insert(name, record);
-            dhow_files::write(&target, &serde_json::to_vec_pretty(&state.names)?, Access::Public)?;
+            mirrored::write(&target, &serde_json::to_vec_pretty(&state.names)?, Access::Public)?;
             store.changed();
             Ok(())
         };
@@ -564,7 +546,7 @@ impl Drop for Scratch {
 }
 
 /// A digest as a file's name.
-fn hex(digest: &str) -> &str {
+pub(crate) fn hex(digest: &str) -> &str {
     digest.trim_start_matches("sha256:")
 }
 

@@ -16,6 +16,7 @@ use dhow_api::status::{ApiError, Reason};
 use dhow_files::{Access, NewFile};
 use dhow_gate::{Query, User};
 use dhow_pki::CodeStatement;
+use dhow_registry::Registry;
 use dhow_tasks::Shares;
 use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue};
 use http::{Method, Request};
@@ -28,7 +29,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tracing::{debug, info, warn};
 
 /// The largest program that is taken: what a compiler reads.
@@ -120,6 +121,20 @@ struct Wanted {
     /// `sha256:…` of the program.
     program: String,
     settings: String,
+}
+
+/// Where the program to compile comes from.
+enum Source {
+    Upload(RequestBody),
+    Blob { file: PathBuf, bytes: u64 },
+}
+
+impl Source {
+    async fn in_registry(registry: &Registry, digest: &str) -> Option<Self> {
+        let file = registry.blob_file(digest)?;
+        let bytes = tokio::fs::metadata(&file).await.ok()?.len();
+        (bytes <= PROGRAM_BYTES_MAX).then_some(Self::Blob { file, bytes })
+    }
 }
 
 struct Found {
@@ -220,8 +235,11 @@ impl Compiled {
 
 /// GET and POST `/dhow/v1/compiled/<digest>?settings=…`: the code of a program, if it is here; or of the program that
 /// is the body. Programs take turns by the optional parameter `namespace`, or else by node.
+///
+/// `offset` resumes a download. With `source=registry`, the program is a blob of the registry instead of the body.
 pub(crate) async fn handle(
     compiled: &Arc<Compiled>,
+    registry: &Registry,
     user: &User,
     digest: &str,
     request: Request<RequestBody>,
@@ -229,17 +247,24 @@ pub(crate) async fn handle(
     let (head, body) = request.into_parts();
     let query = Query::parse(head.uri.query().unwrap_or_default());
     let wanted = wanted(digest, query.non_empty("settings").unwrap_or_default())?;
+    let offset = query.non_empty("offset").and_then(|offset| offset.parse().ok());
     match head.method {
         Method::GET => match find(compiled, &wanted).await? {
-            Some(found) => send(compiled, &wanted, found).await,
+            Some(found) => send(compiled, &wanted, found, offset).await,
             None => Err(ApiError::new(404, Reason::NotFound, format!("`{digest}` has not been compiled here yet"))),
         },
         Method::POST => {
             let _counted = compiled.requests.take(user.tenant());
             let may_name = compiled.requests.held(user.tenant()) <= NAMED_MAX;
             let namespace = query.non_empty("namespace").filter(|name| may_name && is_word(name));
-            let found = make(compiled, user, namespace.unwrap_or(user.tenant()), &wanted, body).await?;
-            send(compiled, &wanted, found).await
+            let source = match query.non_empty("source") {
+                Some("registry") => {
+                    Source::in_registry(registry, digest).await.ok_or_else(|| not_in_registry(digest))?
+                }
+                _ => Source::Upload(body),
+            };
+            let found = make(compiled, user, namespace.unwrap_or(user.tenant()), &wanted, source).await?;
+            send(compiled, &wanted, found, offset).await
         }
         _ => Err(ApiError::method_not_allowed_here()),
     }
@@ -267,7 +292,7 @@ async fn make(
     user: &User,
     owner: &str,
     wanted: &Wanted,
-    body: RequestBody,
+    source: Source,
 ) -> Result<Found, ApiError> {
     let Some(compile) = compiled.compile.clone() else {
         let message = "this control node was built without a compiler: run a control node or agents that include one";
@@ -276,12 +301,23 @@ async fn make(
     let Some(_waiting) = compiled.waiting.take(owner) else {
         return Err(ApiError::unavailable(compiled.waiting.refusal(owner, "programs that wait to be compiled")));
     };
-    let lane = usize::from(body.size_hint().upper().is_none_or(|bytes| bytes >= LARGE_BYTES));
+    let bytes = match &source {
+        Source::Upload(body) => body.size_hint().upper(),
+        Source::Blob { bytes, .. } => Some(*bytes),
+    };
+    let lane = usize::from(bytes.is_none_or(|bytes| bytes >= LARGE_BYTES));
     let turn = compiled.lanes[lane].wait(owner).await;
     if let Some(found) = find(compiled, wanted).await? {
         return Ok(found);
     }
-    let program = receive(compiled, wanted, lane, body).await?;
+    let program = compiled.dir.join(format!("{}-{lane}.program", hex(&wanted.program)));
+    match source {
+        Source::Upload(body) => receive(&program, wanted, body).await?,
+        Source::Blob { file, .. } => {
+            let (to, digest) = (program.clone(), wanted.program.clone());
+            blocking(move || copy_blob(&file, &to, &digest)).await?;
+        }
+    }
     let Wanted { program: digest, settings } = wanted;
     info!(user = %user.name, digest, settings, "compiling a program for an agent");
     let (doing, wanted) = (compiled.clone(), wanted.clone());
@@ -296,15 +332,23 @@ async fn make(
     .await
 }
 
+/// Copies a blob that still matches its digest. Blocks.
+fn copy_blob(blob: &Path, to: &Path, digest: &str) -> Result<(), ApiError> {
+    if !dhow_files::sha256(blob).is_ok_and(|found| found == hex(digest)) {
+        return Err(not_in_registry(digest));
+    }
+    let mut copy = NewFile::create(to, Access::Private).map_err(failed)?;
+    File::open(blob).and_then(|mut blob| io::copy(&mut blob, &mut copy)).map_err(failed)?;
+    copy.commit().map_err(failed)
+}
+
+fn not_in_registry(digest: &str) -> ApiError {
+    ApiError::new(404, Reason::NotFound, format!("`{digest}` is not in this control node's registry: upload it"))
+}
+
 /// Takes a program in and sees whether it is the one.
-async fn receive(
-    compiled: &Compiled,
-    wanted: &Wanted,
-    lane: usize,
-    mut body: RequestBody,
-) -> Result<PathBuf, ApiError> {
-    let path = compiled.dir.join(format!("{}-{lane}.program", hex(&wanted.program)));
-    let mut file = NewFile::create(&path, Access::Private).map_err(failed)?;
+async fn receive(path: &Path, wanted: &Wanted, mut body: RequestBody) -> Result<(), ApiError> {
+    let mut file = NewFile::create(path, Access::Private).map_err(failed)?;
     let receiving = async {
         let (mut hash, mut bytes) = (Sha256::new(), 0);
         while let Some(frame) = body.frame().await {
@@ -332,11 +376,16 @@ async fn receive(
         )));
     }
     blocking(move || file.commit().map_err(failed)).await?;
-    Ok(path)
+    Ok(())
 }
 
 /// Sends code, with what the cluster says of it.
-async fn send(compiled: &Compiled, wanted: &Wanted, found: Found) -> Result<ApiResponse, ApiError> {
+async fn send(
+    compiled: &Compiled,
+    wanted: &Wanted,
+    found: Found,
+    offset: Option<u64>,
+) -> Result<ApiResponse, ApiError> {
     let Found { path, kind, digest } = found;
     let statement = CodeStatement { program: &wanted.program, settings: &wanted.settings, kind: &kind, code: &digest };
     let signature = compiled
@@ -345,14 +394,17 @@ async fn send(compiled: &Compiled, wanted: &Wanted, found: Found) -> Result<ApiR
         .signer
         .sign_code(&statement)
         .map_err(|error| ApiError::internal(format!("signing compiled code: {}", dhow_types::Chain(&error))))?;
-    let file = tokio::fs::File::open(&path).await.map_err(failed)?;
+    let mut file = tokio::fs::File::open(&path).await.map_err(failed)?;
     let length = file.metadata().await.map_err(failed)?.len();
+    let offset = offset.filter(|offset| *offset < length).unwrap_or(0);
+    file.seek(io::SeekFrom::Start(offset)).await.map_err(failed)?;
+    let (status, length) = (if offset > 0 { 206 } else { 200 }, length - offset);
     let pieces = futures_util::stream::try_unfold(file, |mut file| async move {
         let mut piece = BytesMut::with_capacity(PIECE_BYTES);
         let read = file.read_buf(&mut piece).await?;
         Ok::<_, BodyError>((read > 0).then(|| (Bytes::from(piece), file)))
     });
-    let mut answer = response::new(200, "application/octet-stream", response::streamed(pieces));
+    let mut answer = response::new(status, "application/octet-stream", response::streamed(pieces));
     for (name, value) in [(KIND, kind), (DIGEST, digest), (SIGNATURE, signature), (CONTENT_LENGTH, length.to_string())]
     {
         if let Ok(value) = HeaderValue::from_str(&value) {

@@ -128,6 +128,8 @@ async fn free(collector: &Collector, thresholds: Thresholds) -> Option<(Disk, u6
     in_use.iter().for_each(|digest| store.touch(digest));
     let (listing, engine) = (store.clone(), collector.engine.clone());
     let found = dhow_tasks::spawn_blocking(move || {
+        // A threshold of 0 means that Pods would have to leave otherwise.
+        listing.downloads().prune(if thresholds.high_percent == 0 { 0 } else { dhow_image::IMAGE_BYTES_MAX });
         let disk = disk_of(listing.dir());
         Ok::<_, std::io::Error>((disk, listing.list()?, engine.compiled()?))
     });

@@ -8,6 +8,7 @@ use std::time::Duration;
 use dhow_client::Client;
 use dhow_engine::{Compiler, Engine};
 use dhow_files::{Lock, LockError};
+use dhow_image::Downloads;
 use dhow_pki::KeyId;
 use dhow_quic::{Endpoint, Fabric, KubeletStream, QuicError};
 use dhow_switch::Switch;
@@ -139,10 +140,13 @@ pub(super) fn start_engine(
     control: &ControlPlane,
     late: &LateCredentials,
     layout: &Layout,
+    downloads: Downloads,
 ) -> Result<Engine, NodeError> {
     let compiler = match config.compile.clone() {
         Compile::Here(compiler) => compiler,
-        Compile::ControlNode => Compiler::Remote(by_control_node(control.client.clone(), control.trusted.subscribe())),
+        Compile::ControlNode => {
+            Compiler::Remote(by_control_node(control.client.clone(), control.trusted.subscribe(), downloads))
+        }
     };
     Ok(Engine::new(dhow_engine::Config {
         compiler,

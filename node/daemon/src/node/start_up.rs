@@ -58,8 +58,8 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let proxy_listener = proxy::listen(config.proxy_address).await?;
     let control = ControlPlane::new(&config, &data.layout)?;
     let credentials = LateCredentials::default();
-    let engine = start_engine(&config, &control, &credentials, &data.layout)?;
     let store = Store::open(data.layout.images()).map_err(NodeError::Images)?;
+    let engine = start_engine(&config, &control, &credentials, &data.layout, store.downloads())?;
     let (network, kubelet_streams) = Network::open(&config, ip, &control.client).await?;
     let capacity = Capacity { extended: hardware.advertise(&config.data_dir), ..Capacity::of_host(&config.data_dir) };
     let (counters, tasks) = (Arc::default(), TaskGroups::new());

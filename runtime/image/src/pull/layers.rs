@@ -57,10 +57,8 @@ impl Pull<'_> {
                 return Err(PullError::TooLarge { name: self.name.to_owned(), size: total });
             }
             let path = scratch.path().join(number.to_string());
-            if !self.store.has_layer(&layer.digest, &path) {
-                self.download(layer, &path).await?.commit().map_err(io_at(&path))?;
-                self.store.keep_layer(&layer.digest, &path);
-            }
+            // The download stays until the whole image is here.
+            std::fs::hard_link(self.download(layer).await?.path(), &path).map_err(io_at(&path))?;
             paths.push(path);
         }
         Ok((scratch, paths))

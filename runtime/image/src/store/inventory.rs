@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use dhow_files::Access;
 use dhow_tasks::BoxFuture;
@@ -123,7 +123,7 @@ impl Store {
                 state.files.retain(|_, seen| seen.digest != digest);
                 state.checked.remove(&digest);
                 state.used.remove(&digest);
-                dhow_files::write(&names, &serde_json::to_vec_pretty(&state.names)?, Access::Public)?;
+                dhow_files::mirrored::write(&names, &serde_json::to_vec_pretty(&state.names)?, Access::Public)?;
                 Ok(true)
             });
             let removed = removed.await.map_err(io_at(&path))?;
@@ -145,17 +145,6 @@ pub(super) fn remove_unreferenced(dir: &Path, names: &BTreeMap<String, Record>) 
         let entry = entry?;
         if !named.iter().any(|digest| entry.file_name() == hex(digest)) {
             fs::remove_dir_all(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
-/// Removes files that were written at least so long ago.
-pub(super) fn remove_older(dir: &Path, age: Duration) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        if entry.metadata()?.modified()?.elapsed().is_ok_and(|since| since >= age) {
-            fs::remove_file(entry.path())?;
         }
     }
     Ok(())

@@ -100,6 +100,34 @@ async fn a_layer_that_breaks_off_is_gone_on_with() {
 }
 
 #[tokio::test]
+async fn a_download_resumes_after_a_restart_unless_its_part_is_damaged() {
+    for (is_damaged, expected) in [(false, &["bytes=100-"][..]), (true, &["bytes=100-", ""])] {
+        let (registry, mut node) = set_up().await;
+        let program = Bytes::from([WASM, &[7; 1000]].concat());
+        push(&registry, "x", "1", &program).await;
+        let (blob, all, ranges) = (digest_of(&program), program.clone(), Arc::<Mutex<Vec<String>>>::default());
+        let noted = ranges.clone();
+        registry.hook(move |request| {
+            request.uri().path().ends_with(&blob).then(|| {
+                let mut noted = noted.lock().unwrap();
+                noted.push(header(request, "range").to_owned());
+                match noted.len() {
+                    1 => broken(all.len(), if is_damaged { vec![0; 100].into() } else { all.slice(..100) }),
+                    2 => answer(404, &[], ""),
+                    3 => answer(206, &[], all.slice(100..)),
+                    _ => answer(200, &[], all.clone()),
+                }
+            })
+        });
+        let name = format!("{}/x:1", registry.authority);
+        node.pull(&name).await.unwrap_err();
+        node.store = dhow_image::Store::open(node.store.dir()).unwrap();
+        assert_eq!(std::fs::read(node.pull(&name).await.unwrap().path).unwrap(), program);
+        assert_eq!(ranges.lock().unwrap()[2..], *expected);
+    }
+}
+
+#[tokio::test]
 async fn whole_layers_are_not_fetched_again_for_the_next_attempt() {
     let (registry, node) = set_up().await;
     let layer = async |path: &str, bytes: &[u8]| {
