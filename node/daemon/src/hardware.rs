@@ -45,13 +45,13 @@ impl Hardware {
     /// patched, so that resources which an administrator has added stay.
     pub(crate) fn advertise(&self, data_dir: &Path) -> BTreeMap<String, Option<u16>> {
         let path = data_dir.join(ADVERTISED_FILE);
-        let saved = std::fs::read_to_string(&path).unwrap_or_default();
+        let saved = dhow_files::mirrored::read_text(&path).unwrap_or_default();
         let former: BTreeSet<&str> = saved.lines().filter(|name| check_name(name).is_ok()).collect();
         let mut all: BTreeMap<_, _> = former.iter().map(|name| ((*name).to_owned(), None)).collect();
         all.extend(self.0.iter().map(|(name, (count, _))| (name.clone(), Some(*count))));
         if all.len() > former.len() {
             let lines: String = all.keys().flat_map(|name| [name.as_str(), "\n"]).collect();
-            if let Err(error) = dhow_files::write(&path, lines.as_bytes(), Access::Public) {
+            if let Err(error) = dhow_files::mirrored::write(&path, lines.as_bytes(), Access::Public) {
                 tracing::warn!(%error, "saving the names of the node's resources failed");
             }
         }

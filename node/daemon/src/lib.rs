@@ -130,7 +130,7 @@ mod pods;
 mod node;
 
 pub use address::{address_of_node, address_towards};
-pub use cluster::join::{JoinError, JoinedIdentity, join};
+pub use cluster::join::{JoinError, JoinedIdentity, join, joined_name};
 pub use config::options::StartOptions;
 pub use config::{Compile, Config, parse_label};
 pub use dhow_agent::eviction::Thresholds;

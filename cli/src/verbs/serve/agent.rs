@@ -1,5 +1,7 @@
 //! `dhow agent`: runs a node that joins a control node.
 
+mod first_start;
+
 use crate::flags::ingress::IngressArgs;
 use crate::flags::node_logs::NodeLogArgs;
 use crate::flags::spans::SpanArgs;
@@ -29,7 +31,8 @@ pub(crate) struct Args {
     /// A token from `dhow token create --agent`; required only on the first start
     #[arg(long, env = "DHOW_TOKEN", value_name = "TOKEN")]
     token: Option<String>,
-    /// The node's name [default: the hostname]
+    /// The node's name, in which {hostname}, {serial}, {mac} and {machine-id} are replaced at the first start [default:
+    /// the saved name, or the hostname]
     #[arg(long)]
     name: Option<String>,
     /// Labels to set on the Node, for selection by Pods and node groups
@@ -144,9 +147,9 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let (compile, grace) = (args.compile(), Duration::from_secs(args.shutdown_grace_seconds.into()));
     let (spans, logs) = (args.spans.start()?, args.logs.config()?);
     let shares = shares(&args.shares, &args.allow_host_paths)?;
-    let name = args.name.map_or_else(host_name, Ok)?;
     let data_dir = args.data_dir.map_or_else(|| Ok::<_, anyhow::Error>(paths::data_dir()?.join("agent")), Ok)?;
-    let joined = dhow_node::join(&args.server, args.token.as_deref(), &name, &data_dir)
+    let name = first_start::name(args.name.as_deref(), &data_dir)?;
+    let joined = first_start::join(&args.server, args.token.as_deref(), &name, &data_dir)
         .await
         .with_context(|| format!("joining `{}` as node `{name}`", args.server))?;
     let node_ip = match args.node_ip {
@@ -223,9 +226,4 @@ async fn ready(node: &Node, name: &str) {
         tracing::warn!(node = name, how, "the node is not ready yet");
         node.ready().await;
     }
-}
-
-fn host_name() -> anyhow::Result<String> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").context("reading the hostname")?;
-    Ok(name.trim().to_lowercase())
 }

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use dhow_client::{Client, ClientError};
-use dhow_files::Access;
+use dhow_files::{Access, mirrored};
 use dhow_pki::token::JoinToken;
-use dhow_pki::{Identity, PkiError, new_csr};
+use dhow_pki::{Identity, KeyId, PkiError, new_csr};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -73,6 +73,15 @@ pub enum JoinError {
     /// A certificate could not be created or parsed.
     #[error("cannot create or read a certificate")]
     Pki(#[from] PkiError),
+    /// A file of the identity and its copy are both unusable.
+    #[error(
+        "`{}` and its copy are missing or damaged: run `dhow node remove` for this node, and start it with a token",
+        path.display()
+    )]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+    },
     /// The identity could not be saved or read.
     #[error("cannot read or write the identity in `{}`", path.display())]
     Storage {
@@ -82,6 +91,13 @@ pub enum JoinError {
         #[source]
         source: io::Error,
     },
+}
+
+impl JoinError {
+    /// Returns whether the same call can succeed later, once the network, the clock or the control plane is up.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Client { source, .. } if !matches!(source, ClientError::Address(_)))
+    }
 }
 
 #[derive(Deserialize)]
@@ -100,7 +116,14 @@ struct Answer {
 /// valid token or a reachable server.
 pub async fn join(server: &str, token: Option<&str>, name: &str, data_dir: &Path) -> Result<JoinedIdentity, JoinError> {
     let server = server.trim_end_matches('/');
-    if let Some((kept, identity, ca_pem)) = load(data_dir)? {
+    let saved = match load(data_dir) {
+        Err(JoinError::Damaged { path }) if token.is_some() => {
+            tracing::error!(path = %path.display(), "a file of this node's identity and its copy are lost; joining again");
+            None
+        }
+        saved => saved?,
+    };
+    if let Some((kept, identity, ca_pem)) = saved {
         if kept != name {
             return Err(JoinError::OtherName { data_dir: data_dir.to_owned(), kept, asked: name.to_owned() });
         }
@@ -112,6 +135,16 @@ pub async fn join(server: &str, token: Option<&str>, name: &str, data_dir: &Path
     Ok(JoinedIdentity { server: server.to_owned(), ca_pem, identity })
 }
 
+/// Returns the name under which the node with this data directory has joined, if it has.
+pub fn joined_name(data_dir: &Path) -> Option<String> {
+    let name = mirrored::read(&data_dir.join(DIR).join("name"), Access::Private, is_name).ok()?;
+    Some(String::from_utf8_lossy(&name).trim().to_owned())
+}
+
+fn is_name(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(u8::is_ascii_alphanumeric)
+}
+
 /// The directory of the identity that a join left in a data directory, if it did.
 pub(crate) fn kept(data_dir: &Path) -> Option<PathBuf> {
     let dir = data_dir.join(DIR);
@@ -121,24 +154,36 @@ pub(crate) fn kept(data_dir: &Path) -> Option<PathBuf> {
 /// Name, key and certificate, and CA, as an earlier join left them.
 fn load(data_dir: &Path) -> Result<Option<(String, Identity, String)>, JoinError> {
     let dir = data_dir.join(DIR);
-    let read = |name: &str| -> Result<Option<String>, JoinError> {
-        let path = dir.join(name);
-        match fs::read_to_string(&path) {
-            Ok(text) => Ok(Some(text)),
-            Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(JoinError::Storage { path, source }),
-        }
+    let read = |file: &str, is_valid: fn(&[u8]) -> bool| {
+        let path = dir.join(file);
+        let bytes = mirrored::read(&path, Access::Private, is_valid).map_err(|source| match source.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::InvalidData => JoinError::Damaged { path },
+            _ => JoinError::Storage { path, source },
+        });
+        bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     };
     // The name is written last: without it, nothing was finished.
-    let parts = (read("name")?, read("node.crt")?, read("node.key")?, read("ca.crt")?);
-    let (Some(name), Some(cert_pem), Some(key_pem), Some(ca_pem)) = parts else { return Ok(None) };
-    Ok(Some((name.trim().to_owned(), Identity { cert_pem, key_pem }, ca_pem)))
+    let name = match read("name", is_name) {
+        Err(JoinError::Damaged { path }) if !path.exists() => return Ok(None),
+        name => name?,
+    };
+    let key_pem = read("node.key", |bytes| str::from_utf8(bytes).is_ok_and(|pem| KeyId::of_private_key(pem).is_ok()))?;
+    let identity = Identity { cert_pem: read("node.crt", is_certificate)?, key_pem };
+    Ok(Some((name.trim().to_owned(), identity, read("ca.crt", is_certificate)?)))
+}
+
+fn is_certificate(bytes: &[u8]) -> bool {
+    str::from_utf8(bytes).is_ok_and(|pem| KeyId::of_certificate_pem(pem).is_ok())
 }
 
 async fn ask(server: &str, token: &str, name: &str) -> Result<(Identity, String), JoinError> {
     let token: JoinToken = token.trim().parse()?;
     let lost = |source| JoinError::Client { server: server.to_owned(), source };
     let ca = dhow_client::bootstrap_get(server, "/cacerts").await.map_err(lost)?;
+    if !is_certificate(&ca) {
+        let what = "it is not a CA certificate; a captive portal may be in the way".to_owned();
+        return Err(lost(ClientError::Body { server: server.to_owned(), what }));
+    }
     let wrong = || JoinError::WrongCluster { server: server.to_owned() };
     let bundle = String::from_utf8(ca.to_vec()).map_err(|_| wrong())?;
     let ca_pem = token.pinned(&bundle)?.ok_or_else(wrong)?;
@@ -160,8 +205,10 @@ async fn ask(server: &str, token: &str, name: &str) -> Result<(Identity, String)
             message: "the token is unknown, expired or used: create another with `dhow token create --agent`"
                 .to_owned(),
         },
-        Some(status) => JoinError::Refused { name: name.to_owned(), message: status.message.clone() },
-        None => lost(err),
+        Some(status) if status.code < 500 && status.code != 429 => {
+            JoinError::Refused { name: name.to_owned(), message: status.message.clone() }
+        }
+        _ => lost(err),
     })?;
     let malformed = |err: serde_json::Error| JoinError::Refused {
         name: name.to_owned(),
@@ -182,7 +229,7 @@ fn keep(data_dir: &Path, name: &str, identity: &Identity, ca_pem: &str) -> Resul
         [("ca.crt", ca_pem), ("node.key", &identity.key_pem), ("node.crt", &identity.cert_pem), ("name", name)]
     {
         let path = dir.join(file);
-        dhow_files::write(&path, text.as_bytes(), Access::Private)
+        mirrored::write(&path, text.as_bytes(), Access::Private)
             .map_err(|source| JoinError::Storage { path, source })?;
     }
     Ok(())
@@ -198,13 +245,20 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let again = |name: &'static str| join("https://192.0.2.1:6443/", None, name, dir.path());
         assert!(matches!(again("n1").await, Err(JoinError::NoToken)));
-        let identity = Identity { cert_pem: "cert".into(), key_pem: "key".into() };
-        keep(dir.path(), "n1", &identity, "ca").unwrap();
+        let [cert, ca] = ["n1", "ca"].map(|name| dhow_pki::Ca::create(name, dhow_tasks::now()).unwrap());
+        let (cert, key, ca) = (cert.cert_pem(), cert.key_pem().unwrap(), ca.cert_pem());
+        let identity = Identity { cert_pem: cert.into(), key_pem: key.into() };
+        keep(dir.path(), "n1", &identity, ca).unwrap();
         let found = again("n1").await.unwrap();
-        assert_eq!((found.server.as_str(), found.ca_pem.as_str()), ("https://192.0.2.1:6443", "ca"));
-        assert_eq!((found.identity.cert_pem.as_str(), found.identity.key_pem.as_str()), ("cert", "key"));
+        assert_eq!((found.server.as_str(), found.ca_pem.as_str()), ("https://192.0.2.1:6443", ca));
+        assert_eq!((found.identity.cert_pem.as_str(), found.identity.key_pem.as_str()), (cert, key));
         assert!(matches!(again("n2").await, Err(JoinError::OtherName { .. })));
         let mode = fs::metadata(dir.path().join("identity/node.key")).unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "nobody else reads the key");
+        for file in ["identity/node.crt", "identity/node.crt.copy"] {
+            fs::write(dir.path().join(file), "").unwrap();
+        }
+        assert!(matches!(again("n1").await, Err(JoinError::Damaged { path }) if path.ends_with("node.crt")));
+        assert_eq!(joined_name(dir.path()).as_deref(), Some("n1"));
     }
 }

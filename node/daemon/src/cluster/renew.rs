@@ -155,7 +155,7 @@ impl Renewal {
         // The certificate is first: with an outdated bundle, the node renews again after a restart.
         for (file, text) in [("node.crt", &self.identity.cert_pem), ("ca.crt", &ca_pem)] {
             let path = dir.join(file);
-            if let Err(err) = dhow_files::write(&path, text.as_bytes(), Access::Private) {
+            if let Err(err) = dhow_files::mirrored::write(&path, text.as_bytes(), Access::Private) {
                 return tracing::warn!(path = %path.display(), %err, "saving the renewed certificate failed");
             }
         }

@@ -39,7 +39,7 @@ pub(crate) async fn run(client: Client, control: ControlNodes, site: Site, node:
 
 /// The generation that an earlier agent saved, or 0.
 pub(crate) fn saved_generation(file: &Path) -> u64 {
-    std::fs::read_to_string(file).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+    dhow_files::mirrored::read_text(file).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
 }
 
 /// Saves every newer generation, so that the node refuses the replaced cluster after a restart too.
@@ -48,7 +48,7 @@ pub(crate) async fn save_generation(client: Client, file: PathBuf, stop: Stop) {
     loop {
         let generation = *generations.borrow_and_update();
         if generation > saved_generation(&file)
-            && let Err(err) = dhow_files::write(&file, format!("{generation}\n").as_bytes(), Access::Public)
+            && let Err(err) = dhow_files::mirrored::write(&file, format!("{generation}\n").as_bytes(), Access::Public)
         {
             tracing::warn!(path = %file.display(), %err, "saving the cluster's generation failed");
         }

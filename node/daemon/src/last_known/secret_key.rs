@@ -3,7 +3,7 @@
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use dhow_files::Access;
+use dhow_files::{Access, mirrored};
 use dhow_pki::SealKey;
 
 /// The node's own key file, in its data directory.
@@ -40,21 +40,26 @@ impl KeepSecrets {
         let key = match self {
             Self::No => None,
             Self::KeyFile(_) => Some(read(&path)?),
-            Self::KeyInDataDir => Some(match read(&path) {
+            Self::KeyInDataDir => Some(match mirrored::read(&path, Access::Private, is_key) {
                 Err(err) if matches!(err.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
                     let key = SealKey::random_material().map_err(io::Error::other)?;
-                    dhow_files::write(&path, &key, Access::Private)?;
+                    mirrored::write(&path, &key, Access::Private)?;
                     key.to_vec()
                 }
                 key => key?,
             }),
         };
         let is_own_in_use = key.is_some() && path.canonicalize().ok() == own.canonicalize().ok();
-        if !is_own_in_use && own.exists() {
-            std::fs::remove_file(own)?;
+        if !is_own_in_use {
+            mirrored::remove(&own)?;
         }
         Ok(key.as_deref().map(SealKey::new))
     }
+}
+
+/// A file system may leave zeros after a power cut.
+fn is_key(bytes: &[u8]) -> bool {
+    (KEY_BYTES_MIN..=KEY_BYTES_MAX).contains(&bytes.len()) && bytes.iter().any(|byte| *byte != 0)
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
