@@ -12,7 +12,7 @@ const RUNTIME: Layer = layer!("node":
     "src/dhow/headers.ts", "src/dhow/locale.ts", "src/dhow/loop.ts", "src/dhow/messages.ts", "src/dhow/optional.d.ts",
     "src/dhow/password.ts", "src/dhow/pbkdf2.ts", "src/dhow/pg-types.ts", "src/dhow/pg.ts", "src/dhow/serve.ts",
     "src/dhow/sql.ts", "src/dhow/sqlite.ts", "src/dhow/wasi.d.ts", "src/dhow/wire.ts", "wit/deps/adapter.wit",
-    "wit/world.wit"
+    "src/dhow/decompression.ts", "wit/world.wit"
 );
 
 const JS_ADAPTER: Adapter = Adapter {

@@ -4,6 +4,7 @@ import { handle } from "wasi:http/outgoing-handler@0.2.10";
 import { type IncomingResponse, OutgoingRequest } from "wasi:http/types@0.2.10";
 import { payloadOf } from "./bindings.js";
 import { type Content, lengthOf, readerOf, streamOf } from "./body.js";
+import { LenientDecompressionStream } from "./decompression.js";
 import { cleanups, close, ready, requireRequest } from "./loop.js";
 import {
   REDIRECTS,
@@ -174,7 +175,8 @@ function decompress(received: Received, { headers }: Response): Content {
   headers.delete("content-encoding");
   headers.delete("content-length");
   return (streamOf(received) as ReadableStream<BufferSource>).pipeThrough(
-    new DecompressionStream(encoding),
+    // Like Node.js, it accepts an empty body and a missing trailer.
+    new LenientDecompressionStream(encoding),
   );
 }
 

@@ -4,6 +4,7 @@ import "./crypto.js";
 import "./locale.js";
 import { AbortController, AbortSignal } from "./abort.js";
 import { streamOf, usedStreams } from "./body.js";
+import { DecompressionStream } from "./decompression.js";
 import { fetch } from "./fetch.js";
 import { Headers } from "./headers.js";
 import { startTimer, stopTimer } from "./loop.js";
@@ -21,6 +22,7 @@ const timer =
 Object.assign(globalThis, {
   AbortController,
   AbortSignal,
+  DecompressionStream,
   fetch,
   Headers,
   Request,

@@ -158,7 +158,9 @@ function runTimer(now: number): boolean {
   if (timer.period) timer.due = now + timer.period;
   else timers.delete(id);
   try {
-    timer.run();
+    // The engine does not report unhandled rejections.
+    const result: unknown = timer.run();
+    if (result instanceof Promise) result.catch(report);
   } catch (error) {
     report(error);
   }

@@ -82,6 +82,37 @@ export const platform: Case[] = [
     [2, true, false, "ab"],
   ],
   [
+    "decompression",
+    async () => {
+      const text = Array.from({ length: 5000 }, (_, n) => n).join();
+      const through = (
+        data: BodyInit,
+        pair: GenericTransformStream,
+      ): Response => new Response(new Response(data).body?.pipeThrough(pair));
+      const seen = [];
+      for (const format of ["gzip", "deflate", "deflate-raw"] as const) {
+        const packed = through(text, new CompressionStream(format));
+        const whole = new Uint8Array(await packed.arrayBuffer());
+        const cut = [8, 999, -12, -4, -1].map((end) => whole.slice(0, end));
+        const changed = whole.slice();
+        changed[format === "deflate-raw" ? 1 : whole.length - 1] ^= 0xff;
+        for (const data of [whole, changed, ...cut]) {
+          const found = through(data, new DecompressionStream(format)).text();
+          seen.push(
+            await found.then(
+              (it) => it === text,
+              () => "error",
+            ),
+          );
+        }
+      }
+      return seen;
+    },
+    Array(3)
+      .fill([true, ...Array(6).fill("error")])
+      .flat(),
+  ],
+  [
     "form",
     async () => {
       const sent = new FormData();
