@@ -19,7 +19,8 @@ from urllib.parse import urlsplit
 
 import httpx
 import jwt
-from flask import current_app, render_template
+from flask import current_app, render_template, send_from_directory
+from werkzeug.exceptions import NotFound
 
 import preloaded
 from dhow_wasi import sqlite
@@ -45,6 +46,7 @@ def check(url: str) -> dict[str, bool]:
         "derived keys": derive_keys().startswith("dad9954981e84c44"),
         "new seed": (preloaded.GENERATOR.getstate() != preloaded.BUILD_STATE)
         == IN_CLUSTER,
+        **check_uploads(),
         **check_sqlite(),
         **(check_refusals(url) if IN_CLUSTER else {}),
     }
@@ -77,6 +79,16 @@ def derive_keys() -> str:
     for n, r, p in ((2, 1, 1), (16, 3, 2), (1024, 8, 1)):
         keys.append(hashlib.scrypt(b"p", salt=b"s", n=n, r=r, p=p))
     return hashlib.sha256(b"".join(keys)).hexdigest()
+
+
+def check_uploads() -> dict[str, bool]:
+    os.makedirs("uploads", exist_ok=True)
+    Path("uploads/a").write_text("saved")
+    send = send_from_directory
+    return {
+        "upload": b"".join(send("uploads", "a").iter_encoded()) == b"saved",
+        "outside the project": raises(NotFound, "", send, ".", "etc/hosts"),
+    }
 
 
 def check_sqlite() -> dict[str, bool]:

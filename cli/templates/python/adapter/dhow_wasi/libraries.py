@@ -3,8 +3,11 @@
 
 import contextvars
 import importlib
+import os
 from collections.abc import Callable
 from typing import Any
+
+from . import files
 
 CODECS = ["ascii", "idna", "latin_1", "unicode_escape", "utf_8_sig"]
 # Modules that a library imports on first use, which each instance would have to compile.
@@ -30,6 +33,24 @@ def adapt(module: Any) -> None:
         case "urllib3.util.connection":
             # Its test socket was refused during the build.
             module.HAS_IPV6 = True
+        case "werkzeug.utils":
+            _send_saved_files(module)
+
+
+def _send_saved_files(utils: Any) -> None:
+    """Flask looks for relative paths in the project, but they are written below `/`."""
+    send = utils.send_from_directory
+
+    def send_from_directory(
+        directory: Any, path: Any, environ: Any, **options: Any
+    ) -> Any:
+        full = os.path.normpath(os.path.join(options.get("_root_path", ""), directory))
+        # The project's top directory must not become `/`, which has the Pod's Secrets.
+        if files.is_in_project(full) and not os.path.isfile(os.path.join(full, path)):
+            directory = full.removeprefix(files.PROJECT)
+        return send(directory, path, environ, **options)
+
+    utils.send_from_directory = send_from_directory
 
 
 async def _run_without_thread(call: Callable[..., Any], *args: Any, **_: Any) -> Any:
