@@ -6,12 +6,12 @@ use crate::running::{LINT_NODE, LINT_PYTHON, LINT_RUST};
 use dhow_testing::ChildExt as _;
 use std::process::{Child, Stdio};
 
-/// Copies the sample without the results of earlier builds, and the interfaces that it refers to.
+/// Copies the sample without the results of earlier builds, and the interfaces and the adapter that it refers to.
 const COPY: &str = concat!(
     "cd '",
     env!("CARGO_MANIFEST_DIR"),
-    "/..'; tar -c --exclude node_modules --exclude .venv --exclude target samples/factors wit rustfmt.toml |
-    tar -x -C \"$OLDPWD\""
+    "/..'; tar -c --exclude node_modules --exclude .venv --exclude target samples/factors wit rustfmt.toml \
+    cli/templates/node | tar -x -C \"$OLDPWD\""
 );
 
 /// Keeps the programs of the first run for the second. Another build would give other bytes, which the node would

@@ -8,6 +8,7 @@ spec:
   template:
     metadata:
       labels: {app: web}
+      annotations: {dhow.dev/http-reuse: "128"}
     spec:
       containers:
         - name: web

@@ -1,9 +1,7 @@
-import { getEnvironment } from "wasi:cli/environment@0.2.10";
+// A project from `dhow new` has its own copy of this adapter in src/dhow.
+
+import "dhow/globals.js";
+import { serve } from "dhow/serve.js";
 import { app } from "./app.js";
 
-// Top-level code runs during the build, so the environment is read for each request.
-addEventListener("fetch", (received) => {
-  const event = received as FetchEvent;
-  const env = Object.fromEntries(getEnvironment());
-  event.respondWith(app.fetch(event.request, env));
-});
+export const incomingHandler = serve(app);
