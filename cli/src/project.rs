@@ -120,7 +120,8 @@ impl Project {
 pub(crate) async fn build_image(session: &Session, directory: &Path, name: &str) -> anyhow::Result<String> {
     let component = Component::at(&canonical(directory)?, Profile::Release)?;
     let component = component.with_context(|| format!("`{}` has no {MARKERS}", directory.display()))?;
-    build::interruptible(&component).await?.push(session, name).await
+    let built = build::interruptible(&component).await?;
+    built.push(session, &image::repository(session, &session.namespace, name).await?).await
 }
 
 /// Reads a file of the component in `directory`.

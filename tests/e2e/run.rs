@@ -35,6 +35,9 @@ fn run_takes_files_arguments_volumes_secrets_limits_and_hosts() {
     });
     let limits = cluster.dhow(&words("get deployment/tool -o jsonpath={..limits}"));
     assert_eq!(limits.trim(), r#"{"cpu":"500m","memory":"64Mi"}"#);
+    // Another claim at the same path replaces the first one.
+    cluster.dhow(&words("run tool --image dhow.dev/toolbox --internal --no-wait -v fresh:/data"));
+    assert_eq!(cluster.dhow(&words("get deployment/tool -o jsonpath={..claimName}")).trim(), "fresh");
 
     let printed = cluster.dhow(&words("run web --image samples/hello-http/hello-http.wasm --host web.test"));
     let port = printed.split("ingress: http://web.test").nth(1).unwrap().split(',').next().unwrap();

@@ -3,6 +3,7 @@
 use crate::kube::Session;
 use crate::verbs::develop::{push, run, site};
 use anyhow::Context as _;
+use dhow_client::resource_path;
 use dhow_image::{Reference, SpinApp, Upload};
 use dhow_runtime_contract::EntryPoint;
 use std::path::{Path, PathBuf};
@@ -63,4 +64,25 @@ impl Image {
         };
         Ok(format!("{name}@{}", pushed.with_context(|| format!("pushing `{name}`"))?))
     }
+}
+
+/// Returns the repository for a program that runs in `namespace`. A strictly isolated namespace owns the repositories
+/// under its name, and every other namespace can use those outside it.
+pub(crate) async fn repository(session: &Session, namespace: &str, name: &str) -> anyhow::Result<String> {
+    let is_private = match session.client.get(&resource_path("", "v1", "namespaces", None, Some(namespace))).await {
+        Ok(found) => found["metadata"]["labels"]["dhow.dev/isolation"] == "strict",
+        // The isolation is unknown, and the private name is safe either way.
+        Err(err) if err.is(403) || err.is(404) => true,
+        Err(err) => return Err(err.into()),
+    };
+    Ok(if is_private { format!("{namespace}/{name}") } else { name.to_owned() })
+}
+
+/// Returns the namespace of a project's Pods, or `None` if several namespaces have to share its images.
+pub(crate) fn only_namespace(session: &Session, manifests: &[serde_json::Value]) -> Option<String> {
+    let fields = ["containers", "template", "jobTemplate"];
+    let workloads = manifests.iter().filter(|object| fields.iter().any(|field| !object["spec"][*field].is_null()));
+    let mut all = workloads.map(|object| object["metadata"]["namespace"].as_str().unwrap_or(&session.namespace));
+    let first = all.next().unwrap_or(&session.namespace);
+    all.all(|other| other == first).then(|| first.to_owned())
 }

@@ -148,10 +148,23 @@ impl Extras {
             volumes.extend((!volumes.contains(&volume)).then_some(volume));
         }
         if !volumes.is_empty() {
+            volumes.extend(displaced(current, &mounts).map(|name| json!({"name": name, "$patch": "delete"})));
             container["volumeMounts"] = json!(mounts);
             pod["volumes"] = json!(volumes);
         }
     }
+}
+
+/// Returns the names of the volumes that lose their last mount to `new` ones. Such a volume would keep its claim in
+/// use, and hold the Pod on the claim's node.
+fn displaced<'a>(pod: &'a Tree, new: &'a [Tree]) -> impl Iterator<Item = &'a Tree> {
+    let is_replaced = |old: &&Tree| new.iter().any(|mount| mount["mountPath"] == old["mountPath"]);
+    let (replaced, mut kept): (Vec<_>, Vec<_>) =
+        list(&pod["containers"][0]["volumeMounts"]).iter().partition(is_replaced);
+    kept.extend(list(&pod["initContainers"]).iter().flat_map(|init| list(&init["volumeMounts"])).chain(new));
+    list(&pod["volumes"]).iter().map(|volume| &volume["name"]).filter(move |name| {
+        replaced.iter().any(|mount| mount["name"] == **name) && kept.iter().all(|mount| mount["name"] != **name)
+    })
 }
 
 /// Returns whether `dhow run` created an Ingress.
@@ -221,6 +234,28 @@ mod tests {
             (parse_host("http://shop").err().map(str::to_owned), "without a scheme"),
         ] {
             assert!(result.as_ref().is_some_and(|message| message.contains(says)), "{says}: {result:?}");
+        }
+    }
+
+    #[test]
+    fn a_volume_is_removed_with_its_last_mount() {
+        let run = |flags: &str, current: &Tree| {
+            let volumes = flags.split(' ').map(|flag| Mount::parse_volume(flag).unwrap()).collect();
+            let mut pod = json!({"containers": [{}]});
+            Extras { volumes, ..Extras::default() }.add_to(&mut pod, current);
+            pod
+        };
+        for (first, second, expected) in [
+            ("old:/data", "new:/data", json!(["old"])),
+            ("old:/a old:/b", "new:/a new:/b", json!(["old"])),
+            ("old:/data", "old:/data", json!([])),
+            ("old:/data", "new:/other", json!([])),
+            ("old:/data", "new:/data old:/backup", json!([])),
+            ("old:/a old:/b", "new:/a", json!([])),
+        ] {
+            let patch = run(second, &run(first, &Tree::Null));
+            let removed = list(&patch["volumes"]).iter().filter(|volume| volume["$patch"] == "delete");
+            assert_eq!(removed.map(|volume| volume["name"].clone()).collect::<Tree>(), expected, "{first}; {second}");
         }
     }
 

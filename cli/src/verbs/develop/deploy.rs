@@ -18,7 +18,7 @@ use std::time::Duration;
 pub(crate) struct Args {
     #[command(flatten)]
     project: project::Args,
-    /// Push the images as PREFIX/NAME, for example under the name of a strictly isolated namespace
+    /// Push the images as PREFIX/NAME [default: the namespace, if it is strictly isolated]
     #[arg(long, value_name = "PREFIX")]
     image_prefix: Option<String>,
     /// Do not wait for the rollout
@@ -49,10 +49,15 @@ async fn deploy(
         built.push((&component.name, build::build(component).await?));
     }
     let has_command = built.iter().any(|(_, image)| image.entry == Some(EntryPoint::Command));
-    let prefix = args.image_prefix.as_ref().map(|prefix| format!("{}/", prefix.trim_end_matches('/')));
+    let namespace = project::image::only_namespace(session, &manifests);
     let mut images = Images::new();
     for (name, image) in built {
-        let pushed = image.push(session, &format!("{}{name}", prefix.as_deref().unwrap_or_default())).await?;
+        let repository = match (&args.image_prefix, &namespace) {
+            (Some(prefix), _) => format!("{}/{name}", prefix.trim_end_matches('/')),
+            (None, Some(namespace)) => project::image::repository(session, namespace, name).await?,
+            (None, None) => name.clone(),
+        };
+        let pushed = image.push(session, &repository).await?;
         output::line(format!("pushed {pushed}"));
         images.insert(name.clone(), pushed);
     }

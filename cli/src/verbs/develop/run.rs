@@ -7,7 +7,7 @@ mod extras;
 
 use crate::kube::{Global, Session, escape, items};
 use crate::output;
-use crate::project::image::Image;
+use crate::project::image::{Image, repository};
 use crate::verbs::develop::{inspect, site};
 use crate::verbs::objects::rollout;
 use anyhow::{Context as _, bail};
@@ -137,7 +137,7 @@ impl Program {
         if is_file || SpinApp::manifest_at(path).is_some() || site::is_site(path) {
             let mut local = Image::load(path).await?;
             let entry = local.problem.take().map_or(Ok(local.entry), Err)?;
-            let pushed = local.push(session, &args.name).await?;
+            let pushed = local.push(session, &repository(session, &session.namespace, &args.name).await?).await?;
             // A tag that depends on the content keeps earlier versions available for a rollback.
             let (image, digest) = pushed.split_once('@').context("a pushed image has a digest")?;
             output::line(format!("pushed {image} {digest}"));
@@ -268,7 +268,11 @@ async fn tell_address(session: &Session, args: &Args, entry: Option<EntryPoint>)
         return Ok(());
     };
     let scheme = if entry == Some(EntryPoint::Command) { "" } else { "http://" };
-    match reachable(&addresses(session).await?, node_port).await {
+    let nodes = match addresses(session).await {
+        Err(err) if err.is(403) => pod_hosts(session, &args.name).await,
+        nodes => nodes?,
+    };
+    match reachable(&nodes, node_port).await {
         Some(ip) => output::line(format!("ready: {scheme}{}", SocketAddr::new(ip, node_port))),
         None => {
             output::line(format!("ready, on port {node_port} of every node"));
@@ -286,7 +290,20 @@ pub(crate) async fn addresses(session: &Session) -> Result<Vec<IpAddr>, ClientEr
     let nodes = session.client.get("/api/v1/nodes").await?;
     let addresses = items(&nodes).iter().filter_map(|node| node["status"]["addresses"].as_array()).flatten();
     let internal = addresses.filter(|address| address["type"] == "InternalIP");
-    let mut found: Vec<IpAddr> = internal.filter_map(|address| address["address"].as_str()?.parse().ok()).collect();
+    Ok(parse_addresses(session, internal.map(|address| &address["address"])))
+}
+
+/// Returns the addresses of the nodes that run an application, for a user who may not list nodes.
+async fn pod_hosts(session: &Session, name: &str) -> Vec<IpAddr> {
+    let pods = resource_path("", "v1", "pods", Some(&session.namespace), None);
+    let selector = escape(&format!("app={name}"));
+    // The rollout has succeeded. Without an address, only the port is printed.
+    let pods = session.client.get(&format!("{pods}?labelSelector={selector}")).await.unwrap_or_default();
+    parse_addresses(session, items(&pods).iter().map(|pod| &pod["status"]["hostIP"]))
+}
+
+fn parse_addresses<'a>(session: &Session, addresses: impl Iterator<Item = &'a serde_json::Value>) -> Vec<IpAddr> {
+    let mut found: Vec<IpAddr> = addresses.filter_map(|address| address.as_str()?.parse().ok()).collect();
     if found.iter().any(IpAddr::is_unspecified) {
         found.retain(|ip| !ip.is_unspecified());
         let server: Option<http::Uri> = session.client.server().parse().ok();
@@ -295,7 +312,7 @@ pub(crate) async fn addresses(session: &Session) -> Result<Vec<IpAddr>, ClientEr
     }
     found.sort();
     found.dedup();
-    Ok(found)
+    found
 }
 
 /// The first of these addresses at which the port is open.
