@@ -283,7 +283,8 @@ async fn serve_connection(server: Arc<Server>, stream: Stream, mut desired_state
     let wants_identity = server.instances.serving().client_identity;
     let identity = if wants_identity { identity_of(server.instances.net(), &stream).await } else { None };
     let is_ingress = server.instances.net().is_from_ingress(&stream);
-    let caller = Caller { addr: stream.peer_addr(), requester, is_ingress, identity, edge: stream.edge() };
+    let caller =
+        Arc::new(Caller { is_ingress, identity, edge: stream.edge(), ..Caller::new(stream.peer_addr(), requester) });
     let late = async {
         stop_requested(&mut desired_state).await;
         sleep(FIRST_MAX).await;
@@ -308,9 +309,11 @@ fn note_end(result: hyper::Result<()>) {
 }
 
 /// The other end of a connection.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Caller {
     addr: SocketAddr,
+    /// The value of [`CLIENT_ADDRESS`].
+    addr_header: HeaderValue,
     requester: Requester,
     /// Whether it is the Ingress proxy of a node.
     is_ingress: bool,
@@ -318,6 +321,13 @@ struct Caller {
     identity: Option<HeaderValue>,
     /// Its counters.
     edge: Option<Arc<Edge>>,
+}
+
+impl Caller {
+    fn new(addr: SocketAddr, requester: Requester) -> Self {
+        let addr_header = HeaderValue::try_from(addr.to_string()).expect("an address is visible ASCII");
+        Self { addr, addr_header, requester, is_ingress: false, identity: None, edge: None }
+    }
 }
 
 /// Who the pod at the other end of a connection is, in the form of SPIFFE: its namespace and service account.
@@ -377,7 +387,7 @@ impl Server {
     async fn answer(
         self: &Arc<Self>,
         mut request: Request<RequestBody>,
-        caller: Caller,
+        caller: &Caller,
         guests: &Mutex<Guests>,
     ) -> Response<WasiBody> {
         if self.instances.serving().client_identity {
@@ -385,12 +395,11 @@ impl Server {
             request.headers_mut().remove(&CLIENT_IDENTITY);
             request.headers_mut().extend(caller.identity.iter().map(|value| (CLIENT_IDENTITY.clone(), value.clone())));
         }
-        let client = HeaderValue::try_from(caller.addr.to_string()).expect("an address is visible ASCII");
-        request.headers_mut().insert(&CLIENT_ADDRESS, client);
+        request.headers_mut().insert(&CLIENT_ADDRESS, caller.addr_header.clone());
         if caller.is_ingress {
             scheme::trust_proxy(&mut request);
         }
-        let (begun, edge) = (Instant::now(), caller.edge.clone());
+        let (begun, edge) = (Instant::now(), caller.edge.as_deref());
         // Probes would be most of all.
         let mut span = if caller.requester == Requester::Client { self.spans.begin(&mut request) } else { None };
         if let Some(span) = &mut span {
@@ -399,7 +408,7 @@ impl Server {
         let address = caller.addr.ip();
         let response = self.reply(request, caller, guests).await;
         if let Some(span) = span {
-            self.end(span, address, edge.as_deref(), response.status());
+            self.end(span, address, edge, response.status());
         }
         if let Some(edge) = edge {
             edge.count_request(response.status().is_server_error(), begun.elapsed());
@@ -430,7 +439,7 @@ impl Server {
     async fn reply(
         self: &Arc<Self>,
         mut request: Request<RequestBody>,
-        caller: Caller,
+        caller: &Caller,
         guests: &Mutex<Guests>,
     ) -> Response<WasiBody> {
         if request.version() == Version::HTTP_10 {
@@ -512,9 +521,10 @@ impl Server {
         open: Option<OpenRequest>,
     ) -> Answer {
         let (reply, mut answer) = Reply::new();
-        let work = self.instances.clone().work(request, requester, reply);
+        let instances = self.instances.clone();
         let guest = self.metered(async move {
-            work.await;
+            // A future that is created outside this block would be stored twice, and copied with each move.
+            instances.work(request, requester, reply).await;
             // Its body may have been longer on its way than its head.
             drop(open);
         });

@@ -29,7 +29,7 @@ const LAST_REQUEST_MAX: Duration = Duration::from_millis(250);
 pub(super) async fn serve_connection(
     server: Arc<Server>,
     stream: TimedStream<Stream>,
-    caller: Caller,
+    caller: Arc<Caller>,
     mut desired_state: watch::Receiver<DesiredState>,
 ) {
     let guests = Arc::<Mutex<Guests>>::default();
@@ -42,7 +42,7 @@ pub(super) async fn serve_connection(
         let (server, guests, unread, state) = (server.clone(), guests.clone(), unread.clone(), state.clone());
         let caller = caller.clone();
         async move {
-            let mut response = server.answer(request, caller, &guests).await;
+            let mut response = server.answer(request, &caller, &guests).await;
             if unread.ends_connection() || *state.borrow() != DesiredState::Run {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }

@@ -56,7 +56,7 @@ tokio::task_local! {
 pub(super) async fn serve_connection(
     server: Arc<Server>,
     stream: TimedStream<Stream>,
-    caller: Caller,
+    caller: Arc<Caller>,
     mut desired_state: watch::Receiver<DesiredState>,
 ) {
     let streams = Arc::new(Streams {
@@ -107,13 +107,13 @@ pub(super) async fn serve_connection(
 async fn answer(
     server: Arc<Server>,
     request: Request<Incoming>,
-    caller: Caller,
+    caller: Arc<Caller>,
 ) -> Result<Response<Parts>, Infallible> {
     let exchange = EXCHANGE.get();
     let is_head = request.method() == Method::HEAD;
     let place = server.streams.clone().try_acquire_owned().ok().map(|permit| exchange.take(permit));
     let response = match place {
-        Some(_) => server.answer(request.map(RequestBody::new), caller, &exchange.guests).await,
+        Some(_) => server.answer(request.map(RequestBody::new), &caller, &exchange.guests).await,
         // Without a word, which its client could leave lying here.
         None => page(StatusCode::SERVICE_UNAVAILABLE, ""),
     };

@@ -264,12 +264,13 @@ impl Instances {
     }
 
     /// Works on one request, from before its instance is there until that is given back.
+    ///
+    /// Each request allocates and moves this future, so the large futures of its branches are boxed.
     pub(crate) async fn work(self: Arc<Self>, request: Request<RequestBody>, requester: Requester, reply: Reply) {
         let ticket = self.ticket(requester);
-        let admitted = async { Some((self.slot(ticket).await?, self.obtain(ticket).await)) };
         let (_slot, mut instance) = tokio::select! {
             biased;
-            admitted = admitted => match admitted {
+            admitted = async { Some((self.slot(ticket).await?, self.obtain(ticket).await)) } => match admitted {
                 Some((slot, Ok(instance))) => (slot, instance),
                 Some((_, Err(error))) => return self.note_start_failure(&error, &reply),
                 None => return reply.send(Err(self.note_busy())),
@@ -300,7 +301,7 @@ impl Instances {
             Err(error) => {
                 self.note_failure(&error);
                 reply.send(Err(Failure::NoAnswer));
-                self.give_back(instance, error).await;
+                Box::pin(self.give_back(instance, error)).await;
             }
         }
     }
@@ -367,11 +368,16 @@ impl Instances {
 
     async fn obtain_once(&self, ticket: Ticket) -> wasmtime::Result<Instance> {
         if self.serving.reuse <= 1 {
-            return self.make_in(self.room(ticket).await?).await;
+            return Box::pin(async { self.make_in(self.room(ticket).await?).await }).await;
         }
         if let Some(instance) = self.pool.take(self.program) {
             return Ok(instance);
         }
+        Box::pin(self.make_or_reuse(ticket)).await
+    }
+
+    /// Waits for room for a new instance, or for one to become idle.
+    async fn make_or_reuse(&self, ticket: Ticket) -> wasmtime::Result<Instance> {
         if self.largest.load(Ordering::Relaxed) == 0 && self.template.memory().is_limited() {
             // How much it needs is not known yet, so it cannot be waited for.
             while let Some(other) = self.pool.take_other(self.program) {
@@ -531,21 +537,21 @@ impl Instance {
                 })?;
                 proxy.wasi_http_incoming_handler().call_handle(&mut self.store, request, out).await
             }
-            Proxy::Spin(handler) => handler.handle(&mut self.store, request).await.map(|answer| reply.send(Ok(answer))),
+            Proxy::Spin(handler) => {
+                Box::pin(handler.handle(&mut self.store, request)).await.map(|answer| reply.send(Ok(answer)))
+            }
             Proxy::Wagi(wagi) => {
                 // A command runs once, whatever reuse its Pod allows.
                 self.served = u32::MAX;
                 Box::pin(wagi.handle(&mut self.store, request)).await.map(|answer| reply.send(Ok(answer)))
             }
-            Proxy::P3(service) => self
-                .store
-                .run_concurrent(async |accessor| {
-                    respond(accessor, service, request, reply, &answers).await?;
-                    done(accessor).await;
-                    Ok(())
-                })
-                .await
-                .flatten(),
+            Proxy::P3(service) => Box::pin(self.store.run_concurrent(async |accessor| {
+                respond(accessor, service, request, reply, &answers).await?;
+                done(accessor).await;
+                Ok(())
+            }))
+            .await
+            .flatten(),
         };
         self.store.data_mut().set_call_depth(0);
         answers.end(result.is_ok() || self.has_said_all());

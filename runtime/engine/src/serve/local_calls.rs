@@ -28,9 +28,9 @@ pub(super) async fn serve(server: Arc<Server>, mut calls: mpsc::Receiver<LocalCa
 async fn answer(server: Arc<Server>, LocalCall { request, mut reply, permit }: LocalCall) {
     let guests = Mutex::default();
     let addr = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-    let caller = Caller { addr, requester: Requester::Component, is_ingress: false, identity: None, edge: None };
+    let caller = Caller::new(addr, Requester::Component);
     let response = tokio::select! {
-        response = server.answer(request.map(RequestBody::local), caller, &guests) => Some(response),
+        response = server.answer(request.map(RequestBody::local), &caller, &guests) => Some(response),
         () = reply.closed() => None,
     };
     if let Some(response) = response {
