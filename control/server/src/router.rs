@@ -345,10 +345,10 @@ async fn resource(
         (Verb::Watch, _) => Box::pin(watch::watch(&call, Socket::requested(&app.streams, &parts))).await,
         (Verb::Get, true) if scoped => read::get(&call).await,
         (Verb::List, false) => read::list(&call).await,
-        (Verb::Create, false) if scoped => write::create(&call, body).await,
-        (Verb::Update, true) if scoped => write::update(&call, body).await,
-        (Verb::Patch, true) if scoped => write::patch(&call, body, None).await,
-        (Verb::Delete, true) if scoped => write::delete(&call, body).await,
+        (Verb::Create, false) if scoped => Box::pin(write::create(&call, body)).await,
+        (Verb::Update, true) if scoped => Box::pin(write::update(&call, body)).await,
+        (Verb::Patch, true) if scoped => Box::pin(write::patch(&call, body, None)).await,
+        (Verb::Delete, true) if scoped => Box::pin(write::delete(&call, body)).await,
         (Verb::DeleteCollection, false) if scoped && kind.verbs().contains(&"deletecollection") => {
             Box::pin(write::delete_collection(&call, body)).await
         }
