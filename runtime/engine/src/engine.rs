@@ -36,6 +36,7 @@ use crate::io::logs::LogWriter;
 use crate::owned_runtime::OwnedRuntime;
 use crate::serve::connection_timeouts::begin_turn;
 use crate::serve::instance_slots::InstanceSlots;
+use crate::serve::stalls::STALL_GRACE;
 
 /// Threads for guests' file operations. A slow disk fills them and then makes guests wait, not the node.
 const FILE_THREADS_MAX: usize = 32;
@@ -65,6 +66,8 @@ pub struct Config {
     pub linger_max: Duration,
     /// Maximum time that an HTTP request waits for its turn, for memory and for an instance. Then it gets a 503.
     pub queue_max: Duration,
+    /// Time for which a client may leave its response unread, even if other requests need that memory.
+    pub stall_grace: Duration,
     /// Time without connections after which an HTTP container goes dormant. One that keeps instances or database
     /// connections stays awake twelve times as long, and one that was only probed a fiftieth.
     pub dormant_after: Duration,
@@ -93,6 +96,7 @@ impl Config {
             code: Code::default(),
             linger_max: LINGER_MAX,
             queue_max: QUEUE_MAX,
+            stall_grace: STALL_GRACE,
             dormant_after: DORMANT_AFTER,
             busy_interval: BUSY_INTERVAL,
             buckets: None,
@@ -141,6 +145,7 @@ struct Inner {
     volumes: Volumes,
     env_blocks: EnvBlocks,
     linger_max: Duration,
+    stall_grace: Duration,
     dormant_after: Duration,
     buckets: Option<Arc<dyn ClusterBuckets>>,
     api_access: Option<Arc<dyn ApiAccess>>,
@@ -171,6 +176,7 @@ impl Engine {
             code,
             linger_max,
             queue_max,
+            stall_grace,
             dormant_after,
             busy_interval,
             buckets,
@@ -210,6 +216,7 @@ impl Engine {
                 volumes: Volumes::default(),
                 env_blocks: EnvBlocks::default(),
                 linger_max,
+                stall_grace,
                 dormant_after,
                 buckets,
                 api_access,
@@ -416,6 +423,10 @@ impl Engine {
 
     pub(crate) fn linger_max(&self) -> Duration {
         self.inner.linger_max
+    }
+
+    pub(crate) fn stall_grace(&self) -> Duration {
+        self.inner.stall_grace
     }
 
     pub(crate) fn logs(&self) -> &LogWriter {

@@ -23,6 +23,7 @@ mod request_body;
 mod request_copy;
 mod routes;
 mod scheme;
+pub(crate) mod stalls;
 mod truncated_responses;
 pub(crate) mod wagi;
 
@@ -64,6 +65,7 @@ use ports::{Ports, listen};
 use probe_reserve::ProbeReserve;
 use request_body::RequestBody;
 use routes::Routes;
+use stalls::StallLimit;
 use truncated_responses::is_truncated;
 
 /// The header by which proxies say whose certificate a client has shown.
@@ -294,6 +296,7 @@ async fn serve_connection(server: Arc<Server>, stream: Stream, mut desired_state
         opened = TimedStream::open(stream) => opened,
         () = late => return,
     };
+    let opened = opened.map(|(stream, protocol)| (stream.limited_by(server.stall_limit.clone()), protocol));
     match opened {
         Ok((stream, Protocol::Http1)) => http1::serve_connection(server, stream, caller, desired_state).await,
         // In a place of its own: it is large, and most connections shall not have room for it.
@@ -344,6 +347,7 @@ struct Server {
     /// What the first program of an application has to know of the others.
     application: Option<Box<Application>>,
     linger_max: Duration,
+    stall_limit: StallLimit,
     shared: Arc<Shared>,
     spans: Tracer,
     ticker: Arc<Ticker>,
@@ -373,6 +377,7 @@ impl Server {
             crowd: ConcurrentInstances::new(engine.linger_max()),
             application,
             linger_max: engine.linger_max(),
+            stall_limit: StallLimit { memory: Some(instances.memory().clone()), grace: engine.stall_grace() },
             shared: shared.clone(),
             spans: engine.spans().clone(),
             ticker: engine.ticker().clone(),

@@ -14,10 +14,13 @@ use std::task::{Context, Poll, ready};
 use std::time::{self, Duration};
 
 use bytes::Bytes;
+use dhow_switch::BoxFuture;
 use hyper::rt::Timer;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep, timeout};
+
+use super::stalls::StallLimit;
 
 /// How long a connection may be silent, or take to send a request's head.
 pub(crate) const HEAD_MAX: Duration = Duration::from_secs(75);
@@ -66,7 +69,8 @@ pub(crate) struct TimedStream<S> {
     /// What has been read to tell the protocol, and is yet to be read again.
     head: Bytes,
     /// Is there only while a write waits, or a client sends what nobody reads: most never do.
-    limit: Option<Pin<Box<Sleep>>>,
+    limit: Option<BoxFuture<()>>,
+    stall_limit: StallLimit,
     /// Grows with each write, and is odd while one waits: for who has given the connection away.
     writes: Arc<AtomicU64>,
     /// The client has more to send than a request's head, of which some may be on its way.
@@ -97,7 +101,19 @@ impl<S: AsyncRead + Unpin> TimedStream<S> {
 
 impl<S> TimedStream<S> {
     fn new(stream: S, head: Bytes) -> Self {
-        Self { stream, head, limit: None, writes: Arc::default(), sends: Arc::default(), gives_way: false }
+        Self {
+            stream,
+            head,
+            limit: None,
+            stall_limit: StallLimit::default(),
+            writes: Arc::default(),
+            sends: Arc::default(),
+            gives_way: false,
+        }
+    }
+
+    pub(crate) fn limited_by(self, stall_limit: StallLimit) -> Self {
+        Self { stall_limit, ..self }
     }
 
     /// The connection itself.
@@ -136,7 +152,10 @@ impl<S> TimedStream<S> {
         if !waited {
             self.writes.fetch_add(1, Ordering::Relaxed);
         }
-        let limit = self.limit.get_or_insert_with(|| Box::pin(sleep(STALL_MAX)));
+        let limit = self.limit.get_or_insert_with(|| {
+            let stall_limit = self.stall_limit.clone();
+            Box::pin(async move { stall_limit.reached(STALL_MAX, || 1).await })
+        });
         limit.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 }

@@ -22,10 +22,11 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::request_body::RequestBody;
+use super::stalls::StallLimit;
 use super::{Caller, Guests, KEPT_BYTES_MAX, Server, all, note_end, page, report_panic};
 use crate::container::{DesiredState, stop_requested};
 use crate::serve::connection_timeouts::{HEAD_MAX, STALL_MAX, TimedStream};
@@ -141,12 +142,14 @@ impl Streams {
             tokio::select! {
                 biased;
                 () = EXCHANGE.scope(exchange.clone(), stream) => {}
-                () = exchange.stalled() => {}
+                () = exchange.stalled(&server.stall_limit) => {}
             }
             // The stream has ended; its handler may still be running.
             server.see_off(&exchange.guests).await;
-            if timeout(2 * STALL_MAX, exchange.written()).await.is_err() {
-                stuck.notify_one();
+            tokio::select! {
+                biased;
+                () = exchange.written() => {}
+                () = server.stall_limit.reached(2 * STALL_MAX, || 1) => stuck.notify_one(),
             }
         };
         self.opened.fetch_add(1, Ordering::Relaxed);
@@ -224,18 +227,10 @@ impl Exchange {
         }
     }
 
-    /// Waits until the client has taken nothing of its response for [`STALL_MAX`]; takes up to twice that time to notice.
+    /// Waits until the client has taken nothing of its response for too long.
     /// The connection does not tell: nothing is written to it for a stream whose client has no room.
-    async fn stalled(&self) {
-        let mut last = 0;
-        loop {
-            sleep(STALL_MAX).await;
-            let now = self.offered.load(Ordering::Relaxed);
-            if now != 0 && now == last {
-                return;
-            }
-            last = now;
-        }
+    async fn stalled(&self, limit: &StallLimit) {
+        limit.reached(STALL_MAX, || self.offered.load(Ordering::Relaxed)).await;
     }
 }
 
@@ -314,15 +309,19 @@ impl Body for Parts {
 mod tests {
     use http_body_util::Full;
     use tokio::sync::Semaphore;
+    use tokio::time::timeout;
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn a_client_may_be_slow_but_has_to_take_its_answer() {
+        let limit = StallLimit::default();
         let exchange = Arc::<Exchange>::default();
         let body = Full::new(Bytes::from(vec![7; 2 * PART_BYTES_MAX + 1])).map_err(|never| match never {});
         let mut parts = Parts::new(body.boxed_unsync(), exchange.clone(), None);
-        timeout(STALL_MAX * 3, exchange.stalled()).await.expect("who takes not even the first part is not waited for");
+        timeout(STALL_MAX * 3, exchange.stalled(&limit))
+            .await
+            .expect("who takes not even the first part is not waited for");
         let mut take = async || parts.frame().await.map(|frame| frame.unwrap().into_data().unwrap().remaining());
         let taking = async {
             for len in [PART_BYTES_MAX, PART_BYTES_MAX] {
@@ -332,13 +331,13 @@ mod tests {
             assert_eq!(take().await, Some(1));
         };
         tokio::select! {
-            () = exchange.stalled() => panic!("it takes one part after the other"),
+            () = exchange.stalled(&limit) => panic!("it takes one part after the other"),
             () = taking => {}
         }
-        timeout(STALL_MAX * 3, exchange.stalled()).await.unwrap();
+        timeout(STALL_MAX * 3, exchange.stalled(&limit)).await.unwrap();
         // Now it is the guest that takes its time.
         assert_eq!(take().await, None);
-        timeout(STALL_MAX * 9, exchange.stalled()).await.unwrap_err();
+        timeout(STALL_MAX * 9, exchange.stalled(&limit)).await.unwrap_err();
     }
 
     #[tokio::test]

@@ -237,6 +237,10 @@ impl Instances {
         self.template.held_volumes()
     }
 
+    pub(crate) fn memory(&self) -> &Arc<dhow_host::MemoryAccount> {
+        self.template.memory()
+    }
+
     /// The network of the container's pod.
     pub(crate) fn net(&self) -> &PodNet {
         self.template.net()

@@ -213,7 +213,9 @@ async fn callers_that_do_not_read_cannot_get_a_server_killed() {
 
 #[tokio::test]
 async fn unread_responses_make_clients_wait_but_fail_no_probe() {
-    let (rig, net) = (Rig::with(|config| config.queue_max = Duration::from_millis(300)), Net::new());
+    let (queue_max, stall_grace) = (Duration::from_millis(300), Duration::from_secs(75));
+    let (rig, net) =
+        (Rig::with(|config| (config.queue_max, config.stall_grace) = (queue_max, stall_grace)), Net::new());
     let server = rig.start(&rig.load("hoard_http").await, small(&[]), net.pod(2));
     server.running().await.unwrap();
     assert_eq!(net.request("10.64.0.2:8080", "/fields", "").await.0, 500);
@@ -235,6 +237,23 @@ async fn unread_responses_make_clients_wait_but_fail_no_probe() {
     drop(open);
     until(|| server.usage().memory_bytes == 0).await;
     assert!(call().await.is_some(), "{}", output(&server));
+}
+
+#[tokio::test]
+async fn unread_responses_give_way_to_new_requests() {
+    let (rig, net) = (Rig::with(|config| config.stall_grace = Duration::from_millis(100)), Net::of_clients());
+    let limited = ContainerSpec { bounds: memory_limit(16 << 20), ..spec(&[]) };
+    let server = rig.start(&rig.load("hoard_http").await, limited, net.pod(2));
+    server.running().await.unwrap();
+    let (caller, mut open) = (net.pod(3), Vec::new());
+    for _ in 0..40 {
+        let (mut stream, mut head) = (caller.connect("10.64.0.2:8080".parse().unwrap()).await.unwrap(), Vec::new());
+        stream.write_all(b"GET /large HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
+        (&mut stream).take(1024).read_to_end(&mut head).await.unwrap();
+        assert!(!head.starts_with(b"HTTP/1.1 503"), "{}", output(&server));
+        open.push(stream);
+    }
+    assert_eq!(net.request("10.64.0.2:8080", "/", "").await.0, 200, "{}", output(&server));
 }
 
 #[tokio::test]

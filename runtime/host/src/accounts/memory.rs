@@ -28,6 +28,8 @@ const TABLE_ELEMENT_BYTES: u64 = size_of::<usize>() as u64;
 const UNCOUNTED_BYTES: u64 = 2 << 20;
 /// The polling interval of a request that waits for host memory. The allocator wakes no task.
 const HOST_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a shortage of host memory counts. Every stalled response checks for one within this time.
+const SHORTAGE_LASTS: Duration = Duration::from_secs(2);
 
 /// Core instances that one Store may have. A component is a handful of them, a composed one some dozens; each costs the
 /// host memory that is not the guest's own. Beyond it the program cannot be started.
@@ -390,6 +392,11 @@ impl MemoryAccount {
         self.host().is_some_and(|host| host.uncharged() > host.limit() / 4)
     }
 
+    /// Whether host memory is scarce, and a new request has just needed it.
+    pub fn is_host_memory_wanted(&self) -> bool {
+        self.is_host_memory_scarce() && self.host().is_some_and(|host| host.was_short_within(SHORTAGE_LASTS))
+    }
+
     /// Returns the bytes that are compared with its request when the node is out of memory.
     fn blamed(&self) -> u64 {
         self.held().max(self.host().map_or(0, |host| host.largest_part()))
@@ -435,7 +442,12 @@ impl MemoryAccount {
     fn waits_for_host_memory(&self, bytes: u64, host: &HostMemory) -> bool {
         let (uncharged, limit, held) = (host.uncharged(), host.limit(), self.held());
         let has_instances = held > self.own.lasting.load(Ordering::Relaxed);
-        uncharged > 0 && uncharged + if has_instances { held + bytes } else { 0 } > limit
+        let waits = uncharged > 0 && uncharged + if has_instances { held + bytes } else { 0 } > limit;
+        // Near the limit, an instance can start but has no room for a large response.
+        if waits || uncharged > limit / 4 * 3 {
+            host.note_shortage();
+        }
+        waits
     }
 
     fn add_lasting(&self, bytes: u64) {

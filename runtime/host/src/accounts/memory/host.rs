@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 use dhow_heap::Ledger;
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ pub(super) struct HostMemory {
     books: [Book; 2],
     /// See [`MemoryAccount::reserve`].
     reserves: Mutex<Vec<Weak<MemoryAccount>>>,
+    /// When a handler last found too little host memory.
+    short_at: Mutex<Option<Instant>>,
 }
 
 /// The counts of one [`Budget`].
@@ -71,7 +74,12 @@ impl HostMemory {
         let mut slot = account.host.lock();
         slot.upgrade().unwrap_or_else(|| {
             let books = [account.effective_limit().unwrap_or(UNLIMITED); 2].map(Book::new);
-            let host = Arc::new(Self { account: account.clone(), books, reserves: Mutex::default() });
+            let host = Arc::new(Self {
+                account: account.clone(),
+                books,
+                reserves: Mutex::default(),
+                short_at: Mutex::default(),
+            });
             *slot = Arc::downgrade(&host);
             host
         })
@@ -125,6 +133,14 @@ impl HostMemory {
     pub(super) fn uncharged(&self) -> u64 {
         let book = self.book(Budget::Separate);
         book.measured().saturating_sub(book.charged.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn note_shortage(&self) {
+        *self.short_at.lock() = Some(Instant::now());
+    }
+
+    pub(super) fn was_short_within(&self, time: Duration) -> bool {
+        self.short_at.lock().is_some_and(|at| at.elapsed() <= time)
     }
 
     /// Settles both budgets, and returns the bytes that are not part of [`MemoryAccount::held`].
@@ -185,6 +201,7 @@ impl HostMemory {
                 self.account.give_back(held - bytes);
             }
             Budget::Separate if bytes > held.max(self.limit()) => {
+                self.note_shortage();
                 return Err(OutOfMemory { limit: self.limit(), held, wanted: bytes - held });
             }
             Budget::Shared | Budget::Separate => {}
