@@ -10,6 +10,7 @@
 //! address                                         this node's address at the last start
 //! servers                                         the addresses of the control nodes, one per line
 //! generation                                      the cluster's generation, once it has been restored
+//! limits-since                                    Pods that started before this time may have more variables and files
 //! pods/<uid>/volumes/<volume>/                    volumes that are removed with their Pod
 //! volumes/<handle>/                               volumes that outlive Pods
 //! snapshots/<name>/                               snapshots of those volumes

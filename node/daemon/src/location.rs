@@ -2,7 +2,7 @@
 
 use dhow_agent::env::PodLocation;
 use dhow_switch::Switch;
-use dhow_types::{IpPair, NodeName};
+use dhow_types::{IpPair, NodeName, Time};
 
 /// The node's name, addresses and allocatable resources.
 #[derive(Clone)]
@@ -12,6 +12,7 @@ pub(crate) struct Location {
     pub(crate) allocatable_cpu_m: i64,
     pub(crate) allocatable_memory: i64,
     pub(crate) allocatable_storage: i64,
+    pub(crate) limits_since: Time,
     pub(crate) node: NodeName,
     pub(crate) switch: Switch,
 }
@@ -25,6 +26,7 @@ impl Location {
             allocatable_cpu_m: self.allocatable_cpu_m,
             allocatable_memory: self.allocatable_memory,
             allocatable_storage: self.allocatable_storage,
+            limits_since: self.limits_since,
         }
     }
 }

@@ -2,7 +2,11 @@
 //!
 //! Each Pod is limited too, but replicas and containers multiply that.
 
+use std::path::Path;
+
+use dhow_files::Access;
 use dhow_tasks::{Share, Shares};
+use dhow_types::Time;
 
 /// Amounts up to this are part of the fixed cost of a Pod.
 const FREE_BYTES: usize = 16 << 10;
@@ -42,9 +46,32 @@ impl SetUpMemory {
     }
 }
 
+/// Returns the time from which the node has limited each Pod's variables and files. The first call records it.
+pub(crate) fn limits_since(data_dir: &Path, now: Time) -> Time {
+    let path = data_dir.join("limits-since");
+    match std::fs::read(&path).map(|bytes| Time::parse(&String::from_utf8_lossy(&bytes))) {
+        Ok(Ok(since)) => return since,
+        Ok(Err(error)) => tracing::warn!(%error, path = %path.display(), "replacing a damaged file"),
+        Err(_) => {}
+    }
+    if let Err(error) = dhow_files::write(&path, now.to_rfc3339().as_bytes(), Access::Private) {
+        tracing::warn!(%error, path = %path.display(), "writing a file failed");
+    }
+    now
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_start_is_remembered_unless_its_file_is_damaged() {
+        let dir = tempfile::tempdir().unwrap();
+        let since = |seconds| limits_since(dir.path(), Time::from_secs(seconds)).as_ms();
+        assert_eq!([1, 2].map(since), [1000; 2]);
+        std::fs::write(dir.path().join("limits-since"), "1970-").unwrap();
+        assert_eq!([3, 4].map(since), [3000; 2]);
+    }
 
     #[test]
     fn a_namespace_leaves_memory_for_others_and_for_its_own_small_pods() {

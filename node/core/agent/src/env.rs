@@ -5,7 +5,7 @@ use std::iter;
 use std::sync::Arc;
 
 use dhow_api::quantity::Quantity;
-use dhow_types::{CLUSTER_DOMAIN, IpPair};
+use dhow_types::{CLUSTER_DOMAIN, IpPair, Time};
 use serde_json::Value;
 
 use crate::k8s::{self, Container, EnvVarSource, PersistentVolumeClaim, Pod, ResourceFieldSelector};
@@ -91,6 +91,17 @@ pub struct PodLocation {
     pub allocatable_memory: i64,
     /// What `limits.ephemeral-storage` says where there is no limit, in bytes.
     pub allocatable_storage: i64,
+    /// When this node began to limit the number of a Pod's variables and the size of its files.
+    pub limits_since: Time,
+}
+
+impl PodLocation {
+    /// Whether the Pod started before those limits, and so is exempt from them.
+    pub(crate) fn predates_limits(&self, pod: &Pod) -> bool {
+        // A status has whole seconds.
+        let started = pod.status.as_ref().and_then(|status| status.start_time);
+        started.is_some_and(|started| self.limits_since.ms_since(started.0) >= 1000)
+    }
 }
 
 /// What a service link needs to know of a Service.
@@ -246,7 +257,7 @@ pub fn environment(
     objects: &Objects,
     services: &[Arc<ServiceLink>],
 ) -> Result<Vec<(String, String)>, ConfigFault> {
-    let mut env = Ordered::new(hostname(pod));
+    let mut env = Ordered::new(hostname(pod), if place.predates_limits(pod) { TEXT_BYTES_MAX } else { VARIABLES_MAX });
     from_objects(container, objects, &mut env)?;
     let links: BTreeMap<&str, &str> = service_links(pod, services).flat_map(ServiceLink::variables).collect();
     for variable in container.env.iter().flatten() {
@@ -505,20 +516,26 @@ struct Ordered {
     room: usize,
     /// The index of each name in `all`.
     positions: BTreeMap<String, usize>,
-    counted: usize,
+    /// Variables that may still be counted.
+    left: usize,
 }
 
 impl Ordered {
-    fn new(hostname: String) -> Self {
+    fn new(hostname: String, variables_max: usize) -> Self {
         let name = "HOSTNAME".to_owned();
-        Self { all: vec![(name.clone(), hostname)], room: TEXT_BYTES_MAX, positions: [(name, 0)].into(), counted: 0 }
+        Self {
+            all: vec![(name.clone(), hostname)],
+            room: TEXT_BYTES_MAX,
+            positions: [(name, 0)].into(),
+            left: variables_max,
+        }
     }
 
     /// Counts one variable toward the limits, which so bound the work as well as its result.
     fn count(&mut self, bytes: usize) -> Result<(), ConfigFault> {
         self.room = self.room.checked_sub(bytes).ok_or(ConfigFault::TooLong)?;
-        self.counted += 1;
-        if self.counted > VARIABLES_MAX { Err(ConfigFault::TooMany) } else { Ok(()) }
+        self.left = self.left.checked_sub(1).ok_or(ConfigFault::TooMany)?;
+        Ok(())
     }
 
     fn get(&self, name: &str) -> Option<&str> {

@@ -211,7 +211,7 @@ pub fn in_memory(pod: &Pod) -> bool {
 
 /// Returns the content or the fault of each volume, and the size of their files.
 pub fn plan(pod: &Pod, place: &PodLocation, objects: &Objects) -> (Vec<Result<VolumePlan, VolumeFault>>, FileBytes) {
-    let mut budget = Budget::of(pod);
+    let mut budget = Budget::of(pod, place);
     let plan = |volume: &Volume| {
         Ok(VolumePlan { name: volume.name.clone(), content: content(pod, volume, place, objects, &mut budget)? })
     };

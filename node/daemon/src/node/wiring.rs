@@ -39,7 +39,7 @@ use crate::pods::runner::Drain;
 use crate::pods::set_up::SandboxSetUp;
 use crate::sandbox::Sandboxes;
 use crate::sandbox::usage::UsageMeters;
-use crate::set_up_memory::SetUpMemory;
+use crate::set_up_memory::{SetUpMemory, limits_since};
 use crate::storage::Storage;
 use crate::volumes::features;
 use crate::volumes::host_path::HostPaths;
@@ -88,6 +88,7 @@ impl StartUp {
             allocatable_cpu_m: signed(self.capacity.cpus.saturating_mul(1000)),
             allocatable_memory: signed(self.capacity.allocatable_memory()),
             allocatable_storage: signed(self.capacity.storage),
+            limits_since: limits_since(self.data.layout.root(), dhow_tasks::now()),
             node: self.config.name.clone(),
             switch: self.network.switch.clone(),
         }

@@ -12,6 +12,7 @@ fn place() -> PodLocation {
         allocatable_cpu_m: 1500,
         allocatable_memory: 3 << 30,
         allocatable_storage: 5 << 30,
+        limits_since: dhow_types::Time::from_ms(60_500),
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::{FilePlan, VolumeFault, plain};
+use crate::env::PodLocation;
 use crate::k8s::{Pod, VolumeMount};
 use crate::{eviction, spec};
 
@@ -32,10 +33,13 @@ pub(super) struct Budget<'a> {
 }
 
 impl<'a> Budget<'a> {
-    pub(super) fn of(pod: &'a Pod) -> Self {
+    pub(super) fn of(pod: &'a Pod, place: &PodLocation) -> Self {
         let of_containers = || eviction::containers(pod).map(|it| Some(spec::limit(it, "memory")?.value())).sum();
         let limit = spec::pod_limit(pod, "memory").map(|limit| limit.value()).or_else(of_containers);
         let max = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(BYTES_MAX).clamp(BYTES_MIN, BYTES_MAX);
+        // The node's memory for all Pods' files still bounds an exempt Pod.
+        let of_node = usize::try_from(place.allocatable_memory / 4).unwrap_or(0).max(BYTES_MAX);
+        let max = if place.predates_limits(pod) { of_node } else { max };
         let containers = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers));
         let mut mounts = BTreeMap::<&str, Vec<_>>::new();
         for mount in containers.flat_map(|container| container.volume_mounts.iter().flatten()) {

@@ -15,6 +15,7 @@ fn place() -> PodLocation {
         allocatable_cpu_m: 2000,
         allocatable_memory: 1 << 30,
         allocatable_storage: 1 << 30,
+        limits_since: dhow_types::Time::from_ms(60_500),
     }
 }
 
@@ -336,5 +337,21 @@ fn the_files_of_a_pod_are_limited_however_they_are_multiplied() {
             other => panic!("{other}"),
         });
         assert_eq!(found, exceeded, "{memory} {volumes} {items} {key} {mount}");
+    }
+}
+
+#[test]
+fn only_a_pod_that_started_before_the_limits_is_exempt() {
+    let data = (0..60_000).map(|number| (format!("k{number}"), Vec::new())).collect();
+    let config_maps = [("many".to_owned(), Arc::new(Entries { data, ..Entries::default() }))].into();
+    let objects = Objects { config_maps, ..Objects::default() };
+    let source = json!({"configMapRef": {"name": "many"}});
+    let container = json!({"name": "c", "envFrom": [source, source], "resources": {"limits": {"memory": "16Mi"}}});
+    let spec = json!({"containers": [container], "volumes": [{"name": "v", "configMap": {"name": "many"}}]});
+    for (started, is_exempt) in [("1970-01-01T00:00:59Z", true), ("1970-01-01T00:01:00Z", false)] {
+        let pod = json!({"metadata": {}, "spec": spec, "status": {"startTime": started}});
+        let pod: Pod = serde_json::from_value(pod).unwrap();
+        let env = crate::env::environment(&pod, &pod.spec.as_ref().unwrap().containers[0], &place(), &objects, &[]);
+        assert_eq!([env.is_ok(), plan(&pod, &place(), &objects)[0].is_ok()], [is_exempt; 2], "{started}");
     }
 }
