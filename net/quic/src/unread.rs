@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::Notify;
 
 /// Limit for the unread bytes of one stream; its sender waits then.
-pub(crate) const STREAM_WINDOW: u32 = 1024 * 1024;
+pub(crate) const STREAM_WINDOW: u32 = dhow_switch::LINK_WINDOW_BYTES;
 /// Limit for stalled streams of an endpoint, 256 MiB if all are full. Beyond it the oldest ones are reset.
 const STALLED_MAX: usize = 256;
 /// Unread bytes that a stream may hold without counting as stalled, as many as a connection within a node. Idle

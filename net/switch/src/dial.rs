@@ -438,6 +438,9 @@ impl Dial {
                 Stream::host(HostStream::new(socket, self.switch.runtime()).holding(descriptor), from, self.to)
             }
         };
+        if self.source.is_none() {
+            self.switch.census().add(&stream.breaker(), crate::census::NODE);
+        }
         caller_of(self.source.as_ref(), stream, load, to)
     }
 }

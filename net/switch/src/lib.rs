@@ -17,6 +17,7 @@
 
 mod address;
 mod buffers;
+mod census;
 pub mod descriptors;
 mod dial;
 mod dns;
@@ -29,6 +30,7 @@ mod policy;
 mod stream;
 mod switch;
 
+pub use census::{BufferGauge, CountedSocket};
 pub use dial::held::{ServiceWatch, Waiting};
 pub use dial::intercept::{Handler, Interceptor};
 pub use edges::{Edge, EdgeReading, WORKLOAD_NAME_BYTES_MAX, WorkloadName};
@@ -45,7 +47,7 @@ pub use policy::Verifier;
 pub use policy::denials::Denial;
 pub use policy::egress::Egress;
 pub use policy::loopback::LoopbackRoutes;
-pub use stream::remote_stream::Accepted;
+pub use stream::remote_stream::{Accepted, LINK_WINDOW_BYTES};
 pub use stream::splice::splice;
 pub use stream::{KeepAlive, Stream};
 pub use switch::{BoxFuture, Config, Connecting, Duplex, Remote, Resolving, Switch};

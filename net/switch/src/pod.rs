@@ -5,6 +5,7 @@ pub(crate) mod pod_dns;
 pub(crate) mod ports;
 pub(crate) mod udp;
 
+use crate::census::Census;
 use crate::edges::Edge;
 use crate::error::NetError;
 use crate::policy::Contact;
@@ -79,6 +80,7 @@ pub(crate) struct Pod {
     /// Who has called, with its counters.
     callers: Mutex<Vec<(Arc<Workload>, Arc<Edge>)>>,
     sockets: Mutex<Sockets>,
+    census: Arc<Census>,
     /// See [`PodNet::shared`].
     shared: Mutex<Vec<Weak<dyn Any + Send + Sync>>>,
 }
@@ -95,7 +97,7 @@ struct Sockets {
 }
 
 impl Pod {
-    pub(crate) fn new(identity: PodIdentity) -> Pod {
+    pub(crate) fn new(identity: PodIdentity, census: Arc<Census>) -> Pod {
         let sockets = Sockets {
             open: true,
             tcp: Ports::default(),
@@ -122,6 +124,7 @@ impl Pod {
             dns: OnceLock::new(),
             on_host: AtomicBool::new(false),
             sockets: Mutex::new(sockets),
+            census,
             shared: Mutex::default(),
         }
     }
@@ -231,6 +234,7 @@ impl Pod {
 
     /// Notes a connection, so that it ends with the pod, or when a policy forbids it.
     pub(crate) fn register(self: &Arc<Self>, breaker: Breaker, contact: Contact) -> Result<Registration, NetError> {
+        self.census.add(&breaker, &self.identity.namespace);
         let mut sockets = self.sockets.lock();
         if !sockets.open {
             return Err(NetError::Reset);
@@ -337,6 +341,10 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
+    pub(crate) fn census(&self) -> &Census {
+        &self.pod.census
+    }
+
     pub(crate) fn count_received(&self, bytes: usize) {
         self.pod.count_received(bytes);
         self.edge.iter().for_each(|edge| edge.count_received(bytes));

@@ -11,6 +11,7 @@ pub(crate) mod remote_stream;
 pub(crate) mod splice;
 
 use crate::buffers::Payer;
+use crate::census::BufferGauge;
 use crate::descriptors::PortPermit;
 use crate::edges::Edge;
 use crate::error::{ReadError, Reset};
@@ -88,6 +89,10 @@ pub(crate) struct Pipe {
 }
 
 impl Pipe {
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.halves.iter().map(Half::queued_bytes).sum()
+    }
+
     pub(crate) fn reset(&self) {
         self.halves.iter().for_each(Half::reset);
     }
@@ -199,6 +204,11 @@ impl Stream {
             End::Host(host) => host.breaker(),
             End::Remote(remote) => Breaker::Remote(Arc::downgrade(remote)),
         }
+    }
+
+    /// Returns the gauge for the buffers that a server holds for this connection.
+    pub fn buffer_gauge(&self) -> BufferGauge {
+        self.registration.as_ref().and_then(|it| it.census().gauge(&self.breaker())).unwrap_or_default()
     }
 
     /// This end's address.
@@ -489,6 +499,7 @@ impl AsyncWrite for Stream {
 }
 
 /// Breaks a connection that someone else holds.
+#[derive(Clone)]
 pub(crate) enum Breaker {
     Pipe(std::sync::Weak<Pipe>),
     Host(std::sync::Weak<host_stream::Socket>),

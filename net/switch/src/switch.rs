@@ -8,6 +8,7 @@ pub(crate) use connect::connect_any;
 pub use resolve::Resolving;
 
 use crate::address::NodeAddress;
+use crate::census::Census;
 use crate::dial::Target;
 use crate::dial::held::{Held, Waiting};
 use crate::dial::intercept::Interceptor;
@@ -141,6 +142,7 @@ struct Inner {
     /// Connections that wait for a service's first pod.
     held: Held,
     known: PolicyCache,
+    census: Arc<Census>,
 }
 
 #[derive(Default)]
@@ -179,6 +181,7 @@ impl Switch {
             version: watch::Sender::new(0),
             held: Held::new(),
             known: PolicyCache::default(),
+            census: Arc::default(),
         }))
     }
 
@@ -190,7 +193,7 @@ impl Switch {
             Some(pod) => pod.clone(),
             None => {
                 let uid = identity.uid.clone();
-                let pod = Arc::new(Pod::new(identity));
+                let pod = Arc::new(Pod::new(identity, self.0.census.clone()));
                 pods.by_ip.extend(pod.identity.ips.iter().map(|ip| (ip, pod.clone())));
                 pods.by_uid.insert(uid, pod.clone());
                 pod
@@ -329,6 +332,10 @@ impl Switch {
             None if tables.in_pod_range(to.ip()) => Err(NetError::HostUnreachable),
             None => self.check_egress(to).map(|()| Target::Outside),
         }
+    }
+
+    pub(crate) fn census(&self) -> &Arc<Census> {
+        &self.0.census
     }
 
     pub(crate) fn known(&self) -> &PolicyCache {

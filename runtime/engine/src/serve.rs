@@ -6,6 +6,7 @@
 //! A port serves HTTP/1, and HTTP/2 to clients with prior knowledge ([`http2`]). A container may have several programs,
 //! selected by request path ([`routes`]).
 
+mod buffer_sizes;
 pub(crate) mod client_requests;
 mod clients;
 mod concurrent_instances;
@@ -287,6 +288,7 @@ async fn serve_connection(server: Arc<Server>, stream: Stream, mut desired_state
     let is_ingress = server.instances.net().is_from_ingress(&stream);
     let caller =
         Arc::new(Caller { is_ingress, identity, edge: stream.edge(), ..Caller::new(stream.peer_addr(), requester) });
+    let gauge = stream.buffer_gauge();
     let late = async {
         stop_requested(&mut desired_state).await;
         sleep(FIRST_MAX).await;
@@ -296,7 +298,7 @@ async fn serve_connection(server: Arc<Server>, stream: Stream, mut desired_state
         opened = TimedStream::open(stream) => opened,
         () = late => return,
     };
-    let opened = opened.map(|(stream, protocol)| (stream.limited_by(server.stall_limit.clone()), protocol));
+    let opened = opened.map(|(stream, protocol)| (stream.limited_by(server.stall_limit.clone(), gauge), protocol));
     match opened {
         Ok((stream, Protocol::Http1)) => http1::serve_connection(server, stream, caller, desired_state).await,
         // In a place of its own: it is large, and most connections shall not have room for it.

@@ -149,6 +149,9 @@ async fn welcome(
             Err(error) => return tracing::debug!(%error, client = %arrival.addr, "reading a PROXY header failed"),
         }
     }
+    if let Some(place) = &arrival.place {
+        place.count_buffers(&arrival.switch, &socket);
+    }
     let (is_raw, is_passthrough, has_streams) = {
         let routing = arrival.routing.borrow();
         let listener = routing.routes.table.listeners.get(&arrival.port);

@@ -5,15 +5,18 @@
 //! namespace, and one namespace cannot take all connections of a load balancer that the proxy was not told about.
 
 use crate::settings::{Settings, is_within};
-use dhow_switch::descriptors;
+use dhow_switch::{CountedSocket, Switch, descriptors};
 use dhow_tasks::{Share, Shares};
 use parking_lot::Mutex;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
 
 /// Connections of all clients. One address can have more than 16,384 of them to one namespace.
 const CONNECTIONS_MAX: usize = 25_000;
+/// The typical size of the HTTP and TLS buffers of a connection.
+const BUFFER_BYTES: usize = 32 << 10;
 /// The shortest time between two warnings about refused connections.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
@@ -33,6 +36,7 @@ pub(crate) struct Place {
     _client: Share,
     _descriptor: Share,
     is_heavy: bool,
+    socket: OnceLock<CountedSocket>,
     namespace: Mutex<Option<(Share, Option<Share>)>>,
 }
 
@@ -66,6 +70,7 @@ impl Connections {
             _client: client,
             _descriptor: descriptors::take(&owner, 1)?,
             is_heavy,
+            socket: OnceLock::new(),
             namespace: Mutex::default(),
         }))
     }
@@ -83,6 +88,11 @@ impl Connections {
 }
 
 impl Place {
+    /// Counts the connection's buffers toward the node's limit. Connections without a route share one owner.
+    pub(crate) fn count_buffers(&self, switch: &Switch, socket: &TcpStream) {
+        self.socket.get_or_init(|| switch.count_socket(socket, "(ingress)", BUFFER_BYTES));
+    }
+
     /// Counts the connection for a namespace, unless that has used up its share. Repeating it touches no shared state.
     pub(crate) fn enter(&self, namespace: &str) -> bool {
         let (mut current, pools) = (self.namespace.lock(), &self.pools);
@@ -95,6 +105,9 @@ impl Place {
         };
         let Some(shares) = take() else { return false };
         *current = Some(shares);
+        if let Some(socket) = self.socket.get() {
+            socket.assign(namespace);
+        }
         true
     }
 }

@@ -77,6 +77,7 @@ impl Switch {
                 };
                 socket.set_nodelay(true).map_err(|error| NetError::of_connect(&error))?;
                 dhow_outbound::keep_alive(&socket);
+                self.count_socket(&socket, &pod.identity.namespace, 0);
                 Ok(Stream::host(HostStream::new(socket, self.runtime()).holding(descriptor), from, hop.addr))
             }
             Target::Outside | Target::Dns => Err(NetError::Denied),
@@ -106,14 +107,15 @@ impl Switch {
 
 /// A Pod that exists only for decisions. It has no address and is not known to the switch.
 fn stand_in(namespace: &str) -> Arc<Pod> {
-    let pod = Pod::new(PodIdentity {
+    let identity = PodIdentity {
         uid: Uid::new(""),
         namespace: namespace.to_owned(),
         name: String::new(),
         ips: IpAddr::from(Ipv4Addr::UNSPECIFIED).into(),
         hostname: String::new(),
         service_account: String::new(),
-    });
+    };
+    let pod = Pod::new(identity, Arc::default());
     let labels = vec![(LABEL.to_owned(), "true".to_owned())];
     pod.set_workload(Arc::new(Workload { namespace: namespace.to_owned(), labels, ..Workload::default() }));
     Arc::new(pod)

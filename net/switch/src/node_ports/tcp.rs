@@ -75,6 +75,8 @@ fn route(switch: &Switch, port: u16, socket: TcpStream, client: SocketAddr) -> O
     }
     // A client that has vanished must not hold its share of the connections for ever.
     dhow_outbound::keep_alive(&socket);
+    // A Pod that accepts the socket replaces this entry, and needs no relay.
+    switch.count_socket(&socket, &backends.service.namespace, RELAY_BYTES);
     let dial = Dial::from_outside(switch, client.ip(), local, backends);
     give(dial, Carrier::Async(socket, permit), client)
 }

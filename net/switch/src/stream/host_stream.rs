@@ -13,6 +13,7 @@ use socket2::{SockRef, TcpKeepalive};
 use std::collections::VecDeque;
 use std::io;
 use std::net::Shutdown;
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker, ready};
@@ -275,6 +276,15 @@ impl HostStream {
 }
 
 impl Socket {
+    pub(crate) fn fd(&self) -> RawFd {
+        self.write.as_ref().as_raw_fd()
+    }
+
+    /// Returns the bytes that the kernel has not taken yet.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.rest.lock().len
+    }
+
     /// Waits until the other end sends no more, whether or not all has been read.
     pub(crate) async fn ended(&self) -> ReadError {
         let socket = self.write.as_ref();

@@ -157,6 +157,10 @@ impl State {
 }
 
 impl Half {
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.0.lock().len
+    }
+
     /// The next bytes, at most `max`; `None` if there are none yet.
     pub(crate) fn try_read(&self, max: usize) -> Result<Option<Bytes>, ReadError> {
         let (taken, waker) = {

@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::runtime::Handle;
 
+/// The unread bytes that a link may hold for one stream.
+pub const LINK_WINDOW_BYTES: u32 = 1 << 20;
 /// Size of the first buffer of a byte-level read, which is on the stack. Only a stream that fills it gets a large one.
 const FIRST_READ_BYTES: usize = 4096;
 /// Writes below this size are small: the link's bookkeeping for each costs more than its bytes.
@@ -247,6 +249,15 @@ impl RemoteStream {
             cx.waker().wake_by_ref();
         }
         ended.map(|end| if state.writing == Writing::Broken { ReadError::Reset } else { end })
+    }
+
+    /// Returns an upper bound of the bytes that wait here and in the link. The link does not report its part, so this
+    /// reads ahead, and assumes a full window if that fills a pipe.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        let mut state = self.state.lock();
+        while state.ahead.len() < PIPE_BYTES_MAX && self.read_ahead(&mut state) == Ok(Poll::Ready(())) {}
+        let in_link = if state.ahead.len() < PIPE_BYTES_MAX { 0 } else { LINK_WINDOW_BYTES as usize };
+        state.ahead.capacity() + state.queue.capacity() + in_link
     }
 
     /// Appends what has arrived to `ahead`.

@@ -62,6 +62,7 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let engine = start_engine(&config, &control, &credentials, &data.layout, store.downloads())?;
     let (network, kubelet_streams) = Network::open(&config, ip, &control.client).await?;
     let capacity = Capacity { extended: hardware.advertise(&config.data_dir), ..Capacity::of_host(&config.data_dir) };
+    network.switch.limit_buffers(capacity.allocatable_memory());
     let (counters, tasks) = (Arc::default(), TaskGroups::new());
     let node = StartUp { config, data, control, network, engine, capacity, counters, tasks };
 

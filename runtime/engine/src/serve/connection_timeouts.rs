@@ -14,12 +14,13 @@ use std::task::{Context, Poll, ready};
 use std::time::{self, Duration};
 
 use bytes::Bytes;
-use dhow_switch::BoxFuture;
+use dhow_switch::{BoxFuture, BufferGauge};
 use hyper::rt::Timer;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
+use super::buffer_sizes::BufferSizes;
 use super::stalls::StallLimit;
 
 /// How long a connection may be silent, or take to send a request's head.
@@ -71,6 +72,7 @@ pub(crate) struct TimedStream<S> {
     /// Is there only while a write waits, or a client sends what nobody reads: most never do.
     limit: Option<BoxFuture<()>>,
     stall_limit: StallLimit,
+    sizes: BufferSizes,
     /// Grows with each write, and is odd while one waits: for who has given the connection away.
     writes: Arc<AtomicU64>,
     /// The client has more to send than a request's head, of which some may be on its way.
@@ -106,14 +108,15 @@ impl<S> TimedStream<S> {
             head,
             limit: None,
             stall_limit: StallLimit::default(),
+            sizes: BufferSizes::default(),
             writes: Arc::default(),
             sends: Arc::default(),
             gives_way: false,
         }
     }
 
-    pub(crate) fn limited_by(self, stall_limit: StallLimit) -> Self {
-        Self { stall_limit, ..self }
+    pub(crate) fn limited_by(self, stall_limit: StallLimit, gauge: BufferGauge) -> Self {
+        Self { stall_limit, sizes: BufferSizes::new(gauge), ..self }
     }
 
     /// The connection itself.
@@ -162,6 +165,7 @@ impl<S> TimedStream<S> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for TimedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.sizes.note_read(buf.remaining());
         if self.head.is_empty() {
             return Pin::new(&mut self.stream).poll_read(cx, buf);
         }
@@ -187,6 +191,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if let Some(first) = bufs.first() {
+            self.sizes.note_write(first);
+        }
         ready!(self.poll_turn(cx, bufs.iter().map(|buf| buf.len()).sum()));
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
         self.limited(cx, written)

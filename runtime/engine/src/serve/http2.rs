@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use wasmtime_wasi_http::{Error, WasiBody};
 
+use super::buffer_sizes::StreamSize;
 use super::request_body::RequestBody;
 use super::stalls::StallLimit;
 use super::{Caller, Guests, KEPT_BYTES_MAX, Server, all, note_end, page, report_panic};
@@ -66,7 +67,11 @@ pub(super) async fn serve_connection(
         opened: AtomicU64::new(0),
         stuck: Arc::default(),
     });
-    let service = service_fn(move |request| answer(server.clone(), request, caller.clone()));
+    let gauge = stream.inner().buffer_gauge();
+    let service = service_fn(move |request: Request<Incoming>| {
+        let size = StreamSize::new(&gauge, &request);
+        answer(server.clone(), request, caller.clone(), size)
+    });
     let result = {
         let mut builder = http2::Builder::new(Opener(Arc::downgrade(&streams)));
         builder
@@ -109,8 +114,10 @@ async fn answer(
     server: Arc<Server>,
     request: Request<Incoming>,
     caller: Arc<Caller>,
+    size: StreamSize,
 ) -> Result<Response<Parts>, Infallible> {
     let exchange = EXCHANGE.get();
+    exchange.size.get_or_init(|| size);
     let is_head = request.method() == Method::HEAD;
     let place = server.streams.clone().try_acquire_owned().ok().map(|permit| exchange.take(permit));
     let response = match place {
@@ -198,6 +205,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Opener {
 #[derive(Default)]
 struct Exchange {
     guests: Mutex<Guests>,
+    size: OnceLock<StreamSize>,
     /// Which part of the response the client has to take; 0 while the guest has to make the next one.
     offered: AtomicU64,
     /// Ends with the stream's place.
