@@ -6,6 +6,7 @@ use dhow_tasks::{Share, Shares};
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use std::fs::File;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ const SWEEP_MIN: usize = 64;
 /// The shortest time between two warnings about refusals.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
+static IS_SPLIT: AtomicBool = AtomicBool::new(false);
 static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::new(pool_size()));
 
 /// A connection's place among those through the node's ports, and its descriptor.
@@ -42,7 +44,18 @@ pub fn open_files_max() -> usize {
 
 /// The descriptors in the pool. An eighth of the limit is left for the node itself.
 pub fn pool_size() -> usize {
-    open_files_max() / 8 * 7
+    open_files_max() / 8 * if IS_SPLIT.load(Ordering::Relaxed) { 4 } else { 7 }
+}
+
+/// Gives half of the limit to an API server in this process, which leaves an eighth of the whole unused by connections.
+/// Call it before the server or a node starts.
+pub fn split_with_server() {
+    IS_SPLIT.store(true, Ordering::Relaxed);
+}
+
+/// The descriptors that an API server in this process may count on.
+pub fn server_files_max() -> usize {
+    open_files_max() - if IS_SPLIT.load(Ordering::Relaxed) { pool_size() } else { 0 }
 }
 
 /// Takes descriptors, unless their owner has used up its share. The node's log reports that.

@@ -109,6 +109,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     args.ranges.configure(&mut config);
     args.acme.configure(&mut config);
     args.access.configure(&mut config);
+    dhow_switch::descriptors::split_with_server();
     let server = server::start(config, &kubeconfig).await?;
     let mut nodes = Vec::new();
     let places = Places { data_dir, kubeconfig, spans: spans.tracer.clone(), logs };

@@ -54,7 +54,7 @@ const SITE_PING: (u64, Duration) = (72, Duration::from_secs(60));
 
 /// Takes connections until told to stop. Each is one task.
 pub(crate) async fn accept(listener: TcpListener, app: Arc<App>, tasks: Tasks, stop: Stop) {
-    let connections = Connections::new(rlimit::Resource::NOFILE.get().map_or(u64::MAX, |(soft, _)| soft));
+    let connections = Connections::new(dhow_switch::descriptors::server_files_max() as u64);
     loop {
         let Some(accepted) = stop.or(listener.accept()).await else { return };
         match accepted {
