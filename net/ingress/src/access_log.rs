@@ -3,6 +3,7 @@
 use crate::downstream::client::Client;
 use crate::request::exchange::REQUEST_ID;
 use dhow_routes::Rule;
+use dhow_tasks::{Share, Shares};
 use http::{HeaderName, Request, header};
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -26,7 +27,8 @@ const CLIENT_LEFT: u16 = 499;
 /// A handle to the writer, which ends with the last handle.
 #[derive(Clone, Debug)]
 pub struct AccessLog {
-    lines: SyncSender<Value>,
+    lines: SyncSender<(Value, Share)>,
+    places: Shares,
     dropped: Arc<AtomicU64>,
 }
 
@@ -35,6 +37,8 @@ pub(crate) struct Entry {
     log: AccessLog,
     /// `Null` if the route is not logged.
     line: Value,
+    /// Whose share of the queue it uses. Requests without a route have one together.
+    namespace: String,
     began: Instant,
     pub(crate) status: u16,
     /// The size of the response body so far.
@@ -45,13 +49,13 @@ impl AccessLog {
     /// Appends to a file, or writes to standard output if the path is `-`.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = (path != Path::new("-")).then(|| open(path)).transpose()?;
-        #[expect(clippy::disallowed_methods, reason = "no request waits for it; a flood loses only log lines")]
+        #[expect(clippy::disallowed_methods, reason = "each line holds a share")]
         let (lines, queued) = sync_channel(QUEUED_MAX);
         let (dropped, writer) =
             (Arc::<AtomicU64>::default(), Writer { path: path.to_owned(), file, bytes_max: FILE_BYTES_MAX });
         let counter = dropped.clone();
         std::thread::Builder::new().name("access-log".to_owned()).spawn(move || writer.run(&queued, &counter))?;
-        Ok(Self { lines, dropped })
+        Ok(Self { lines, places: Shares::new(QUEUED_MAX), dropped })
     }
 
     pub(crate) fn begin<B>(&self, client: &Client, request: &Request<B>) -> Box<Entry> {
@@ -70,12 +74,20 @@ impl AccessLog {
             "user_agent": header(&header::USER_AGENT),
             "request_id": header(&REQUEST_ID),
         });
-        Box::new(Entry { log: self.clone(), line, began: Instant::now(), status: CLIENT_LEFT, bytes: 0 })
+        Box::new(Entry {
+            log: self.clone(),
+            line,
+            namespace: String::new(),
+            began: Instant::now(),
+            status: CLIENT_LEFT,
+            bytes: 0,
+        })
     }
 }
 
 impl Entry {
     pub(crate) fn route(&mut self, rule: &Rule) {
+        self.namespace.replace_range(.., &rule.origin.namespace);
         match rule.policy.skips_access_log {
             true => self.line = Value::Null,
             false => self.line["route"] = rule.origin.to_string().into(),
@@ -92,7 +104,7 @@ impl Drop for Entry {
         line["status"] = self.status.into();
         line["bytes"] = self.bytes.into();
         line["duration_ms"] = (self.began.elapsed().as_micros() as f64 / 1000.0).into();
-        if self.log.lines.try_send(line).is_err() {
+        if self.log.places.take(&self.namespace).is_none_or(|share| self.log.lines.try_send((line, share)).is_err()) {
             self.log.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -106,11 +118,12 @@ struct Writer {
 }
 
 impl Writer {
-    fn run(mut self, queued: &Receiver<Value>, dropped: &AtomicU64) {
+    fn run(mut self, queued: &Receiver<(Value, Share)>, dropped: &AtomicU64) {
         let mut is_failing = false;
         while let Ok(first) = queued.recv() {
             let lines = [first].into_iter().chain(queued.try_iter().take(QUEUED_MAX));
-            let written = self.write(lines.map(|line| line.to_string() + "\n").collect::<String>().as_bytes());
+            let written =
+                self.write(lines.map(|(line, _share)| line.to_string() + "\n").collect::<String>().as_bytes());
             if let Err(error) = &written
                 && !is_failing
             {
@@ -146,6 +159,17 @@ fn open(path: &Path) -> io::Result<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "each line holds a share")]
+    fn a_flood_drops_only_the_lines_of_its_namespace() {
+        let (lines, queued) = sync_channel(4);
+        let log = AccessLog { lines, places: Shares::new(4), dropped: Arc::default() };
+        for namespace in ["a", "a", "a", "a", "a", "b"].map(str::to_owned) {
+            drop(Entry { log: log.clone(), line: json!({}), namespace, began: Instant::now(), status: 200, bytes: 0 });
+        }
+        assert_eq!(queued.try_iter().map(|(_, share)| share.owner().to_owned()).collect::<String>(), "aaab");
+    }
 
     #[test]
     fn a_full_file_replaces_the_previous_one() {
