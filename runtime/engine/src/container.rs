@@ -466,8 +466,10 @@ pub(crate) fn start(
             let files = FileAccount::new(engine.quotas(), &spec.size_limits)
                 .with_volumes(engine.volumes().clone())
                 .in_namespace(&net.identity().namespace);
+            let cpu = Cpu::new((spec.bounds.cpu_request_m, spec.bounds.cpu_limit_m), pod, file_threads);
+            cpu.set_namespace(files.namespace());
             let accounts = Accounts::new(engine.memory(), memory_terms(&spec.bounds), memory, files);
-            (Cpu::new((spec.bounds.cpu_request_m, spec.bounds.cpu_limit_m), pod, file_threads), accounts)
+            (cpu, accounts)
         }
     };
     let (ports, serving, core_dump) = (spec.http_ports.clone(), spec.http, spec.core_dump.clone());

@@ -38,8 +38,6 @@ use crate::serve::connection_timeouts::begin_turn;
 use crate::serve::instance_slots::InstanceSlots;
 use crate::serve::stalls::STALL_GRACE;
 
-/// Threads for guests' file operations. A slow disk fills them and then makes guests wait, not the node.
-const FILE_THREADS_MAX: usize = 32;
 /// Default of [`Config::linger_max`]: enough for a handler to finish its work, and a Pod's default grace period.
 const LINGER_MAX: Duration = Duration::from_secs(30);
 /// Default of [`Config::queue_max`].
@@ -198,7 +196,7 @@ impl Engine {
             .on_thread_start(request_short_slices)
             .on_thread_unpark(begin_turn)
             .on_thread_park(dhow_switch::idle::before_park)
-            .max_blocking_threads(FILE_THREADS_MAX)
+            .max_blocking_threads(dhow_host::FILE_THREADS_MAX)
             .enable_all()
             .build()
             .map_err(failed)?;

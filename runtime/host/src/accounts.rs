@@ -1,5 +1,6 @@
 //! Accounting and limits shared by a container's instances: processor time, memory, files and memory-backed volumes.
 
+pub(crate) mod background;
 pub(crate) mod cpu;
 pub(crate) mod file_account;
 pub(crate) mod memory;

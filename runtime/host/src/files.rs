@@ -6,6 +6,7 @@ pub(crate) mod claims;
 pub(crate) mod listing;
 pub(crate) mod reader;
 pub(crate) mod view;
+mod writer;
 
 use std::io;
 use std::os::unix::fs::PermissionsExt;

@@ -106,7 +106,7 @@ impl WasiHttpHooks for Outgoing {
         }
         let (client, origin) = (self.client.clone(), Origin::of(&request));
         let (options, depth) = (options.unwrap_or_default(), self.depth);
-        Box::new(dhow_heap::inherit(async move {
+        Box::new(crate::accounts::background::sponsored(async move {
             let sent = if client.grants.is_spin() && local::is_local(request.uri()) {
                 let response = local::send(&client, request, depth, &options).await;
                 response.map(|response| (response, Box::new(async { Ok(()) }) as Finish))

@@ -525,8 +525,7 @@ pub(crate) async fn change<T: Send + 'static>(
 
 /// Runs what touches the disk where that holds up nobody.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let done = dhow_tasks::spawn_blocking(work).await;
-    done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+    dhow_host::spawn_file_work(work).await.expect("work on a store does not panic")
 }
 
 #[cfg(test)]

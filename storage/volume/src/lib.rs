@@ -40,4 +40,4 @@ pub use size::{NAME_BYTES, PAGE_BYTES, Usage, pages_of};
 pub use sqlite_locks::remove_sqlite_locks;
 pub use subscription::{Ended, QUEUE_BYTES_MAX, Subscription};
 pub use volume::{Bypass, Flush, Paused, Replicated, Volume, WAIT_MAX};
-pub use writes::{Offset, Times};
+pub use writes::{Offset, Times, append};

@@ -278,7 +278,8 @@ fn open_name(place: &Place<'_>, flags: OFlags, recorder: Option<Recorder<'_>>) -
     Ok(file.into())
 }
 
-fn append(file: BorrowedFd<'_>, bytes: &[u8]) -> Result<usize, Errno> {
+/// Appends to a file that was opened without `O_APPEND`, and returns the bytes written. It records nothing.
+pub fn append(file: BorrowedFd<'_>, bytes: &[u8]) -> Result<usize, Errno> {
     match rustix::io::pwritev2(file, &[IoSlice::new(bytes)], 0, ReadWriteFlags::APPEND) {
         // Before Linux 4.16. The flag must not be set on the descriptor itself, where it would redirect other writes.
         Err(Errno::NOSYS | Errno::NOTSUP) => {

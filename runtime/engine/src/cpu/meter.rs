@@ -9,6 +9,7 @@ use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use dhow_host::{Sponsor, with_sponsor};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
@@ -66,6 +67,23 @@ pub(crate) struct Cpu {
     turns: Semaphore,
     /// The container's dedicated runtime, if it has one. It is weak, because the counters outlive the container.
     file_threads: Option<Weak<FileThreads>>,
+    namespace: OnceLock<Arc<str>>,
+}
+
+impl Sponsor for Cpu {
+    fn file_owner(&self) -> Option<&str> {
+        self.namespace.get().filter(|_| self.file_threads.is_none()).map(|namespace| &**namespace)
+    }
+
+    fn pay_for(&self, work: &mut dyn FnMut()) -> Option<Duration> {
+        let began_ns = clock_ns();
+        let reading = READING.get().renewed(began_ns, thread_cpu_ns);
+        work();
+        let now_ns = clock_ns();
+        let (spent_ns, reading) = reading.spent_since(began_ns, now_ns, thread_cpu_ns);
+        READING.set(reading);
+        self.spend(spent_ns, now_ns)
+    }
 }
 
 impl Cpu {
@@ -80,9 +98,25 @@ impl Cpu {
         let [used_ns, seen_ns, cool_at_ns] = [0; 3].map(AtomicU64::new);
         #[expect(clippy::disallowed_methods, reason = "one for each container")]
         let turns = Semaphore::new(TURNS_AT_A_TIME);
-        let cpu = Self { used_ns, share, cool_at_ns, limit, pod, held, seen_ns, turns, file_threads };
+        let cpu = Self {
+            used_ns,
+            share,
+            cool_at_ns,
+            limit,
+            pod,
+            held,
+            seen_ns,
+            turns,
+            file_threads,
+            namespace: OnceLock::new(),
+        };
         cpu.set_limit(limit_m, clock_ns());
         Arc::new(cpu)
+    }
+
+    /// Counts its file operations toward this namespace's share of the threads.
+    pub(crate) fn set_namespace(&self, namespace: &Arc<str>) {
+        self.namespace.get_or_init(|| namespace.clone());
     }
 
     /// Returns the container's dedicated runtime, unless it has none or has exited.
@@ -176,10 +210,15 @@ impl Cpu {
 
     /// Counts `spent_ns` and says how long the container must pause.
     fn charge(&self, spent_ns: u64, now_ns: u64) -> Option<Duration> {
-        self.used_ns.fetch_add(spent_ns, Ordering::Relaxed);
         if spent_ns >= LONG_NS {
             self.heat(spent_ns, now_ns);
         }
+        self.spend(spent_ns, now_ns)
+    }
+
+    /// The same for time that does not move its guests to the slow lane.
+    fn spend(&self, spent_ns: u64, now_ns: u64) -> Option<Duration> {
+        self.used_ns.fetch_add(spent_ns, Ordering::Relaxed);
         let pause = self.stated_limits().filter_map(|limit| limit.charge(spent_ns, now_ns)).max();
         // At the next look, it may be held no more.
         let held =
@@ -318,7 +357,7 @@ pub(crate) struct Slice<T> {
 pub(crate) fn slice<F: Future>(
     guest: Pin<&mut F>,
     turn_ns: u64,
-    cpu: &Cpu,
+    cpu: &Arc<Cpu>,
     ticker: &Ticker,
     cx: &mut Context<'_>,
 ) -> Slice<F::Output> {
@@ -332,7 +371,7 @@ pub(crate) fn slice<F: Future>(
     TURN.set((began_ns + turn_ns, false));
     let reading = READING.get().renewed(began_ns, thread_cpu_ns);
     let computing = ticker.computing();
-    let result = guest.poll(cx);
+    let result = with_sponsor(&|| cpu.clone() as Arc<dyn Sponsor>, || guest.poll(cx));
     drop(computing);
     let now_ns = clock_ns();
     let (spent_ns, reading) = reading.spent_since(began_ns, now_ns, thread_cpu_ns);
@@ -560,6 +599,22 @@ mod tests {
         assert_eq!(poll(0, 1), (Poll::Pending, true));
         assert_eq!(poll(60_000 * MS, 3), (Poll::Ready(()), false), "ticks alone do not cut it off");
         assert_eq!(poll(0, 0), (Poll::Ready(()), false), "nor does its turn's end without one");
+        ticker.stop();
+    }
+
+    #[tokio::test]
+    async fn a_task_that_a_guest_starts_is_charged_to_its_container() {
+        let (cpu, ticker) = (Cpu::new((None, None), None, None), Ticker::start().unwrap());
+        let compute = async {
+            let end_ns = thread_cpu_ns() + 6 * MS;
+            while thread_cpu_ns() < end_ns {}
+        };
+        let guest = std::pin::pin!(async { Some(dhow_host::sponsored(compute)) });
+        let mut cx = Context::from_waker(std::task::Waker::noop());
+        let Poll::Ready(Some(task)) = slice(guest, TURN_NS, &cpu, &ticker, &mut cx).result else { panic!("it waits") };
+        let before_ns = cpu.used_ns();
+        task.await;
+        assert!(cpu.used_ns() - before_ns >= 5 * MS);
         ticker.stop();
     }
 

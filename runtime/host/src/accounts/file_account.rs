@@ -83,6 +83,10 @@ impl FileAccount {
         Self { namespace, ..self }
     }
 
+    pub fn namespace(&self) -> &Arc<str> {
+        &self.namespace
+    }
+
     /// Returns the volume of the claim whose directory is the host side of a mount.
     pub(crate) fn volume(&self, host: &Path) -> Option<Arc<Volume>> {
         self.volumes.as_ref()?.find(host)

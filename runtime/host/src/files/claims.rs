@@ -4,7 +4,6 @@
 //! change must be recorded on the thread that makes it, with the directory, name and offset that the kernel used.
 
 mod pair;
-mod writer;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -23,8 +22,8 @@ use wasmtime_wasi::p2::DynOutputStream;
 use wasmtime_wasi::runtime::spawn_blocking;
 
 use crate::accounts::file_account::file_of;
+use crate::files::writer::FileWriter;
 pub(crate) use pair::Pair;
-use writer::FileWriter;
 
 /// The volumes of an instance's descriptors, by handle. Empty for a container without claims.
 #[derive(Default)]
@@ -199,7 +198,7 @@ impl Claimed {
     }
 
     pub(crate) fn stream(&self, at: Offset) -> io::Result<DynOutputStream> {
-        Ok(Box::new(FileWriter::new(self.claim.volume.clone(), self.file()?, at)))
+        Ok(Box::new(FileWriter::new(Some(self.claim.volume.clone()), self.file()?, at)))
     }
 
     /// Syncs the local file, and at the same time all earlier changes of the volume on its copies.

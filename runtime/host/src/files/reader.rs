@@ -10,9 +10,9 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dhow_tasks::{Blocking, spawn_blocking};
 use wasmtime_wasi::p2::{InputStream, Pollable, StreamError, StreamResult};
 
+use crate::accounts::background::{FileWork, spawn_file_work};
 use crate::accounts::file_account::FilePermit;
 
 /// What is read of a file at a time, however much a guest wants.
@@ -32,7 +32,7 @@ pub struct FileReader {
 /// `Idle → Reading → Read → Idle`.
 enum Step {
     Idle,
-    Reading(Blocking<Result<Vec<u8>>>),
+    Reading(FileWork<Result<Vec<u8>>>),
     /// Nothing in it: the file has no more now.
     Read(Result<Bytes>),
 }
@@ -50,7 +50,7 @@ impl FileReader {
     fn begin(&mut self, size: usize) {
         let (file, at) = (self.file.clone(), self.at);
         let size = (size.min(READ_BYTES_MAX) as u64).min(self.end.saturating_sub(at)) as usize;
-        self.step = Step::Reading(spawn_blocking(move || {
+        self.step = Step::Reading(spawn_file_work(move || {
             // One `poll` can start the reads of thousands of streams.
             if dhow_heap::is_over_limit() {
                 return Err(ErrorKind::OutOfMemory.into());
@@ -122,7 +122,6 @@ impl InputStream for FileReader {
     async fn cancel(&mut self) {
         // What has begun cannot be called back, and must not go on unseen.
         if let Step::Reading(reading) = mem::replace(&mut self.step, Step::Idle) {
-            reading.abort();
             let _ended = reading.await;
         }
     }

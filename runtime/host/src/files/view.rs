@@ -22,12 +22,14 @@ use wasmtime_wasi::p2::{
     DynInputStream, DynOutputStream, FsError, FsResult, InputStream, OutputStream, Pollable, StreamError, StreamResult,
 };
 
+use crate::accounts::background::{GENERAL, in_turn};
 use crate::accounts::file_account::{FileAccount, file_of};
 use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
 use crate::files::api_access::AccessDir;
 use crate::files::claims::{Claimed, Claims, Pair, open_of, times_of};
 use crate::files::listing;
 use crate::files::reader::FileReader;
+use crate::files::writer::FileWriter;
 
 /// How long one operation on a file may take. A disk that hangs, or a pipe that nobody writes to, is then an error that
 /// the guest sees; ordinary disks answer a thousand times as fast.
@@ -50,7 +52,7 @@ pub(crate) struct FilesystemView<'a> {
 
 /// Ends an operation that hangs. Its thread stays with it until it comes back; nobody waits for that.
 async fn bounded<T, E: Into<FsError>>(operation: impl Future<Output = Result<T, E>>) -> FsResult<T> {
-    timeout(OPERATION_MAX, operation).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
+    timeout(OPERATION_MAX, in_turn(&GENERAL, operation)).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
 }
 
 /// Bounds a rename or link in a claim. `wasmtime-wasi` would report `EXDEV` as an I/O error.
@@ -307,19 +309,22 @@ impl FilesystemView<'_> {
 
     fn output(&mut self, fd: Resource<Descriptor>, at: Offset) -> FsResult<Resource<DynOutputStream>> {
         let quota = self.quota(&fd)??;
-        let stream = match (self.claimed(&fd)?, at) {
-            (Some(claimed), at) => self.inner.table.push(claimed.stream(at)?)?,
-            (None, Offset::At(offset)) => self.inner.write_via_stream(fd, offset)?,
-            (None, Offset::End) => self.inner.append_via_stream(fd)?,
+        let inner: DynOutputStream = match self.claimed(&fd)? {
+            Some(claimed) => claimed.stream(at)?,
+            None => {
+                let file = file_of(self.inner.table.get(&fd)?).clone();
+                // This checks the permissions. Its stream would write without waiting for a turn.
+                let unused = self.inner.append_via_stream(fd)?;
+                self.inner.table.delete(unused)?;
+                Box::new(FileWriter::new(None, file, at))
+            }
         };
-        let slot = self.inner.table.get_mut(&stream)?;
-        let inner = std::mem::replace(slot, Box::new(wasmtime_wasi::p2::pipe::ClosedOutputStream));
-        let inner = match quota {
+        let inner: DynOutputStream = match quota {
             Some(quota) => Box::new(Bounded::new(inner, quota, at)),
             None => inner,
         };
-        *slot = Box::new(Guarded::new(inner, &self.account));
-        Ok(stream)
+        let stream: DynOutputStream = Box::new(Guarded::new(inner, &self.account));
+        Ok(self.inner.table.push(stream)?)
     }
 }
 

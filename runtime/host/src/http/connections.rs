@@ -192,7 +192,7 @@ impl Connections {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(dhow_heap::inherit(task));
+        tasks.spawn(crate::accounts::background::sponsored(task));
     }
 
     fn keep(self: &Arc<Self>, (to, endpoint): (Destination, SocketAddr), connection: Connection) {

@@ -13,6 +13,7 @@ use wasmtime::component::{Destination, StreamProducer, StreamResult, VecBuffer};
 use wasmtime_wasi::p3::bindings::filesystem::types::{DescriptorType, DirectoryEntry, ErrorCode};
 
 use super::filesystem::{Ended, report_end};
+use crate::accounts::background::spawn_file_work;
 use crate::files::api_access::AccessDir;
 use crate::files::listing;
 use crate::files::view::OPERATION_MAX;
@@ -45,7 +46,7 @@ impl Listing {
                     Err(error) => return (Vec::new(), Err(ErrorCode::from(&error))),
                 },
             };
-            let listed = timeout(OPERATION_MAX, dhow_tasks::spawn_blocking(move || list(&dir))).await;
+            let listed = timeout(OPERATION_MAX, spawn_file_work(move || list(&dir))).await;
             let failed = || (Vec::new(), Err(ErrorCode::Io));
             listed.map_or_else(|_| failed(), |listed| listed.unwrap_or_else(|_| failed()))
         };

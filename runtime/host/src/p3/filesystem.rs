@@ -24,6 +24,7 @@ use wasmtime_wasi::p3::bindings::filesystem::types::{
 use wasmtime_wasi::p3::filesystem::{FilesystemError, FilesystemResult};
 
 use super::directory::{Listed, Listing};
+use crate::accounts::background::{CONCURRENT, in_turn};
 use crate::accounts::quota::SpaceNeeded;
 use crate::files::claims::{Claimed, open_of, times_of};
 use crate::files::view::{self, Filesystem, FilesystemView, OPERATION_MAX, compared};
@@ -37,7 +38,7 @@ pub(super) type Ended = oneshot::Sender<Result<(), ErrorCode>>;
 
 /// Ends an operation that hangs, as in 0.2.
 async fn bounded<T, E: Into<FilesystemError>>(operation: impl Future<Output = Result<T, E>>) -> FilesystemResult<T> {
-    timeout(OPERATION_MAX, operation).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
+    timeout(OPERATION_MAX, in_turn(&CONCURRENT, operation)).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
 }
 
 /// Bounds a rename or link in a claim, as in 0.2.
@@ -185,7 +186,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         other: Resource<Descriptor>,
     ) -> wasmtime::Result<bool> {
         let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        compared(WasiFilesystem::is_same_object(&store, fd, other)).await
+        compared(in_turn(&CONCURRENT, WasiFilesystem::is_same_object(&store, fd, other))).await
     }
 
     fn read_directory(

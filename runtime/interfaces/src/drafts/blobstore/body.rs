@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use dhow_host::FilePermit;
-use dhow_tasks::{Blocking, spawn_blocking};
+use dhow_host::{FilePermit, FileWork, spawn_file_work};
 use parking_lot::Mutex;
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
@@ -32,7 +31,7 @@ pub(super) struct Body {
 enum Spool {
     /// The file and its length, once something has been written.
     Idle(Option<(File, u64)>),
-    Writing(Blocking<io::Result<(File, u64)>>),
+    Writing(FileWork<io::Result<(File, u64)>>),
     Failed(String),
     Finished,
 }
@@ -60,7 +59,7 @@ impl Body {
         let mut spool = self.spool.lock();
         let Spool::Idle(spooled) = &mut *spool else { return false };
         let (spooled, stores) = (spooled.take(), self.stores.clone());
-        *spool = Spool::Writing(spawn_blocking(move || append(spooled, &stores, &bytes)));
+        *spool = Spool::Writing(spawn_file_work(move || append(spooled, &stores, &bytes)));
         true
     }
 

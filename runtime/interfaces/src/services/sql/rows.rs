@@ -105,7 +105,7 @@ impl<I: Interface> Rows<I> {
                 let pumps = access.data_mut().state.get_or_init(Pumps::default);
                 let mut pumps = pumps.0.lock();
                 while pumps.try_join_next().is_some() {}
-                pumps.spawn(dhow_heap::inherit(pump));
+                pumps.spawn(dhow_host::sponsored(pump));
             }
             Ok((columns, StreamReader::new(&mut access, Producer(receiver))?, FutureReader::new(&mut access, end)?))
         })

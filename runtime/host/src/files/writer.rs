@@ -1,20 +1,23 @@
-//! The output stream of a file in a claim. A write goes on in the background, and is recorded when it reaches the file.
+//! The output stream of a file. A write goes on in the background. In a claim, it is recorded when it reaches the file.
 
 use std::fs::File;
 use std::io;
 use std::mem;
+use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use dhow_volume::{Offset, Volume};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
-use wasmtime_wasi::runtime::{AbortOnDropJoinHandle, spawn_blocking};
 
-/// The bytes that a guest is offered to write at a time, as in other directories.
+use crate::accounts::background::{FileWork, spawn_file_work};
+
+/// The bytes that a guest is offered to write at a time.
 const PERMIT_BYTES: usize = 64 << 10;
 
 pub(super) struct FileWriter {
-    volume: Arc<Volume>,
+    volume: Option<Arc<Volume>>,
     file: Arc<File>,
     /// The place of the next write.
     at: Offset,
@@ -24,13 +27,13 @@ pub(super) struct FileWriter {
 /// `Idle ⇄ Writing`, and from both to `Failed → Closed`.
 enum Step {
     Idle,
-    Writing(AbortOnDropJoinHandle<io::Result<()>>),
+    Writing(FileWork<io::Result<()>>),
     Failed(io::Error),
     Closed,
 }
 
 impl FileWriter {
-    pub(super) fn new(volume: Arc<Volume>, file: Arc<File>, at: Offset) -> Self {
+    pub(super) fn new(volume: Option<Arc<Volume>>, file: Arc<File>, at: Offset) -> Self {
         Self { volume, file, at, step: Step::Idle }
     }
 
@@ -49,7 +52,7 @@ impl FileWriter {
     /// Waits for the write in progress.
     async fn finish(&mut self) {
         if let Step::Writing(writing) = &mut self.step {
-            self.step = writing.await.map_or_else(Step::Failed, |()| Step::Idle);
+            self.step = writing.await.map_err(io::Error::other).flatten().map_or_else(Step::Failed, |()| Step::Idle);
         }
     }
 }
@@ -59,7 +62,8 @@ impl Pollable for FileWriter {
     async fn ready(&mut self) {
         self.finish().await;
         if matches!(self.step, Step::Idle)
-            && let Err(error) = self.volume.room().await
+            && let Some(volume) = &self.volume
+            && let Err(error) = volume.room().await
         {
             self.step = Step::Failed(error);
         }
@@ -77,7 +81,10 @@ impl OutputStream for FileWriter {
         if let Offset::At(offset) = &mut self.at {
             *offset = offset.saturating_add(bytes.len() as u64);
         }
-        self.step = Step::Writing(spawn_blocking(move || volume.write(&file, at, &bytes)));
+        self.step = Step::Writing(spawn_file_work(move || match volume {
+            Some(volume) => volume.write(&file, at, &bytes),
+            None => write_all(&file, at, &bytes),
+        }));
         Ok(())
     }
 
@@ -87,7 +94,11 @@ impl OutputStream for FileWriter {
 
     fn check_write(&mut self) -> StreamResult<usize> {
         self.check()?;
-        Ok(if matches!(self.step, Step::Idle) && self.volume.has_room() { PERMIT_BYTES } else { 0 })
+        Ok(if matches!(self.step, Step::Idle) && self.volume.as_ref().is_none_or(|volume| volume.has_room()) {
+            PERMIT_BYTES
+        } else {
+            0
+        })
     }
 
     async fn blocking_write_and_flush(&mut self, bytes: Bytes) -> StreamResult<()> {
@@ -100,4 +111,17 @@ impl OutputStream for FileWriter {
     async fn cancel(&mut self) {
         self.finish().await;
     }
+}
+
+fn write_all(file: &File, at: Offset, mut bytes: &[u8]) -> io::Result<()> {
+    if let Offset::At(offset) = at {
+        return file.write_all_at(bytes, offset);
+    }
+    while !bytes.is_empty() {
+        match rustix::io::retry_on_intr(|| dhow_volume::append(file.as_fd(), bytes))? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => bytes = &bytes[written..],
+        }
+    }
+    Ok(())
 }
