@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::brokers::logged;
 use crate::rig::{Net, Rig, load, memory_limit, output, rig, spec, until, with_data};
-use cases::{CASES, KILLED, REQUESTS};
+use cases::{CASES, KILLED, PREVIEW1, REQUESTS};
 
 const LIMIT: u64 = 32 << 20;
 /// Selects cases, separated by commas, which then run in the test's own process.
@@ -66,7 +66,11 @@ async fn run_case(rig: &Rig, name: &str) {
     let _cache = server.as_ref().map(|server| net.forward("cache", 6379, server.port()));
     let _web = serve_endless_bodies(&net.pod(3));
     let spec = case_spec(name, data.path(), server.as_ref());
-    let program = rig.load(if name == REQUESTS { "hoard_http" } else { "hoard" }).await;
+    let program = match name {
+        PREVIEW1 => rig.load_wat(include_str!("host_memory/listings.wat")).await.unwrap(),
+        REQUESTS => rig.load("hoard_http").await,
+        _ => rig.load("hoard").await,
+    };
 
     // Memory that earlier cases have freed would hide growth.
     #[cfg(target_env = "gnu")]

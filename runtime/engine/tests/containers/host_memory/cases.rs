@@ -11,6 +11,8 @@ use wasmtime::component::{Linker, ResourceType};
 pub(super) const KILLED: &str = "OomKilled";
 /// The case that [`super::hoard_requests`] runs.
 pub(super) const REQUESTS: &str = "requests";
+/// The case of a core module, which has descriptors in place of resources.
+pub(super) const PREVIEW1: &str = "p1-listings";
 
 /// A case, a part of the message that ends it, and its resource types as `package@version: name name`. Versions that
 /// share the host's type share a case.
@@ -45,6 +47,7 @@ pub(super) const CASES: &[(&str, &str, &[&str])] = &[
     ("secrets", "memory limit", &["wasmcloud:secrets@2.1: secret"]),
     ("mqtt", "memory", &["fermyon:spin/mqtt@2.0: connection", "spin:mqtt@3.0: connection"]),
     ("builders", "no free keys", &["spin:postgres@4.1: connection-builder", "spin:postgres@4.2: connection-builder"]),
+    (PREVIEW1, KILLED, &[]),
 ];
 
 #[test]
