@@ -350,6 +350,6 @@ fn is_like(old: &Pod, new: &Pod) -> bool {
 }
 
 /// A pod that takes room on its node.
-fn holds_place(pod: &Pod) -> bool {
+pub(crate) fn holds_place(pod: &Pod) -> bool {
     pod.node.is_some() && !pod.phase.is_terminal()
 }

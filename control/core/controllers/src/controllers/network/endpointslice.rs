@@ -102,7 +102,7 @@ pub(super) fn backends<'a>(cache: &'a Cache, service: &Service, family: &str) ->
 }
 
 /// The ports of a service as this pod serves them; a named target that the pod does not have is left out.
-fn ports(service: &Service, pod: &Pod) -> Vec<Tree> {
+pub(crate) fn ports(service: &Service, pod: &Pod) -> Vec<Tree> {
     let mut ports = Vec::new();
     for port in &service.ports {
         let number = match &port.target {

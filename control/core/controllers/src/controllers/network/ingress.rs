@@ -69,26 +69,33 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         // That write brings the Ingress here again: one complaint is enough.
         return plan;
     }
-    let (related, owners) = hosts::related(ctx.cache, &ingress.routes.hosts);
+    plan.notes = warnings(ctx.cache, &classes, ingress, &tree);
+    plan
+}
+
+/// Returns the current faults of an Ingress that the nodes serve.
+pub(crate) fn warnings(cache: &Cache, classes: &IngressClasses, ingress: &Ingress, tree: &Tree) -> Vec<Note> {
+    let mut notes = Vec::new();
+    let (related, owners) = hosts::related(cache, &ingress.routes.hosts);
     let conflicts = ingress.routes.conflicts(&related, &owners);
-    let over_budget = charge(ctx.cache, &classes, ingress).err();
+    let over_budget = charge(cache, classes, ingress).err();
     for problem in over_budget.iter().chain(&ingress.routes.problems).chain(&conflicts).take(REPORTED_MAX) {
-        plan.notes.push(Note::warning(&ingress.object, problem.reason, problem.message.clone()));
+        notes.push(Note::warning(&ingress.object, problem.reason, problem.message.clone()));
     }
-    if acme::is_built_in(ingress.issuer, ctx.cache) {
-        let incomplete = acme::incomplete(&tree).into_iter();
-        plan.notes.extend(incomplete.map(|message| Note::warning(&ingress.object, "IncompleteTls", message)));
+    if acme::is_built_in(ingress.issuer, cache) {
+        let incomplete = acme::incomplete(tree).into_iter();
+        notes.extend(incomplete.map(|message| Note::warning(&ingress.object, "IncompleteTls", message)));
     }
-    for secret in missing_certificates(ctx.cache, ingress) {
+    for secret in missing_certificates(cache, ingress) {
         let words = format!("Secret `{secret}` not found: its hosts are served with a self-signed certificate");
-        plan.notes.push(Note::warning(&ingress.object, "MissingCertificate", words));
+        notes.push(Note::warning(&ingress.object, "MissingCertificate", words));
     }
     for upstream in ingress.routes.upstreams() {
-        if let Some(message) = missing(ctx.cache, upstream) {
-            plan.notes.push(Note::warning(&ingress.object, "MissingService", message));
+        if let Some(message) = missing(cache, upstream) {
+            notes.push(Note::warning(&ingress.object, "MissingService", message));
         }
     }
-    plan
+    notes
 }
 
 /// Charges an Ingress to the budget of its namespace after the older ones, as the nodes do.
