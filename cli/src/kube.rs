@@ -7,7 +7,7 @@ use dhow_cli_core::words::Scope;
 pub(crate) use dhow_cli_core::words::{checked_name, targets};
 use dhow_cli_core::{selector, yaml};
 pub(crate) use dhow_client::escape;
-use dhow_client::{Client, Config, resource_path};
+use dhow_client::{Client, Kubeconfig, Overrides, resource_path};
 use serde_json::Value as Tree;
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -16,11 +16,20 @@ use std::path::{Path, PathBuf};
 const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
 
 /// Options that every verb takes.
-#[derive(Args)]
+#[derive(Args, Clone, Default)]
 pub(crate) struct Global {
     /// Path to the kubeconfig file [default: $KUBECONFIG, or the file written by `dhow up`]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
+    /// The kubeconfig's context to use [default: its current-context]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) context: Option<String>,
+    /// Impersonate this user
+    #[arg(long = "as", id = "as", global = true, value_name = "USER")]
+    pub(crate) as_user: Option<String>,
+    /// Give the impersonated user this group; can be repeated
+    #[arg(long = "as-group", id = "as-group", global = true, value_name = "GROUP")]
+    pub(crate) as_groups: Vec<String>,
     /// The namespace to use [default: the kubeconfig's namespace]
     #[arg(short, long, global = true, value_name = "NAME")]
     pub(crate) namespace: Option<String>,
@@ -35,19 +44,32 @@ pub(crate) struct Session {
 }
 
 impl Global {
-    /// Reads the kubeconfig; nothing is sent yet.
+    /// Reads the kubeconfig and runs its credential plugin; nothing is sent yet.
     pub(crate) fn session(&self) -> anyhow::Result<Session> {
-        let config = match &self.kubeconfig {
-            Some(path) => Config::from_kubeconfig(path)?,
-            None => Config::from_env(&paths::kubeconfig(&paths::data_dir()?))?,
-        };
+        let warn = |text: String| output::note(format!("warning: {text}"));
+        let Self { context, as_user, as_groups, .. } = self.clone();
+        let client = self.read_kubeconfig()?.client(Overrides { context, as_user, as_groups }, warn)?;
         let scope = match self.namespace.as_ref().filter(|name| !name.is_empty()) {
             Some(given) => Scope::Given(checked_name("namespace", given.clone())?),
-            None => Scope::Default(checked_name("namespace", config.namespace.clone())?),
+            None => Scope::Default(checked_name("namespace", client.namespace().to_owned())?),
         };
-        let client = Client::new(config)?;
-        client.on_warning(|text| crate::output::note(format!("warning: {text}")));
+        client.on_warning(warn);
         Ok(Session { client, namespace: scope.name().to_owned(), scope })
+    }
+
+    fn read_kubeconfig(&self) -> anyhow::Result<Kubeconfig> {
+        if let Some(path) = &self.kubeconfig {
+            return Ok(Kubeconfig::read(path)?);
+        }
+        let named = std::env::var_os("KUBECONFIG").filter(|value| !value.is_empty());
+        let mut usual = Vec::new();
+        if named.is_none() {
+            usual.push(paths::kubeconfig(&paths::data_dir()?));
+            // Only for a named context: the current one of kubectl is often a cluster that this command is not meant for.
+            let home = std::env::var_os("HOME").filter(|_| self.context.as_ref().is_some_and(|name| !name.is_empty()));
+            usual.extend(home.map(|home| Path::new(&home).join(".kube/config")));
+        }
+        Ok(Kubeconfig::find(named, &usual)?)
     }
 }
 

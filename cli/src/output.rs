@@ -112,9 +112,9 @@ fn hint(err: &ClientError) -> Option<&'static str> {
             }
             None => "is the cluster running? start one with `dhow up`, or set KUBECONFIG to another kubeconfig",
         }),
-        ClientError::Api(status) if status.code == 401 => {
-            Some("the kubeconfig belongs to another cluster, or its certificate has expired: set KUBECONFIG")
-        }
+        ClientError::Api(status) if status.code == 401 => Some(
+            "the kubeconfig belongs to another cluster, or its certificate or token has expired: log in again, or set KUBECONFIG",
+        ),
         ClientError::Api(status) if status.code == 403 && status.message.contains("User \"system:anonymous\"") => {
             Some("the kubeconfig has neither a certificate nor a token for this server: set KUBECONFIG")
         }

@@ -2,6 +2,7 @@
 
 use crate::dial::{KeepAlive, Windows, connect};
 use crate::error::{http_error, refusal};
+use crate::profile::Profile;
 use crate::target::{Server, Target, TargetSnapshot, Tls};
 use crate::{ClientError, Config};
 use bytes::Bytes;
@@ -36,6 +37,7 @@ pub struct Client {
 
 pub(crate) struct Inner {
     config: Config,
+    pub(crate) profile: Option<Arc<dyn Profile>>,
     target: RwLock<Target>,
     /// Signals that the client has left its server, so that watches follow.
     pub(crate) moved: watch::Sender<()>,
@@ -97,14 +99,19 @@ pub(crate) fn date_of(headers: &http::HeaderMap) -> Option<Time> {
 impl Client {
     /// A client for `config`. Connects at the first request.
     pub fn new(config: Config) -> Result<Self, ClientError> {
+        Server::parse(&config.server)?;
+        let tls = Tls::new(config.ca_pem.as_deref(), config.identity.as_ref())?;
+        Self::assemble(config, tls, None)
+    }
+
+    pub(crate) fn assemble(config: Config, tls: Tls, profile: Option<Arc<dyn Profile>>) -> Result<Self, ClientError> {
         let urls = std::iter::once(&config.server).chain(&config.others);
         let servers = urls.map(|url| Server::parse(url)).collect::<Result<Vec<_>, _>>()?;
-        let tls = Tls::new(config.ca_pem.as_deref(), config.identity.as_ref())?;
         let target = RwLock::new(Target::new(servers, tls));
         let (connection, bearers) = (Mutex::new(None), Mutex::new(None));
         let (moved, generation, warn) = Default::default();
         Ok(Self {
-            inner: Arc::new(Inner { config, target, moved, generation, connection, bearers, warn }),
+            inner: Arc::new(Inner { config, profile, target, moved, generation, connection, bearers, warn }),
             bearer: None,
         })
     }
@@ -192,6 +199,34 @@ impl Client {
         }
     }
 
+    /// The profile that authenticates its requests. A bearer has only its token.
+    fn signer(&self) -> Option<&dyn Profile> {
+        self.inner.profile.as_deref().filter(|_| self.bearer.is_none())
+    }
+
+    pub(crate) async fn renew_credential(&self) -> Result<(), ClientError> {
+        let Some(profile) = self.signer() else { return Ok(()) };
+        profile.renew(self).await
+    }
+
+    /// Adds the profile's headers to a request, and returns the function to call with the status of its response.
+    pub(crate) fn sign<'a>(&'a self, headers: &mut http::HeaderMap) -> impl FnOnce(http::StatusCode) + use<'a> {
+        let signed = self.signer().map(|profile| {
+            profile.sign(headers);
+            (profile, headers.get(header::AUTHORIZATION).cloned())
+        });
+        move |status| {
+            if let Some((profile, sent)) = signed.filter(|_| status == http::StatusCode::UNAUTHORIZED) {
+                profile.reject(sent.as_ref());
+            }
+        }
+    }
+
+    /// Puts the path of a kubeconfig's server before that of a request.
+    pub(crate) fn full_path(&self, server: &Server, path: &str) -> String {
+        [if self.inner.profile.is_some() { server.prefix.as_str() } else { "" }, path].concat()
+    }
+
     /// The namespace that is meant when none is named.
     pub fn namespace(&self) -> &str {
         &self.inner.config.namespace
@@ -221,7 +256,10 @@ impl Client {
         body: Option<(&str, Bytes)>,
     ) -> Result<http::Response<Body>, ClientError> {
         let warn = self.inner.warn.get().copied().filter(|_| method != Method::GET);
-        let uri = Uri::builder().scheme(Scheme::HTTPS).authority(server.authority.clone()).path_and_query(path);
+        let uri = Uri::builder()
+            .scheme(Scheme::HTTPS)
+            .authority(server.authority.clone())
+            .path_and_query(self.full_path(&server, path));
         let mut request = Request::builder()
             .method(method)
             .uri(uri.build()?)
@@ -237,7 +275,8 @@ impl Client {
                 bytes
             }
         };
-        let request = request.body(Full::new(bytes))?;
+        let mut request = request.body(Full::new(bytes))?;
+        let note_status = self.sign(request.headers_mut());
         let answer = sender.send_request(request).await;
         // A member that breaks off, or is cut off from the others: it may be long until it can serve again. Bearers do not
         // decide that for the client: they may ask for what is never served.
@@ -247,6 +286,7 @@ impl Client {
             self.leave(&server);
         }
         let answer = answer.map_err(|source| http_error(&server, source))?;
+        note_status(answer.status());
         self.check_generation(&server, answer.headers())?;
         if let Some(warn) = warn {
             answer.headers().get_all(header::WARNING).iter().filter_map(warning_text).for_each(warn);
@@ -325,6 +365,7 @@ impl Client {
 
     /// The open connection, or a new one to the first server that answers.
     pub(crate) async fn connection(&self) -> Result<Connection, ClientError> {
+        self.renew_credential().await?;
         let (slot, windows) = match &self.bearer {
             None => (&self.inner.connection, Windows::OF_ONE),
             Some(_) => (&self.inner.bearers, Windows::OF_MANY),
@@ -338,7 +379,7 @@ impl Client {
         let mut failure = None;
         for server in &choice.servers {
             // In a box of its own, so that the many requests that find an open connection stay small.
-            match Box::pin(connect(server, &choice, windows)).await {
+            match Box::pin(connect(server, &choice, windows, self.inner.profile.as_deref())).await {
                 Ok(open) => {
                     self.target_mut().answered(server);
                     *slot = Some(open.clone());

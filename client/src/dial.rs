@@ -3,6 +3,7 @@
 use crate::ClientError;
 use crate::conn::{Connection, date_of};
 use crate::error::{http_error, refusal};
+use crate::profile::{Profile, Stream};
 use crate::target::{Server, TargetSnapshot};
 use bytes::Bytes;
 use dhow_types::Time;
@@ -94,32 +95,51 @@ pub(crate) async fn connect(
     server: &Arc<Server>,
     choice: &TargetSnapshot,
     windows: Windows,
+    profile: Option<&dyn Profile>,
 ) -> Result<Connection, ClientError> {
     let (tls, timeout, keep_alive) = (choice.tls.clone(), timeout_for(choice), choice.keep_alive);
     let lost = |source| ClientError::Connect { server: server.url.clone(), source };
-    let tls = dial(&server.host, server.port, tls, timeout).await.map_err(lost)?;
-    if let Some(keep_alive) = keep_alive {
-        dhow_outbound::keep_alive_after(tls.get_ref().0, keep_alive.tcp);
-    }
-    let (ping, ping_timeout) = keep_alive.map_or((KEEP_ALIVE, KEEP_ALIVE), |slow| (slow.ping, SLOW_PING_TIMEOUT));
-    let (io, received) = (Gather::new(tls), Arc::<AtomicUsize>::default());
-    let crew = InlineExecutor::default();
-    let handshake = http2::Builder::new(crew.clone())
-        .timer(hyper_util::rt::TokioTimer::new())
-        .initial_stream_window_size(windows.stream_bytes)
-        .initial_connection_window_size(windows.connection_bytes)
-        .keep_alive_interval(ping)
-        .keep_alive_timeout(ping_timeout)
-        .handshake(TokioIo::new(tokio::io::join(Counted(io.clone(), received.clone()), io.clone())));
-    let (sender, connection) = handshake.await.map_err(|source| http_error(server, source))?;
-    // The connection's task ends by itself when the last sender, kept by the client and by requests, is gone.
-    let url = server.url.clone();
-    let task = tokio::spawn(async move {
-        if let Err(err) = io.driving(crew.driving(connection)).await {
-            tracing::debug!(server = url, %err, "the connection to the API server ended");
+    let tls: Box<dyn Stream> = if let Some(profile) = profile {
+        profile.dial(server, tls, timeout).await.map_err(lost)?
+    } else {
+        let tls = dial(&server.host, server.port, tls, timeout).await.map_err(lost)?;
+        if let Some(keep_alive) = keep_alive {
+            dhow_outbound::keep_alive_after(tls.get_ref().0, keep_alive.tcp);
         }
-    });
-    Ok(Connection { sender, task: task.abort_handle(), server: server.clone(), version: choice.version, received })
+        Box::new(tls)
+    };
+    handshake(tls, server, choice, windows).await
+}
+
+/// Generic and boxed, because the compiler cannot prove that the connection's task is `Send` for a trait object.
+fn handshake<'a>(
+    tls: impl Stream + 'static,
+    server: &'a Arc<Server>,
+    choice: &'a TargetSnapshot,
+    windows: Windows,
+) -> BoxFuture<'a, Result<Connection, ClientError>> {
+    Box::pin(async move {
+        let (ping, ping_timeout) =
+            choice.keep_alive.map_or((KEEP_ALIVE, KEEP_ALIVE), |slow| (slow.ping, SLOW_PING_TIMEOUT));
+        let (io, received) = (Gather::new(tls), Arc::<AtomicUsize>::default());
+        let crew = InlineExecutor::default();
+        let handshake = http2::Builder::new(crew.clone())
+            .timer(hyper_util::rt::TokioTimer::new())
+            .initial_stream_window_size(windows.stream_bytes)
+            .initial_connection_window_size(windows.connection_bytes)
+            .keep_alive_interval(ping)
+            .keep_alive_timeout(ping_timeout)
+            .handshake(TokioIo::new(tokio::io::join(Counted(io.clone(), received.clone()), io.clone())));
+        let (sender, connection) = handshake.await.map_err(|source| http_error(server, source))?;
+        // The connection's task ends by itself when the last sender, kept by the client and by requests, is gone.
+        let url = server.url.clone();
+        let task = tokio::spawn(async move {
+            if let Err(err) = io.driving(crew.driving(connection)).await {
+                tracing::debug!(server = url, %err, "the connection to the API server ended");
+            }
+        });
+        Ok(Connection { sender, task: task.abort_handle(), server: server.clone(), version: choice.version, received })
+    })
 }
 
 pub(crate) async fn dial(

@@ -27,6 +27,9 @@ pub enum ClientError {
     /// TLS settings could not be made.
     #[error("the client's certificates")]
     Pki(#[from] PkiError),
+    /// A credential plugin or a token file gave no credential. The text names it.
+    #[error("{0}")]
+    Credential(String),
     /// The server cannot be reached.
     #[error("connecting to `{server}`")]
     Connect {

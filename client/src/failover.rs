@@ -70,7 +70,9 @@ impl Client {
         Box::pin(async move {
             let choice = self.choice();
             let Some(server) = choice.servers.iter().skip(1).find(|server| server.url == url) else { return };
-            let Ok(trial) = connect(server, &choice, Windows::OF_ONE).await else { return };
+            let Ok(trial) = connect(server, &choice, Windows::OF_ONE, self.inner.profile.as_deref()).await else {
+                return;
+            };
             let ready = tokio::time::timeout(CHECK_TIMEOUT, self.is_ready(trial)).await;
             if ready == Ok(true) && self.target_mut().switch_to(server) {
                 self.inner.moved.send_replace(());

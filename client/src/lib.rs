@@ -1,6 +1,6 @@
 //! The API client for agents and the CLI: requests, patches and list-watches over one HTTP/2 connection.
 //!
-//! A [`Client`] is built from a [`Config`], which comes from a kubeconfig or a node's identity. [`Client::watch`] is
+//! A [`Client`] is built from a user's [`Kubeconfig`], or from a [`Config`] with a node's identity. [`Client::watch`] is
 //! the usual endless list-then-watch loop: it resumes, backs off, and relists when its resource version has expired.
 //! [`Client::session`] runs a command in a container or attaches to it; [`Client::forward`] connects to a Pod's port.
 //! [`Client::for_bearer`] sends requests with another user's token.
@@ -17,7 +17,9 @@ mod error;
 mod failover;
 mod forward;
 mod frames;
+mod kubeconfig;
 mod path;
+mod profile;
 mod session;
 mod target;
 mod verbs;
@@ -25,13 +27,14 @@ mod watch;
 mod watch_lines;
 mod websocket;
 
-pub use config::{Config, ConfigError, SERVERS_EXTENSION};
+pub use config::{Config, SERVERS_EXTENSION};
 pub use conn::{Body, Client, Response};
 pub use dial::{KeepAlive, bootstrap_get, jitter, unverified_time};
 pub use error::{CertificateProblem, ClientError, Status, refusal};
 pub use failover::GENERATION_HEADER;
 pub use frames::Frames;
 pub use http::Method;
+pub use kubeconfig::{ConfigError, Kubeconfig, Overrides};
 pub use path::{escape, resource_path};
 pub use session::{SessionEvent, SessionInput, SessionOutput};
 pub use verbs::PatchType;

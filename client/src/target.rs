@@ -16,6 +16,8 @@ pub(crate) struct Server {
     pub(crate) authority: Authority,
     pub(crate) host: String,
     pub(crate) port: u16,
+    /// The URL's path, below which a gateway serves the API.
+    pub(crate) prefix: String,
 }
 
 impl Server {
@@ -28,6 +30,7 @@ impl Server {
             authority: uri.authority().cloned().ok_or_else(bad)?,
             host: host.trim_start_matches('[').trim_end_matches(']').to_owned(),
             port: uri.port_u16().unwrap_or(443),
+            prefix: uri.path().trim_end_matches('/').to_owned(),
         })
     }
 }
@@ -35,9 +38,9 @@ impl Server {
 /// Settings for TLS.
 pub(crate) struct Tls {
     /// Shows the client's certificate, if it has one.
-    own: Arc<ClientConfig>,
+    pub(crate) own: Arc<ClientConfig>,
     /// Shows none. It has sessions of its own: one that goes on from another's is known by the other's certificate.
-    of_bearers: Arc<ClientConfig>,
+    pub(crate) of_bearers: Arc<ClientConfig>,
 }
 
 impl Tls {

@@ -4,6 +4,7 @@ use crate::ClientError;
 use crate::conn::Client;
 use crate::dial::{dial, timeout_for};
 use crate::error::{http_error, refusal};
+use crate::profile::Stream;
 use crate::target::Server;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
@@ -30,6 +31,7 @@ impl Client {
     /// Opens a WebSocket for a sub-protocol. One server after the other is asked while they cannot be reached or cannot
     /// serve.
     pub(crate) async fn websocket(&self, path: &str, protocol: &str) -> Result<(Socket, Arc<Server>), ClientError> {
+        self.renew_credential().await?;
         let choice = self.choice();
         let mut tls = ClientConfig::clone(&choice.tls);
         // A connection of HTTP/2 is shared, and cannot be switched.
@@ -57,13 +59,16 @@ impl Client {
         timeout: Duration,
     ) -> Result<Socket, ClientError> {
         let lost = |source| ClientError::Connect { server: server.url.clone(), source };
-        let stream = dial(&server.host, server.port, tls, timeout).await.map_err(lost)?;
+        let stream: Box<dyn Stream> = match &self.inner.profile {
+            Some(profile) => profile.dial(server, tls, timeout).await.map_err(lost)?,
+            None => Box::new(dial(&server.host, server.port, tls, timeout).await.map_err(lost)?),
+        };
         let broken = |source| http_error(server, source);
         let (mut sender, connection) = dhow_http::handshake(stream).await.map_err(broken)?;
         // It ends when it is switched, or with the request, which reports the error.
         tokio::spawn(async move { drop(connection.await) });
         let key = generate_key();
-        let mut request = Request::get(path)
+        let mut request = Request::get(self.full_path(server, path))
             .header(header::HOST, server.authority.as_str())
             .header(header::USER_AGENT, concat!("dhow/", env!("CARGO_PKG_VERSION")))
             .header(header::CONNECTION, "Upgrade")
@@ -74,8 +79,11 @@ impl Client {
         if let Some(token) = self.token() {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
-        let answer = sender.send_request(request.body(Empty::<Bytes>::new())?).await.map_err(broken)?;
+        let mut request = request.body(Empty::<Bytes>::new())?;
+        let note_status = self.sign(request.headers_mut());
+        let answer = sender.send_request(request).await.map_err(broken)?;
         let status = answer.status();
+        note_status(status);
         if status != StatusCode::SWITCHING_PROTOCOLS {
             let body = Limited::new(answer.into_body(), REFUSAL_BYTES_MAX).collect().await;
             let body = body.map_err(|error| unreadable(server, error))?.to_bytes();

@@ -35,10 +35,11 @@ pub(crate) async fn start(global: &Global) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// Returns the kubeconfig that the flag or the variable names.
+/// Returns the kubeconfig that the flag or the variable names, or kubectl's for a context that is not Dhow's own.
 pub(crate) fn selected_kubeconfig(global: &Global) -> Option<PathBuf> {
     let from_env = || std::env::var_os("KUBECONFIG").filter(|value| !value.is_empty()).map(Into::into);
-    global.kubeconfig.clone().or_else(from_env)
+    let of_context = || global.context.as_ref().filter(|name| *name != "dhow").map(|_| ".kube/config".into());
+    global.kubeconfig.clone().or_else(from_env).or_else(of_context)
 }
 
 /// Returns the reason for which the cluster is not local. The nodes are checked too, because a tunnel makes a remote

@@ -40,7 +40,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     // A cluster that is down is reported here, with advice, instead of in an empty page.
     session.client.get("/version").await?;
-    let global = Global { kubeconfig: global.kubeconfig.clone(), namespace: global.namespace.clone() };
+    let global = global.clone();
     let config = Config {
         client: session.client,
         namespace: session.namespace,

@@ -141,7 +141,9 @@ async fn serve(
     tokio::pin!(stop);
     server::write_kubeconfig(server, kubeconfig)?;
     output::line(format!("kubeconfig: {}", kubeconfig.display()));
-    let session = Global { kubeconfig: Some(kubeconfig.clone()), namespace: global.namespace.clone() }.session()?;
+    let session =
+        Global { kubeconfig: Some(kubeconfig.clone()), namespace: global.namespace.clone(), ..Global::default() }
+            .session()?;
     let names: BTreeSet<String> = (1..=args.nodes).map(|number| format!("dhow-{number}")).collect();
     for name in &names {
         let first = nodes.is_empty();
