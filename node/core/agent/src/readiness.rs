@@ -22,11 +22,11 @@ pub struct PodReadiness {
 
 /// Sets the conditions of each endpoint as its own node sees them. It never adds an endpoint or revives a terminating one.
 ///
-/// `may_withdraw` tells whether a ready endpoint on a node may be marked as not ready.
+/// `may_withdraw` tells whether a ready endpoint may be marked as not ready.
 pub fn correct<'a, 'v>(
     slice: &'a Tree,
     view_of: impl Fn(&str) -> Option<&'v View>,
-    may_withdraw: impl Fn(&str) -> bool,
+    may_withdraw: impl Fn() -> bool,
 ) -> Cow<'a, Tree> {
     let mut result = Cow::Borrowed(slice);
     for (at, endpoint) in meta::list(slice, "endpoints").iter().enumerate() {
@@ -37,7 +37,7 @@ pub fn correct<'a, 'v>(
             && !meta::truth(conditions, "terminating")
             // The address in an outdated slice may now belong to a Pod of another namespace.
             && pod.namespace == meta::namespace(slice)
-            && (pod.ready || may_withdraw(node))
+            && (pod.ready || may_withdraw())
         {
             result.to_mut()["endpoints"][at]["conditions"] =
                 serde_json::json!({"ready": pod.ready, "serving": pod.ready});
@@ -67,7 +67,7 @@ mod tests {
         ] {
             let endpoint = json!({"addresses": [address], "nodeName": node, "conditions": conditions});
             let slice = json!({"metadata": {"namespace": namespace}, "endpoints": [endpoint]});
-            let corrected = correct(&slice, |node| (node == "n").then_some(&view), |_| may_withdraw);
+            let corrected = correct(&slice, |node| (node == "n").then_some(&view), || may_withdraw);
             assert_eq!(corrected["endpoints"][0]["conditions"]["ready"], expected, "{slice}");
         }
     }

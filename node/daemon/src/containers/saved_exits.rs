@@ -81,7 +81,11 @@ fn init_containers(pod: &Pod) -> impl Iterator<Item = &str> {
 /// The saved exits of each Pod. Blocks.
 pub(crate) fn load(layout: &Layout) -> BTreeMap<Uid, Vec<SavedExit>> {
     let mut exits: BTreeMap<Uid, Vec<SavedExit>> = BTreeMap::new();
-    for exit in layout.exits().filter_map(|path| serde_json::from_slice::<SavedExit>(&std::fs::read(path).ok()?).ok()) {
+    for path in layout.exits() {
+        let Ok(exit) = serde_json::from_slice::<SavedExit>(&std::fs::read(&path).unwrap_or_default()) else {
+            tracing::warn!(path = %path.display(), "the record of an exit is damaged; its container may run again");
+            continue;
+        };
         exits.entry(exit.uid.clone()).or_default().push(exit);
     }
     exits

@@ -1,9 +1,11 @@
 //! Keeps the endpoints in the tables true to this node's Pods, and to the reports of the other nodes of its Site.
 //!
-//! Only a node without a control node starts an exchange of reports, so an online Site sends nothing.
+//! An online node reports only changes, and only on links that exist, because the control plane can give up on it before
+//! it notices an outage. Reports are repeated while it is disconnected or contradicts a slice.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use dhow_agent::readiness::{self, View};
@@ -18,11 +20,11 @@ use tokio::time::{Instant, sleep};
 
 use super::{Feeder, Kind, SERVICE_NAME};
 
-/// The interval of reports while nothing changes.
+/// The interval of repeated reports.
 const REPORT_EVERY: Duration = Duration::from_secs(3);
 /// The shortest pause between two rounds of reports or corrections.
 const REST: Duration = Duration::from_millis(50);
-/// A report counts this long, which gives statuses and EndpointSlices the time to catch up after a reconnection.
+/// A report counts while its sender has a link to this node, and at least this long.
 const REPORT_LIFE: Duration = Duration::from_secs(30);
 /// The peers that a node reports to, each on a link of its own. For the others, the slices decide.
 const PEERS_MAX: usize = 128;
@@ -37,11 +39,13 @@ pub(crate) struct Readiness {
     reports: Reports,
     /// The keys of the saved slices that are corrected, or that list a Pod of this node as not ready.
     disputed: Mutex<BTreeSet<String>>,
+    /// Set while a slice in the tables may differ from the saved one.
+    is_correcting: AtomicBool,
 }
 
 impl Readiness {
     pub(crate) fn new(fabric: Fabric) -> Self {
-        Self { fabric, reports: Reports::default(), disputed: Mutex::default() }
+        Self { fabric, reports: Reports::default(), disputed: Mutex::default(), is_correcting: AtomicBool::new(false) }
     }
 }
 
@@ -55,11 +59,13 @@ pub(super) fn corrected<'a>(feeder: &Feeder, slice: &'a Tree) -> Cow<'a, Tree> {
         let service = feeder.last_known.object::<Tree>(&format!("{}{namespace}/{name}", Kind::Service.kept_as()));
         service.is_some_and(|service| meta::truth(&service, "spec.publishNotReadyAddresses"))
     };
-    // Online, the slice may be ahead of this node's published view.
-    let may_withdraw = |node: &str| (node != this || feeder.last_known.is_disconnected()) && !publishes_all();
+    // Online, the slice may be ahead of the views.
+    let may_withdraw = || feeder.last_known.is_disconnected() && !publishes_all();
     let result = readiness::correct(slice, view_of, may_withdraw);
     let is_doubted = |one: &Tree| one["nodeName"] == this && one["conditions"]["ready"] == false;
-    if matches!(result, Cow::Owned(_)) || meta::list(slice, "endpoints").iter().any(is_doubted) {
+    let is_corrected = matches!(result, Cow::Owned(_));
+    feeder.readiness.is_correcting.fetch_or(is_corrected, Ordering::Relaxed);
+    if is_corrected || meta::list(slice, "endpoints").iter().any(is_doubted) {
         feeder.readiness.disputed.lock().insert(format!("{}{namespace}/{}", Kind::Slice.kept_as(), meta::name(slice)));
     }
     result
@@ -77,7 +83,7 @@ pub(super) async fn follow(feeder: &Feeder) {
 
 /// Applies saved slices again whenever a view changes.
 async fn correct_tables(feeder: &Feeder) {
-    let (saved, Readiness { reports, disputed, .. }) = (&feeder.last_known, &feeder.readiness);
+    let (saved, Readiness { fabric, reports, disputed, is_correcting }) = (&feeder.last_known, &feeder.readiness);
     let (mut own, mut peers, mut contact) = (saved.ready.subscribe(), reports.subscribe(), saved.contact());
     loop {
         let has_reports = !reports.borrow().is_empty();
@@ -85,16 +91,18 @@ async fn correct_tables(feeder: &Feeder) {
             _ = own.changed() => true,
             _ = peers.changed() => true,
             _ = contact.changed() => true,
-            () = sleep(REPORT_EVERY), if has_reports => false,
+            () = sleep(REPORT_EVERY), if has_reports => is_correcting.load(Ordering::Relaxed),
         };
         reports.send_if_modified(|all| {
             let before = all.len();
-            all.retain(|_, (arrived, _)| arrived.elapsed() < REPORT_LIFE);
+            let is_linked = |node: &str| fabric.paths().borrow().contains_key(&NodeName::new(node));
+            all.retain(|node, (arrived, _)| arrived.elapsed() < REPORT_LIFE || is_linked(node));
             all.len() < before
         });
         if !is_changed {
             continue;
         }
+        is_correcting.store(false, Ordering::Relaxed);
         let mut keys = std::mem::take(&mut *disputed.lock());
         if saved.is_disconnected() || !reports.borrow().is_empty() {
             keys = saved.confirmed_keys(Kind::Slice.kept_as());
@@ -108,25 +116,34 @@ async fn correct_tables(feeder: &Feeder) {
     }
 }
 
-/// Exchanges reports with the Site's other nodes while this one is disconnected.
+/// Exchanges reports with the Site's other nodes.
 async fn report(feeder: &Feeder) {
-    let (saved, Readiness { fabric, reports, .. }) = (&feeder.last_known, &feeder.readiness);
+    let (saved, Readiness { fabric, reports, is_correcting, .. }) = (&feeder.last_known, &feeder.readiness);
     let (mut own, mut paths, mut contact) = (saved.ready.subscribe(), fabric.paths(), saved.contact());
-    while contact.wait_for(|contact| contact.is_disconnected()).await.is_ok() {
-        let report = encode(&own.borrow_and_update());
-        let report = report.as_slice();
-        let exchange = |node: NodeName| async move {
-            if let Some(answer) = fabric.exchange_readiness(&node, report).await {
-                record(reports, &node, &answer);
+    let mut is_due = true;
+    loop {
+        let mut peers = fabric.site_peers().names();
+        peers.retain(|node| saved.is_disconnected() || paths.borrow().contains_key(node));
+        let has_peers = !peers.is_empty();
+        if is_due && has_peers {
+            let report = encode(&own.borrow_and_update());
+            let report = report.as_slice();
+            let exchange = |node: NodeName| async move {
+                if let Some(answer) = fabric.exchange_readiness(&node, report).await {
+                    record(reports, &node, &answer);
+                }
+            };
+            let exchanges: Vec<_> = peers.into_iter().take(PEERS_MAX).map(exchange).collect();
+            join(join_all(exchanges), sleep(REST)).await;
+        }
+        is_due = tokio::select! {
+            _ = own.changed() => true,
+            _ = paths.changed() => true,
+            _ = contact.changed() => true,
+            () = sleep(REPORT_EVERY), if has_peers || saved.is_disconnected() => {
+                saved.is_disconnected() || is_correcting.load(Ordering::Relaxed)
             }
         };
-        let exchanges: Vec<_> = fabric.site_peers().names().into_iter().take(PEERS_MAX).map(exchange).collect();
-        join(join_all(exchanges), sleep(REST)).await;
-        tokio::select! {
-            _ = own.changed() => {}
-            _ = paths.changed() => {}
-            () = sleep(REPORT_EVERY) => {}
-        }
     }
 }
 
