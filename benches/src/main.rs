@@ -160,6 +160,8 @@ enum What {
     Outage,
     /// Time from an agent's start without a control node to the first answer of its Ingress
     Offline,
+    /// Bytes for a 6 MB image on a link that is up 30 s of every 110 s; takes about 5 minutes
+    Download,
     /// Bytes that an agent writes to its disk for a rollout, while idle and while offline; takes 11 minutes
     Flash,
     /// Simulated agents join three control nodes and survive a change of leader; memory and processor time
@@ -254,6 +256,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Offline) {
         offline::measure(args.rounds.unwrap_or(5))?;
+    }
+    if wants(What::Download) {
+        traffic::download::measure().await?;
     }
     if wants(What::Flash) {
         flash::measure()?;

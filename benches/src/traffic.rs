@@ -3,6 +3,7 @@
 //! Runs itself again in new user and network namespaces, so it needs `unshare`, `nsenter` and `ip`, but not root.
 
 mod device;
+pub(crate) mod download;
 
 use crate::cluster::{Sum, post, until};
 use crate::control::Control;
