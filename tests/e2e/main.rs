@@ -8,6 +8,7 @@ mod buckets;
 mod client;
 mod compiled;
 mod compose;
+mod data_directory;
 mod development;
 mod dormant;
 mod embedded;
