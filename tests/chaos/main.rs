@@ -16,7 +16,8 @@ fn a_cluster_survives_a_minute_of_faults() {
         Err(Missing::Nftables) => return skip_unsupported(Capability::Nftables),
     }
     let binary = Some(env!("CARGO_BIN_EXE_dhow").into());
-    let options = Options { seed: SEED, minutes: 1, volumes: false, only: Vec::new(), target: None, binary };
+    let options =
+        Options { seed: SEED, minutes: 1, volumes: false, only: Vec::new(), target: None, site: None, binary };
     if let Err(error) = chaos::run(&options, |line| eprintln!("{line}")) {
         panic!("{error:#}");
     }

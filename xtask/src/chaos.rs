@@ -4,6 +4,7 @@
 //! [`testbed`] connects the [`machine`]s and injects the faults. [`setup`] starts the cluster, [`load`] keeps it busy,
 //! [`ledger`] runs a database on it, [`checks`] polls it, and [`trial`] puts the steps in order.
 //! [`volumes`] replaces the schedule by scenarios for a replicated volume, some of them with a faulty [`disk`].
+//! [`site`] replaces it by the bad days of devices behind NAT.
 //!
 //! **Invariants.** The machine's network, mounts and clock never change. No process outlives the run.
 
@@ -20,6 +21,7 @@ mod namespace;
 mod requirements;
 mod schedule;
 mod setup;
+mod site;
 mod testbed;
 mod trial;
 mod verdict;
@@ -35,6 +37,7 @@ pub use fault::{AGENTS, Direction, DiskFault, Fault, FaultKind, Host, Peers, Pro
 use journal::Journal;
 pub use machine::Paths;
 pub use requirements::{Missing, check_requirements};
+pub use site::SiteFault;
 pub use testbed::Testbed;
 use trial::Program;
 pub use volumes::{Role, Scenario};
@@ -57,6 +60,9 @@ pub struct Options {
     /// Aims every scenario at this node of the volume, instead of at both in turn.
     #[arg(long, value_name = "ROLE", requires = "volumes")]
     pub target: Option<Role>,
+    /// Runs the agents as a Site behind NAT and a load balancer, with these faults or all of them.
+    #[arg(long, value_name = "FAULT", value_delimiter = ',', num_args = 0.., conflicts_with = "volumes")]
+    pub site: Option<Vec<SiteFault>>,
     /// Uses this binary instead of building one.
     #[arg(long, value_name = "FILE")]
     pub binary: Option<PathBuf>,
@@ -67,10 +73,15 @@ const MINUTES_MAX: u64 = 120;
 
 /// Runs one schedule, and keeps the logs unless every check passes.
 pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
-    let Options { seed, minutes, volumes, only, target, binary } = options;
+    let Options { seed, minutes, volumes, only, target, site, binary } = options;
     let faketime = check_requirements()?;
     if *volumes && !requirements::is_installed("kubectl") {
         bail!(Missing::Tool("kubectl"));
+    }
+    if let Some(tool) =
+        ["mosquitto", "mosquitto_pub"].into_iter().find(|tool| site.is_some() && !requirements::is_installed(tool))
+    {
+        bail!(Missing::Tool(tool));
     }
     let binary = match binary {
         Some(path) => path.canonicalize().with_context(|| format!("finding `{}`", path.display()))?,
@@ -84,6 +95,8 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     let length = std::time::Duration::from_secs(minutes * 60);
     let program = if *volumes {
         Program::Volumes(volumes::Plan { seed: *seed, length, only: only.clone(), target: *target })
+    } else if let Some(only) = site {
+        Program::Site(site::Plan { seed: *seed, length, only: only.clone() })
     } else {
         let episodes = schedule::plan(*seed, length);
         episodes.iter().for_each(|episode| journal.note(&format!("  {episode}")));

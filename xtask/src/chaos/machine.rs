@@ -1,6 +1,7 @@
 //! One host of the cluster: its namespaces, disk, clock and `dhow` process.
 
 use anyhow::{Context as _, bail};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -91,6 +92,10 @@ impl Machine {
         Ok(())
     }
 
+    pub(super) fn shut_down(&mut self) -> anyhow::Result<()> {
+        self.process.take().map_or(Ok(()), Process::terminate).with_context(|| format!("stopping {}", self.host))
+    }
+
     pub(super) fn signal(&mut self, name: &str) -> anyhow::Result<()> {
         // The ID of a reaped process may belong to another process.
         self.check_alive()?;
@@ -177,6 +182,26 @@ impl Machine {
 
     pub(super) fn remove_identity(&self) -> anyhow::Result<()> {
         fs::remove_dir_all(self.in_data("identity")).context("removing an agent's identity")
+    }
+
+    pub(super) fn empty_file(&self, name: &str) -> anyhow::Result<()> {
+        File::options()
+            .write(true)
+            .truncate(true)
+            .open(self.in_data(name))
+            .map(drop)
+            .with_context(|| format!("emptying `{name}`"))
+    }
+
+    /// Reads the log files of the Pods whose names start with `pod`.
+    pub(super) fn container_logs(&self, pod: &str) -> BTreeMap<PathBuf, String> {
+        let below = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        let is_wanted = |file: &PathBuf| {
+            file.to_string_lossy().contains(&format!("/default_{pod}"))
+                && file.extension().is_some_and(|it| it == "log")
+        };
+        let files = below(self.in_data("logs")).flat_map(below).filter(is_wanted);
+        files.filter_map(|file| Some((file.clone(), fs::read_to_string(file).ok()?))).collect()
     }
 
     pub fn log(&self) -> String {

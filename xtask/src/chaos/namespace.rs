@@ -4,9 +4,25 @@ use anyhow::{Context as _, ensure};
 use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
 /// A child process that is killed and reaped on drop.
 pub(super) struct Process(pub(super) Child);
+
+impl Process {
+    /// Sends SIGTERM, and waits up to a minute for a clean exit.
+    pub(super) fn terminate(mut self) -> anyhow::Result<()> {
+        ensure!(self.0.try_wait()?.is_none(), "a process has exited unexpectedly");
+        output(Command::new("sh").args(["-c", &format!("kill {}", self.0.id())]), "")?;
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while self.0.try_wait()?.is_none() {
+            ensure!(Instant::now() < deadline, "a process ignores SIGTERM");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        ensure!(self.0.wait()?.success(), "a process failed after SIGTERM");
+        Ok(())
+    }
+}
 
 impl Drop for Process {
     fn drop(&mut self) {

@@ -33,12 +33,16 @@ pub(super) fn start(cluster: &mut Cluster, class: &str) -> anyhow::Result<()> {
 
 /// Starts the first server, and lets the others join it.
 pub(super) fn start_servers(cluster: &mut Cluster, deadline: Instant) -> anyhow::Result<()> {
+    start_servers_with(cluster, &[], deadline)
+}
+
+pub(super) fn start_servers_with(cluster: &mut Cluster, flags: &[&str], deadline: Instant) -> anyhow::Result<()> {
     let [first, others @ ..] = SERVERS;
-    cluster.testbed.machine(first).start(&["server", "--bind", &first.api_address()])?;
+    cluster.testbed.machine(first).start(&[&["server", "--bind", &first.api_address()], flags].concat())?;
     for server in others {
         let token = cli(cluster, deadline, &["token", "create", "--control"])?;
         let args = ["server", "--bind", &server.api_address(), "--join", &join_url(), "--token", token.trim()];
-        cluster.testbed.machine(server).start(&args)?;
+        cluster.testbed.machine(server).start(&[&args, flags].concat())?;
         cluster.wait_for_kubeconfig(server, deadline)?;
     }
     cluster.api.copy_credentials(&cluster.testbed.machine(first).kubeconfig())?;

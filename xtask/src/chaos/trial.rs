@@ -12,7 +12,7 @@ use super::load::{self, Load, Written};
 use super::machine::Paths;
 use super::schedule::Episode;
 use super::testbed::Testbed;
-use super::{ledger, setup, verdict, volumes};
+use super::{ledger, setup, site, verdict, volumes};
 
 /// Time limit for a new Pod while one server is faulty, with a wide margin for debug builds on a busy machine.
 const POD_TIMEOUT: Duration = Duration::from_secs(45);
@@ -49,6 +49,7 @@ const DUMPS: [(&str, &str); 9] = [
 pub(super) enum Program {
     Cluster(Vec<Episode>),
     Volumes(volumes::Plan),
+    Site(site::Plan),
 }
 
 struct Trial<'a> {
@@ -62,19 +63,23 @@ struct Trial<'a> {
 /// Returns one message for each failure.
 pub(super) fn run(paths: &Paths, program: &Program, journal: &Journal) -> anyhow::Result<Vec<String>> {
     let mut testbed = Testbed::create(paths).context("creating the network")?;
-    let class = match program {
-        Program::Cluster(_) => "replicated",
-        Program::Volumes(_) => {
-            AGENTS.into_iter().try_for_each(|agent| testbed.machine(agent).add_volume_disk())?;
-            ledger::QUICK_CLASS
-        }
-    };
+    if matches!(program, Program::Volumes(_)) {
+        AGENTS.into_iter().try_for_each(|agent| testbed.machine(agent).add_volume_disk())?;
+    }
     let api = Api::new(testbed.hub.clone(), paths);
     let cluster = Cluster::new(testbed, api);
     let mut trial = Trial { cluster, journal, pressure_ends: BTreeMap::new(), failures: Vec::new() };
-    match setup::start(&mut trial.cluster, class).context("starting the cluster") {
-        Ok(()) => trial.play_and_verify(program),
-        failed => trial.record(failed),
+    match program {
+        Program::Cluster(episodes) => trial.play_and_verify("replicated", |trial, _| trial.play(episodes)),
+        Program::Volumes(plan) => {
+            trial.play_and_verify(ledger::QUICK_CLASS, |trial, load| {
+                volumes::play(plan, &mut trial.cluster, load, journal)
+            });
+        }
+        Program::Site(plan) => {
+            let played = site::play(plan, &mut trial.cluster, paths, journal);
+            trial.record(played);
+        }
     }
     let alive = trial.cluster.testbed.check_alive();
     trial.record(alive);
@@ -89,13 +94,14 @@ pub(super) fn run(paths: &Paths, program: &Program, journal: &Journal) -> anyhow
 }
 
 impl Trial<'_> {
-    fn play_and_verify(&mut self, program: &Program) {
+    fn play_and_verify(&mut self, class: &str, play: impl FnOnce(&mut Self, &Load) -> anyhow::Result<()>) {
+        let started = setup::start(&mut self.cluster, class).context("starting the cluster");
+        if started.is_err() {
+            return self.record(started);
+        }
         self.journal.note("the cluster is up");
         let load = Load::start(&self.cluster.api);
-        let played = match program {
-            Program::Cluster(episodes) => self.play(episodes),
-            Program::Volumes(plan) => volumes::play(plan, &mut self.cluster, &load, self.journal),
-        };
+        let played = play(self, &load);
         let written = load.stop();
         let converged = played.and_then(|()| self.converge());
         let is_running = converged.is_ok();
