@@ -28,6 +28,8 @@
 //! log-export/<name of a log>                      the unsent end of a log that was removed
 //! ```
 //!
+//! Small files that an offline start needs have a `.copy` ([`dhow_files::mirrored`]).
+//!
 //! `<xx>` is the start of the UID: a directory per Pod would take more space than most Pods write.
 //!
 //! The agent's in-memory directory, if the host supports one:
