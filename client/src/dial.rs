@@ -6,9 +6,10 @@ use crate::error::{http_error, refusal};
 use crate::profile::{Profile, Stream};
 use crate::target::{Server, TargetSnapshot};
 use bytes::Bytes;
+use dhow_outbound::{Proxies, Proxy};
 use dhow_types::Time;
 use dhow_write_batching::{Gather, InlineExecutor};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use http::{Request, Uri, header};
 use http_body_util::Full;
 use hyper::client::conn::http2;
@@ -28,10 +29,13 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// How long dialling may take, name look-up, TCP and TLS together.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The same where there are other servers to go to.
 const CONNECT_TIMEOUT_OF_SEVERAL: Duration = Duration::from_secs(3);
+
+/// The time after which a direct attempt is joined by one through `HTTPS_PROXY`.
+const DIRECT_HEAD_START: Duration = Duration::from_secs(1);
 
 /// The largest response from a server that is not verified. A CA bundle has a few kilobytes.
 const UNVERIFIED_BYTES_MAX: usize = 1 << 20;
@@ -152,11 +156,38 @@ pub(crate) async fn dial(
         Ok(ip) => ServerName::IpAddress(ip.into()),
         Err(_) => ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?,
     };
-    let connect = async {
-        let tcp = dhow_outbound::connect(host, port).await?;
-        TlsConnector::from(tls).connect(name, tcp).await
+    let attempt = |proxy: Option<&'static Proxy>| -> BoxFuture<'_, std::io::Result<TlsStream<TcpStream>>> {
+        let tcp = proxy.map_or_else(|| dhow_outbound::connect(host, port), |proxy| proxy.tunnel(host, port));
+        let (tls, name) = (TlsConnector::from(tls.clone()), name.clone());
+        let connect = async move { tls.connect(name, tcp.await?).await };
+        Box::pin(async move { tokio::time::timeout(timeout, connect).await.map_err(|_| std::io::ErrorKind::TimedOut)? })
     };
-    tokio::time::timeout(timeout, connect).await.map_err(|_| std::io::ErrorKind::TimedOut)?
+    let Some(proxy) = Proxies::system().for_host(true, host, port) else { return attempt(None).await };
+    // A proxy that was set for image pulls may have no route to the cluster, so it is the second choice.
+    let raced = prefer(attempt(None), DIRECT_HEAD_START, attempt(Some(proxy))).await;
+    raced.map_err(|(direct, proxied)| match (direct.kind(), proxied.kind()) {
+        // Callers inspect errors of TLS.
+        (_, std::io::ErrorKind::InvalidData) => proxied,
+        (std::io::ErrorKind::InvalidData, _) => direct,
+        (kind, _) => std::io::Error::new(kind, format!("{direct}; through HTTPS_PROXY: {proxied}")),
+    })
+}
+
+/// Returns the first success of two attempts, or both errors. The second starts after `head_start`, or when the first fails.
+pub async fn prefer<T, E>(
+    mut first: BoxFuture<'_, Result<T, E>>,
+    head_start: Duration,
+    second: BoxFuture<'_, Result<T, E>>,
+) -> Result<T, (E, E)> {
+    let ended = match tokio::time::timeout(head_start, &mut first).await {
+        Ok(result) => Either::Left((result, second)),
+        Err(_) => select(first, second).await,
+    };
+    match ended {
+        Either::Left((Ok(done), _)) | Either::Right((Ok(done), _)) => Ok(done),
+        Either::Left((Err(error), second)) => second.await.map_err(|other| (error, other)),
+        Either::Right((Err(error), first)) => first.await.map_err(|other| (other, error)),
+    }
 }
 
 /// Fetches `path` from a server whose CA is not known yet; the caller must check what it gets. Sends no secret.

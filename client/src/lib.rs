@@ -22,6 +22,7 @@ mod path;
 mod profile;
 mod session;
 mod target;
+mod tunnel;
 mod verbs;
 mod watch;
 mod watch_lines;
@@ -29,7 +30,7 @@ mod websocket;
 
 pub use config::{Config, SERVERS_EXTENSION};
 pub use conn::{Body, Client, Response};
-pub use dial::{KeepAlive, bootstrap_get, jitter, unverified_time};
+pub use dial::{KeepAlive, bootstrap_get, jitter, prefer, unverified_time};
 pub use error::{CertificateProblem, ClientError, Status, refusal};
 pub use failover::GENERATION_HEADER;
 pub use frames::Frames;

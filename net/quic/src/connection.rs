@@ -14,8 +14,8 @@ use rustls_pki_types::CertificateDer;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -53,6 +53,9 @@ struct Inner {
     accepted: Arc<AtomicU32>,
     allowed: AtomicU32,
     heartbeat: watch::Sender<Option<Heartbeat>>,
+    tunnel_peer: OnceLock<SocketAddr>,
+    /// Set by each use. A stream that is a use also holds a reference.
+    used: Arc<AtomicBool>,
 }
 
 impl Connection {
@@ -82,6 +85,8 @@ impl Connection {
             accepted,
             allowed,
             heartbeat,
+            tunnel_peer: OnceLock::new(),
+            used: Arc::default(),
         })))
     }
 
@@ -100,9 +105,27 @@ impl Connection {
         &self.0.key
     }
 
-    /// Where the peer is.
+    /// Returns true if its packets travel over TCP.
+    pub fn is_tunneled(&self) -> bool {
+        crate::tunnel::address(self.0.connection.remote_address()).is_some() || self.0.tunnel_peer.get().is_some()
+    }
+
+    pub(crate) fn set_tunnel_peer(&self, peer: SocketAddr) {
+        self.0.tunnel_peer.get_or_init(|| peer);
+    }
+
+    pub(crate) fn note_use(&self) {
+        self.0.used.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true if the link is in use, or was since the last call.
+    pub(crate) fn take_use(&self) -> bool {
+        self.0.used.swap(false, Ordering::Relaxed) || Arc::strong_count(&self.0.used) > 1
+    }
+
+    /// The address of the peer, or of the other end of the tunnel's socket.
     pub fn remote_addr(&self) -> SocketAddr {
-        self.0.connection.remote_address()
+        self.0.tunnel_peer.get().copied().unwrap_or_else(|| self.0.connection.remote_address())
     }
 
     /// Whether the peer runs on this machine.
@@ -121,7 +144,15 @@ impl Connection {
         let opened = tokio::time::timeout(OPEN, self.0.connection.open_bi()).await;
         let (send, recv) = opened.map_err(|_| QuicError::TimedOut)?.map_err(lost)?;
         let (recv, driver) = (self.0.readers.add(recv), self.0.driver.clone());
-        let mut stream = BiStream { send, recv, driver, is_of_pod: false, ended: false, _count: None };
+        let mut stream = BiStream {
+            send,
+            recv,
+            driver,
+            is_of_pod: false,
+            ended: false,
+            _count: None,
+            used: Some(self.0.used.clone()),
+        };
         stream.classify(header);
         stream.write_all(&header.encode()).await.map_err(lost)?;
         Ok(stream)
@@ -148,7 +179,15 @@ impl Connection {
             self.0.connection.set_max_concurrent_bi_streams((allowed * 2).into());
         }
         let (recv, driver) = (self.0.readers.add(recv), self.0.driver.clone());
-        Ok(Opened(BiStream { send, recv, driver, is_of_pod: false, ended: false, _count: Some(count) }))
+        Ok(Opened(BiStream {
+            send,
+            recv,
+            driver,
+            is_of_pod: false,
+            ended: false,
+            _count: Some(count),
+            used: Some(self.0.used.clone()),
+        }))
     }
 
     /// Sends one datagram; it may get lost.
@@ -195,6 +234,14 @@ impl Connection {
         self.0.connection.stats().frame_rx.acks
     }
 
+    pub(crate) fn sent_stream_frames(&self) -> u64 {
+        self.0.connection.stats().frame_tx.stream
+    }
+
+    pub(crate) fn sent(&self) -> u64 {
+        self.0.connection.stats().path.sent_packets
+    }
+
     /// Counts the packets that the peer has missed.
     pub(crate) fn lost(&self) -> u64 {
         self.0.connection.stats().path.lost_packets
@@ -225,7 +272,7 @@ impl Connection {
     }
 
     /// Whether the peer says anything within this time, when it is asked to.
-    pub(crate) async fn answers(&self, within: Duration) -> bool {
+    pub async fn answers(&self, within: Duration) -> bool {
         let heard = || self.0.connection.stats().udp_rx.datagrams;
         let before = heard();
         // An empty datagram is confirmed like any other.
@@ -314,10 +361,14 @@ pub struct BiStream {
     is_of_pod: bool,
     ended: bool,
     _count: Option<Count>,
+    used: Option<Arc<AtomicBool>>,
 }
 
 impl BiStream {
     fn classify(&mut self, header: &StreamHeader) {
+        // Notifications do not keep a link open.
+        self.used.take_if(|_| matches!(header, StreamHeader::Changed { .. } | StreamHeader::Candidates { .. }));
+        self.used.iter().for_each(|used| used.store(true, Ordering::Relaxed));
         self.is_of_pod = matches!(header, StreamHeader::Tcp { .. });
         if let (Some(driver), true) = (&self.driver, self.is_of_pod) {
             driver.share();

@@ -9,6 +9,7 @@ use crate::relay::socket::Socket;
 use crate::runtime::{BatchingRuntime, with_driver};
 use crate::site_peers::SitePeers;
 use crate::tls::Tls;
+use crate::tunnel::Tunnel;
 use crate::unread::{Readers, STREAM_WINDOW};
 use dhow_tasks::{BoxFuture, boxed};
 use parking_lot::RwLock;
@@ -23,6 +24,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -65,6 +67,26 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 /// Made connections that wait to be accepted; more wait in their handshakes.
 const ACCEPTED_MAX: usize = 64;
 
+/// The keep-alives and the idle timeout of a dialed connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timing {
+    Usual,
+    /// No keep-alives; see [`Endpoint::connect_quiet`].
+    Quiet(Duration),
+    /// Between control nodes, which must not forward to a lost one for long.
+    Forwarding,
+}
+
+impl Timing {
+    fn transport(self) -> TransportConfig {
+        match self {
+            Timing::Usual => transport(IDLE, KEEP_ALIVE),
+            Timing::Quiet(idle) => quiet_transport(idle.clamp(IDLE, QUIET_IDLE_MAX)),
+            Timing::Forwarding => transport(2 * CONTROL_IDLE, CONTROL_IDLE / 2),
+        }
+    }
+}
+
 /// One UDP port with an identity. Cheap to clone; [`Endpoint::close`] ends it for all.
 #[derive(Clone)]
 pub struct Endpoint(Arc<Inner>);
@@ -76,6 +98,8 @@ struct Inner {
     /// With what it dials: exchanged when the certificate is renewed.
     client: RwLock<Arc<QuicClientConfig>>,
     site_peers: SitePeers,
+    /// The only local address at which peers may call, if there is one.
+    address: watch::Sender<Option<IpAddr>>,
     /// The settings of accepted connections.
     accepting: Arc<TransportConfig>,
     accepted: Mutex<mpsc::Receiver<Connection>>,
@@ -89,22 +113,6 @@ impl Endpoint {
     /// Opens the port. Call it inside a tokio runtime.
     pub fn bind(addr: SocketAddr, tls: &Tls) -> Result<Endpoint, QuicError> {
         let socket = UdpSocket::bind(addr).map_err(|error| QuicError::Bind { addr, reason: error.to_string() })?;
-        let here = Handle::current();
-        Endpoint::open(socket, tls, transport(IDLE, KEEP_ALIVE), move |_| here.clone())
-    }
-
-    /// The same for an address that the machine has only when its network is up.
-    pub fn bind_ahead(addr: SocketAddr, tls: &Tls) -> Result<Endpoint, QuicError> {
-        let open = || -> io::Result<UdpSocket> {
-            let socket = socket2::Socket::new(socket2::Domain::for_address(addr), socket2::Type::DGRAM, None)?;
-            match addr {
-                SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
-                SocketAddr::V6(_) => socket.set_freebind_v6(true)?,
-            }
-            socket.bind(&addr.into())?;
-            Ok(socket.into())
-        };
-        let socket = open().map_err(|error| QuicError::Bind { addr, reason: error.to_string() })?;
         let here = Handle::current();
         Endpoint::open(socket, tls, transport(IDLE, KEEP_ALIVE), move |_| here.clone())
     }
@@ -146,12 +154,24 @@ impl Endpoint {
         let (count, strangers) = watch::channel(0);
         let readers = Readers::default();
         let callers = Callers { accepted: sender, strangers: count, readers: readers.clone() };
-        let acceptor = tokio::spawn(boxed(accept(endpoint.clone(), place, callers)));
+        let address = watch::Sender::new(None);
+        let acceptor = tokio::spawn(boxed(accept(endpoint.clone(), address.subscribe(), place, callers)));
         let sweeper = tokio::spawn(boxed(readers.clone().watch()));
         let accepted = Mutex::new(accepted);
         let port = RwLock::new((addr, socket));
-        let inner =
-            Inner { endpoint, port, client, site_peers, accepting, accepted, strangers, readers, acceptor, sweeper };
+        let inner = Inner {
+            endpoint,
+            port,
+            client,
+            site_peers,
+            address,
+            accepting,
+            accepted,
+            strangers,
+            readers,
+            acceptor,
+            sweeper,
+        };
         Ok(Endpoint(Arc::new(inner)))
     }
 
@@ -171,6 +191,14 @@ impl Endpoint {
         let addr = move_to().map_err(|error| QuicError::Bind { addr, reason: error.to_string() })?;
         self.socket().direct().moved();
         Ok(addr)
+    }
+
+    /// Sets the address of an endpoint that is bound to all. It ignores calls to the others, while the connections that it
+    /// dials follow the machine's routes.
+    pub fn set_address(&self, ip: IpAddr) {
+        self.0.address.send_replace(Some(ip.to_canonical()));
+        self.0.port.write().0.set_ip(ip);
+        self.socket().direct().moved();
     }
 
     /// Shows another certificate from now on. Connections that exist go on with the old one.
@@ -197,7 +225,7 @@ impl Endpoint {
         addr: SocketAddr,
         server_name: &'a str,
     ) -> BoxFuture<'a, Result<Connection, QuicError>> {
-        Box::pin(self.dial(addr, server_name, transport(IDLE, KEEP_ALIVE)))
+        Box::pin(self.dial(addr, server_name, Timing::Usual.transport()))
     }
 
     /// Connects to a control node without keep-alives: the caller sends [`Heartbeat`](crate::Heartbeat)s. The link ends
@@ -208,7 +236,35 @@ impl Endpoint {
         server_name: &'a str,
         idle: Duration,
     ) -> BoxFuture<'a, Result<Connection, QuicError>> {
-        Box::pin(self.dial(addr, server_name, quiet_transport(idle.clamp(IDLE, QUIET_IDLE_MAX))))
+        Box::pin(self.dial(addr, server_name, Timing::Quiet(idle).transport()))
+    }
+
+    /// Connects over a stream whose other end, at `peer`, is given to [`Endpoint::serve_tunnel`].
+    pub async fn connect_through(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Send + 'static,
+        peer: SocketAddr,
+        server_name: &str,
+        timing: Timing,
+    ) -> Result<(Connection, Tunnel), QuicError> {
+        let (entry, mut task) = (self.socket().tunnels().add(peer), JoinSet::new());
+        let addr = entry.addr;
+        task.spawn(boxed(entry.carry(stream)));
+        let dialed = tokio::select! {
+            dialed = self.dial(addr, server_name, timing.transport()) => dialed,
+            _ended = task.join_next() => Err(QuicError::Connect { addr, reason: "the tunnel was closed".to_owned() }),
+        };
+        let connection = dialed.map_err(|error| match error {
+            QuicError::Connect { reason, .. } => QuicError::Connect { addr: peer, reason },
+            other => other,
+        })?;
+        self.socket().tunnels().attach(&connection);
+        Ok((connection, Tunnel { _task: task }))
+    }
+
+    /// Carries one connection from `peer` over a stream, until either ends. [`Endpoint::accept`] returns the connection.
+    pub async fn serve_tunnel(&self, stream: impl AsyncRead + AsyncWrite, peer: SocketAddr) {
+        self.socket().tunnels().add(peer).carry(stream).await;
     }
 
     /// Connects to a node by way of the control nodes that both have a link to.
@@ -260,7 +316,7 @@ impl Endpoint {
 
     /// The next connection whose certificate is good; `None` once the endpoint is closed. Cancel-safe.
     pub async fn accept(&self) -> Option<Connection> {
-        self.0.accepted.lock().await.recv().await
+        self.0.accepted.lock().await.recv().await.inspect(|connection| self.socket().tunnels().attach(connection))
     }
 
     /// How many have called so far who believe another CA than this endpoint: they belong to another cluster.
@@ -388,14 +444,22 @@ struct Callers {
 
 /// The task that carries handshakes out, many at once, so that a slow one holds up nobody. Ends when the endpoint is
 /// closed; aborted with it.
-async fn accept(endpoint: quinn::Endpoint, place: impl Fn(SocketAddr) -> Handle, callers: Callers) {
+async fn accept(
+    endpoint: quinn::Endpoint,
+    address: watch::Receiver<Option<IpAddr>>,
+    place: impl Fn(SocketAddr) -> Handle,
+    callers: Callers,
+) {
     let mut handshakes = JoinSet::new();
     loop {
         tokio::select! {
             incoming = endpoint.accept() => {
                 let Some(incoming) = incoming else { break };
                 let many = handshakes.len();
-                if many >= HANDSHAKES_MAX {
+                let own = *address.borrow();
+                if own.zip(incoming.local_ip()).is_some_and(|(own, called)| own != called.to_canonical()) {
+                    incoming.ignore();
+                } else if many >= HANDSHAKES_MAX {
                     incoming.refuse();
                 } else if many >= HANDSHAKES_MAX / 2 && incoming.may_retry() {
                     if let Err(error) = incoming.retry() {

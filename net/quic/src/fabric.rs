@@ -7,6 +7,7 @@
 //! A connection can fail silently. A caller that is waiting for a response detects this and dials a second connection.
 
 mod health;
+mod idle;
 mod readiness;
 pub(crate) mod volumes;
 
@@ -92,6 +93,8 @@ struct Inner {
     slow_datagrams: Shares,
     probes: Arc<Semaphore>,
     is_cautious: AtomicBool,
+    idle_timeout: watch::Sender<Option<Duration>>,
+    duplicates: watch::Sender<Option<SocketAddr>>,
     runtime: Handle,
     /// The acceptor and one task a connection. A connection's task ends with it and takes its streams' tasks along.
     tasks: Mutex<JoinSet<()>>,
@@ -189,6 +192,8 @@ impl Fabric {
             #[expect(clippy::disallowed_methods, reason = "each node takes at most one place")]
             probes: Arc::new(Semaphore::new(health::PROBES_MAX)),
             is_cautious: AtomicBool::new(false),
+            idle_timeout: watch::Sender::new(None),
+            duplicates: watch::Sender::new(None),
             runtime: Handle::current(),
             tasks: Mutex::default(),
         }));
@@ -211,6 +216,11 @@ impl Fabric {
     /// and a silent link is closed after about 6 s instead of 30 s.
     pub fn set_cautious(&self, is_cautious: bool) {
         self.0.is_cautious.store(is_cautious, Ordering::Relaxed);
+    }
+
+    /// Subscribes to the address of another live agent with this node's key. Control nodes repeat it while that lasts.
+    pub fn duplicates(&self) -> watch::Receiver<Option<SocketAddr>> {
+        self.0.duplicates.subscribe()
     }
 
     /// By which path each node is linked that has a link now.
@@ -464,6 +474,7 @@ impl Remote for Way {
         if let Some(kept) = kept
             && kept.connection.send_datagram(encode_datagram(from, to, &payload)).is_ok()
         {
+            kept.connection.note_use();
             if !kept.is_checked.load(Ordering::Relaxed) && !kept.is_checked.swap(true, Ordering::Relaxed) {
                 inner.spawn(inner.clone().check(node.clone(), kept));
             }
@@ -559,6 +570,7 @@ async fn serve_node(inner: Arc<Inner>, node: NodeName, kept: Kept) {
         // Before `serve`, so that it hears what the node says at once.
         why = search(&inner.endpoint, &connection, taken) => why,
         why = serve(inner.clone(), connection.clone(), Trust::Node) => why,
+        never = inner.close_when_idle(&node, &connection) => match never {},
         never = inner.watch_link(&node, &kept) => match never {},
     };
     tracing::debug!(%node, %why, "link to a node closed");
@@ -582,7 +594,7 @@ async fn serve(inner: Arc<Inner>, connection: Connection, trust: Trust) -> QuicE
             }
             Event::Datagram(Ok(datagram)) => match &detour {
                 Some(detour) => detour.arrive(&datagram),
-                None => deliver(&inner, &node_of(connection.peer()), datagram),
+                None => deliver(&inner, &connection, datagram),
             },
             Event::StreamEnded => {}
             Event::Stream(Err(error)) | Event::Datagram(Err(error)) => return error,
@@ -594,11 +606,13 @@ fn node_of(peer: &str) -> NodeName {
     NodeName::new(peer.strip_prefix(NODE_PREFIX).unwrap_or(peer))
 }
 
-fn deliver(inner: &Inner, node: &NodeName, datagram: Bytes) {
+fn deliver(inner: &Inner, connection: &Connection, datagram: Bytes) {
     if datagram.is_empty() {
         // It asks for a sign of life, which is its confirmation.
         return;
     }
+    connection.note_use();
+    let node = &node_of(connection.peer());
     match decode_datagram(datagram) {
         Ok((from, to, payload)) => inner.switch.accept_remote_udp(node, from, to, payload),
         Err(error) => tracing::debug!(%node, %error, "rejected a datagram"),
@@ -660,7 +674,17 @@ async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Ope
                 tracing::debug!("kubelet stream arrived during shutdown");
             }
         }
-        StreamHeader::Raft { .. } | StreamHeader::Snapshot { .. } => {
+        StreamHeader::Duplicate { from } => {
+            if trust == Trust::Control {
+                inner.duplicates.send_replace(Some(from));
+            }
+        }
+        StreamHeader::Raft { .. }
+        | StreamHeader::Snapshot { .. }
+        | StreamHeader::Hello { .. }
+        | StreamHeader::Directory
+        | StreamHeader::Trunk
+        | StreamHeader::Forward { .. } => {
             tracing::warn!(peer, "rejected a control node stream: this node is an agent")
         }
         StreamHeader::Kubelet => {

@@ -68,6 +68,25 @@ pub enum StreamHeader {
         /// The volume's handle, of at most 255 bytes.
         handle: String,
     },
+    /// From an agent to a control node. Nothing follows.
+    Hello {
+        /// A random number that tells this agent from another with the same key.
+        agent: u64,
+    },
+    /// From a control node: another live agent has this node's key. Nothing follows.
+    Duplicate {
+        /// The address that the other agent connects from.
+        from: SocketAddr,
+    },
+    /// Asks a control node for the nodes that it has links to, and for all later changes.
+    Directory,
+    /// The relayed packets of a [`Trunk`](crate::Trunk).
+    Trunk,
+    /// Asks a control node for a kubelet stream. One byte of answer comes first: zero when the stream is open.
+    Forward {
+        /// The node's name, of at most 255 bytes.
+        node: String,
+    },
 }
 
 const TCP: u8 = 1;
@@ -79,6 +98,11 @@ const IDENTIFY: u8 = 6;
 const CHANGED: u8 = 7;
 const CANDIDATES: u8 = 8;
 const VOLUME: u8 = 9;
+const HELLO: u8 = 10;
+const DUPLICATE: u8 = 11;
+const DIRECTORY: u8 = 12;
+const TRUNK: u8 = 13;
+const FORWARD: u8 = 14;
 const READINESS: u8 = 20;
 
 /// Limit for the addresses that a node names: what is beyond is left out.
@@ -120,10 +144,21 @@ impl StreamHeader {
             StreamHeader::Volume { epoch, handle } => {
                 body.put_u8(VOLUME);
                 body.put_u64(*epoch);
-                // A longer handle names no directory, and neither does the empty one.
-                let len = u8::try_from(handle.len()).unwrap_or(0);
-                body.put_u8(len);
-                body.put_slice(&handle.as_bytes()[..usize::from(len)]);
+                put_name(&mut body, handle);
+            }
+            StreamHeader::Hello { agent } => {
+                body.put_u8(HELLO);
+                body.put_u64(*agent);
+            }
+            StreamHeader::Duplicate { from } => {
+                body.put_u8(DUPLICATE);
+                put_addr(&mut body, *from);
+            }
+            StreamHeader::Directory => body.put_u8(DIRECTORY),
+            StreamHeader::Trunk => body.put_u8(TRUNK),
+            StreamHeader::Forward { node } => {
+                body.put_u8(FORWARD);
+                put_name(&mut body, node);
             }
             StreamHeader::Candidates { mark, addrs } => {
                 body.put_u8(CANDIDATES);
@@ -158,13 +193,29 @@ impl StreamHeader {
                 Ok(StreamHeader::Candidates { mark, addrs })
             }
             VOLUME => {
-                let (epoch, [len]) = (u64::from_be_bytes(get_bytes(&mut body)?), get_bytes(&mut body)?);
-                let handle = body.get(..usize::from(len)).and_then(|handle| str::from_utf8(handle).ok());
-                Ok(StreamHeader::Volume { epoch, handle: handle.ok_or(QuicError::Header)?.to_owned() })
+                Ok(StreamHeader::Volume { epoch: u64::from_be_bytes(get_bytes(&mut body)?), handle: get_name(body)? })
             }
+            HELLO => Ok(StreamHeader::Hello { agent: u64::from_be_bytes(get_bytes(&mut body)?) }),
+            DUPLICATE => Ok(StreamHeader::Duplicate { from: get_addr(&mut body)? }),
+            DIRECTORY => Ok(StreamHeader::Directory),
+            TRUNK => Ok(StreamHeader::Trunk),
+            FORWARD => Ok(StreamHeader::Forward { node: get_name(body)? }),
             _ => Err(QuicError::Header),
         }
     }
+}
+
+fn put_name(out: &mut BytesMut, name: &str) {
+    // A longer name denotes nothing, and neither does the empty one.
+    let len = u8::try_from(name.len()).unwrap_or(0);
+    out.put_u8(len);
+    out.put_slice(&name.as_bytes()[..usize::from(len)]);
+}
+
+fn get_name(mut from: &[u8]) -> Result<String, QuicError> {
+    let [len] = get_bytes(&mut from)?;
+    let name = from.get(..usize::from(len)).and_then(|name| str::from_utf8(name).ok());
+    name.map(str::to_owned).ok_or(QuicError::Header)
 }
 
 fn get_bytes<const LEN: usize>(from: &mut impl Buf) -> Result<[u8; LEN], QuicError> {
@@ -232,6 +283,11 @@ mod tests {
             StreamHeader::Changed { ip: v4.ip() },
             StreamHeader::Candidates { mark: [3; 8], addrs: vec![v4, v6] },
             StreamHeader::Volume { epoch: 7, handle: "pvc-1".to_owned() },
+            StreamHeader::Hello { agent: 7 },
+            StreamHeader::Duplicate { from: v6 },
+            StreamHeader::Directory,
+            StreamHeader::Trunk,
+            StreamHeader::Forward { node: "n1".to_owned() },
         ] {
             let wire = header.encode();
             assert_eq!(usize::from(u16::from_be_bytes([wire[0], wire[1]])), wire.len() - 2);

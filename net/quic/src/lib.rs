@@ -4,7 +4,7 @@
 //! [`BiStream`] starts with a [`StreamHeader`] that identifies its content. [`Fabric`] connects a node's switch to its
 //! peers: one persistent connection per peer, one stream per TCP connection between Pods, and datagrams for UDP. If two
 //! nodes cannot reach each other, a [`Relay`] on a control node forwards their packets. The [`Roster`] ends the
-//! links to nodes that have left the cluster.
+//! links to nodes that have left the cluster. Where UDP does not pass, a [`Tunnel`] carries a connection over TCP.
 //!
 //! Invariants: both sides always require a certificate from the cluster's CA. No quinn or rustls type leaves this
 //! crate. A stalled reader blocks only its own stream. Reading a stream header is bounded in bytes and in time. A Pod
@@ -22,25 +22,29 @@ mod fabric;
 mod header;
 mod heartbeat;
 mod host_socket;
+mod monitor;
 mod reach;
 mod relay;
 mod roster;
 mod runtime;
 mod site_peers;
 mod tls;
+mod tunnel;
 mod unread;
 
 pub use connection::{BiStream, Connection, Opened};
-pub use endpoint::Endpoint;
+pub use endpoint::{Endpoint, Timing};
 pub use error::QuicError;
 pub use fabric::volumes::VolumeStream;
 pub use fabric::{Fabric, KubeletStream, Path};
 pub use header::StreamHeader;
 pub use heartbeat::Heartbeat;
+pub use relay::trunk::Trunk;
 pub use relay::{Relay, RelayFigures};
 pub use roster::Roster;
 pub use site_peers::{SiteMember, SitePeers};
 pub use tls::Tls;
+pub use tunnel::{TUNNEL_PROTOCOL, Tunnel};
 
 /// What a node's certificate is called before its name.
 const NODE_PREFIX: &str = "system:node:";

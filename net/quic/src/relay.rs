@@ -7,6 +7,7 @@
 //! | part | runs on | responsibility |
 //! |---|---|---|
 //! | [`Relay`] | control nodes | forwards packets |
+//! | [`Trunk`](trunk::Trunk) | control nodes | passes packets to the control node that has the receiver's link |
 //! | [`Detours`](detours::Detours) | nodes | sends packets through the right control node, and receives relayed ones |
 //! | [`search`](search::search) | nodes | keeps searching for a direct path, and switches to it when one is found |
 //! | [`DirectPaths`](direct::DirectPaths) | nodes | recognizes packets that arrive on a direct path |
@@ -18,6 +19,7 @@ pub(crate) mod packet;
 mod queue;
 pub(crate) mod search;
 pub(crate) mod socket;
+pub(crate) mod trunk;
 
 use crate::NODE_PREFIX;
 use crate::connection::Connection;
@@ -42,6 +44,8 @@ pub struct Relay(Arc<Shared>);
 struct Shared {
     /// The connections of each node, the latest last: it may have dialled anew before the old one is known to be dead.
     nodes: Mutex<BTreeMap<NodeAddr, Vec<Arc<Outbox>>>>,
+    /// The nodes that are reached through another control node.
+    trunks: Mutex<BTreeMap<NodeAddr, trunk::Trunk>>,
     relayed_packets: AtomicU64,
     relayed_bytes: AtomicU64,
     dropped_packets: AtomicU64,
@@ -100,7 +104,7 @@ impl Relay {
                             self.pass_on(from, piece);
                         } else if let Some(heartbeat) = Heartbeat::decode(&datagram) {
                             connection.heard(heartbeat);
-                        } else if AddressDiscovery::asked(&datagram) {
+                        } else if AddressDiscovery::asked(&datagram) && !connection.is_tunneled() {
                             let answer = AddressDiscovery::answer(connection.remote_addr());
                             if let Err(why) = connection.send_datagram(answer) {
                                 return why;
@@ -114,9 +118,21 @@ impl Relay {
         }
     }
 
-    /// Puts a packet where its node's connection finds it, with the sender in the place of the receiver.
     fn pass_on(&self, from: NodeAddr, piece: Piece) {
+        let trunk = self.0.trunks.lock().get(&piece.node).cloned();
+        match trunk {
+            Some(trunk) => self.enqueue(Some(trunk.0), from, Piece { bytes: piece.encode(), ..piece }),
+            None => self.deliver(from, piece),
+        }
+    }
+
+    /// Puts a packet where its node's connection finds it, with the sender in the place of the receiver.
+    fn deliver(&self, from: NodeAddr, piece: Piece) {
         let outbox = self.0.nodes.lock().get(&piece.node).and_then(|all| all.last().cloned());
+        self.enqueue(outbox, from, piece);
+    }
+
+    fn enqueue(&self, outbox: Option<Arc<Outbox>>, from: NodeAddr, piece: Piece) {
         let left = match &outbox {
             Some(outbox) => outbox.queue.lock().push(Piece { node: from, ..piece }),
             None => Some(piece),

@@ -30,7 +30,9 @@ impl NodeAddr {
     /// The node that quinn means by an address, if it is not one of a network.
     pub(crate) fn behind(addr: SocketAddr) -> Option<NodeAddr> {
         match addr.ip().to_canonical() {
-            IpAddr::V4(ip) if ip.is_multicast() => Some(NodeAddr(SocketAddrV4::new(ip, addr.port()))),
+            IpAddr::V4(ip) if ip.is_multicast() && addr.port() >= 0x8000 => {
+                Some(NodeAddr(SocketAddrV4::new(ip, addr.port())))
+            }
             _ => None,
         }
     }
@@ -39,8 +41,13 @@ impl NodeAddr {
         self.0.into()
     }
 
-    fn from_bytes([a, b, c, d, e, f]: [u8; 6]) -> NodeAddr {
-        // A port must not be 0.
+    pub(crate) fn to_bytes(self) -> [u8; 6] {
+        let ([a, b, c, d], [e, f]) = (self.0.ip().octets(), self.0.port().to_be_bytes());
+        [a, b, c, d, e, f]
+    }
+
+    pub(crate) fn from_bytes([a, b, c, d, e, f]: [u8; 6]) -> NodeAddr {
+        // Low ports are for tunnels.
         NodeAddr(SocketAddrV4::new(Ipv4Addr::new(0xe0 | (a & 0x0f), b, c, d), u16::from_be_bytes([e | 0x80, f])))
     }
 }
@@ -68,8 +75,7 @@ impl Piece {
     pub(crate) fn encode(&self) -> Bytes {
         let mut datagram = BytesMut::with_capacity(HEADER_BYTES + self.bytes.len());
         datagram.put_u8(self.part as u8);
-        datagram.put_slice(&self.node.0.ip().octets());
-        datagram.put_u16(self.node.0.port());
+        datagram.put_slice(&self.node.to_bytes());
         datagram.put_slice(&self.bytes);
         datagram.freeze()
     }
