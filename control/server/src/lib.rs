@@ -37,6 +37,7 @@
 //! | accept | at stop | logs, waits, continues |
 //! | connection | with its socket; at stop it drains | the client dials again |
 //! | node connections, node connection | at stop or when the node disconnects | the agent dials again |
+//! | forwarding, forwarding connection | at stop or when the member leaves | dials again |
 //! | sender, link, snapshot (`links`) | at stop | see `membership/links.rs` |
 //! | controllers, lead | at stop; idle while another member leads | restart from the current state |
 //! | audit log (a thread) | at stop, when its queue is written | logs each lost event; a full queue drops events and logs their number |

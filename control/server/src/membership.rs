@@ -5,6 +5,7 @@ pub(crate) mod admit;
 pub(crate) mod agents;
 pub(crate) mod encryption;
 pub(crate) mod follow;
+pub(crate) mod forwarding;
 pub(crate) mod hardening;
 pub(crate) mod health;
 pub(crate) mod heartbeats;

@@ -5,6 +5,7 @@ mod connections;
 mod headers;
 mod nonresource;
 pub(crate) mod serve;
+mod tunnel;
 mod unsent;
 
 use crate::access::auth::{self, ClientCertificate};
@@ -67,6 +68,8 @@ pub(crate) struct App {
     pub(crate) backups: Arc<Backups>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) unsent: Unsent,
+    /// Receives the packets of tunnels.
+    pub(crate) endpoint: dhow_quic::Endpoint,
     /// Exports a trace span for each request.
     pub(crate) spans: Tracer,
     /// Until start-up is done, webhooks and policies are not in force, and only the status is served.

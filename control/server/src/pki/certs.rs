@@ -43,7 +43,11 @@ pub(crate) struct ActiveCa {
 
 impl ActiveCa {
     fn new(record: CaRecord, founding: &Ca, shown: &ServerCert) -> Result<Arc<ActiveCa>, PkiError> {
-        let tls = dhow_pki::api_server_config(shown, &record.renewable_pem(), &["h2", "http/1.1"])?;
+        let tls = dhow_pki::api_server_config(
+            shown,
+            &record.renewable_pem(),
+            &["h2", "http/1.1", dhow_quic::TUNNEL_PROTOCOL],
+        )?;
         Ok(Arc::new(ActiveCa { signer: record.open(founding)?, record, acceptor: Arc::new(tls).into() }))
     }
 

@@ -104,8 +104,17 @@ pub(crate) fn host_name() -> Option<String> {
     dhow_api::validate::dns1123_subdomain(&name).is_empty().then_some(name)
 }
 
-/// The address that this host has towards the world: what the kernel would send from. Nothing is sent.
+/// Returns the address of the default route or, without one, of the first network interface that is up.
 pub(crate) fn host_ip() -> Option<IpAddr> {
+    default_route_ip().or_else(|| {
+        let all = if_addrs::get_if_addrs().ok()?.into_iter();
+        let usable = all.filter(|own| own.ip().is_ipv4() && !own.is_loopback() && !own.is_link_local());
+        usable.min_by_key(|own| (!own.is_oper_up(), own.index)).map(|own| own.ip())
+    })
+}
+
+/// The address that this host has towards the world: what the kernel would send from. Nothing is sent.
+fn default_route_ip() -> Option<IpAddr> {
     let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;
     socket.local_addr().ok().map(|addr| addr.ip()).filter(|ip| !ip.is_unspecified())

@@ -21,7 +21,7 @@ use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub(crate) async fn accept(listener: TcpListener, app: Arc<App>, tasks: Tasks, s
             Ok((stream, peer)) => {
                 let (close, closed) = AbortHandle::new_pair();
                 let socket = Socket { stream, connection: Arc::new(connections.add(peer.ip(), close)) };
-                let serving = connection(socket, peer.ip(), app.clone(), stop.clone());
+                let serving = connection(socket, peer, app.clone(), stop.clone());
                 tasks.spawn("connection", Abortable::new(serving, closed).map(drop));
                 // Lets an evicted connection close its socket before the next one is opened.
                 if connections.is_full() {
@@ -76,7 +76,7 @@ pub(crate) async fn accept(listener: TcpListener, app: Arc<App>, tasks: Tasks, s
     }
 }
 
-async fn connection(socket: Socket, peer: IpAddr, app: Arc<App>, stop: Stop) {
+async fn connection(socket: Socket, peer: SocketAddr, app: Arc<App>, stop: Stop) {
     let connection = socket.connection.clone();
     if let Err(error) = socket.stream.set_nodelay(true) {
         debug!(%error, "setting TCP_NODELAY failed");
@@ -89,6 +89,7 @@ async fn connection(socket: Socket, peer: IpAddr, app: Arc<App>, stop: Stop) {
     };
     let (_, session) = stream.get_ref();
     let is_h2 = session.alpn_protocol() == Some(b"h2");
+    let is_tunnel = session.alpn_protocol() == Some(dhow_quic::TUNNEL_PROTOCOL.as_bytes());
     let certificate = session.peer_certificates().and_then(|chain| chain.first());
     let ca_changes = app.certs.ca_changes();
     let certificate = match certificate.map(|cert| auth::certificate_user(cert, &app.certs.ca())).transpose() {
@@ -99,11 +100,21 @@ async fn connection(socket: Socket, peer: IpAddr, app: Arc<App>, stop: Stop) {
         app.metrics.requests.count_certificate(shown.not_after.ms_since(crate::clock::now()));
     }
     let closing = closing(&app, certificate.clone(), ca_changes, stop.clone());
+    if is_tunnel {
+        let tunnel = async {
+            match super::tunnel::admit(&app, &connection, certificate.as_deref()).await {
+                Ok(()) => app.endpoint.serve_tunnel(stream, peer).await,
+                Err(error) => debug!(%peer, why = error.message, "rejected a tunnel"),
+            }
+        };
+        futures_util::future::select(Box::pin(tunnel), pin!(closing)).await;
+        return;
+    }
     let (ping, ping_timeout) = site_of(&app, certificate.as_deref())
         .map_or(PING, |profile| (Duration::from_millis(profile.heartbeat_ms * SITE_PING.0), SITE_PING.1));
     let service = service_fn(move |mut request: Request<Incoming>| {
         if app.audit.is_some() {
-            request.extensions_mut().insert(Peer(peer));
+            request.extensions_mut().insert(Peer(peer.ip()));
         }
         if upgrade::is_websocket(request.headers()) {
             let closing = self::closing(&app, certificate.clone(), app.certs.ca_changes(), stop.clone());

@@ -22,8 +22,8 @@ use crate::membership::links::Links;
 use crate::membership::member::{self, Cluster, ClusterId, FOUNDER, Member, MemberFile};
 use crate::membership::ranges::{Ranges, Wanted};
 use crate::membership::{
-    Membership, addresses, encryption, follow, hardening, health, heartbeats, kubeconfig, peers, rebuild, renewal,
-    rotation,
+    Membership, addresses, encryption, follow, forwarding, hardening, health, heartbeats, kubeconfig, peers, rebuild,
+    renewal, rotation,
 };
 use crate::metrics::Metrics;
 use crate::pki::authority::{self, CaRecord};
@@ -49,7 +49,7 @@ use dhow_tasks::{Shares, Stop, Tasks};
 use dhow_types::Chain;
 use dhow_types::clocks::EARLIEST;
 use parking_lot::Mutex;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -208,6 +208,7 @@ async fn serve(
     let app = Arc::new(App {
         feeds: Arc::new(Feeds::new(store.clone())),
         unsent: Default::default(),
+        endpoint: endpoint.clone(),
         store,
         certs,
         holders: holders.clone(),
@@ -224,7 +225,17 @@ async fn serve(
         spans,
         is_starting: AtomicBool::new(true),
     });
-    let on_member = move |connection| links.accepted(connection);
+    let (membership, nodes, forwarded) = (app.membership.clone(), app.streams.nodes.clone(), link_tasks.clone());
+    if !membership.member.witness {
+        background.spawn("forwarding", forwarding::dial_members(membership.clone(), nodes.clone(), endpoint.clone()));
+    }
+    let on_member = move |connection: dhow_quic::Connection| {
+        if connection.is_tunneled() {
+            forwarded.spawn("forwarding connection", forwarding::serve(membership.clone(), nodes.clone(), connection));
+        } else {
+            links.accepted(connection);
+        }
+    };
     let accepting = app.streams.nodes.clone().accept(
         endpoint.clone(),
         holders,
@@ -424,6 +435,9 @@ async fn settle(leader: &Arc<Leader>, images: &Images, is_founding: bool) -> Res
 async fn open(config: &Config, bound: SocketAddr, tasks: &Tasks) -> Result<Opened, ServerError> {
     let dir = &config.data_dir;
     let address = reachable(bound);
+    if bound.ip().is_unspecified() && address.ip().is_loopback() {
+        warn!("this machine has no network address: if other machines cannot connect later, restart this control node");
+    }
     if let Some(name) = &config.name {
         member::check_name(name).map_err(|why| place(dir, format!("cannot be initialized: {why}")))?;
     }
@@ -536,7 +550,8 @@ fn place(dir: &Path, why: String) -> ServerError {
 
 /// The address that others are told: the machine's own, if this node listens on all.
 fn reachable(bound: SocketAddr) -> SocketAddr {
-    let ip = if bound.ip().is_unspecified() { pki::host_ip().unwrap_or(bound.ip()) } else { bound.ip() };
+    let ip =
+        if bound.ip().is_unspecified() { pki::host_ip().unwrap_or(Ipv4Addr::LOCALHOST.into()) } else { bound.ip() };
     SocketAddr::new(ip, bound.port())
 }
 
@@ -614,6 +629,10 @@ async fn open_member(
 ) -> Result<Opened, ServerError> {
     let dir = &config.data_dir;
     let cluster = file.cluster(dir)?;
+    // A member that starts before its network must not announce a loopback address to the others.
+    let is_offline = config.bind.ip().is_unspecified() && address.ip().is_loopback() && file.members.len() > 1;
+    let recorded = file.members.iter().find(|member| is_offline && member.id == file.id);
+    let address = recorded.map_or(address, |member| SocketAddr::new(member.address.ip(), address.port()));
     let member = Member { witness: file.witness, ..Member::new(file.id, &file.name, address) };
     let start = if file.id == FOUNDER { Start::New } else { Start::Join };
     let (replica, links, store_keys) = open_store(config, &member, start, (cluster, &file.members), tasks).await?;

@@ -2,7 +2,11 @@
 //!
 //! Each agent dials every control node once, and requests about its Pods go back over that connection, so nodes behind
 //! NAT are reachable too. Packets between nodes that cannot reach each other are relayed the same way. Other control
-//! nodes dial the same port.
+//! nodes dial the same port. A node without a link to this control node is reached through one that has a link.
+
+mod directory;
+mod forward;
+mod rivals;
 
 use crate::pki::holders::Holders;
 use crate::streams::liveness::LinkActivity;
@@ -11,11 +15,16 @@ use dhow_gate::keys::{Credential, Holder};
 use dhow_gate::user::{CONTROL_USER_PREFIX, NODE_USER_PREFIX, NODES};
 use dhow_quic::{BiStream, Connection, Endpoint, Relay, RelayFigures, StreamHeader};
 use dhow_tasks::{Stop, Tasks};
+use directory::{Agent, Directory};
+use forward::{Peer, Subscriber};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::sync::Notify;
 use tracing::{debug, info};
 
 /// How long a stream to a node may take to open: a node that is alive answers within one round trip.
@@ -31,8 +40,71 @@ pub(crate) type OnHeartbeat = Arc<dyn Fn(String, Duration) -> BoxFuture<'static,
 /// The connections of all nodes.
 #[derive(Clone, Default)]
 pub(crate) struct Nodes {
-    connections: Arc<Mutex<Latest<Connection>>>,
+    table: Arc<Mutex<Table>>,
     relay: Relay,
+}
+
+#[derive(Default)]
+struct Table {
+    own: Latest<Arc<Link>>,
+    directory: Directory,
+    peers: BTreeMap<u64, Peer>,
+    last_peer: u64,
+    subscribers: Vec<Weak<Subscriber>>,
+    /// The nodes that were reached through a peer at the last ping.
+    forwarded: BTreeSet<String>,
+}
+
+/// A node's link to this control node.
+struct Link {
+    connection: Connection,
+    from: SocketAddr,
+    agent: AtomicU64,
+    /// Set while it does not answer a probe.
+    is_stale: AtomicBool,
+    /// Signals that the node may have a newer link.
+    contested: Notify,
+}
+
+impl Link {
+    fn new(connection: Connection) -> Self {
+        let (agent, is_stale, contested) = Default::default();
+        Self { from: connection.remote_addr(), connection, agent, is_stale, contested }
+    }
+
+    fn agent(&self) -> Agent {
+        Agent { id: self.agent.load(Ordering::Relaxed), from: self.from }
+    }
+}
+
+impl Table {
+    /// Returns a node's links to this control node that are not stale, the latest last.
+    fn responsive(&self, node: &str) -> impl DoubleEndedIterator<Item = &Arc<Link>> {
+        let links = self.own.0.get(node).into_iter().flatten().map(|(_, link)| link);
+        links.filter(|link| !link.is_stale.load(Ordering::Relaxed))
+    }
+
+    fn own_link(&self, node: &str) -> Option<Arc<Link>> {
+        self.responsive(node).next_back().cloned().or_else(|| self.own.get(node))
+    }
+
+    /// Returns the control node through which to reach a node, unless an own link will do.
+    fn peer(&self, node: &str) -> Option<&Peer> {
+        self.peers.get(&self.directory.peer(node)?).filter(|_| self.responsive(node).next().is_none())
+    }
+
+    fn own_agents(&self, node: &str) -> Vec<Agent> {
+        self.responsive(node).map(|link| link.agent()).collect()
+    }
+
+    /// Returns the other ends of a node's links to all control nodes.
+    fn agents(&self, node: &str) -> Vec<Agent> {
+        [self.own_agents(node), self.directory.agents(node)].concat()
+    }
+
+    fn contest(&self, node: &str) {
+        self.responsive(node).for_each(|link| link.contested.notify_one());
+    }
 }
 
 /// What each name has, the latest last: a node that dials again has two connections until the old one is known to be
@@ -107,7 +179,8 @@ impl Nodes {
             tasks.spawn("node connection", async move {
                 stop.or(nodes.serve(&node, id, &connection, &holders, &on_heartbeat)).await;
                 connection.close();
-                nodes.lock().remove(&node, id);
+                nodes.lock().own.remove(&node, id);
+                nodes.own_links_changed(&node);
             });
         }
     }
@@ -120,9 +193,11 @@ impl Nodes {
             return info!(node, why = error.message, "rejected a node's connection");
         }
         info!(node, "node connected");
-        let oldest = self.lock().add(node, id, connection.clone());
+        let link = Arc::new(Link::new(connection.clone()));
+        let oldest = self.lock().own.add(node, id, link.clone());
+        self.own_links_changed(node);
         if let Some(oldest) = oldest {
-            oldest.close();
+            oldest.connection.close();
         }
         let mut heartbeats = connection.heartbeats();
         let listen = async {
@@ -138,31 +213,55 @@ impl Nodes {
         tokio::select! {
             // It ends only with the connection.
             () = listen => {}
+            _never = futures_util::future::join(self.read_hello(node, &link), self.watch_rivals(node, &link)) => {}
             () = revoked => info!(node, "disconnected a node whose key was revoked"),
             why = self.relay.serve(connection) => info!(node, %why, "node disconnected"),
         }
     }
 
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Latest<Connection>> {
-        self.connections.lock()
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Table> {
+        self.table.lock()
+    }
+
+    fn own_links_changed(&self, node: &str) {
+        let table = self.lock();
+        table.contest(node);
+        table.subscribers.iter().filter_map(Weak::upgrade).for_each(|subscriber| subscriber.notify(node));
+        self.route(&table, node);
+    }
+
+    fn route(&self, table: &Table, node: &str) {
+        self.relay.route(node, table.peer(node).map(|peer| peer.trunk.clone()));
     }
 
     /// Asks every node that sends no heartbeats for a sign of life, and gives those that there were until now.
     pub(crate) fn ping(&self) -> BTreeMap<String, LinkActivity> {
-        let connections = self.lock().all();
-        let ping = |(node, link, connection): (String, u64, Connection)| {
+        let connections = self.lock().own.all();
+        let ping = |(node, link, own): (String, u64, Arc<Link>)| {
+            let connection = &own.connection;
             let (packets, is_quiet) = (connection.received(), connection.heartbeats().borrow().is_some());
             if !is_quiet {
                 connection.ping();
             }
             (node, LinkActivity { link, packets, is_local: connection.is_local(), is_quiet })
         };
-        connections.into_iter().map(ping).collect()
+        let mut signs: BTreeMap<String, LinkActivity> = connections.into_iter().map(ping).collect();
+        // A node that has moved to another control node is judged by its Lease. It takes two pings, because the links of
+        // an agent that stops do not end at the same instant.
+        let mut table = self.lock();
+        let forwarded: BTreeSet<String> =
+            table.directory.names().into_iter().filter(|node| table.peer(node).is_some()).collect();
+        let unprobed = LinkActivity { link: 0, packets: 0, is_local: false, is_quiet: true };
+        signs.extend(forwarded.intersection(&table.forwarded).map(|node| (node.clone(), unprobed)));
+        table.forwarded = forwarded;
+        signs
     }
 
-    /// The nodes that are connected.
+    /// The nodes that are connected to any control node.
     pub(crate) fn names(&self) -> Vec<String> {
-        self.lock().0.keys().cloned().collect()
+        let table = self.lock();
+        let names: BTreeSet<String> = table.own.0.keys().cloned().chain(table.directory.names()).collect();
+        names.into_iter().collect()
     }
 
     /// What has passed from node to node.
@@ -172,12 +271,19 @@ impl Nodes {
 
     /// A stream to a node's kubelet API.
     pub(crate) async fn kubelet(&self, node: &str) -> Result<BiStream, ApiError> {
-        let connection = self.lock().get(node);
-        let Some(connection) = connection else {
-            let why = format!("node {node} is not connected to the control plane");
-            return Err(ApiError::unavailable(why).at_once());
+        let (peer, own) = {
+            let table = self.lock();
+            (table.peer(node).cloned(), table.own_link(node))
         };
-        match tokio::time::timeout(OPEN_TIMEOUT, connection.open(&StreamHeader::Kubelet)).await {
+        let opened = match (peer, own) {
+            (Some(peer), _) => tokio::time::timeout(OPEN_TIMEOUT, peer.kubelet(node)).await,
+            (None, Some(own)) => tokio::time::timeout(OPEN_TIMEOUT, own.connection.open(&StreamHeader::Kubelet)).await,
+            (None, None) => {
+                let why = format!("node {node} is not connected to the control plane");
+                return Err(ApiError::unavailable(why).at_once());
+            }
+        };
+        match opened {
             Ok(Ok(stream)) => Ok(stream),
             Ok(Err(error)) => Err(ApiError::unavailable(format!("node {node} cannot be reached: {error}")).at_once()),
             Err(_) => Err(ApiError::unavailable(format!("node {node} did not respond")).at_once()),
