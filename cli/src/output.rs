@@ -122,7 +122,7 @@ fn hint(err: &ClientError) -> Option<&'static str> {
             Some("check the result with `dhow get`, or retry: `dhow apply` is always safe to repeat")
         }
         ClientError::Api(status) if status.message.contains("is not connected to the control plane") => {
-            Some("the node's agent cannot reach the control node over UDP, or its `--node-ip` is wrong: see its log")
+            Some("the node's agent is stopped, or cannot reach a control node: see its log")
         }
         // A witness says itself whom to ask.
         ClientError::Api(status) if status.code == 503 && !status.message.contains("is a witness") => {
@@ -168,7 +168,7 @@ mod tests {
         let connect = |source: io::Error| ClientError::Connect { server: "https://a:1".to_owned(), source };
         for (err, expected) in [
             (connect(io::ErrorKind::ConnectionRefused.into()), "is the cluster running?"),
-            (refused(503, "node m2 is not connected to the control plane"), "--node-ip"),
+            (refused(503, "node m2 is not connected to the control plane"), "cannot reach a control node"),
             (refused(503, "there is no leader"), "a majority"),
             (refused(401, "Unauthorized"), "belongs to another cluster"),
             (

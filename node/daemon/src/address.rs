@@ -1,101 +1,124 @@
-//! Finds the node's address and QUIC port, and follows changes of the address, such as a new DHCP lease.
+//! Finds the address that the node serves on, and follows its changes, such as a new DHCP lease.
+//!
+//! Links do not depend on it: their socket is bound to all addresses, so they follow the machine's routes.
 
+mod home;
 mod routes;
+mod saved;
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dhow_files::Access;
 use dhow_quic::{Endpoint, QuicError, Tls};
 use dhow_switch::Switch;
 use dhow_tasks::Stop;
-use dhow_types::Chain;
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::faults::{ADDRESS_PROBLEM, Faults, Raised};
+use home::Home;
 pub use routes::address_towards;
-use routes::{address_of_route, address_to_server};
-pub(crate) use routes::{addresses_of, authority, both_addresses, own_address};
+pub(crate) use routes::{address_of_route, addresses_of, authority, both_addresses, own_address};
+use routes::{address_to_server, host_addresses, unspecified};
 
 /// The interval at which the node checks that the machine still has its address.
 const CHECK: Duration = Duration::from_secs(1);
-/// The time for which a node that still has its last address waits for the server's name to resolve.
-const LOOKUP_PATIENCE: Duration = Duration::from_millis(300);
-/// Maximum wait for a route if the node has a saved address.
-const ROUTE_MAX: Duration = Duration::from_secs(10);
-/// The file in the data directory that holds the saved address.
-const ADDRESS_FILE: &str = "address";
-/// The file in the data directory that holds the QUIC port.
-const PORT_FILE: &str = "quic-port";
+/// Maximum wait at the start for the saved address, or for a route to the server.
+const NETWORK_WAIT: Duration = Duration::from_secs(10);
 
-/// Chooses the node's address, and saves it in `data_dir`.
+/// Chooses the address that the node serves on, and saves it with its network interface in `data_dir`.
 ///
-/// At the first start, this is [`address_towards`]. Later starts need no route to the server: they fall back to the
-/// saved address, or the one that replaced it, within ten seconds. A device can therefore start without a network.
+/// At the first start, this is [`address_towards`], or a LAN's address if that route uses a modem or does not exist.
+/// Later starts stay on the interface, and take at most ten seconds. A device can therefore start without a network.
 pub async fn address_of_node(server: &str, data_dir: &Path) -> IpAddr {
-    let before = saved_address(data_dir);
-    let found = match before {
-        Some(before) => tokio::time::timeout(ROUTE_MAX, next_address(server, before)).await.unwrap_or(before),
-        None => address_towards(server).await,
+    // A loopback address was that of the server, which may have moved.
+    let home = match saved::home(data_dir).filter(|home| !home.ip.is_loopback()) {
+        Some(home) => find_again(home).await,
+        None => {
+            let mut routed = timeout(NETWORK_WAIT, address_towards(server)).await.ok();
+            loop {
+                if let Some(home) = Home::first(routed, &host_addresses()) {
+                    break home;
+                }
+                sleep(CHECK).await;
+                routed = address_to_server(server).await;
+            }
+        }
     };
-    if before != Some(found) {
-        save_address(data_dir, found);
-    }
-    found
+    saved::save_home(data_dir, &home);
+    home.ip
 }
 
-fn save_address(data_dir: &Path, ip: IpAddr) {
-    if let Err(error) = dhow_files::write(&data_dir.join(ADDRESS_FILE), format!("{ip}\n").as_bytes(), Access::Public) {
-        tracing::debug!(%error, "saving the node's address failed");
-    }
-}
-
-/// Returns the node's address at its last start.
-fn saved_address(data_dir: &Path) -> Option<IpAddr> {
-    std::fs::read_to_string(data_dir.join(ADDRESS_FILE)).ok()?.trim().parse().ok()
-}
-
-/// Opens the QUIC endpoint, on its last port if that is free. Peers that cannot ask a control node know only that one.
-pub(crate) fn bind(ip: IpAddr, tls: &Tls, data_dir: &Path) -> Result<Endpoint, QuicError> {
-    let bind = |port| match Endpoint::bind(SocketAddr::new(ip, port), tls) {
-        // The network is not up yet.
-        Err(_) if saved_address(data_dir) == Some(ip) => Endpoint::bind_ahead(SocketAddr::new(ip, port), tls),
-        bound => bound,
-    };
-    let endpoint = bind(saved_port(data_dir).unwrap_or(0)).or_else(|_| bind(0))?;
-    save_port(data_dir, endpoint.local_addr().port());
-    Ok(endpoint)
-}
-
-fn saved_port(data_dir: &Path) -> Option<u16> {
-    std::fs::read_to_string(data_dir.join(PORT_FILE)).ok()?.trim().parse().ok()
-}
-
-fn save_port(data_dir: &Path, port: u16) {
-    if saved_port(data_dir) != Some(port)
-        && let Err(error) = dhow_files::write(&data_dir.join(PORT_FILE), format!("{port}\n").as_bytes(), Access::Public)
-    {
-        tracing::debug!(%error, "saving the QUIC port failed");
-    }
-}
-
-/// Waits until a machine that had the address `before` has a usable one. It needs neither DNS nor a route to `server`.
-async fn next_address(server: &str, before: IpAddr) -> IpAddr {
+/// Like [`address_of_node`], on a given network interface. The first start waits until that has an address.
+pub async fn address_of_interface(name: &str, data_dir: &Path) -> IpAddr {
+    let mut home = saved::home(data_dir).filter(|home| home.interface.as_deref() == Some(name));
+    let mut has_warned = false;
     loop {
-        let found = if is_here(before) {
-            timeout(LOOKUP_PATIENCE, address_to_server(server)).await.ok().flatten().or(Some(before))
-        } else {
-            // The route to the old address is that of its subnet, or the default route.
-            address_to_server(server).await.or_else(|| address_of_route((before, 9).into()).ok())
-        };
-        if let Some(ip) = found {
-            return ip;
+        let addresses = host_addresses();
+        let own = addresses.iter().filter(|(interface, _)| interface == name).min_by_key(|(_, ip)| ip.is_ipv6());
+        if let Some(home) = home.take().or_else(|| own.map(|(_, ip)| Home::of(*ip, &addresses))) {
+            let home = find_again(Home { is_provisional: false, ..home }).await;
+            saved::save_home(data_dir, &home);
+            return home.ip;
+        }
+        if !std::mem::replace(&mut has_warned, true) {
+            tracing::warn!(name, ?addresses, "waiting for the network interface to get an address");
         }
         sleep(CHECK).await;
     }
+}
+
+/// Waits a while for a saved address or its successor. Needs neither DNS nor a route to the server.
+async fn find_again(home: Home) -> Home {
+    let search = async {
+        loop {
+            if let Some(found) = next_home(&home) {
+                return found;
+            }
+            sleep(CHECK).await;
+        }
+    };
+    let found = timeout(NETWORK_WAIT, search).await;
+    found.unwrap_or(home)
+}
+
+fn next_home(home: &Home) -> Option<Home> {
+    let addresses = host_addresses();
+    if addresses.is_empty() && is_here(home.ip) {
+        return Some(home.clone());
+    }
+    home.next(route_near(home.ip), &addresses)
+}
+
+/// Returns the local address of the route to a former address, which is that of its subnet or the default route.
+fn route_near(ip: IpAddr) -> Option<IpAddr> {
+    address_of_route((ip, 9).into()).ok()
+}
+
+/// Opens the QUIC endpoint, on its last port if that is free. Peers that cannot ask a control node know only that one.
+pub(crate) fn bind(configured: IpAddr, ip: IpAddr, tls: &Tls, data_dir: &Path) -> Result<Endpoint, QuicError> {
+    // A cluster on one machine opens nothing to the network.
+    let bound = if configured.is_loopback() { ip } else { unspecified(ip) };
+    let bind = |port| Endpoint::bind(SocketAddr::new(bound, port), tls);
+    let endpoint = bind(saved::port(data_dir).unwrap_or(0)).or_else(|_| bind(0))?;
+    endpoint.set_address(ip);
+    saved::save_port(data_dir, endpoint.local_addr().port());
+    Ok(endpoint)
+}
+
+/// Where the node's ports are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ports {
+    /// On the node's address, and they move with it.
+    Moving,
+    /// On the address that the operator has chosen.
+    Fixed,
+    /// On all addresses, so the node's address is the best that the machine has.
+    Everywhere,
+    /// Closed, or on another address than the node's.
+    Elsewhere,
 }
 
 /// The parts of a node that follow its address.
@@ -104,146 +127,95 @@ pub(crate) struct Follower {
     pub(crate) switch: Switch,
     /// The address that the Node's status shows.
     pub(crate) published: watch::Sender<SocketAddr>,
-    pub(crate) server: String,
     pub(crate) data_dir: PathBuf,
-    /// False if the operator has chosen the address of the ports.
-    pub(crate) move_ports: bool,
+    pub(crate) ports: Ports,
+    pub(crate) faults: Faults,
 }
 
 impl Follower {
     pub(crate) async fn run(self, stop: Stop) {
-        let of_ports = Mutex::new(self.endpoint.local_addr().ip());
-        stop.or(async { tokio::join!(self.follow_with_links(&of_ports), self.follow_with_ports(&of_ports)) }).await;
-    }
-
-    /// Moves the links whenever the machine has lost the address that they are on. They are authenticated, so any
-    /// interface will do until they can return to the address of the ports.
-    async fn follow_with_links(&self, of_ports: &Mutex<IpAddr>) {
-        // The route to the server is checked ever more rarely, because a DNS query may cost metered traffic.
-        let mut checks_apart = 0u32;
-        loop {
-            let (before, home) = (self.endpoint.local_addr().ip(), *of_ports.lock());
-            checks_apart = if home != before && is_here(home) { checks_apart.wrapping_add(1) } else { 0 };
-            if !is_here(before) {
-                let now = next_address(&self.server, before).await;
-                // The address may have come back, and a link cannot change from IPv4 to IPv6.
-                if now != before && now.is_ipv4() == before.is_ipv4() {
-                    self.move_links(before, now);
-                }
-            } else if checks_apart.is_power_of_two()
-                && (!self.move_ports || address_to_server(&self.server).await == Some(home))
-            {
-                self.move_links(before, home);
-            }
-            sleep(CHECK).await;
-        }
-    }
-
-    fn move_links(&self, before: IpAddr, now: IpAddr) {
-        match self.endpoint.move_to(now) {
-            Ok(address) => {
-                tracing::info!(%before, %address, "this machine's address changed");
-                self.switch.set_node_ip(now);
-                save_port(&self.data_dir, address.port());
-                self.published.send_replace(address);
-            }
-            Err(err) => tracing::warn!(%before, %now, err = %Chain(&err), "moving the links to the new address failed"),
-        }
-    }
-
-    /// Moves the ports to the address that replaces theirs. They never change the interface, because the loss of a private
-    /// network must not open them to a public one.
-    async fn follow_with_ports(&self, of_ports: &Mutex<IpAddr>) {
-        let mut ip = *of_ports.lock();
+        let ip = self.endpoint.local_addr().ip();
         let (configured, mut home) = (both_addresses(ip), Home::of(ip, &host_addresses()));
+        if let Some(saved) = saved::home(&self.data_dir).filter(|saved| self.ports == Ports::Moving && saved.ip == ip) {
+            home = Home { others: home.others, ..saved };
+        }
+        let (mut last, mut _fault): (Option<(IpAddr, bool)>, Option<Raised>) = (None, None);
         loop {
-            while is_here(ip) {
-                sleep(CHECK).await;
+            let was_present = last.is_none_or(|(_, was_present)| was_present);
+            if !was_present || !is_here(home.ip) || home.is_provisional || home.ip.is_loopback() {
+                home = self.choose(home);
             }
-            tracing::warn!(%ip, "this machine lacks the address of the node's ports");
-            let before = ip;
-            while !is_here(ip) {
-                let (linked, addresses) = (self.endpoint.local_addr().ip(), host_addresses());
-                let next = match &home {
-                    // Without a list, as when netlink sockets are denied, the interface is unknown.
-                    _ if !self.move_ports || addresses.is_empty() => None,
-                    Some(home) => home.successor(ip, linked, &addresses),
-                    // The agent has started without a network.
-                    None => Some(linked),
-                };
-                match next.filter(|next| is_here(*next)) {
-                    Some(next) => ip = next,
-                    None => sleep(CHECK).await,
+            let is_present = is_here(home.ip);
+            // Links are authenticated, so any interface will do for them until the address returns.
+            self.publish(if is_present { Some(home.ip) } else { route_near(home.ip) });
+            let before = last.replace((home.ip, is_present));
+            if before != last {
+                _fault = self.fault(&home, is_present);
+            }
+            if is_present && before.unwrap_or((ip, true)) != (home.ip, true) {
+                let mut current = configured;
+                if self.ports == Ports::Moving {
+                    tracing::info!(ip = %home.ip, "opening the node's ports on its present address");
+                    saved::save_home(&self.data_dir, &home);
+                    current = both_addresses(home.ip);
                 }
+                self.switch.move_ports(configured, current);
             }
-            if ip != before {
-                tracing::info!(%before, %ip, "moving the node's ports to the new address");
-                save_address(&self.data_dir, ip);
-                *of_ports.lock() = ip;
+            if stop.or(sleep(CHECK)).await.is_none() {
+                return;
             }
-            let addresses = host_addresses();
-            home = Home::of(ip, &addresses).or(home);
-            let mut current = if self.move_ports { both_addresses(ip) } else { configured };
-            // The IPv6 address is that of the default route, which may now use another interface.
-            let is_at_home = |ip| home.as_ref().is_some_and(|home| addresses.contains(&(home.interface.clone(), ip)));
-            current.second = current.second.filter(|second| configured.second == Some(*second) || is_at_home(*second));
-            self.switch.move_ports(configured, current);
         }
     }
-}
 
-/// The network interface that the node's ports are on.
-struct Home {
-    interface: String,
-    /// The addresses that it had beside that of the ports, and which therefore do not replace it.
-    others: Vec<IpAddr>,
-}
-
-impl Home {
-    fn of(ip: IpAddr, addresses: &[(String, IpAddr)]) -> Option<Self> {
-        let (interface, _) = addresses.iter().find(|(_, own)| *own == ip)?;
-        let others = addresses.iter().filter(|(name, other)| name == interface && *other != ip);
-        Some(Self { interface: interface.clone(), others: others.map(|(_, other)| *other).collect() })
+    fn choose(&self, home: Home) -> Home {
+        match self.ports {
+            // Without a list, as when netlink sockets are denied, the interface is unknown.
+            Ports::Moving if !home.ip.is_loopback() && !host_addresses().is_empty() => next_home(&home).unwrap_or(home),
+            Ports::Everywhere => Home::of(own_address(unspecified(home.ip)), &host_addresses()),
+            _ => home,
+        }
     }
 
-    /// Returns the new address of the interface that replaces `lost`, preferably the one of the links.
-    fn successor(&self, lost: IpAddr, linked: IpAddr, addresses: &[(String, IpAddr)]) -> Option<IpAddr> {
-        let own = addresses.iter().filter(|(name, _)| *name == self.interface).map(|(_, ip)| *ip);
-        own.filter(|ip| ip.is_ipv4() == lost.is_ipv4() && !self.others.contains(ip)).min_by_key(|ip| *ip != linked)
+    fn publish(&self, ip: Option<IpAddr>) {
+        let before = self.endpoint.local_addr().ip();
+        if let Some(ip) = ip.filter(|ip| *ip != before) {
+            tracing::info!(%before, %ip, "this machine's address changed");
+            self.endpoint.set_address(ip);
+            self.switch.set_node_ip(ip);
+            self.published.send_replace(self.endpoint.local_addr());
+        }
     }
-}
 
-/// Lists the machine's addresses with the names of their interfaces. A link-local one only stands in for a missing lease.
-fn host_addresses() -> Vec<(String, IpAddr)> {
-    let all = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
-    all.filter(|own| !own.is_link_local()).map(|own| (own.name, own.addr.ip())).collect()
+    fn fault(&self, home: &Home, is_present: bool) -> Option<Raised> {
+        let (ip, name) = (home.ip, home.interface.as_deref().unwrap_or("its interface"));
+        let (reason, message) = match (self.ports, is_present) {
+            (Ports::Fixed, false) => (
+                "AddressMissing",
+                format!(
+                    "the node's ports are closed, because the machine lacks {ip}: check its network, or `--node-ip`"
+                ),
+            ),
+            (Ports::Moving, false) => (
+                "AddressMissing",
+                format!(
+                    "the node's ports are closed, because {name} has lost {ip}: check its cable and DHCP, or choose \
+                     another interface with `--node-interface`"
+                ),
+            ),
+            (Ports::Moving, true) if home.is_provisional => (
+                "ServingOnModem",
+                format!(
+                    "the node's ports are open on the modem {name}, because the machine has no LAN: connect one, or \
+                     confirm the modem with `--node-interface {name}`"
+                ),
+            ),
+            _ => return None,
+        };
+        Some(self.faults.raise(ADDRESS_PROBLEM, reason, message))
+    }
 }
 
 /// Returns false if the machine lacks an address. Other errors, such as a lack of file descriptors, say nothing about it.
 fn is_here(ip: IpAddr) -> bool {
     !UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ports_move_only_to_a_new_address_of_their_interface() {
-        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
-        let list = |text: &str| -> Vec<_> {
-            let pairs = text.split(' ').map(|pair| pair.split_once('=').unwrap());
-            pairs.map(|(name, address)| (name.to_owned(), ip(address))).collect()
-        };
-        let home = Home::of(ip("10.0.0.2"), &list("wan=203.0.113.1 lan=10.0.0.2 lan=203.0.113.2")).unwrap();
-        // The machine's addresses, that of the links, and the new one of the ports.
-        for (addresses, linked, expected) in [
-            ("wan=203.0.113.1", "203.0.113.1", None),
-            ("lan=203.0.113.2 lan=fd00::2", "203.0.113.2", None),
-            ("wan=203.0.113.1 lan=203.0.113.2 lan=10.0.0.3", "203.0.113.1", Some("10.0.0.3")),
-            ("lan=10.0.0.3 lan=10.1.0.4", "10.1.0.4", Some("10.1.0.4")),
-        ] {
-            assert_eq!(home.successor(ip("10.0.0.2"), ip(linked), &list(addresses)), expected.map(ip), "{addresses}");
-        }
-    }
 }

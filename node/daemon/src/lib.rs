@@ -83,10 +83,10 @@
 // * Deliberately absent: Wasm (`dhow-engine`), packet formats (`dhow-switch`), QUIC (`dhow-quic`).
 #![warn(missing_docs)]
 
-mod address;
 mod compiled;
 mod counters;
 mod error;
+mod faults;
 mod feed;
 mod hardware;
 mod host;
@@ -100,6 +100,7 @@ mod singleflight;
 mod small_map;
 mod workload;
 
+mod address;
 mod compact_pod;
 mod disk_use;
 
@@ -129,7 +130,7 @@ mod pods;
 
 mod node;
 
-pub use address::{address_of_node, address_towards};
+pub use address::{address_of_interface, address_of_node, address_towards};
 pub use cluster::join::{JoinError, JoinedIdentity, join, joined_name};
 pub use config::options::StartOptions;
 pub use config::{Compile, Config, parse_label};

@@ -46,10 +46,10 @@ const SERVER: Layers = &[
 
 const NODE: Layers = &[
     &[
-        "address",
         "compiled",
         "counters",
         "error",
+        "faults",
         "feed",
         "hardware",
         "host",
@@ -63,7 +63,7 @@ const NODE: Layers = &[
         "small_map",
         "workload",
     ],
-    &["compact_pod", "disk_use"],
+    &["address", "compact_pod", "disk_use"],
     &["last_known"],
     &["events", "logs", "objects"],
     &["images"],

@@ -42,10 +42,13 @@ pub(crate) struct Args {
     /// ~/.local/share/dhow/agent]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The address for node ports and for traffic from other nodes [default: the local address of the route to the
-    /// server]
+    /// The address for node ports and for traffic from other nodes [default: that of the node's interface]
     #[arg(long, value_name = "IP")]
     node_ip: Option<std::net::IpAddr>,
+    /// The network interface to serve on, whatever its address [default: the one used before; at first that of the route
+    /// to the server, or a LAN if that route uses a modem]
+    #[arg(long, value_name = "NAME", conflicts_with = "node_ip")]
+    node_interface: Option<String>,
     /// HTTP port for Ingresses; 0 picks a free port [default: 80, falling back to 8080]
     #[arg(long, value_name = "PORT")]
     ingress_http_port: Option<u16>,
@@ -152,9 +155,10 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let joined = first_start::join(&args.server, args.token.as_deref(), &name, &data_dir)
         .await
         .with_context(|| format!("joining `{}` as node `{name}`", args.server))?;
-    let node_ip = match args.node_ip {
-        Some(ip) => ip,
-        None => dhow_node::address_of_node(&args.server, &data_dir).await,
+    let node_ip = match (args.node_ip, &args.node_interface) {
+        (Some(ip), _) => ip,
+        (None, Some(interface)) => dhow_node::address_of_interface(interface, &data_dir).await,
+        (None, None) => dhow_node::address_of_node(&args.server, &data_dir).await,
     };
     let mut config = dhow_node::Config::new(&name, joined, data_dir, node_ip);
     config.node_port_ip = Some(node_ip);

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use dhow_types::{ColdSort, IpPair};
 
+use super::home::{Address, Home, ipv6_beside};
+
 /// The timeout for resolving the API server's name.
 const LOOKUP_MAX: Duration = Duration::from_secs(2);
 /// The delay between attempts to find a route to it.
@@ -38,32 +40,45 @@ pub(crate) async fn address_to_server(server: &str) -> Option<IpAddr> {
     addresses.into_iter().find_map(|to| address_of_route(to).ok())
 }
 
-/// Replaces an unspecified address with that of the default route, or with the loopback address if there is none.
+/// Replaces an unspecified address with that of the default route or of a LAN, or else with the loopback address.
 pub(crate) fn own_address(ip: IpAddr) -> IpAddr {
     if !ip.is_unspecified() {
         return ip;
     }
     // A documentation address, used only to look up the default route.
-    address_of_route(SocketAddr::from(([192, 0, 2, 1], 9))).unwrap_or(Ipv4Addr::LOCALHOST.into())
+    let routed = address_of_route(SocketAddr::from(([192, 0, 2, 1], 9))).ok();
+    Home::first(routed, &host_addresses()).map_or(Ipv4Addr::LOCALHOST.into(), |home| home.ip)
 }
 
 /// Pairs an address with its counterpart in the other family: loopback with loopback, unspecified with unspecified,
-/// and any other IPv4 address with that of the default IPv6 route.
+/// and any other IPv4 address with an IPv6 address of its interface, if there is a default IPv6 route.
 pub(crate) fn both_addresses(first: IpAddr) -> IpPair {
     let second: Option<IpAddr> = match first {
         IpAddr::V4(ip) if ip == Ipv4Addr::LOCALHOST => Some(Ipv6Addr::LOCALHOST.into()),
         IpAddr::V4(ip) if ip.is_unspecified() => Some(Ipv6Addr::UNSPECIFIED.into()),
         IpAddr::V6(ip) if ip.is_unspecified() => Some(Ipv4Addr::UNSPECIFIED.into()),
-        IpAddr::V4(ip) if !ip.is_loopback() => address_of_route((WORLD, 9).into()).ok(),
+        IpAddr::V4(ip) if !ip.is_loopback() => {
+            address_of_route((WORLD, 9).into()).ok().and_then(|routed| ipv6_beside(first, routed, &host_addresses()))
+        }
         _ => None,
     };
     // A machine may have no IPv6.
     IpPair { first, second: second.filter(|ip| UdpSocket::bind((*ip, 0)).is_ok()) }
 }
 
+/// Returns the unspecified address of the same family.
+pub(super) fn unspecified(ip: IpAddr) -> IpAddr {
+    if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
+}
+
+/// Lists the machine's addresses. A link-local one only stands in for a missing lease.
+pub(super) fn host_addresses() -> Vec<Address> {
+    let all = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
+    all.filter(|own| !own.is_link_local()).map(|own| (own.name, own.addr.ip())).collect()
+}
+
 pub(crate) fn address_of_route(to: SocketAddr) -> io::Result<IpAddr> {
-    let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0))?;
+    let socket = UdpSocket::bind((unspecified(to.ip()), 0))?;
     // Connecting a UDP socket selects a route and sends nothing.
     socket.connect(to)?;
     Ok(socket.local_addr()?.ip())

@@ -4,40 +4,27 @@
 //! The list comes from the EndpointSlices of the Service `kubernetes`. Until those are known, it consists of the server
 //! that the node joined through and the list saved by the last run.
 
+mod dial;
+mod link;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use dhow_api::Tree;
-use dhow_api::site::Profile;
-use dhow_client::{Client, jitter};
+use dhow_client::Client;
 use dhow_files::Access;
-use dhow_quic::{Connection, Endpoint, Fabric, Heartbeat};
 use dhow_switch::Switch;
-use dhow_tasks::{Stop, boxed, now};
-use dhow_types::{Backoff, Chain, NodeName};
+use dhow_tasks::{Stop, boxed};
+use dhow_types::{Chain, NodeName};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::cluster::disconnection::LastDisconnection;
-use crate::cluster::site::{self, Site};
+pub(crate) use link::LinkParts;
 
-const RETRY: Backoff = Backoff::new(Duration::from_millis(100), RETRY_MAX);
-const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Delays for a node of a Site that has a link to another control node. A failed attempt costs several kilobytes.
-const SPARE_RETRY: Backoff = Backoff::from_ms(1_000, 3_600_000);
-/// The time that a heartbeat waits for an API connection that is being opened.
-const API_WAIT: Duration = Duration::from_secs(1);
-/// The pause after a link has had the API connection checked, unless heartbeats are more frequent.
-const CHECK_GAP_MAX: Duration = Duration::from_secs(25);
-/// The name in a control node's certificate.
-const CONTROL_NAME: &str = "dhow-control";
-/// The organization in it: who is told so by the cluster's CA is a control node, whatever a slice says.
-const CONTROL_NODES: &str = "dhow:control-nodes";
 /// The service whose endpoints are the control nodes.
 const SERVICE: (&str, &str) = ("default", "kubernetes");
 /// A cluster has a handful of control nodes. What a slice names beyond that is left out: each costs a link.
@@ -200,7 +187,7 @@ impl ControlNodes {
             let members = now.members();
             let text: String = members.iter().map(|addr| format!("{addr}\n")).collect();
             tracing::info!(?members, "control nodes changed");
-            if let Err(err) = dhow_files::write(&file, text.as_bytes(), Access::Private) {
+            if let Err(err) = dhow_files::mirrored::write(&file, text.as_bytes(), Access::Private) {
                 tracing::warn!(path = %file.display(), %err, "saving the list of control nodes failed");
             }
         }
@@ -219,6 +206,7 @@ impl ControlNodes {
     pub(crate) async fn keep_links(self, links: LinkParts, stop: Stop) {
         let mut known = self.known.subscribe();
         let mut tasks = JoinSet::new();
+        tasks.spawn(boxed(links.clone().report_duplicates()));
         let mut kept: BTreeMap<String, AbortHandle> = BTreeMap::new();
         loop {
             let now = known.borrow_and_update().clone();
@@ -263,7 +251,7 @@ fn of_slice(slice: &Tree) -> Option<(String, BTreeSet<SocketAddr>)> {
 }
 
 fn remembered(file: &Path) -> BTreeSet<SocketAddr> {
-    match std::fs::read_to_string(file) {
+    match dhow_files::mirrored::read_text(file) {
         Ok(text) => text.lines().filter_map(|line| line.trim().parse().ok()).take(SERVERS_MAX).collect(),
         Err(err) => {
             if err.kind() != io::ErrorKind::NotFound {
@@ -277,171 +265,6 @@ fn remembered(file: &Path) -> BTreeSet<SocketAddr> {
 /// The addresses of `host:port`; none if they cannot be found out.
 async fn resolve(authority: &str) -> BTreeSet<SocketAddr> {
     crate::address::addresses_of(authority).await.into_iter().collect()
-}
-
-/// What a link needs.
-#[derive(Clone)]
-pub(crate) struct LinkParts {
-    pub(crate) endpoint: Endpoint,
-    pub(crate) fabric: Fabric,
-    pub(crate) switch: Switch,
-    pub(crate) client: Client,
-    pub(crate) site: Site,
-    pub(crate) disconnection: LastDisconnection,
-}
-
-/// The timing of a link whose node is in a Site.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Quiet {
-    heartbeat: Duration,
-    idle: Duration,
-}
-
-impl Quiet {
-    fn of(profile: Option<&Profile>) -> Option<Self> {
-        profile.map(|profile| Self {
-            heartbeat: site::heartbeat(profile),
-            idle: Duration::from_millis(profile.grace_ms()),
-        })
-    }
-}
-
-impl LinkParts {
-    /// Keeps a connection to one control node, for ever.
-    async fn stay_connected(self, control: String, nodes: ControlNodes) {
-        let up = &nodes.links;
-        let (mut profile, mut links) = (self.site.profile(), up.subscribe());
-        let mut members_changed = nodes.members_changed.subscribe();
-        let (mut backoff, mut spare_backoff) = (RETRY, SPARE_RETRY);
-        loop {
-            let quiet = Quiet::of(profile.borrow().as_ref());
-            // The idle timeout is fixed by the handshake, so another timing needs another link.
-            let outdated = async { profile.wait_for(|now| Quiet::of(now.as_ref()) != quiet).await.is_ok() };
-            let attempt = async {
-                match self.dial(&control, quiet).await {
-                    Ok(connection) => {
-                        let began = tokio::time::Instant::now();
-                        self.serve(&control, connection, quiet, &nodes).await;
-                        if began.elapsed() > RETRY_MAX {
-                            (backoff, spare_backoff) = (RETRY, SPARE_RETRY);
-                        }
-                    }
-                    Err(why) => {
-                        tracing::debug!(control, why, "connecting to the control node failed");
-                        if *up.borrow() == 0 {
-                            self.disconnection.dial_failed(now(), why);
-                        }
-                    }
-                }
-                if quiet.is_some() && *up.borrow() > 0 {
-                    let alone = async { links.wait_for(|up| *up == 0).await.is_ok() };
-                    tokio::select! {
-                        () = tokio::time::sleep(jitter(spare_backoff.next_delay())) => {}
-                        true = alone => {}
-                        Ok(()) = members_changed.changed() => spare_backoff.reset(),
-                    }
-                } else {
-                    spare_backoff.reset();
-                }
-                tokio::time::sleep(jitter(backoff.next_delay())).await;
-            };
-            tokio::select! {
-                () = attempt => {}
-                true = outdated => {}
-            }
-        }
-    }
-
-    /// Serves a link until it ends. Dropping the future closes the link.
-    async fn serve(&self, control: &str, connection: Connection, quiet: Option<Quiet>, nodes: &ControlNodes) {
-        tracing::info!(control, "connected to the control node");
-        // Pods reach the API by its service, and who answers here is it.
-        let _open = Opened::to(&self.switch, connection.remote_addr());
-        let up = Up::count(&nodes.links, connection.clone());
-        let heartbeats = async {
-            let Some(quiet) = quiet else { return std::future::pending().await };
-            loop {
-                // A node that hears nothing of its Pods must not look alive.
-                let is_healthy = tokio::time::timeout(API_WAIT, self.client.is_connected()).await == Ok(true);
-                Heartbeat { interval: quiet.heartbeat, is_healthy }.send(&connection).await;
-            }
-        };
-        // A dead API connection is silent like an idle one, while heartbeats keep the node Ready.
-        let checks = async {
-            let Some(quiet) = quiet else { return std::future::pending().await };
-            loop {
-                let interruption = connection.interruption();
-                nodes.suspicion.notify_one();
-                tokio::join!(interruption, tokio::time::sleep(quiet.heartbeat.min(CHECK_GAP_MAX)));
-            }
-        };
-        let why = tokio::select! {
-            why = self.fabric.serve(connection.clone()) => why,
-            never = heartbeats => never,
-            never = checks => never,
-        };
-        tracing::info!(control, why = %Chain(&why), "the connection to the control node ended");
-        drop(up);
-        if *nodes.links.borrow() == 0 {
-            self.disconnection.link_ended(now(), &Chain(&why).to_string());
-        }
-    }
-
-    /// The name is looked up each time: the control node may have moved.
-    async fn dial(&self, control: &str, quiet: Option<Quiet>) -> Result<Connection, String> {
-        let mut why = format!("`{control}` has no address");
-        for addr in tokio::net::lookup_host(control).await.map_err(|err| err.to_string())? {
-            let dialed = match quiet {
-                Some(quiet) => self.endpoint.connect_quiet(addr, CONTROL_NAME, quiet.idle).await,
-                None => self.endpoint.connect(addr, CONTROL_NAME).await,
-            };
-            match dialed {
-                Ok(connection) if connection.is_in(CONTROL_NODES) => return Ok(connection),
-                Ok(connection) => {
-                    why = format!("`{}` is not a control node", connection.peer());
-                    connection.close();
-                }
-                Err(err) => why = Chain(&err).to_string(),
-            }
-        }
-        Err(why)
-    }
-}
-
-/// Counts a link as long as this lives, and then closes it.
-struct Up<'a>(&'a watch::Sender<usize>, Connection);
-
-impl<'a> Up<'a> {
-    fn count(links: &'a watch::Sender<usize>, connection: Connection) -> Self {
-        links.send_modify(|up| *up += 1);
-        Self(links, connection)
-    }
-}
-
-impl Drop for Up<'_> {
-    fn drop(&mut self) {
-        self.1.close();
-        self.0.send_modify(|up| *up -= 1);
-    }
-}
-
-/// An address that pods may reach as long as this lives.
-struct Opened<'a> {
-    switch: &'a Switch,
-    addr: SocketAddr,
-}
-
-impl<'a> Opened<'a> {
-    fn to(switch: &'a Switch, addr: SocketAddr) -> Self {
-        switch.allow_egress(addr);
-        Self { switch, addr }
-    }
-}
-
-impl Drop for Opened<'_> {
-    fn drop(&mut self) {
-        self.switch.forbid_egress(self.addr);
-    }
 }
 
 #[cfg(test)]

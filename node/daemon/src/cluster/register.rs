@@ -28,6 +28,7 @@ use crate::cluster::disconnection::LastDisconnection;
 use crate::cluster::site::Site;
 use crate::counters::Counters;
 use crate::events::record_node_event;
+use crate::faults::{self, Fault, Faults};
 use crate::host;
 use crate::volumes::features;
 
@@ -164,6 +165,7 @@ pub(crate) struct Registration {
     pub(crate) refused: watch::Sender<bool>,
     pub(crate) site: Site,
     pub(crate) disconnection: LastDisconnection,
+    pub(crate) faults: Faults,
 }
 
 impl Registration {
@@ -269,6 +271,7 @@ impl Registration {
         let (mut published, mut published_pods) = (*self.quic.borrow(), None);
         // The links, the profile and the last disconnection at the last successful write.
         let mut written = (0, None, String::new());
+        let (mut fault_changes, mut published_faults) = (self.faults.subscribe(), Vec::<Fault>::new());
         let mut former_standing = StoredNodeState::NotReady;
         loop {
             if stop.or(self.wait_while_deleted()).await.is_none() {
@@ -295,7 +298,9 @@ impl Registration {
             let present = (*self.links.borrow(), profile, self.disconnection.suffix());
             let changes = Some(self.images.changes());
             let pods = self.allocatable_pods.borrow_and_update().unwrap_or(self.first_pods);
-            let status_due = disputed
+            fault_changes.mark_unchanged();
+            let faults = self.faults.shown();
+            let status_due = disputed || faults != published_faults
                 || Some(pods) != published_pods
                 || turned
                 || address != published
@@ -305,7 +310,11 @@ impl Registration {
                 || (in_site && present.0 > 0 && present.2 != written.2);
             // A change of the links often means that the API connection is dead, which only a request shows soon.
             if in_site && !status_due && present.0 > 0 && present == written {
-                if stop.or(self.changes(&mut reach).linger(since.standing(), LEASE_EVERY)).await.is_none() {
+                if stop
+                    .or(self.changes(&mut reach, &mut fault_changes).linger(since.standing(), LEASE_EVERY))
+                    .await
+                    .is_none()
+                {
                     return;
                 }
                 continue;
@@ -315,7 +324,7 @@ impl Registration {
                     self.patch_metadata().await?;
                 }
                 if status_due {
-                    self.write_status(since, pods).await?;
+                    self.write_status(since, pods, &faults).await?;
                 }
                 self.renew_lease().await
             };
@@ -327,6 +336,19 @@ impl Registration {
                     self.note(Ok(()));
                     (published, published_pods) = (address, Some(pods));
                     written = (present.0, present.1, if status_due { present.2 } else { written.2 });
+                    for fault in &faults {
+                        if !published_faults.contains(fault) {
+                            record_node_event(
+                                &self.client,
+                                &self.node,
+                                EventKind::Warning,
+                                fault.reason,
+                                &fault.message,
+                            )
+                            .await;
+                        }
+                    }
+                    published_faults = faults;
                     if status_at.is_none() || disputed {
                         self.say_whether_ready(since.reachable).await;
                     }
@@ -345,15 +367,19 @@ impl Registration {
                     jitter(backoff.next_delay())
                 }
             };
-            if stop.or(self.changes(&mut reach).linger(since.standing(), wait)).await.is_none() {
+            if stop.or(self.changes(&mut reach, &mut fault_changes).linger(since.standing(), wait)).await.is_none() {
                 return;
             }
         }
     }
 
-    fn changes<'a>(&'a mut self, reach: &'a mut Reach) -> Changes<'a> {
+    fn changes<'a>(
+        &'a mut self,
+        reach: &'a mut Reach,
+        faults: &'a mut watch::Receiver<BTreeMap<u64, Fault>>,
+    ) -> Changes<'a> {
         let Self { standing, pressure, allocatable_pods, .. } = self;
-        Changes { standing, pressure, pods: allocatable_pods, links: &mut reach.links }
+        Changes { standing, pressure, pods: allocatable_pods, links: &mut reach.links, faults }
     }
 
     /// Runs `work`, and leaves an API server that has stopped responding to it.
@@ -397,9 +423,13 @@ impl Registration {
         record_node_event(&self.client, &self.node, kind, reason, &message).await;
     }
 
-    async fn write_status(&self, since: Since, pods: u64) -> Result<(), ClientError> {
+    async fn write_status(&self, since: Since, pods: u64, faults: &[Fault]) -> Result<(), ClientError> {
         let path = format!("{}/status", self.path());
-        let status = self.status(since, pods, now());
+        let mut status = self.status(since, pods, now());
+        if let Some(conditions) = status["conditions"].as_array_mut() {
+            // Tools expect `Ready` to be the last.
+            conditions.splice(..0, faults::patch(faults, now()));
+        }
         let body = Some(("application/strategic-merge-patch+json", json!({"status": status}).to_string().into()));
         let response = self.client.request(Method::PATCH, &path, ONLY_METADATA, body).await?;
         if response.status.is_success() { Ok(()) } else { Err(refusal(response.status.as_u16(), &response.body)) }
@@ -427,7 +457,7 @@ impl Registration {
             resources
         };
         let quic = *self.quic.borrow();
-        let (ready, clock) = (ready_words(since.reachable, quic), clock_words(since.skew_ms));
+        let (ready, clock) = (ready_words(since.reachable), clock_words(since.skew_ms));
         let ready = (ready.0, ready.1 + &self.disconnection.suffix());
         let addresses =
             both_addresses(quic.ip()).iter().map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
@@ -589,14 +619,12 @@ impl Reach {
     }
 }
 
-fn ready_words(reachable: bool, quic: SocketAddr) -> (&'static str, String) {
+fn ready_words(reachable: bool) -> (&'static str, String) {
     if reachable {
         return ("KubeletReady", "dhow agent is ready".to_owned());
     }
-    let why = format!(
-        "no control node can be reached over QUIC (UDP) from {quic}: check the node's address (--node-ip) and the firewalls"
-    );
-    ("KubeletNotReady", why)
+    let why = "the agent has no link to a control node over UDP or TCP: check the firewalls and load balancers";
+    ("KubeletNotReady", why.to_owned())
 }
 
 fn clock_words(skew_ms: Option<i64>) -> (&'static str, String) {
@@ -626,13 +654,14 @@ struct Changes<'a> {
     pressure: &'a mut watch::Receiver<Pressure>,
     pods: &'a mut watch::Receiver<Option<u64>>,
     links: &'a mut watch::Receiver<usize>,
+    faults: &'a mut watch::Receiver<BTreeMap<u64, Fault>>,
 }
 
 impl Changes<'_> {
     /// Waits for `wait`. After [`AMEND_MIN`], it returns early if the stored state differs from `own`, or another value
     /// changes.
     async fn linger(&mut self, own: StoredNodeState, wait: Duration) {
-        let Self { standing, pressure, pods, links } = self;
+        let Self { standing, pressure, pods, links, faults } = self;
         let least = wait.min(AMEND_MIN);
         tokio::time::sleep(least).await;
         let doubted = async {
@@ -641,6 +670,7 @@ impl Changes<'_> {
                 pressed = pressure.changed() => pressed.is_ok(),
                 resized = pods.changed() => resized.is_ok(),
                 linked = links.changed() => linked.is_ok(),
+                raised = faults.changed() => raised.is_ok(),
             };
             if !changed {
                 // The feed ended, as it does at the stop.
@@ -724,9 +754,15 @@ mod tests {
         let (press, mut pressure) = watch::channel(Pressure::default());
         let (_up, mut links) = watch::channel(1);
         let (_resize, mut pods) = watch::channel(None);
+        let (_raise, mut faults) = watch::channel(BTreeMap::new());
         let well = StoredNodeState::Ready;
-        let mut changes =
-            Changes { standing: &mut standing, pressure: &mut pressure, pods: &mut pods, links: &mut links };
+        let mut changes = Changes {
+            standing: &mut standing,
+            pressure: &mut pressure,
+            pods: &mut pods,
+            links: &mut links,
+            faults: &mut faults,
+        };
         let began = tokio::time::Instant::now();
         changes.linger(well, LEASE_EVERY).await;
         assert_eq!(began.elapsed(), LEASE_EVERY);

@@ -24,6 +24,7 @@ use crate::cluster::{server_choice, tls};
 use crate::compiled::by_control_node;
 use crate::config::{Compile, Config};
 use crate::error::NodeError;
+use crate::faults::Faults;
 use crate::feed::Feed;
 use crate::guests::api_access::AccessFiles;
 use crate::guests::buckets::Buckets;
@@ -68,6 +69,7 @@ pub(super) struct ControlPlane {
     pub(super) feed: Feed,
     pub(super) site: Site,
     pub(super) disconnection: LastDisconnection,
+    pub(super) faults: Faults,
     /// The CA bundle that the node trusts.
     pub(super) trusted: watch::Sender<String>,
 }
@@ -87,6 +89,7 @@ impl ControlPlane {
             nodes,
             site: Site::default(),
             disconnection: LastDisconnection::default(),
+            faults: Faults::default(),
             trusted: watch::Sender::new(config.ca_pem.clone()),
         })
     }
@@ -110,7 +113,7 @@ impl Network {
         client: &Client,
     ) -> Result<(Self, mpsc::Receiver<KubeletStream>), NodeError> {
         let tls = tls(&config.ca_pem, &config.identity);
-        let endpoint = address::bind(ip, &tls, &config.data_dir)?;
+        let endpoint = address::bind(config.node_ip, ip, &tls, &config.data_dir)?;
         let key = KeyId::of_certificate_pem(&tls.cert_pem).map_err(|err| QuicError::Identity(err.to_string()))?;
         let switch = Switch::new(switch_config(&config.name, ip, addresses_of(client.server()).await));
         switch.set_verifier(workloads::verifier(client.clone()));

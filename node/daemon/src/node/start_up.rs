@@ -1,5 +1,6 @@
 //! The order of start-up. [`start`] needs no control node; [`Launch::run`] continues once the node has a Pod range.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 use super::resources::{ControlPlane, DataDir, Network, listen_for_metrics, start_engine};
 use super::wiring::StartUp;
 use super::{Node, TaskGroups};
-use crate::address::{Follower, both_addresses, own_address};
+use crate::address::{Follower, Ports, both_addresses, own_address};
 use crate::cluster::control_nodes::LinkParts;
 use crate::cluster::register::{Capacity, Registration};
 use crate::cluster::renew::Renewal;
@@ -149,6 +150,9 @@ impl StartUp {
             client: client.clone(),
             site: site.clone(),
             disconnection: disconnection.clone(),
+            faults: self.control.faults.clone(),
+            agent_id: RandomState::new().hash_one(0_u8),
+            route_change: Arc::default(),
         };
         serving.spawn("control links", nodes.clone().keep_links(parts, serving.stop_token()));
         background.spawn("caution", caution::run(fabric.clone(), nodes.links(), site.profile(), stop()));
@@ -206,13 +210,19 @@ impl StartUp {
     /// Returns the current address of the QUIC endpoint.
     fn follow_address(&self, move_ports: bool) -> watch::Receiver<SocketAddr> {
         let (published, quic) = watch::channel(self.network.endpoint.local_addr());
+        let ports = match self.config.node_ip {
+            ip if ip.is_unspecified() => Ports::Everywhere,
+            _ if move_ports => Ports::Moving,
+            ip if [self.config.node_port_ip, self.config.host_port_ip].contains(&Some(ip)) => Ports::Fixed,
+            _ => Ports::Elsewhere,
+        };
         let follower = Follower {
             endpoint: self.network.endpoint.clone(),
             switch: self.network.switch.clone(),
             published,
-            server: self.control.client.server().to_owned(),
             data_dir: self.config.data_dir.clone(),
-            move_ports,
+            ports,
+            faults: self.control.faults.clone(),
         };
         self.tasks.background.spawn("address", follower.run(self.tasks.background.stop_token()));
         quic

@@ -316,6 +316,7 @@ impl StartUp {
             counters: self.counters.clone(),
             site: self.control.site.clone(),
             disconnection: self.control.disconnection.clone(),
+            faults: self.control.faults.clone(),
         }
     }
 }
