@@ -48,6 +48,7 @@ mod shop;
 mod sites;
 mod teams;
 mod traces;
+mod uplinks;
 mod volumes;
 mod webhooks;
 mod workloads;

@@ -26,6 +26,9 @@ table ip filter {
 }
 ";
 
+/// The public address in front of three control nodes.
+const BALANCER: &str = "198.51.100.2";
+
 /// A network namespace. It lives as long as its one process, which ends with its input, and so with this test.
 pub(crate) struct Space(Child);
 
@@ -66,6 +69,43 @@ impl Space {
         router.run("sysctl -qw net.ipv4.ip_forward=1");
         router.filter(&ROUTER.replace("HOW", how));
         router
+    }
+
+    /// Gives a device the interface `wwan0` with a default route of metric 100, and returns the carrier's NAT, which
+    /// forwards only its own address, `10.200.<number>.2`.
+    pub(crate) fn add_modem(&self, number: u8, device: &Self) -> Self {
+        let carrier = self.add_router(number, "fully-random");
+        carrier.run(&format!("ip link add radio up type veth peer name wwan0 netns {}", device.id()));
+        carrier.run(&format!("ip address add 10.200.{number}.1/24 dev radio"));
+        carrier.filter(&format!("add rule ip filter through iifname radio ip saddr != 10.200.{number}.2 drop"));
+        device.run(&format!("ip address add 10.200.{number}.2/24 dev wwan0"));
+        device.run("ip link set wwan0 up");
+        device.run(&format!("ip route add default via 10.200.{number}.1 metric 100"));
+        carrier
+    }
+
+    /// Sets whether a router drops UDP to and from the internet.
+    pub(crate) fn block_udp(&self, is_blocked: bool) {
+        let rules =
+            if is_blocked { "oifname wan meta l4proto udp drop; iifname wan meta l4proto udp drop;" } else { "" };
+        self.replace_table("blocked", &format!("type filter hook forward priority filter; {rules}"));
+    }
+
+    /// Sends the load balancer's new flows to these control nodes in turn. Existing flows stay, even with a lost one.
+    pub(crate) fn balance(&self, members: &[usize]) {
+        let targets: Vec<String> =
+            members.iter().enumerate().map(|(at, member)| format!("{at} : {}", member_ip(*member))).collect();
+        let choice = format!("numgen inc mod {} map {{ {} }}", members.len(), targets.join(", "));
+        self.replace_table(
+            "balancer",
+            &format!("type nat hook prerouting priority dstnat; ip daddr {BALANCER} dnat to {choice};"),
+        );
+    }
+
+    fn replace_table(&self, name: &str, chain: &str) {
+        self.filter(&format!(
+            "add table ip {name}\ndelete table ip {name}\ntable ip {name} {{ chain only {{ {chain} }}; }}\n"
+        ));
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -133,7 +173,49 @@ pub(crate) struct Control<'a> {
     pub(crate) data: PathBuf,
 }
 
+/// Three control nodes that routers reach only through a load balancer.
+pub(crate) struct Balanced {
+    pub(crate) url: String,
+    pub(crate) servers: Vec<Option<Process>>,
+}
+
+fn member_ip(number: usize) -> String {
+    format!("172.31.0.{}", number + 1)
+}
+
 impl Control<'_> {
+    /// Starts this control node and two more.
+    pub(crate) fn start_balanced(&self) -> Balanced {
+        self.internet.run(&format!("ip address add {BALANCER}/24 dev wire"));
+        self.internet.balance(&[0, 1, 2]);
+        let start = |number: usize| {
+            let ip = member_ip(number);
+            self.internet.run(&format!("ip address add {ip}/32 dev lo"));
+            let mut server = self.internet.command(env!("CARGO_BIN_EXE_dhow"));
+            server.args([
+                "server",
+                "--bind",
+                &format!("{ip}:6443"),
+                "--name",
+                &format!("m{number}"),
+                "--tls-san",
+                BALANCER,
+            ]);
+            if number > 0 {
+                let token = self.dhow(&["token", "create", "--control"]);
+                server.args(["--join", &format!("https://{}:6443", member_ip(0)), "--token", token.trim()]);
+            }
+            Some(Process::start(server.arg("--data-dir").arg(self.member(number).data)).0)
+        };
+        Balanced { url: format!("https://{BALANCER}:6443"), servers: (0..3).map(start).collect() }
+    }
+
+    /// Returns one of those three. This one is number 0.
+    pub(crate) fn member(&self, number: usize) -> Self {
+        let data = if number == 0 { self.data.clone() } else { self.data.with_extension(number.to_string()) };
+        Self { internet: self.internet, data }
+    }
+
     /// Starts the control node, and returns it with its URL.
     pub(crate) fn start(&self) -> (Process, String) {
         let mut server = self.internet.command(env!("CARGO_BIN_EXE_dhow"));

@@ -10,14 +10,14 @@ use crate::members::Process;
 use crate::namespaces::{Control, Space, is_supported};
 
 /// A router and a node behind it.
-struct Site {
-    router: Space,
-    node: Space,
+pub(crate) struct Site {
+    pub(crate) router: Space,
+    pub(crate) node: Space,
 }
 
 impl Site {
     /// The site of this number. Its router masquerades in a certain way.
-    fn new(internet: &Space, number: u8, how: &str) -> Self {
+    pub(crate) fn new(internet: &Space, number: u8, how: &str) -> Self {
         let site = Self { router: internet.add_router(number, how), node: Space::new().unwrap() };
         site.router.run(&format!("ip link add node type veth peer name eth0 netns {}", site.node.id()));
         site.router.run("ip link set node master lan up");
@@ -32,7 +32,7 @@ impl Site {
 impl Control<'_> {
     /// A Pod on a node calls the Service and must get its word back.
     #[track_caller]
-    fn call_from(&self, node: &str, word: &str) {
+    pub(crate) fn call_from(&self, node: &str, word: &str) {
         let client = CLIENT.replace("NODE", node).replace("WORD", word);
         eventually(|| {
             self.apply(&client);
@@ -65,7 +65,7 @@ impl Control<'_> {
     }
 }
 
-const SERVER: &str = "
+pub(crate) const SERVER: &str = "
 apiVersion: v1
 kind: Pod
 metadata: {name: server, labels: {app: server}}

@@ -1,0 +1,188 @@
+//! Tests agents behind modems, load balancers, proxies and firewalls without UDP, in network namespaces.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use dhow_testing::CommandExt as _;
+
+use crate::harness::{ON_FULL_DISKS, eventually, has_programs, reserve_processors, text};
+use crate::members::Process;
+use crate::namespaces::{Control, Space, is_supported};
+use crate::nat::{SERVER, Site};
+
+const SITE: &str = "
+apiVersion: dhow.dev/v1alpha1
+kind: Site
+metadata: {name: shop}
+spec: {heartbeatInterval: 1s, sharedServices: [default/server]}
+";
+
+/// An HTTP proxy for one connection, which allows only the load balancer.
+const PROXY: &str = r#"
+read -r method target version
+while read -r line && [ ${#line} -gt 1 ]; do :; done
+[ "$method $target" = "CONNECT 198.51.100.2:6443" ] || exec printf 'HTTP/1.1 403 Forbidden\r\n\r\n'
+printf 'HTTP/1.1 200 OK\r\n\r\n'
+exec socat - "TCP:$target,nodelay"
+"#;
+
+fn agent(space: &Space, url: &str, name: &str, data: PathBuf) -> Command {
+    let mut command = space.command(env!("CARGO_BIN_EXE_dhow"));
+    command.args(["agent", "--server", url, "--name", name]).args(ON_FULL_DISKS).arg("--data-dir").arg(data);
+    command
+}
+
+impl Control<'_> {
+    #[track_caller]
+    fn wait_for_output(&self, line: &str, is_expected: impl Fn(&str) -> bool) {
+        eventually(|| match self.try_dhow(&line.split(' ').collect::<Vec<_>>())? {
+            output if is_expected(output.trim()) => Ok(()),
+            output => Err(format!("{line}: {output}")),
+        });
+    }
+
+    /// Waits until a Node has a condition and a Warning with this reason, or no longer has the condition.
+    #[track_caller]
+    fn wait_for_fault(&self, node: &str, reason: &str, is_present: bool) {
+        let conditions = format!("get node {node} -o jsonpath={{.status.conditions[*].reason}}");
+        self.wait_for_output(&conditions, |reasons| reasons.contains(reason) == is_present);
+        self.wait_for_output("get events --field-selector type=Warning", |events| events.contains(reason));
+    }
+
+    /// Waits until a command runs in the Pod `server`, and its log can be read.
+    #[track_caller]
+    fn wait_for_streams(&self) {
+        self.wait_for_output("exec server -- tool call 127.0.0.1:7000 hello", |output| output == "hello");
+        self.dhow(&["logs", "server"]);
+    }
+}
+
+#[test]
+fn a_gateway_keeps_its_link_on_a_modem_and_without_udp_and_its_ports_on_the_lan() {
+    if !has_programs(&["ss"]) || !is_supported() {
+        return;
+    }
+    let _processors = reserve_processors();
+    let (dir, internet) = (tempfile::tempdir().unwrap(), Space::internet());
+    let Site { router: _router, node } = Site::new(&internet, 1, "");
+    let modem = internet.add_modem(2, &node);
+    let control = Control { internet: &internet, data: dir.path().join("control") };
+    let (_server, url) = control.start();
+    control.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
+    control.apply(SITE);
+    let token = control.dhow(&["token", "create", "--agent", "--site", "shop"]);
+    let boot = || Process::start(agent(&node, &url, "n1", dir.path().join("n1")).args(["--token", token.trim()])).0;
+    let serves_only_on = |ip: &str| {
+        control.wait_for_output("get node n1 -o jsonpath={.status.addresses[0].address}", |found| found == ip);
+        eventually(|| {
+            let sockets = text(&node.command("ss").arg("-Hltn").output_in_time().unwrap().stdout);
+            assert!(!sockets.contains("10.200.2.2:"), "{sockets}");
+            if sockets.contains(&format!("{ip}:")) { Ok(()) } else { Err(sockets) }
+        });
+    };
+    let running = boot();
+    control.apply(&SERVER.replace("spec: {selector", "spec: {type: NodePort, selector"));
+    control.wait_for_streams();
+
+    println!("the LAN's uplink fails");
+    internet.run("ip link set site1 down");
+    node.run("ip route del default via 192.168.1.1");
+    control.wait_for_streams();
+    control.call_from("n1", "failover");
+
+    println!("the gateway reboots on the modem, and loses its lease");
+    drop(running);
+    let _running = boot();
+    serves_only_on("192.168.1.2");
+    node.run("ip -4 address flush dev eth0");
+    control.wait_for_fault("n1", "AddressMissing", true);
+    node.run("ip address add 192.168.1.3/24 dev eth0");
+    serves_only_on("192.168.1.3");
+    control.wait_for_fault("n1", "AddressMissing", false);
+
+    for is_blocked in [true, false] {
+        println!("UDP is blocked: {is_blocked}");
+        modem.block_udp(is_blocked);
+        control.wait_for_fault("n1", "UDPBlocked", is_blocked);
+        control.wait_for_streams();
+    }
+    let events = control.dhow(&["get", "events"]);
+    assert!(!events.contains("KeyInUseTwice"), "a reboot is no second machine: {events}");
+}
+
+#[test]
+fn every_control_node_behind_a_load_balancer_reaches_every_node() {
+    if !has_programs(&["socat"]) || !is_supported() {
+        return;
+    }
+    let _processors = reserve_processors();
+    let (dir, internet) = (tempfile::tempdir().unwrap(), Space::internet());
+    let [plain, proxied, copied] = [1, 2, 3].map(|number| Site::new(&internet, number, "fully-random"));
+    let control = Control { internet: &internet, data: dir.path().join("control") };
+    let mut cluster = control.start_balanced();
+    control.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
+    control.apply(SITE);
+
+    internet.balance(&[1]);
+    let token = control.dhow(&["token", "create", "--agent"]);
+    let _n1 =
+        Process::start(agent(&plain.node, &cluster.url, "n1", dir.path().join("n1")).args(["--token", token.trim()]));
+    control.apply(SERVER);
+
+    println!("a device joins through a proxy");
+    internet.balance(&[2]);
+    proxied.router.run("sysctl -qw net.ipv4.ip_forward=0");
+    std::fs::write(dir.path().join("proxy.sh"), PROXY).unwrap();
+    let mut proxy = proxied.router.command("socat");
+    proxy.current_dir(dir.path()).args(["TCP-LISTEN:3128,bind=192.168.1.1,fork,nodelay", "EXEC:sh proxy.sh"]);
+    let _proxy = Process(proxy.spawn().unwrap());
+    let token = control.dhow(&["token", "create", "--agent", "--site", "shop"]);
+    let mut n2 = agent(&proxied.node, &cluster.url, "n2", dir.path().join("n2"));
+    n2.env("HTTPS_PROXY", "http://192.168.1.1:3128").env("NO_PROXY", "");
+    let _n2 = Process::start(n2.args(["--token", token.trim()]));
+    for member in (0..3).map(|number| control.member(number)) {
+        member.wait_for_streams();
+        member.wait_for_output("get --raw /api/v1/nodes/n2/proxy/metrics", |page| page.contains("dhow_"));
+    }
+
+    println!("packets cross two control nodes, and the link closes when it is idle");
+    control.call_from("n2", "across");
+    control.wait_for_output("get events", |events| events.contains("LinkRelayed"));
+    control.wait_for_output("get --raw /api/v1/nodes/n2/proxy/metrics", |page| !page.contains("path=\"relayed\""));
+
+    println!("the control node that has a node's link is lost");
+    cluster.servers[1] = None;
+    control.wait_for_streams();
+    control.call_from("n2", "again");
+
+    println!("a copy of a data directory connects to another control node");
+    internet.balance(&[0]);
+    let copy = dir.path().join("copy");
+    std::fs::create_dir(&copy).unwrap();
+    copied.node.run(&format!("cp -r {} {}", dir.path().join("n2/identity").display(), copy.display()));
+    let _copy = Process::start(&mut agent(&copied.node, &cluster.url, "n2", copy));
+    control.wait_for_fault("n2", "KeyInUseTwice", true);
+}
+
+#[test]
+fn a_cluster_on_all_addresses_starts_without_a_network_and_finds_a_lan() {
+    if !is_supported() {
+        return;
+    }
+    let _processors = reserve_processors();
+    let (dir, machine) = (tempfile::tempdir().unwrap(), Space::new().unwrap());
+    machine.run("ip link set lo up");
+    let control = Control { internet: &machine, data: dir.path().to_owned() };
+    let up = || {
+        let mut up = machine.command(env!("CARGO_BIN_EXE_dhow"));
+        up.env("HOME", dir.path()).args(["up", "--bind", "0.0.0.0:6443"]).args(ON_FULL_DISKS);
+        Process::start(up.arg("--data-dir").arg(dir.path()))
+    };
+    let running = up();
+    machine.run("ip link add eth0 up type veth peer name far");
+    machine.run("ip address add 192.168.1.5/24 dev eth0");
+    control.wait_for_output("get nodes -o jsonpath={.items[0].status.addresses[0].address}", |ip| ip == "192.168.1.5");
+    drop(running);
+    let _running = up();
+    control.wait_for_output("get endpoints kubernetes", |table| table.contains("192.168.1.5:6443"));
+}
