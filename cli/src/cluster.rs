@@ -16,9 +16,9 @@ pub(crate) enum Verb {
     Down(serve::background::Args),
     /// Run a control node
     Server(serve::server::Args),
-    /// Create, list or delete join tokens
+    /// Create, list or remove join tokens
     Token(admin::token::Args),
-    /// Remove a node and revoke its access
+    /// List, drain or remove nodes
     Node(admin::node::Args),
     /// List, add, remove or promote control nodes
     Member(admin::member::Args),
@@ -43,10 +43,11 @@ pub(crate) enum Verb {
     /// Push a Wasm file or a Spin application to the cluster's registry
     Push(develop::push::Args),
     /// List or remove images in the cluster's registry
-    Images(develop::images::Args),
+    #[command(alias = "images")]
+    Image(develop::images::Args),
     /// Show the imports, exports and requirements of an image or a Wasm file
     Inspect(develop::inspect::Args),
-    /// Run an image, a Wasm file or a Spin application as a Deployment with a Service, or update it
+    /// Run an image, a Wasm file or a Spin application as a Deployment, or update it
     Run(develop::run::Args),
     /// Run a project on a local cluster, and rebuild it on each save
     Dev(develop::dev::Args),
@@ -65,7 +66,8 @@ pub(crate) enum Verb {
     /// Show the details of an object, with its events
     Describe(objects::describe::Args),
     /// Show why the scheduler chose a Pod's node, or why it found none
-    Explain(debug::explain::Args),
+    #[command(alias = "explain")]
+    Scheduling(debug::scheduling::Args),
     /// Create or update objects from manifest files
     Apply(objects::apply::Args),
     /// Delete objects
@@ -119,7 +121,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Refresh(args) => return develop::refresh::run(&args),
         Verb::Wit(args) => return develop::wit::run(&args),
         Verb::Push(args) => Box::pin(develop::push::run(args, global)),
-        Verb::Images(args) => Box::pin(develop::images::run(args, global)),
+        Verb::Image(args) => Box::pin(develop::images::run(args, global)),
         Verb::Inspect(args) => Box::pin(develop::inspect::run(args, global)),
         Verb::Run(args) => Box::pin(develop::run::run(args, global)),
         Verb::Dev(args) => Box::pin(develop::dev::run(args, global)),
@@ -129,7 +131,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Compose(args) => Box::pin(develop::compose::run(args, global)),
         Verb::Get(args) => Box::pin(objects::get::run(args, global)),
         Verb::Describe(args) => Box::pin(objects::describe::run(args, global)),
-        Verb::Explain(args) => Box::pin(debug::explain::run(args, global)),
+        Verb::Scheduling(args) => Box::pin(debug::scheduling::run(args, global)),
         Verb::Apply(args) => Box::pin(objects::apply::run(args, global)),
         Verb::Delete(args) => Box::pin(objects::delete::run(args, global)),
         Verb::Logs(args) => Box::pin(debug::logs::run(args, global)),

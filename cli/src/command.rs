@@ -1,6 +1,12 @@
 //! Adjusts the command line that clap derives: common options per subcommand, help for environment variables, and hints
 //! for subcommands that only `kubectl` has.
 
+#[cfg(all(test, feature = "control"))]
+mod conventions;
+mod headings;
+#[cfg(feature = "control")]
+pub(crate) mod tasks;
+
 use clap::Command;
 use clap::error::{ContextKind, ContextValue};
 
@@ -19,7 +25,7 @@ Environment:
 
 /// Verbs for which a namespace means nothing. The option is taken there, for scripts that always give it, but not shown.
 #[cfg(feature = "control")]
-const WITHOUT_NAMESPACE: [&str; 23] = [
+const WITHOUT_NAMESPACE: &[&str] = &[
     "up",
     "down",
     "server",
@@ -27,7 +33,6 @@ const WITHOUT_NAMESPACE: [&str; 23] = [
     "token",
     "node",
     "member",
-    "status",
     "backup",
     "restore",
     "recover",
@@ -36,7 +41,7 @@ const WITHOUT_NAMESPACE: [&str; 23] = [
     "new",
     "wit",
     "push",
-    "images",
+    "image",
     "inspect",
     "version",
     "completion",
@@ -50,20 +55,17 @@ const WITHOUT_NAMESPACE: [&str; 23] = [
 const WITHOUT_KUBECONFIG: [&str; 7] = ["down", "agent", "restore", "recover", "new", "wit", "completion"];
 
 /// Verbs of `kubectl` that people try here.
-const KUBECTL_VERBS: [&str; 24] = [
+const KUBECTL_VERBS: &[&str] = &[
     "annotate",
     "api-resources",
     "attach",
     "auth",
     "autoscale",
     "config",
-    "cordon",
     "create",
     "debug",
     "diff",
-    "drain",
     "edit",
-    "explain",
     "expose",
     "kustomize",
     "label",
@@ -72,16 +74,16 @@ const KUBECTL_VERBS: [&str; 24] = [
     "proxy",
     "replace",
     "taint",
-    "uncordon",
     "wait",
     "events",
 ];
 
 /// The whole command line.
 pub(crate) fn complete(command: Command) -> Command {
-    let command = command.after_help(ENVIRONMENT);
+    let command = command.after_help(ENVIRONMENT).mut_subcommands(headings::group);
     #[cfg(feature = "control")]
-    let command = command.mut_subcommands(common_options);
+    let command = tasks::group(command.mut_subcommands(common_options).mut_subcommands(with_synonyms))
+        .mut_args(|arg| arg.help_heading("Cluster options"));
     command.mut_subcommand("agent", |agent| agent.after_help(ENVIRONMENT))
 }
 
@@ -99,12 +101,26 @@ fn common_options(verb: Command) -> Command {
     if WITHOUT_KUBECONFIG.contains(&name.as_str()) {
         verb = verb.arg(kubeconfig().global(true).hide(true));
     }
+    if WITHOUT_KUBECONFIG.contains(&name.as_str()) || matches!(name.as_str(), "up" | "server") {
+        let hidden = |name: &'static str| Arg::new(name).long(name).global(true).hide(true);
+        verb = verb.args([hidden("context"), hidden("as"), hidden("as-group").action(clap::ArgAction::Append)]);
+    }
     if matches!(name.as_str(), "up" | "server") {
         let help = "Add the cluster to this kubeconfig and make it the current context; other clusters in the file \
             are kept. Default: dhow.kubeconfig in the data directory";
         verb = verb.arg(kubeconfig().help(help)).after_help(ENVIRONMENT);
     }
     verb
+}
+
+/// Lets each noun take the other usual words for `list` and `remove`, without showing them.
+#[cfg(feature = "control")]
+fn with_synonyms(noun: Command) -> Command {
+    noun.mut_subcommands(|verb| match verb.get_name() {
+        "list" => verb.alias("ls"),
+        "remove" => verb.aliases(["delete", "rm"]),
+        _ => verb,
+    })
 }
 
 /// Tells where a verb is that this program does not have.
@@ -115,6 +131,7 @@ pub(crate) fn with_advice(mut err: clap::Error) -> clap::Error {
     };
     let advice = match word.as_str() {
         "stop" => "`dhow down` stops a cluster".to_owned(),
+        word @ ("cordon" | "uncordon" | "drain") => format!("use `dhow node {word}`"),
         "start" => "`dhow up` starts a cluster".to_owned(),
         word if KUBECTL_VERBS.contains(&word) => format!("`kubectl {word}` works with this cluster"),
         _ => return err,
@@ -130,7 +147,7 @@ mod tests {
     use crate::Cli;
     use clap::{CommandFactory as _, FromArgMatches as _};
 
-    fn parse(words: &[&str]) -> Result<Cli, clap::Error> {
+    pub(super) fn parse(words: &[&str]) -> Result<Cli, clap::Error> {
         let matches = complete(Cli::command()).try_get_matches_from(words);
         matches.and_then(|matches| Cli::from_arg_matches(&matches)).map_err(with_advice)
     }
@@ -161,7 +178,7 @@ mod tests {
             ("get", true, "Path to the kubeconfig file"),
             ("up", false, "Add the cluster to this kubeconfig"),
             ("agent", false, ""),
-            ("status", false, "Path to the kubeconfig file"),
+            ("member", false, "Path to the kubeconfig file"),
         ] {
             let help = parse(&["dhow", verb, "--help"]).err().unwrap().to_string();
             assert_eq!(help.contains("--namespace"), namespace, "{help}");

@@ -276,17 +276,19 @@ pub(crate) fn manifests(paths: &[PathBuf]) -> anyhow::Result<Vec<Tree>> {
     Ok(trees)
 }
 
+pub(crate) fn is_manifest(file: &Path) -> bool {
+    file.extension().is_some_and(|ext| ["yaml", "yml", "json"].iter().any(|known| ext == *known))
+}
+
 fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let is_manifest =
-        |file: &PathBuf| file.extension().is_some_and(|ext| ["yaml", "yml", "json"].iter().any(|known| ext == *known));
     let mut found = Vec::new();
     for entry in std::fs::read_dir(path).with_context(|| format!("reading the directory `{}`", path.display()))? {
         found.push(entry.with_context(|| format!("reading the directory `{}`", path.display()))?.path());
     }
-    found.retain(is_manifest);
+    found.retain(|file| is_manifest(file));
     found.sort();
     if found.is_empty() {
         bail!("the directory `{}` contains no .yaml, .yml or .json file", path.display());

@@ -29,11 +29,15 @@ mod project;
 #[cfg(feature = "control")]
 mod scaffold;
 #[cfg(feature = "control")]
+mod selection;
+#[cfg(feature = "control")]
 mod session;
 mod signals;
 #[cfg(feature = "control")]
 mod terminal;
 mod verbs;
+#[cfg(feature = "control")]
+mod waiting;
 
 use clap::{FromArgMatches as _, Parser, Subcommand};
 use std::process::ExitCode;
@@ -68,7 +72,6 @@ enum Verb {
     #[command(flatten)]
     Cluster(cluster::Verb),
     /// Run a node agent that joins a control node
-    #[command(display_order = 2)]
     Agent(verbs::serve::agent::Args),
 }
 

@@ -117,7 +117,14 @@ fn every_released_flag_is_still_accepted() {
             let mut dhow = std::process::Command::new(env!("CARGO_BIN_EXE_dhow"));
             crate::harness::text(&dhow.args(command.split_whitespace()).arg("--help").output().unwrap().stdout)
         });
-        assert!(help.split([' ', ',', '[', '=', '.', '\n']).any(|word| word == flag), "dhow {command} {flag}");
+        let is_shown = help.split([' ', ',', '[', '=', '.', '\n']).any(|word| word == flag);
+        // Old spellings are hidden. The parser reaches `--help` only if it knows the flag before it.
+        let is_parsed = |flag: &str| {
+            let mut dhow = std::process::Command::new(env!("CARGO_BIN_EXE_dhow"));
+            dhow.args(command.split_whitespace()).args([flag, "--help"]).output().unwrap().status.success()
+        };
+        let is_hidden = || (is_parsed(flag) || is_parsed(&format!("{flag}=1"))) && !is_parsed("--unknown");
+        assert!(is_shown || is_hidden(), "dhow {command} {flag}");
     }
 }
 

@@ -4,7 +4,7 @@ pub(crate) mod connect;
 pub(crate) mod coredump;
 pub(crate) mod cp;
 pub(crate) mod exec;
-pub(crate) mod explain;
 pub(crate) mod logs;
 pub(crate) mod port_forward;
+pub(crate) mod scheduling;
 pub(crate) mod top;

@@ -4,13 +4,14 @@
 use crate::{Cli, command, output};
 use anyhow::Context as _;
 use clap::{Arg, Command, CommandFactory as _};
+use dhow_types::ColdSort as _;
 use std::path::PathBuf;
 
 /// The name by which it is called.
 pub(crate) const VERB: &str = "reference";
 
 /// Options that most verbs take; they are described once.
-const COMMON: [&str; 3] = ["kubeconfig", "namespace", "help"];
+const COMMON: [&str; 6] = ["kubeconfig", "context", "as", "as-group", "namespace", "help"];
 
 /// In which form.
 #[derive(clap::Parser)]
@@ -37,13 +38,18 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
 /// The whole reference.
 fn markdown(command: &mut Command) -> String {
     command.build();
+    let command = &*command;
     let mut out = "# The command line\n\n\
-        <!-- Made by `cargo xtask docs` from the program's own help. -->\n\n"
+        <!-- Made by `cargo xtask docs` from the program's own help. -->\n"
         .to_owned();
-    let verbs: Vec<&Command> = shown(command).collect();
-    for verb in &verbs {
-        let name = verb.get_name();
-        out.push_str(&format!("- [`dhow {name}`](#dhow-{name}): {}\n", about(verb)));
+    let mut verbs: Vec<&Command> = Vec::new();
+    for (task, names) in command::tasks::TASKS {
+        out.push_str(&format!("\n**{task}**\n\n"));
+        for verb in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let name = verb.get_name();
+            out.push_str(&format!("- [`dhow {name}`](#dhow-{name}): {}\n", about(verb)));
+            verbs.push(verb);
+        }
     }
     out.push_str("\n## Options of most verbs\n\n");
     command.get_arguments().filter(|arg| COMMON.contains(&arg.get_id().as_str())).for_each(|arg| item(arg, &mut out));
@@ -71,10 +77,12 @@ fn section(command: &Command, name: &str, level: usize, out: &mut String) {
         !arg.is_hide_set()
             && (!COMMON.contains(&arg.get_id().as_str()) || (!arg.is_global_set() && arg.get_id() != "help"))
     };
-    let own: Vec<&Arg> = command.get_arguments().filter(is_own).collect();
-    if !own.is_empty() {
+    let mut own: Vec<&Arg> = command.get_arguments().filter(is_own).collect();
+    own.cold_sort_by_key(|arg| arg.get_help_heading().map(str::to_owned));
+    for group in own.chunk_by(|one, next| one.get_help_heading() == next.get_help_heading()) {
+        out.extend(group[0].get_help_heading().map(|heading| format!("\n{heading}:\n")));
         out.push('\n');
-        own.into_iter().for_each(|arg| item(arg, out));
+        group.iter().for_each(|arg| item(arg, out));
     }
     if let Some(text) = command.get_after_help().filter(|text| !text.to_string().starts_with("Environment:")) {
         out.push_str(&format!("\n```text\n{text}\n```\n"));

@@ -1,6 +1,7 @@
 //! `dhow version`: prints the client and cluster versions.
 
 use crate::kube::Global;
+use crate::listing::Format;
 use crate::output;
 use serde_json::json;
 
@@ -13,25 +14,24 @@ pub(crate) struct Args {
     /// Show only the client version, without contacting a cluster
     #[arg(long)]
     client: bool,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let own = env!("CARGO_PKG_VERSION");
     let commit = dhow_metrics::process::commit().unwrap_or_default();
-    if !args.json {
+    if !args.format.is_set() {
         output::line(format!("Client: dhow {own} (Kubernetes API {API}){}", suffix(commit)));
     }
     let server = if args.client { None } else { Some(global.session()?.client.get("/version").await?) };
-    if args.json {
-        let mut versions = json!({"clientVersion": {"version": own, "kubernetes": API, "gitCommit": commit}});
-        if let Some(server) = server {
-            versions["serverVersion"] = server;
-        }
-        output::line(versions.to_string());
-    } else if let Some(server) = server {
+    let mut versions = json!({"clientVersion": {"version": own, "kubernetes": API, "gitCommit": commit}});
+    if let Some(server) = &server {
+        versions["serverVersion"] = server.clone();
+    }
+    if !args.format.print_record(&versions)
+        && let Some(server) = server
+    {
         let version = server["gitVersion"].as_str().unwrap_or("unknown");
         output::line(format!("Server: {version}{}", suffix(server["gitCommit"].as_str().unwrap_or_default())));
     }

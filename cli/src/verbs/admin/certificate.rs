@@ -1,8 +1,10 @@
 //! `dhow certificate`: lists the cluster's certificates, and rotates the keys that sign certificates and tokens.
 
 use crate::kube::Global;
+use crate::listing::Format;
 use crate::output;
 use clap::Subcommand;
+use dhow_api::meta;
 use dhow_cli_core::members;
 use http::Method;
 
@@ -16,7 +18,7 @@ pub(crate) struct Args {
 #[derive(Subcommand)]
 enum Action {
     /// List the certificates, which are renewed automatically
-    List,
+    List(Format),
     /// Replace the cluster's CA; the previous one stays trusted until --finish
     RotateCa {
         /// Stop trusting the previous CA
@@ -34,9 +36,11 @@ enum Action {
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let client = global.session()?.client;
     let (step, message) = match args.action {
-        Action::List => {
+        Action::List(format) => {
             let answer = client.get("/dhow/v1/certificates").await?;
-            output::table(&members::certificate_rows(&answer, dhow_tasks::now()));
+            if !format.print_items(meta::list(&answer, "certificates")) {
+                output::table(&members::certificate_rows(&answer, dhow_tasks::now()));
+            }
             return Ok(());
         }
         Action::RotateCa { finish: false } => (

@@ -1,9 +1,11 @@
 //! `dhow member`: lists, adds, removes and promotes control nodes.
 
 use crate::kube::{Global, Session, escape};
+use crate::listing::Format;
 use crate::output;
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
+use dhow_api::meta;
 use dhow_cli_core::members;
 use http::Method;
 use serde_json::json;
@@ -21,7 +23,7 @@ pub(crate) struct Args {
 #[derive(Subcommand)]
 enum Action {
     /// List the members with their API address, role and replication lag in log entries
-    List,
+    List(Format),
     /// Create a token for a new member and print the command that starts it
     Add {
         /// The new member's name
@@ -45,9 +47,11 @@ struct Member {
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     match args.action {
-        Action::List => {
+        Action::List(format) => {
             let answer = super::status::from_majority(&session.client, MEMBERS).await?;
-            output::table(&members::member_rows(&answer));
+            if !format.print_items(meta::list(&answer, "members")) {
+                output::table(&members::member_rows(&answer));
+            }
         }
         Action::Add { name, witness } => add(&session, &name, witness).await?,
         Action::Remove(Member { name }) => {

@@ -1,10 +1,14 @@
-//! `dhow node`: removes nodes from the cluster.
+//! `dhow node`: lists, cordons, drains and removes nodes.
+
+mod drain;
 
 use crate::kube::{Global, escape, items, name_of};
+use crate::listing::Format;
+use crate::verbs::objects::get;
 use crate::{output, terminal};
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
-use dhow_client::{Client, ClientError};
+use dhow_client::{Client, ClientError, PatchType, resource_path};
 use dhow_replication::LastCopy;
 use serde_json::json;
 use std::io::{IsTerminal as _, stderr, stdin};
@@ -18,6 +22,20 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Action {
+    /// List the nodes
+    List(Format),
+    /// Keep new Pods off a node
+    Cordon {
+        /// The node's name
+        name: String,
+    },
+    /// Allow new Pods on a node again
+    Uncordon {
+        /// The node's name
+        name: String,
+    },
+    /// Cordon a node and evict its Pods, within their disruption budgets
+    Drain(drain::Args),
     /// Revoke a node's key, end its connections, and delete the Node and its Pods
     Remove {
         /// The node's name
@@ -29,7 +47,28 @@ enum Action {
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
-    let Action::Remove { name, yes } = args.action;
+    match args.action {
+        Action::List(format) => {
+            if format.is_set() && format.print_items(items(&global.session()?.client.get("/api/v1/nodes").await?)) {
+                return Ok(());
+            }
+            get::run(get::Args::table_of("nodes"), global).await
+        }
+        Action::Cordon { name } => set_cordoned(&global.session()?.client, &name, true).await,
+        Action::Uncordon { name } => set_cordoned(&global.session()?.client, &name, false).await,
+        Action::Drain(args) => drain::run(&args, &global.session()?.client).await,
+        Action::Remove { name, yes } => remove(global, name, yes).await,
+    }
+}
+
+async fn set_cordoned(client: &Client, name: &str, cordoned: bool) -> anyhow::Result<()> {
+    let patch = json!({"spec": {"unschedulable": cordoned.then_some(true)}});
+    client.patch(&resource_path("", "v1", "nodes", None, Some(name)), PatchType::Merge, &patch).await?;
+    output::line(format!("node/{name} {}", if cordoned { "cordoned" } else { "uncordoned" }));
+    Ok(())
+}
+
+async fn remove(global: &Global, name: String, yes: bool) -> anyhow::Result<()> {
     let (client, escaped) = (global.session()?.client, escape(&name));
     if warn_of_last_copies(&client, &name).await && !yes && terminal::is_interactive() && stderr().is_terminal() {
         confirm(&name)?;

@@ -1,6 +1,7 @@
-//! `dhow token`: creates, lists and deletes join tokens.
+//! `dhow token`: creates, lists and removes join tokens.
 
 use crate::kube::{Global, Session, escape, items};
+use crate::listing::Format;
 use crate::{hardening, output};
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
@@ -29,9 +30,9 @@ enum Action {
     /// Create and print a join token
     Create(Create),
     /// List the join tokens, without their secrets
-    List,
-    /// Delete join tokens; nodes that have joined with them are not affected
-    Delete {
+    List(Format),
+    /// Remove join tokens; nodes that have joined with them are not affected
+    Remove {
         /// The tokens, or their IDs from `dhow token list`
         #[arg(required = true, value_name = "TOKEN")]
         tokens: Vec<String>,
@@ -75,10 +76,13 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     match args.action {
         Action::Create(options) => create(&session, options).await?,
-        Action::List => {
+        Action::List(format) => {
             let list = session.client.get(&format!("{SECRETS}?fieldSelector=type%3D{}", escape(SECRET_TYPE))).await?;
             let header = ["ID", "JOINS", "NAME", "USES", "EXPIRES", "LABELS", "TAINTS"].map(str::to_owned).to_vec();
             let mut rows: Vec<_> = [header].into_iter().chain(items(&list).iter().map(row)).collect();
+            if format.print_rows(&rows) {
+                return Ok(());
+            }
             if items(&list)
                 .iter()
                 .all(|secret| [NODE_LABELS, NODE_TAINTS].iter().all(|key| secret["data"][key].is_null()))
@@ -87,7 +91,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             }
             output::table(&rows);
         }
-        Action::Delete { tokens } => {
+        Action::Remove { tokens } => {
             for token in tokens {
                 delete(&session, &token).await?;
             }

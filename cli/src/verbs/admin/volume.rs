@@ -3,6 +3,7 @@
 
 use super::snapshot_import::Import;
 use crate::kube::{Global, Session, escape, items};
+use crate::listing::Format;
 use crate::output;
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
@@ -31,11 +32,12 @@ pub(crate) struct Args {
 #[derive(Subcommand)]
 enum Action {
     /// List the copies of the claims' volumes, with their nodes and states
-    #[command(visible_alias = "ls")]
     List {
         /// List the claims of all namespaces, and volumes and copies without a claim
         #[arg(short = 'A', long)]
         all_namespaces: bool,
+        #[command(flatten)]
+        format: Format,
     },
     /// Move a local volume, or the primary of a replicated one, to another node. Its Pods are evicted once the data is there
     Move {
@@ -61,7 +63,7 @@ enum Action {
         #[arg(long)]
         accept_data_loss: bool,
     },
-    /// Create a VolumeSnapshot from a copy that is set aside. The copy stays until it is deleted
+    /// Create a VolumeSnapshot from a copy that is set aside. The copy stays until it is removed
     Recover {
         /// The node with the copy
         node: String,
@@ -71,8 +73,8 @@ enum Action {
         #[arg(long, value_name = "NAME")]
         snapshot: String,
     },
-    /// Delete a copy that is set aside
-    Delete {
+    /// Remove a copy that is set aside
+    Remove {
         /// The node with the copy
         node: String,
         /// The copy's name, as `dhow volume list` shows it
@@ -86,10 +88,11 @@ enum Action {
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     match args.action {
-        Action::List { all_namespaces } => {
+        Action::List { all_namespaces, format } => {
             let (volumes, nodes) = tokio::try_join!(session.client.get(VOLUMES), session.client.get(NODES))?;
             let namespace = (!all_namespaces).then_some(session.namespace.as_str());
             match volumes::rows(items(&volumes), items(&nodes), namespace) {
+                rows if format.print_rows(&rows) => {}
                 rows if rows.len() == 1 => output::note("No volumes found."),
                 rows => output::table(&rows),
             }
@@ -124,7 +127,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             import.create(&session.client, &handle.to_string()).await?;
             output::line(format!("VolumeSnapshot \"{snapshot}\" created; use it as the dataSource of a new claim"));
         }
-        Action::Delete { accept_data_loss: false, .. } => {
+        Action::Remove { accept_data_loss: false, .. } => {
             bail!(
                 "the copy may have data that no volume has: to delete it, repeat the command with --accept-data-loss"
             );

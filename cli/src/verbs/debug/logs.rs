@@ -3,17 +3,20 @@
 mod search;
 
 use crate::kube::{Global, Session, escape, items, name_of, pod_name};
+use crate::listing::Format;
 use crate::output;
 use anyhow::{Context as _, anyhow, bail};
 use bytes::BytesMut;
+use dhow_api::meta;
 use dhow_client::{ClientError, refusal, resource_path};
 use dhow_tasks::boxed;
+use dhow_types::Time;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt as _;
 use tokio::task::JoinSet;
 
 /// How many lines of each pod are shown if they are chosen by labels, as by `kubectl`.
-const TAIL_OF_SEVERAL: u64 = 10;
+const TAIL_OF_SEVERAL: i64 = 10;
 
 /// How many logs are followed at a time, as by `kubectl`: more would be a flood.
 const FOLLOWED_MAX: usize = 5;
@@ -22,26 +25,41 @@ const FOLLOWED_MAX: usize = 5;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// A Pod, or TYPE/NAME of an object that owns Pods (`deployment/web`); in a search, also a workload's name
-    #[arg(required_unless_present_any = ["selector", "searching"], conflicts_with = "selector")]
+    #[arg(required_unless_present_any = ["selector", "searching", "since", "output", "json"], conflicts_with = "selector")]
     pod: Option<String>,
+    #[arg(hide = true, conflicts_with_all = ["container", "all_containers"])]
+    container_word: Option<String>,
     /// Print the logs of all Pods that match this label selector
     #[arg(short = 'l', long, value_name = "LABELS")]
     selector: Option<String>,
     /// The container name; required if the Pod has more than one
     #[arg(short, long)]
     container: Option<String>,
+    /// Print the logs of all containers
+    #[arg(long, value_name = "BOOL", default_value_t = false, action = clap::ArgAction::Set)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(conflicts_with = "container")]
+    all_containers: bool,
     /// Stream new lines as they are written
     #[arg(short, long)]
     follow: bool,
     /// Print the log of the container's previous run
-    #[arg(short, long)]
+    #[arg(short, long, conflicts_with_all = ["output", "json"])]
     previous: bool,
-    /// Number of recent lines to print [default: all, or 10 per Pod with --selector, or 10000 in a search]
-    #[arg(long, value_name = "LINES")]
-    tail: Option<u64>,
-    /// Only print lines newer than this many seconds
-    #[arg(long, value_name = "SECONDS")]
+    /// Number of recent lines to print, or -1 for all [default: all, or 10 per Pod with --selector, or 10000 in a search]
+    #[arg(long, value_name = "LINES", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1..))]
+    tail: Option<i64>,
+    /// Only print lines from this time on: a duration such as 15m or 2d, or a time such as 2026-01-02T15:04:05Z
+    #[arg(long, alias = "since-time", value_name = "TIME", value_parser = search::time)]
+    since: Option<String>,
+    #[arg(long, hide = true, conflicts_with = "since")]
     since_seconds: Option<u64>,
+    /// Stop after this many bytes of each log
+    #[arg(long, value_name = "BYTES", conflicts_with_all = ["searching", "output", "json"])]
+    limit_bytes: Option<u64>,
+    /// Maximum number of logs to follow, outside a search
+    #[arg(long, value_name = "COUNT", default_value_t = FOLLOWED_MAX)]
+    max_log_requests: usize,
     /// Prefix each line with its timestamp
     #[arg(long)]
     timestamps: bool,
@@ -49,27 +67,33 @@ pub(crate) struct Args {
     #[arg(long)]
     prefix: bool,
     #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
     search: search::SearchArgs,
 }
 
-pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
+    args.container = args.container.take().or(args.container_word.take());
     let session = global.session()?;
-    if args.search.is_used() {
+    if args.search.is_used() || args.format.is_set() || names_no_pod(&args, &session).await {
+        anyhow::ensure!(!args.previous, "--previous needs a Pod that exists");
         return search::run(&args, &session).await;
     }
     let pods = match (&args.pod, &args.selector) {
         (Some(pod), _) => vec![pod_name(&session, pod).await?],
         (None, selector) => selected(&session, selector.as_deref().unwrap_or_default()).await?,
     };
-    if args.follow && pods.len() > FOLLOWED_MAX {
-        bail!("{} pods match the selector, but at most {FOLLOWED_MAX} can be followed at a time", pods.len());
+    let mut wanted = Vec::new();
+    for pod in &pods {
+        wanted.extend(logs_of(pod, &args, &session).await?);
     }
-    let query = query(&args);
+    if args.follow && wanted.len() > args.max_log_requests {
+        let (count, most) = (wanted.len(), args.max_log_requests);
+        bail!("{count} logs match, but at most {most} can be followed at a time: use --search or --max-log-requests");
+    }
     let mut logs = JoinSet::new();
-    for pod in pods {
-        let path = resource_path("", "v1", "pods", Some(&session.namespace), Some(&pod));
-        let prefix = if args.prefix { format!("[pod/{pod}] ") } else { String::new() };
-        let log = print(session.client.clone(), format!("{path}/log?{query}"), prefix);
+    for Log { pod, path, prefix } in wanted {
+        let log = print(session.client.clone(), path, prefix);
         if args.follow {
             logs.spawn(boxed(log));
         } else {
@@ -80,6 +104,39 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         ended.context("following a log failed")??;
     }
     Ok(())
+}
+
+/// Checks for `--since` with no name, or with that of a workload or a deleted Pod. Only a search can answer that.
+async fn names_no_pod(args: &Args, session: &Session) -> bool {
+    if args.since.is_none() || args.selector.is_some() {
+        return false;
+    }
+    let Some(name) = &args.pod else { return true };
+    let path = resource_path("", "v1", "pods", Some(&session.namespace), Some(name));
+    !name.contains('/') && session.client.get(&path).await.is_err_and(|error| error.is(404))
+}
+
+/// One log to print.
+struct Log {
+    pod: String,
+    path: String,
+    prefix: String,
+}
+
+async fn logs_of(pod: &str, args: &Args, session: &Session) -> anyhow::Result<Vec<Log>> {
+    let path = resource_path("", "v1", "pods", Some(&session.namespace), Some(pod));
+    let log = |name: &str, more: &str| Log {
+        pod: pod.to_owned(),
+        path: format!("{path}/log?{more}{}", query(args)),
+        prefix: if args.prefix { format!("[pod/{name}] ") } else { String::new() },
+    };
+    if !args.all_containers {
+        return Ok(vec![log(pod, "")]);
+    }
+    let object = session.client.get(&path).await?;
+    let lists = ["spec.initContainers", "spec.containers", "spec.ephemeralContainers"];
+    let names = lists.iter().flat_map(|list| meta::list(&object, list)).map(|container| meta::text(container, "name"));
+    Ok(names.map(|name| log(&format!("{pod}/{name}"), &format!("container={}&", escape(name)))).collect())
 }
 
 fn suggest_search(error: anyhow::Error, pod: &str) -> anyhow::Error {
@@ -99,7 +156,8 @@ async fn selected(session: &Session, selector: &str) -> anyhow::Result<Vec<Strin
 }
 
 fn query(args: &Args) -> String {
-    let tail = args.tail.or(args.selector.as_ref().map(|_| TAIL_OF_SEVERAL));
+    let default = (args.selector.is_some() && args.since.is_none()).then_some(TAIL_OF_SEVERAL);
+    let tail = args.tail.or(default).filter(|lines| *lines >= 0);
     let mut query = Vec::new();
     query.extend(args.container.as_ref().map(|name| format!("container={}", escape(name))));
     query.extend(args.follow.then(|| "follow=true".to_owned()));
@@ -107,7 +165,19 @@ fn query(args: &Args) -> String {
     query.extend(args.timestamps.then(|| "timestamps=true".to_owned()));
     query.extend(tail.map(|lines| format!("tailLines={lines}")));
     query.extend(args.since_seconds.map(|seconds| format!("sinceSeconds={seconds}")));
+    query.extend(args.since.as_deref().map(since_parameter));
+    query.extend(args.limit_bytes.filter(|bytes| *bytes > 0).map(|bytes| format!("limitBytes={bytes}")));
     query.join("&")
+}
+
+/// A duration is sent as one, because the node's clock may differ from this machine's.
+fn since_parameter(since: &str) -> String {
+    if Time::parse(since).is_ok() {
+        return format!("sinceTime={}", escape(since));
+    }
+    let now = dhow_tasks::now();
+    let ms = dhow_logs::parse_time(since, now).map_or(0, |time| now.ms_since(time));
+    format!("sinceSeconds={}", ms.div_ceil(1000).max(1))
 }
 
 pub(crate) async fn print(client: dhow_client::Client, path: String, prefix: String) -> anyhow::Result<()> {

@@ -1,6 +1,7 @@
 //! `dhow top`: shows the current usage of nodes and pods.
 
 use crate::kube::{Global, Session, checked_name, escape, items};
+use crate::listing::Format;
 use crate::output;
 use anyhow::bail;
 use clap::{Subcommand, ValueEnum};
@@ -38,6 +39,8 @@ struct Common {
     /// Do not print headers
     #[arg(long)]
     no_headers: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 #[derive(clap::Args)]
@@ -111,6 +114,9 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 async fn of_nodes(args: &Common, session: &Session) -> anyhow::Result<()> {
     let all = args.fetch(session, CORE, "nodes", None).await?;
     let metrics = args.fetch(session, METRICS, "nodes", None).await?;
+    if args.format.print_items(&metrics) {
+        return Ok(());
+    }
     if all.is_empty() {
         output::note("No resources found");
         return Ok(());
@@ -124,6 +130,9 @@ async fn of_pods(args: &PodArgs, session: &Session) -> anyhow::Result<()> {
     let namespace = (!args.all_namespaces).then_some(session.namespace.as_str());
     let table = PodTable { namespaces: args.all_namespaces, containers: args.containers, order: args.common.order() };
     let metrics = args.common.fetch(session, METRICS, "pods", namespace).await?;
+    if args.common.format.print_items(&metrics) {
+        return Ok(());
+    }
     if !metrics.is_empty() {
         args.common.show(table.heading(), table.rows(&metrics));
         return Ok(());

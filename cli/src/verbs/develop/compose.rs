@@ -7,6 +7,7 @@ mod up;
 mod volumes;
 
 use crate::kube::Global;
+use crate::listing::Format;
 use crate::output;
 use crate::project::host_ports::HostPorts;
 use anyhow::{Context as _, bail};
@@ -62,6 +63,8 @@ enum Action {
         /// Accepted for compatibility: Pods that have ended are always listed
         #[arg(short, long)]
         all: bool,
+        #[command(flatten)]
+        format: Format,
     },
     /// Print the logs of services
     Logs(logs::Args),
@@ -99,7 +102,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             down(&stack, volumes, &external).await?;
             host_ports(global, &stack).close()
         }
-        Action::Ps { services, .. } => ps(&stack()?, &services).await,
+        Action::Ps { services, format, .. } => ps(&stack()?, &services, format).await,
         Action::Logs(args) => logs::run(&stack()?, &args).await,
         Action::Convert { services } => convert(&compose::load(&sources)?, &services, &profiles, global).await,
     }
@@ -149,10 +152,13 @@ async fn down(stack: &Stack, removes_volumes: bool, external: &[(&str, String)])
     stack.remove_namespace(count).await
 }
 
-async fn ps(stack: &Stack, services: &[String]) -> anyhow::Result<()> {
+async fn ps(stack: &Stack, services: &[String], format: Format) -> anyhow::Result<()> {
     let mut pods = stack.list(PODS).await?;
     pods.retain(|pod| services.is_empty() || services.iter().any(|name| name == status::service_of(pod)));
-    output::table(&status::rows(&pods, &stack.list(SERVICES).await?, dhow_tasks::now()));
+    let rows = status::rows(&pods, &stack.list(SERVICES).await?, dhow_tasks::now());
+    if !format.print_rows(&rows) {
+        output::table(&rows);
+    }
     Ok(())
 }
 

@@ -1,6 +1,7 @@
-//! `dhow images`: lists the images of the cluster's registry, and removes them.
+//! `dhow image`: lists the images of the cluster's registry, and removes them.
 
 use crate::kube::Global;
+use crate::listing::Format;
 use crate::output;
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
@@ -14,15 +15,17 @@ use http::StatusCode;
 pub(crate) struct Args {
     #[command(subcommand)]
     action: Option<Action>,
+    #[command(flatten)]
+    format: Format,
 }
 
 #[derive(Subcommand)]
 enum Action {
     /// List the images with their digests and sizes
-    List,
+    List(Format),
     /// Remove images; running Pods are not affected, but new Pods cannot use them
     Remove {
-        /// NAME:TAG, as listed by `dhow images`
+        /// NAME:TAG, as listed by `dhow image list`
         #[arg(required = true, value_name = "IMAGE")]
         images: Vec<Reference>,
     },
@@ -30,10 +33,13 @@ enum Action {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
-    match args.action.unwrap_or(Action::List) {
-        Action::List => {
+    match args.action.unwrap_or(Action::List(args.format)) {
+        Action::List(format) => {
             let answer = session.client.get("/dhow/v1/images").await?;
             let images = answer["images"].as_array().map(Vec::as_slice).unwrap_or_default();
+            if format.print_items(images) || args.format.print_items(images) {
+                return Ok(());
+            }
             if images.is_empty() {
                 output::note("No images: add one with `dhow push FILE NAME:TAG`");
                 return Ok(());
@@ -64,7 +70,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 fn removed(image: &Reference, answer: Result<dhow_client::Response, ClientError>) -> anyhow::Result<()> {
     let answer = answer?;
     match answer.status {
-        StatusCode::NOT_FOUND => bail!("image `{image}` not found\nhint: list the images with `dhow images`"),
+        StatusCode::NOT_FOUND => bail!("image `{image}` not found\nhint: list the images with `dhow image list`"),
         status if status.is_success() => Ok(()),
         status => Err(refusal(status.as_u16(), &answer.body).into()),
     }

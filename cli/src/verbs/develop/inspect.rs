@@ -1,6 +1,7 @@
 //! `dhow inspect`: describes a program and what its Pod requires, without running it.
 
 use crate::kube::{Global, Session};
+use crate::listing::Format;
 use crate::output;
 use crate::verbs::develop::push;
 use anyhow::{Context as _, bail};
@@ -24,9 +25,8 @@ pub(crate) struct Args {
     /// Pull credentials in the format of Docker's `config.json`
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// A program, and where it is from.
@@ -42,9 +42,7 @@ struct Found {
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     for (number, found) in find(&args, global).await?.iter().enumerate() {
         let description = dhow_engine::describe(&found.bytes).with_context(|| format!("`{}`", args.program))?;
-        if args.json {
-            output::document(&document(&description, found).to_string());
-        } else {
+        if !args.format.print_record(&document(&description, found)) {
             let gap = if number == 0 { "" } else { "\n" };
             output::page(&format!("{gap}{}", page(&args.program, &description, found)));
         }
@@ -53,12 +51,12 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Describes the programs of a Pod's image, as `--json` does. A Pod cannot make it read a file of this machine.
+/// Describes the programs of a Pod's image, as `-o json` does. A Pod cannot make it read a file of this machine.
 pub(crate) async fn documents(image: &str, global: &Global) -> anyhow::Result<Vec<Tree>> {
     if image.starts_with("file://") {
         bail!("the program is a file on its node; run `dhow inspect` there");
     }
-    let args = Args { program: image.to_owned(), registry_config: None, auth_file: None, json: true };
+    let args = Args { program: image.to_owned(), registry_config: None, auth_file: None, format: Format::default() };
     let all = match source(image) {
         Source::File(_) => pull(&args, global).await?,
         _ => find(&args, global).await?,

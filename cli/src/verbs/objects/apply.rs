@@ -4,13 +4,15 @@
 //! same object. The manifest is stored with the object; a field or list entry that a later manifest omits is removed,
 //! and fields set by other clients are kept.
 
-use crate::kube::{Discovery, Global, Resource, Session, manifests, name_of};
+use crate::kube::{Discovery, Global, Resource, Session, escape, manifests, name_of};
 use crate::output;
+use crate::selection::Files;
 use anyhow::bail;
 use dhow_api::patch::{Versions, three_way};
 use dhow_api::schema::table;
+use dhow_api::selector::LabelSelector;
 use dhow_cli_core::{goform, secret};
-use dhow_client::{ClientError, PatchType};
+use dhow_client::{ClientError, Method, PatchType};
 use serde_json::{Map, Value as Tree};
 use std::path::PathBuf;
 
@@ -21,10 +23,22 @@ const ATTEMPTS_MAX: u32 = 5;
 
 /// Which manifests.
 #[derive(clap::Args)]
+#[command(group = clap::ArgGroup::new("input").arg("paths").required(true))]
 pub(crate) struct Args {
-    /// A manifest file, a directory of them, or `-` for standard input
-    #[arg(short = 'f', long = "filename", required = true, value_name = "PATH")]
-    paths: Vec<PathBuf>,
+    #[command(flatten)]
+    files: Files,
+    /// Apply only the manifests with these labels
+    #[arg(short = 'l', long, value_name = "LABELS")]
+    selector: Option<String>,
+    /// Let the server merge the manifests, and record who owns each field
+    #[arg(long)]
+    server_side: bool,
+    /// Take over the fields that other managers own
+    #[arg(long, requires = "server_side")]
+    force_conflicts: bool,
+    /// The owner of the fields [default: dhow]
+    #[arg(long, value_name = "NAME", requires = "server_side")]
+    field_manager: Option<String>,
     /// Only print what would be done; `server` also has the server validate the request
     #[arg(long, value_enum, default_value_t = DryRun::None)]
     dry_run: DryRun,
@@ -46,7 +60,22 @@ impl DryRun {
         format!("fieldManager=dhow&fieldValidation=Strict{}", if self == Self::Server { "&dryRun=All" } else { "" })
     }
 
-    fn suffix(self) -> &'static str {
+    /// Sends a patch, as far as this mode allows.
+    pub(crate) async fn patch(
+        self,
+        session: &Session,
+        path: &str,
+        kind: PatchType,
+        patch: &Tree,
+    ) -> Result<Tree, ClientError> {
+        match self {
+            Self::None => session.client.patch(path, kind, patch).await,
+            Self::Client => session.client.get(path).await,
+            Self::Server => session.client.patch(&format!("{path}?dryRun=All"), kind, patch).await,
+        }
+    }
+
+    pub(crate) fn suffix(self) -> &'static str {
         match self {
             Self::None => "",
             Self::Client => " (dry run)",
@@ -57,19 +86,41 @@ impl DryRun {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
-    apply(&session, &args.paths, args.dry_run).await
+    if args.server_side && args.dry_run == DryRun::Client {
+        bail!("--server-side needs the server: use --dry-run=server");
+    }
+    let selector = LabelSelector::parse(args.selector.as_deref().unwrap_or_default());
+    let selector = selector.map_err(|err| anyhow::anyhow!("--selector: {}", err.message))?;
+    let mut trees = args.files.read()?;
+    trees.retain(|tree| selector.matches(|key| dhow_api::meta::label(tree, key)));
+    let manager = escape(args.field_manager.as_deref().unwrap_or("dhow"));
+    let server_side = args.server_side.then(|| format!("fieldManager={manager}&force={}", args.force_conflicts));
+    apply_all(&session, &trees, args.dry_run, server_side.as_deref()).await
 }
 
 /// Applies all manifests, goes on after a refused one, and fails at the end if there was any.
 pub(crate) async fn apply(session: &Session, paths: &[PathBuf], dry_run: DryRun) -> anyhow::Result<()> {
-    let trees = manifests(paths)?;
+    apply_all(session, &manifests(paths)?, dry_run, None).await
+}
+
+/// `server_side` is the query of a server-side apply.
+async fn apply_all(
+    session: &Session,
+    trees: &[Tree],
+    dry_run: DryRun,
+    server_side: Option<&str>,
+) -> anyhow::Result<()> {
     if trees.is_empty() {
         bail!("no objects passed to apply");
     }
     let discovery = Discovery::fetch(&session.client).await?;
     let mut failed = 0;
-    for tree in &trees {
-        match apply_one(session, &discovery, tree, dry_run).await {
+    for tree in trees {
+        let applied = match server_side {
+            Some(query) => apply_on_server(session, &discovery, tree, dry_run, query).await,
+            None => apply_one(session, &discovery, tree, dry_run).await,
+        };
+        match applied {
             Ok(line) => output::line(line),
             Err(err) => {
                 failed += 1;
@@ -94,15 +145,8 @@ pub(crate) async fn apply_one(
     manifest: &Tree,
     dry_run: DryRun,
 ) -> anyhow::Result<String> {
-    let resource = discovery.of(manifest)?;
-    let name = name_of(manifest);
-    if name.is_empty() {
-        bail!("`metadata.name` is missing");
-    }
-    let namespace = match manifest["metadata"]["namespace"].as_str() {
-        named if resource.namespaced => session.scope.of(named)?,
-        _ => &session.namespace,
-    };
+    let (resource, namespace, name) = locate(session, discovery, manifest)?;
+    let namespace = namespace.as_str();
     let path = resource.path(Some(namespace), Some(name));
     let wanted = with_last_applied(manifest, resource.namespaced.then_some(namespace));
     let done = |what: &str| Ok(format!("{} {what}{}", resource.label(name), dry_run.suffix()));
@@ -123,6 +167,44 @@ pub(crate) async fn apply_one(
             answer => return done(answer?),
         }
     }
+}
+
+async fn apply_on_server(
+    session: &Session,
+    discovery: &Discovery,
+    manifest: &Tree,
+    dry_run: DryRun,
+    query: &str,
+) -> anyhow::Result<String> {
+    let (resource, namespace, name) = locate(session, discovery, manifest)?;
+    let dry = if dry_run == DryRun::Server { "&dryRun=All" } else { "" };
+    let path = format!("{}?{query}&fieldValidation=Strict{dry}", resource.path(Some(&namespace), Some(name)));
+    let body = ("application/apply-patch+yaml", manifest.to_string().into());
+    match session.client.json(Method::PATCH, &path, Some(body)).await {
+        Ok(_) => Ok(format!("{} serverside-applied{}", resource.label(name), dry_run.suffix())),
+        Err(err) if err.is(409) => {
+            bail!("{err}\nhint: remove these fields from the manifest, or use --force-conflicts")
+        }
+        Err(err) => Err(err.into()),
+    }
+}
+
+/// Returns the type, namespace and name of a manifest.
+fn locate<'a>(
+    session: &Session,
+    discovery: &'a Discovery,
+    manifest: &'a Tree,
+) -> anyhow::Result<(&'a Resource, String, &'a str)> {
+    let resource = discovery.of(manifest)?;
+    let name = name_of(manifest);
+    if name.is_empty() {
+        bail!("`metadata.name` is missing");
+    }
+    let namespace = match manifest["metadata"]["namespace"].as_str() {
+        named if resource.namespaced => session.scope.of(named)?,
+        _ => &session.namespace,
+    };
+    Ok((resource, namespace.to_owned(), name))
 }
 
 /// The desired state of an object.

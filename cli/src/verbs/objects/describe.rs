@@ -2,6 +2,7 @@
 
 use crate::kube::{Discovery, Global, Resource, Session, escape, items, name_of, targets};
 use crate::output;
+use crate::selection::Files;
 use dhow_cli_core::describe::{RelatedObjects, describe, related};
 use dhow_client::ClientError;
 use serde_json::Value as Tree;
@@ -10,8 +11,10 @@ use serde_json::Value as Tree;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// TYPE NAME…, or TYPE/NAME…; TYPE alone selects all objects of that type
-    #[arg(required = true)]
+    #[arg(required_unless_present = "paths", conflicts_with = "paths")]
     what: Vec<String>,
+    #[command(flatten)]
+    files: Files,
     /// Include objects in all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
@@ -28,7 +31,10 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let discovery = Discovery::fetch(&session.client).await?;
     let namespace = (!args.all_namespaces).then_some(session.namespace.as_str());
     let mut found = Vec::new();
-    for (word, name) in targets(&args.what)? {
+    for target in args.files.targets(&session, &discovery)? {
+        found.push((target.resource, session.client.get(&target.path()).await?));
+    }
+    for (word, name) in if args.what.is_empty() { Vec::new() } else { targets(&args.what)? } {
         for resource in discovery.find_all(&word)? {
             let path = resource.path(namespace, name.as_deref());
             let objects = match &name {

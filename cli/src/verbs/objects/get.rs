@@ -3,6 +3,7 @@
 use crate::kube::{Discovery, Global, Resource, Session, escape, items, targets};
 use crate::output;
 use crate::print::{Heading, ObjectFormat, OutputFormat, PrintScope};
+use crate::selection::Files;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::jsonpath::{Template, TemplateError};
 use dhow_cli_core::sort;
@@ -14,11 +15,13 @@ use serde_json::Value as Tree;
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
 /// What to show and how.
-#[derive(clap::Args)]
+#[derive(Default, clap::Args)]
 pub(crate) struct Args {
     /// TYPE, TYPE NAME…, or TYPE/NAME…
-    #[arg(required = true)]
+    #[arg(required_unless_present_any = ["paths", "raw"], conflicts_with_all = ["paths", "raw"])]
     what: Vec<String>,
+    #[command(flatten)]
+    files: Files,
     /// Output format; the default is a table. One of wide, yaml, json, name, jsonpath=TEMPLATE,
     /// jsonpath-as-json=TEMPLATE, jsonpath-file=FILE, custom-columns=HEADER:PATH,…, custom-columns-file=FILE
     #[arg(short, long, value_name = "FORM", value_parser = form)]
@@ -47,6 +50,19 @@ pub(crate) struct Args {
     /// Show labels as the last column
     #[arg(long)]
     show_labels: bool,
+    /// Show these labels as columns
+    #[arg(short = 'L', long, value_name = "KEY", value_delimiter = ',')]
+    label_columns: Vec<String>,
+    /// Print the server's response for this path, such as /readyz
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["paths", "output", "watch"])]
+    raw: Option<String>,
+}
+
+impl Args {
+    /// The arguments of `dhow get TYPE`.
+    pub(crate) fn table_of(resource: &str) -> Self {
+        Self { what: vec![resource.to_owned()], ..Self::default() }
+    }
 }
 
 fn path_of(text: &str) -> Result<Template, TemplateError> {
@@ -59,9 +75,16 @@ fn form(text: &str) -> Result<OutputFormat, String> {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
+    if let Some(path) = args.raw {
+        anyhow::ensure!(path.starts_with('/'), "--raw needs a path that starts with `/`");
+        return crate::verbs::debug::logs::print(session.client, path, String::new()).await;
+    }
     let discovery = Discovery::fetch(&session.client).await?;
     let mut queries = Vec::new();
-    for (word, name) in targets(&args.what)? {
+    for target in args.files.targets(&session, &discovery)? {
+        queries.push((target.resource, Some(format!("{}/{}", target.namespace, target.name))));
+    }
+    for (word, name) in if args.what.is_empty() { Vec::new() } else { targets(&args.what)? } {
         for resource in discovery.find_all(&word)? {
             queries.push((resource, name.clone()));
         }
@@ -73,8 +96,11 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     }
 }
 
+/// `name` is `NAME`, or `NAMESPACE/NAME` for the object of a manifest.
 fn path(args: &Args, session: &Session, resource: &Resource, name: Option<&str>) -> String {
     let namespace = (!args.all_namespaces).then_some(session.namespace.as_str());
+    let qualified = name.and_then(|name| name.split_once('/'));
+    let (namespace, name) = qualified.map_or((namespace, name), |(namespace, name)| (Some(namespace), Some(name)));
     // One object is asked for as a list of one when it is watched, so that both are the same request.
     let (name, by_name) = match name {
         Some(name) if args.watch => (None, Some(format!("metadata.name={name}"))),
@@ -182,6 +208,7 @@ fn heading(args: &Args, resource: &Resource, table: &Tree) -> Vec<String> {
     }
     let shown = columns(table).iter().filter(|column| is_shown(args, column));
     row.extend(shown.map(|column| column["name"].as_str().unwrap_or_default().to_uppercase()));
+    row.extend(args.label_columns.iter().map(|key| key.rsplit('/').next().unwrap_or_default().to_uppercase()));
     if args.show_labels {
         row.push("LABELS".to_owned());
     }
@@ -207,6 +234,9 @@ fn cells(args: &Args, resource: &Resource, definitions: &Tree, table: &Tree, pre
                 out.push(if index == 0 { format!("{}{text}", prefix.unwrap_or_default()) } else { text });
             }
         }
+        out.extend(
+            args.label_columns.iter().map(|key| metadata["labels"][key].as_str().unwrap_or_default().to_owned()),
+        );
         if args.show_labels {
             let labels: Vec<String> = metadata["labels"]
                 .as_object()

@@ -1,13 +1,21 @@
-//! `dhow rollout`: follows, shows, undoes, restarts and pauses a Deployment's rollouts.
+//! `dhow rollout`: follows, shows, undoes, restarts and pauses the rollouts of workloads.
 
-use crate::kube::{Discovery, Global, Session, escape, items, name_of, targets};
+mod progress;
+
+use super::apply::DryRun;
+use crate::kube::{Discovery, Global, Session, escape, items, name_of};
+use crate::listing::Format;
 use crate::output;
+use crate::selection::{Selection, Target};
+use crate::waiting::Timeout;
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
+use dhow_cli_core::yaml;
 use dhow_client::{Event, PatchType};
 use dhow_types::ColdSort;
 use serde_json::{Value as Tree, json};
 
+const WORKLOADS: [&str; 3] = ["deployments", "statefulsets", "daemonsets"];
 const REVISION: &str = "deployment.kubernetes.io/revision";
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
@@ -21,9 +29,26 @@ pub(crate) struct Args {
 #[derive(Subcommand)]
 enum Action {
     /// Wait until the rollout is complete
-    Status(What),
+    Status {
+        #[command(flatten)]
+        what: What,
+        /// With --watch=false, print the progress once
+        #[arg(short, long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
+        #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        watch: bool,
+        #[command(flatten)]
+        timeout: Timeout,
+    },
     /// List the revisions
-    History(What),
+    History {
+        #[command(flatten)]
+        what: What,
+        /// Show the Pod template of this revision
+        #[arg(long)]
+        revision: Option<u64>,
+        #[command(flatten)]
+        format: Format,
+    },
     /// Roll back to an earlier revision
     Undo {
         #[command(flatten)]
@@ -31,10 +56,13 @@ enum Action {
         /// The revision to roll back to [default: the previous one]
         #[arg(long)]
         to_revision: Option<u64>,
+        /// Only print what would be done; `server` also has the server validate the request
+        #[arg(long, value_enum, default_value_t = DryRun::None)]
+        dry_run: DryRun,
     },
     /// Replace all Pods with new ones
     Restart(What),
-    /// Pause the rollout of changes to the Pod template
+    /// Pause the rollout of changes to a Deployment's Pod template
     Pause(What),
     /// Resume a paused rollout
     Resume(What),
@@ -42,34 +70,43 @@ enum Action {
 
 #[derive(clap::Args)]
 struct What {
-    /// deployment/NAME, or deployment NAME
-    #[arg(required = true)]
+    /// TYPE/NAME, or TYPE NAME, of a Deployment, StatefulSet or DaemonSet
+    #[arg(required_unless_present = "paths")]
     what: Vec<String>,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
-    let (what, to_revision) = match &args.action {
-        Action::Undo { what, to_revision } => (what, *to_revision),
-        Action::Status(what)
-        | Action::History(what)
-        | Action::Restart(what)
-        | Action::Pause(what)
-        | Action::Resume(what) => (what, None),
-    };
+    let (Action::Status { what, .. }
+    | Action::History { what, .. }
+    | Action::Undo { what, .. }
+    | Action::Restart(what)
+    | Action::Pause(what)
+    | Action::Resume(what)) = &args.action;
     let discovery = Discovery::fetch(&session.client).await?;
-    for (word, name) in targets(&what.what)? {
-        let resource = discovery.find(&word)?;
-        if resource.plural != "deployments" {
-            bail!("rollouts of {} are not supported: specify a deployment", resource.plural);
-        }
-        let name = name.context("specify the deployment")?;
-        let path = resource.path(Some(&session.namespace), Some(&name));
-        let label = resource.label(&name);
+    let mut targets = what.selection.find(&what.what, "act on", &session, &discovery).await?;
+    let is_workload = |target: &Target<'_>| WORKLOADS.contains(&target.resource.plural.as_str());
+    // Manifests usually have other objects too.
+    if what.what.is_empty() && targets.iter().any(is_workload) {
+        targets.retain(is_workload);
+    }
+    if let Some(other) = targets.iter().find(|target| !is_workload(target)) {
+        bail!("{} have no rollouts: specify a deployment, statefulset or daemonset", other.resource.plural);
+    }
+    for target in &targets {
+        let (path, label) = (target.path(), target.label());
         match args.action {
-            Action::Status(_) => status(&session, &resource.path(Some(&session.namespace), None), &name).await?,
-            Action::History(_) => history(&session, &path, &label).await?,
-            Action::Undo { .. } => undo(&session, &path, &label, to_revision).await?,
+            Action::Status { watch, timeout, .. } => {
+                timeout.limit(&format!("the rollout of {label}"), status(&session, target, watch)).await?;
+            }
+            Action::History { revision, format, .. } => {
+                history(&session, target, revision.filter(|it| *it > 0), format).await?
+            }
+            Action::Undo { to_revision, dry_run, .. } => {
+                undo(&session, &path, &label, to_revision.filter(|it| *it > 0), dry_run).await?;
+            }
             Action::Restart(_) => restart(&session, &path, &label).await?,
             Action::Pause(_) => set_paused(&session, &path, &label, true).await?,
             Action::Resume(_) => set_paused(&session, &path, &label, false).await?,
@@ -78,24 +115,28 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prints how a rollout goes until it is complete.
-async fn status(session: &Session, collection: &str, name: &str) -> anyhow::Result<()> {
-    wait(session, collection, name).await.map(output::line)
+async fn status(session: &Session, target: &Target<'_>, watch: bool) -> anyhow::Result<()> {
+    // A watch would retry a refusal for ever.
+    let object = session.client.get(&target.path()).await?;
+    let (done, text) = progress::of(&target.resource.plural, &object, &target.name)?;
+    output::line(if watch && !done { wait(session, &target.collection(), &target.name).await? } else { text });
+    Ok(())
 }
 
 /// Prints the progress of a rollout, and returns the line that reports its success.
 pub(crate) async fn wait(session: &Session, collection: &str, name: &str) -> anyhow::Result<String> {
     let mut watcher = session.client.watch(&format!("{collection}?fieldSelector=metadata.name%3D{}", escape(name)));
     let mut said = String::new();
+    let plural = collection.rsplit('/').next().unwrap_or_default();
     loop {
-        let deployment = match watcher.next().await {
+        let object = match watcher.next().await {
             Event::Restarted(objects) => {
-                objects.into_iter().next().with_context(|| format!("deployments.apps \"{name}\" not found"))?
+                objects.into_iter().next().with_context(|| format!("{plural}.apps \"{name}\" not found"))?
             }
             Event::Applied(object) => object,
-            Event::Deleted(_) => bail!("the deployment was deleted"),
+            Event::Deleted(_) => bail!("the {} was deleted", plural.trim_end_matches('s')),
         };
-        let (done, text) = progress(&deployment, name)?;
+        let (done, text) = progress::of(plural, &object, name)?;
         if done {
             return Ok(text);
         }
@@ -106,73 +147,74 @@ pub(crate) async fn wait(session: &Session, collection: &str, name: &str) -> any
     }
 }
 
-fn progress(deployment: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
-    let number = |tree: &Tree| tree.as_i64().unwrap_or(0);
-    let status = &deployment["status"];
-    if number(&status["observedGeneration"]) < number(&deployment["metadata"]["generation"]) {
-        return Ok((false, "Waiting for deployment spec update to be observed...".to_owned()));
-    }
-    let conditions = status["conditions"].as_array().into_iter().flatten();
-    if conditions.clone().any(|condition| condition["reason"] == "ProgressDeadlineExceeded") {
-        bail!("deployment \"{name}\" exceeded its progress deadline");
-    }
-    let wanted = deployment["spec"]["replicas"].as_i64().unwrap_or(1);
-    let (all, updated, available) =
-        (number(&status["replicas"]), number(&status["updatedReplicas"]), number(&status["availableReplicas"]));
-    let waiting = |what: String| Ok((false, format!("Waiting for deployment \"{name}\" rollout to finish: {what}...")));
-    if updated < wanted {
-        return waiting(format!("{updated} out of {wanted} new replicas have been updated"));
-    }
-    if all > updated {
-        return waiting(format!("{} old replicas are pending termination", all - updated));
-    }
-    if available < updated {
-        return waiting(format!("{available} of {updated} updated replicas are available"));
-    }
-    Ok((true, format!("deployment \"{name}\" successfully rolled out")))
-}
-
-/// A deployment's replica sets with their revisions, oldest first.
-async fn revisions(session: &Session, deployment: &Tree) -> anyhow::Result<Vec<(u64, Tree)>> {
-    let uid = &deployment["metadata"]["uid"];
-    let namespace = deployment["metadata"]["namespace"].as_str().unwrap_or_default();
-    let list = session.client.get(&format!("/apis/apps/v1/namespaces/{namespace}/replicasets")).await?;
+/// A workload's ReplicaSets or ControllerRevisions with their revisions, oldest first.
+async fn revisions(session: &Session, workload: &Tree) -> anyhow::Result<Vec<(u64, Tree)>> {
+    let uid = &workload["metadata"]["uid"];
+    let namespace = workload["metadata"]["namespace"].as_str().unwrap_or_default();
+    let plural = if workload["kind"] == "Deployment" { "replicasets" } else { "controllerrevisions" };
+    let number = |set: &Tree| {
+        set["revision"].as_u64().or_else(|| set["metadata"]["annotations"][REVISION].as_str()?.parse().ok())
+    };
+    let list = session.client.get(&format!("/apis/apps/v1/namespaces/{namespace}/{plural}")).await?;
     let owned = |set: &&Tree| {
         set["metadata"]["ownerReferences"].as_array().into_iter().flatten().any(|owner| owner["uid"] == *uid)
     };
-    let mut revisions: Vec<(u64, Tree)> = items(&list)
-        .iter()
-        .filter(owned)
-        .filter_map(|set| Some((set["metadata"]["annotations"][REVISION].as_str()?.parse().ok()?, set.clone())))
-        .collect();
+    let mut revisions: Vec<(u64, Tree)> =
+        items(&list).iter().filter(owned).filter_map(|set| Some((number(set)?, set.clone()))).collect();
     revisions.cold_sort_by_key(|(revision, _)| *revision);
     Ok(revisions)
 }
 
-async fn history(session: &Session, path: &str, label: &str) -> anyhow::Result<()> {
-    let deployment = session.client.get(path).await?;
-    output::line(label);
-    let mut rows = vec![vec!["REVISION".to_owned(), "CHANGE-CAUSE".to_owned()]];
-    for (revision, set) in revisions(session, &deployment).await? {
-        let cause = set["metadata"]["annotations"][CHANGE_CAUSE].as_str().unwrap_or("<none>");
-        rows.push(vec![revision.to_string(), cause.to_owned()]);
+/// Returns the Pod template of a revision, without what its controller has added.
+fn template_of(revision: &Tree) -> Tree {
+    let mut template = revision.get("data").unwrap_or(revision)["spec"]["template"].clone();
+    for added in ["$patch", "metadata.labels.pod-template-hash"] {
+        dhow_api::meta::remove(&mut template, added);
     }
-    output::table(&rows);
+    template
+}
+
+async fn history(session: &Session, target: &Target<'_>, only: Option<u64>, format: Format) -> anyhow::Result<()> {
+    let (workload, label) = (session.client.get(&target.path()).await?, target.label());
+    let revisions = revisions(session, &workload).await?;
+    let describe = |(number, set): &(u64, Tree)| {
+        let cause = &set["metadata"]["annotations"][CHANGE_CAUSE];
+        json!({"revision": number, "changeCause": cause, "template": template_of(set)})
+    };
+    let items: Vec<Tree> = revisions.iter().map(describe).collect();
+    if let Some(number) = only {
+        let item = items.iter().find(|item| item["revision"] == number);
+        let item =
+            item.with_context(|| format!("{label} has no revision {number}: see `dhow rollout history {label}`"))?;
+        if !format.print(item) {
+            output::page(&yaml::write(item));
+        }
+    } else if !format.print_items(&items) {
+        output::line(label);
+        let mut rows = vec![vec!["REVISION".to_owned(), "CHANGE-CAUSE".to_owned()]];
+        for item in &items {
+            rows.push(vec![item["revision"].to_string(), item["changeCause"].as_str().unwrap_or("<none>").to_owned()]);
+        }
+        output::table(&rows);
+    }
     Ok(())
 }
 
 /// Refuses what would not happen before the rollout is resumed.
-fn check_not_paused(deployment: &Tree, label: &str) -> anyhow::Result<()> {
-    if deployment["spec"]["paused"] == true {
+fn check_not_paused(workload: &Tree, label: &str) -> anyhow::Result<()> {
+    if workload["spec"]["paused"] == true {
         bail!("{label} is paused\nhint: run `dhow rollout resume {label}` first");
     }
     Ok(())
 }
 
 async fn set_paused(session: &Session, path: &str, label: &str, paused: bool) -> anyhow::Result<()> {
-    let deployment = session.client.get(path).await?;
+    let workload = session.client.get(path).await?;
+    if workload["kind"] != "Deployment" {
+        bail!("{label} cannot be paused or resumed: only a Deployment can");
+    }
     let (done, is_so) = if paused { ("paused", "is already paused") } else { ("resumed", "is not paused") };
-    if (deployment["spec"]["paused"] == true) == paused {
+    if (workload["spec"]["paused"] == true) == paused {
         bail!("{label} {is_so}");
     }
     session.client.patch(path, PatchType::Strategic, &json!({"spec": {"paused": paused}})).await?;
@@ -180,10 +222,10 @@ async fn set_paused(session: &Session, path: &str, label: &str, paused: bool) ->
     Ok(())
 }
 
-async fn undo(session: &Session, path: &str, label: &str, to: Option<u64>) -> anyhow::Result<()> {
-    let deployment = session.client.get(path).await?;
-    check_not_paused(&deployment, label)?;
-    let revisions = revisions(session, &deployment).await?;
+async fn undo(session: &Session, path: &str, label: &str, to: Option<u64>, dry_run: DryRun) -> anyhow::Result<()> {
+    let workload = session.client.get(path).await?;
+    check_not_paused(&workload, label)?;
+    let revisions = revisions(session, &workload).await?;
     let target = match to {
         Some(number) => revisions.iter().find(|(revision, _)| *revision == number),
         None => revisions.len().checked_sub(2).and_then(|index| revisions.get(index)),
@@ -192,13 +234,9 @@ async fn undo(session: &Session, path: &str, label: &str, to: Option<u64>) -> an
         Some(number) => format!("{label} has no revision {number}: see `dhow rollout history {label}`"),
         None => format!("{label} has no earlier revision"),
     })?;
-    let mut template = set["spec"]["template"].clone();
-    if let Some(labels) = template["metadata"]["labels"].as_object_mut() {
-        labels.remove("pod-template-hash");
-    }
-    let patch = json!([{"op": "replace", "path": "/spec/template", "value": template}]);
-    session.client.patch(path, PatchType::Json, &patch).await?;
-    output::line(format!("{label} rolled back to the template of {}", name_of(set)));
+    let patch = json!([{"op": "replace", "path": "/spec/template", "value": template_of(set)}]);
+    dry_run.patch(session, path, PatchType::Json, &patch).await?;
+    output::line(format!("{label} rolled back to the template of {}{}", name_of(set), dry_run.suffix()));
     Ok(())
 }
 
@@ -210,30 +248,4 @@ async fn restart(session: &Session, path: &str, label: &str) -> anyhow::Result<(
     session.client.patch(path, PatchType::Strategic, &patch).await?;
     output::line(format!("{label} restarted"));
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn progress_is_told_in_kubectls_words() {
-        let deployment =
-            |status: Tree| json!({"metadata": {"generation": 2}, "spec": {"replicas": 3}, "status": status});
-        for (status, done, text) in [
-            (json!({"observedGeneration": 1}), false, "Waiting for deployment spec update to be observed..."),
-            (
-                json!({"observedGeneration": 2, "updatedReplicas": 1}),
-                false,
-                "Waiting for deployment \"web\" rollout to finish: 1 out of 3 new replicas have been updated...",
-            ),
-            (
-                json!({"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3, "availableReplicas": 3}),
-                true,
-                "deployment \"web\" successfully rolled out",
-            ),
-        ] {
-            assert_eq!(progress(&deployment(status), "web").unwrap(), (done, text.to_owned()));
-        }
-    }
 }

@@ -1,8 +1,10 @@
 //! `dhow scale`: sets the number of replicas.
 
-use crate::kube::{Discovery, Global, targets};
+use super::apply::DryRun;
+use crate::kube::{Discovery, Global};
 use crate::output;
-use anyhow::Context as _;
+use crate::selection::Selection;
+use anyhow::ensure;
 use dhow_client::PatchType;
 use serde_json::json;
 
@@ -10,22 +12,35 @@ use serde_json::json;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// TYPE NAME…, or TYPE/NAME…
-    #[arg(required = true)]
+    #[arg(required_unless_present = "paths")]
     what: Vec<String>,
     /// The number of replicas
     #[arg(long)]
     replicas: u32,
+    /// Fail unless the object has this many replicas now
+    #[arg(long, value_name = "REPLICAS")]
+    current_replicas: Option<u64>,
+    #[command(flatten)]
+    selection: Selection,
+    /// Only print what would be done; `server` also has the server validate the request
+    #[arg(long, value_enum, default_value_t = DryRun::None)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     let discovery = Discovery::fetch(&session.client).await?;
-    for (word, name) in targets(&args.what)? {
-        let resource = discovery.find(&word)?;
-        let name = name.with_context(|| format!("specify the {} to scale", resource.plural))?;
-        let path = format!("{}/scale", resource.path(Some(&session.namespace), Some(&name)));
-        session.client.patch(&path, PatchType::Merge, &json!({"spec": {"replicas": args.replicas}})).await?;
-        output::line(format!("{} scaled", resource.label(&name)));
+    for target in args.selection.find(&args.what, "scale", &session, &discovery).await? {
+        let (path, label) = (format!("{}/scale", target.path()), target.label());
+        let mut patch = json!({"spec": {"replicas": args.replicas}});
+        if let Some(expected) = args.current_replicas {
+            let scale = session.client.get(&path).await?;
+            let current = scale["spec"]["replicas"].as_u64().unwrap_or(0);
+            ensure!(current == expected, "{label} has {current} replicas, not {expected}");
+            patch["metadata"] = json!({"resourceVersion": scale["metadata"]["resourceVersion"]});
+        }
+        args.dry_run.patch(&session, &path, PatchType::Merge, &patch).await?;
+        output::line(format!("{label} scaled{}", args.dry_run.suffix()));
     }
     Ok(())
 }

@@ -1,7 +1,9 @@
 //! `dhow set`: updates individual fields of objects.
 
-use crate::kube::{Discovery, Global, targets};
+use super::apply::DryRun;
+use crate::kube::{Discovery, Global};
 use crate::output;
+use crate::selection::Selection;
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use dhow_cli_core::images::{Change, patch};
@@ -19,13 +21,18 @@ enum What {
     /// Update container images
     Image {
         /// TYPE/NAME, or TYPE NAME, then CONTAINER=IMAGE…; `*` means all containers
-        #[arg(required = true, num_args = 2.., value_name = "WORD")]
+        #[arg(required = true, value_name = "WORD")]
         words: Vec<String>,
+        #[command(flatten)]
+        selection: Selection,
+        /// Only print what would be done; `server` also has the server validate the request
+        #[arg(long, value_enum, default_value_t = DryRun::None)]
+        dry_run: DryRun,
     },
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
-    let What::Image { words } = args.what;
+    let What::Image { words, selection, dry_run } = args.what;
     let (changes, objects): (Vec<String>, Vec<String>) = words.into_iter().partition(|word| word.contains('='));
     if changes.is_empty() {
         bail!("specify the container and its new image: CONTAINER=IMAGE");
@@ -33,16 +40,13 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let changes = changes.iter().map(|word| word.parse()).collect::<Result<Vec<Change>, _>>()?;
     let session = global.session()?;
     let discovery = Discovery::fetch(&session.client).await?;
-    for (word, name) in targets(&objects)? {
-        let resource = discovery.find(&word)?;
-        let name = name.with_context(|| format!("specify the {} to update", resource.plural))?;
-        let path = resource.path(Some(&session.namespace), Some(&name));
+    for target in selection.find(&objects, "update", &session, &discovery).await? {
+        let (path, label) = (target.path(), target.label());
         let current = session.client.get(&path).await?;
-        let label = resource.label(&name);
         // Nothing is sent if the images are those already, as by `kubectl`.
         if let Some(patch) = patch(&current, &changes).with_context(|| label.clone())? {
-            session.client.patch(&path, PatchType::Strategic, &patch).await?;
-            output::line(format!("{label} image updated"));
+            dry_run.patch(&session, &path, PatchType::Strategic, &patch).await?;
+            output::line(format!("{label} image updated{}", dry_run.suffix()));
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use dhow_cli_core::log_lines::Format;
 use dhow_cli_core::selector;
 use dhow_client::ClientError;
-use dhow_logs::{Follower, Line, PAGE_LINES_MAX, Page, WORKLOAD_KINDS, Warning, parse_time};
+use dhow_logs::{CONTEXT_LINES_MAX, Follower, Line, PAGE_LINES_MAX, Page, WORKLOAD_KINDS, Warning, parse_time};
 use dhow_types::Time;
 use http::Method;
 use std::collections::BTreeSet;
@@ -16,6 +16,8 @@ use std::time::Duration;
 const PATH: &str = "/dhow/v1/logs";
 /// The number of lines that are printed without `--tail`. A note says if there are older ones.
 const LINES_DEFAULT: usize = 10_000;
+/// The same for matches with the lines around them, each of which takes a request.
+const MATCHES_DEFAULT: usize = 100;
 /// The number of lines that are printed first when following without `--tail` or `--since`.
 const FOLLOW_LINES_DEFAULT: usize = 10;
 /// Maximum number of new lines in one round of following. A note says if there were more.
@@ -25,14 +27,13 @@ const ROUND_EVERY: Duration = Duration::from_secs(1);
 /// The options that turn `dhow logs` into a search.
 #[derive(clap::Args)]
 #[group(id = "searching", multiple = true, conflicts_with = "previous")]
-#[command(next_help_heading = "Search options (any of them searches all matching Pods, including deleted ones)")]
+#[command(
+    next_help_heading = "Search options (any of them, or -o, searches all matching Pods, including deleted ones)"
+)]
 pub(super) struct SearchArgs {
     /// Search without a further condition
     #[arg(long)]
     search: bool,
-    /// Only print lines from this time on: a duration such as 15m, or a time such as 2026-01-02T15:04:05Z
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "since_seconds")]
-    since: Option<String>,
     /// Only print lines before this time
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "follow")]
     until: Option<String>,
@@ -45,19 +46,20 @@ pub(super) struct SearchArgs {
     /// Search all namespaces whose logs you may read
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Print each line as a JSON object, with its time, Pod, container and node
-    #[arg(long)]
-    json: bool,
+    /// Also print this many lines of the container before and after each match
+    #[arg(short = 'C', long, value_name = "LINES", requires = "grep", conflicts_with = "follow")]
+    #[arg(value_parser = clap::value_parser!(u64).range(..=CONTEXT_LINES_MAX as u64))]
+    around: Option<u64>,
 }
 
 impl SearchArgs {
     pub(super) fn is_used(&self) -> bool {
-        let Self { search, since, until, grep, ignore_case: _, all_namespaces, json } = self;
-        *search || *all_namespaces || *json || [since, until, grep].iter().any(|value| value.is_some())
+        let Self { search, until, grep, ignore_case: _, all_namespaces, around: _ } = self;
+        *search || *all_namespaces || until.is_some() || grep.is_some()
     }
 }
 
-fn time(text: &str) -> Result<String, &'static str> {
+pub(super) fn time(text: &str) -> Result<String, &'static str> {
     parse_time(text, Time::from_ms(0)).map(|_| text.to_owned())
 }
 
@@ -81,24 +83,32 @@ pub(super) async fn run(args: &Args, session: &Session) -> anyhow::Result<()> {
     let format = Format { namespaces: args.search.all_namespaces, timestamps: args.timestamps };
     let print = |lines: &[Line]| {
         for line in lines {
-            match args.search.json {
-                true => {
-                    output::document(&crate::escape::json(&serde_json::to_string(line).expect("it is serializable")))
-                }
-                false => output::line(format.line(line)),
+            if !(args.format.is_set() && args.format.print_record(&serde_json::json!(line))) {
+                output::line(format.line(line));
             }
         }
     };
     let mut search = Search { session, query: query(args, session).await?, warned: BTreeSet::new() };
-    let since = args.search.since.clone().or(args.since_seconds.map(|seconds| format!("{seconds}s")));
+    let since = args.since.clone().or(args.since_seconds.map(|seconds| format!("{seconds}s")));
     let tail = args.tail.map(|lines| usize::try_from(lines).unwrap_or(usize::MAX));
     let tail = tail.or((args.follow && since.is_none()).then_some(FOLLOW_LINES_DEFAULT));
-    let found = search.newest(since.as_deref().unwrap_or_default(), tail.unwrap_or(LINES_DEFAULT), |_| true).await?;
-    if !args.follow {
+    let default = if args.search.around.is_some() { MATCHES_DEFAULT } else { LINES_DEFAULT };
+    let found = search.newest(since.as_deref().unwrap_or_default(), tail.unwrap_or(default), |_| true).await?;
+    if let Some(lines) = args.search.around {
+        let mut printed = BTreeSet::<String>::new();
+        for line in &found.lines {
+            let mut group = around(session, line, lines).await?;
+            if !printed.is_empty() && !printed.contains(&group[0].id) && !args.format.is_set() {
+                output::line("--");
+            }
+            group.retain(|line| printed.insert(line.id.clone()));
+            print(&group);
+        }
+    } else if !args.follow {
         print(&found.lines);
     }
     if found.has_older && tail.is_none() {
-        output::note(format!("Only the last {LINES_DEFAULT} lines are shown; use --tail for more."));
+        output::note(format!("Only the last {default} lines are shown; use --tail for more."));
     }
     if args.follow {
         return search.follow(found, since.as_deref(), print).await;
@@ -110,6 +120,15 @@ pub(super) async fn run(args: &Args, session: &Session) -> anyhow::Result<()> {
         output::note("No log lines found.");
     }
     Ok(())
+}
+
+/// Returns a line with its neighbors, or alone if its node cannot give them.
+async fn around(session: &Session, line: &Line, lines: u64) -> anyhow::Result<Vec<Line>> {
+    let [namespace, pod, node, id] = [&line.namespace, &line.pod, &line.node, &line.id].map(|text| escape(text));
+    let path = format!("{PATH}?namespace={namespace}&pod={pod}&node={node}&around={id}&context={lines}");
+    let page: Page = serde_json::from_slice(&session.client.text(Method::GET, &path, None).await?)?;
+    page.warnings.iter().for_each(|warning| output::note(format!("warning: {}", warning.message)));
+    Ok(if page.lines.iter().any(|found| found.id == line.id) { page.lines } else { vec![line.clone()] })
 }
 
 async fn query(args: &Args, session: &Session) -> anyhow::Result<String> {

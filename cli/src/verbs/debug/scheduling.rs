@@ -1,18 +1,22 @@
-//! `dhow explain`: shows which nodes can run a Pod and how they score, per rule and per node.
+//! `dhow scheduling`: shows which nodes can run a Pod and how they score, per rule and per node.
 //!
 //! Applies the scheduler's own rules to the current objects.
 
 use crate::kube::{Discovery, Global, items, targets};
+use crate::listing::Format;
 use crate::output;
 use anyhow::{Context as _, bail};
 use dhow_controllers::{Config, EXPLAINED_BY, Explanation, NodeVerdict, explain};
+use serde_json::{Value as Tree, json};
 
 /// Which pod.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// pod NAME, or pod/NAME
+    /// A Pod's name, pod NAME, or pod/NAME
     #[arg(required = true)]
     what: Vec<String>,
+    #[command(flatten)]
+    format: Format,
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
@@ -20,11 +24,15 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let discovery = Discovery::fetch(&session.client).await?;
     let mut names = Vec::new();
     for (word, name) in targets(&args.what)? {
-        let resource = discovery.find(&word)?;
+        if name.is_none() && discovery.find(word.split('.').next().unwrap_or_default()).is_err() {
+            names.push(word);
+            continue;
+        }
+        let resource = discovery.find(word.split('.').next().unwrap_or_default())?;
         if resource.plural != "pods" || !resource.group.is_empty() {
             bail!("only pods are scheduled, not {}; use `kubectl explain` for field documentation", resource.plural);
         }
-        names.push(name.context("specify the pod to explain")?);
+        names.push(name.context("specify the pod to explain; use `kubectl explain` for field documentation")?);
     }
     let mut objects = Vec::new();
     for resource in EXPLAINED_BY {
@@ -32,16 +40,29 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         objects.extend(items(&list).iter().map(|object| (resource, object.clone())));
     }
     for (index, name) in names.iter().enumerate() {
-        if index > 0 {
+        if index > 0 && !args.format.is_set() {
             output::line("");
         }
         let pod = (session.namespace.as_str(), name.as_str());
         let explanation = explain(&Config::default(), dhow_tasks::now(), &objects, pod);
         let explanation = explanation.with_context(|| format!("pods \"{name}\" not found"))?;
+        if args.format.print_record(&document(pod, &explanation)) {
+            continue;
+        }
         heading(&session.namespace, name, &explanation).iter().for_each(output::line);
         output::table(&rows(&explanation));
     }
     Ok(())
+}
+
+fn document((namespace, name): (&str, &str), explanation: &Explanation) -> Tree {
+    let nodes = explanation.nodes.iter().map(|NodeVerdict { node, refusals, scores }| {
+        let refusals: Tree = refusals.iter().map(|(rule, reason)| json!({"rule": rule, "reason": reason})).collect();
+        let scores: Tree = scores.iter().map(|(rule, points)| json!({"rule": rule, "points": points})).collect();
+        json!({"name": node, "refusals": refusals, "scores": scores})
+    });
+    let nodes: Tree = nodes.collect();
+    json!({"namespace": namespace, "pod": name, "node": explanation.node, "refusal": explanation.refusal, "nodes": nodes})
 }
 
 fn heading(namespace: &str, name: &str, explanation: &Explanation) -> Vec<String> {

@@ -1,0 +1,118 @@
+//! Decides from a workload's status whether its rollout is complete.
+
+use anyhow::bail;
+use dhow_api::{Tree, meta};
+
+/// Returns whether the rollout is complete, and the line that says how far it is.
+pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
+    if plural == "deployments" {
+        return of_deployment(object, name);
+    }
+    let (kind, number) = (plural.trim_end_matches('s'), |path: &str| meta::int(object, path).unwrap_or(0));
+    if meta::text(object, "spec.updateStrategy.type") == "OnDelete" {
+        bail!("{kind} \"{name}\" has no rollout: with the strategy OnDelete, a Pod is updated when you delete it");
+    }
+    let [wanted, updated, ready, all] = match plural {
+        "daemonsets" => [
+            "status.desiredNumberScheduled",
+            "status.updatedNumberScheduled",
+            "status.numberAvailable",
+            "status.currentNumberScheduled",
+        ],
+        _ => ["spec.replicas", "status.updatedReplicas", "status.readyReplicas", "status.replicas"],
+    }
+    .map(number);
+    let to_update = wanted - number("spec.updateStrategy.rollingUpdate.partition");
+    let pending = if number("status.observedGeneration") < meta::generation(object) {
+        "its controller has not seen the change yet".to_owned()
+    } else if updated < to_update {
+        format!("{updated} of {to_update} Pods are updated")
+    } else if ready < wanted {
+        format!("{ready} of {wanted} Pods are ready")
+    } else if all > wanted {
+        format!("{} surplus Pods remain", all - wanted)
+    } else {
+        return Ok((true, format!("{kind} \"{name}\" successfully rolled out")));
+    };
+    Ok((false, format!("Waiting for {kind} \"{name}\" rollout to finish: {pending}...")))
+}
+
+fn of_deployment(deployment: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
+    let number = |tree: &Tree| tree.as_i64().unwrap_or(0);
+    let status = &deployment["status"];
+    if number(&status["observedGeneration"]) < number(&deployment["metadata"]["generation"]) {
+        return Ok((false, "Waiting for deployment spec update to be observed...".to_owned()));
+    }
+    let conditions = status["conditions"].as_array().into_iter().flatten();
+    if conditions.clone().any(|condition| condition["reason"] == "ProgressDeadlineExceeded") {
+        bail!("deployment \"{name}\" exceeded its progress deadline");
+    }
+    let wanted = deployment["spec"]["replicas"].as_i64().unwrap_or(1);
+    let (all, updated, available) =
+        (number(&status["replicas"]), number(&status["updatedReplicas"]), number(&status["availableReplicas"]));
+    let waiting = |what: String| Ok((false, format!("Waiting for deployment \"{name}\" rollout to finish: {what}...")));
+    if updated < wanted {
+        return waiting(format!("{updated} out of {wanted} new replicas have been updated"));
+    }
+    if all > updated {
+        return waiting(format!("{} old replicas are pending termination", all - updated));
+    }
+    if available < updated {
+        return waiting(format!("{available} of {updated} updated replicas are available"));
+    }
+    Ok((true, format!("deployment \"{name}\" successfully rolled out")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn progress_is_told_in_kubectls_words() {
+        let deployment =
+            |status: Tree| json!({"metadata": {"generation": 2}, "spec": {"replicas": 3}, "status": status});
+        for (status, done, text) in [
+            (json!({"observedGeneration": 1}), false, "Waiting for deployment spec update to be observed..."),
+            (
+                json!({"observedGeneration": 2, "updatedReplicas": 1}),
+                false,
+                "Waiting for deployment \"web\" rollout to finish: 1 out of 3 new replicas have been updated...",
+            ),
+            (
+                json!({"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3, "availableReplicas": 3}),
+                true,
+                "deployment \"web\" successfully rolled out",
+            ),
+        ] {
+            assert_eq!(of_deployment(&deployment(status), "web").unwrap(), (done, text.to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_set_is_rolled_out_when_its_pods_are_updated_and_ready() {
+        for (plural, partition, [seen, updated, ready, all], expected) in [
+            ("statefulsets", 0, [1, 3, 3, 3], "has not seen"),
+            ("statefulsets", 0, [2, 1, 3, 3], "1 of 3 Pods are updated"),
+            ("statefulsets", 2, [2, 1, 3, 3], "successfully"),
+            ("statefulsets", 0, [2, 3, 2, 3], "2 of 3 Pods are ready"),
+            ("statefulsets", 0, [2, 4, 4, 4], "1 surplus"),
+            ("daemonsets", 0, [2, 2, 3, 3], "2 of 3 Pods are updated"),
+            ("daemonsets", 0, [2, 3, 1, 3], "1 of 3 Pods are ready"),
+            ("daemonsets", 0, [2, 3, 3, 3], "successfully"),
+        ] {
+            let mut status = match plural {
+                "daemonsets" => {
+                    json!({"desiredNumberScheduled": 3, "updatedNumberScheduled": updated, "numberAvailable": ready})
+                }
+                _ => json!({"updatedReplicas": updated, "readyReplicas": ready, "replicas": all}),
+            };
+            status["observedGeneration"] = json!(seen);
+            let spec = json!({"replicas": 3, "updateStrategy": {"rollingUpdate": {"partition": partition}}});
+            let object = json!({"metadata": {"generation": 2}, "spec": spec, "status": status});
+            let (done, text) = of(plural, &object, "db").unwrap();
+            assert!(text.contains(expected) && done == (expected == "successfully"), "{text}");
+        }
+        assert!(of("daemonsets", &json!({"spec": {"updateStrategy": {"type": "OnDelete"}}}), "db").is_err());
+    }
+}
