@@ -116,7 +116,8 @@ impl Server {
             ServerKind::Postgres => ("QUIT", "--config-file=", "ready to accept connections"),
             ServerKind::MariaDb => ("KILL", "--defaults-file=", "ready for connections"),
             ServerKind::Redis => ("KILL", "", "Ready to accept connections"),
-            ServerKind::Mosquitto => ("KILL", "-c ", " running"),
+            // It saves its sessions when it exits.
+            ServerKind::Mosquitto => ("TERM", "-c ", " running"),
             ServerKind::Nats => ("KILL", "-c ", "Server is ready"),
         };
         let log = File::create(self.dir.join("log")).expect("the directory is writable");

@@ -60,6 +60,24 @@ pub enum SpinTrigger {
         /// The schedule: six or seven fields, seconds first.
         expression: String,
     },
+    /// The messages of an MQTT topic.
+    Mqtt(MqttTrigger),
+}
+
+/// A subscription at an MQTT broker. Its strings are templates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MqttTrigger {
+    /// The broker's URL.
+    pub address: String,
+    /// Empty if the address has the credentials, or none are needed.
+    pub username: String,
+    pub password: String,
+    pub keep_alive_secs: u16,
+    /// A topic filter.
+    pub topic: String,
+    pub qos: u8,
+    /// The number of MQTT triggers before it in the application. Each needs its own client ID.
+    pub index: usize,
 }
 
 /// A fixed response to the requests for a route.

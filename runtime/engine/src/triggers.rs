@@ -1,7 +1,7 @@
-//! Calls programs with events: Redis messages, scheduled times and `wasmcloud:messaging`. Each event gets a fresh
+//! Calls programs with events: Redis and MQTT messages, scheduled times and `wasmcloud:messaging`. Each event gets a fresh
 //! instance, within the same accounts and slots as an HTTP request.
 //!
-//! A source that cannot be opened fails the container. A handler that fails loses only its own event. When the container
+//! A source that cannot be opened fails the container. A handler that fails affects only its own event. When the container
 //! is asked to stop, its sources accept no more events, and it has its grace period for those that it has.
 
 mod calls;

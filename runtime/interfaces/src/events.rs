@@ -9,12 +9,13 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use dhow_host::{Guest, Wasi};
+use tokio::sync::mpsc;
 use wasmtime::Store;
 use wasmtime::component::types::ComponentFunc;
 use wasmtime::component::{ComponentNamedList, Func, InstancePre, Lift, Lower};
 
 pub use source::Source;
-pub(crate) use source::{Stop, reconnect};
+pub(crate) use source::{RECONNECT, Stop, reconnect};
 
 /// A message, or with all fields empty, a scheduled time.
 #[derive(Clone, Default)]
@@ -22,6 +23,8 @@ pub struct Event {
     pub(crate) subject: String,
     pub(crate) reply_to: Option<String>,
     pub(crate) body: Bytes,
+    /// Gets a message if the handler succeeds, and is dropped without one otherwise.
+    pub(crate) receipt: Option<mpsc::Sender<()>>,
 }
 
 /// The result of a handler. The outer error is a trap.
@@ -31,6 +34,7 @@ pub(crate) type Outcome = wasmtime::Result<Result<(), String>>;
 pub(crate) enum Kind {
     Cron,
     Redis,
+    Mqtt,
     Messaging,
 }
 

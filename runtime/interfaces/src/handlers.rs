@@ -17,6 +17,8 @@ const EXPORTS: &[&[Export]] = &[
     cron::EXPORTS,
     #[cfg(feature = "redis")]
     trigger::EXPORTS,
+    #[cfg(feature = "mqtt")]
+    crate::services::mqtt::trigger::EXPORTS,
     #[cfg(feature = "messaging")]
     crate::services::messaging::EXPORTS,
 ];
@@ -88,10 +90,16 @@ impl Handler {
     }
 
     /// Creates an instance in the store and calls it. The inner error is the one that the handler returned.
-    pub async fn call(&self, store: &mut Store<Guest>, event: Event) -> Outcome {
+    pub async fn call(&self, store: &mut Store<Guest>, mut event: Event) -> Outcome {
+        let receipt = event.receipt.take();
         let instance = self.pre.instantiate_async(&mut *store).await?;
         let func = instance.get_func(&mut *store, self.index).expect("the export is a function of this component");
-        (self.export.call)(store, func, event).await
+        let result = (self.export.call)(store, func, event).await?;
+        if let (Ok(()), Some(receipt)) = (&result, receipt) {
+            // The source may have ended.
+            receipt.try_send(()).ok();
+        }
+        Ok(result)
     }
 }
 
@@ -130,6 +138,16 @@ pub fn open_sources<'a>(
                     let settings = trigger::Trigger { address: resolve(address)?, channel: resolve(channel)? };
                     let source = trigger::subscribe(template.services().clone(), settings, log.clone());
                     (handler, source.await.map_err(|error| format!("component `{id}`: {error}"))?)
+                }
+                #[cfg(feature = "mqtt")]
+                SpinTrigger::Mqtt(settings) => {
+                    let handler = handler(Kind::Mqtt).ok_or_else(|| missing("Spin MQTT", "handle-message"))?;
+                    let source = crate::services::mqtt::trigger::subscribe(template, id, settings, log.clone());
+                    (handler, source.await.map_err(|error| format!("component `{id}`: {error}"))?)
+                }
+                #[cfg(not(feature = "mqtt"))]
+                SpinTrigger::Mqtt(_) => {
+                    return Err(format!("component `{id}` has an MQTT trigger, but this node was built without MQTT"));
                 }
                 #[cfg(not(feature = "redis"))]
                 SpinTrigger::Redis { .. } => {

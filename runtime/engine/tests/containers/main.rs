@@ -15,6 +15,7 @@ mod http2;
 mod life;
 mod linking;
 mod messaging;
+mod mqtt_trigger;
 mod neighbours;
 mod outbound;
 mod p3;

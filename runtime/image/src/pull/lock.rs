@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use dhow_runtime_contract::{SpinComponent, SpinTrigger, StaticResponse};
+use dhow_runtime_contract::{MqttTrigger, SpinComponent, SpinTrigger, StaticResponse};
 use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -18,6 +18,7 @@ const COPIED_BYTES_MAX: usize = 4 << 20;
 /// The `argv` of a Wagi trigger. Each placeholder copies a part of every request's URL. A larger one is rejected.
 const WAGI_ARGV_BYTES_MAX: usize = 4096;
 const WAGI_PLACEHOLDERS_MAX: usize = 8;
+const MQTT_KEEP_ALIVE_SECS_DEFAULT: u16 = 60;
 /// The host features that a component may require. Spin composes middleware when it pushes an application, and leaves
 /// the requirement in the lock file.
 const FEATURES: [&str; 2] = ["middleware", "local_service_chaining"];
@@ -114,6 +115,7 @@ struct Triggered<'a> {
     components: BTreeMap<&'a str, SpinComponent>,
     routes: BTreeMap<&'a str, Target<'a>>,
     others: usize,
+    mqtt: usize,
     copied_bytes: usize,
 }
 
@@ -159,8 +161,12 @@ impl LockedApp {
 
     /// A setting for all triggers of a type.
     fn trigger_setting(&self, kind: &str, name: &str) -> Option<&str> {
-        let only = &self.metadata["trigger"];
-        self.metadata["triggers"][kind][name].as_str().or_else(|| only[name].as_str().filter(|_| only["type"] == kind))
+        self.trigger_value(kind, name).as_str()
+    }
+
+    fn trigger_value(&self, kind: &str, name: &str) -> &Value {
+        let (only, of_kind) = (&self.metadata["trigger"], &self.metadata["triggers"][kind][name]);
+        if of_kind.is_null() && only["type"] == kind { &only[name] } else { of_kind }
     }
 
     /// Moves the grants and variables of a component into its description.
@@ -179,6 +185,7 @@ impl LockedApp {
         spin.ai_models = grants.ai_models;
         let settings = spin.triggers.iter().flat_map(|trigger| match trigger {
             SpinTrigger::Redis { address, channel } => vec![address, channel],
+            SpinTrigger::Mqtt(mqtt) => vec![&mqtt.address, &mqtt.username, &mqtt.password, &mqtt.topic],
             SpinTrigger::Cron { .. } => Vec::new(),
         });
         for template in spin.variables.values().chain(&spin.allowed_outbound_hosts).chain(settings) {
@@ -224,8 +231,13 @@ impl<'a> Triggered<'a> {
                 count_copy(&mut self.copied_bytes, address)?;
                 SpinTrigger::Redis { address: address.to_owned(), channel: text("channel")?.to_owned() }
             }
+            "mqtt" => SpinTrigger::Mqtt(self.mqtt_trigger(app, config)?),
             "cron" => SpinTrigger::Cron { expression: text("cron_expression")?.to_owned() },
-            kind => return Err(format!("has the unsupported type `{kind}`; use `http`, `redis`, `cron` or `command`")),
+            kind => {
+                return Err(format!(
+                    "has the unsupported type `{kind}`; use `http`, `redis`, `mqtt`, `cron` or `command`"
+                ));
+            }
         };
         self.others += 1;
         if self.others > TRIGGERS_MAX {
@@ -233,6 +245,35 @@ impl<'a> Triggered<'a> {
         }
         self.components.entry(text("component")?).or_default().triggers.push(other);
         Ok(())
+    }
+
+    fn mqtt_trigger(&mut self, app: &LockedApp, config: &Value) -> Result<MqttTrigger, String> {
+        let mut setting = |name: &str| match app.trigger_value("mqtt", name) {
+            Value::String(text) => count_copy(&mut self.copied_bytes, text).map(|()| text.clone()),
+            Value::Null if name != "address" => Ok(String::new()),
+            _ => Err(format!("needs a string as `{name}` in `[application.trigger.mqtt]`")),
+        };
+        // Spin's plugin has its numbers in strings.
+        let digits = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let keep_alive_secs = match app.trigger_value("mqtt", "keep_alive_interval") {
+            Value::Null => MQTT_KEEP_ALIVE_SECS_DEFAULT,
+            value => digits(value).parse::<u16>().map_err(|_| "needs a `keep_alive_interval` of 0 to 65535 seconds")?,
+        };
+        let trigger = MqttTrigger {
+            address: setting("address")?,
+            username: setting("username")?,
+            password: setting("password")?,
+            keep_alive_secs,
+            topic: config["topic"].as_str().ok_or("has no `topic`")?.to_owned(),
+            qos: digits(&config["qos"])
+                .parse::<u8>()
+                .ok()
+                .filter(|qos| *qos <= 2)
+                .ok_or("needs a `qos` of 0, 1 or 2")?,
+            index: self.mqtt,
+        };
+        self.mqtt += 1;
+        Ok(trigger)
     }
 
     fn add_http(&mut self, config: &'a Value) -> Result<(), String> {

@@ -9,9 +9,10 @@ use serde_json::{Value as Json, json};
 use toml::{Table, Value};
 
 /// The keys of each type of trigger besides `id` and `component`, and its keys for the whole application.
-const TRIGGER_KEYS: [(&str, &[&str], &[&str]); 4] = [
+const TRIGGER_KEYS: [(&str, &[&str], &[&str]); 5] = [
     ("http", &["route", "executor", "static_response"], &["base"]),
     ("redis", &["channel", "address"], &["address"]),
+    ("mqtt", &["topic", "qos"], &["address", "username", "password", "keep_alive_interval"]),
     ("cron", &["cron_expression"], &[]),
     ("command", &["executor"], &[]),
 ];

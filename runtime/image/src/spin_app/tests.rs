@@ -97,6 +97,11 @@ async fn a_mistake_is_named() {
         (web("[variables]\nv = {secret = true}"), "`variables.v` needs either"),
         (web("[[trigger.http]]\nrout = '/'"), "unknown key `rout` in `trigger.http`"),
         (web("[[trigger.sqs]]\ncomponent = 'web'"), "unsupported type `sqs`"),
+        (web("[[trigger.mqtt]]\ncomponent = 'web'"), "`address` in `[application.trigger.mqtt]`"),
+        (
+            web("[application.trigger.mqtt]\naddress = 'a'\n[[trigger.mqtt]]\ncomponent = 'web'\ntopic = 't'\nqos = 3"),
+            "`qos` of 0, 1 or 2",
+        ),
         (web("[[trigger.http]]\nroute = '/a'\ncomponent = 'other'"), "unknown component `other`"),
         (web("dependencies.'a:b' = '1.0'"), "dependency `a:b`: packages from a registry"),
         (

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::Event;
 
 /// The delays between attempts to restore a subscription.
-const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
+pub(crate) const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
 /// The events of one trigger or subscription. Dropping it ends the subscription.
 pub struct Source {

@@ -81,7 +81,7 @@ struct Message {
 }
 
 impl From<Event> for Message {
-    fn from(Event { subject, reply_to, body }: Event) -> Self {
+    fn from(Event { subject, reply_to, body, .. }: Event) -> Self {
         Self { subject, reply_to, body: body.to_vec() }
     }
 }

@@ -1,6 +1,7 @@
 //! Spin's MQTT interfaces: `fermyon:spin/mqtt@2.0.0` and `spin:mqtt/mqtt@3.0.0`.
 
 mod connection;
+pub(crate) mod trigger;
 
 use std::future::ready;
 use std::sync::{Arc, Weak};
@@ -16,22 +17,29 @@ use connection::{Connection, Login, OpenArguments, Publication, TIMEOUT};
 
 const BLOCKING: &str = "fermyon:spin/mqtt@2.0.0";
 const ASYNC: &str = "spin:mqtt/mqtt@3.0.0";
+/// The types of the `async` trigger. Its export has the same name as the blocking one, so only this import tells them apart.
+const TRIGGER_TYPES: &str = "spin:mqtt-trigger/spin-mqtt-types@3.0.0";
 
 pub(crate) const ROWS: &[Row] = &[
     Row { names: &[BLOCKING], wasi: Wasi::P2, add_to_linker: |linker| link(linker, BLOCKING, Wasi::P2) },
     Row { names: &[ASYNC], wasi: Wasi::P3, add_to_linker: |linker| link(linker, ASYNC, Wasi::P3) },
+    Row { names: &[TRIGGER_TYPES], wasi: Wasi::P3, add_to_linker: |linker| linker.instance(TRIGGER_TYPES).map(drop) },
 ];
 
-#[derive(ComponentType, Lower, Debug)]
+#[derive(ComponentType, Lower, Debug, thiserror::Error)]
 #[component(variant)]
-enum Error {
+pub(crate) enum Error {
     #[component(name = "invalid-address")]
+    #[error("the address must be `mqtt[s]://host[:port][?options]`, with valid options")]
     InvalidAddress,
     #[component(name = "too-many-connections")]
+    #[error("too many connections")]
     TooManyConnections,
     #[component(name = "connection-failed")]
+    #[error("{0}")]
     ConnectionFailed(String),
     #[component(name = "other")]
+    #[error("{0}")]
     Other(String),
 }
 

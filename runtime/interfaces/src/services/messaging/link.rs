@@ -240,7 +240,7 @@ async fn read_operation(
             let body = Bytes::from(payload).slice(head.header_bytes..head.bytes);
             // A slice would keep the headers in memory, where no budget counts them.
             let body = if head.header_bytes > 0 { Bytes::copy_from_slice(&body) } else { body };
-            let message = Event { subject: head.subject, reply_to: head.reply_to, body };
+            let message = Event { subject: head.subject, reply_to: head.reply_to, body, receipt: None };
             return Ok(Some(Incoming::Message { subscription: head.subscription, message }));
         }
         _ => return Err(malformed()),

@@ -82,7 +82,7 @@ enum HandlerError {
 }
 
 impl Message {
-    fn new(store: impl AsContextMut, Event { subject, reply_to, body }: Event) -> wasmtime::Result<Self> {
+    fn new(store: impl AsContextMut, Event { subject, reply_to, body, .. }: Event) -> wasmtime::Result<Self> {
         Ok(Self { subject, reply_to, body: StreamReader::new(store, body)? })
     }
 }

@@ -1,6 +1,9 @@
-//! An MQTT 3.1.1 client that only publishes, one message at a time.
+//! An MQTT 3.1.1 client that publishes one message at a time. [`subscriber`] adds the receiving side.
+
+pub(super) mod subscriber;
 
 use std::io;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use dhow_host::{Dialer, Route};
@@ -50,12 +53,15 @@ const RELEASE: [u8; 4] = [PUBREL, 2, PACKET_ID[0], PACKET_ID[1]];
 
 /// Everything that a connection is opened with.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Login {
+pub(crate) struct Login {
     pub(super) endpoint: Endpoint,
     /// Empty if the broker assigns one.
     pub(super) client_id: String,
     keep_alive_secs: u16,
-    is_clean: bool,
+    /// `None` for the default: a clean session for a publisher, and a persistent one for a subscriber.
+    pub(super) is_clean: Option<bool>,
+    /// How often a trigger tries a message before it drops it.
+    pub(super) attempts_max: Option<NonZeroU32>,
     packet_bytes_max: usize,
 }
 
@@ -76,11 +82,15 @@ impl Login {
         if !user.is_empty() {
             (endpoint.user, endpoint.password) = (user, Some(password).filter(|password| !password.is_empty()));
         }
-        let (mut client_id, mut is_clean, mut packet_bytes_max) = (String::new(), true, usize::MAX);
+        let (mut client_id, mut is_clean, mut packet_bytes_max) = (String::new(), None, usize::MAX);
+        let mut attempts_max = None;
         for (name, value) in url.query_pairs() {
             match (&*name, &*value) {
                 ("client_id", _) => client_id = value.into_owned(),
-                ("clean_session", flag) => is_clean = flag.parse().map_err(|_| Error::InvalidAddress)?,
+                ("clean_session", flag) => is_clean = Some(flag.parse::<bool>().map_err(|_| Error::InvalidAddress)?),
+                ("max_attempts", count) => {
+                    attempts_max = Some(count.parse::<NonZeroU32>().map_err(|_| Error::InvalidAddress)?)
+                }
                 ("max_outgoing_packet_size_bytes", bytes) => {
                     packet_bytes_max = bytes.parse().map_err(|_| Error::InvalidAddress)?;
                 }
@@ -88,11 +98,11 @@ impl Login {
                 _ => return Err(Error::Other(format!("the MQTT option `{name}={value}` is not supported"))),
             }
         }
-        if !is_clean && client_id.is_empty() {
+        if is_clean == Some(false) && client_id.is_empty() {
             return Err(Error::Other("`clean_session=false` needs a `client_id`".to_owned()));
         }
         let keep_alive_secs = keep_alive_secs.try_into().unwrap_or(u16::MAX);
-        let login = Self { endpoint, client_id, keep_alive_secs, is_clean, packet_bytes_max };
+        let login = Self { endpoint, client_id, keep_alive_secs, is_clean, attempts_max, packet_bytes_max };
         login.packet()?;
         Ok(login)
     }
@@ -111,10 +121,23 @@ impl Login {
         }
     }
 
+    fn refusal(&self, code: u8) -> String {
+        let reason = match code {
+            1 => "it does not support MQTT 3.1.1",
+            2 => "the `client_id` in the address is missing or invalid",
+            4 => "the user name or password is wrong",
+            5 => "the client is not authorized",
+            _ => "it is unavailable",
+        };
+        format!("{} refused the connection: {reason}", self.endpoint)
+    }
+
     fn packet(&self) -> Result<Vec<u8>, Error> {
         let user = Some(&self.endpoint.user).filter(|user| !user.is_empty());
         let password = user.and(self.endpoint.password.as_ref());
-        let flags = u8::from(user.is_some()) << 7 | u8::from(password.is_some()) << 6 | u8::from(self.is_clean) << 1;
+        let flags = u8::from(user.is_some()) << 7
+            | u8::from(password.is_some()) << 6
+            | u8::from(self.is_clean != Some(false)) << 1;
         let mut body = b"\0\x04MQTT\x04".to_vec();
         body.push(flags);
         body.extend(self.keep_alive_secs.to_be_bytes());
@@ -171,24 +194,25 @@ impl pool::Connection for Connection {
 
 impl Connection {
     pub(super) async fn open(dialer: &Dialer, login: &Login) -> Result<Self, Error> {
+        let (mut connection, [session, code]) = Self::log_in(dialer, login).await?;
+        if code != 0 {
+            return Err(Error::ConnectionFailed(login.refusal(code)));
+        }
+        if session != 0 {
+            // If the last connection broke during an exchange, the broker would take the next message for a duplicate.
+            limited(connection.exchange(&RELEASE, PUBCOMP)).await?;
+        }
+        Ok(connection)
+    }
+
+    /// Also returns the broker's answer: whether it has a session, and its return code.
+    async fn log_in(dialer: &Dialer, login: &Login) -> Result<(Self, [u8; 2]), Error> {
         let (wire, route) =
             login.endpoint.connect(dialer).await.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
         let keep_alive = Duration::from_secs(login.keep_alive_secs.into());
         let (mut connection, packet) = (Self { wire, route, keep_alive, last_sent: Instant::now() }, login.packet()?);
-        let [session, code] = limited(connection.exchange(&packet, CONNACK)).await?;
-        if code == 0 && session != 0 {
-            // If the last connection broke during an exchange, the broker would take the next message for a duplicate.
-            limited(connection.exchange(&RELEASE, PUBCOMP)).await?;
-        }
-        let reason = match code {
-            0 => return Ok(connection),
-            1 => "it does not support MQTT 3.1.1",
-            2 => "the `client_id` in the address is missing or invalid",
-            4 => "the user name or password is wrong",
-            5 => "the client is not authorized",
-            _ => "it is unavailable",
-        };
-        Err(Error::ConnectionFailed(format!("{} refused the connection: {reason}", login.endpoint)))
+        let answer = limited(connection.exchange(&packet, CONNACK)).await?;
+        Ok((connection, answer))
     }
 
     /// Returns when the broker has acknowledged the message, as far as its QoS requires.
