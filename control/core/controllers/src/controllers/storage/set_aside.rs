@@ -76,7 +76,7 @@ fn describe(cache: &Cache, claim: &Claim, except: Option<&str>) -> Option<String
     (!copies.is_empty()).then(|| {
         format!(
             "These copies may have data that the volume lacks: {}. An administrator can read one with `dhow volume \
-             recover NODE COPY`, and free its space with `dhow volume delete NODE COPY`.",
+             recover NODE COPY`, and free its space with `dhow volume remove NODE COPY`.",
             copies.join(", ")
         )
     })
