@@ -80,7 +80,7 @@ struct Args {
     /// of control nodes [default: 3]
     #[arg(long)]
     members: Option<usize>,
-    /// For `traffic`: how long the idle device is observed
+    /// For `traffic` and `idle-link`: how long the idle device is observed
     #[arg(long, default_value_t = 1250, value_parser = clap::value_parser!(u32).range(1..))]
     idle_seconds: u32,
     /// For `api`: divides the object counts by this, for a quick trial
@@ -140,7 +140,7 @@ enum What {
     Services,
     /// Part of `network`: throughput of a stream between two nodes, compared with tokio with rustls
     Streams,
-    /// Part of `network`: a stream and HTTP between two nodes, directly and relayed by a control node
+    /// Part of `network`: a stream and HTTP between two nodes, directly, relayed by a control node, and without UDP
     Relay,
     /// Part of `network`: an agent with 10,000 Services
     Endpoints,
@@ -162,6 +162,10 @@ enum What {
     Offline,
     /// Bytes for a 6 MB image on a link that is up 30 s of every 110 s; takes about 5 minutes
     Download,
+    /// Time from a device's failover to a modem until its logs work
+    Failover,
+    /// Bytes of an idle device after one call across its uplink
+    IdleLink,
     /// Bytes that an agent writes to its disk for a rollout, while idle and while offline; takes 11 minutes
     Flash,
     /// Simulated agents join three control nodes and survive a change of leader; memory and processor time
@@ -259,6 +263,12 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Download) {
         traffic::download::measure().await?;
+    }
+    if wants(What::Failover) {
+        traffic::uplinks::failover().await?;
+    }
+    if wants(What::IdleLink) {
+        traffic::uplinks::idle_link(args.idle_seconds).await?;
     }
     if wants(What::Flash) {
         flash::measure()?;

@@ -1,4 +1,4 @@
-//! Measures a stream and HTTP between two agents, first over a direct link and then relayed by the control node.
+//! Measures a stream and HTTP between two agents: over a direct link, relayed by the control node, and relayed over TCP.
 //!
 //! A firewall rule in a network namespace prevents the direct link, so this needs `unshare`, `ip` and `nft`.
 
@@ -13,6 +13,13 @@ use serde_json::json;
 use std::process::Command;
 use std::time::Duration;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Path {
+    Direct,
+    Relayed,
+    Tcp,
+}
+
 pub(crate) async fn measure(options: Options<'_>) -> anyhow::Result<()> {
     if !namespace::is_inside() {
         if Command::new("nft").arg("--version").output().is_err() {
@@ -22,8 +29,8 @@ pub(crate) async fn measure(options: Options<'_>) -> anyhow::Result<()> {
         return namespace::run_inside("relay", &format!("--seconds {} --rounds {}", options.seconds, options.rounds));
     }
     run(Command::new("ip").args(["link", "set", "lo", "up"]))?;
-    for (name, is_relayed) in [("direct", false), ("relayed", true)] {
-        let nodes = start(is_relayed)?;
+    for (name, path) in [("direct", Path::Direct), ("relayed", Path::Relayed), ("over TCP", Path::Tcp)] {
+        let (nodes, is_relayed) = (start(path)?, path != Path::Direct);
         let [stream, requests, latency] = sample(&nodes, options).await?;
         ensure!((relayed_bytes(&nodes).await? > 1e6) == is_relayed, "the link between the agents was not {name}");
         figure(&format!("{name}: a stream"), format!("{:.0} MB/s", stream / 1e6));
@@ -34,10 +41,12 @@ pub(crate) async fn measure(options: Options<'_>) -> anyhow::Result<()> {
 }
 
 /// Starts a control node and two agents. For a relayed link, only the control node's port can use UDP.
-fn start(is_relayed: bool) -> anyhow::Result<Nodes> {
+fn start(path: Path) -> anyhow::Result<Nodes> {
     let dir = tempfile::tempdir().context("creating a data directory")?;
     let control = Control::start(dir.path())?;
-    if is_relayed {
+    if path == Path::Tcp {
+        run(Command::new("nft").arg("insert rule inet relay input meta l4proto udp drop"))?;
+    } else if path == Path::Relayed {
         let (_, port) = control.url().rsplit_once(':').context("the control node's URL has no port")?;
         let rules = format!("udp sport {port} accept; udp dport {port} accept; meta l4proto udp drop;");
         let chain = format!("type filter hook input priority filter; {rules}");

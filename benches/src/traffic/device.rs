@@ -61,6 +61,10 @@ impl Device {
         Ok(Self { process: Process::start(&mut command)?, _dir: dir })
     }
 
+    pub(super) fn pid(&self) -> u32 {
+        self.process.pid()
+    }
+
     /// Returns the traffic while `work` runs.
     pub(super) async fn count(&self, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<Traffic> {
         let before = self.counters()?;
