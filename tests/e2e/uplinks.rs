@@ -112,7 +112,7 @@ fn a_gateway_keeps_its_link_on_a_modem_and_without_udp_and_its_ports_on_the_lan(
 
 #[test]
 fn every_control_node_behind_a_load_balancer_reaches_every_node() {
-    if !has_programs(&["socat"]) || !is_supported() {
+    if !has_programs(&["curl", "socat"]) || !is_supported() {
         return;
     }
     let _processors = reserve_processors();
@@ -139,16 +139,20 @@ fn every_control_node_behind_a_load_balancer_reaches_every_node() {
     let token = control.dhow(&["token", "create", "--agent", "--site", "shop"]);
     let mut n2 = agent(&proxied.node, &cluster.url, "n2", dir.path().join("n2"));
     n2.env("HTTPS_PROXY", "http://192.168.1.1:3128").env("NO_PROXY", "");
-    let _n2 = Process::start(n2.args(["--token", token.trim()]));
+    let _n2 = Process::start(n2.args(["--metrics-bind-address", "127.0.0.1:9100", "--token", token.trim()]));
     for member in (0..3).map(|number| control.member(number)) {
         member.wait_for_streams();
-        member.wait_for_output("get --raw /api/v1/nodes/n2/proxy/metrics", |page| page.contains("dhow_"));
+        member.wait_for_output("top nodes", |table| table.lines().filter(|row| row.contains("Mi")).count() == 2);
     }
 
     println!("packets cross two control nodes, and the link closes when it is idle");
     control.call_from("n2", "across");
     control.wait_for_output("get events", |events| events.contains("LinkRelayed"));
-    control.wait_for_output("get --raw /api/v1/nodes/n2/proxy/metrics", |page| !page.contains("path=\"relayed\""));
+    eventually(|| {
+        let curl = ["-q", "-fsS", "--noproxy", "*", "http://127.0.0.1:9100/metrics"];
+        let page = text(&proxied.node.command("curl").args(curl).output_in_time().unwrap().stdout);
+        if page.contains("dhow_") && !page.contains("path=\"relayed\"") { Ok(()) } else { Err(page) }
+    });
 
     println!("the control node that has a node's link is lost");
     cluster.servers[1] = None;

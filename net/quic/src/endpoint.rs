@@ -251,6 +251,7 @@ impl Endpoint {
         let addr = entry.addr;
         task.spawn(boxed(entry.carry(stream)));
         let dialed = tokio::select! {
+            biased;
             dialed = self.dial(addr, server_name, timing.transport()) => dialed,
             _ended = task.join_next() => Err(QuicError::Connect { addr, reason: "the tunnel was closed".to_owned() }),
         };

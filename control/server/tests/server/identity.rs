@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dhow_client::{Client, ClientError};
 use dhow_pki::token::{JoinToken, NODE_NAME, SINGLE_USE};
 use dhow_pki::{Ca, Identity, San, Subject, Usage};
-use dhow_quic::{Connection, Endpoint, StreamHeader, Tls};
+use dhow_quic::{Connection, Endpoint, StreamHeader, TUNNEL_PROTOCOL, Timing, Tls, Tunnel};
 use dhow_server::{AuthenticationConfig, Config, Server, ServerError};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_types::Time;
@@ -84,6 +84,45 @@ fn released_identity(server: &Server, dir: &Path, name: &str) -> Identity {
 fn dns_names(cert_pem: &str) -> Vec<String> {
     let text: String = cert_pem.lines().filter(|line| !line.starts_with('-')).collect();
     dhow_pki::dns_names_of(&STANDARD.decode(text).unwrap()).unwrap()
+}
+
+/// Connects as `inner`, through a tunnel that shows `outer`.
+async fn tunnel(server: &Server, outer: Option<&Identity>, inner: &Identity) -> Option<(Connection, Tunnel, Endpoint)> {
+    let Identity { cert_pem, key_pem } = inner.clone();
+    let endpoint = Endpoint::bind(anywhere(), &Tls { ca_pem: server.ca_pem().to_owned(), cert_pem, key_pem }).unwrap();
+    let stream = dial(server, outer, TUNNEL_PROTOCOL).await;
+    let dialed = endpoint.connect_through(stream, server.local_addr(), "dhow-control", Timing::Usual).await;
+    dialed.ok().map(|(connection, tunnel)| (connection, tunnel, endpoint))
+}
+
+#[tokio::test]
+async fn tunnels_need_a_current_key_and_forward_only_for_members() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let node = join_as(&joiner(&server, json!({})).await, "n1").await.unwrap();
+    register(&server, &node, "n1").await.unwrap();
+    for outer in [None, Some(server.admin_identity())] {
+        assert!(tunnel(&server, outer, &node).await.is_none());
+    }
+    let open = tunnel(&server, Some(&node), &node).await.unwrap();
+    let is_forwarded = async |connection: &Connection| {
+        let Ok(mut stream) = connection.open(&StreamHeader::Forward { node: "n1".to_owned() }).await else {
+            return false;
+        };
+        timeout(PATIENCE, stream.read_u8()).await.unwrap().is_ok()
+    };
+    assert!(!is_forwarded(&open.0).await);
+
+    let ca = Ca::load(server.ca_pem(), &std::fs::read_to_string(dir.path().join("pki/ca.key")).unwrap()).unwrap();
+    let subject = Subject { common_name: "dhow:control:2".into(), organizations: vec!["dhow:control-nodes".into()] };
+    let former_member = ca.issue(&subject, &[], Usage::Both, now(), 3_600_000).unwrap();
+    let unlisted = tunnel(&server, Some(&node), &former_member).await.unwrap();
+    assert!(!is_forwarded(&unlisted.0).await);
+
+    assert!(!open.0.is_closed());
+    admin(&server).delete("/dhow/v1/nodes/n1", None).await.unwrap();
+    timeout(PATIENCE, open.0.closed()).await.unwrap();
+    assert!(tunnel(&server, Some(&node), &node).await.is_none());
 }
 
 #[tokio::test]

@@ -37,7 +37,7 @@ const API_WAIT: Duration = Duration::from_secs(1);
 /// The pause after a link has had the API connection checked, unless heartbeats are more frequent.
 const CHECK_GAP_MAX: Duration = Duration::from_secs(25);
 /// Delays between attempts to return to UDP, without and with a Site.
-const UDP_RETRY: Backoff = Backoff::from_ms(2_000, 60_000);
+const UDP_RETRY: Backoff = Backoff::from_ms(2_000, 300_000);
 const SITE_UDP_RETRY: Backoff = Backoff::from_ms(2_000, 3_600_000);
 /// The length of such an attempt, which repeats a full packet until it is answered.
 const UDP_ATTEMPT: Duration = Duration::from_secs(4);
