@@ -156,6 +156,16 @@ pub(crate) async fn dial(
         Ok(ip) => ServerName::IpAddress(ip.into()),
         Err(_) => ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?,
     };
+    dial_named(name, (host, port), tls, timeout).await
+}
+
+/// Dials a server whose certificate must have `name`.
+pub(crate) async fn dial_named(
+    name: ServerName<'static>,
+    (host, port): (&str, u16),
+    tls: Arc<ClientConfig>,
+    timeout: Duration,
+) -> std::io::Result<TlsStream<TcpStream>> {
     let attempt = |proxy: Option<&'static Proxy>| -> BoxFuture<'_, std::io::Result<TlsStream<TcpStream>>> {
         let tcp = proxy.map_or_else(|| dhow_outbound::connect(host, port), |proxy| proxy.tunnel(host, port));
         let (tls, name) = (TlsConnector::from(tls.clone()), name.clone());

@@ -5,7 +5,7 @@ use super::credentials::{Credential, Renewing, Source, bearer};
 use super::file::User;
 use super::plugin::Plugin;
 use super::proxy::Proxy;
-use crate::dial::dial;
+use crate::dial::dial_named;
 use crate::profile::{Profile, Stream};
 use crate::target::{Server, Tls};
 use crate::{Client, ClientError, Config, escape};
@@ -84,15 +84,6 @@ impl UserProfile {
         let config = |identity| foreign_client_config(trust, identity, &["h2"]).map(Arc::new);
         Ok(Tls { own: config(identity)?, of_bearers: config(None)? })
     }
-
-    async fn open(&self, server: &Server, tls: Arc<ClientConfig>) -> io::Result<Box<dyn Stream>> {
-        let stream = match &self.proxy {
-            Some(proxy) => proxy.connect(server).await?,
-            None => Box::new(dhow_outbound::connect(&server.host, server.port).await?),
-        };
-        let name = self.server_name.clone().map_or_else(|| ServerName::try_from(server.host.clone()), Ok);
-        Ok(Box::new(TlsConnector::from(tls).connect(name.map_err(io::Error::other)?, stream).await?))
-    }
 }
 
 impl Profile for UserProfile {
@@ -103,10 +94,15 @@ impl Profile for UserProfile {
         timeout: Duration,
     ) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
         Box::pin(async move {
-            if self.proxy.is_some() || self.server_name.is_some() {
-                return tokio::time::timeout(timeout, self.open(server, tls)).await?;
-            }
-            Ok(Box::new(dial(&server.host, server.port, tls, timeout).await?) as Box<dyn Stream>)
+            let name = self.server_name.clone().map_or_else(|| ServerName::try_from(server.host.clone()), Ok);
+            let name = name.map_err(io::Error::other)?;
+            let Some(proxy) = &self.proxy else {
+                let stream = dial_named(name, (server.host.as_str(), server.port), tls, timeout).await?;
+                return Ok(Box::new(stream) as Box<dyn Stream>);
+            };
+            let stream = tokio::time::timeout(timeout, proxy.connect(server)).await??;
+            let stream = tokio::time::timeout(timeout, TlsConnector::from(tls).connect(name, stream)).await??;
+            Ok(Box::new(stream) as Box<dyn Stream>)
         })
     }
 
