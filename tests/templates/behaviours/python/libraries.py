@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 import httpx
 import jwt
-from flask import current_app, render_template, send_from_directory
+from flask import current_app, render_template, send_from_directory, url_for
 from werkzeug.exceptions import NotFound
 
 import preloaded
@@ -38,6 +38,7 @@ def check(url: str) -> dict[str, bool]:
         "pyjwt": jwt.decode(jwt.encode({"a": 1}, KEY), KEY, ["HS256"]) == {"a": 1},
         "jinja": render_template("page.html", name="<") == "<p>&lt;</p>",
         "static file": b"teal" in b"".join(static.iter_encoded()),
+        "url": url_for("static", filename="é", rule=1) == "/static/%C3%A9?rule=1",
         "relative path": "teal" in Path("static/page.css").read_text(),
         "private file": Path(__file__).with_name("README.md").exists() != IN_CLUSTER,
         "late import": importlib.import_module("colorsys").ONE_THIRD == 1 / 3,

@@ -33,8 +33,27 @@ def adapt(module: Any) -> None:
         case "urllib3.util.connection":
             # Its test socket was refused during the build.
             module.HAS_IPV6 = True
+        case "werkzeug.routing.rules" if hasattr(module.Rule, "_compile_builder"):
+            _defer_url_builders(module.Rule)
         case "werkzeug.utils":
             _send_saved_files(module)
+
+
+def _defer_url_builders(rule_type: Any) -> None:
+    """Compiling each route's code for `url_for` is most of an application's start."""
+    compile_builder = rule_type._compile_builder
+
+    def defer(*args: Any, **options: Any) -> Callable[..., Any]:
+        builder = None
+
+        def build(rule: Any, /, **values: Any) -> Any:
+            nonlocal builder
+            builder = builder or compile_builder(*args, **options)
+            return builder(rule, **values)
+
+        return build
+
+    rule_type._compile_builder = defer
 
 
 def _send_saved_files(utils: Any) -> None:
