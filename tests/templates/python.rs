@@ -51,7 +51,7 @@ fn python_templates_behave_as_natively() {
 
     let lint = LINT_PYTHON.replace("wasi:http/proxy@0.2.12", WORLD).replace("./*.py", "./*.py dhow_wasi");
     check_sources(project, &lint, "Ran 1 test");
-    for scripts in [DIRECTORY, &format!("{CLI}/../benches/templates")] {
+    for scripts in [DIRECTORY, &format!("{CLI}/../benches/templates"), &format!("{CLI}/../benches/compare")] {
         project.run(&format!("cache=$PWD/.scripts; cd '{scripts}'; {LINT_SCRIPTS}"));
     }
     // The compiler's warnings are errors.
