@@ -32,7 +32,9 @@ pub(crate) async fn dial_members(membership: Arc<Membership>, nodes: Nodes, endp
         }
         tokio::select! {
             () = membership.store.background_stop.stopped() => return tasks.shutdown().await,
-            Some(Ok(id)) = tasks.join_next() => _ = dialed.remove(&id),
+            Some(Ok(id)) = tasks.join_next() => {
+                dialed.remove(&id);
+            }
             Ok(()) = changes.changed() => {}
         }
     }
