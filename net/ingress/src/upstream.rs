@@ -228,6 +228,7 @@ impl Peer {
         }
         if let Some(shared) = self.shared.pop()
             && !shared.is_closed()
+            && !shared.count_sweep()
         {
             drop(self.shared.push(shared));
         }

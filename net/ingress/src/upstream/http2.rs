@@ -15,11 +15,15 @@ const PING: Duration = Duration::from_secs(30);
 /// What an endpoint may send of one response before the client has taken it.
 const STREAM_BYTES: u32 = 256 << 10;
 
+/// Sweeps without a request after which a connection closes, about a minute. It would keep a link across an uplink open.
+const IDLE_SWEEPS_MAX: u32 = 30;
+
 /// A handle of one connection.
 #[derive(Clone)]
 pub(crate) struct Http2 {
     pub(crate) sender: SendRequest<RequestBody>,
     open: Arc<AtomicU32>,
+    idle_sweeps: Arc<AtomicU32>,
 }
 
 /// The place of one request.
@@ -46,13 +50,19 @@ impl Http2 {
                 tracing::debug!(%error, "connection to an endpoint failed");
             }
         });
-        Ok(Self { sender, open: Arc::default() })
+        Ok(Self { sender, open: Arc::default(), idle_sweeps: Arc::default() })
     }
 
     /// A place for a request; `None` if the connection has ended or has no room.
     pub(crate) fn reserve_stream(&self) -> Option<StreamPermit> {
+        self.idle_sweeps.store(0, Ordering::Relaxed);
         let place = (self.open.fetch_add(1, Ordering::Relaxed), StreamPermit(self.open.clone()));
         (place.0 < STREAMS_MAX && !self.sender.is_closed()).then_some(place.1)
+    }
+
+    /// Counts a sweep, and returns true if the connection has had no request for too many.
+    pub(crate) fn count_sweep(&self) -> bool {
+        self.open.load(Ordering::Relaxed) == 0 && self.idle_sweeps.fetch_add(1, Ordering::Relaxed) >= IDLE_SWEEPS_MAX
     }
 
     pub(crate) fn is_closed(&self) -> bool {
