@@ -132,8 +132,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
                 "the copy may have data that no volume has: to delete it, repeat the command with --accept-data-loss"
             );
         }
-        Action::Delete { node, copy, .. } => {
-            let order = Order { node, name: copy, action: aside::Action::Delete };
+        Action::Remove { node, copy, .. } => {
+            let order = Order { node, name: copy, action: aside::Action::Remove };
             session.client.create(aside::ROUTE, &json!(order)).await?;
             output::line(format!("copy \"{}\" on node {} deleted", order.name, order.node));
         }
