@@ -1,0 +1,28 @@
+//! Turns objects, events and request counts into problems, each with its cause, its evidence and the next step.
+//!
+//! The caller lists the [`KINDS`] into a [`Snapshot`], and [`diagnose`] runs the `rules` over it. Requests, readiness,
+//! endpoints and routes are read with the code of the scheduler and the controllers.
+//!
+//! Invariants:
+//! * A report is healthy only if all that the rules needed could be read. What was not read is never taken as absent.
+//! * The current state decides whether there is a problem, and events only explain it, so a repair ends it. A recent
+//!   Warning that no rule covers is a problem of its own.
+//! * A fault is reported on the object to repair. Objects that fail because of it are listed as affected.
+//! * No clock or I/O. Healthy Pods are never parsed into trees.
+
+mod findings;
+mod kinds;
+mod page;
+mod report;
+mod rules;
+mod snapshot;
+mod text;
+
+#[cfg(test)]
+mod tests;
+
+pub use kinds::{KINDS, Kind};
+pub use page::Page;
+pub use report::{Output, Problem, Ref, Report, Severity, Tally, Totals, Unchecked, Verdict, View};
+pub use rules::{container_failure, control_problems, creation_failure, diagnose};
+pub use snapshot::{Gap, Snapshot};

@@ -1,0 +1,125 @@
+//! Nodes: their conditions, links and versions. Nodes with the same fault share one problem.
+
+use super::control::{release, releases};
+use crate::findings::Findings;
+use crate::report::{Problem, Ref, View};
+use crate::snapshot::{Snapshot, condition, message};
+use crate::text::{count, line, some};
+use dhow_api::{Tree, meta, site};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Conditions with these endings are normal when true. All others are normal when false.
+const GOOD_WHEN_TRUE: [&str; 6] = ["Ready", "Reachable", "Connected", "Available", "Healthy", "Synced"];
+
+/// The words that follow "3 nodes", and the problem of one of them.
+type Fault = (String, Problem);
+
+pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    let control = cluster.control.as_ref().ok().and_then(|status| releases(status).pop_first());
+    let silent = cluster.traffic.iter().flat_map(|traffic| meta::list(traffic, "missing"));
+    let silent: BTreeSet<&str> = silent.filter_map(Tree::as_str).collect();
+    let mut groups: BTreeMap<String, (Problem, Vec<&Tree>)> = BTreeMap::new();
+    for node in cluster.all("Node") {
+        let mut faults = Vec::from_iter(outage(node));
+        // The other conditions of a node that has stopped reporting are outdated.
+        if condition(node, "Ready", "Unknown").is_none() {
+            faults.extend(meta::list(node, "status.conditions").iter().filter_map(abnormal));
+        }
+        faults.extend((is_ready(node) && silent.contains(meta::name(node))).then(unreachable));
+        faults.extend(control.and_then(|control| skew(node, control)));
+        for (words, problem) in faults {
+            groups.entry(words).or_insert((problem, Vec::new())).1.push(node);
+        }
+    }
+    for (words, (mut problem, nodes)) in groups {
+        let summary = format!("{} {words}", count(nodes.len(), "node"));
+        problem.note(&format!("{summary} ({})", some(nodes.iter().map(|node| meta::name(node)))));
+        if nodes.len() > 1 {
+            problem.title = line(&summary);
+        }
+        problem.affects.extend(nodes[1..].iter().map(|node| Ref::of(node)));
+        found.add(nodes[0], problem);
+    }
+    found.totals.nodes = cluster.all("Node").map(is_ready).collect();
+}
+
+pub(super) fn is_ready(node: &Tree) -> bool {
+    condition(node, "Ready", "True").is_some()
+}
+
+fn outage(node: &Tree) -> Option<Fault> {
+    if node["spec"]["podCIDR"].is_null() {
+        let problem = Problem::error("NoPodAddresses", "The node has no Pod addresses")
+            .cause("It has not been given a part of the cluster's address ranges, so it cannot run Pods.")
+            .next("Add a range to `dhow server --cluster-cidr` on every control node, or delete unused Nodes.");
+        return Some(("without Pod addresses".into(), problem));
+    }
+    if is_ready(node) {
+        return None;
+    }
+    let lost = condition(node, "Ready", "Unknown");
+    let (words, problem) = match site::of_node(node).and(lost) {
+        Some(_) => ("offline at a Site", Problem::warning("NodeOffline", "The node is offline")),
+        None => ("not ready", Problem::error("NodeNotReady", "The node is not ready")),
+    };
+    let cause = lost.or(condition(node, "Ready", "False")).map_or("its agent has not reported yet", message);
+    let next = format!(
+        "Check that its agent runs and can reach a control node. If the machine is gone, run `dhow node remove {}`.",
+        meta::name(node)
+    );
+    Some((words.into(), problem.cause(cause).next(next)))
+}
+
+fn abnormal(condition: &Tree) -> Option<Fault> {
+    let (kind, status) = (meta::text(condition, "type"), meta::text(condition, "status"));
+    if kind == "Ready" || GOOD_WHEN_TRUE.iter().any(|ending| kind.ends_with(ending)) == (status == "True") {
+        return None;
+    }
+    let (words, problem) = match kind {
+        "DiskPressure" => (
+            "low on disk".into(),
+            Problem::warning("DiskPressure", "The node is low on disk space")
+                .cause("It refuses new Pods, and may evict running ones. Claims are never evicted.")
+                .next("Free space on the file system of the agent's data directory."),
+        ),
+        "MemoryPressure" => (
+            "low on memory".into(),
+            Problem::warning("MemoryPressure", "The node is low on memory")
+                .cause("It may evict Pods.")
+                .next("Find the largest Pods with `dhow top pods -A`, and set memory limits."),
+        ),
+        "ClockSkew" => (
+            "with a wrong clock".into(),
+            Problem::warning("ClockSkew", "The node's clock is wrong")
+                .cause(message(condition))
+                .next("Run `timedatectl set-ntp true` on the node, or on the control nodes."),
+        ),
+        _ => (
+            format!("with {kind}={status}"),
+            Problem::warning("NodeCondition", format!("The node reports {kind}={status}"))
+                .error_if(kind == "DuplicateIdentity")
+                .cause(format!("{kind}: {}", message(condition)))
+                .next("Read the node's events and its agent's log."),
+        ),
+    };
+    Some((words, problem.evidence([message(condition)]).view(View::Events)))
+}
+
+fn unreachable() -> Fault {
+    let problem = Problem::warning("NodeUnreachable", "The control node cannot reach the node")
+        .cause("The node counts as ready, but did not answer on its link. Logs, `exec` and metrics need that link.")
+        .next("Check that its agent runs, and that UDP passes from the node to the control nodes' port.");
+    ("without a working link".into(), problem)
+}
+
+fn skew(node: &Tree, control: (u32, u32)) -> Option<Fault> {
+    let (_, version) = meta::text(node, "status.nodeInfo.kubeletVersion").split_once("+dhow.")?;
+    let (age, next) = match release(version).filter(|own| *own != control)? > control {
+        true => ("newer", "Upgrade the control nodes: they do not support newer agents."),
+        false => ("older", "Upgrade the agent. Until then it works, but lacks the newer features."),
+    };
+    let problem = Problem::warning("VersionSkew", format!("The agent is {age} than the control nodes"))
+        .cause(format!("It runs {version}, and the oldest control node runs {}.{}.", control.0, control.1))
+        .next(next);
+    Some((format!("{age} than the control nodes"), problem))
+}

@@ -1,0 +1,165 @@
+//! Follows each Service to its Pods and their ports.
+
+use super::{containers, is_new, workloads};
+use crate::findings::Findings;
+use crate::kinds::WORKLOADS;
+use crate::report::{Problem, Ref, Severity, View};
+use crate::snapshot::{Snapshot, condition, message};
+use crate::text::some;
+use dhow_api::{Tree, meta};
+use dhow_controllers::ObservedPod;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Workloads by the namespace, the key and the value of each label of their Pods.
+type Templates<'a> = BTreeMap<(&'a str, &'a str, &'a str), Vec<&'a Tree>>;
+
+pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    let mut templates = Templates::new();
+    for workload in workloads::all(cluster) {
+        for (key, value) in meta::labels(workloads::template(workload)) {
+            templates.entry((meta::namespace(workload), key, value)).or_default().push(workload);
+        }
+    }
+    for service in cluster.all("Service").filter(|service| service["spec"]["type"] != "ExternalName") {
+        let callers = found.callers.get(&Ref::of(service)).cloned().unwrap_or_default();
+        let mut problems = Vec::from_iter(exposure(cluster, service));
+        match cluster.observed.pods_behind(service) {
+            None => problems.extend(without_selector(cluster, service).map(|one| one.error_if(!callers.is_empty()))),
+            Some(_) if cluster.gap("Pod").is_some() => {}
+            Some(pods) if pods.is_empty() => {
+                let selected = selected(&templates, service);
+                blame(found, service, &callers, selected.iter().map(|workload| Ref::of(workload)).collect());
+                problems.extend(without_pods(cluster, service, &selected, &callers));
+            }
+            Some(pods) => {
+                if !pods.iter().any(|pod| pod.is_ready()) && !meta::truth(service, "spec.publishNotReadyAddresses") {
+                    blame(found, service, &callers, pods.iter().map(|pod| cluster.subject_of(*pod)).collect());
+                }
+                problems.extend(wrong_ports(cluster, service, &pods));
+            }
+        }
+        for problem in problems {
+            found.add(service, Problem { affects: callers.clone(), ..problem.view(View::Yaml) });
+        }
+    }
+}
+
+/// Adds the outage of a Service to the problems of the workloads behind it.
+fn blame(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workloads: BTreeSet<Ref>) {
+    for workload in workloads {
+        let Some(problem) = found.of(&workload).first_mut() else { continue };
+        problem.severity = Severity::Error;
+        problem.note(&format!("Service `{}` has no ready Pod.", meta::name(service)));
+        problem.affects.extend(callers.iter().cloned().chain([Ref::of(service)]));
+        found.culprits.insert(Ref::of(service), workload);
+    }
+}
+
+fn exposure(cluster: &Snapshot, service: &Tree) -> Option<Problem> {
+    if let Some(state) = condition(service, "dhow.dev/PortUnavailable", "True") {
+        let problem = Problem::error("PortUnavailable", "A port of the Service gets no traffic").cause(message(state));
+        return Some(problem.next("Use another port, or free this one."));
+    }
+    if service["spec"]["type"] != "LoadBalancer" || !meta::list(service, "status.loadBalancer.ingress").is_empty() {
+        return None;
+    }
+    let cause = match (cluster.warnings_of(service).first(), service["spec"]["loadBalancerClass"].as_str()) {
+        (Some(event), _) => message(event).to_owned(),
+        _ if is_new(cluster, service) => return None,
+        (None, Some(class)) => format!("No controller of the class `{class}` has assigned one."),
+        (None, None) => "No ready node offers its ports.".to_owned(),
+    };
+    let problem = Problem::error("NoAddress", "The load balancer has no address").cause(cause);
+    Some(problem.next("Check its ports, its `loadBalancerClass` and the address that it requests."))
+}
+
+fn without_selector(cluster: &Snapshot, service: &Tree) -> Option<Problem> {
+    let (namespace, name) = (meta::namespace(service), meta::name(service));
+    let serves = |slice: &Tree| {
+        meta::label(slice, "kubernetes.io/service-name") == Some(name) && !meta::list(slice, "endpoints").is_empty()
+    };
+    let is_empty = cluster.gap("EndpointSlice").is_none() && !cluster.within("EndpointSlice", namespace).any(serves);
+    (is_empty && (namespace, name) != ("default", "kubernetes")).then(|| {
+        Problem::error("NoEndpoints", "The Service has no endpoints")
+            .cause("It has no selector, and no EndpointSlice was created for it.")
+            .next("Add `spec.selector`, or create an EndpointSlice.")
+    })
+}
+
+/// Returns the workloads whose Pods a Service would select.
+fn selected<'a>(templates: &Templates<'a>, service: &'a Tree) -> Vec<&'a Tree> {
+    let selector = || meta::texts(service, "spec.selector");
+    let by_label = selector().map(|(key, value)| templates.get(&(meta::namespace(service), key, value)));
+    let rarest = by_label.min_by_key(|workloads| workloads.map(Vec::len)).flatten();
+    let matches =
+        |one: &&Tree| selector().all(|(key, value)| meta::label(workloads::template(one), key) == Some(value));
+    rarest.into_iter().flatten().copied().filter(matches).collect()
+}
+
+fn without_pods(cluster: &Snapshot, service: &Tree, selected: &[&Tree], callers: &BTreeSet<Ref>) -> Option<Problem> {
+    let namespace = meta::namespace(service);
+    let pairs = |tree, path| some(meta::texts(tree, path).map(|(key, value)| format!("{key}={value}")));
+    let Some(first) = selected.first() else {
+        let namesakes = WORKLOADS.into_iter().filter_map(|kind| cluster.get(kind, namespace, meta::name(service)));
+        let others = WORKLOADS.into_iter().flat_map(|kind| cluster.within(kind, namespace));
+        let candidates = namesakes.chain(others).filter(|one| !workloads::is_revision(cluster, one)).take(3);
+        let labels = |one| {
+            format!("The Pods of {} have `{}`.", Ref::of(one), pairs(workloads::template(one), "metadata.labels"))
+        };
+        let problem = Problem::error("NoMatchingPods", "The Service selects no Pod")
+            .cause(format!("No Pod in its namespace has the labels `{}`.", pairs(service, "spec.selector")))
+            .evidence(candidates.map(labels))
+            .next("Correct `spec.selector`, or deploy the workload.");
+        return Some(problem.error_if(!callers.is_empty()));
+    };
+    let wakes = |scaler: &Tree| {
+        meta::int(scaler, "spec.minReplicas") == Some(0)
+            && selected.iter().any(|workload| meta::name(workload) == meta::text(scaler, "spec.scaleTargetRef.name"))
+    };
+    let is_off = !callers.is_empty()
+        && selected.iter().all(|workload| meta::int(workload, "spec.replicas") == Some(0))
+        && cluster.gap("HorizontalPodAutoscaler").is_none()
+        && !cluster.within("HorizontalPodAutoscaler", namespace).any(wakes);
+    is_off.then(|| {
+        Problem::error("ScaledToZero", "The Service has no Pods")
+            .cause(format!("{} is scaled to zero, and no autoscaler wakes it.", Ref::of(first)))
+            .next("Scale it up, or give it an autoscaler with `minReplicas: 0`.")
+    })
+}
+
+/// Pods of one controller have the same ports, so one of each is read.
+fn wrong_ports(cluster: &Snapshot, service: &Tree, pods: &[ObservedPod<'_>]) -> Vec<Problem> {
+    let samples: BTreeMap<_, _> =
+        pods.iter().map(|pod| (pod.controller().unwrap_or(&pod.object().index.uid), *pod)).collect();
+    let problem = |cause: String| {
+        Problem::error("WrongTargetPort", "The Service points to a port that its Pods lack").cause(cause).next(
+            "Correct `targetPort`, `protocol` or the selector. If the program does listen there, declare that `containerPort`.",
+        )
+    };
+    let (mut problems, mut resolved) = (Vec::new(), BTreeSet::new());
+    for view in samples.into_values() {
+        let pod = view.object().only("spec");
+        let declared: Vec<&Tree> = containers::specs(&pod).flat_map(|spec| meta::list(spec, "ports")).collect();
+        let declared: Vec<String> = declared.into_iter().map(|port| number(port, "containerPort")).collect();
+        // A container without `ports` may listen anywhere, and clients of a headless Service choose the port.
+        let is_known = meta::list(&pod, "spec.containers").iter().all(|spec| !meta::list(spec, "ports").is_empty())
+            && service["spec"]["clusterIP"] != "None";
+        for port in cluster.observed.endpoint_ports(service, view) {
+            resolved.insert(meta::text(&port, "name").to_owned());
+            let target = number(&port, "port");
+            if is_known && !declared.contains(&target) {
+                let (owner, declared) = (cluster.subject_of(view), some(&declared));
+                problems.push(problem(format!("It forwards to port {target}, but {owner} declares {declared}.")));
+            }
+        }
+    }
+    for port in meta::list(service, "spec.ports").iter().filter(|port| !resolved.contains(meta::text(port, "name"))) {
+        let (protocol, name) = (port["protocol"].as_str().unwrap_or("TCP"), meta::text(port, "targetPort"));
+        problems.push(problem(format!("None of its Pods has a {protocol} port named `{name}`.")));
+    }
+    problems
+}
+
+fn number(port: &Tree, field: &str) -> String {
+    format!("{}/{}", port[field], port["protocol"].as_str().unwrap_or("TCP"))
+}

@@ -1,0 +1,169 @@
+# A case lists objects by kind, or says `forbidden`. By default an object is `a/x` and ten minutes old; it is 12:00.
+# The report must have exactly the `codes`, and its text must have all of `says` but not `omits`.
+
+control nodes that cannot say why are unreachable:
+  control:
+    leader: {name: a}
+    members:
+      - {name: a, reachable: true, version: 0.4.0, problems: [uploading a backup failed]}
+      - {name: b, reachable: false, version: 0.3.0}
+      - {name: c, reachable: false, problems: [its disk is almost full]}
+  codes: [VersionSkew, BackupFailed, ControlNodeUnreachable, ControlNodeProblem]
+  says: ["`dhow member add b`", "control node c: its disk is almost full", b runs 0.3.0]
+no member can be replaced without a leader:
+  control: {leader: null, members: [{name: b, reachable: false}]}
+  codes: [NoLeader, ControlNodeUnreachable]
+  says: [dhow recover]
+  omits: member add
+the CA expires:
+  authority: {certificates: [{notAfter: "2026-01-09T00:00:00Z"}]}
+  codes: [CertificateExpiring]
+nodes are grouped by fault:
+  Node:
+    - {metadata: {name: n1}, spec: &range {podCIDR: 10.0.0.0/24}}
+    - {metadata: {name: n2}, spec: *range}
+    - {metadata: {name: n3}, spec: *range, status: {conditions: [&ready {type: Ready, status: "True"}, {type: ClockSkew, status: "True"}]}}
+  Pod: [{spec: {nodeName: n1}}]
+  codes: [NodeNotReady, ClockSkew, NodeDown]
+  says: ["2 nodes not ready (n1, n2)", 1 node with a wrong clock (n3)]
+any abnormal condition of a node is shown:
+  Node:
+    - spec: *range
+      status:
+        conditions:
+          - *ready
+          - {type: LinkDegraded, status: "True", message: UDP is blocked}
+          - {type: FanHealthy, status: "False", message: it has stopped}
+          - {type: DiskPressure, status: "False"}
+  codes: [NodeCondition]
+  says: [UDP is blocked, it has stopped]
+a ready node has no link, and is too new:
+  Node: [{spec: *range, status: {conditions: [*ready], nodeInfo: {kubeletVersion: v1.36.0+dhow.0.10.0}}}]
+  traffic: {missing: [x]}
+  codes: [VersionSkew, NodeUnreachable]
+  says: [is newer, "request counts: these nodes did not respond: x"]
+
+a trap names the program's own frame:
+  Pod:
+    - status:
+        containerStatuses:
+          - name: c
+            state:
+              terminated:
+                exitCode: 134
+                message: "wasm trap: unreachable\nwasm backtrace:\n 0: abort\n 1: <core::X>::f\n 2: shop::pay at src/pay.rs:7"
+  codes: [Trapped]
+  says: ["trapped in `shop::pay` at src/pay.rs:7: unreachable."]
+a probe is suspected when its events are gone:
+  Pod:
+    - spec: {containers: [{name: c, livenessProbe: {}}]}
+      status: {containerStatuses: [{name: c, state: {waiting: {reason: CrashLoopBackOff}}, lastState: {terminated: {exitCode: 0}}}]}
+  codes: [ContainerFailed]
+  says: [liveness probe]
+  omits: Job
+only a recent crash of a ready Pod is shown:
+  Pod:
+    - status:
+        conditions: [*ready]
+        containerStatuses: [{restartCount: 1, state: {running: {}}, lastState: {terminated: {reason: OOMKilled, finishedAt: "2026-01-01T11:59:00Z"}}}]
+    - metadata: {name: old}
+      status:
+        conditions: [*ready]
+        containerStatuses: [{restartCount: 1, state: {running: {}}, lastState: {terminated: {reason: OOMKilled, finishedAt: "2026-01-01T11:51:00Z"}}}]
+  codes: [OutOfMemory]
+  says: ["warning: Pod a/x: Restarted 1 time"]
+Pods that wait:
+  Pod:
+    - {metadata: {name: a}, spec: {schedulerName: volcano}}
+    - {metadata: {name: b}, status: {phase: Failed, reason: Evicted}}
+    - {metadata: {name: c}, status: {initContainerStatuses: [{name: wait, state: {running: {}}}]}}
+    - {metadata: {name: d}, status: {conditions: [{type: Ready, status: "False", reason: ReadinessGatesNotReady}]}}
+    - {metadata: {name: e}, status: {conditions: [{type: PodScheduled, status: "False", reason: SchedulingGated}]}}
+    - {metadata: {name: f, deletionTimestamp: "2026-01-01T11:55:00Z", finalizers: [example.com/hold]}}
+    - {metadata: {name: g}, status: {conditions: [*ready, {type: dhow.dev/CPUThrottled, status: "True"}]}}
+    - {metadata: {name: new, creationTimestamp: "2026-01-01T11:59:55Z"}}
+    - {metadata: {name: offline}, status: {containerStatuses: [{state: {waiting: {reason: WaitingForSchedule}}}]}}
+  codes: [UnknownScheduler, Evicted, InitRunning, ReadinessGate, SchedulingGated, DeletionStuck, CPUThrottled]
+  says: [volcano, example.com/hold]
+only the latest run of a CronJob counts:
+  CronJob: [{metadata: {uid: cron}}]
+  Job:
+    - {metadata: {name: first, uid: "1", ownerReferences: &cron [{uid: cron, controller: true}]}, status: &failed {conditions: [{type: Failed, status: "True"}]}}
+    - {metadata: {name: second, uid: "2", ownerReferences: *cron, creationTimestamp: "2026-01-01T11:55:00Z"}, status: *failed}
+  codes: [JobFailed]
+  says: [Job a/second, "affects: CronJob a/x"]
+a rollout is stuck:
+  Deployment: [{status: {conditions: [{type: Progressing, status: "False", message: timed out}]}}]
+  codes: [RolloutFailed]
+
+claims:
+  StorageClass: [{metadata: {name: local}, volumeBindingMode: WaitForFirstConsumer}, {metadata: {name: ebs}, provisioner: ebs.csi.aws.com}]
+  PersistentVolumeClaim:
+    - {metadata: {name: a}, status: {phase: Lost}}
+    - {metadata: {name: b}, status: {phase: Bound, conditions: [{type: Replicated, status: "False", reason: NoCurrentCopy}]}}
+    - {metadata: {name: c}, status: {phase: Bound, conditions: [{type: Moving, status: "False"}, {type: CopiesSetAside, status: "True"}]}}
+    - {metadata: {name: d}, spec: {storageClassName: ebs}}
+    - {metadata: {name: e}, status: {phase: Bound, conditions: [{type: Replicated, status: "False", reason: Degraded}]}}
+    - {metadata: {name: unused}, spec: {storageClassName: local}}
+  codes: [ClaimLost, VolumeUnavailable, MoveBlocked, ClaimPending, CopiesSetAside, UnderReplicated]
+  says: [ebs.csi.aws.com]
+
+a workload may sleep behind its route:
+  HTTPRoute: &route [{spec: {rules: [{backendRefs: [{name: x}]}]}}]
+  Service: &service [{spec: {selector: {app: x}}}]
+  Deployment: &asleep [{spec: {replicas: 0, template: {metadata: {labels: {app: x}}}}}]
+  HorizontalPodAutoscaler: [{spec: {minReplicas: 0, scaleTargetRef: {name: x}}}]
+  codes: []
+  says: ["problems: none"]
+unread Pods are not missing:
+  Service: *service
+  Pod: forbidden
+  codes: []
+  omits: "problems: none"
+a namespace can be healthy without rights beyond it:
+  {namespace: a, Node: forbidden, Secret: forbidden, IngressClass: forbidden, codes: [], says: ["problems: none"]}
+unread Secrets matter once a workload needs one:
+  namespace: a
+  Secret: forbidden
+  Deployment: [{spec: {template: {spec: {volumes: [{secret: {secretName: s}}]}}}}]
+  codes: []
+  says: ["secrets: you do not have permission"]
+only recent errors of the proxy itself count:
+  HTTPRoute: *route
+  traffic:
+    nodes:
+      n1:
+        - &errors {name: dhow_ingress_errors_total, value: 3, labels: &slow {namespace: a, route: x, code: "504", reason: not in time}}
+        - {name: dhow_ingress_last_error_age_seconds, value: 2, labels: *slow}
+        - {name: dhow_ingress_last_error_age_seconds, value: 61, labels: {namespace: a, route: x, code: "503", reason: ignored}}
+        - {name: dhow_ingress_last_error_age_seconds, value: 1, labels: {namespace: a, route: x, code: "401", reason: ignored}}
+      n2: [*errors]
+  codes: [ProxyErrors]
+  says: ["6 requests so far, the last 2 s ago"]
+  omits: ignored
+a denial names the policy:
+  Deployment: *asleep
+  NetworkPolicy:
+    - {metadata: {name: closed}, spec: {podSelector: {}, policyTypes: [Ingress]}}
+    - {metadata: {name: unrelated}, spec: {podSelector: {matchLabels: {app: z}}, policyTypes: [Ingress]}}
+  traffic:
+    nodes:
+      n1:
+        - name: dhow_traffic_last_denial_age_seconds
+          value: 1
+          labels: {source_proxy: ingress, destination_namespace: a, destination_workload: x, direction: ingress, port: "80"}
+  codes: [ConnectionDenied]
+  says: ["NetworkPolicy `closed` restricts", from the Ingress proxy on port 80]
+
+a Warning without a rule is shown while it is recent and its object exists:
+  Pod: [{metadata: {uid: now}, status: {conditions: [*ready]}}]
+  Event:
+    - {involvedObject: &pod {kind: Pod, namespace: a, name: x, uid: now}, reason: Novel, message: a new fault}
+    - {involvedObject: {apiVersion: example.com/v1, kind: Service, namespace: a, name: x}, reason: Custom}
+    - {involvedObject: *pod, reason: FailedScheduling, message: is over}
+    - {involvedObject: *pod, reason: Old, message: is over, lastTimestamp: "2026-01-01T11:40:00Z"}
+    - {involvedObject: {kind: Pod, namespace: a, name: x, uid: earlier}, reason: Replaced, message: is over}
+    - {involvedObject: {kind: Pod, namespace: a, name: gone}, reason: Deleted, message: is over}
+  codes: [WarningEvent, WarningEvent]
+  says: [A new fault., Custom]
+  omits: s over

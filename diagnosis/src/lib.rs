@@ -1,0 +1,11 @@
+//! Reads a cluster or a namespace through the API, and has `dhow-diagnosis-core` explain what is wrong with it.
+//!
+//! Invariants: only reads, with the caller's own rights. Never fails and never hangs: what cannot be read in time is
+//! named in the report. Keeps no state between two examinations.
+
+mod gather;
+
+pub use dhow_diagnosis_core::{
+    Problem, Ref, Report, Severity, Verdict, container_failure, control_problems, creation_failure,
+};
+pub use gather::{CONTROL_STATUS, examine, examine_with};
