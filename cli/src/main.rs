@@ -121,6 +121,10 @@ fn failed(err: &anyhow::Error) -> ExitCode {
         // What is greater than a byte is not zero, and must not look like it.
         return ExitCode::from(u8::try_from(*code).unwrap_or(u8::MAX));
     }
+    #[cfg(feature = "control")]
+    if let Some(verbs::admin::status::Unhealthy(code)) = err.downcast_ref() {
+        return ExitCode::from(*code);
+    }
     output::error(err);
     ExitCode::FAILURE
 }

@@ -26,7 +26,6 @@ pub mod libraries;
 pub mod log_lines;
 pub mod members;
 pub mod ports;
-pub mod problems;
 pub mod project;
 pub mod run;
 pub mod secret;

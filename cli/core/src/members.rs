@@ -86,11 +86,11 @@ pub fn certificate_rows(answer: &Tree, now: Time) -> Vec<Vec<String>> {
     rows
 }
 
-pub(crate) fn list(tree: &Tree) -> &[Tree] {
+fn list(tree: &Tree) -> &[Tree] {
     tree.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-pub(crate) fn text(tree: &Tree) -> String {
+fn text(tree: &Tree) -> String {
     tree.as_str().unwrap_or_default().to_owned()
 }
 

@@ -5,9 +5,10 @@ use crate::output;
 use crate::verbs::objects::apply::{self, DryRun};
 use anyhow::{Context as _, anyhow, bail};
 use dhow_cli_core::project::objects::{self, Images};
-use dhow_cli_core::project::rollout::{creation_failure, has_images_of, is_complete, is_workload, pod_failure};
+use dhow_cli_core::project::rollout::{has_images_of, is_complete, is_workload};
 use dhow_cli_core::selector;
 use dhow_client::{Event, resource_path};
+use dhow_diagnosis::{container_failure, creation_failure};
 use futures_util::future::try_join_all;
 use serde_json::Value as Tree;
 use std::collections::BTreeSet;
@@ -111,7 +112,7 @@ impl<'a> Rollout<'a> {
             let is_blocking = |pod: &&Tree| {
                 let owner = &pod["metadata"]["ownerReferences"][0];
                 let is_own = owner["kind"] == "StatefulSet" && owner["name"] == *workload.at.name;
-                is_own && workload.earlier.contains(&uid(pod)) && pod_failure(pod).is_some()
+                is_own && workload.earlier.contains(&uid(pod)) && container_failure(pod).is_some()
             };
             for pod in items(&pods).iter().filter(is_blocking) {
                 let path = resource_path("", "v1", "pods", Some(&workload.at.namespace), Some(name_of(pod)));
@@ -141,7 +142,7 @@ impl<'a> Rollout<'a> {
             loop {
                 let mut new = present(pods.next().await);
                 new.retain(|pod| !earlier.contains(&uid(pod)) && has_images_of(manifest, pod));
-                if let Some(failure) = new.iter().find_map(pod_failure) {
+                if let Some(failure) = new.iter().find_map(container_failure) {
                     return Err::<(), _>(anyhow!("rolling out {}: {failure}", at.label()));
                 }
             }

@@ -1,6 +1,5 @@
-//! Decides whether the rollout of a workload is complete or has failed.
+//! Decides whether the rollout of a workload is complete.
 
-use super::name_of;
 use super::objects::images_of;
 use serde_json::Value as Tree;
 
@@ -29,14 +28,6 @@ pub fn is_complete(workload: &Tree) -> bool {
         && fields.into_iter().all(|field| count(field) == wanted)
 }
 
-/// The reason for which a workload cannot create its Pods, such as a quota.
-pub fn creation_failure(workload: &Tree) -> Option<&str> {
-    let is_observed = workload["status"]["observedGeneration"] == workload["metadata"]["generation"];
-    let mut conditions = workload["status"]["conditions"].as_array().filter(|_| is_observed)?.iter();
-    conditions.find(|condition| condition["type"] == "ReplicaFailure" && condition["status"] == "True")?["message"]
-        .as_str()
-}
-
 /// Checks that a Pod has the images of a workload's template. It may have more, which a webhook added.
 pub fn has_images_of(workload: &Tree, pod: &Tree) -> bool {
     images_of(&workload["spec"]["template"]).all(|wanted| images_of(pod).any(|image| image == wanted))
@@ -55,25 +46,6 @@ pub fn container_statuses(pod: &Tree) -> impl Iterator<Item = &Tree> {
         .into_iter()
         .filter_map(|list| pod["status"][list].as_array())
         .flatten()
-}
-
-/// Describes a container that has failed or cannot start.
-pub fn pod_failure(pod: &Tree) -> Option<String> {
-    if !pod["metadata"]["deletionTimestamp"].is_null() {
-        return None;
-    }
-    container_statuses(pod).find_map(|status| {
-        let (state, container) = (&status["state"], status["name"].as_str().unwrap_or_default());
-        let reason = state["waiting"]["reason"].as_str().unwrap_or_default();
-        let ended = if reason == "CrashLoopBackOff" { &status["lastState"] } else { state };
-        let (problem, detail) = match (ended["terminated"]["exitCode"].as_i64(), reason) {
-            (Some(0) | None, "" | "ContainerCreating" | "PodInitializing") => return None,
-            (Some(code), _) => (format!("exited with code {code}"), &ended["terminated"]["message"]),
-            (None, reason) => (format!("cannot start ({reason})"), &state["waiting"]["message"]),
-        };
-        let detail = detail.as_str().map(|detail| format!(": {}", detail.trim_end())).unwrap_or_default();
-        Some(format!("container `{container}` of pod/{} {problem}{detail}", name_of(pod)))
-    })
 }
 
 #[cfg(test)]
@@ -101,24 +73,6 @@ mod tests {
             (json!({"spec": {"replicas": 1, "paused": true}}), true),
         ] {
             assert_eq!(is_complete(&workload), expected, "{workload}");
-        }
-    }
-
-    #[test]
-    fn failures_are_described() {
-        let exit = |code: u8| json!({"terminated": {"exitCode": code, "message": "trap\n"}});
-        let waiting = |reason: &str| json!({"waiting": {"reason": reason, "message": "no such image"}});
-        for (state, last, expected) in [
-            (exit(0), Tree::Null, None),
-            (waiting("ContainerCreating"), exit(1), None),
-            (json!({"running": {}}), exit(1), None),
-            (exit(134), Tree::Null, Some("exited with code 134: trap")),
-            (waiting("CrashLoopBackOff"), exit(0), Some("exited with code 0: trap")),
-            (waiting("ErrImagePull"), Tree::Null, Some("cannot start (ErrImagePull): no such image")),
-        ] {
-            let status = json!({"name": "c", "state": state, "lastState": last});
-            let pod = json!({"metadata": {"name": "p"}, "status": {"initContainerStatuses": [status]}});
-            assert_eq!(pod_failure(&pod), expected.map(|text| format!("container `c` of pod/p {text}")));
         }
     }
 }

@@ -44,7 +44,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             explain_at = end;
             output::note(format!("waiting for these control nodes: {}", lagging(&status).join(", ")));
             let members = client.get("/dhow/v1/status").await.unwrap_or_default();
-            dhow_cli_core::problems::of_members(&members).into_iter().for_each(output::note);
+            dhow_diagnosis::control_problems(&members).iter().for_each(|problem| output::note(problem.to_string()));
         }
         tokio::time::sleep(LOOK).await;
         status = client.get(PATH).await?;

@@ -1,43 +1,87 @@
-//! `dhow status`: shows the state of the control nodes, and what is wrong with the cluster.
+//! `dhow status`: shows the state of the control nodes, and what is wrong with the cluster or a namespace.
 
-use crate::kube::{Global, items};
+use crate::kube::{Global, Session, items};
+use crate::listing::Format;
 use crate::{hardening, output};
-use dhow_cli_core::{members, problems};
+use dhow_cli_core::members;
+use dhow_cli_core::words::Scope;
 use dhow_client::{Client, ClientError};
+use dhow_diagnosis::{CONTROL_STATUS, Report, Verdict, examine_with};
 use serde_json::Value as Tree;
 
-/// Takes no more than the options of every verb.
 #[derive(clap::Args)]
-pub(crate) struct Args {}
+pub(crate) struct Args {
+    /// Set the exit code: 3 if something could not be checked, 4 for warnings, 5 for errors
+    #[arg(long)]
+    check: bool,
+    #[command(flatten)]
+    format: Format,
+}
 
-pub(crate) async fn run(Args {}: Args, global: &Global) -> anyhow::Result<()> {
-    let client = global.session()?.client;
-    let answer = from_majority(&client, "/dhow/v1/status").await?;
-    let (lines, rows) = members::status_lines(&answer, dhow_tasks::now());
+/// The exit code of `--check`. The report has been printed.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster is not healthy")]
+pub(crate) struct Unhealthy(pub(crate) u8);
+
+pub(crate) async fn run(Args { check, format }: Args, global: &Global) -> anyhow::Result<()> {
+    let session = global.session()?;
+    let control = match from_majority(&session.client, CONTROL_STATUS).await {
+        Err(error) if !error.is(403) => return Err(error.into()),
+        control => control,
+    };
+    let status = control.as_ref().ok().cloned();
+    let is_confined = matches!(session.scope, Scope::Given(_)) || (status.is_none() && is_tenant(&session).await);
+    let report = examine_with(&session.client, is_confined.then_some(session.namespace.as_str()), control).await;
+    let mut document = serde_json::to_value(&report)?;
+    document["controlPlane"] = status.clone().unwrap_or_default();
+    if !format.print(&document) {
+        if let Some(status) = &status {
+            print_control_plane(&session.client, status).await;
+        }
+        print_report(&report);
+    }
+    match report.verdict {
+        Verdict::Incomplete if check => Err(Unhealthy(3).into()),
+        Verdict::Warning if check => Err(Unhealthy(4).into()),
+        Verdict::Error if check => Err(Unhealthy(5).into()),
+        _ => Ok(()),
+    }
+}
+
+/// Checks for a user who may not read the Pods of all namespaces.
+async fn is_tenant(session: &Session) -> bool {
+    session.client.get("/api/v1/pods?limit=1").await.is_err_and(|error| error.is(403))
+}
+
+async fn print_control_plane(client: &Client, status: &Tree) {
+    let (lines, rows) = members::status_lines(status, dhow_tasks::now());
     lines.iter().for_each(output::line);
     output::line("members:");
     output::table(&rows.into_iter().map(indented).collect::<Vec<_>>());
-    let mut found = problems::of_members(&answer);
-    if !answer["leader"].is_null() {
-        match client.get("/api/v1/nodes").await {
-            Ok(nodes) => found.extend(problems::of_nodes(&nodes)),
-            Err(error) => output::note(format!("the nodes were not checked: {error}")),
-        }
-        match hardening::is_on(&client).await {
-            Ok(true) => {
-                output::line("hardened: yes");
-                found.extend(problems::of_hardening(&answer));
-            }
-            Ok(false) if has_sites(&client).await => output::line(
-                "hardened: no; the devices of Sites are trusted like all other nodes: see `--hardened` in `dhow server --help`",
-            ),
-            Ok(false) => {}
-            Err(error) => output::note(format!("hardening was not checked: {error}")),
+    if status["leader"].is_null() {
+        return;
+    }
+    match hardening::is_on(client).await {
+        Ok(true) => output::line("hardened: yes"),
+        Ok(false) if has_sites(client).await => output::line(
+            "hardened: no; the devices of Sites are trusted like all other nodes: see `--hardened` in `dhow server --help`",
+        ),
+        Ok(false) => {}
+        Err(error) => output::note(format!("hardening was not checked: {error}")),
+    }
+}
+
+fn print_report(report: &Report) {
+    if let Some(namespace) = &report.namespace {
+        output::line(format!("namespace: {namespace} (select another with `-n`)"));
+    }
+    let totals = report.totals;
+    for (what, tally) in [("nodes", totals.nodes), ("workloads", totals.workloads), ("pods", totals.pods)] {
+        if tally.total > 0 {
+            output::line(format!("{what}: {} of {} ready", tally.ready, tally.total));
         }
     }
-    output::line(if found.is_empty() { "problems: none" } else { "problems:" });
-    found.iter().for_each(|problem| output::line(format!("  - {problem}")));
-    Ok(())
+    report.lines().iter().for_each(output::line);
 }
 
 async fn has_sites(client: &Client) -> bool {

@@ -1,16 +1,17 @@
-//! Prints the logs, warnings and failures of a project's Pods.
+//! Prints the logs of a project's Pods, and the problems of its objects.
 
 use crate::kube::{Session, escape, name_of};
 use crate::output;
 use crate::project::rollout::{Location, present, uid};
 use dhow_cli_core::project::rollout::container_statuses;
 use dhow_client::{Event, Method, resource_path};
+use dhow_diagnosis::Ref;
 use dhow_tasks::boxed;
 use http_body_util::BodyExt as _;
 use serde_json::Value as Tree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::instrument::WithSubscriber as _;
@@ -24,6 +25,9 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 
 /// The interval at which the connection to the cluster is checked.
 const OUTAGE_CHECK: Duration = Duration::from_secs(2);
+
+/// The pause between two diagnoses. It is at least ten times as long as the last one took.
+const DIAGNOSIS_PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) struct Stream {
     session: Arc<Session>,
@@ -47,7 +51,7 @@ impl Stream {
         self.objects.send_replace(objects);
         for namespace in namespaces.into_iter().filter(|namespace| self.namespaces.insert(namespace.clone())) {
             self.tasks.spawn(boxed(
-                events(self.session.clone(), namespace.clone(), self.objects.subscribe())
+                problems(self.session.clone(), namespace.clone(), self.objects.subscribe())
                     .with_subscriber(NoSubscriber::new()),
             ));
             self.tasks.spawn(boxed(
@@ -71,30 +75,28 @@ async fn outages(session: Arc<Session>) {
     }
 }
 
-/// Prints each warning about the objects once, and about those whose names derive from them.
-async fn events(session: Arc<Session>, namespace: String, objects: watch::Receiver<Vec<Location>>) {
-    let path = resource_path("", "v1", "events", Some(&namespace), None);
-    let mut watcher = session.client.watch(&format!("{path}?fieldSelector=type%3DWarning"));
-    // Events have times in whole seconds, and the first objects were applied just before.
-    let since = dhow_tasks::now().as_ms() - 2_000;
-    let mut printed = BTreeSet::new();
+/// Prints each problem when it appears, if it concerns the objects or those whose names derive from them.
+async fn problems(session: Arc<Session>, namespace: String, objects: watch::Receiver<Vec<Location>>) {
+    let is_own = |object: &Ref| {
+        let derives = |at: &Location| {
+            object.name.strip_prefix(&at.name).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+        };
+        object.namespace == namespace && objects.borrow().iter().any(derives)
+    };
+    let (mut printed, mut pause) = (BTreeSet::new(), DIAGNOSIS_PAUSE);
     loop {
-        let event = watcher.next().await;
-        if let Event::Deleted(event) = &event {
-            printed.remove(&uid(event));
-        }
-        for event in present(event) {
-            let text = |pointer: &str| event.pointer(pointer).and_then(Tree::as_str).unwrap_or_default();
-            let name = text("/involvedObject/name");
-            let is_own = |at: &Location| {
-                name.strip_prefix(&at.name).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
-            };
-            let is_new =
-                dhow_types::Time::parse(text("/metadata/creationTimestamp")).is_ok_and(|at| at.as_ms() >= since);
-            if is_new && objects.borrow().iter().any(is_own) && printed.insert(uid(&event)) {
-                let kind = text("/involvedObject/kind").to_lowercase();
-                output::line(format!("warning: {kind}/{name}: {}: {}", text("/reason"), text("/message")));
+        tokio::time::sleep(pause).await;
+        let began = Instant::now();
+        let report = dhow_diagnosis::examine(&session.client, Some(&namespace)).await;
+        pause = DIAGNOSIS_PAUSE.max(10 * began.elapsed());
+        let before = std::mem::take(&mut printed);
+        for problem in report.problems.iter().filter(|one| is_own(&one.object) || one.affects.iter().any(is_own)) {
+            let key = (problem.object.clone(), problem.code);
+            if !before.contains(&key) {
+                output::line(format!("problem: {}", problem.heading()));
+                problem.details().iter().for_each(|detail| output::line(format!("  {detail}")));
             }
+            printed.insert(key);
         }
     }
 }
