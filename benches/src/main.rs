@@ -54,7 +54,7 @@ struct Args {
     /// For `fleet`, `reconnect` and `traffic`: number of simulated agents
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=4000))]
     agents: u16,
-    /// Number of replicas in the large Deployment [default: 1000; 10000 for `workloads` and `dashboard`]
+    /// Number of replicas in the large Deployment [default: 1000; 10000 for `workloads`, `dashboard` and `status`]
     #[arg(long)]
     replicas: Option<u32>,
     /// For `workloads`: number of simulated nodes
@@ -174,6 +174,8 @@ enum What {
     Reconnect,
     /// The web dashboard in Chromium, with 10,000 Pods and during a rollout
     Dashboard,
+    /// The time of `dhow status` with 10,000 Pods
+    Status,
     /// Replicated volumes beside `local`: SQLite commits and reads, failover, and the bytes copied after a restart
     Volumes,
     /// Memory of the agent without a compiler, with ten HTTP Pods in a cgroup of 64 MB
@@ -278,6 +280,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Reconnect) {
         reconnect::measure(args.agents.into()).await?;
+    }
+    if wants(What::Status) {
+        pods::status(args.replicas.unwrap_or(10_000)).await?;
     }
     if wants(What::Dashboard) {
         dashboard::measure(args.replicas.unwrap_or(10_000))?;

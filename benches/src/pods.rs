@@ -1,4 +1,4 @@
-//! Measures how fast Pods become Ready, one at a time and a thousand at once.
+//! Measures how fast Pods become Ready, one at a time and a thousand at once, and how fast they are diagnosed.
 
 use crate::cluster::{Cluster, post};
 use crate::figure;
@@ -80,6 +80,37 @@ pub(crate) async fn replicas(count: u32) -> anyhow::Result<()> {
     tokio::time::sleep(SETTLE).await;
     let per_pod = cluster.resident_kib()?.saturating_sub(before) as f64 / f64::from(count);
     figure("resident per idle HTTP pod, control node included", format!("{per_pod:.1} KiB"));
+    Ok(())
+}
+
+/// Time of `dhow status` with this many Pods, in Deployments of ten with a Service each.
+pub(crate) async fn status(count: u32) -> anyhow::Result<()> {
+    let cluster = Cluster::start()?;
+    cluster.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"])?;
+    let client = cluster.client()?;
+    let names: Vec<String> = (0..count.div_ceil(10)).map(|number| format!("app-{number}")).collect();
+    for name in &names {
+        let service = json!({
+            "apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
+            "spec": {"selector": {"app": name}, "ports": [{"port": 8080}]},
+        });
+        post(&client, DEPLOYMENTS, &deployment(name, 10)).await?;
+        post(&client, "/api/v1/namespaces/default/services", &service).await?;
+    }
+    for name in &names {
+        until_ready(&client, name, 10).await?;
+    }
+    tokio::time::sleep(SETTLE).await;
+    let mut times = Vec::new();
+    for _ in 0..5 {
+        let start = Instant::now();
+        // `--check` fails a run that skipped something.
+        cluster.dhow(&["status", "--check"])?;
+        times.push(start.elapsed().as_secs_f64());
+    }
+    times.sort_by(f64::total_cmp);
+    let what = format!("`dhow status` with {} Pods, median and slowest of 5", names.len() * 10);
+    figure(&what, format!("{:.2} s, {:.2} s", times[2], times[4]));
     Ok(())
 }
 

@@ -11,6 +11,7 @@ mod compiled;
 mod compose;
 mod data_directory;
 mod development;
+mod diagnosis;
 mod dormant;
 mod embedded;
 mod families;

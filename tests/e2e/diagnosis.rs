@@ -1,0 +1,186 @@
+//! Breaks a healthy cluster in the ways of `diagnosis/faults.yaml`, one at a time. `dhow status` must name each cause,
+//! and report nothing after the repair.
+
+use crate::harness::{Cluster, eventually, get_once, text};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use dhow_api::kinds::Kinds;
+use dhow_api::meta;
+use dhow_client::{Client, Config, PatchType, resource_path};
+use dhow_pki::{Ca, San, Subject, Usage};
+use serde_json::{Value as Tree, json};
+use tokio::runtime::Runtime;
+
+const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
+const DAY_MS: i64 = 86_400_000;
+
+#[test]
+fn status_names_each_fault_and_nothing_after_its_repair() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &["--ingress-http-port", "0", "--ingress-https-port", "0"]);
+    cluster.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello:1"]);
+    cluster.dhow(&["push", "tests/guests/tool.wasm", "tool:1"]);
+    let runtime = Runtime::new().unwrap();
+    let client =
+        runtime.block_on(async { Client::new(Config::from_kubeconfig(&cluster.kubeconfig()).unwrap()).unwrap() });
+    let (shop, plan) = (Shop { cluster, client, runtime }, plan());
+    for object in meta::list(&plan, "healthy") {
+        shop.create(object);
+    }
+    shop.wait_until_healthy("the start");
+    assert!(shop.cluster.dhow(&["status", "--check"]).contains("problems: none"));
+
+    for (name, fault) in plan["faults"].as_object().unwrap() {
+        let mut repairs: Vec<Repair> = meta::list(fault, "create").iter().map(|object| shop.create(object)).collect();
+        repairs.extend(meta::list(fault, "patch").iter().map(|patch| shop.patch(patch)));
+        repairs.extend(template_patch(fault).map(|patch| shop.patch(&patch)));
+        shop.wait_for_problem(name, &fault["expect"]);
+        repairs.into_iter().rev().for_each(|repair| shop.repair(repair));
+        shop.wait_until_healthy(name);
+    }
+    a_viewer_sees_the_outage_and_the_gaps(&shop);
+}
+
+/// Comes last, because failed requests are reported for a minute.
+fn a_viewer_sees_the_outage_and_the_gaps(shop: &Shop) {
+    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
+    let token = shop.client.create("/api/v1/namespaces/default/serviceaccounts/default/token", &request);
+    let mut config = yaml(&std::fs::read_to_string(shop.cluster.kubeconfig()).unwrap());
+    config["users"][0]["user"] = json!({"token": shop.runtime.block_on(token).unwrap()["status"]["token"]});
+    let viewer = shop.cluster.manifest("viewer", &config.to_string());
+    let check = |flags: &[&str], code: i32, words: &[&str]| {
+        let output = shop.cluster.run(DHOW, &[&["status", "--check"], flags].concat());
+        let report = text(&output.stdout);
+        let is_right = output.status.code() == Some(code) && words.iter().all(|words| report.contains(words));
+        if is_right { Ok(()) } else { Err(format!("{}: {report}{}", output.status, text(&output.stderr))) }
+    };
+    check(&["--kubeconfig", &viewer], 3, &["namespace: default", "not checked:", "TLS certificates"]).unwrap();
+    check(&["-n", "typo"], 3, &["namespace `typo` does not exist"]).unwrap();
+
+    shop.create(&json!({"kind": "Service", "metadata": {"name": "unused"}, "spec": {"ports": [{"port": 80}]}}));
+    check(&[], 4, &["warning: Service default/unused"]).unwrap();
+
+    shop.patch(&json!({"kind": "Service", "spec": {"selector": {"app": "wbe"}}}));
+    let ingress = shop.get(&path(&json!({"kind": "Ingress"}), Some("web")));
+    let port = ingress["status"]["loadBalancer"]["ingress"][0]["ports"][0]["port"].as_u64().unwrap();
+    eventually(|| {
+        get_once((shop.cluster.address(), u16::try_from(port).unwrap()).into(), "/")?;
+        check(&["--kubeconfig", &viewer], 5, &["app=wbe", "The proxy answered `503`", "affects: Ingress default/web"])
+    });
+}
+
+struct Shop {
+    cluster: Cluster,
+    client: Client,
+    runtime: Runtime,
+}
+
+enum Repair {
+    Delete(String),
+    /// A JSON patch that restores the changed fields.
+    Restore(String, Tree),
+}
+
+impl Shop {
+    fn get(&self, path: &str) -> Tree {
+        self.runtime.block_on(self.client.get(path)).unwrap()
+    }
+
+    fn create(&self, object: &Tree) -> Repair {
+        let mut object = object.clone();
+        object["apiVersion"] = api_version(&object).into();
+        meta::set_default(&mut object, "metadata.name", "web");
+        self.runtime.block_on(self.client.create(&path(&object, None), &object)).unwrap();
+        Repair::Delete(path(&object, Some(meta::name(&object))))
+    }
+
+    fn patch(&self, patch: &Tree) -> Repair {
+        let node = || meta::name(&self.get("/api/v1/nodes")["items"][0]).to_owned();
+        let name = patch["metadata"]["name"].as_str().unwrap_or("web").to_owned();
+        let path = path(patch, Some(&if patch["kind"] == "Node" { node() } else { name }));
+        let before = self.get(&path);
+        let kind = if patch["kind"] == "Deployment" { PatchType::Strategic } else { PatchType::Merge };
+        self.runtime.block_on(self.client.patch(&path, kind, patch)).unwrap();
+        let fields = ["/spec", "/data", "/metadata/labels"].into_iter().filter(|field| patch.pointer(field).is_some());
+        let restore = fields.map(|field| json!({"op": "add", "path": field, "value": before.pointer(field)}));
+        Repair::Restore(path, restore.collect())
+    }
+
+    fn repair(&self, repair: Repair) {
+        let options = json!({"propagationPolicy": "Background"});
+        let done = match repair {
+            Repair::Delete(path) => self.runtime.block_on(self.client.delete(&path, Some(&options))),
+            Repair::Restore(path, patch) => self.runtime.block_on(self.client.patch(&path, PatchType::Json, &patch)),
+        };
+        done.unwrap();
+    }
+
+    fn status(&self) -> Tree {
+        serde_json::from_str(&self.cluster.dhow(&["status", "-o", "json"])).unwrap()
+    }
+
+    fn wait_for_problem(&self, fault: &str, expected: &Tree) {
+        let is_expected = |problem: &Tree| {
+            problem["object"]["kind"] == expected[0]
+                && problem["code"] == expected[1]
+                && meta::text(problem, "cause").contains(expected[2].as_str().unwrap())
+                && !meta::text(problem, "next").is_empty()
+        };
+        eventually(|| {
+            let report = self.status();
+            let is_named = meta::list(&report, "problems").iter().any(is_expected);
+            if is_named { Ok(()) } else { Err(format!("{fault}: no {expected} in {:#}", report["problems"])) }
+        });
+    }
+
+    fn wait_until_healthy(&self, after: &str) {
+        eventually(|| {
+            let report = self.status();
+            let is_healthy =
+                report["verdict"] == "healthy" && report["totals"]["pods"] == json!({"ready": 1, "total": 1});
+            if is_healthy { Ok(()) } else { Err(format!("after {after}: {report:#}")) }
+        });
+    }
+}
+
+/// Expands the shorthands `pod` and `container` into a patch of the Deployment.
+fn template_patch(fault: &Tree) -> Option<Tree> {
+    let mut spec = fault["pod"].clone();
+    if let Some(container) = fault.get("container") {
+        spec["containers"] = json!([container]);
+        spec["containers"][0]["name"] = "web".into();
+    }
+    spec.is_object().then(|| json!({"kind": "Deployment", "spec": {"template": {"spec": spec}}}))
+}
+
+fn api_version(object: &Tree) -> String {
+    let built_in = || Kinds::built_in().all().iter().find(|kind| object["kind"] == kind.kind()).unwrap().api_version();
+    object["apiVersion"].as_str().map_or_else(built_in, str::to_owned)
+}
+
+fn path(object: &Tree, name: Option<&str>) -> String {
+    let (api_version, kind) = (api_version(object), meta::kind(object).to_lowercase());
+    let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
+    let plural = format!("{kind}{}", if kind.ends_with('s') { "es" } else { "s" });
+    let is_global = ["node", "namespace", "validatingwebhookconfiguration", "apiservice"].contains(&kind.as_str());
+    resource_path(group, version, &plural, (!is_global).then_some("default"), name)
+}
+
+fn plan() -> Tree {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/diagnosis/faults.yaml");
+    let (mut plan, now) = (std::fs::read_to_string(file).unwrap(), dhow_tasks::now());
+    let ca = Ca::create("test", now.shifted(-200 * DAY_MS)).unwrap();
+    for (name, host, age_days) in [("$VALID", "shop.test", 1), ("$EXPIRED", "shop.test", 100), ("$OTHER", "a.test", 1)]
+    {
+        let subject = Subject { common_name: host.into(), organizations: Vec::new() };
+        let (from, life_ms) = (now.shifted(-age_days * DAY_MS), 90 * DAY_MS.unsigned_abs());
+        let issued = ca.issue(&subject, &[San::Dns(host.into())], Usage::Server, from, life_ms).unwrap();
+        let data = json!({"tls.crt": STANDARD.encode(&issued.cert_pem), "tls.key": STANDARD.encode(&issued.key_pem)});
+        plan = plan.replace(name, &data.to_string());
+    }
+    yaml(&plan)
+}
+
+fn yaml(text: &str) -> Tree {
+    dhow_cli_core::yaml::read(text).unwrap().remove(0)
+}
