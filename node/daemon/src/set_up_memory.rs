@@ -49,12 +49,12 @@ impl SetUpMemory {
 /// Returns the time from which the node has limited each Pod's variables and files. The first call records it.
 pub(crate) fn limits_since(data_dir: &Path, now: Time) -> Time {
     let path = data_dir.join("limits-since");
-    match std::fs::read(&path).map(|bytes| Time::parse(&String::from_utf8_lossy(&bytes))) {
+    match dhow_files::mirrored::read_text(&path).map(|text| Time::parse(&text)) {
         Ok(Ok(since)) => return since,
         Ok(Err(error)) => tracing::warn!(%error, path = %path.display(), "replacing a damaged file"),
         Err(_) => {}
     }
-    if let Err(error) = dhow_files::write(&path, now.to_rfc3339().as_bytes(), Access::Private) {
+    if let Err(error) = dhow_files::mirrored::write(&path, now.to_rfc3339().as_bytes(), Access::Private) {
         tracing::warn!(%error, path = %path.display(), "writing a file failed");
     }
     now
@@ -70,6 +70,9 @@ mod tests {
         let since = |seconds| limits_since(dir.path(), Time::from_secs(seconds)).as_ms();
         assert_eq!([1, 2].map(since), [1000; 2]);
         std::fs::write(dir.path().join("limits-since"), "1970-").unwrap();
+        assert_eq!(since(3), 1000, "the copy stands in");
+        std::fs::write(dir.path().join("limits-since"), "1970-").unwrap();
+        std::fs::remove_file(dir.path().join("limits-since.copy")).unwrap();
         assert_eq!([3, 4].map(since), [3000; 2]);
     }
 
