@@ -34,7 +34,7 @@ spec:
 ";
 
 /// Returns the agent's log files whose names contain a text.
-fn logs(data: &Path, of: &str) -> Vec<PathBuf> {
+pub(crate) fn logs(data: &Path, of: &str) -> Vec<PathBuf> {
     log_dir_files(data, of, ".log")
 }
 

@@ -1,13 +1,15 @@
-//! Runs `samples/shop` on two devices behind one NAT, in network namespaces, and takes their uplink away.
+//! Runs `samples/shop` on two devices behind NAT and a load balancer, in network namespaces, and takes their uplink away.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use dhow_testing::CommandExt as _;
+use dhow_testing::{ChildExt as _, CommandExt as _, skip};
 
-use crate::harness::{ON_FULL_DISKS, eventually, has_programs, reserve_processors, text};
+use crate::alone::logs;
+use crate::harness::{ON_FULL_DISKS, eventually, has_programs, reserve_processors, signal, text};
 use crate::members::Process;
 use crate::namespaces::{Control, Space, is_supported};
 
@@ -18,6 +20,14 @@ const NODE_PORT: u16 = 30092;
 const REQUESTS: usize = 12;
 /// The longest that a request may take. Left to QUIC, one on a cut link would take 30 s.
 const REQUEST_SECONDS: &str = "15";
+
+/// A subscriber to the broker on the router.
+const SALES: &str = "
+apiVersion: v1
+kind: Pod
+metadata: {name: sales, namespace: kube-public}
+spec: {nodeName: till-1, containers: [{name: c, image: 'sales:1.0'}]}
+";
 
 /// A device in the shop. Customers call it from the router's namespace.
 struct Till<'a> {
@@ -70,11 +80,42 @@ impl<'a> Till<'a> {
         text(&self.space.command("ss").args(["--listening", "--numeric", protocol]).output_in_time().unwrap().stdout)
     }
 
+    /// Starts the agent as on a board without a clock battery.
+    fn boot_in_1970(&mut self, url: &str, faketime: &Path) {
+        let mut command = self.command(url);
+        command.env("LD_PRELOAD", faketime).env("FAKETIME", "@1970-01-01 00:00:10").env("TZ", "UTC");
+        command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("NO_FAKE_STAT", "1");
+        self.agent = Some(Process(command.stdout(Stdio::null()).spawn().unwrap()));
+    }
+
+    fn boot_with_log(&mut self, url: &str) {
+        let log = std::fs::File::create(self.data.with_extension("log")).unwrap();
+        self.agent = Some(Process(self.command(url).env("DHOW_LOG", "info").stderr(log).spawn().unwrap()));
+    }
+
+    /// Needs [`Self::boot_with_log`].
     #[track_caller]
     fn wait_for_links_at(&self, address: &str) {
-        eventually(|| match self.sockets("--udp") {
-            sockets if sockets.contains(&format!("{address}:")) => Ok(()),
-            sockets => Err(sockets),
+        eventually(|| {
+            let log = std::fs::read_to_string(self.data.with_extension("log")).unwrap();
+            let change = log.lines().rfind(|line| line.contains("this machine's address changed"));
+            if change.is_some_and(|line| line.ends_with(address)) { Ok(()) } else { Err(log) }
+        });
+    }
+
+    fn switch_off(&mut self) {
+        let mut agent = self.agent.take().unwrap();
+        signal(&agent.0, libc::SIGTERM);
+        assert!(agent.0.wait_in_time().unwrap().success());
+    }
+
+    /// Waits until the subscriber on this device has printed each of these messages.
+    #[track_caller]
+    fn receives(&self, numbers: Range<u32>) {
+        eventually(|| {
+            let logs: String = logs(&self.data, "_sales_").iter().flat_map(std::fs::read_to_string).collect();
+            let count = numbers.clone().filter(|number| logs.contains(&format!("got sales/1 <{number}>"))).count();
+            if count == numbers.len() { Ok(()) } else { Err(format!("{count} of {numbers:?}: {logs}")) }
         });
     }
 
@@ -125,18 +166,51 @@ impl<'a> Till<'a> {
     }
 }
 
+/// Starts Mosquitto on the router, and the Pod that subscribes to it.
+fn start_broker(router: &Space, control: &Control<'_>) -> Process {
+    let dir = control.data.with_file_name("sales");
+    std::fs::create_dir(&dir).unwrap();
+    std::fs::write(dir.join("spin.toml"), include_str!("../guests/sales.toml")).unwrap();
+    std::fs::write(dir.join("mqtt.wasm"), include_bytes!("../guests/mqtt.wasm")).unwrap();
+    std::fs::write(dir.join("broker.conf"), "listener 1883 192.168.1.1\nallow_anonymous true\n").unwrap();
+    router.run("ip link set lo up");
+    let broker = Process(router.command("mosquitto").arg("-c").arg(dir.join("broker.conf")).spawn().unwrap());
+    control.dhow(&["push", dir.to_str().unwrap(), "sales:1.0"]);
+    control.apply(SALES);
+    broker
+}
+
+fn publish(router: &Space, numbers: Range<u32>) {
+    numbers.for_each(|number| router.run(&format!("mosquitto_pub -h 192.168.1.1 -q 1 -t sales/1 -m <{number}>")));
+}
+
+#[track_caller]
+fn every_control_node_shows(control: &Control<'_>, line: &str) {
+    for member in [0, 1, 2].map(|number| control.member(number)) {
+        eventually(|| {
+            let log = member.try_dhow(&["logs", "-n", "kube-public", "sales"])?;
+            if log.contains(line) { Ok(()) } else { Err(log) }
+        });
+    }
+}
+
 #[test]
 fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
-    if !has_programs(&["curl", "ss"]) || !is_supported() {
+    if !has_programs(&["curl", "ss", "mosquitto", "mosquitto_pub"]) || !is_supported() {
         return;
     }
+    let faketime = match xtask::chaos::check_requirements() {
+        Ok(faketime) => faketime,
+        Err(missing) => return skip(missing),
+    };
     let _processors = reserve_processors();
     let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
     let step = |what: &str| println!("{:?}: {what}", Duration::from_secs(began.elapsed().as_secs()));
     let internet = Space::internet();
     let router = internet.add_router(1, "");
     let control = Control { internet: &internet, data: dir.path().join("control") };
-    let (_server, url) = control.start();
+    let servers = control.start_balanced();
+    let url = servers.url.clone();
     let show = |what: &str, path: &str| {
         let shown = control.try_dhow(&["get", what, "-o", &format!("jsonpath={path}")])?;
         Ok::<_, String>(shown.trim().to_owned())
@@ -158,6 +232,8 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     wait_for("daemonset/front", "{.status.numberReady}", "2");
     wait_for("pods", "{.items[*].status.phase}", "Running Running Running Running");
     wait_for("statefulset/ledger", "{.status.readyReplicas}", "2");
+    let _broker = start_broker(&router, &control);
+    every_control_node_shows(&control, ": subscribed");
     let pod_ips = show("pods", "{.items[*].status.podIP}").unwrap();
     let endpoints: Vec<String> = pod_ips.split(' ').map(|ip| format!("\"addresses\":[\"{ip}\"]")).collect();
     for (till, sale) in tills.iter().zip([10, 20]) {
@@ -168,8 +244,24 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     }
     let pods = show("pods", "{.items[*].metadata.uid}").unwrap();
 
-    step("the uplink is cut");
+    step("the devices are switched off for the night, and the uplink is cut");
+    publish(&router, 0..10);
+    tills[0].switch_off();
+    // The second device goes to sleep knowing that the first one's Pods are not ready.
+    let front_ip = show("pods", "{.items[?(@.spec.nodeName==\"till-1\")].status.podIP}").unwrap();
+    let front_ip = front_ip.split(' ').next().unwrap();
+    tills[1].wait_until_saved(&[&format!(r#"["{front_ip}"],"conditions":{{"ready":false"#)]);
+    tills[1].switch_off();
     internet.run("ip link set site1 down");
+    publish(&router, 10..20);
+
+    step("in the morning, one boots in 1970");
+    tills[0].boot_in_1970(&url, &faketime);
+    tills[1].boot(&url);
+    tills.iter().for_each(|till| till.wait_for_both_fronts(NODE_PORT));
+    publish(&router, 20..30);
+    tills[0].receives(0..30);
+
     step("after a power cut, the devices find each other at their old addresses");
     tills.iter_mut().for_each(|till| till.agent = None);
     tills.iter_mut().for_each(|till| till.boot(&url));
@@ -189,7 +281,8 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
         till.agent = None;
         till.lease(host);
     }
-    tills.iter_mut().for_each(|till| till.boot(&url));
+    tills[0].boot(&url);
+    tills[1].boot_with_log(&url);
     for (till, (sale, sales)) in tills.iter().zip([(11, "10 11"), (21, "20 21")]) {
         assert_eq!(till.sell(sale), sales);
         assert!(till.get(INGRESS, "/rows", &[]).unwrap_err().contains("401"));
@@ -221,6 +314,16 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     step("the rollout is complete");
     assert_eq!(tills[0].sell(12), "10 11 12");
     tills[0].wait_for_both_fronts(INGRESS);
+
+    step("the router's uplink fails for good, and one device has a modem");
+    let _modem = internet.add_modem(2, &tills[0].space);
+    internet.run("ip link set site1 down");
+    tills[0].space.run("ip route del default via 192.168.1.1");
+    publish(&router, 30..40);
+    every_control_node_shows(&control, "got sales/1 <39>");
+    tills[0].receives(30..40);
+    assert_eq!(tills[0].sell(13), "10 11 12 13");
+    assert!(!tills[0].sockets("--tcp").contains("10.200.2.2:"));
     let reasons = show("events", "{.items[*].reason}").unwrap();
     assert!(!reasons.contains("PortUnavailable"), "{reasons}");
 }
