@@ -82,14 +82,19 @@ impl History {
 
     /// Returns the chart of a subject, and makes sure that it is recorded from now on.
     pub(crate) fn chart(&mut self, subject: &Subject) -> Chart {
-        self.wanted.retain(|other| other != subject);
-        self.wanted.push_front(subject.clone());
-        self.wanted.truncate(WANTED_MAX);
+        self.want(subject);
         let points = self.series.get(subject).cloned().unwrap_or_default();
         let column = |at: usize| points.iter().map(|point| point[at]).collect();
         let times = self.times.iter().skip(self.times.len() - points.len()).copied().collect();
         let (cpu, memory, requests, errors) = (column(0), column(1), column(2), column(3));
         Chart { step_ms: STEP_MS, times, cpu, memory, requests, errors, notice: None }
+    }
+
+    /// Makes sure that a subject is recorded from now on.
+    pub(crate) fn want(&mut self, subject: &Subject) {
+        self.wanted.retain(|other| other != subject);
+        self.wanted.push_front(subject.clone());
+        self.wanted.truncate(WANTED_MAX);
     }
 
     /// Returns the subjects whose charts were opened most recently.

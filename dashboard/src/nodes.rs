@@ -1,9 +1,10 @@
-//! Reads the same page of metrics from every node, through the API. These pages never reach the browser.
+//! Reads the metrics of all nodes through the API. These pages never reach the browser.
 
 use crate::response::Failure;
 use dhow_api::meta;
-use dhow_client::{Client, Method, refusal, resource_path};
+use dhow_client::{Client, Method, escape, refusal, resource_path};
 use futures_util::{StreamExt, stream};
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -45,9 +46,29 @@ pub(crate) async fn read_all<T>(
             None => missing.push(name),
         }
     }
-    let notice = missing.iter().min().map(|first| match missing.len() {
+    Ok(Pages { by_node, notice: notice(&missing) })
+}
+
+/// Reads `/dhow/v1/{route}`, where a control node gathers the figures of one namespace, or of all.
+pub(crate) async fn gathered<T: DeserializeOwned>(
+    client: &Client,
+    route: &str,
+    namespace: Option<&str>,
+) -> Result<T, Failure> {
+    let query = namespace.map(|name| format!("?namespace={}", escape(name))).unwrap_or_default();
+    let answer = client.request(Method::GET, &format!("/dhow/v1/{route}{query}"), "application/json", None).await?;
+    match answer.status.as_u16() {
+        200 => serde_json::from_slice(&answer.body)
+            .map_err(|error| Failure::unreachable(format!("the cluster's {route} figures are not valid: {error}"))),
+        404 => Err(Failure::new(404, "NotFound", format!("the control node is too old to report {route}; upgrade it"))),
+        code => Err(refusal(code, &answer.body).into()),
+    }
+}
+
+/// Says which nodes did not respond.
+pub(crate) fn notice(missing: &[String]) -> Option<String> {
+    missing.iter().min().map(|first| match missing.len() {
         1 => format!("The node {first} did not respond, so its figures are missing."),
         count => format!("{count} nodes, such as {first}, did not respond, so their figures are missing."),
-    });
-    Ok(Pages { by_node, notice })
+    })
 }

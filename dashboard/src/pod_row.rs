@@ -1,15 +1,12 @@
-//! Reduces a Pod to the few fields that lists show, including why it fails.
+//! Reduces a Pod to the few fields that lists show.
 
 use crate::outbox::Item;
-use dhow_api::kinds::{POD, pod_requests};
-use dhow_api::quantity::Quantity;
+use dhow_api::kinds::POD;
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
 use serde::Serialize;
 use serde_json::json;
 
-/// Maximum characters of a problem's message in a row. The Pod's own page shows all of it.
-const MESSAGE_CHARS_MAX: usize = 400;
 /// Waiting reasons of a container that is starting normally.
 const STARTING: [&str; 3] = ["", "ContainerCreating", "PodInitializing"];
 /// Digits of the time that a CronJob appends to the names of its Jobs.
@@ -35,22 +32,7 @@ pub(crate) struct PodRow<'a> {
     owner: Option<Tree>,
     workload: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    cpu: Option<i128>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    memory: Option<i128>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    problem: Option<Problem<'a>>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Problem<'a> {
-    reason: &'a str,
-    message: String,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    container: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    exit_code: Option<i64>,
+    reason: Option<&'a str>,
 }
 
 impl<'a> PodRow<'a> {
@@ -60,10 +42,10 @@ impl<'a> PodRow<'a> {
         let number = |cell: usize, at: usize| {
             cells[cell].as_str().and_then(|text| text.split(['/', ' ']).nth(at)?.parse().ok()).unwrap_or(0)
         };
-        let problem = problem(pod);
+        let reason = failure_reason(pod);
         let health = match meta::text(pod, "status.phase") {
             "Succeeded" => "done",
-            _ if problem.is_some() => "failing",
+            _ if reason.is_some() => "failing",
             _ if !meta::is_deleting(pod) && condition(pod, "Ready").is_some_and(|it| it["status"] == "True") => "ok",
             _ => "progressing",
         };
@@ -80,9 +62,7 @@ impl<'a> PodRow<'a> {
             created: meta::creation_timestamp(pod).map_or(0, Time::as_ms),
             owner: meta::controller_of(pod).map(|it| json!({"kind": it.kind, "name": it.name, "uid": it.uid})),
             workload: workload(pod),
-            cpu: requested(pod, "cpu").map(|amount| amount.milli()),
-            memory: requested(pod, "memory").map(|amount| amount.value()),
-            problem,
+            reason,
         }
     }
 
@@ -116,13 +96,8 @@ pub(crate) fn condition<'a>(pod: &'a Tree, name: &str) -> Option<&'a Tree> {
     meta::list(pod, "status.conditions").iter().find(|condition| condition["type"] == name)
 }
 
-fn requested(pod: &Tree, resource: &str) -> Option<Quantity> {
-    let of = |tree: &Tree| Quantity::parse(tree["resources"]["requests"][resource].as_str()?).ok();
-    let inits = meta::list(pod, "spec.initContainers").iter().map(|init| (init["restartPolicy"].as_str(), of(init)));
-    of(&pod["spec"]).or_else(|| pod_requests::effective(inits, meta::list(pod, "spec.containers").iter().map(of)))
-}
-
-fn problem(pod: &Tree) -> Option<Problem<'_>> {
+/// Returns the word with which a Pod's status reports a failure. The diagnosis explains it.
+fn failure_reason(pod: &Tree) -> Option<&str> {
     let phase = meta::text(pod, "status.phase");
     if meta::is_deleting(pod) || phase == "Succeeded" {
         return None;
@@ -131,39 +106,19 @@ fn problem(pod: &Tree) -> Option<Problem<'_>> {
     let failed = (phase == "Failed").then(|| &pod["status"]);
     // Dhow sets this condition on a Pod that runs but fails its requests.
     let is_warning = |it: &&Tree| meta::text(it, "type") == "dhow.dev/RequestsFailing" && it["status"] == "True";
-    let of_pod = |source| Problem { exit_code: None, ..described(source, "") };
     let evicted = failed.filter(|status| status["reason"].is_string());
     unschedulable
         .or(evicted)
-        .map(of_pod)
-        .or_else(|| statuses(pod).find_map(container_problem))
-        .or_else(|| failed.or_else(|| meta::list(pod, "status.conditions").iter().find(is_warning)).map(of_pod))
+        .or_else(|| statuses(pod).find_map(failed_state))
+        .or(failed)
+        .or_else(|| meta::list(pod, "status.conditions").iter().find(is_warning))
+        .map(|source| source["reason"].as_str().unwrap_or("Failed"))
 }
 
-fn container_problem(status: &Tree) -> Option<Problem<'_>> {
-    let (name, waiting) = (meta::text(status, "name"), &status["state"]["waiting"]);
-    match (meta::text(waiting, "reason"), status["state"].get("terminated")) {
-        (_, Some(ended)) => (meta::int(ended, "exitCode") != Some(0)).then(|| described(ended, name)),
-        // The back-off's own message says only how long it lasts.
-        (reason @ "CrashLoopBackOff", _) => {
-            let last = &status["lastState"]["terminated"];
-            let mut problem = described(last, name);
-            if problem.message.is_empty() && problem.reason == "OOMKilled" {
-                problem.message = "OOMKilled: the container exceeded its memory limit".to_owned();
-            }
-            Some(Problem { reason, ..problem })
-        }
-        (reason, _) => (!STARTING.contains(&reason)).then(|| described(waiting, name)),
-    }
-}
-
-/// Reads the fields that conditions, container states and a Pod's status have in common.
-fn described<'a>(source: &'a Tree, container: &'a str) -> Problem<'a> {
-    Problem {
-        reason: source["reason"].as_str().unwrap_or("Failed"),
-        message: meta::text(source, "message").chars().take(MESSAGE_CHARS_MAX).collect(),
-        container,
-        exit_code: meta::int(source, "exitCode"),
+fn failed_state(status: &Tree) -> Option<&Tree> {
+    match status["state"].get("terminated") {
+        Some(ended) => (meta::int(ended, "exitCode") != Some(0)).then_some(ended),
+        None => status["state"].get("waiting").filter(|waiting| !STARTING.contains(&meta::text(waiting, "reason"))),
     }
 }
 
@@ -180,33 +135,17 @@ mod tests {
         let waiting = |reason: &str| json!({"waiting": {"reason": reason, "message": "wait"}});
         let trap = json!({"reason": "Error", "exitCode": 134, "message": "wasm trap"});
         let unschedulable = json!({"type": "PodScheduled", "reason": "Unschedulable", "message": "no room"});
-        for (status, health, problem) in [
+        for (status, health, reason) in [
             (json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}), "ok", Tree::Null),
             (json!({"phase": "Succeeded"}), "done", Tree::Null),
             (container(waiting("ContainerCreating"), Tree::Null), "progressing", Tree::Null),
-            (
-                container(waiting("CrashLoopBackOff"), trap),
-                "failing",
-                json!({"reason": "CrashLoopBackOff", "message": "wasm trap", "container": "c", "exitCode": 134}),
-            ),
-            (
-                container(waiting("ErrImagePull"), Tree::Null),
-                "failing",
-                json!({"reason": "ErrImagePull", "message": "wait", "container": "c"}),
-            ),
-            (
-                json!({"phase": "Pending", "conditions": [unschedulable]}),
-                "failing",
-                json!({"reason": "Unschedulable", "message": "no room"}),
-            ),
-            (
-                json!({"phase": "Failed", "reason": "Evicted", "message": "low on disk"}),
-                "failing",
-                json!({"reason": "Evicted", "message": "low on disk"}),
-            ),
+            (container(waiting("CrashLoopBackOff"), trap), "failing", json!("CrashLoopBackOff")),
+            (container(waiting("ErrImagePull"), Tree::Null), "failing", json!("ErrImagePull")),
+            (json!({"phase": "Pending", "conditions": [unschedulable]}), "failing", json!("Unschedulable")),
+            (json!({"phase": "Failed", "reason": "Evicted", "message": "low on disk"}), "failing", json!("Evicted")),
         ] {
             let row = json!(PodRow::of(&json!({"metadata": {"name": "p"}, "status": status})));
-            assert_eq!((&row["health"], &row["problem"]), (&json!(health), &problem), "{status}");
+            assert_eq!((&row["health"], &row["reason"]), (&json!(health), &reason), "{status}");
         }
     }
 

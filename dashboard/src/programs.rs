@@ -53,13 +53,18 @@ impl Programs {
             let (name, image) = (meta::text(container, "name"), meta::text(container, "image"));
             let status = statuses(&pod).find(|status| status["name"] == name).unwrap_or(&Tree::Null);
             let described = self.describe(&running_image(image, meta::text(status, "imageID"))).await;
+            let (fault, notice) = match handler_failure(client, &pod, status).await {
+                Ok(fault) => (fault, None),
+                Err(failure) => (None, Some(failure.message)),
+            };
             containers.push(without_nulls(json!({
                 "container": name,
                 "image": image,
                 "programs": described.as_deref().unwrap_or_default(),
                 "error": described.as_ref().err(),
                 "compile": compile_state(status, meta::list(&events, "items")),
-                "lastFailure": last_failure(status),
+                "lastFailure": fault.or_else(|| last_failure(status)),
+                "faultError": notice,
             })));
         }
         Ok(json!({"containers": containers}))
@@ -111,6 +116,16 @@ fn compile_state(status: &Tree, events: &[Tree]) -> Tree {
     let event = events.iter().rfind(|event| meta::text(event, "involvedObject.fieldPath").ends_with(&field));
     let message = if state == "compiled" { event.map(|event| &event["message"]) } else { waiting.get("message") };
     without_nulls(json!({"state": state, "message": message}))
+}
+
+/// Returns the last request or event that a running container failed. Its node knows it, and the Pod's status does not.
+async fn handler_failure(client: &Client, pod: &Tree, status: &Tree) -> Result<Option<Tree>, Failure> {
+    if meta::at(status, "state.running").is_none() {
+        return Ok(None);
+    }
+    let [namespace, pod, container] = [meta::namespace(pod), meta::name(pod), meta::text(status, "name")].map(escape);
+    let fault = client.get(&format!("/dhow/v1/fault?namespace={namespace}&pod={pod}&container={container}")).await?;
+    Ok(fault.is_object().then_some(fault))
 }
 
 fn last_failure(status: &Tree) -> Option<Tree> {

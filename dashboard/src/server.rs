@@ -1,5 +1,6 @@
 //! Accepts connections and routes their requests.
 
+use crate::diagnosis::Diagnoses;
 use crate::guard::Guard;
 use crate::pod_cache::PodCache;
 use crate::programs::{Images, Programs};
@@ -76,6 +77,7 @@ pub(crate) struct Shared {
     pub(crate) pods: PodCache,
     pub(crate) tasks: Tasks,
     guard: Guard,
+    diagnoses: Diagnoses,
     usage: Usage,
     traffic: Traffic,
     programs: Programs,
@@ -96,6 +98,7 @@ impl Dashboard {
         let Config { client, namespace, access, images } = config;
         let shared = Shared {
             guard: Guard::new(listener.local_addr()?.port())?,
+            diagnoses: Diagnoses::default(),
             usage: Usage::default(),
             client,
             namespace,
@@ -120,6 +123,8 @@ impl Dashboard {
 
     async fn accept_connections(self) -> Infallible {
         let shared = &self.shared;
+        let own = shared.clone();
+        shared.tasks.spawn("diagnosis", async move { own.diagnoses.prepare(&own).await });
         tokio::select! {
             never = self.accept() => never,
             never = shared.pods.fill(&shared.client) => never,
@@ -188,6 +193,8 @@ async fn route(shared: &Arc<Shared>, request: Request) -> Result<Response, Failu
         }))),
         ("GET", "/ui/streams") => streams::open(shared, request),
         ("GET", "/ui/exec") => exec::open(shared, &query, request),
+        ("GET", "/ui/diagnosis") => Ok(json(&*shared.diagnoses.report(shared, query.non_empty("namespace")).await)),
+        ("GET", "/ui/usage") => Ok(json(&shared.usage.of_pods(query.non_empty("namespace")))),
         ("GET", "/ui/history") => Ok(json(&shared.usage.history(&query)?)),
         ("GET", "/ui/traffic") => Ok(json(&shared.traffic.map(shared, query.non_empty("namespace")).await?)),
         ("GET", "/ui/programs") => Ok(json(&shared.programs.of_pod(&shared.client, &query).await?)),

@@ -4,65 +4,78 @@ mod counters;
 mod routes;
 
 use crate::nodes;
-use crate::pod_cache::CachedPod;
+use crate::pod_row::workload;
 use crate::response::{Failure, without_nulls};
+use crate::scopes::Scopes;
 use crate::server::Shared;
 use crate::watch::take_list;
-use counters::{Counter, Pair, Totals, Window, Workload};
+use counters::{Counter, Pair, Series, Totals, Window, Workload};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
-use dhow_client::Client;
+use dhow_client::{Client, resource_path};
 use dhow_tasks::now;
 use routes::Route;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// Minimum time between two readings of the nodes, however many pages ask.
 const SAMPLE_INTERVAL_MS: u64 = 1_000;
-const FORBIDDEN: &str = "The traffic map is built from the nodes' metrics, which cover all namespaces. It needs the \
-    rights to list nodes and to get nodes/proxy.";
 
 /// The labels of each workload's Pods.
 type Labels<'a> = BTreeMap<Workload, BTreeSet<&'a [(String, String)]>>;
 
 /// The nodes are read only while a page shows the map.
 #[derive(Default)]
-pub(crate) struct Traffic(Mutex<(Window, Option<String>)>);
+pub(crate) struct Traffic(Scopes<Mutex<(Window, Option<String>)>>);
+
+/// The response of `/dhow/v1/traffic`.
+#[derive(serde::Deserialize)]
+struct Gathered {
+    nodes: BTreeMap<String, Vec<Series>>,
+    missing: Vec<String>,
+}
 
 impl Traffic {
     /// Returns `Traffic` of `protocol.ts`.
     pub(crate) async fn map(&self, shared: &Shared, namespace: Option<&str>) -> Result<Tree, Failure> {
-        let (totals, notice) = match self.totals(&shared.client).await {
-            Err(failure) if failure.code == 403 => {
-                return Ok(json!({"windowMs": 0, "nodes": [], "edges": [], "notice": FORBIDDEN}));
-            }
-            totals => totals?,
-        };
-        let list = async |path: &str| {
+        let (totals, notice) = self.totals(&shared.client, namespace).await?;
+        let cached = shared.pods.all();
+        // A caller who may not watch all Pods is taken to be limited to the namespace.
+        let scope = namespace.filter(|_| cached.is_none());
+        let list = |group: &str, plural: &str| {
+            let path = resource_path(group, "v1", plural, scope, None);
+            let accept = if plural == "pods" { nodes::METADATA_LIST } else { "application/json" };
             // A resource that is not installed, or that the caller may not list, only leaves out names.
-            shared.client.get(path).await.map(|mut list| take_list(&mut list, "items")).unwrap_or_default()
+            async move { take_list(&mut shared.client.get_as(&path, accept).await.unwrap_or_default(), "items") }
         };
         let (services, ingresses, http_routes, grpc_routes, policies) = tokio::join!(
-            list("/api/v1/services"),
-            list("/apis/networking.k8s.io/v1/ingresses"),
-            list("/apis/gateway.networking.k8s.io/v1/httproutes"),
-            list("/apis/gateway.networking.k8s.io/v1/grpcroutes"),
-            list("/apis/networking.k8s.io/v1/networkpolicies"),
+            list("", "services"),
+            list("networking.k8s.io", "ingresses"),
+            list("gateway.networking.k8s.io", "httproutes"),
+            list("gateway.networking.k8s.io", "grpcroutes"),
+            list("networking.k8s.io", "networkpolicies"),
         );
-        let pods = shared.pods.all().unwrap_or_default();
-        let labels = labels_of(pods.values());
+        let listed = if cached.is_none() { list("", "pods").await } else { Vec::new() };
+        let listed: Vec<_> = listed.iter().map(workload_and_labels).collect();
+        let mut labels = Labels::new();
+        for pod in cached.iter().flat_map(BTreeMap::values) {
+            labels.entry((pod.namespace.clone(), pod.workload.clone())).or_default().insert(&pod.labels);
+        }
+        for (workload, own) in &listed {
+            labels.entry(workload.clone()).or_default().insert(own);
+        }
         let routes = routes::find(&ingresses, &[http_routes, grpc_routes].concat(), &services, &labels);
         let mut map = Map { routes: &routes, policies: &policies, labels: &labels, namespace }.draw(&totals);
         map["notice"] = notice.into();
         Ok(without_nulls(map))
     }
 
-    async fn totals(&self, client: &Client) -> Result<(Totals, Option<String>), Failure> {
+    async fn totals(&self, client: &Client, namespace: Option<&str>) -> Result<(Totals, Option<String>), Failure> {
+        let scope = self.0.get(namespace);
         // Held while the nodes are read, so that concurrent requests share one reading.
-        let (window, notice) = &mut *self.0.lock().await;
+        let (window, notice) = &mut *scope.lock().await;
         // The first view takes two readings, to have rates at once.
         for is_second in [false, true] {
             if is_second && window.totals().window_ms == 0 {
@@ -70,20 +83,17 @@ impl Traffic {
             } else if is_second || window.age_ms(now()) < SAMPLE_INTERVAL_MS {
                 continue;
             }
-            let pages = nodes::read_all(client, "metrics", |page| Some(counters::parse(page))).await?;
-            window.record(now(), pages.by_node);
-            *notice = pages.notice;
+            let Gathered { nodes: by_node, missing } = nodes::gathered(client, "traffic", namespace).await?;
+            window.record(now(), by_node.into_iter().map(|(node, series)| (node, counters::read(&series))).collect());
+            *notice = nodes::notice(&missing);
         }
         Ok((window.totals(), notice.clone()))
     }
 }
 
-fn labels_of<'a>(pods: impl Iterator<Item = &'a Arc<CachedPod>>) -> Labels<'a> {
-    let mut labels = Labels::new();
-    for pod in pods {
-        labels.entry((pod.namespace.clone(), pod.workload.clone())).or_default().insert(&pod.labels);
-    }
-    labels
+fn workload_and_labels(pod: &Tree) -> (Workload, Vec<(String, String)>) {
+    let labels = meta::labels(pod).map(|(key, value)| (key.to_owned(), value.to_owned()));
+    ((meta::namespace(pod).to_owned(), workload(pod)), labels.collect())
 }
 
 struct Map<'a> {
@@ -97,20 +107,60 @@ impl Map<'_> {
     fn draw(&self, totals: &Totals) -> Tree {
         let idle = BTreeMap::new();
         let mut pairs: BTreeMap<Pair, _> = totals.pairs.iter().map(|(pair, counts)| (pair.clone(), counts)).collect();
+        pairs.retain(|_, counts| counts.keys().any(|counter| !matches!(counter, Counter::ProxyErrors(_))));
         // A route is shown before its first request.
         for workload in self.routes.iter().flat_map(|route| &route.workloads) {
             pairs.entry(((String::new(), "ingress".to_owned()), workload.clone())).or_insert(&idle);
         }
-        let (mut nodes, mut edges) = (BTreeMap::new(), Vec::new());
+        let mut calls: Vec<_> = totals
+            .pairs
+            .iter()
+            .filter_map(|(pair, counts)| self.proxy_errors(pair, counts, totals.window_ms))
+            .collect();
+        let failing: Vec<Tree> = calls.iter().map(|(ends, _)| ends[0]["id"].clone()).collect();
         for (pair, counts) in pairs.iter().filter(|(pair, counts)| self.shows(pair, counts)) {
             let ends = [self.node(&pair.0, &pair.1), self.node(&pair.1, &pair.1)];
+            // A route whose requests reach no Pod is not idle.
+            if failing.contains(&ends[0]["id"]) && !counts.values().any(|count| count.recent > 0.0) {
+                continue;
+            }
             let mut edge = counters::rates(counts, totals.window_ms);
-            (edge["source"], edge["destination"]) = (ends[0]["id"].clone(), ends[1]["id"].clone());
             edge["denied"] = counts.iter().filter_map(|(counter, count)| self.denial(pair, counter, count)).collect();
+            calls.push((ends, edge));
+        }
+        let (mut nodes, mut edges) = (BTreeMap::new(), Vec::new());
+        for (ends, mut edge) in calls {
+            (edge["source"], edge["destination"]) = (ends[0]["id"].clone(), ends[1]["id"].clone());
             edges.push(without_nulls(edge));
             nodes.extend(ends.map(|node| (meta::text(&node, "id").to_owned(), node)));
         }
         json!({"windowMs": totals.window_ms, "nodes": nodes.into_values().collect::<Vec<_>>(), "edges": edges})
+    }
+
+    /// Returns the ends and the edge of the recent requests that the proxy could not pass from a route to its Service.
+    fn proxy_errors(
+        &self,
+        (route, (namespace, name)): &Pair,
+        counts: &BTreeMap<Counter, counters::Count>,
+        window_ms: u64,
+    ) -> Option<([Tree; 2], Tree)> {
+        let (mut reasons, mut rate) = (Vec::new(), 0.0);
+        for (counter, count) in counts.iter().filter(|(_, count)| count.recent > 0.0) {
+            if let Counter::ProxyErrors(reason) = counter {
+                reasons.push(reason);
+                rate += count.recent * 1e3 / window_ms.max(1) as f64;
+            }
+        }
+        if reasons.is_empty() {
+            return None;
+        }
+        let service = if name.is_empty() {
+            json!({"id": "no-backend", "kind": "proxy", "name": "No backend"})
+        } else {
+            json!({"id": format!("service/{namespace}/{name}"), "kind": "service", "namespace": namespace, "name": name})
+        };
+        let edge = json!({"requests": rate, "errors": rate, "connections": 0, "bytes": 0, "denied": [], "proxyErrors": reasons});
+        Some(([routes::named(self.routes, route), service], edge))
     }
 
     /// Nodes keep counters after a workload is deleted, so an idle edge is shown only while both its ends exist.

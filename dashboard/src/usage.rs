@@ -1,7 +1,7 @@
 //! Samples the usage of Pods and nodes for the charts.
 //!
-//! The nodes' summaries have all figures. A caller who may not read them gets processor and memory from
-//! `metrics.k8s.io`, for the namespaces whose charts were opened.
+//! The nodes' summaries have all figures. A caller who may not read them gets those of Pods from
+//! `/dhow/v1/usage`, for the namespaces whose charts were opened.
 
 use crate::history::{Chart, History, Point, STEP_MS, Subject};
 use crate::nodes::{self, METADATA_LIST};
@@ -9,8 +9,7 @@ use crate::pod_cache::CachedPod;
 use crate::pod_row::workload;
 use crate::response::{Failure, required};
 use crate::server::Shared;
-use dhow_api::quantity::Quantity;
-use dhow_api::{Tree, meta};
+use dhow_api::meta;
 use dhow_client::{Client, resource_path};
 use dhow_gate::Query;
 use dhow_tasks::now;
@@ -24,8 +23,10 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 const STEP: Duration = Duration::from_millis(STEP_MS);
 /// Lets the Pod cache fill before the first sample.
 const FIRST_DELAY: Duration = Duration::from_millis(500);
-const LIMITED: &str = "Request rates and the usage of nodes need the rights to list nodes and all Pods, and to get \
-    nodes/proxy.";
+const LIMITED: &str = "The usage of nodes needs the rights to list nodes and all Pods, and to get nodes/proxy.";
+
+/// Millicores and bytes, by namespace and Pod.
+type PodUsage = BTreeMap<String, BTreeMap<String, [f32; 2]>>;
 
 #[derive(Default)]
 pub(crate) struct Usage(Mutex<State>);
@@ -33,6 +34,8 @@ pub(crate) struct Usage(Mutex<State>);
 #[derive(Default)]
 struct State {
     history: History,
+    pods: PodUsage,
+    lacks_nodes: bool,
     /// Explains what the last sample lacks in general, and for single namespaces.
     notice: Option<String>,
     notices: BTreeMap<String, String>,
@@ -41,6 +44,8 @@ struct State {
 #[derive(Default)]
 struct Sample {
     points: BTreeMap<Subject, Point>,
+    pods: PodUsage,
+    lacks_nodes: bool,
     notice: Option<String>,
     notices: BTreeMap<String, String>,
 }
@@ -58,9 +63,20 @@ impl Usage {
         };
         let mut state = self.0.lock();
         let mut chart = state.history.chart(&subject);
-        let own = subject.namespace().and_then(|namespace| state.notices.get(namespace));
-        chart.notice = own.or(state.notice.as_ref()).cloned();
+        let own = state.notices.get(subject.namespace().unwrap_or_default()).or_else(|| state.notices.get(""));
+        chart.notice = match subject {
+            Subject::Node(_) if state.lacks_nodes => Some(LIMITED.to_owned()),
+            _ => own.or(state.notice.as_ref()).cloned(),
+        };
         Ok(chart)
+    }
+
+    /// Returns `PodUsage` of `protocol.ts`, from the last sample.
+    pub(crate) fn of_pods(&self, namespace: Option<&str>) -> PodUsage {
+        let mut state = self.0.lock();
+        let Some(namespace) = namespace else { return state.pods.clone() };
+        state.history.want(&Subject::Namespace(namespace.to_owned()));
+        BTreeMap::from([(namespace.to_owned(), state.pods.get(namespace).cloned().unwrap_or_default())])
     }
 
     pub(crate) async fn sample(&self, shared: &Shared) -> Infallible {
@@ -70,13 +86,13 @@ impl Usage {
             start = Instant::now() + STEP;
             let taken = timeout_at(start, self.take_sample(shared)).await;
             let sample = taken.unwrap_or_else(|_| Err(Failure::unreachable("the cluster did not respond in time")));
-            let Sample { points, notice, notices } = sample.unwrap_or_else(|failure| Sample {
+            let Sample { points, pods, lacks_nodes, notice, notices } = sample.unwrap_or_else(|failure| Sample {
                 notice: Some(format!("The last sample failed: {}", failure.message)),
                 ..Sample::default()
             });
             let mut state = self.0.lock();
             state.history.record(now().as_ms(), points);
-            (state.notice, state.notices) = (notice, notices);
+            (state.pods, state.lacks_nodes, state.notice, state.notices) = (pods, lacks_nodes, notice, notices);
         }
     }
 
@@ -91,7 +107,7 @@ impl Usage {
             let state = self.0.lock();
             namespaces.extend(state.history.wanted().filter_map(Subject::namespace).map(|name| Some(name.to_owned())));
         }
-        let mut sample = Sample { notice: Some(LIMITED.to_owned()), ..Sample::default() };
+        let mut sample = Sample { lacks_nodes: true, ..Sample::default() };
         for namespace in namespaces {
             match sample.add_metrics(&shared.client, namespace.as_deref()).await {
                 Err(failure) if failure.is_transient() => return Err(failure),
@@ -123,25 +139,21 @@ async fn from_nodes(client: &Client, pods: &BTreeMap<Arc<str>, Arc<CachedPod>>) 
 
 impl Sample {
     async fn add_metrics(&mut self, client: &Client, namespace: Option<&str>) -> Result<(), Failure> {
-        let metrics = client.get(&resource_path("metrics.k8s.io", "v1beta1", "pods", namespace, None)).await?;
+        let usage: Gathered = nodes::gathered(client, "usage", namespace).await?;
         let pods = client.get_as(&resource_path("", "v1", "pods", namespace, None), METADATA_LIST).await?;
-        let key = |pod| (meta::namespace(pod), meta::name(pod));
-        let workloads: BTreeMap<_, _> =
-            meta::list(&pods, "items").iter().map(|pod| (key(pod), workload(pod))).collect();
-        for pod in meta::list(&metrics, "items") {
-            let Some(workload) = workloads.get(&key(pod)) else { continue };
-            let total = |path: &str| -> f64 {
-                let amount = |container: &Tree| Quantity::parse(meta::text(container, path)).ok();
-                meta::list(pod, "containers").iter().filter_map(amount).map(|amount| amount.as_f64()).sum()
-            };
-            let point = [(total("usage.cpu") * 1e3) as f32, total("usage.memory") as f32, f32::NAN, f32::NAN];
-            self.add(meta::namespace(pod), meta::name(pod), workload, point);
+        let by_uid: BTreeMap<_, _> = meta::list(&pods, "items").iter().map(|pod| (meta::uid(pod), pod)).collect();
+        for stats in &usage.pods {
+            let Some(pod) = by_uid.get(stats.pod_ref.uid.as_str()) else { continue };
+            let point = stats.containers.iter().map(Stats::point).fold([0.0; 4], sum);
+            self.add(meta::namespace(pod), meta::name(pod), &workload(pod), point);
         }
+        self.notices.extend(nodes::notice(&usage.missing).map(|text| (namespace.unwrap_or_default().to_owned(), text)));
         Ok(())
     }
 
     /// Adds the usage of a Pod to all subjects that include it.
     fn add(&mut self, namespace: &str, pod: &str, workload: &str, point: Point) {
+        self.pods.entry(namespace.to_owned()).or_default().insert(pod.to_owned(), [point[0], point[1]]);
         for subject in [
             Subject::Cluster,
             Subject::Namespace(namespace.to_owned()),
@@ -156,6 +168,13 @@ impl Sample {
 
 fn sum(a: Point, b: Point) -> Point {
     std::array::from_fn(|at| a[at] + b[at])
+}
+
+/// The response of `/dhow/v1/usage`.
+#[derive(serde::Deserialize)]
+struct Gathered {
+    pods: Vec<PodStats>,
+    missing: Vec<String>,
 }
 
 /// The parts of a node's `/stats/summary` that the charts need.
@@ -191,6 +210,8 @@ struct Stats {
 struct Figures {
     usage_nano_cores: u64,
     working_set_bytes: u64,
+    /// The recent maximum. The instance for a request rarely exists at the moment of a sample.
+    peak_bytes: u64,
     milli_requests_per_second: u64,
     milli_errors_per_second: u64,
 }
@@ -199,7 +220,7 @@ impl Stats {
     fn point(&self) -> Point {
         [
             self.cpu.usage_nano_cores as f32 / 1e6,
-            self.memory.working_set_bytes as f32,
+            self.memory.working_set_bytes.max(self.memory.peak_bytes) as f32,
             self.http.milli_requests_per_second as f32 / 1e3,
             self.http.milli_errors_per_second as f32 / 1e3,
         ]

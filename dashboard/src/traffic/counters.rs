@@ -1,4 +1,4 @@
-//! Parses the nodes' `dhow_traffic_*` counters, and turns their readings into rates over the last minute.
+//! Turns readings of the nodes' traffic counters into rates over the last minute.
 
 use crate::pod_row::cut_name;
 use dhow_api::Tree;
@@ -24,6 +24,8 @@ pub(super) enum Counter {
     Failures,
     /// Responses that began within this many microseconds.
     Within(u64),
+    /// Errors that the proxy produced itself, with their status and reason. The pair is a route and a Service.
+    ProxyErrors(String),
     Denied {
         direction: String,
         /// The number and the protocol, or `None` for the ports beyond the node's limit.
@@ -94,18 +96,31 @@ impl Window {
     }
 }
 
-/// Reads a page in Prometheus' text format.
-pub(super) fn parse(page: &[u8]) -> Reading {
-    String::from_utf8_lossy(page).lines().filter_map(parse_line).collect()
+/// A series of `/dhow/v1/traffic`.
+#[derive(serde::Deserialize)]
+pub(super) struct Series {
+    name: String,
+    labels: BTreeMap<String, String>,
+    value: f64,
 }
 
-fn parse_line(line: &str) -> Option<((Pair, Counter), f64)> {
-    let (name, rest) = line.strip_prefix("dhow_traffic_")?.split_once('{')?;
-    let (labels, value) = rest.rsplit_once("\"} ")?;
-    // Values are object names, words and numbers, so none has a quote.
-    let labels: BTreeMap<&str, &str> = labels.split("\",").filter_map(|label| label.split_once("=\"")).collect();
+/// Adds up equal series: the ends in all namespaces that the caller may not read have one name.
+pub(super) fn read(all: &[Series]) -> Reading {
+    let mut reading = Reading::new();
+    for (key, value) in all.iter().filter_map(|series| Some((key_of(series)?, series.value))) {
+        *reading.entry(key).or_default() += value;
+    }
+    reading
+}
+
+fn key_of(Series { name, labels, .. }: &Series) -> Option<(Pair, Counter)> {
     let label = |name: &str| labels.get(name).map(|value| cut_name(value));
-    let counter = match name {
+    if name == "dhow_ingress_errors_total" {
+        let (namespace, service) = labels.get("service")?.split_once('/').unwrap_or_default();
+        let pair = ((label("namespace")?, label("route")?), (namespace.to_owned(), service.to_owned()));
+        return Some((pair, Counter::ProxyErrors(format!("{}: {}", label("code")?, label("reason")?))));
+    }
+    let counter = match name.strip_prefix("dhow_traffic_")? {
         "connections_total" => Counter::Connections,
         "received_bytes_total" => Counter::Received,
         "sent_bytes_total" => Counter::Sent,
@@ -119,7 +134,7 @@ fn parse_line(line: &str) -> Option<((Pair, Counter), f64)> {
     };
     let source = (label("source_namespace")?, label("source_proxy").or_else(|| label("source_workload"))?);
     let destination = (label("destination_namespace")?, label("destination_workload")?);
-    Some((((source, destination), counter), value.parse().ok()?))
+    Some(((source, destination), counter))
 }
 
 /// Returns the rates and latencies of a `TrafficEdge` of `protocol.ts`.
@@ -152,6 +167,19 @@ fn quantile_ms(counts: &BTreeMap<Counter, Count>, quantile: f64) -> Option<f64> 
         (lower_ms, below) = (upper_ms, count.recent);
     }
     Some(lower_ms)
+}
+
+/// Reads series in Prometheus' notation.
+#[cfg(test)]
+pub(super) fn parse(page: &[u8]) -> Reading {
+    let series = |line: &str| {
+        let (name, rest) = line.split_once('{')?;
+        let (labels, value) = rest.rsplit_once("\"} ")?;
+        let labels = labels.split("\",").filter_map(|label| label.split_once("=\""));
+        let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        Some(Series { name: name.to_owned(), labels, value: value.parse().ok()? })
+    };
+    read(&String::from_utf8_lossy(page).lines().filter_map(series).collect::<Vec<_>>())
 }
 
 #[cfg(test)]

@@ -51,9 +51,22 @@ pub(super) fn find(ingresses: &[Tree], routes: &[Tree], services: &[Tree], label
 /// Returns the `TrafficNode` from which a workload gets the Ingress proxy's requests. Nodes count these by workload and
 /// not by route, so several routes to one workload share a node.
 pub(super) fn node(routes: &[Route], destination: &Workload) -> Tree {
-    let leading: Vec<&Route> = routes.iter().filter(|route| route.workloads.contains(destination)).collect();
+    merged(&routes.iter().filter(|route| route.workloads.contains(destination)).collect::<Vec<_>>())
+}
+
+/// Returns the `TrafficNode` of the route with this namespace and name.
+pub(super) fn named(routes: &[Route], (namespace, name): &(String, String)) -> Tree {
+    match routes.iter().find(|route| route.namespace == *namespace && route.name == *name) {
+        None if !name.is_empty() => {
+            json!({"id": format!("route/{namespace}/{name}"), "kind": "route", "namespace": namespace, "name": name})
+        }
+        found => merged(found.as_slice()),
+    }
+}
+
+fn merged(leading: &[&Route]) -> Tree {
     let Some(first) = leading.first() else {
-        return json!({"id": "ingress", "kind": "other", "name": "Ingress proxy"});
+        return json!({"id": "ingress", "kind": "proxy", "name": "Ingress proxy"});
     };
     let ids: Vec<String> = leading.iter().map(|it| format!("{}/{}/{}", it.kind, it.namespace, it.name)).collect();
     let names: Vec<&str> = leading.iter().map(|route| route.name.as_str()).collect();

@@ -33,6 +33,10 @@ export const ROUTES = {
    * `?namespace=&workload=` or `?namespace=&pod=`.
    */
   history: "/ui/history",
+  /** GET `PodUsage`, optionally `?namespace=`. */
+  usage: "/ui/usage",
+  /** GET `Report`, optionally `?namespace=`. */
+  diagnosis: "/ui/diagnosis",
   /** GET `Traffic`, optionally `?namespace=` for the edges with an end in it. */
   traffic: "/ui/traffic",
   /** GET `Programs`, with `?namespace=&pod=`. */
@@ -189,6 +193,8 @@ export interface Column {
 /** A row of the server's table. Its metadata has no annotations. */
 export interface TableRow {
   cells: unknown[];
+  /** Set by the page. The durations in the cells are as of this time. */
+  received: number;
   metadata: Metadata;
 }
 
@@ -210,11 +216,8 @@ export interface PodRow {
   owner?: { kind: string; name: string; uid: string };
   /** The name in `history` and `traffic`: that of the Deployment, of another controller, or of the Pod itself. */
   workload: string;
-  /** Requested millicores and bytes, if any. */
-  cpu?: number;
-  memory?: number;
-  /** Set if the Pod is failing: a reason such as `Unschedulable`, `CrashLoopBackOff` or `OOMKilled`, and the details. */
-  problem?: { reason: string; message: string; container?: string; exitCode?: number };
+  /** Set if the Pod is failing: a word such as `Unschedulable`, `CrashLoopBackOff` or `OOMKilled`. */
+  reason?: string;
 }
 
 export interface ExecEnd {
@@ -223,7 +226,53 @@ export interface ExecEnd {
   error?: Status;
 }
 
+// Diagnosis
+
+/** The output of `dhow status -o json`. Backticks in its texts mark code. */
+export interface Report {
+  verdict: "healthy" | "incomplete" | "warning" | "error";
+  problems: Problem[];
+  unchecked: { what: string; why: string }[];
+  totals: Record<"pods" | "workloads" | "nodes", { ready: number; total: number }>;
+  /** Empty in the report of a namespace. */
+  capacity: { node: string; requested: Amounts; allocatable: Amounts }[];
+}
+
+export type Amounts = Record<"cpuMillis" | "memoryBytes" | "pods", number>;
+
+export interface ObjectReference {
+  apiVersion: string;
+  kind: string;
+  namespace?: string;
+  name: string;
+}
+
+export interface Explanation {
+  severity: "error" | "warning";
+  title: string;
+  cause: string;
+  next: string;
+}
+
+export interface Problem extends Explanation {
+  code: string;
+  /** The object to repair. */
+  object: ObjectReference;
+  /** The affected Pods in the object's namespace. The first one stands for all. */
+  pods: string[];
+  /** Other objects that fail because of it. */
+  affects: ObjectReference[];
+  evidence: string[];
+  /** The tab with further evidence. */
+  view?: "logs" | "program" | "events" | "yaml" | "scheduling" | "metrics";
+  /** The container whose last output explains the problem. */
+  output?: { container: string; previous: boolean };
+}
+
 // Charts
+
+/** Millicores and bytes in the last sample, by namespace and Pod. */
+export type PodUsage = Record<string, Record<string, [number, number]>>;
 
 /** Columns of equal length, oldest first, for up to an hour since `dhow ui` started. `null` is a gap. */
 export interface History {
@@ -257,8 +306,9 @@ export interface TrafficNode {
   /**
    * `ingress` is an Ingress, `route` a Gateway API route. `node` stands for the nodes themselves (port-forwards, local
    * programs), `outside` for addresses outside the cluster, and `other` for callers that are unknown or beyond the limit.
+   * `service` is a Service that the proxy could not reach, and `proxy` stands for a missing route or backend.
    */
-  kind: "workload" | "ingress" | "route" | "node" | "outside" | "other";
+  kind: "workload" | "service" | "proxy" | "ingress" | "route" | "node" | "outside" | "other";
   namespace?: string;
   name: string;
   /** For `ingress` and `route`. */
@@ -280,6 +330,8 @@ export interface TrafficEdge {
   p99?: number;
   /** Connections that network policies denied. */
   denied: Denial[];
+  /** Set if the proxy failed these requests itself: each status with its reason. */
+  proxyErrors?: string[];
 }
 
 export interface Denial {
@@ -311,8 +363,10 @@ export interface ContainerProgram {
   error?: string;
   /** `unknown` if the container has not started for another reason. `message` is that of the node. */
   compile: { state: "queued" | "compiling" | "compiled" | "failed" | "unknown"; message?: string };
-  /** The last time that the container failed. `stack` is empty unless it trapped; innermost frame first. */
-  lastFailure?: { reason: string; exitCode: number; time?: string; message: string; stack: string[] };
+  /** The last time that the container, or a request to it, failed. `stack` is empty unless it trapped; innermost frame first. */
+  lastFailure?: { reason: string; exitCode?: number; time?: string; message: string; stack: string[] };
+  /** Says why the last failed request could not be read. */
+  faultError?: string;
 }
 
 export interface Program {
@@ -344,9 +398,9 @@ export interface Scheduling {
 }
 
 export interface Upload {
-  /** `NAME:TAG`, with a tag that depends on the content. */
+  /** `NAME:TAG` or `NAMESPACE/NAME:TAG`, with a tag that depends on the content. */
   image: string;
   program: Program;
-  /** The Deployment of `dhow run` without `replicas`, and its Service unless that exists. Neither has a namespace. */
+  /** For a new application: the Deployment of `dhow run`, and its Service unless that exists. Neither has a namespace. */
   objects: object[];
 }

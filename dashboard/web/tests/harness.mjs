@@ -88,9 +88,13 @@ export class Cluster {
     rmSync(this.directory, { recursive: true, force: true });
   }
 
-  async dhow(...args) {
+  dhow(...args) {
+    return this.dhowAs(this.kubeconfig, ...args);
+  }
+
+  async dhowAs(kubeconfig, ...args) {
     const options = { cwd: ROOT, maxBuffer: 1 << 28, timeout: 3 * TIMEOUT_MS };
-    return (await promisify(execFile)(DHOW, ["--kubeconfig", this.kubeconfig, ...args], options)).stdout;
+    return (await promisify(execFile)(DHOW, ["--kubeconfig", kubeconfig, ...args], options)).stdout;
   }
 
   async get(...args) {

@@ -3,10 +3,10 @@
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { after, afterEach, before, test } from "node:test";
+import { after, afterEach, before, describe, test } from "node:test";
 import axe from "axe-core";
 import { Cluster, eventually, launchBrowser, logIn, ROOT } from "./harness.mjs";
-import { startShop, visitStorefront } from "./shop.mjs";
+import { startShop, startYard, visitIngress } from "./shop.mjs";
 
 const CALLER = "/r/apps/v1/deployments/shop/caller";
 const CRASHER = "/r/apps/v1/deployments/shop/crasher";
@@ -86,6 +86,22 @@ async function assertAccessible(on = page) {
   assert.deepEqual(found, [], on.url());
 }
 
+/** Checks a view for injected markup and accessibility. With SCREENSHOTS=DIRECTORY, saves it in three layouts. */
+async function inspect(on, name) {
+  await assertInert(on);
+  await assertAccessible(on);
+  if (!process.env.SCREENSHOTS) return;
+  for (const [colorScheme, width] of [
+    ["dark", 1360],
+    ["light", 390],
+    ["light", 1360],
+  ]) {
+    await on.emulateMedia({ colorScheme });
+    await on.setViewportSize({ width, height: 900 });
+    await on.screenshot({ path: join(process.env.SCREENSHOTS, `${name}-${colorScheme}-${width}.png`), animations: "disabled" });
+  }
+}
+
 test("a session survives a reload and a second tab, and a link works once", async () => {
   const address = await dashboard.link();
   const first = await logIn(browser, address);
@@ -105,7 +121,7 @@ test("a session survives a reload and a second tab, and a link works once", asyn
 test("the overview leads from a crash loop to the trap and its stack", async () => {
   await visit(page, "/", "dhow-1", "dhow-2");
   await shows(problem("shop/crasher"), "Crash loop", "load_config", "unreachable", "Next step");
-  await assertAccessible();
+  await inspect(page, "overview");
   await link("View program", problem("shop/crasher")).click();
   await shows(page.getByRole("list", { name: "Stack trace" }), /load_config\s+main/);
   await shows(main(), "exit code 134", "Compiled", "86 B");
@@ -124,8 +140,8 @@ test("the traffic map has rates from the Ingress inwards, and explains a denied 
   await page.goto("/traffic");
   await shows(page.getByRole("region", { name: "Traffic map" }), "storefront", "shop.example.com", "caller", "ledger");
   await eventually(async () => {
-    await visitStorefront(cluster);
-    assert.match(await row("shop/storefront").innerText(), /shop\/web\s+Active/);
+    await visitIngress(cluster);
+    assert.match(await row("Ingress shop/storefront").innerText(), /shop\/web\s+Active/);
   });
   await shows(row("shop/caller"), /shop\/web\s+Active\s+[\d.]+\/s\s+[\d.]+ m?s/, /shop\/ledger\s+Denied/);
   await shows(problem("denied"), "shop/caller", "ledger on port 8080", "only-from-web", "app=web");
@@ -152,19 +168,25 @@ test("the logs of a workload are merged, followed and filtered", async () => {
   await shows(main(), /\b2 lines/);
 });
 
-test("a shell runs commands in a Pod", async () => {
+test("a shell runs commands in a Pod, and outlives a look at another tab", async () => {
   const [pod] = await podsOf("caller");
   await visit(page, `/r/core/v1/pods/shop/${pod}?tab=shell`, "/tmp #");
   await page.keyboard.type("echo $((6 * 7)) in $HOSTNAME\n");
   await shows(main(), `42 in ${pod}`);
   await assertAccessible();
-  await page.keyboard.type("exit 3\n");
+  await page.keyboard.type("code=3\n");
+  await link("Summary").click();
+  await shows(main(), "Containers");
+  assert.equal(await main().locator(".shell").isVisible(), false);
+  await link("Shell").click();
+  await main().locator(".shell").click();
+  await page.keyboard.type("exit $code\n");
   await shows(main(), "exited with code 3");
 });
 
 test("charts show a workload's processor time and requests", async () => {
   await page.goto(`${WEB}?tab=metrics`);
-  await shows(main().getByRole("figure"), /CPU\s+[\d.]*[1-9]/, "Memory", /Requests\s+[\d.]*[1-9][\d.]*\/s/);
+  await shows(main().getByRole("figure"), /CPU\s+[\d.]*[1-9]/, /Memory\s+[\d.]+ [KM]iB/, /Requests\s+[\d.]*[1-9][\d.]*\/s/);
   await main().locator("canvas").first().waitFor();
   await assertAccessible();
 });
@@ -229,11 +251,15 @@ test("hostile names, annotations, events and logs stay text", async () => {
     ["/logs?q=hostile", HOSTILE, "hostile log"],
   ]) {
     await visit(page, path, ...parts);
-    assert.equal(await page.locator('img[src="x"], main script, a[href^="javascript:"]').count(), 0, path);
-    assert.ok(!(await main().innerText()).includes("\x1b"), path);
-    assert.equal(await page.evaluate(() => window.pwned), undefined, path);
+    await assertInert(page);
   }
 });
+
+async function assertInert(on) {
+  assert.equal(await on.locator('img[src="x"], main script, a[href^="javascript:"]').count(), 0, on.url());
+  assert.ok(!(await on.locator("main").innerText()).includes("\x1b"), on.url());
+  assert.equal(await on.evaluate(() => window.pwned), undefined, on.url());
+}
 
 test("the keyboard alone reaches pages and objects", async () => {
   await visit(page, "/", "Overview");
@@ -261,6 +287,9 @@ test("the dark theme and a narrow screen are accessible, and need no sideways sc
     await assertAccessible(phone);
     assert.ok(await phone.evaluate(() => document.documentElement.scrollWidth <= innerWidth), path);
   }
+  await visit(phone, "/r/core/v1/pods", "Pending");
+  const { x, width } = await phone.getByRole("cell", { name: "Pending" }).boundingBox();
+  assert.ok(x + width <= 390, `the status ends at ${x + width} px`);
   await phone.close();
 });
 
@@ -274,12 +303,14 @@ test("a user who may only view one namespace gets its data, explanations and no 
     ["/events?q=hostile", "hostile event"],
     ["/logs?q=hostile", "hostile log"],
     [`${CALLER}?tab=logs`, /round \d+ of/],
-    [`${WEB}?tab=metrics`, /CPU\s+[\d.]*[1-9]/, "nodes/proxy"],
+    [`${WEB}?tab=metrics`, /CPU\s+[\d.]*[1-9]/, /Requests\s+[\d.]*[1-9]/],
+    ["/r/core/v1/pods?q=web", /Running\s+0\s+[\d.]+m\s+[\d.]+ [KM]iB/],
+    ["/?ns=default", "You do not have access", "Namespace field"],
     [`${WEB}?tab=yaml`, "apiVersion", "Read-only"],
     [`${CRASHER}?tab=program`, "load_config", "may not pull this image"],
     [`${GIANT}?tab=scheduling`, "Insufficient cpu", "right to list nodes"],
     [`/r/core/v1/pods/shop/${pod}?tab=shell`, "Running"],
-    ["/traffic", "Traffic is not available", "nodes/proxy"],
+    ["/traffic", "Ingress shop/storefront", /shop\/web\s+Active/, "only-from-web"],
     ["/deploy", "You may not deploy"],
     ["/r/core/v1/secrets", "You do not have access"],
     ["/r/core/v1/nodes", "You do not have access"],
@@ -305,7 +336,7 @@ async function assertNoActions(on) {
   // Actions appear once their access reviews are answered.
   await eventually(() => assert.equal(pendingReviews.size, 0));
   await on.evaluate(() => new Promise(requestAnimationFrame));
-  const name = /^(Scale|Restart|Pause|Undo|Delete|Deploy|Shell|Review changes)$/;
+  const name = /^(Scale|Restart|Pause|Undo|Delete|Deploy|Shell|Draft a rule|Review changes)$/;
   assert.deepEqual(await on.getByRole("button", { name }).or(on.getByRole("link", { name })).allInnerTexts(), [], on.url());
 }
 
@@ -368,7 +399,7 @@ test("a new build keeps the replicas and the Service of a running application", 
   await cluster.dhow("scale", "deployment/hello-http", "--replicas", "2");
   await page.goto("/deploy");
   await main().locator("input[type=file]").setInputFiles(join(ROOT, "samples/hello-http/hello-http.wasm"));
-  await shows(main(), "kind: Deployment");
+  await shows(main(), "Only the image changes");
   await button("Review changes").click();
   await shows(page.getByRole("dialog"), "Deployment hello-http", "Unchanged");
   assert.doesNotMatch(await page.getByRole("dialog").innerText(), /Service/);
@@ -401,7 +432,13 @@ test("Deploy and the editor do not overwrite changes that the user has not seen"
   await cluster.apply(map("theirs"));
   await button("Review changes").click();
   await shows(main(), "overwrite a change to data.value");
-  await button("Discard").click();
+  await cluster.dhow("delete", "configmap", "raced");
+  await shows(main(), "does not exist", "mine-edited");
+  await cluster.apply(map("mine"));
+  await shows(main(), "Saving applies your changes to the new one", "mine-edited");
+  await button("Review changes").click();
+  await confirm("Save");
+  assert.equal((await cluster.get("configmap", "raced")).data.value, "mine-edited");
 });
 
 function grantViewer(namespace, kind, name) {
@@ -444,10 +481,16 @@ test("a malformed address and a page that fails are explained", async () => {
   await tab.close();
 });
 
-test("an overview without problems says that denied connections were not checked", async () => {
-  await grantViewer("default", "ClusterRole", "view");
+test("the overview reports no problems only if everything could be checked", async () => {
+  const rules = [{ apiGroups: ["", "apps"], resources: ["pods", "deployments", "replicasets"], verbs: ["list", "watch"] }];
+  await cluster.apply({ apiVersion: "rbac.authorization.k8s.io/v1", kind: "Role", metadata: { name: "partial" }, rules });
+  await grantViewer("default", "Role", "partial");
   const viewer = await open(viewerDashboard);
-  await visit(viewer, "/?ns=default", "No problems", "Denied connections could not be checked");
+  await visit(viewer, "/?ns=default", "Could not be checked", /ingresses/i);
+  assert.doesNotMatch(await viewer.getByRole("main").innerText(), /No problems/);
+  await inspect(viewer, "unchecked");
+  await grantViewer("default", "ClusterRole", "view");
+  await shows(viewer.getByRole("main"), "No problems");
   await viewer.context().close();
 });
 
@@ -464,6 +507,177 @@ test("a list that spans several pages of the API is complete", async () => {
   const item = (_, number) => ({ apiVersion: "v1", kind: "ConfigMap", metadata: { name: `many-${number}` } });
   await cluster.apply({ kind: "List", items: Array.from({ length: 120 }, item) });
   await visit(page, "/r/core/v1/configmaps?ns=default&q=many-", "120 of");
+});
+
+describe("a team in a strictly isolated namespace", () => {
+  const HANDLER = "/r/core/v1/pods/yard/handler";
+  const GATE = "/r/networking.k8s.io/v1/ingresses/yard/gate";
+  const PROGRAM = join(ROOT, "samples/hello-http/hello-http.wasm");
+  let administrator;
+  let kubeconfig;
+
+  before(async () => {
+    await startYard(cluster);
+    kubeconfig = await cluster.kubeconfigOf("yard", "editor");
+    administrator = page;
+    page = await open(cluster.dashboard([], kubeconfig));
+  });
+  after(async () => {
+    await page.context().close();
+    page = administrator;
+  });
+
+  test("summaries show rules, variables, mounts and probes as text", async () => {
+    for (const [name, path, ...parts] of [
+      ["ingress", GATE, HOSTILE, /typo \(Exact\)\s+Service misspelt, port 80/, "Next step"],
+      [
+        "route",
+        "/r/gateway.networking.k8s.io/v1/httproutes/yard/split",
+        HOSTILE,
+        "Gateway edge, section web",
+        "weight 9",
+        "x-team",
+      ],
+      ["gateway", "/r/gateway.networking.k8s.io/v1/gateways/yard/edge", "web: HTTP on port 8088", "*.yard.test"],
+      ["policy", "/r/networking.k8s.io/v1/networkpolicies/shop/only-from-web", /Pods with app=web\s+All ports/],
+      ["role", "/r/rbac.authorization.k8s.io/v1/roles/yard/reader", `named ${HOSTILE}`, "get, watch"],
+      ["binding", "/r/rbac.authorization.k8s.io/v1/rolebindings/yard/editor", `User ${HOSTILE}`, "ClusterRole edit"],
+      [
+        "pod",
+        HANDLER,
+        HOSTILE,
+        /TOKEN\s+Secret keys, key token/,
+        /\/keys\s+Secret keys\s+read-only/,
+        /TCP on port 8080\s+Every 30 s/,
+      ],
+    ]) {
+      await visit(administrator, path, ...parts);
+      await inspect(administrator, name);
+    }
+    assert.doesNotMatch(await administrator.content(), /battery-staple/);
+  });
+
+  test("a search covers lines that the tab has not loaded, ignores colors, and leads to their context", async () => {
+    await visit(page, "/r/core/v1/pods/yard/writer?tab=logs", "2100", "starts with the last 2,000 lines");
+    await page.getByRole("searchbox", { name: "Search logs" }).fill("ERROR: red");
+    await shows(main(), /\b1 line\b/, /[A-Z][a-z]{2} \d\d, [\d:]+\s+ERROR: red text/);
+    const time = Date.parse(await page.getByRole("log").locator("time").getAttribute("title"));
+    await button("Context").click();
+    await shows(page.getByRole("log", { name: "Context" }), `${HOSTILE} before`, /red text.*\n10$/s);
+    await inspect(page, "context");
+    await visit(page, `/logs?q=red+text&since=range&from=${new Date(time - 1000).toISOString()}`, /\b1 line\b/);
+    await inspect(page, "range");
+    await page.getByLabel("From").fill("2020-01-01T00:00");
+    await page.getByLabel("Until").fill("2020-01-02T00:00");
+    await shows(main(), "No lines match");
+  });
+
+  test("an Ingress that answers 503 is on the overview and on the map", async () => {
+    await page.goto("/traffic");
+    await eventually(async () => {
+      await visitIngress(cluster, "yard.example.com", "/typo", 503);
+      assert.match(await main().innerText(), /Ingress yard\/gate\s+Service yard\/misspelt\s+100% errors/);
+    });
+    await shows(main(), "503: no endpoint is ready");
+    await inspect(page, "traffic");
+    await page.goto("/");
+    await shows(problem("Service yard/misspelt"), "app=handlr", /Affects.*Ingress gate/);
+    await shows(problem("absent"), "gate");
+    await inspect(page, "problems");
+  });
+
+  test("the Program tab has the trap of a request", async () => {
+    await eventually(() => visitIngress(cluster, "yard.example.com", "/panic", 500));
+    await visit(page, `${HANDLER}?tab=program`, "Last trap", "Trapped in a handler", "unreachable");
+    await inspect(page, "trap");
+  });
+
+  test("a CronJob runs on demand, and its Job's duration advances", async () => {
+    await page.goto("/r/batch/v1/cronjobs/yard/nightly");
+    await button("Run now").click();
+    await confirm("Run");
+    await shows(main(), /nightly-manual-\w{5}/, "CronJob nightly");
+    await eventually(async () => assert.equal((await cluster.get("jobs", "-n", "yard")).items[0].status.ready, 1));
+    await page.goto("/r/batch/v1/jobs");
+    const duration = () => row("nightly").getByRole("cell").nth(3).innerText();
+    const first = await duration();
+    await eventually(async () => assert.notEqual(await duration(), first));
+  });
+
+  test("the other end of a call is named only to those who may read its namespace", async () => {
+    await visit(page, "/traffic", /Other namespaces\s+Denied/);
+    assert.doesNotMatch(await main().innerText(), /shop|ledger/);
+    await administrator.goto("/traffic?ns=shop");
+    await button("Draft a rule", administrator.getByRole("article").filter({ hasText: "yard/nightly" })).click();
+    await shows(administrator.getByRole("main"), "kubernetes.io/metadata.name: yard");
+  });
+
+  test("a dropped build changes one image and nothing else, and stays in the namespace", async () => {
+    const volumeMounts = [{ name: "data", mountPath: "/data" }];
+    const containers = [
+      { name: "sidecar", image: "handler:1.0" },
+      {
+        name: "hello",
+        image: "hello-http:1.0",
+        env: [{ name: "A", value: "1" }],
+        ports: [{ containerPort: 9000 }],
+        volumeMounts,
+      },
+    ];
+    const labels = { app: "hello-http" };
+    const template = { metadata: { labels }, spec: { containers, volumes: [{ name: "data", emptyDir: {} }] } };
+    const spec = { replicas: 0, selector: { matchLabels: labels }, template };
+    await page.goto("/deploy");
+    await page
+      .getByRole("textbox", { name: "Manifest" })
+      .fill(JSON.stringify({ apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "hello-http" }, spec }));
+    await button("Review changes").click();
+    await confirm("Apply");
+    const stored = async () => (await cluster.get("deployment", "hello-http", "-n", "yard")).spec;
+    const expected = await stored();
+
+    await page.goto("/deploy");
+    await main().locator("input[type=file]").setInputFiles(PROGRAM);
+    const target = page.getByRole("combobox", { name: "Target" });
+    const preselected = await target.inputValue();
+    await inspect(page, "drop");
+    expected.template.spec.containers[1].image = (await main().innerText()).match(/yard\/hello-http:\w{12}/)[0];
+    await target.selectOption("A new application");
+    await button("Review changes").click();
+    await shows(page.getByRole("dialog"), "Refused", "This object exists");
+    await confirm("Cancel");
+    await target.selectOption(preselected);
+    await button("Review changes").click();
+    await confirm("Apply");
+    assert.deepEqual(await stored(), expected);
+    await assert.rejects(cluster.get("service", "hello-http", "-n", "yard"), /not found/);
+  });
+
+  test("`dhow run` pushes into the namespace, and finds its address without the right to list nodes", async () => {
+    const output = await cluster.dhowAs(kubeconfig, "run", "ran", "--image", PROGRAM);
+    assert.match(output, /^pushed yard\/ran:/);
+    assert.match(output, new RegExp(`ready: http://${cluster.address}:\\d+`));
+    await visit(administrator, "/r/core/v1/pods", "ran-", /\d [KM]iB/);
+    await inspect(administrator, "pods");
+  });
+
+  test("a drain asks before it loses a Pod, and waits for a disruption budget", async () => {
+    const dialog = administrator.getByRole("dialog");
+    await administrator.goto("/r/core/v1/nodes/dhow-2");
+    await button("Drain", administrator).click();
+    await shows(dialog, /yard\/handler\s+Nothing creates this Pod again/, "emptyDir");
+    assert.ok(await button("Drain", dialog).isDisabled());
+    assert.equal((await cluster.get("node", "dhow-2")).spec.unschedulable, undefined);
+    await dialog.getByRole("checkbox").check();
+    await inspect(administrator, "drain");
+    await button("Drain", dialog).click();
+    await shows(dialog, /yard\/handler\s+.*disruption budget/);
+    await cluster.dhow("delete", "poddisruptionbudget", "handler", "-n", "yard");
+    await dialog.waitFor({ state: "detached" });
+    await assert.rejects(cluster.get("pod", "handler", "-n", "yard"), /not found/);
+    await button("Uncordon", administrator).click();
+    await button("Cordon", administrator).waitFor();
+  });
 });
 
 test("pages report an outage, and recover after a restart of the cluster without a reload", async () => {

@@ -33,11 +33,17 @@ export async function startShop(cluster = new Cluster()) {
   return cluster;
 }
 
-/** Sends one request through the Ingress. */
-export async function visitStorefront(cluster) {
+/** Adds the application in yard.yaml. */
+export async function startYard(cluster) {
+  await cluster.dhow("push", "tests/guests/http.wasm", "handler:1.0");
+  await cluster.dhow("apply", "-f", "dashboard/web/tests/yard.yaml");
+}
+
+/** Sends one request through an Ingress, and checks its status. */
+export async function visitIngress(cluster, host = "shop.example.com", path = "/", status = 200) {
   const { annotations } = (await cluster.get("node", "dhow-1")).metadata;
   const port = annotations["dhow.dev/ingress-ports"]?.match(/\b80=(\d+)/)?.[1] ?? 80;
-  const options = { host: cluster.address, port, headers: { host: "shop.example.com" } };
+  const options = { host: cluster.address, port, path, headers: { host } };
   const response = await new Promise((resolve, reject) => get(options, resolve).on("error", reject));
-  assert.equal(response.resume().statusCode, 200);
+  assert.equal(response.resume().statusCode, status);
 }

@@ -1,6 +1,7 @@
 //! `dhow ui`: serves the web dashboard on loopback, with the caller's kubeconfig.
 
 use crate::kube::Global;
+use crate::project::image::repository;
 use crate::verbs::develop::{inspect, push, run};
 use crate::{output, signals};
 use anyhow::Context as _;
@@ -121,19 +122,17 @@ async fn upload(global: &Global, namespace: &str, name: &str, program: Bytes) ->
     run::runnable(&file, &program)?;
     let description = dhow_engine::describe(&program)?;
     let upload = Upload::from(Vec::from(program));
-    let image = format!("{name}:{}", &upload.digest().trim_start_matches("sha256:")[..12]);
-    push::push(&global.session()?, Path::new(&file), upload, &image).await?;
+    let session = global.session()?;
+    let repository = repository(&session, namespace, name).await?;
+    let image = format!("{repository}:{}", &upload.digest().trim_start_matches("sha256:")[..12]);
+    push::push(&session, Path::new(&file), upload, &image).await?;
     let shape = RunOptions::default();
     let app = Application { name: name.to_owned(), image, shape, env: BTreeMap::new(), restarted_at: None };
-    // A new build of a running application keeps its number of replicas and its Service.
+    // These are only for a new application. For an existing one, the page patches the image.
     let mut objects = vec![app.deployment()];
-    let deployment = resource_path("apps", "v1", "deployments", Some(namespace), Some(name));
-    if let Ok(existing) = global.session()?.client.get(&deployment).await {
-        objects[0]["spec"]["replicas"] = existing["spec"]["replicas"].clone();
-    }
     let service = resource_path("", "v1", "services", Some(namespace), Some(name));
     // The review reports any other failure than a missing Service.
-    if global.session()?.client.get(&service).await.is_err() {
+    if session.client.get(&service).await.is_err() {
         objects.push(app.service());
     }
     Ok(json!({"image": app.image, "program": description, "objects": objects}))

@@ -1,8 +1,10 @@
 // Dry runs and writes of the objects that the user has edited or pasted.
+
+import { imagePatch, type Slot } from "../core/build.ts";
 import { type DiffLine, diff } from "../core/diff.ts";
-import type { KubeObject } from "../core/kube.ts";
+import type { KubeObject, Workload } from "../core/kube.ts";
 import { conceal, conflicts, editPatch, intent, mergePatch, sameObject } from "../core/manifest.ts";
-import { apiPath, findKind, type Query, type Resource, withQuery } from "../core/resources.ts";
+import { apiPath, findKind, KINDS, type Query, type Resource, withQuery } from "../core/resources.ts";
 import { ApiError, asError, kube, MERGE_PATCH, type Options } from "./api.ts";
 import { discover } from "./cluster.ts";
 
@@ -88,6 +90,21 @@ export async function reviewEdit(path: string, base: KubeObject, edited: KubeObj
   }
   const result = await dryRun(path, { ...MERGE_PATCH, body: atVersion(patch, undefined) }, reviewed);
   return { object: reviewed, ...result, commit: () => write(path, {}, { ...MERGE_PATCH, body: patch }, reviewed) };
+}
+
+/** Tries a patch of one container's image. An apply would also remove the fields that an earlier one has set. */
+export async function reviewImage(namespace: string, slot: Slot, image: string): Promise<Change> {
+  const path = apiPath(KINDS[slot.kind], namespace, slot.workload);
+  const reviewed = await kube<Workload>(path);
+  const options = { method: "PATCH", type: "application/strategic-merge-patch+json", body: imagePatch(reviewed, slot, image) };
+  return { object: reviewed, ...(await dryRun(path, options, reviewed)), commit: () => write(path, {}, options, reviewed) };
+}
+
+/** Refuses the changes to objects that exist. */
+export function createOnly(change: Change): Change {
+  const error =
+    "This object exists, and a dropped program changes only images. Choose its container as the target, or use another name.";
+  return change.action === "update" ? { ...change, action: "invalid", lines: [], error } : change;
 }
 
 /** Tries a server-side apply of each object. Those without a namespace go to `namespace`. */

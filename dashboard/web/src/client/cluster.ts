@@ -2,7 +2,7 @@
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 import { type DiscoveryList, discovered, type Resource, withQuery } from "../core/resources.ts";
-import { type Info, ROUTES, type Traffic } from "../protocol.ts";
+import { type Info, type Report, ROUTES, type Traffic } from "../protocol.ts";
 import { kube, request } from "./api.ts";
 import { type Loaded, useLoad } from "./load.ts";
 
@@ -76,11 +76,16 @@ export function useCan(
   return refused ? false : value;
 }
 
-/** Polls a route of `dhow ui`. */
-export function usePoll<T>(path: string, everyMs: number): Loaded<T> {
-  return useLoad(path, () => request<T>(path), everyMs);
+/** Polls a route of `dhow ui`. An absent path polls nothing. */
+export function usePoll<T>(path: string | undefined, everyMs: number): Loaded<T> {
+  return useLoad(path, () => request<T>(path ?? ""), everyMs);
 }
 
 export function useTraffic(namespace: string): Loaded<Traffic> {
   return usePoll(withQuery(ROUTES.traffic, { namespace }), 2000);
+}
+
+/** Polls the diagnosis of a namespace, or of the cluster if it is empty. An absent namespace polls nothing. */
+export function useReport(namespace: string | undefined): Loaded<Report> {
+  return usePoll(namespace === undefined ? undefined : withQuery(ROUTES.diagnosis, { namespace }), 2000);
 }

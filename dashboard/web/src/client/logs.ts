@@ -4,9 +4,10 @@ import { advance, type Cursor, identify, LINES_MAX, type Line, merge } from "../
 import { type Query, withQuery } from "../core/resources.ts";
 import type { LogsRequest } from "../protocol.ts";
 import { ApiError, asError, kube } from "./api.ts";
-import { useLoad } from "./load.ts";
+import { type Loaded, useLoad } from "./load.ts";
 import { subscribe } from "./streams.ts";
 
+const TYPING_MS = 300;
 const SEARCH_POLL_MS = 2000;
 /** The time by which each poll overlaps the previous one, for lines that reach a node's files late. */
 const SEARCH_OVERLAP_MS = 5000;
@@ -63,8 +64,8 @@ interface Search {
   notice?: string;
 }
 
-/** Searches the logs of running and deleted Pods, and keeps adding new matches. */
-export function useLogSearch(query: Query): Log {
+/** Searches the logs of running and deleted Pods, and keeps adding new matches. An absent query searches nothing. */
+export function useLogSearch(query: Query | undefined): Log {
   const path = (more: Query): string => withQuery("/dhow/v1/logs", { ...query, ...more });
   const key = path({});
   const current = useRef<Search>({ key, lines: [] });
@@ -72,9 +73,13 @@ export function useLogSearch(query: Query): Log {
   const search = current.current;
   const [, render] = useState({});
   const poll = async (): Promise<true> => {
-    const found = await kube<Found>(
-      search.cursor ? path({ since: new Date(Date.parse(search.cursor.time) - SEARCH_OVERLAP_MS).toISOString() }) : key,
-    );
+    let since = query?.since;
+    if (search.cursor) {
+      const start = Math.max(Date.parse(search.cursor.time) - SEARCH_OVERLAP_MS, Date.parse(since ?? "") || 0);
+      if (start >= Date.parse(query?.until ?? "")) return true;
+      since = new Date(start).toISOString();
+    }
+    const found = await kube<Found>(path({ since }));
     const skipped = search.cursor && found.continue ? ["Lines arrive faster than the page reads them, so some are missing."] : [];
     if (!search.cursor) search.next = found.continue;
     const absent = found.warnings.filter(({ reason }) => reason !== "Incomplete").map(({ node }) => node);
@@ -83,7 +88,7 @@ export function useLogSearch(query: Query): Log {
     search.notice = [...found.warnings.map(({ message }) => `${message}.`), ...skipped].join(" ");
     return true;
   };
-  const { error } = useLoad(key, poll, SEARCH_POLL_MS);
+  const { error } = useLoad(query && key, poll, SEARCH_POLL_MS);
   const older = async (): Promise<void> => {
     try {
       const found = await kube<Found>(path({ continue: search.next }));
@@ -96,4 +101,23 @@ export function useLogSearch(query: Query): Log {
   };
   const { lines, cursor, next, notice } = search;
   return { lines, started: !!cursor, notice, error, older: next && lines.length < LINES_MAX ? older : undefined };
+}
+
+/** Loads a result of a search with up to `context` lines of its container on each side. */
+export function useSurroundings({ id, namespace, pod, node }: Line, context: string): Loaded<Pick<Log, "lines" | "notice">> {
+  const path = withQuery("/dhow/v1/logs", { namespace, pod, node, around: id, context });
+  return useLoad(path, async () => {
+    const { lines, warnings } = await kube<Found>(path);
+    return { lines: merge([], lines), notice: warnings.map(({ message }) => `${message}.`).join(" ") };
+  });
+}
+
+/** Returns a value once it has stopped changing, so that typing does not start a search for each key. */
+export function useSettled<T>(value: T): T {
+  const [settled, setSettled] = useState(value);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(value), TYPING_MS);
+    return () => clearTimeout(timer);
+  }, [value]);
+  return settled;
 }

@@ -86,6 +86,8 @@ class Watch extends Cell<Collection<Item>> {
 
   private apply({ reset, synced, put, remove, columns }: Changes<Item>): void {
     if (reset) this.items = new Map();
+    const received = Date.now();
+    if (this.request.view === "table") for (const row of put as TableRow[]) row.received = received;
     for (const item of put) this.items.set("metadata" in item ? item.metadata.uid : item.uid, item);
     for (const uid of remove) this.items.delete(uid);
     // A repeated list replaces the old one only when it is complete.

@@ -1,7 +1,6 @@
 // Explanations of connections that a network policy denied.
-import type { Denial, Traffic, TrafficNode } from "../protocol.ts";
+import type { Denial, Explanation, Traffic, TrafficNode } from "../protocol.ts";
 import { type Labels, type NetworkPolicy, type Peer, type PolicyRule, type Selector, selectorText } from "./kube.ts";
-import type { Problem } from "./problems.ts";
 
 /** The recent denials between two ends, by the policies of one of them. */
 export interface Denied {
@@ -24,6 +23,7 @@ const LIST = new Intl.ListFormat("en-GB");
 export function peerName({ kind, name }: TrafficNode): string {
   if (kind === "outside") return "Outside the cluster";
   if (kind === "node") return "Nodes";
+  if (kind === "other" && name === "other-namespace") return "Other namespaces";
   return kind === "other" ? "Other callers" : name;
 }
 
@@ -55,7 +55,7 @@ export function guarded({ source, destination, direction }: Denied): TrafficNode
 }
 
 /** `policies` and `namespaceLabels` are those of the guarded end's namespace, or empty if the user may not read them. */
-export function denialProblem(denied: Denied, policies: NetworkPolicy[], namespaceLabels: Labels = {}): Problem {
+export function denialProblem(denied: Denied, policies: NetworkPolicy[], namespaceLabels: Labels = {}): Explanation {
   const { source, destination, direction, denials } = denied;
   const end = guarded(denied);
   const label = (node: TrafficNode): string => (node.kind === "workload" ? `\`${node.name}\`` : peerName(node).toLowerCase());
@@ -77,7 +77,7 @@ export function denialProblem(denied: Denied, policies: NetworkPolicy[], namespa
   const peer = direction === "ingress" ? `from ${label(source)}` : `to ${label(destination)}`;
   const ports = portsText(denials);
   return {
-    tone: "bad",
+    severity: "error",
     title: `Connection to ${destination.kind === "workload" ? destination.name : peerName(destination).toLowerCase()} on ${ports} was denied`,
     cause: guard + outcome + rules,
     next: `If the connection is intended${current ? "" : " and still fails"}, add an ${direction} rule ${peer} on ${ports}.`,
@@ -91,14 +91,21 @@ export function draftPorts({ denials }: Denied): Pick<Denial, "port" | "protocol
 
 function describeRule(rule: PolicyRule, direction: Denial["direction"]): string {
   const peers = (direction === "ingress" ? rule.from : rule.to)?.map(describePeer).join(" or ") || "anywhere";
-  const ports = rule.ports?.map(({ port, endPort, protocol = "TCP" }) => {
-    return `${port ?? "any"}${endPort ? `-${endPort}` : ""}${protocol === "TCP" ? "" : `/${protocol}`}`;
-  });
-  return `${direction === "ingress" ? "from" : "to"} ${peers}${ports?.length ? ` on port ${ports.join(", ")}` : ""}`;
+  const ports = describePorts(rule);
+  return `${direction === "ingress" ? "from" : "to"} ${peers}${ports ? ` on port ${ports}` : ""}`;
 }
 
-function describePeer({ podSelector, namespaceSelector, ipBlock }: Peer): string {
-  if (ipBlock) return `\`${ipBlock.cidr}\``;
+export function describePorts({ ports = [] }: PolicyRule): string {
+  return ports
+    .map(
+      ({ port, endPort, protocol = "TCP" }) =>
+        `${port ?? "any"}${endPort ? `-${endPort}` : ""}${protocol === "TCP" ? "" : `/${protocol}`}`,
+    )
+    .join(", ");
+}
+
+export function describePeer({ podSelector, namespaceSelector, ipBlock }: Peer): string {
+  if (ipBlock) return `\`${ipBlock.cidr}\`${ipBlock.except?.length ? ` except \`${ipBlock.except.join(", ")}\`` : ""}`;
   const [pods, namespaces] = [selectorText(podSelector), selectorText(namespaceSelector)];
   const place = namespaces ? ` in namespaces with \`${namespaces}\`` : namespaceSelector ? " in any namespace" : "";
   return pods ? `Pods with \`${pods}\`${place}` : `all Pods${place || " in the namespace"}`;

@@ -53,6 +53,44 @@ export interface Container {
   args?: string[];
   ports?: { name?: string; containerPort: number; protocol?: string }[];
   resources?: { requests?: Labels; limits?: Labels };
+  env?: Variable[];
+  envFrom?: { prefix?: string; configMapRef?: { name: string }; secretRef?: { name: string } }[];
+  volumeMounts?: { name: string; mountPath: string; subPath?: string; subPathExpr?: string; readOnly?: boolean }[];
+  startupProbe?: Probe;
+  readinessProbe?: Probe;
+  livenessProbe?: Probe;
+}
+
+export interface Variable {
+  name: string;
+  value?: string;
+  valueFrom?: {
+    configMapKeyRef?: { name: string; key: string };
+    secretKeyRef?: { name: string; key: string };
+    fieldRef?: { fieldPath: string };
+    resourceFieldRef?: { resource: string };
+  };
+}
+
+export interface Probe {
+  httpGet?: { scheme?: string; path?: string; port: number | string };
+  tcpSocket?: { port: number | string };
+  grpc?: { port: number };
+  exec?: { command?: string[] };
+  initialDelaySeconds?: number;
+  periodSeconds: number;
+  timeoutSeconds: number;
+  failureThreshold: number;
+}
+
+export interface Volume {
+  name: string;
+  persistentVolumeClaim?: { claimName: string; readOnly?: boolean };
+  configMap?: { name: string };
+  secret?: { secretName: string };
+  hostPath?: { path: string };
+  image?: { reference: string };
+  emptyDir?: object;
 }
 
 export interface PodSpec {
@@ -61,6 +99,7 @@ export interface PodSpec {
   containers: Container[];
   initContainers?: Container[];
   ephemeralContainers?: Container[];
+  volumes?: Volume[];
 }
 
 export interface Termination {
@@ -158,21 +197,23 @@ export interface Service extends KubeObject {
   };
 }
 
-interface IngressBackend {
-  service?: { name: string };
+export interface IngressBackend {
+  service?: { name: string; port?: { number?: number; name?: string } };
+  resource?: { kind: string; name: string };
 }
 
 export interface Ingress extends KubeObject {
   spec: {
+    tls?: { hosts?: string[]; secretName?: string }[];
     defaultBackend?: IngressBackend;
-    rules?: { host?: string; http?: { paths: { path?: string; backend: IngressBackend }[] } }[];
+    rules?: { host?: string; http?: { paths: { path?: string; pathType?: string; backend: IngressBackend }[] } }[];
   };
 }
 
 export interface Peer {
   podSelector?: Selector;
   namespaceSelector?: Selector;
-  ipBlock?: { cidr: string };
+  ipBlock?: { cidr: string; except?: string[] };
 }
 
 export interface PolicyRule {

@@ -9,6 +9,8 @@ export interface Line extends LogLine {
   /** Unique, and in time order when sorted as text. */
   id: string;
   namespace?: string;
+  /** Set in the results of a search. */
+  node?: string;
   deleted?: boolean;
 }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { workloadHealth } from "./health.ts";
 import { revisionsOf } from "./rollout.ts";
-import { buildTree, findings, flatten } from "./tree.ts";
+import { buildTree, flatten } from "./tree.ts";
 
 function object(name, owner, spec = {}, status = {}, created = 0) {
   const ownerReferences = owner && [{ uid: owner, controller: true }];
@@ -60,10 +60,6 @@ test("the tree puts problems first, and leaves out empty ReplicaSets", () => {
     "  a Running",
     "alone Running",
   ]);
-  assert.deepEqual(
-    findings(roots, [], 0).map((finding) => [finding.branch.name, finding.pods.map(({ name }) => name)]),
-    [["web", ["b"]]],
-  );
 });
 
 test("objects that own each other are both roots", () => {
@@ -71,23 +67,19 @@ test("objects that own each other are both roots", () => {
 });
 
 test("only the latest run of a CronJob counts", () => {
-  const problems = (first, second) => {
+  const label = (first, second) => {
     const jobs = [object("run-1", "cron", {}, ended(first), 1000), object("run-2", "cron", {}, ended(second), 2000)];
     const pods = [pod("retried", "run-2", "failing", "Error")];
-    return findings(
-      buildTree(
-        [
-          ["CronJob", [object("cron")]],
-          ["Job", jobs],
-        ],
-        pods,
-      ),
-      [],
-      0,
-    ).map(({ branch }) => branch.name);
+    return buildTree(
+      [
+        ["CronJob", [object("cron")]],
+        ["Job", jobs],
+      ],
+      pods,
+    )[0].health.label;
   };
-  assert.deepEqual(problems("Failed", "Complete"), []);
-  assert.deepEqual(problems("Complete", "Failed"), ["run-2"]);
+  assert.equal(label("Failed", "Complete"), "Scheduled");
+  assert.equal(label("Complete", "Failed"), "Last run failed");
 });
 
 test("revisions are the owner's own, newest first, without the controller's marks", () => {
@@ -99,11 +91,4 @@ test("revisions are the owner's own, newest first, without the controller's mark
     [10, 9],
   );
   assert.deepEqual(revisions[0].template, { metadata: { labels: { app: "web" } }, spec: {} });
-});
-
-test("a refusal counts for as long as Pods are missing", () => {
-  const refusals = [{ involvedObject: { uid: "db" }, message: "exceeded quota" }];
-  const causes = (pods) => findings(buildTree([["StatefulSet", [object("db")]]], pods), refusals, 0).map(({ own }) => own.cause);
-  assert.deepEqual(causes([]), ["Exceeded quota."]);
-  assert.deepEqual(causes([pod("db-0", "db")]), []);
 });

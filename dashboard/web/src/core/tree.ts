@@ -1,9 +1,8 @@
-// The ownership tree from workloads to Pods, and the problems in it.
+// The ownership tree from workloads to Pods.
 import type { PodRow } from "../protocol.ts";
 import { compare } from "./format.ts";
 import { type Health, replicasOf, TONES, workloadHealth } from "./health.ts";
-import { controllerOf, type KubeEvent, type Workload } from "./kube.ts";
-import { type Problem, refusalProblem, START_GRACE_MS, workloadProblem } from "./problems.ts";
+import { condition, controllerOf, type Workload } from "./kube.ts";
 import type { WorkloadKind } from "./resources.ts";
 
 export interface Branch {
@@ -22,8 +21,7 @@ export interface Branch {
 
 export function podRowHealth(pod: PodRow): Health {
   if (pod.status === "Terminating" || pod.health === "done") return { tone: "idle", label: pod.status };
-  if (pod.health === "failing")
-    return { tone: "bad", label: pod.status === "Running" ? (pod.problem?.reason ?? "Failing") : pod.status };
+  if (pod.health === "failing") return { tone: "bad", label: pod.status === "Running" ? (pod.reason ?? "Failing") : pod.status };
   if (pod.health === "ok") return { tone: "ok", label: pod.status };
   return pod.status === "Running" ? { tone: "warn", label: "Not ready" } : { tone: "busy", label: pod.status };
 }
@@ -104,51 +102,23 @@ function refine(branch: Branch): Health {
   if (!workload || health.tone === "idle" || (kind === "Job" && health.tone === "bad")) return health;
   if (kind === "CronJob") {
     const run = latestRun(branch)?.workload;
-    return run && workloadProblem(run) ? { tone: "bad", label: "Last run failed" } : health;
+    return run && hasFailed(run) ? { tone: "bad", label: "Last run failed" } : health;
   }
   const failing = pods.find((pod) => pod.health === "failing" && pod.status !== "Evicted");
   if (failing) {
     return {
-      tone: replicasOf(kind, workload).ready > 0 && !workloadProblem(workload) ? "warn" : "bad",
-      label: failing.problem?.reason ?? failing.status,
+      tone: replicasOf(kind, workload).ready > 0 && !hasFailed(workload) ? "warn" : "bad",
+      label: failing.reason ?? failing.status,
     };
   }
-  if (workloadProblem(workload)) return health;
+  if (hasFailed(workload)) return health;
   const starting = pods.some((pod) => pod.health === "progressing" && pod.status !== "Running");
   return starting && health.tone !== "busy" && !workload.spec.paused ? { tone: "busy", label: "Starting" } : health;
 }
 
-export interface Finding {
-  branch: Branch;
-  /** The problem that the workload itself reports. */
-  own?: Problem;
-  /** The affected Pods. The first one stands for all. */
-  pods: PodRow[];
-}
-
-/** Returns one finding for each root that needs attention. `refusals` are the events with the reason `FailedCreate`. */
-export function findings(roots: Branch[], refusals: KubeEvent[], now: number): Finding[] {
-  const stuck = (pod: PodRow): boolean =>
-    pod.status !== "Terminating" &&
-    (pod.health === "failing" || (pod.health === "progressing" && now - pod.created > START_GRACE_MS));
-  const result: Finding[] = [];
-  for (const root of roots) {
-    const branch = root.kind === "CronJob" ? latestRun(root) : root;
-    if (!branch || branch.health.tone === "idle" || branch.health.tone === "ok") continue;
-    const own = branch.workload && (workloadProblem(branch.workload) ?? refusal(branch, branch.workload, refusals));
-    const pods = branch.pods.filter(stuck);
-    pods.sort((a, b) => compare(a.health, b.health) || compare(a.name, b.name));
-    if (own || pods.length > 0) result.push({ branch, own, pods });
-  }
-  return result;
-}
-
-/** Explains missing Pods of the kinds that have no condition for a refusal. Events outlive the refusal, so Pods must be missing. */
-function refusal({ uid, kind, pods }: Branch, workload: Workload, refusals: KubeEvent[]): Problem | undefined {
-  const missing =
-    kind === "Job" ? pods.every(({ health }) => health === "done") : pods.length < replicasOf(kind, workload).desired;
-  const event = missing ? refusals.findLast(({ involvedObject }) => involvedObject.uid === uid) : undefined;
-  return event && refusalProblem(event.message);
+function hasFailed(workload: Workload): boolean {
+  const is = (type: string, status: string): boolean => condition(workload, type)?.status === status;
+  return is("ReplicaFailure", "True") || is("Progressing", "False") || is("Failed", "True");
 }
 
 export interface TreeRow {

@@ -2,16 +2,18 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { asError, request } from "../client/api.ts";
-import { type Change, loadYaml, reviewManifest } from "../client/apply.ts";
+import { type Change, createOnly, loadYaml, reviewImage, reviewManifest } from "../client/apply.ts";
 import { useCell } from "../client/cell.ts";
 import { useCan, useCluster } from "../client/cluster.ts";
-import { deploy, draft } from "../client/draft.ts";
+import { type Build, deploy, draft } from "../client/draft.ts";
 import { navigate } from "../client/router.ts";
-import { bytes } from "../core/format.ts";
+import { useWorkloads } from "../client/watch.ts";
+import { likelySlots, slotsOf } from "../core/build.ts";
+import { bytes, shortImage } from "../core/format.ts";
 import { nameFromFile, objectsOf } from "../core/manifest.ts";
 import { findKind, KINDS, pagePath, withQuery } from "../core/resources.ts";
 import { ROUTES, type Upload } from "../protocol.ts";
-import { Button, Empty, Notice, Page, Prose } from "../ui/basics.tsx";
+import { Button, Empty, Facts, Notice, Page, Pending, Prose, Select } from "../ui/basics.tsx";
 import { Editor } from "../ui/editor.tsx";
 import { Icon } from "../ui/icon.tsx";
 import { Review } from "../ui/review.tsx";
@@ -22,21 +24,23 @@ const MANIFEST_BYTES_MAX = 4 * 1024 * 1024;
 /** A user who may create none of these is not offered the form. */
 const COMMON_KINDS = [KINDS.Deployment, KINDS.Pod, KINDS.Job, KINDS.ConfigMap, KINDS.NetworkPolicy];
 
+const NEW = "A new application";
+
 interface State {
   busy?: string;
   error?: string;
-  upload?: Upload;
   changes?: Change[];
 }
 
 /** Returns the manifest for a file. A program is pushed to the cluster's registry first. */
-async function read(file: File, namespace: string): Promise<{ text: string; upload?: Upload }> {
+async function read(file: File, namespace: string): Promise<{ text: string; build?: Build }> {
   if (/\.wasm$/i.test(file.name)) {
-    const upload = await request<Upload>(withQuery(ROUTES.upload, { namespace, name: nameFromFile(file.name) }), {
+    const name = nameFromFile(file.name);
+    const upload = await request<Upload>(withQuery(ROUTES.upload, { namespace, name }), {
       body: file,
       type: "application/wasm",
     });
-    return { text: upload.objects.map((await loadYaml()).print).join("---\n"), upload };
+    return { text: upload.objects.map((await loadYaml()).print).join("---\n"), build: { ...upload, namespace, name } };
   }
   if (!/\.(ya?ml|json)$/i.test(file.name)) throw new Error(`\`${file.name}\` is not a .wasm, .yaml or .json file.`);
   if (file.size > MANIFEST_BYTES_MAX)
@@ -49,19 +53,29 @@ export function Deploy(): JSX.Element {
   const namespace = selected || info.namespace;
   const rights = COMMON_KINDS.map((resource) => useCan("create", resource, { namespace }));
   const locked = info.readOnly || rights.every((allowed) => allowed === false);
-  const { text, file } = useCell(draft);
-  const [{ busy, error, upload, changes }, setState] = useState<State>({});
+  const { text, file, build } = useCell(draft);
+  const [{ busy, error, changes }, setState] = useState<State>({});
+  const [chosen, setChosen] = useState<string>();
+  // A build stays in the namespace that it was pushed for.
+  const home = build?.namespace ?? namespace;
+  const { lists, synced } = useWorkloads(home);
+  const slots = slotsOf(lists);
+  const [likely, rival] = build ? likelySlots(slots, build.name) : [];
+  const target = synced ? (chosen ?? (rival ? "" : (likely?.label ?? NEW))) : "";
+  const slot = slots.find(({ label }) => label === target);
+  const editing = !build || target === NEW;
   useEffect(() => {
     if (!file || locked) return;
     setState({ busy: `Reading ${file.name} (${bytes(file.size)})…` });
-    const finish = (state: State, manifest: string): void => {
+    const finish = (state: State, next: typeof draft.value): void => {
       if (draft.value.file !== file) return;
-      draft.set({ text: manifest });
+      draft.set(next);
+      setChosen(undefined);
       setState(state);
     };
     read(file, namespace).then(
-      (result) => finish({ upload: result.upload }, result.text),
-      (thrown) => finish({ error: asError(thrown).message }, draft.value.text),
+      (result) => finish({}, result),
+      (thrown) => finish({ error: asError(thrown).message }, { ...draft.value, file: undefined }),
     );
   }, [file, locked]);
   if (locked) {
@@ -82,13 +96,15 @@ export function Deploy(): JSX.Element {
     );
   }
   const review = async (): Promise<void> => {
-    setState({ upload, busy: "Running a dry run…" });
+    setState({ busy: "Running a dry run…" });
     try {
+      if (build && slot) return setState({ changes: [await reviewImage(home, slot, build.image)] });
       const objects = objectsOf((await loadYaml()).parse(draft.value.text));
       if (objects.length === 0) throw new Error("The manifest has no objects.");
-      setState({ upload, changes: await reviewManifest(objects, namespace) });
+      const reviewed = await reviewManifest(objects, home);
+      setState({ changes: build ? reviewed.map(createOnly) : reviewed });
     } catch (thrown) {
-      setState({ upload, error: asError(thrown).message });
+      setState({ error: asError(thrown).message });
     }
   };
   const done = (): void => {
@@ -102,43 +118,68 @@ export function Deploy(): JSX.Element {
     if (input.files?.[0]) deploy(input.files[0]);
     input.value = "";
   };
-  const missing = upload?.program.missing ?? [];
+  const missing = build?.program.missing ?? [];
   return (
     <Page title="Deploy" fill>
       <label class="dropzone">
         <Icon name="upload" />
         <span>
           <strong>Drop a .wasm file or a manifest, or choose a file</strong>
-          <span class="muted">A program is pushed to the cluster's registry. You review its manifest before it runs.</span>
+          <span class="muted">A program is pushed to the cluster's registry. You review the change before it runs.</span>
         </span>
         <input type="file" class="offscreen" accept=".wasm,.yaml,.yml,.json" onChange={(event) => choose(event.currentTarget)} />
       </label>
-      <Notice
-        tone="ok"
-        text={upload && `Pushed \`${upload.image}\`, a ${upload.program.kind} of ${bytes(upload.program.size)}.`}
-      />
+      <Notice tone="ok" text={build && `Pushed \`${build.image}\`, a ${build.program.kind} of ${bytes(build.program.size)}.`} />
       <Notice
         tone="warn"
         text={missing.length > 0 ? `No node provides these imports, so the program will not start: ${missing.join(", ")}` : ""}
       />
       <Notice tone="bad" text={error} />
-      <Editor
-        text={text}
-        label="Manifest"
-        hint="Or paste YAML here"
-        readOnly={false}
-        onChange={(changed) => draft.set({ text: changed })}
-        onSubmit={review}
-      />
+      {build && !synced && <Pending />}
+      {build && synced && (
+        <div class="tools">
+          <span class="muted">Target in {home}</span>
+          <Select
+            label="Target"
+            value={target}
+            options={[...(target ? [] : [""]), NEW, ...slots.map(({ label }) => label)].map((label) => [
+              label,
+              label || "Several containers match: choose one",
+            ])}
+            onChange={setChosen}
+          />
+        </div>
+      )}
+      {build && slot && (
+        <div class="card panel">
+          <Facts
+            entries={[
+              ["Current image", shortImage(slot.image)],
+              ["New image", build.image],
+            ]}
+          />
+        </div>
+      )}
+      {editing && (
+        <Editor
+          text={text}
+          label="Manifest"
+          hint="Or paste YAML here"
+          readOnly={false}
+          onChange={(changed) => draft.set({ text: changed, build })}
+          onSubmit={review}
+        />
+      )}
       <div class="tools">
         <span class="muted spacer" role="status">
-          {busy ?? `Objects without a namespace go to ${namespace}.`}
+          {busy ?? (editing ? `Objects without a namespace go to ${home}.` : "Only the image changes.")}
         </span>
-        <Button look="primary" disabled={!text.trim() || !!busy} onClick={review}>
+        {build && <Button onClick={() => draft.set({ text: "" })}>Discard</Button>}
+        <Button look="primary" disabled={(editing ? !text.trim() : !slot) || !!busy} onClick={review}>
           Review changes
         </Button>
       </div>
-      {changes && <Review changes={changes} verb="Apply" onDone={done} onClose={() => setState({ upload })} />}
+      {changes && <Review changes={changes} verb="Apply" onDone={done} onClose={() => setState({})} />}
     </Page>
   );
 }

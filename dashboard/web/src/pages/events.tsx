@@ -17,7 +17,7 @@ export function Events(): JSX.Element {
   const [type, setType] = useParameter("type");
   const matches = matcher(query);
   const keep = ({ involvedObject: { kind, namespace = "", name }, reason, message }: KubeEvent): boolean =>
-    !query || matches(`${kind} ${namespace}/${name} ${reason} ${message}`);
+    !query || matches(visible(`${kind} ${namespace}/${name} ${reason} ${message}`));
   return (
     <Page title="Events">
       <div class="tools toolbar">

@@ -1,15 +1,27 @@
 // The list of any kind, with the columns of the server's table, and the index of all kinds.
 import type { ComponentChildren, JSX } from "preact";
 import { useMemo } from "preact/hooks";
-import { useCluster } from "../client/cluster.ts";
+import { clock, useCell } from "../client/cell.ts";
+import { useCluster, usePoll } from "../client/cluster.ts";
 import { useParameter } from "../client/router.ts";
 import { useTable } from "../client/watch.ts";
-import { compare, number, visible } from "../core/format.ts";
+import { cellText, isRunningTime, sortKey } from "../core/cells.ts";
+import { bytes, compare, number, visible } from "../core/format.ts";
 import { statusTone } from "../core/health.ts";
-import { apiVersionOf, browsable, pagePath, pluralName, type Query, type Resource } from "../core/resources.ts";
+import {
+  apiVersionOf,
+  browsable,
+  isKind,
+  pagePath,
+  pluralName,
+  type Query,
+  type Resource,
+  withQuery,
+} from "../core/resources.ts";
 import { matcher } from "../core/search.ts";
-import type { Column as ServerColumn, TableRow } from "../protocol.ts";
+import { type PodUsage, ROUTES, type Column as ServerColumn, type TableRow } from "../protocol.ts";
 import { Age, Button, Empty, Filter, Link, Page, Pending, Status } from "../ui/basics.tsx";
+import { millicores } from "../ui/charts.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 
 /** The rows whose text decides the width of a column. */
@@ -35,11 +47,17 @@ export function ObjectTable({
   const { items, columns = [], synced, error } = useTable(resource, namespace, query);
   const [filter, setFilter] = useParameter("q");
   const [wide, setWide] = useParameter("wide");
+  const pods = isKind(resource, "Pod");
+  // The usage is requested afterwards, so that it does not delay the rows.
+  const usage = usePoll<PodUsage>(pods && synced ? withQuery(ROUTES.usage, { namespace }) : undefined, 5000).value;
+  // A narrow screen has room for the name and the status. "All columns" adds the others.
+  const compact = !wide && columns.some(({ priority }) => priority) && columns.some((column) => column.name === "Status");
   const rows = useMemo(() => {
     const matches = matcher(filter);
     const labels = ({ metadata }: TableRow): string[] => Object.entries(metadata.labels ?? {}).map((pair) => pair.join("="));
+    const texts = (row: TableRow): string[] => columns.map((_, index) => cellText(columns, row, index, clock.value));
     return items
-      .filter((row) => !filter || matches([row.metadata.namespace, ...row.cells, ...labels(row)].join(" ")))
+      .filter((row) => !filter || matches([row.metadata.namespace, ...texts(row), ...labels(row)].join(" ")))
       .sort(({ metadata: a }, { metadata: b }) => compare(a.namespace ?? "", b.namespace ?? "") || compare(a.name, b.name));
   }, [items, filter]);
   const name = pluralName(resource);
@@ -47,7 +65,7 @@ export function ObjectTable({
     {
       name: "Name",
       width: Math.min(
-        260,
+        compact ? 160 : 260,
         widthOf("Name", items, ({ metadata }) => metadata.name),
       ),
       grow: true,
@@ -62,9 +80,16 @@ export function ObjectTable({
       ? [{ name: "Namespace", width: widthOf("Namespace", items, namespaceOf), sort: namespaceOf, cell: namespaceOf }]
       : []),
     ...columns.flatMap((column, index) =>
-      column.name === "Name" || (column.priority && !wide) ? [] : serverColumn(column, index, items),
+      column.name === "Name" || (column.priority && !wide) ? [] : serverColumn(columns, index, items),
     ),
   ];
+  if (pods)
+    shown.splice(
+      shown.findIndex((column) => column.name === "Age"),
+      0,
+      ...usageColumns(usage),
+    );
+  for (const column of shown.slice(1)) column.minor = compact && column.name !== "Status";
   return (
     <>
       <div class="tools toolbar">
@@ -99,25 +124,40 @@ function widthOf(title: string, rows: TableRow[], text: (row: TableRow) => strin
   return Math.min(360, 32 + Math.ceil(longest / 2) * 15);
 }
 
-function serverColumn({ name }: ServerColumn, index: number, rows: TableRow[]): Column<TableRow> {
+function usageColumns(usage: PodUsage | undefined): Column<TableRow>[] {
+  return Object.entries({ CPU: millicores, Memory: bytes }).map(([name, format], index) => {
+    const amount = (row: TableRow): number | undefined => usage?.[namespaceOf(row)]?.[row.metadata.name]?.[index];
+    const cell = (row: TableRow): ComponentChildren => {
+      const value = amount(row);
+      return typeof value === "number" ? format(value) : <span class="muted">–</span>;
+    };
+    return { name, width: 96, numeric: true, sort: (row) => amount(row) ?? -1, cell };
+  });
+}
+
+export function RunningTime({ columns, row, index }: { columns: ServerColumn[]; row: TableRow; index: number }): JSX.Element {
+  return <time>{cellText(columns, row, index, useCell(clock))}</time>;
+}
+
+function serverColumn(columns: ServerColumn[], index: number, rows: TableRow[]): Column<TableRow> {
+  const name = columns[index]?.name ?? "";
   if (name === "Age") {
     const created = ({ metadata }: TableRow): number => Date.parse(metadata.creationTimestamp ?? "");
     return { name, width: 70, numeric: true, sort: (row) => -created(row), cell: (row) => <Age since={created(row)} /> };
   }
-  const text = ({ cells }: TableRow): string => {
-    const value = cells[index] ?? "";
-    const printed = typeof value === "object" ? JSON.stringify(value) : String(value);
-    // The time since the last restart is only right at the moment when the row was printed.
-    return name === "Restarts" ? printed.replace(/ \(.*/, "") : printed;
-  };
+  const text = (row: TableRow): string => cellText(columns, row, index, clock.value);
   const cell = (row: TableRow): ComponentChildren => {
-    const label = visible(text(row));
+    if (isRunningTime(columns, row, index)) return <RunningTime columns={columns} row={row} index={index} />;
+    const label = text(row);
     const tone = name === "Status" || name === "Phase" ? statusTone(label) : undefined;
     if (tone) return <Status health={{ tone, label }} />;
     return label === "<none>" ? <span class="muted">–</span> : label;
   };
-  // Padding makes numbers sort by value.
-  const sort = (row: TableRow): string => text(row).replace(/^\d+/, (digits) => digits.padStart(16, "0"));
+  let key: ReturnType<typeof sortKey> | undefined;
+  const sort = (row: TableRow): string | number => {
+    key ??= sortKey(rows.map(text));
+    return key(text(row));
+  };
   return { name, width: widthOf(name, rows, text) + (name === "Status" ? 16 : 0), sort, cell };
 }
 

@@ -1,29 +1,35 @@
 // The search across the logs of all Pods, including deleted ones.
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
 import { useCluster } from "../client/cluster.ts";
-import { useLogSearch } from "../client/logs.ts";
+import { useLogSearch, useSettled } from "../client/logs.ts";
 import { useParameter } from "../client/router.ts";
 import { useWorkloads } from "../client/watch.ts";
 import { Button, Filter, Page, Select } from "../ui/basics.tsx";
 import { LogView } from "../ui/log.tsx";
 
-const TYPING_MS = 300;
 const PERIODS: [string, string][] = [
   ["5m", "Last 5 minutes"],
   ["1h", "Last hour"],
   ["24h", "Last 24 hours"],
   ["all", "All retained logs"],
+  ["range", "Time range"],
 ];
 
-/** Returns a value once it has stopped changing, so that typing does not start a search for each key. */
-function useSettled<T>(value: T): T {
-  const [settled, setSettled] = useState(value);
-  useEffect(() => {
-    const timer = setTimeout(() => setSettled(value), TYPING_MS);
-    return () => clearTimeout(timer);
-  }, [value]);
-  return settled;
+/** Shows local time. The value is in UTC, so that a link means the same everywhere. */
+function TimeInput({ label, value, onChange }: { label: string; value: string; onChange(value: string): void }): JSX.Element {
+  const date = new Date(value);
+  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 19);
+  return (
+    <label class="tools">
+      <span class="muted">{label}</span>
+      <input
+        type="datetime-local"
+        step={1}
+        defaultValue={local}
+        onChange={(event) => onChange(new Date(event.currentTarget.value).toJSON() ?? "")}
+      />
+    </label>
+  );
 }
 
 export function Logs(): JSX.Element {
@@ -32,11 +38,13 @@ export function Logs(): JSX.Element {
   const [workload, setWorkload] = useParameter("workload");
   const [since, setSince] = useParameter("since");
   const [regex, setRegex] = useParameter("regex");
+  const [from, setFrom] = useParameter("from");
+  const [until, setUntil] = useParameter("until");
   const text = useSettled(typed);
   const log = useLogSearch({
     namespace,
     workload,
-    since: since === "all" ? undefined : since || "1h",
+    ...(since === "range" ? { since: from, until } : { since: since === "all" ? undefined : since || "1h" }),
     [regex ? "grep" : "text"]: text,
     ignoreCase: text && "true",
   });
@@ -64,6 +72,8 @@ export function Logs(): JSX.Element {
           onChange={setWorkload}
         />
         <Select label="Period" value={since || "1h"} options={PERIODS} onChange={setSince} />
+        {since === "range" && <TimeInput label="From" value={from} onChange={setFrom} />}
+        {since === "range" && <TimeInput label="Until" value={until} onChange={setUntil} />}
       </LogView>
     </Page>
   );

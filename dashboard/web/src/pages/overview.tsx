@@ -1,76 +1,71 @@
 // The first page: the current problems, then capacity and nodes.
 import type { JSX } from "preact";
-import { useMemo, useState } from "preact/hooks";
 import { useCell } from "../client/cell.ts";
-import { useCluster, usePoll, useTraffic } from "../client/cluster.ts";
+import { useCluster, usePoll, useReport } from "../client/cluster.ts";
+import type { Loaded } from "../client/load.ts";
 import { link } from "../client/streams.ts";
-import { type Tree, useObjects, usePods, useTree } from "../client/watch.ts";
-import { recentDenials } from "../core/denial.ts";
-import { bytes, cores, count, number, percent, quantity, sentence } from "../core/format.ts";
-import { nodeHealth, TONES, type Tone } from "../core/health.ts";
+import { useObjects, useWorkloads } from "../client/watch.ts";
+import { bytes, compare, number, percent, sentence } from "../core/format.ts";
+import { nodeHealth, TONES } from "../core/health.ts";
 import type { Node } from "../core/kube.ts";
-import { type ControlStatus, controlProblems, nodeProblem } from "../core/problems.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
-import { podRowHealth } from "../core/tree.ts";
-import { type PodRow, ROUTES } from "../protocol.ts";
-import { Bar, Button, Link, Notice, Page, type Parent, Pending, Section, Status } from "../ui/basics.tsx";
-import { Charts } from "../ui/charts.tsx";
+import { type Report, ROUTES } from "../protocol.ts";
+import { Bar, Link, Notice, Page, type Parent, Pending, Prose, Section, Status } from "../ui/basics.tsx";
+import { Charts, millicores } from "../ui/charts.tsx";
 import { Icon } from "../ui/icon.tsx";
-import { DenialCard, FindingCard, ProblemCard, useFindings } from "../ui/problem.tsx";
+import { ProblemList } from "../ui/problem.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { NoWorkloads } from "./workloads.tsx";
 
-/** The problems on one page. Each one holds a few streams open. */
-const PROBLEMS_SHOWN = 8;
+/** The response of `/dhow/v1/status`. */
+interface ControlStatus {
+  members: { name: string; address: string; role: string; reachable: boolean; version?: string }[];
+}
 
 export function Overview(): JSX.Element {
   const { namespace, clusterWide } = useCluster();
-  const tree = useTree(namespace);
-  const nodes = useObjects<Node>(KINDS.Node).items;
-  const control = usePoll<ControlStatus>(`${ROUTES.api}/dhow/v1/status`, 5000).value;
+  const report = useReport(namespace);
   // Requests count against a node whatever their namespace.
-  const everyPod = usePods("", {}, clusterWide && tree.synced);
-  const requested = useMemo(() => (everyPod.synced ? requestsByNode(everyPod.items) : undefined), [everyPod]);
-  const workloads = tree.roots.filter(({ kind }) => kind !== "Pod");
+  const whole = useReport(namespace && clusterWide ? "" : undefined);
+  const capacity = (whole.value ?? report.value)?.capacity ?? [];
+  const totals = report.value?.totals;
+  const nodes = useObjects<Node>(KINDS.Node).items.toSorted((a, b) => compare(a.metadata.name, b.metadata.name));
+  const control = usePoll<ControlStatus>(`${ROUTES.api}/dhow/v1/status`, 5000).value;
+  const { lists, synced, error } = useWorkloads(namespace);
+  if (error?.code === 403 && !totals?.pods.total) {
+    return (
+      <Page title="Overview">
+        <Pending error={error} />
+      </Page>
+    );
+  }
   return (
     <Page title="Overview">
       <div class="tiles">
-        <Tally
-          title="Workloads"
-          to="/workloads"
-          word="healthy"
-          tones={tree.synced ? workloads.map(({ health }) => health.tone) : undefined}
-        />
-        <Tally
-          title="Pods"
-          to={pagePath(KINDS.Pod)}
-          word="ready"
-          tones={tree.pods.synced ? tree.pods.items.map((pod) => podRowHealth(pod).tone) : undefined}
-        />
-        {nodes.length > 0 && (
-          <Tally title="Nodes" to={pagePath(KINDS.Node)} word="healthy" tones={nodes.map((node) => nodeHealth(node).tone)} />
-        )}
+        <Tally title="Workloads" to="/workloads" counts={totals?.workloads} />
+        <Tally title="Pods" to={pagePath(KINDS.Pod)} counts={totals?.pods} />
+        {nodes.length > 0 && <Tally title="Nodes" to={pagePath(KINDS.Node)} counts={totals?.nodes} />}
         {nodes.length > 0 &&
           clusterWide &&
           CAPACITIES.map(({ key, title, format }) => {
-            const total = nodes.reduce((sum, node) => sum + allocatable(node, key), 0);
-            const used = requested && [...requested.values()].reduce((sum, requests) => sum + requests[key], 0);
+            const total = capacity.reduce((sum, { allocatable }) => sum + allocatable[key], 0);
+            const used = capacity.reduce((sum, { requested }) => sum + requested[key], 0);
             return (
               <div class="card tile" key={key}>
-                <Figure title={title} value={used === undefined ? "–" : percent(used / (total || 1))} of={`of ${format(total)}`}>
-                  <Bar parts={[["busy", used ?? 0]]} total={total} />
+                <Figure title={title} value={total ? percent(used / total) : "–"} of={total ? `of ${format(total)}` : ""}>
+                  <Bar parts={[["busy", used]]} total={total} />
                 </Figure>
               </div>
             );
           })}
       </div>
-      <Problems tree={tree} nodes={nodes} control={control} />
+      <Diagnosis {...report} empty={synced && totals?.pods.total === 0 && lists.every(([, objects]) => objects.length === 0)} />
       <Section title="Usage">
         <Charts query={{ namespace }} />
       </Section>
       {nodes.length > 0 && (
         <Section title="Nodes">
-          <Table label="Nodes" columns={nodeColumns(requested)} rows={nodes} rowKey={(node) => node.metadata.name} />
+          <Table label="Nodes" columns={nodeColumns(capacity)} rows={nodes} rowKey={(node) => node.metadata.name} />
         </Section>
       )}
       {control && (
@@ -94,120 +89,93 @@ function Figure({ title, value, of, children }: Parent & { title: string; value:
   );
 }
 
-/** Counts objects by health. Finished and idle ones are left out. */
-function Tally({ title, to, word, tones }: { title: string; to: string; word: string; tones?: Tone[] }): JSX.Element {
-  const active = tones?.filter((tone) => tone !== "idle") ?? [];
-  const size = (tone: Tone): number => active.filter((other) => other === tone).length;
+function Tally({ title, to, counts }: { title: string; to: string; counts?: Report["totals"]["pods"] }): JSX.Element {
+  const { ready = 0, total = 0 } = counts ?? {};
   return (
     <Link to={to} look="card tile">
-      <Figure title={title} value={tones ? number(size("ok")) : "–"} of={tones ? `of ${number(active.length)} ${word}` : ""}>
-        <Bar parts={TONES.toReversed().map((tone) => [tone, size(tone)])} total={active.length} />
+      <Figure title={title} value={counts ? number(ready) : "–"} of={counts ? `of ${number(total)} ready` : ""}>
+        <Bar
+          parts={[
+            ["ok", ready],
+            ["warn", total - ready],
+          ]}
+          total={total}
+        />
       </Figure>
     </Link>
   );
 }
 
-function Problems({ tree, nodes, control }: { tree: Tree; nodes: Node[]; control?: ControlStatus }): JSX.Element {
-  const { namespace } = useCluster();
-  const { value: traffic, error: trafficError } = useTraffic(namespace);
-  const findings = useFindings(tree.roots, namespace);
-  const live = useCell(link).state === "live";
-  const [page, setPage] = useState(0);
-  const cards = [
-    ...(control ? controlProblems(control) : []).map((problem) => <ProblemCard key={problem.title} problem={problem} />),
-    ...nodes.flatMap((node) => {
-      const problem = nodeProblem(node);
-      const subject = (
-        <Link to={pagePath(KINDS.Node, node.metadata)} row>
-          {node.metadata.name}
-        </Link>
-      );
-      return problem ? <ProblemCard key={node.metadata.uid} problem={problem} subject={subject} /> : [];
-    }),
-    ...findings.map((finding) => <FindingCard key={finding.branch.uid} finding={finding} />),
-    ...recentDenials(traffic).map((denied) => <DenialCard key={denied.key} denied={denied} roots={tree.roots} />),
-  ];
-  if (cards.length === 0) {
-    if (!tree.pods.synced)
-      return (
-        <div class="card">
-          <Pending error={tree.pods.error} />
-        </div>
-      );
-    if (tree.roots.length === 0) return <NoWorkloads />;
-    if (!live) return <Notice tone="idle" text="There were no problems when the cluster last responded." />;
-    const gap = trafficError?.message ?? traffic?.notice;
-    const scope = gap
-      ? `Failing Pods and failed rollouts appear here. Denied connections could not be checked${traffic?.windowMs ? " in full" : ""}. ${sentence(gap)}`
-      : "Failing Pods, failed rollouts, unhealthy nodes and denied connections appear here.";
+/** `empty` says that nothing has been deployed. */
+function Diagnosis({ value: report, error, empty }: Loaded<Report> & { empty: boolean }): JSX.Element {
+  const { state } = useCell(link);
+  if (!report)
     return (
-      <p class="card all-clear">
-        <Icon name="check" />
-        <strong>No problems</strong>
-        <span class="muted">{scope}</span>
-      </p>
+      <div class="card">
+        <Pending error={error} />
+      </div>
+    );
+  if (report.verdict !== "healthy") {
+    return (
+      <>
+        <ProblemList problems={report.problems} />
+        {report.unchecked.length > 0 && (
+          <Section title="Could not be checked">
+            <ul class="card events" aria-label="Could not be checked">
+              {report.unchecked.map(({ what, why }) => (
+                <li key={what + why}>
+                  <span>
+                    <Prose text={what} />
+                  </span>
+                  <p class="muted">
+                    <Prose text={sentence(why)} />
+                  </p>
+                </li>
+              ))}
+            </ul>
+          </Section>
+        )}
+      </>
     );
   }
-  const pages = Math.ceil(cards.length / PROBLEMS_SHOWN);
-  const current = Math.min(page, pages - 1);
-  const pager = pages > 1 && (
-    <div class="tools">
-      <span class="muted">
-        Page {current + 1} of {pages}
-      </span>
-      <Button disabled={current === 0} onClick={() => setPage(current - 1)}>
-        Previous
-      </Button>
-      <Button disabled={current === pages - 1} onClick={() => setPage(current + 1)}>
-        Next
-      </Button>
-    </div>
-  );
+  if (error || state === "offline" || state === "unreachable")
+    return <Notice tone="idle" text="There were no problems when the cluster last responded." />;
+  if (empty) return <NoWorkloads />;
   return (
-    <Section title={count(cards.length, "problem")} aside={pager}>
-      <div class="card">{cards.slice(current * PROBLEMS_SHOWN, (current + 1) * PROBLEMS_SHOWN)}</div>
-    </Section>
+    <p class="card all-clear">
+      <Icon name="check" />
+      <strong>No problems</strong>
+      <span class="muted">
+        All checks of <code>dhow status</code> have passed.
+      </span>
+    </p>
   );
 }
-
-type Requests = Record<"cpu" | "memory" | "pods", number>;
 
 const CAPACITIES = [
-  { key: "cpu", title: "CPU requested", format: cores },
-  { key: "memory", title: "Memory requested", format: bytes },
+  { key: "cpuMillis", title: "CPU requested", format: millicores },
+  { key: "memoryBytes", title: "Memory requested", format: bytes },
 ] as const;
 
-function allocatable(node: Node, key: keyof Requests): number {
-  return quantity(node.status?.allocatable?.[key]);
-}
-
-function requestsByNode(pods: PodRow[]): Map<string, Requests> {
-  const sums = new Map<string, Requests>();
-  for (const { node, health, cpu = 0, memory = 0 } of pods) {
-    if (!node || health === "done") continue;
-    const sum = sums.get(node) ?? { cpu: 0, memory: 0, pods: 0 };
-    sums.set(node, { cpu: sum.cpu + cpu / 1000, memory: sum.memory + memory, pods: sum.pods + 1 });
-  }
-  return sums;
-}
-
-function nodeColumns(requested: Map<string, Requests> | undefined): Column<Node>[] {
+function nodeColumns(capacity: Report["capacity"]): Column<Node>[] {
+  const byName = new Map(capacity.map((entry) => [entry.node, entry]));
   const meters = [...CAPACITIES, { key: "pods", title: "Pods", format: number } as const].map(
-    ({ key, title, format }): Column<Node> => {
-      const used = (node: Node): number => requested?.get(node.metadata.name)?.[key] ?? 0;
-      return {
-        name: title,
-        width: 220,
-        minor: true,
-        sort: used,
-        cell: (node) => (
+    ({ key, title, format }): Column<Node> => ({
+      name: title,
+      width: 220,
+      minor: true,
+      sort: ({ metadata }) => byName.get(metadata.name)?.requested[key] ?? 0,
+      cell: ({ metadata }) => {
+        const entry = byName.get(metadata.name);
+        if (!entry) return "–";
+        return (
           <span class="meter">
-            <Bar parts={[["busy", used(node)]]} total={allocatable(node, key)} />
-            {requested ? format(used(node)) : "–"} / {format(allocatable(node, key))}
+            <Bar parts={[["busy", entry.requested[key]]]} total={entry.allocatable[key]} />
+            {format(entry.requested[key])} / {format(entry.allocatable[key])}
           </span>
-        ),
-      };
-    },
+        );
+      },
+    }),
   );
   return [
     {

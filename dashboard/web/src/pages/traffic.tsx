@@ -6,16 +6,17 @@ import { useLoad } from "../client/load.ts";
 import { useParameter } from "../client/router.ts";
 import { useWorkloads } from "../client/watch.ts";
 import { peerName, portsText, recentDenials } from "../core/denial.ts";
-import { bytes, count, number, percent, seconds, sentence } from "../core/format.ts";
+import { bytes, count, number, percent, seconds, visible } from "../core/format.ts";
 import type { Health } from "../core/health.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
 import { matcher } from "../core/search.ts";
 import { type Branch, buildTree } from "../core/tree.ts";
 import type { TrafficEdge, TrafficNode } from "../protocol.ts";
-import { Button, Empty, Filter, Link, Notice, Page, Pending, Prose, Section, Status } from "../ui/basics.tsx";
+import { Button, Empty, Filter, Link, Notice, Page, Pending, Section, Status } from "../ui/basics.tsx";
 import { perSecond } from "../ui/charts.tsx";
 import { Icon, type IconName } from "../ui/icon.tsx";
 import { branchOf, DenialCard } from "../ui/problem.tsx";
+import { SheetTable } from "../ui/sheet.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 
 /** The calls that the map draws. More are unreadable and slow to lay out; the table has them all. */
@@ -25,12 +26,15 @@ const BOX = { width: 184, height: 54 };
 const LABEL = { width: 104, height: 38 };
 const ICONS: Record<TrafficNode["kind"], IconName> = {
   workload: "pod",
+  service: "service",
+  proxy: "globe",
   ingress: "service",
   route: "service",
   node: "node",
   outside: "globe",
   other: "globe",
 };
+const KIND_NAMES: Partial<Record<TrafficNode["kind"], string>> = { ingress: "Ingress", route: "Route", service: "Service" };
 
 interface Call extends TrafficEdge {
   key: string;
@@ -57,7 +61,7 @@ export function TrafficPage(): JSX.Element {
   const nodes = new Map(traffic?.nodes.map((node) => [node.id, node]));
   const calls = (traffic?.edges ?? []).flatMap((edge): Call[] => {
     const [from, to] = [nodes.get(edge.source), nodes.get(edge.destination)];
-    if (!from || !to || !matches(`${from.namespace ?? ""}/${peerName(from)} ${to.namespace ?? ""}/${peerName(to)}`)) return [];
+    if (!from || !to || !matches([fullName(from), from.hosts, fullName(to)].join(" "))) return [];
     return [{ ...edge, key: `${from.id} ${to.id}`, from, to, health: edgeHealth(edge) }];
   });
   const weight = (call: Call): number => (call.health.tone === "bad" ? 1e9 : call.requests + call.connections);
@@ -66,17 +70,7 @@ export function TrafficPage(): JSX.Element {
   const relevant = calls.filter(({ from, to }) => probes || from.kind !== "node" || !called.has(to.id));
   const drawn = new Set(relevant.toSorted((a, b) => weight(b) - weight(a)).slice(0, MAP_EDGES_MAX));
   const denials = recentDenials(traffic);
-  if (traffic?.notice && traffic.windowMs === 0 && traffic.edges.length === 0) {
-    return (
-      <Page title="Traffic">
-        <Empty icon="lock" title="Traffic is not available">
-          <p>
-            <Prose text={sentence(traffic.notice)} />
-          </p>
-        </Empty>
-      </Page>
-    );
-  }
+  const failed = calls.flatMap(({ from, to, proxyErrors }) => (proxyErrors ? [[fullName(from), fullName(to), proxyErrors]] : []));
   const window = traffic?.windowMs ? `Rates over the last ${Math.round(traffic.windowMs / 1000)} s` : "Collecting samples…";
   return (
     <Page title="Traffic">
@@ -107,8 +101,15 @@ export function TrafficPage(): JSX.Element {
             <Section title={count(denials.length, "denied connection")}>
               <div class="card">
                 {denials.slice(0, DENIALS_SHOWN).map((denied) => (
-                  <DenialCard key={denied.key} denied={denied} roots={roots} />
+                  <DenialCard key={denied.key} denied={denied} />
                 ))}
+              </div>
+            </Section>
+          )}
+          {failed.length > 0 && (
+            <Section title="Proxy errors">
+              <div class="card panel">
+                <SheetTable sheet={{ title: "Proxy errors", columns: ["From", "To", "Response"], rows: failed }} />
               </div>
             </Section>
           )}
@@ -247,8 +248,7 @@ function EdgeLabel({ call: { health, requests, connections, bytes: transferred, 
 }
 
 function Box({ node, branch }: { node: TrafficNode; branch?: Branch }): JSX.Element {
-  const kind = node.kind === "ingress" ? "Ingress" : node.kind === "route" ? "Route" : "";
-  const detail = [kind, node.hosts?.join(", ") || node.namespace].filter(Boolean).join(" · ");
+  const detail = [KIND_NAMES[node.kind], node.hosts?.join(", ") || node.namespace].filter(Boolean).join(" · ");
   const content = (
     <>
       <Icon name={ICONS[node.kind]} />
@@ -258,7 +258,8 @@ function Box({ node, branch }: { node: TrafficNode; branch?: Branch }): JSX.Elem
       </span>
     </>
   );
-  const to = branch ? pagePath(KINDS[branch.kind], branch) : node.kind === "ingress" && pagePath(KINDS.Ingress, node);
+  const resource = node.kind === "ingress" ? KINDS.Ingress : node.kind === "service" && KINDS.Service;
+  const to = branch ? pagePath(KINDS[branch.kind], branch) : resource && pagePath(resource, node);
   const look = `box ${branch?.health.tone ?? "idle"}`;
   return to ? (
     <Link to={to} look={look} row>
@@ -273,8 +274,13 @@ function latency(milliseconds: number | undefined): string {
   return milliseconds === undefined ? "–" : seconds(milliseconds / 1000);
 }
 
+/** An Ingress, a Service and a workload often share a name, so the first two get their kind. */
+function fullName(node: TrafficNode): string {
+  return visible(node.namespace ? `${KIND_NAMES[node.kind] ?? ""} ${node.namespace}/${node.name}`.trim() : peerName(node));
+}
+
 function peer(name: string, end: "from" | "to"): Column<Call> {
-  const text = (call: Call): string => (call[end].namespace ? `${call[end].namespace}/${call[end].name}` : peerName(call[end]));
+  const text = (call: Call): string => fullName(call[end]);
   return { name, width: 150, grow: true, sort: text, cell: text };
 }
 

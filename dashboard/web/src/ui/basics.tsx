@@ -1,9 +1,9 @@
 // The small elements that all pages use.
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect } from "preact/hooks";
+import { useContext, useEffect } from "preact/hooks";
 import type { ApiError } from "../client/api.ts";
 import { clock, useCell } from "../client/cell.ts";
-import { useCluster } from "../client/cluster.ts";
+import { ClusterContext, useCluster } from "../client/cluster.ts";
 import { scoped } from "../client/router.ts";
 import { age, sentence, visible } from "../core/format.ts";
 import type { Health, Tone } from "../core/health.ts";
@@ -64,7 +64,7 @@ export function Reference(to: {
   const name = to.name ?? "";
   return (
     <>
-      <span class="muted">{to.kind} </span>
+      <span class="muted">{visible(to.kind ?? "")} </span>
       {resource ? (
         <Link to={pagePath(resource, { name, namespace: to.namespace })} row={to.row}>
           {visible(name)}
@@ -139,6 +139,7 @@ export function Empty({ icon, title, children }: Parent & { icon: IconName; titl
 
 /** Stands in for content that is still loading, or that failed to load. */
 export function Pending({ error }: { error?: ApiError }): JSX.Element {
+  const limited = useContext(ClusterContext)?.clusterWide === false;
   if (!error) {
     return (
       <div class="skeleton" role="status" aria-label="Loading">
@@ -158,6 +159,11 @@ export function Pending({ error }: { error?: ApiError }): JSX.Element {
       <p>
         <Prose text={error.code === 403 ? error.message : sentence(error.message)} />
       </p>
+      {limited && error.code === 403 && error.message.includes("in the namespace") && (
+        <p>
+          <Prose text="If you work in another namespace, enter it in the Namespace field at the top, or start `dhow ui -n NAME`." />
+        </p>
+      )}
     </Empty>
   );
 }

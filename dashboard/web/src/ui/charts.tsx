@@ -33,7 +33,7 @@ export function Charts({ query }: { query: Query }): JSX.Element {
   );
 }
 
-function millicores(value: number): string {
+export function millicores(value: number): string {
   return cores(value / 1000);
 }
 

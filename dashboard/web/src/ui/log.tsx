@@ -1,20 +1,31 @@
 // The view of a log. It follows the end, and holds still while the user reads further up.
 import { Component, type JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import type { Log } from "../client/logs.ts";
+import { type Log, useSurroundings } from "../client/logs.ts";
 import { count } from "../core/format.ts";
 import { type Line, splitMatches } from "../core/logs.ts";
-import { Button, Empty, Notice, type Parent, Pending } from "./basics.tsx";
+import { Button, Empty, Notice, type Parent, Pending, Select } from "./basics.tsx";
+import { Dialog } from "./dialog.tsx";
 
 /** The lines that are rendered at first, and added by "Show earlier lines". */
 const PAGE_LINES = 500;
 const SOURCE_COLORS = 6;
-const TIME = new Intl.DateTimeFormat([], { hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" });
+const TIME = new Intl.DateTimeFormat([], {
+  month: "short",
+  day: "2-digit",
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+  hourCycle: "h23",
+});
+const CONTEXTS = ["10", "30", "100"].map((lines): [string, string] => [lines, `${lines} lines on each side`]);
 
 interface RowProps {
   line: Line;
   query: string;
   source: string;
+  current?: boolean;
+  onContext?(line: Line): void;
 }
 
 class Row extends Component<RowProps> {
@@ -22,11 +33,11 @@ class Row extends Component<RowProps> {
     return line !== this.props.line || query !== this.props.query || source !== this.props.source;
   }
 
-  render({ line, query, source }: RowProps): JSX.Element {
+  render({ line, query, source, current, onContext }: RowProps): JSX.Element {
     const color = [...source].reduce((sum, character) => (sum * 31 + character.charCodeAt(0)) % 9973, 0) % SOURCE_COLORS;
     const time = Date.parse(line.time);
     return (
-      <div class="line">
+      <div class="line" aria-current={current}>
         <time title={line.time}>{Number.isNaN(time) ? "" : TIME.format(time)} </time>
         {source && (
           <span
@@ -36,10 +47,45 @@ class Row extends Component<RowProps> {
             <bdi>{source} </bdi>
           </span>
         )}
-        <span>{splitMatches(line.text, query).map((part, index) => (index % 2 ? <mark key={index}>{part}</mark> : part))}</span>
+        <span class="text">
+          {splitMatches(line.text, query).map((part, index) => (index % 2 ? <mark key={index}>{part}</mark> : part))}
+        </span>
+        {line.node && onContext && (
+          <button type="button" onClick={() => onContext(line)}>
+            Context
+          </button>
+        )}
       </div>
     );
   }
+}
+
+/** The lines that a container wrote around a result of a search. */
+function Surroundings({ line, query, onClose }: { line: Line; query: string; onClose(): void }): JSX.Element {
+  const [context, setContext] = useState("10");
+  const { value, error } = useSurroundings(line, context);
+  const scroller = useRef<HTMLDivElement>(null);
+  useLayoutEffect(() => {
+    scroller.current?.querySelector("[aria-current=true]")?.scrollIntoView({ block: "center" });
+  }, [value]);
+  const title = `Log of ${line.pod}/${line.container}`;
+  return (
+    <Dialog title={title} look="wide" onClose={onClose}>
+      <form>
+        <h2>{title}</h2>
+        <Notice tone="warn" text={value?.notice || (value?.lines.length === 0 ? "The node no longer has these lines." : "")} />
+        <div class="log card" role="log" aria-label="Context" tabIndex={0} ref={scroller}>
+          {value?.lines.map((other) => (
+            <Row key={other.id} line={other} query={query} source="" current={other.id === line.id} />
+          )) ?? <Pending error={error} />}
+        </div>
+        <div class="tools">
+          <Select label="Lines" value={context} options={CONTEXTS} onChange={setContext} />
+          <Button onClick={onClose}>Close</Button>
+        </div>
+      </form>
+    </Dialog>
+  );
 }
 
 interface Props extends Parent {
@@ -56,6 +102,7 @@ interface Props extends Parent {
 /** `children` are the controls that select the log. */
 export function LogView({ log, query, name, source, hint, children }: Props): JSX.Element {
   const [heldAt, setHeldAt] = useState<Line[]>();
+  const [opened, setOpened] = useState<Line>();
   const [pages, setPages] = useState(1);
   const scroller = useRef<HTMLDivElement>(null);
   /** The distance from the end to restore once earlier lines have been added. */
@@ -127,9 +174,10 @@ export function LogView({ log, query, name, source, hint, children }: Props): JS
         )}
         {(lines.length > shown.length || log.older) && <Button onClick={earlier}>Show earlier lines</Button>}
         {shown.map((line) => (
-          <Row key={line.id} line={line} query={query} source={source(line)} />
+          <Row key={line.id} line={line} query={query} source={source(line)} onContext={setOpened} />
         ))}
       </div>
+      {opened && <Surroundings line={opened} query={query} onClose={() => setOpened(undefined)} />}
     </>
   );
 }

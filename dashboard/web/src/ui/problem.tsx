@@ -1,25 +1,27 @@
 // Cards that explain a problem: the symptom, the cause, the evidence and the next step.
 import type { ComponentChildren, JSX } from "preact";
+import { useMemo, useState } from "preact/hooks";
 import { loadYaml } from "../client/apply.ts";
-import { clock, useCell } from "../client/cell.ts";
-import { useCan } from "../client/cluster.ts";
+import { useCan, useCluster, useReport } from "../client/cluster.ts";
 import { deploy } from "../client/draft.ts";
 import { useLog } from "../client/logs.ts";
-import { useObject, useObjects } from "../client/watch.ts";
+import { useObject, useObjects, useWorkloads } from "../client/watch.ts";
 import { allowingPolicy, type Denied, denialProblem, draftPorts, guarded, peerName } from "../core/denial.ts";
-import { age, count, sentence } from "../core/format.ts";
-import type { KubeEvent, NetworkPolicy, Pod } from "../core/kube.ts";
+import { age, count, sentence, visible } from "../core/format.ts";
+import type { Metadata, NetworkPolicy } from "../core/kube.ts";
 import { lastOutput } from "../core/logs.ts";
-import { type Problem, podProblem } from "../core/problems.ts";
-import { KINDS, pagePath } from "../core/resources.ts";
-import { type Branch, type Finding, findings } from "../core/tree.ts";
-import type { TrafficNode } from "../protocol.ts";
-import { Button, Link, type Parent, Prose } from "./basics.tsx";
+import { findKind, isKind, KINDS, pagePath, type Resource, withQuery } from "../core/resources.ts";
+import { type Branch, buildTree } from "../core/tree.ts";
+import type { Explanation, ObjectReference, Problem, TrafficNode } from "../protocol.ts";
+import { Button, Link, Notice, type Parent, Prose, Reference, Section } from "./basics.tsx";
 import { toastError } from "./dialog.tsx";
 import { Icon } from "./icon.tsx";
 
 /** The lines that are read, enough to see past a backtrace. */
 const OUTPUT_TAIL = 50;
+/** The problems on one page. Each one may hold a log stream open. */
+const PROBLEMS_SHOWN = 8;
+const AFFECTED_SHOWN = 6;
 
 const EVIDENCE = {
   logs: "View logs",
@@ -31,18 +33,20 @@ const EVIDENCE = {
 };
 
 interface CardProps extends Parent {
-  problem: Problem;
+  problem: Explanation;
   subject?: ComponentChildren;
   actions?: ComponentChildren;
 }
 
-export function ProblemCard({ problem, subject, actions, children }: CardProps): JSX.Element {
+function Card({ problem, subject, actions, children }: CardProps): JSX.Element {
   return (
-    <article class={`problem ${problem.tone}`}>
-      <Icon name={problem.tone === "bad" ? "error" : "warning"} />
+    <article class={`problem ${problem.severity === "error" ? "bad" : "warn"}`}>
+      <Icon name={problem.severity} />
       <div>
         <p class="problem-head">
-          <strong>{problem.title}</strong>
+          <strong>
+            <Prose text={problem.title} />
+          </strong>
           {subject && <span class="muted">{subject}</span>}
         </p>
         <p>
@@ -58,71 +62,127 @@ export function ProblemCard({ problem, subject, actions, children }: CardProps):
   );
 }
 
-export function Evidence({ problem: { tab }, page }: { problem: Problem; page(tab: string): string }): JSX.Element | null {
-  return tab ? (
-    <Link to={page(tab)} look="button">
-      {EVIDENCE[tab]}
-    </Link>
-  ) : null;
-}
-
-export function usePodProblem(pod: Pod | undefined): Problem | undefined {
-  const now = useCell(clock);
-  // Only a Pod that is slow to start needs its events for an explanation.
-  const slow = pod && podProblem(pod, [], now)?.tab === "events";
-  const fieldSelector = `involvedObject.uid=${pod?.metadata.uid},type=Warning`;
-  const events = useObjects<KubeEvent>(slow ? KINDS.Event : undefined, pod?.metadata.namespace, { fieldSelector });
-  return pod && podProblem(pod, events.items, now);
-}
-
-/** Shows the last lines that a failed container wrote. */
-export function LastOutput({ pod, problem: { output } }: { pod: Pod; problem: Problem }): JSX.Element | null {
-  const { namespace = "", name } = pod.metadata;
-  const source = output && { namespace, pod: name, container: output.container, previous: output.previous, tail: OUTPUT_TAIL };
-  const lines = lastOutput(useLog(source).lines.map(({ text }) => text));
-  return lines.length > 0 ? <pre class="output">{lines.join("\n")}</pre> : null;
-}
-
-export function useFindings(roots: Branch[], namespace: string): Finding[] {
-  const refusals = useObjects<KubeEvent>(KINDS.Event, namespace, { fieldSelector: "reason=FailedCreate" });
-  return findings(roots, refusals.items, useCell(clock));
-}
-
-/** Explains a workload's problem through one of its Pods. Only that Pod is watched in full. */
-export function FindingCard({ finding: { branch, own, pods } }: { finding: Finding }): JSX.Element {
-  const [sample] = pods;
-  const { object: pod } = useObject<Pod>(KINDS.Pod, branch.namespace, sample?.name);
-  const detailed = usePodProblem(pod);
-  const problem: Problem = detailed ??
-    own ?? {
-      tone: sample?.problem ? "bad" : "warn",
-      title: sample?.problem?.reason ?? "Not ready",
-      cause: sentence(sample?.problem?.message ?? "the Pod does not accept traffic at the moment"),
-      next: "Read the Pod's events and logs.",
-      tab: "events",
-    };
-  const resource = KINDS[branch.kind];
-  // The template is edited in the workload; all other evidence is in the Pod.
-  const page = (tab: string): string =>
-    sample && problem !== own && tab !== "yaml" ? pagePath(KINDS.Pod, sample, tab) : pagePath(resource, branch, tab);
-  const subject = (
-    <>
-      {branch.kind}{" "}
-      <Link to={pagePath(resource, branch)} row>
-        {branch.namespace}/{branch.name}
-      </Link>
-      {branch.pods.length > 1 && pods.length > 0 && ` · ${pods.length} of ${count(branch.pods.length, "Pod")}`}
-    </>
+/** Lists problems of the diagnosis, a page at a time. `pod` is the Pod whose evidence is wanted. */
+export function ProblemList({ problems, pod }: { problems: Problem[]; pod?: string }): JSX.Element | null {
+  const [page, setPage] = useState(0);
+  if (problems.length === 0) return null;
+  const pages = Math.ceil(problems.length / PROBLEMS_SHOWN);
+  const current = Math.min(page, pages - 1);
+  const pager = pages > 1 && (
+    <div class="tools">
+      <span class="muted">
+        Page {current + 1} of {pages}
+      </span>
+      <Button disabled={current === 0} onClick={() => setPage(current - 1)}>
+        Previous
+      </Button>
+      <Button disabled={current === pages - 1} onClick={() => setPage(current + 1)}>
+        Next
+      </Button>
+    </div>
   );
   return (
-    <ProblemCard problem={problem} subject={subject} actions={<Evidence problem={problem} page={page} />}>
-      {own && own !== problem && (
-        <p>
-          <Prose text={`${own.title}: ${own.cause}`} />
+    <Section title={count(problems.length, "problem")} aside={pager}>
+      <div class="card">
+        {problems.slice(current * PROBLEMS_SHOWN, (current + 1) * PROBLEMS_SHOWN).map((problem) => (
+          <ProblemCard
+            key={JSON.stringify([problem.code, problem.object])}
+            problem={problem}
+            pod={pod && problem.pods.includes(pod) ? pod : problem.pods[0]}
+          />
+        ))}
+      </div>
+    </Section>
+  );
+}
+
+/** Lists the problems that concern one object, or one of its `pods`. */
+export function ObjectProblems({
+  resource,
+  metadata: { namespace = "", name },
+  pods = [],
+}: {
+  resource: Resource;
+  metadata: Metadata;
+  pods?: { name: string }[];
+}): JSX.Element {
+  const { namespace: selected, clusterWide } = useCluster();
+  // The Overview's report is reused if it covers the object.
+  const { value, error } = useReport(selected && (namespace || (clusterWide ? "" : selected)));
+  const pod = isKind(resource, "Pod") ? name : undefined;
+  const own = new Set(pod ? [pod] : pods.map((row) => row.name));
+  const isSelf = (other: ObjectReference): boolean =>
+    other.kind === resource.kind && other.name === name && (other.namespace ?? "") === namespace;
+  const problems = (value?.problems ?? []).filter(
+    ({ object, affects, pods: affected }) =>
+      isSelf(object) || affects.some(isSelf) || (object.namespace === namespace && affected.some((one) => own.has(one))),
+  );
+  return (
+    <>
+      <Notice tone="idle" text={error && `Problems could not be checked. ${sentence(error.message)}`} />
+      <ProblemList problems={problems} pod={pod} />
+    </>
+  );
+}
+
+function ProblemCard({ problem, pod }: { problem: Problem; pod?: string }): JSX.Element {
+  const { object, pods, affects, evidence, view, output } = problem;
+  const { namespace = "" } = object;
+  const resource = findKind(useCluster().resources, object.apiVersion, object.kind);
+  const log = useLog(output && pod ? { namespace, pod, ...output, tail: OUTPUT_TAIL } : undefined);
+  const lines = lastOutput(log.lines.map(({ text }) => text));
+  const name = visible(namespace ? `${namespace}/${object.name}` : object.name);
+  const subject = (
+    <>
+      {visible(object.kind)}{" "}
+      {resource ? (
+        <Link to={pagePath(resource, object)} row>
+          {name}
+        </Link>
+      ) : (
+        name
+      )}
+      {pods.length > 1 && ` · ${count(pods.length, "Pod")}`}
+    </>
+  );
+  // The template is edited in the workload; all other evidence is in the Pod.
+  const page =
+    pod && view !== "yaml" ? pagePath(KINDS.Pod, { namespace, name: pod }, view) : resource && pagePath(resource, object, view);
+  const [to, label] =
+    problem.code === "ConnectionDenied"
+      ? [withQuery("/traffic", { ns: namespace }), "View traffic"]
+      : [page, view && EVIDENCE[view]];
+  return (
+    <Card
+      problem={problem}
+      subject={subject}
+      actions={
+        to &&
+        label && (
+          <Link to={to} look="button">
+            {label}
+          </Link>
+        )
+      }
+    >
+      {evidence.length > 0 && (
+        <ul class="evidence" aria-label="Evidence">
+          {evidence.map((text) => (
+            <li key={text}>
+              <Prose text={text} />
+            </li>
+          ))}
+        </ul>
+      )}
+      {lines.length > 0 && <pre class="output">{lines.join("\n")}</pre>}
+      {affects.length > 0 && (
+        <p class="next">
+          <span>Affects</span>
+          {affects.slice(0, AFFECTED_SHOWN).map((other, index) => [index > 0 ? ", " : " ", <Reference key={index} {...other} />])}
+          {affects.length > AFFECTED_SHOWN && ` and ${affects.length - AFFECTED_SHOWN} more`}
         </p>
       )}
-      {pod && <LastOutput pod={pod} problem={problem} />}
-    </ProblemCard>
+    </Card>
   );
 }
 
@@ -130,7 +190,15 @@ export function branchOf(roots: Branch[], { kind, namespace, name }: TrafficNode
   return kind === "workload" ? roots.find((root) => root.name === name && root.namespace === namespace) : undefined;
 }
 
-export function DenialCard({ denied, roots }: { denied: Denied; roots: Branch[] }): JSX.Element {
+/** Finds the workload at one end of a call, which need not be in the selected namespace. */
+function useBranch(end: TrafficNode): Branch | undefined {
+  const { namespace } = useCluster();
+  const { lists } = useWorkloads(namespace && (end.namespace ?? namespace));
+  const roots = useMemo(() => buildTree(lists, []), [lists]);
+  return branchOf(roots, end);
+}
+
+export function DenialCard({ denied }: { denied: Denied }): JSX.Element {
   const { namespace } = guarded(denied);
   const policies = useObjects<NetworkPolicy>(namespace ? KINDS.NetworkPolicy : undefined, namespace);
   const labels = useObject(KINDS.Namespace, undefined, denied.policies.length === 0 ? namespace : undefined).object?.metadata
@@ -138,9 +206,9 @@ export function DenialCard({ denied, roots }: { denied: Denied; roots: Branch[] 
   const attempts = denied.denials.reduce((sum, { recent }) => sum + recent, 0);
   const lastMs = Math.min(...denied.denials.map((denial) => denial.lastMs ?? 0));
   const mayAllow = useCan("create", KINDS.NetworkPolicy, { namespace });
-  const caller = branchOf(roots, denied.source);
+  const caller = useBranch(denied.source);
   const source = caller?.workload?.spec.selector;
-  const destination = branchOf(roots, denied.destination)?.workload?.spec.selector;
+  const destination = useBranch(denied.destination)?.workload?.spec.selector;
   const [name] = denied.policies;
   const from = denied.source.namespace
     ? `${denied.source.namespace}/${denied.source.name}`
@@ -176,5 +244,5 @@ export function DenialCard({ denied, roots }: { denied: Denied; roots: Branch[] 
       )}
     </>
   );
-  return <ProblemCard problem={denialProblem(denied, policies.items, labels)} subject={subject} actions={actions} />;
+  return <Card problem={denialProblem(denied, policies.items, labels)} subject={subject} actions={actions} />;
 }

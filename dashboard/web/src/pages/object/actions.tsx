@@ -20,6 +20,7 @@ import { pageCommands } from "../../shell/palette.tsx";
 import { Button, Select } from "../../ui/basics.tsx";
 import { Confirm, toast, toastError } from "../../ui/dialog.tsx";
 import type { IconName } from "../../ui/icon.tsx";
+import { Drain } from "./drain.tsx";
 import type { Subject } from "./page.tsx";
 
 interface Action {
@@ -61,12 +62,14 @@ export function revisionImages({ template }: Revision): string {
 export function Actions(subject: Subject): JSX.Element {
   const { resource, object } = subject;
   const { namespace, name } = object.metadata;
-  const [dialog, setDialog] = useState<"scale" | "restart" | "undo" | "delete">();
+  const [dialog, setDialog] = useState<"scale" | "restart" | "undo" | "run" | "drain" | "delete">();
   const scalable =
     isKind(resource, "Deployment", "StatefulSet", "ReplicaSet") && controllerOf(object.metadata)?.kind !== "Deployment";
   const mayScale = useCan("patch", scalable ? resource : undefined, { namespace, name, subresource: "scale" });
   const mayPatch = useCan("patch", resource, { namespace, name });
   const mayDelete = useCan("delete", resource, { namespace, name });
+  const mayRun = useCan("create", isKind(resource, "CronJob") ? KINDS.Job : undefined, { namespace });
+  const mayEvict = useCan("create", isKind(resource, "Node") ? KINDS.Pod : undefined, { subresource: "eviction" });
   const revisions = useRevisions(subject);
   const spec = (object.spec ?? {}) as Workload["spec"] & Node["spec"];
   const rolls = mayPatch && isKind(resource, "Deployment", "StatefulSet", "DaemonSet") && !spec.paused;
@@ -81,11 +84,13 @@ export function Actions(subject: Subject): JSX.Element {
   };
   const opens = (label: string, icon: IconName, which: typeof dialog): Action => ({ label, icon, run: () => setDialog(which) });
   const actions = [
+    mayRun && opens("Run now", "plus", "run"),
     mayScale && opens("Scale", "scale", "scale"),
     rolls && opens("Restart", "restart", "restart"),
     mayPatch && isKind(resource, "Deployment") && toggle("paused", ["Pause", "paused"], ["Resume", "resumed"]),
     mayPatch && isKind(resource, "CronJob") && toggle("suspend", ["Suspend", "suspended"], ["Resume", "resumed"]),
     mayPatch && isKind(resource, "Node") && toggle("unschedulable", ["Cordon", "cordoned"], ["Uncordon", "uncordoned"]),
+    mayPatch && mayEvict && opens("Drain", "upload", "drain"),
     rolls && revisions.length > 1 && opens("Undo", "undo", "undo"),
     mayDelete && opens("Delete", "trash", "delete"),
   ].flatMap((action) => action || []);
@@ -105,6 +110,8 @@ export function Actions(subject: Subject): JSX.Element {
       {dialog === "scale" && <Scale {...props} />}
       {dialog === "restart" && <Restart {...props} />}
       {dialog === "undo" && <Undo {...props} revisions={revisions.slice(1)} />}
+      {dialog === "run" && <RunNow {...props} />}
+      {dialog === "drain" && <Drain node={name} onClose={props.onClose} />}
       {dialog === "delete" && <Delete {...props} />}
     </>
   );
@@ -143,6 +150,32 @@ function Restart(props: DialogProps): JSX.Element {
   return (
     <Confirm title={`Restart ${props.object.metadata.name}`} verb="Restart" run={run} onClose={props.onClose}>
       <p>All Pods are replaced, following the update strategy of the {props.resource.kind}.</p>
+    </Confirm>
+  );
+}
+
+function RunNow({ object: { metadata, spec }, onClose }: DialogProps<Workload>): JSX.Element {
+  const { namespace, name, uid } = metadata;
+  const run = async (): Promise<string> => {
+    const body = {
+      apiVersion: "batch/v1",
+      kind: "Job",
+      metadata: {
+        // With the five characters that the server adds, the name still fits into a label.
+        generateName: `${name.slice(0, 50)}-manual-`,
+        labels: spec.jobTemplate?.metadata?.labels,
+        annotations: { ...spec.jobTemplate?.metadata?.annotations, "cronjob.kubernetes.io/instantiate": "manual" },
+        ownerReferences: [{ apiVersion: "batch/v1", kind: "CronJob", name, uid, controller: true }],
+      },
+      spec: spec.jobTemplate?.spec,
+    };
+    const job = await kube<Workload>(apiPath(KINDS.Job, namespace), { body });
+    navigate(pagePath(KINDS.Job, job.metadata));
+    return `Job ${job.metadata.name} created`;
+  };
+  return (
+    <Confirm title={`Run ${name} now`} verb="Run" run={run} onClose={onClose}>
+      <p>This creates a Job from the template, even if the CronJob is suspended or another of its Jobs is running.</p>
     </Confirm>
   );
 }

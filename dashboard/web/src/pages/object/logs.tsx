@@ -1,8 +1,9 @@
 import type { JSX } from "preact";
-import { type LogSource, useLog } from "../../client/logs.ts";
+import { type LogSource, useLog, useLogSearch, useSettled } from "../../client/logs.ts";
 import { useParameter } from "../../client/router.ts";
+import { number } from "../../core/format.ts";
 import type { Metadata, PodSpec } from "../../core/kube.ts";
-import type { Line } from "../../core/logs.ts";
+import { LINES_MAX, type Line } from "../../core/logs.ts";
 import { withQuery } from "../../core/resources.ts";
 import { Button, Filter, Link, Select } from "../../ui/basics.tsx";
 import { LogView } from "../../ui/log.tsx";
@@ -22,23 +23,34 @@ export function ObjectLogs({
   spec: PodSpec;
   source: Pick<LogSource, "pod" | "selector">;
 }): JSX.Element {
-  const [query, setQuery] = useParameter("q");
+  const [typed, setTyped] = useParameter("q");
   const [container, setContainer] = useParameter("container");
   const [previous, setPrevious] = useParameter("previous");
-  const log = useLog({
-    namespace: metadata.namespace ?? "",
-    ...source,
-    container: container || undefined,
-    previous: !!previous,
-    tail: source.pod ? 2000 : 200,
-  });
+  const [all, setAll] = useParameter("all");
+  const query = useSettled(typed);
+  const { namespace = "" } = metadata;
+  // The stream has only the end of each log, so the nodes do the searching. They do not tell runs apart.
+  const searching = !previous && !!(query || all);
+  const tail = query || all ? LINES_MAX : source.pod ? 2000 : 200;
+  const followed = useLog(
+    searching ? undefined : { namespace, ...source, container: container || undefined, previous: !!previous, tail },
+  );
+  const found = useLogSearch(
+    searching
+      ? { namespace, pod: source.pod, labelSelector: source.selector, container, text: query, ignoreCase: query && "true" }
+      : undefined,
+  );
+  const partial =
+    followed.lines.length >= tail &&
+    `This view starts with the last ${number(tail)} lines of each container. “${tail < LINES_MAX ? "All lines" : "Search history"}” goes further back.`;
+  const log = searching ? found : { ...followed, notice: [followed.notice, partial].filter(Boolean).join(" ") };
   const names = [...(spec.initContainers ?? []), ...spec.containers, ...(spec.ephemeralContainers ?? [])].map(({ name }) => name);
   const label = (line: Line): string =>
     [source.selector && line.pod, names.length > 1 && line.container].filter(Boolean).join("/");
   const hint = previous ? "No container has an earlier run with output." : "New lines appear here as they are written.";
   return (
     <LogView log={log} query={query} name={metadata.name} source={label} hint={hint}>
-      <Filter label="Search logs" value={query} onChange={setQuery} />
+      <Filter label="Search logs" value={typed} onChange={setTyped} />
       {names.length > 1 && (
         <Select
           label="Container"
@@ -47,6 +59,9 @@ export function ObjectLogs({
           onChange={setContainer}
         />
       )}
+      <Button pressed={!!all} onClick={() => setAll(all ? "" : "1")}>
+        All lines
+      </Button>
       <Button pressed={!!previous} onClick={() => setPrevious(previous ? "" : "1")}>
         Previous run
       </Button>

@@ -1,14 +1,15 @@
 // The page of one object of any kind.
 import type { JSX } from "preact";
+import { useRef } from "preact/hooks";
 import { useCan } from "../../client/cluster.ts";
 import { scoped, useParameter } from "../../client/router.ts";
 import { useObject, useTree } from "../../client/watch.ts";
 import { visible } from "../../core/format.ts";
 import { type Health, nodeHealth, podHealth } from "../../core/health.ts";
 import { type KubeObject, type Node, type Pod, selectorText, templateOf, type Workload } from "../../core/kube.ts";
-import { isKind, KINDS, pagePath, pluralName, type Resource, WORKLOAD_KINDS } from "../../core/resources.ts";
+import { apiPath, isKind, KINDS, pagePath, pluralName, type Resource, WORKLOAD_KINDS } from "../../core/resources.ts";
 import { type Branch, findBranch } from "../../core/tree.ts";
-import { Empty, Link, Page, Pending, Status } from "../../ui/basics.tsx";
+import { Empty, Link, Page, Pending, Section, Status } from "../../ui/basics.tsx";
 import { Charts } from "../../ui/charts.tsx";
 import { EventList } from "../events.tsx";
 import { ObjectTable } from "../list.tsx";
@@ -19,7 +20,7 @@ import { SchedulingTab } from "./scheduling.tsx";
 import { Shell, WorkloadShell } from "./shell.tsx";
 import { PodSummary, Summary } from "./summary.tsx";
 import { WorkloadSummary } from "./workload.tsx";
-import { Yaml } from "./yaml.tsx";
+import { unsaved, Yaml } from "./yaml.tsx";
 
 export interface Subject<T extends KubeObject = KubeObject> {
   resource: Resource;
@@ -36,6 +37,7 @@ interface Tab {
 export function ObjectPage({ resource, namespace, name }: { resource: Resource; namespace?: string; name: string }): JSX.Element {
   const { object, synced, error } = useObject(resource, namespace, name);
   if (!object) {
+    const edit = synced && unsaved.get(apiPath(resource, namespace, name));
     return (
       <Page title={visible(name)}>
         {synced ? (
@@ -54,6 +56,11 @@ export function ObjectPage({ resource, namespace, name }: { resource: Resource; 
           </Empty>
         ) : (
           <Pending error={error} />
+        )}
+        {edit && (
+          <Section title="Your unsaved changes">
+            <pre class="output">{visible(edit.text)}</pre>
+          </Section>
         )}
       </Page>
     );
@@ -156,6 +163,10 @@ function Frame({ resource, object, tabs, health, events }: FrameProps): JSX.Elem
     { name: "YAML", fill: true, content: <Yaml resource={resource} object={object} /> },
   ];
   const current = all.find(({ name }) => name.toLowerCase() === selected) ?? all[0];
+  // Once opened, a shell stays connected behind the other tabs.
+  const shell = all.find(({ name }) => name === "Shell");
+  const opened = useRef(false);
+  opened.current ||= current === shell;
   const heading = (
     <div>
       <p class="crumbs">
@@ -191,7 +202,12 @@ function Frame({ resource, object, tabs, health, events }: FrameProps): JSX.Elem
           </a>
         ))}
       </nav>
-      {current?.content}
+      {current !== shell && current?.content}
+      {opened.current && (
+        <div key="shell" class="kept" hidden={current !== shell}>
+          {shell?.content}
+        </div>
+      )}
     </Page>
   );
 }

@@ -2,8 +2,8 @@
 import type { JSX } from "preact";
 import { usePoll } from "../../client/cluster.ts";
 import { bytes, sentence, shortImage, visible } from "../../core/format.ts";
+import { parseFrame } from "../../core/frames.ts";
 import type { Health } from "../../core/health.ts";
-import { parseFrame } from "../../core/problems.ts";
 import { withQuery } from "../../core/resources.ts";
 import { type ContainerProgram, type Program, type Programs as Response, ROUTES } from "../../protocol.ts";
 import { Age, Facts, Notice, Pending, Section, Status } from "../../ui/basics.tsx";
@@ -22,7 +22,7 @@ export function Programs({ namespace, pod }: { namespace: string; pod: string })
   if (!value) return <Pending error={error} />;
   return (
     <>
-      {value.containers.map(({ container, image, programs, error: unreadable, compile, lastFailure }) => (
+      {value.containers.map(({ container, image, programs, error: unreadable, compile, lastFailure, faultError }) => (
         <Section key={container} title={`Container ${container}`} aside={<Status health={COMPILE[compile.state]} />}>
           {compile.state === "failed" ? (
             <Notice tone="bad" text={compile.message} />
@@ -30,6 +30,7 @@ export function Programs({ namespace, pod }: { namespace: string; pod: string })
             compile.message && <p class="muted">{visible(sentence(compile.message))}</p>
           )}
           <Notice tone="warn" text={unreadable && `The image cannot be inspected: ${sentence(unreadable)}`} />
+          <Notice tone="idle" text={faultError && `Failed requests could not be checked: ${sentence(faultError)}`} />
           {lastFailure && <Failure failure={lastFailure} />}
           {programs.map((program, index) => (
             <ProgramFacts key={index} program={program} image={image} />
@@ -50,7 +51,8 @@ function Failure({
       <div class="section-head">
         <h3>{stack.length > 0 ? "Last trap" : "Last failure"}</h3>
         <span class="muted">
-          {reason}, exit code {exitCode}
+          {visible(reason)}
+          {exitCode === undefined ? " in a handler" : `, exit code ${exitCode}`}
           {time && (
             <>
               , <Age since={time} /> ago

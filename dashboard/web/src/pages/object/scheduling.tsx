@@ -7,7 +7,7 @@ import type { Pod } from "../../core/kube.ts";
 import { KINDS, pagePath, withQuery } from "../../core/resources.ts";
 import { ROUTES, type Scheduling } from "../../protocol.ts";
 import { Button, Link, Notice, Pending, Prose, Status } from "../../ui/basics.tsx";
-import { PodProblem } from "./summary.tsx";
+import { ObjectProblems } from "../../ui/problem.tsx";
 
 const PAGE_NODES = 100;
 
@@ -21,7 +21,7 @@ export function SchedulingTab({ pod }: { pod: Pod }): JSX.Element {
       {chosen ? (
         <Notice tone="ok" text={`The Pod is bound to \`${chosen}\`. This is how the scheduler judges each node now.`} />
       ) : (
-        <PodProblem pod={pod} plain />
+        <ObjectProblems resource={KINDS.Pod} metadata={pod.metadata} />
       )}
       {!value && <Pending error={error} />}
       <Notice tone="idle" text={value?.notice} />

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { openSocket } from "../../client/api.ts";
 import { loadStyles, useLoad } from "../../client/load.ts";
-import { useParameter } from "../../client/router.ts";
+import { setQuery, url } from "../../client/router.ts";
 import { useObject } from "../../client/watch.ts";
 import type { Pod } from "../../core/kube.ts";
 import { KINDS, withQuery } from "../../core/resources.ts";
@@ -15,9 +15,19 @@ type Library = typeof import("../../vendor/terminal.ts");
 /** The Pods that the list offers. The page of any other Pod has its own shell. */
 const CHOICES_MAX = 100;
 
+/** A choice that starts from the URL but does not follow it, because other tabs use the same parameters. */
+function useChoice(name: string): [string, (value: string) => void] {
+  const [value, setValue] = useState(url.value.searchParams.get(name) ?? "");
+  const choose = (chosen: string): void => {
+    setValue(chosen);
+    if (url.value.searchParams.get("tab") === "shell") setQuery({ [name]: chosen });
+  };
+  return [value, choose];
+}
+
 /** A shell in one Pod of a workload. It stays in that Pod for as long as the Pod exists. */
 export function WorkloadShell({ pods }: { pods: PodRow[] }): JSX.Element {
-  const [chosen, setChosen] = useParameter("pod");
+  const [chosen, setChosen] = useChoice("pod");
   const row = pods.find(({ name }) => name === chosen) ?? pods.find(({ status }) => status === "Running") ?? pods[0];
   const name = row?.name ?? "";
   useEffect(() => setChosen(name), [name]);
@@ -33,7 +43,7 @@ export function WorkloadShell({ pods }: { pods: PodRow[] }): JSX.Element {
 
 /** `children` are further controls. */
 export function Shell({ pod, children }: Parent & { pod: Pod }): JSX.Element {
-  const [chosen, setChosen] = useParameter("container");
+  const [chosen, setChosen] = useChoice("container");
   const running = pod.status?.containerStatuses?.filter(({ state }) => state?.running).map(({ name }) => name) ?? [];
   const container = running.includes(chosen) ? chosen : running[0];
   const { value: library, error } = useLoad("terminal", () =>
@@ -98,7 +108,7 @@ function open({ Terminal, FitAddon }: Library, parent: HTMLElement, path: string
   terminal.open(parent);
   terminal.attachCustomKeyEventHandler((event) => !(event.key === "Tab" && event.shiftKey));
   fit.fit();
-  const observer = new ResizeObserver(() => fit.fit());
+  const observer = new ResizeObserver(() => parent.clientWidth > 0 && fit.fit());
   observer.observe(parent);
 
   const socket = openSocket(withQuery(path, { cols: String(terminal.cols), rows: String(terminal.rows) }));

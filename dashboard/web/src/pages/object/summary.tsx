@@ -1,11 +1,11 @@
 // The summaries of Pods and of all kinds that are not workloads.
 import type { ComponentChildren, JSX } from "preact";
-import { useMemo, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { kube } from "../../client/api.ts";
-import { useTraffic } from "../../client/cluster.ts";
 import { useLoad } from "../../client/load.ts";
-import { usePods, useTable, useWorkloads } from "../../client/watch.ts";
-import { recentDenials } from "../../core/denial.ts";
+import { usePods, useTable } from "../../client/watch.ts";
+import { cellText, isRunningTime } from "../../core/cells.ts";
+import { containerSheets } from "../../core/container.ts";
 import { bytes, cores, quantity, shortImage, visible } from "../../core/format.ts";
 import { type Health, statusTone } from "../../core/health.ts";
 import {
@@ -20,11 +20,13 @@ import {
   selectorText,
 } from "../../core/kube.ts";
 import { type DataObject, decodeText, tidy } from "../../core/manifest.ts";
-import { nodeProblem } from "../../core/problems.ts";
 import { apiPath, isKind, KINDS, nameSelector, pagePath } from "../../core/resources.ts";
+import { ruleSheets } from "../../core/rules.ts";
 import { buildTree } from "../../core/tree.ts";
 import { Age, Button, chips, Facts, Link, Notice, Pending, Reference, Section, Status } from "../../ui/basics.tsx";
-import { DenialCard, Evidence, LastOutput, ProblemCard, usePodProblem } from "../../ui/problem.tsx";
+import { ObjectProblems } from "../../ui/problem.tsx";
+import { SheetTable } from "../../ui/sheet.tsx";
+import { RunningTime } from "../list.tsx";
 import { TreeTable } from "../workloads.tsx";
 import { ClaimCopies, Copies } from "./copies.tsx";
 import type { Subject } from "./page.tsx";
@@ -38,20 +40,26 @@ export function Summary({ resource, object }: Subject): JSX.Element {
   const { namespace, name } = object.metadata;
   // The server's table knows the important fields of every kind, including custom ones.
   const { items, columns = [] } = useTable(resource, namespace, { fieldSelector: nameSelector(name) });
+  const [row] = items;
   const printed = columns.flatMap((column, index): Entries => {
-    const value = String(items[0]?.cells[index] ?? "");
+    if (!row) return [];
+    if (isRunningTime(columns, row, index))
+      return [[column.name, <RunningTime key={index} columns={columns} row={row} index={index} />]];
+    const value = cellText(columns, row, index, row.received);
     return column.name === "Name" || column.name === "Age" || /^<(none|unset)>$/.test(value) ? [] : [[column.name, value]];
   });
   const node = isKind(resource, "Node") ? (object as Node) : undefined;
-  const problem = node && nodeProblem(node);
   const selector = isKind(resource, "Service") && selectorText({ matchLabels: (object as Service).spec.selector });
   return (
     <>
-      {problem && (
-        <div class="card">
-          <ProblemCard problem={problem} />
-        </div>
-      )}
+      <ObjectProblems resource={resource} metadata={object.metadata} />
+      {ruleSheets(resource, object).map((sheet) => (
+        <Section key={sheet.title} title={sheet.title}>
+          <div class="card panel">
+            <SheetTable sheet={sheet} />
+          </div>
+        </Section>
+      ))}
       <Details object={object} entries={node ? [...printed, ...nodeEntries(node)] : printed} />
       {isKind(resource, "Secret", "ConfigMap") && <Data resource={resource} object={object} />}
       {isKind(resource, "PersistentVolumeClaim") && <ClaimCopies claim={object} />}
@@ -170,43 +178,11 @@ function SelectedPods({ namespace, selector }: { namespace?: string; selector: s
       {items.length > 0 ? (
         <TreeTable label="Pods" branches={buildTree([], items)} />
       ) : synced ? (
-        <Notice tone="warn" text={`No Pod has the labels \`${selector}\`, so the Service has no endpoints.`} />
+        <Notice tone="idle" text={`No Pod has the labels \`${selector}\`.`} />
       ) : (
         <Pending error={error} />
       )}
     </Section>
-  );
-}
-
-/** Explains the denied connections from and to a workload. */
-export function Denials({ namespace = "", workload }: { namespace?: string; workload: string }): JSX.Element | null {
-  const { lists } = useWorkloads(namespace);
-  const roots = useMemo(() => buildTree(lists, []), [lists]);
-  const denials = recentDenials(useTraffic(namespace).value).filter(({ source, destination }) =>
-    [source, destination].some((end) => end.kind === "workload" && end.namespace === namespace && end.name === workload),
-  );
-  return denials.length > 0 ? (
-    <div class="card">
-      {denials.slice(0, 4).map((denied) => (
-        <DenialCard key={denied.key} denied={denied} roots={roots} />
-      ))}
-    </div>
-  ) : null;
-}
-
-/** `plain` leaves out the link to the evidence. */
-export function PodProblem({ pod, plain }: { pod: Pod; plain?: boolean }): JSX.Element | null {
-  const problem = usePodProblem(pod);
-  if (!problem) return null;
-  return (
-    <div class="card">
-      <ProblemCard
-        problem={problem}
-        actions={!plain && <Evidence problem={problem} page={(tab) => pagePath(KINDS.Pod, pod.metadata, tab)} />}
-      >
-        <LastOutput pod={pod} problem={problem} />
-      </ProblemCard>
-    </div>
   );
 }
 
@@ -215,11 +191,12 @@ export function PodSummary({ pod }: { pod: Pod }): JSX.Element {
   const statuses = containerStatuses(pod);
   return (
     <>
-      <PodProblem pod={pod} />
+      <ObjectProblems resource={KINDS.Pod} metadata={pod.metadata} />
       <Section title="Containers">
         {[...(spec.initContainers ?? []), ...spec.containers].map((container) => (
           <ContainerCard
             key={container.name}
+            pod={pod}
             container={container}
             status={statuses.find(({ name }) => name === container.name)}
           />
@@ -245,7 +222,7 @@ function containerHealth(status: ContainerStatus | undefined): Health {
   return { tone: statusTone(label) ?? "idle", label };
 }
 
-function ContainerCard({ container, status }: { container: Container; status?: ContainerStatus }): JSX.Element {
+function ContainerCard({ pod, container, status }: { pod: Pod; container: Container; status?: ContainerStatus }): JSX.Element {
   const amounts = (labels: Labels = {}): string =>
     Object.entries(labels)
       .map((pair) => pair.join(" "))
@@ -276,6 +253,9 @@ function ContainerCard({ container, status }: { container: Container; status?: C
         ]}
       />
       {command && <pre class="output">{visible(command)}</pre>}
+      {containerSheets(pod, container).map((sheet) => (
+        <SheetTable key={sheet.title} sheet={sheet} />
+      ))}
     </div>
   );
 }

@@ -7,13 +7,13 @@ import { selectorText, templateOf, type Workload } from "../../core/kube.ts";
 import type { Revision } from "../../core/rollout.ts";
 import { type Branch, byUrgency } from "../../core/tree.ts";
 import { Age, Bar, Section } from "../../ui/basics.tsx";
-import { FindingCard, useFindings } from "../../ui/problem.tsx";
+import { ObjectProblems } from "../../ui/problem.tsx";
 import { type Column, Table } from "../../ui/table.tsx";
 import { TreeTable } from "../workloads.tsx";
 import { revisionImages, useRevisions } from "./actions.tsx";
 import type { Subject } from "./page.tsx";
 import { Services } from "./services.tsx";
-import { Conditions, Denials, Details } from "./summary.tsx";
+import { Conditions, Details } from "./summary.tsx";
 
 const REVISION_COLUMNS: Column<Revision>[] = [
   { name: "Revision", width: 90, cell: (revision) => revision.number },
@@ -41,8 +41,7 @@ export function WorkloadSummary({
     branch?.children.toSorted(branch.children[0]?.kind === "Pod" ? byUrgency : (a, b) => b.created - a.created) ?? [];
   return (
     <>
-      {branch && <WorkloadProblem branch={branch} />}
-      <Denials namespace={metadata.namespace} workload={metadata.name} />
+      <ObjectProblems resource={resource} metadata={metadata} pods={branch?.pods} />
       {resource.kind !== "CronJob" && <Rollout kind={resource.kind} workload={object} current={revisions[0]} />}
       <Section title="Pods">
         {children.length > 0 ? <TreeTable label="Pods" branches={children} open /> : <div class="card">{empty}</div>}
@@ -83,15 +82,6 @@ export function WorkloadSummary({
       <Conditions object={object} />
     </>
   );
-}
-
-function WorkloadProblem({ branch }: { branch: Branch }): JSX.Element | null {
-  const [finding] = useFindings([branch], branch.namespace);
-  return finding ? (
-    <div class="card">
-      <FindingCard finding={finding} />
-    </div>
-  ) : null;
 }
 
 function Rollout({ kind, workload, current }: { kind: string; workload: Workload; current?: Revision }): JSX.Element {

@@ -14,13 +14,15 @@ import { Review } from "../../ui/review.tsx";
 import type { Subject } from "./page.tsx";
 
 interface Edit {
+  /** The object on which the edit began. */
+  uid: string;
   /** The text when the edit began. Only the differences from it are sent. */
   base: string;
   text: string;
 }
 
-/** The unsaved edits by UID, kept while the user visits other tabs and pages. Those of Secrets are not kept. */
-const unsaved = new Map<string, Edit>();
+/** The unsaved edits by API path, so that they outlive a visit to another page and the object itself. Those of Secrets are not kept. */
+export const unsaved = new Map<string, Edit>();
 
 export function Yaml({ resource, object }: Subject): JSX.Element {
   const { namespace, name, uid = "", resourceVersion } = object.metadata;
@@ -30,7 +32,7 @@ export function Yaml({ resource, object }: Subject): JSX.Element {
   const mayEdit = useCan("patch", resource, { namespace, name });
   const [revealing, setRevealing] = useState(false);
   const revealed = useLoad(revealing ? resourceVersion : undefined, () => kube<KubeObject>(path));
-  const [edit, setEdit] = useState(unsaved.get(uid));
+  const [edit, setEdit] = useState(unsaved.get(path));
   const [{ change, error, busy }, setState] = useState<{ change?: Change; error?: string; busy?: boolean }>({});
   const shown = revealed.value ?? object;
   const hidden = secret && !revealed.value;
@@ -39,13 +41,13 @@ export function Yaml({ resource, object }: Subject): JSX.Element {
     [yaml, shown, hidden],
   );
   useEffect(() => {
-    unsaved.delete(uid);
+    unsaved.delete(path);
     if (!edit) return;
-    if (!secret) unsaved.set(uid, edit);
+    if (!secret) unsaved.set(path, edit);
     const warn = (event: Event): void => event.preventDefault();
     addEventListener("beforeunload", warn);
     return () => removeEventListener("beforeunload", warn);
-  }, [edit, uid, secret]);
+  }, [edit, path, secret]);
   if (!yaml) return <Pending error={unloaded} />;
 
   const review = async (): Promise<void> => {
@@ -65,7 +67,7 @@ export function Yaml({ resource, object }: Subject): JSX.Element {
   };
   const onChange = (text: string): void => {
     const base = edit?.base ?? live;
-    setEdit(text === base ? undefined : { base, text });
+    setEdit(text === base ? undefined : { uid: edit?.uid ?? uid, base, text });
   };
   const editable = !!mayEdit && !hidden;
   const hint = hidden
@@ -92,6 +94,12 @@ export function Yaml({ resource, object }: Subject): JSX.Element {
         )}
       </div>
       <Notice tone="bad" text={error ?? revealed.error?.message} />
+      <Notice
+        tone="warn"
+        text={
+          edit && edit.uid !== uid ? "The object was deleted and created again. Saving applies your changes to the new one." : ""
+        }
+      />
       <Editor text={edit?.text ?? live} label="YAML" hint="" readOnly={!editable} onChange={onChange} onSubmit={review} />
       {change && <Review changes={[change]} verb="Save" onDone={discard} onClose={() => setState({})} />}
     </>
