@@ -133,7 +133,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             );
         }
         Action::Remove { node, copy, .. } => {
-            let order = Order { node, name: copy, action: aside::Action::Remove };
+            let order = Order { node, name: copy, action: aside::Action::Delete };
             session.client.create(aside::ROUTE, &json!(order)).await?;
             output::line(format!("copy \"{}\" on node {} deleted", order.name, order.node));
         }
