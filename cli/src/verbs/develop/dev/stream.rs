@@ -8,7 +8,6 @@ use dhow_client::{Event, Method, resource_path};
 use dhow_diagnosis::Ref;
 use dhow_tasks::boxed;
 use http_body_util::BodyExt as _;
-use serde_json::Value as Tree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
