@@ -47,7 +47,7 @@ pub(super) const CASES: &[(&str, &str, &[&str])] = &[
     ("secrets", "memory limit", &["wasmcloud:secrets@2.1: secret"]),
     ("mqtt", "memory", &["fermyon:spin/mqtt@2.0: connection", "spin:mqtt@3.0: connection"]),
     ("builders", "no free keys", &["spin:postgres@4.1: connection-builder", "spin:postgres@4.2: connection-builder"]),
-    (PREVIEW1, KILLED, &[]),
+    (PREVIEW1, "Completed", &[]),
 ];
 
 #[test]

@@ -11,9 +11,11 @@
           (i64.const 0) (i32.const 0) (i32.const 32))
       (then (return (i32.const 1))))
     (call $readdir (i32.load (i32.const 32)) (i32.const 64) (i32.const 32) (i64.const 0) (i32.const 36)))
-  (func (export "_start") (local $dir i32)
+  (func (export "_start") (local $dir i32) (local $errno i32)
     (loop $find_mount
       (if (i32.gt_u (local.tee $dir (i32.add (local.get $dir) (i32.const 1))) (i32.const 16)) (then unreachable))
       (br_if $find_mount (call $list (local.get $dir))))
     (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 36)))
-    (loop $hoard (br_if $hoard (i32.eqz (call $list (local.get $dir)))))))
+    (loop $hoard (br_if $hoard (i32.eqz (local.tee $errno (call $list (local.get $dir))))))
+    ;; It completes only if the host has answered `ENOMEM`.
+    (if (i32.ne (local.get $errno) (i32.const 48)) (then unreachable))))
