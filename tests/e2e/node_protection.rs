@@ -180,6 +180,4 @@ fn pods_in_an_extra_range_run_and_are_reachable_from_another_node() {
     apply(&server, &shell_pod("client", &script, "emptyDir: {}", "nodeName: n2, restartPolicy: OnFailure,"));
     let output = shows(&server, &["logs", "client"], "Hello from");
     assert!(output.contains("nameserver 172.20.0.10"), "the node has learned the ranges: {output}");
-    server.dhow(&["annotate", "namespace", "kube-system", "dhow.dev/cluster-cidr-"]);
-    shows(&server, &["get", "namespace", "kube-system", "-o", "json"], "172.24.0.0/16");
 }

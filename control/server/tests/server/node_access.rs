@@ -1,6 +1,6 @@
 //! Tests the permissions of a node's certificate, on a running server.
 
-use crate::rig::{admin, nobody, node, request, start};
+use crate::rig::{admin, nobody, node, request, start, until};
 use dhow_client::{Event, PatchType};
 use http::Method;
 use serde_json::json;
@@ -77,5 +77,17 @@ async fn an_agent_hears_only_of_the_network_settings_of_its_peers() {
         changes.extend((tree["metadata"]["name"] == "n2").then(|| tree["metadata"]["annotations"].clone()));
     }
     assert_eq!(changes, [annotations]);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn the_leader_corrects_the_ranges_that_nodes_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let (path, name) = ("/api/v1/namespaces/kube-system", "dhow.dev/cluster-cidr");
+    let copied = json!({"metadata": {"annotations": {name: "172.24.0.0/16"}}});
+    admin(&server).patch(path, PatchType::Merge, &copied).await.unwrap();
+    let real = "10.64.0.0/10,fd64:686f:7700:1::/96";
+    until(&node(&server, "n1"), path, |tree| tree["metadata"]["annotations"][name] == real).await;
     server.stop().await;
 }
