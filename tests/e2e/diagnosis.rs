@@ -28,7 +28,10 @@ fn status_names_each_fault_and_nothing_after_its_repair() {
         shop.create(object);
     }
     shop.wait_until_healthy("the start");
-    assert!(shop.cluster.dhow(&["status", "--check"]).contains("problems: none"));
+    let viewer = shop.viewer();
+    shop.check(&[], 0, &["problems: none"]).unwrap();
+    shop.check(&[&viewer], 3, &["namespace: default", "not checked:", "TLS certificates"]).unwrap();
+    shop.check(&["-n", "typo"], 3, &["namespace `typo` does not exist"]).unwrap();
 
     for (name, fault) in plan["faults"].as_object().unwrap() {
         let mut repairs: Vec<Repair> = meta::list(fault, "create").iter().map(|object| shop.create(object)).collect();
@@ -38,34 +41,17 @@ fn status_names_each_fault_and_nothing_after_its_repair() {
         repairs.into_iter().rev().for_each(|repair| shop.repair(repair));
         shop.wait_until_healthy(name);
     }
-    a_viewer_sees_the_outage_and_the_gaps(&shop);
-}
-
-/// Comes last, because failed requests are reported for a minute.
-fn a_viewer_sees_the_outage_and_the_gaps(shop: &Shop) {
-    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
-    let token = shop.client.create("/api/v1/namespaces/default/serviceaccounts/default/token", &request);
-    let mut config = yaml(&std::fs::read_to_string(shop.cluster.kubeconfig()).unwrap());
-    config["users"][0]["user"] = json!({"token": shop.runtime.block_on(token).unwrap()["status"]["token"]});
-    let viewer = shop.cluster.manifest("viewer", &config.to_string());
-    let check = |flags: &[&str], code: i32, words: &[&str]| {
-        let output = shop.cluster.run(DHOW, &[&["status", "--check"], flags].concat());
-        let report = text(&output.stdout);
-        let is_right = output.status.code() == Some(code) && words.iter().all(|words| report.contains(words));
-        if is_right { Ok(()) } else { Err(format!("{}: {report}{}", output.status, text(&output.stderr))) }
-    };
-    check(&["--kubeconfig", &viewer], 3, &["namespace: default", "not checked:", "TLS certificates"]).unwrap();
-    check(&["-n", "typo"], 3, &["namespace `typo` does not exist"]).unwrap();
 
     shop.create(&json!({"kind": "Service", "metadata": {"name": "unused"}, "spec": {"ports": [{"port": 80}]}}));
-    check(&[], 4, &["warning: Service default/unused"]).unwrap();
+    shop.check(&[], 4, &["warning: Service default/unused"]).unwrap();
 
+    // This comes last, because failed requests are reported for a minute.
     shop.patch(&json!({"kind": "Service", "spec": {"selector": {"app": "wbe"}}}));
     let ingress = shop.get(&path(&json!({"kind": "Ingress"}), Some("web")));
     let port = ingress["status"]["loadBalancer"]["ingress"][0]["ports"][0]["port"].as_u64().unwrap();
     eventually(|| {
         get_once((shop.cluster.address(), u16::try_from(port).unwrap()).into(), "/")?;
-        check(&["--kubeconfig", &viewer], 5, &["app=wbe", "The proxy answered `503`", "affects: Ingress default/web"])
+        shop.check(&[&viewer], 5, &["app=wbe", "The proxy answered `503`", "affects: Ingress default/web"])
     });
 }
 
@@ -113,6 +99,23 @@ impl Shop {
             Repair::Restore(path, patch) => self.runtime.block_on(self.client.patch(&path, PatchType::Json, &patch)),
         };
         done.unwrap();
+    }
+
+    /// Returns the flag that selects a user with the role `view` in the namespace.
+    fn viewer(&self) -> String {
+        let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
+        let token = self.client.create("/api/v1/namespaces/default/serviceaccounts/default/token", &request);
+        let mut config = yaml(&std::fs::read_to_string(self.cluster.kubeconfig()).unwrap());
+        config["users"][0]["user"] = json!({"token": self.runtime.block_on(token).unwrap()["status"]["token"]});
+        format!("--kubeconfig={}", self.cluster.manifest("viewer", &config.to_string()))
+    }
+
+    /// Checks the exit code and the text of `dhow status --check`.
+    fn check(&self, flags: &[&str], code: i32, words: &[&str]) -> Result<(), String> {
+        let output = self.cluster.run(DHOW, &[&["status", "--check"], flags].concat());
+        let report = text(&output.stdout);
+        let is_right = output.status.code() == Some(code) && words.iter().all(|words| report.contains(words));
+        if is_right { Ok(()) } else { Err(format!("{}: {report}{}", output.status, text(&output.stderr))) }
     }
 
     fn status(&self) -> Tree {

@@ -10,8 +10,20 @@ const RESTART_SHOWN_MS: u64 = 5 * 60_000;
 /// The exit codes of a container that its node has stopped. An HTTP handler then exits with 0.
 const STOPPED: [i64; 3] = [0, 137, 143];
 /// How the frames of a language's runtime library begin.
-const RUNTIME_FRAMES: [&str; 11] =
-    ["std::", "core::", "alloc::", "__", "_start", "rust_", "runtime.", "wit_bindgen", "wasm function", "unknown", "…"];
+const RUNTIME_FRAMES: [&str; 12] = [
+    "std::",
+    "core::",
+    "alloc::",
+    "__",
+    "_start",
+    "rust_",
+    "runtime.",
+    "wit_bindgen",
+    "wasm function",
+    "function ",
+    "unknown",
+    "…",
+];
 
 struct Container<'a> {
     name: &'a str,
@@ -96,6 +108,7 @@ impl Container<'_> {
         let cause = cause.split_once("; push a Wasm").map_or(cause, |(cause, _)| cause);
         let log_in = "Add the registry's credentials to `imagePullSecrets`.";
         let steps = [
+            ("parse image name", "Correct the image's name."),
             ("policy of never", "Change `imagePullPolicy` to `IfNotPresent`."),
             ("unauthorized", log_in),
             ("denied", log_in),

@@ -4,7 +4,7 @@ use super::{GRACE_MS, containers, deletions, nodes, workloads};
 use crate::findings::Findings;
 use crate::report::{Output, Problem, View};
 use crate::snapshot::{Snapshot, condition, message};
-use crate::text::{advice, sentence};
+use crate::text::{advice, sentence, some};
 use dhow_api::quantity::Quantity;
 use dhow_api::{Tree, meta, site};
 use dhow_controllers::ObservedPod;
@@ -56,7 +56,7 @@ fn is_plainly_healthy(pod: ObservedPod<'_>) -> bool {
 
 fn explain(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree) -> Option<Problem> {
     if let Some(verdict) = condition(pod, "PodScheduled", "False") {
-        return Some(unscheduled(view, verdict));
+        return Some(unscheduled(view, verdict).evidence(taints(cluster, verdict)));
     }
     if let Some(reason) = pod["status"]["reason"].as_str().filter(|_| !view.is_active()) {
         let problem = match reason {
@@ -95,6 +95,16 @@ fn unscheduled(pod: ObservedPod<'_>, verdict: &Tree) -> Problem {
     problem
         .cause(format!("{reasons} The Pod requests `{resource}: {}`.", amount.to_canonical()))
         .next(format!("Lower `resources.requests.{resource}`, or add a node with more room."))
+}
+
+/// The scheduler's message does not name the taints.
+fn taints(cluster: &Snapshot, verdict: &Tree) -> Option<String> {
+    let nodes = message(verdict).contains("taint").then(|| cluster.all("Node"))?;
+    let taints = some(nodes.flat_map(|node| {
+        let keys = meta::list(node, "spec.taints").iter().map(|taint| meta::text(taint, "key"));
+        keys.map(move |key| format!("`{key}` on {}", meta::name(node)))
+    }));
+    (!taints.is_empty()).then(|| format!("Taints: {taints}"))
 }
 
 fn without_node(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, events: &[&Tree]) -> Option<Problem> {

@@ -3,7 +3,7 @@
 use crate::findings::Findings;
 use crate::kinds::WORKLOADS;
 use crate::report::{Problem, Ref, View};
-use crate::snapshot::{Snapshot, condition, message};
+use crate::snapshot::{Snapshot, condition, event_time, message};
 use crate::text::advice;
 use dhow_api::{Tree, meta};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,13 +20,14 @@ const REFUSAL_STEPS: [(&str, &str); 8] = [
 ];
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
-    let (past, mut readiness) = (past_jobs(cluster), Vec::new());
+    let (past, mut latest, mut readiness) = (past_jobs(cluster), latest_refusals(cluster), Vec::new());
     for workload in all(cluster).filter(|workload| !past.contains(meta::uid(workload))) {
         if !matches!(meta::kind(workload), "Job" | "CronJob") && desired(workload) > 0 {
             readiness.push(is_ready(workload));
         }
         let object = Ref::of(workload);
-        if let Some(problem) = creation_failure(workload).or_else(|| refusal_event(cluster, workload)) {
+        let refused = creation_failure(workload).map(|first| latest.remove(meta::uid(workload)).unwrap_or(first));
+        if let Some(problem) = refused.or_else(|| refusal_event(cluster, workload)) {
             found.add(workload, problem);
         }
         match (failure(workload), found.of(&object).first_mut()) {
@@ -103,6 +104,18 @@ fn refusal_event(cluster: &Snapshot, workload: &Tree) -> Option<Problem> {
     };
     let pods = i64::try_from(cluster.observed.pods_of(workload).len()).ok()?;
     (is_due && cluster.gap("Pod").is_none() && pods < desired(workload)).then(|| refusal(message(event)))
+}
+
+/// The condition keeps its first message, also when a repair uncovers another cause. Returns what the events say now,
+/// by the UID of the workload.
+fn latest_refusals(cluster: &Snapshot) -> BTreeMap<&str, Problem> {
+    let refused = cluster.all("ReplicaSet").filter_map(|set| {
+        let since = meta::time(condition(set, "ReplicaFailure", "True")?, "lastTransitionTime");
+        let event = cluster.warnings_of(set).into_iter().find(|event| event["reason"] == "FailedCreate")?;
+        let cause = message(event).split_once("Error creating: ").filter(|_| Some(event_time(event)) > since)?.1;
+        Some((meta::uid(cluster.controller_of(set).unwrap_or(set)), refusal(cause)))
+    });
+    refused.collect()
 }
 
 fn refusal(cause: &str) -> Problem {

@@ -43,6 +43,11 @@ a ready node has no link, and is too new:
   codes: [VersionSkew, NodeUnreachable]
   says: [is newer, "request counts: these nodes did not respond: x"]
 
+taints are named:
+  Node: [{spec: {podCIDR: 10.0.0.0/24, taints: [{key: gpu}]}, status: {conditions: [*ready]}}]
+  Pod: [{status: {conditions: [{type: PodScheduled, status: "False", message: had untolerated taint(s)}]}}]
+  codes: [Unschedulable]
+  says: ["`gpu` on x"]
 a trap names the program's own frame:
   Pod:
     - status:
@@ -51,7 +56,7 @@ a trap names the program's own frame:
             state:
               terminated:
                 exitCode: 134
-                message: "wasm trap: unreachable\nwasm backtrace:\n 0: abort\n 1: <core::X>::f\n 2: shop::pay at src/pay.rs:7"
+                message: "wasm trap: unreachable\nwasm backtrace:\n 0: abort\n 1: <core::X>::f\n 2: function 351\n 3: shop::pay at src/pay.rs:7"
   codes: [Trapped]
   says: ["trapped in `shop::pay` at src/pay.rs:7: unreachable."]
 a probe is suspected when its events are gone:
@@ -92,6 +97,12 @@ only the latest run of a CronJob counts:
     - {metadata: {name: second, uid: "2", ownerReferences: *cron, creationTimestamp: "2026-01-01T11:55:00Z"}, status: *failed}
   codes: [JobFailed]
   says: [Job a/second, "affects: CronJob a/x"]
+a repair uncovers another refusal:
+  Deployment: [{metadata: {uid: d}, status: &refused {conditions: [{type: ReplicaFailure, status: "True", message: no service account}]}}]
+  ReplicaSet: [{metadata: {ownerReferences: [{uid: d, controller: true}]}, status: *refused}]
+  Event: [{involvedObject: {apiVersion: apps/v1, kind: ReplicaSet, namespace: a, name: x}, reason: FailedCreate, message: "Error creating: exceeded quota"}]
+  codes: [PodsRefused]
+  says: [Raise the quota]
 a rollout is stuck:
   Deployment: [{status: {conditions: [{type: Progressing, status: "False", message: timed out}]}}]
   codes: [RolloutFailed]
