@@ -1,4 +1,4 @@
-//! Explains node by node where a Pod fits, with the scheduler's own rules, as `dhow explain` does.
+//! Explains node by node where a Pod fits, with the scheduler's own rules, as `dhow scheduling` does.
 
 use crate::pod_row::condition;
 use crate::response::{Failure, pod_path, without_nulls};

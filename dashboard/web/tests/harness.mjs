@@ -75,7 +75,9 @@ export class Cluster {
   /** Starts the cluster, with two nodes. After `stop`, it starts again on the same port. */
   async start() {
     const place = ["--bind", `${this.address}:${this.port}`, "--data-dir", this.directory];
-    this.process = new Process(["up", ...place, "--eviction-hard", "memory.available<1Mi", "--nodes", "2"]);
+    // A nearly full disk would add warnings to the diagnosis.
+    const images = ["--registry-config", this.file("registry.yaml", "garbageCollection: { highPercent: 100 }")];
+    this.process = new Process(["up", ...place, ...images, "--eviction-hard", "memory.available<1Mi", "--nodes", "2"]);
     this.port = await this.process.next(/^ready: https:.*:(\d+)$/);
   }
 

@@ -483,6 +483,7 @@ test("a malformed address and a page that fails are explained", async () => {
 
 test("the overview reports no problems only if everything could be checked", async () => {
   const rules = [{ apiGroups: ["", "apps"], resources: ["pods", "deployments", "replicasets"], verbs: ["list", "watch"] }];
+  rules.push({ apiGroups: ["gateway.networking.k8s.io"], resources: ["*"], verbs: ["list"] });
   await cluster.apply({ apiVersion: "rbac.authorization.k8s.io/v1", kind: "Role", metadata: { name: "partial" }, rules });
   await grantViewer("default", "Role", "partial");
   const viewer = await open(viewerDashboard);
@@ -609,7 +610,7 @@ describe("a team in a strictly isolated namespace", () => {
     assert.doesNotMatch(await main().innerText(), /shop|ledger/);
     await administrator.goto("/traffic?ns=shop");
     await button("Draft a rule", administrator.getByRole("article").filter({ hasText: "yard/nightly" })).click();
-    await shows(administrator.getByRole("main"), "kubernetes.io/metadata.name: yard");
+    await shows(administrator.getByRole("main"), "kubernetes.io/metadata.name: yard", "app: nightly");
   });
 
   test("a dropped build changes one image and nothing else, and stays in the namespace", async () => {

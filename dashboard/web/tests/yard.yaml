@@ -111,6 +111,7 @@ spec:
   jobTemplate:
     spec:
       template:
+        metadata: { labels: { app: nightly } }
         spec:
           nodeName: dhow-1
           restartPolicy: Never

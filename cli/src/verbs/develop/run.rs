@@ -155,7 +155,10 @@ impl Program {
             return Ok(Self { is_pinned: reference.digest.is_some(), ..others });
         }
         let (bytes, digest) = inspect::from_cluster(session, &args.image).await.with_context(|| {
-            format!("cannot get image `{}` from the cluster's registry; list the images with `dhow images`", args.image)
+            format!(
+                "cannot get image `{}` from the cluster's registry; list the images with `dhow image list`",
+                args.image
+            )
         })?;
         let entry = runnable(&args.image, &bytes)?;
         let image = Reference { digest: Some(digest), ..reference }.to_string();

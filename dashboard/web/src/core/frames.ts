@@ -7,7 +7,7 @@ export interface Frame {
   own: boolean;
 }
 
-const RUNTIME_FRAME = /^<?(std::|core::|alloc::|__|_start|abort$|rust_|runtime\.|wit_bindgen|wasm function|unknown)/;
+const RUNTIME_FRAME = /^<?(std::|core::|alloc::|__|_start|abort$|rust_|runtime\.|wit_bindgen|(wasm )?function |unknown)/;
 
 export function parseFrame(line: string): Frame {
   const [, name = line, location] = /^\s*(?:\d+: )?(.*?)(?: at (\S+))?$/.exec(line) ?? [];

@@ -1,4 +1,5 @@
 // Deployment of a dropped `.wasm` file or a pasted manifest.
+
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { asError, request } from "../client/api.ts";
@@ -13,10 +14,11 @@ import { bytes, shortImage } from "../core/format.ts";
 import { nameFromFile, objectsOf } from "../core/manifest.ts";
 import { findKind, KINDS, pagePath, withQuery } from "../core/resources.ts";
 import { ROUTES, type Upload } from "../protocol.ts";
-import { Button, Empty, Facts, Notice, Page, Pending, Prose, Select } from "../ui/basics.tsx";
+import { Button, Empty, Notice, Page, Pending, Prose, Select } from "../ui/basics.tsx";
 import { Editor } from "../ui/editor.tsx";
 import { Icon } from "../ui/icon.tsx";
 import { Review } from "../ui/review.tsx";
+import { SheetTable } from "../ui/sheet.tsx";
 
 /** The size of the largest manifest file that is opened in the editor. */
 const MANIFEST_BYTES_MAX = 4 * 1024 * 1024;
@@ -152,11 +154,8 @@ export function Deploy(): JSX.Element {
       )}
       {build && slot && (
         <div class="card panel">
-          <Facts
-            entries={[
-              ["Current image", shortImage(slot.image)],
-              ["New image", build.image],
-            ]}
+          <SheetTable
+            sheet={{ title: "Images", columns: ["Current image", "New image"], rows: [[shortImage(slot.image), build.image]] }}
           />
         </div>
       )}

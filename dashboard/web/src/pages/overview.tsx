@@ -28,7 +28,8 @@ export function Overview(): JSX.Element {
   // Requests count against a node whatever their namespace.
   const whole = useReport(namespace && clusterWide ? "" : undefined);
   const capacity = (whole.value ?? report.value)?.capacity ?? [];
-  const totals = report.value?.totals;
+  // If nothing could be read, the totals are unknown and not zero.
+  const totals = report.value?.unchecked.some(({ what }) => what === "all objects") ? undefined : report.value?.totals;
   const nodes = useObjects<Node>(KINDS.Node).items.toSorted((a, b) => compare(a.metadata.name, b.metadata.name));
   const control = usePoll<ControlStatus>(`${ROUTES.api}/dhow/v1/status`, 5000).value;
   const { lists, synced, error } = useWorkloads(namespace);
@@ -121,7 +122,7 @@ function Diagnosis({ value: report, error, empty }: Loaded<Report> & { empty: bo
         <ProblemList problems={report.problems} />
         {report.unchecked.length > 0 && (
           <Section title="Could not be checked">
-            <ul class="card events" aria-label="Could not be checked">
+            <ul class="card panel" aria-label="Could not be checked">
               {report.unchecked.map(({ what, why }) => (
                 <li key={what + why}>
                   <span>

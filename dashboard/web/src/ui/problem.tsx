@@ -8,7 +8,7 @@ import { useLog } from "../client/logs.ts";
 import { useObject, useObjects, useWorkloads } from "../client/watch.ts";
 import { allowingPolicy, type Denied, denialProblem, draftPorts, guarded, peerName } from "../core/denial.ts";
 import { age, count, sentence, visible } from "../core/format.ts";
-import type { Metadata, NetworkPolicy } from "../core/kube.ts";
+import { type Metadata, type NetworkPolicy, type Selector, templateOf, type Workload } from "../core/kube.ts";
 import { lastOutput } from "../core/logs.ts";
 import { findKind, isKind, KINDS, pagePath, type Resource, withQuery } from "../core/resources.ts";
 import { type Branch, buildTree } from "../core/tree.ts";
@@ -187,7 +187,16 @@ function ProblemCard({ problem, pod }: { problem: Problem; pod?: string }): JSX.
 }
 
 export function branchOf(roots: Branch[], { kind, namespace, name }: TrafficNode): Branch | undefined {
-  return kind === "workload" ? roots.find((root) => root.name === name && root.namespace === namespace) : undefined;
+  // A Job that was started by hand is counted under its own name, and not under that of its CronJob.
+  const has = (root: Branch): boolean =>
+    root.name === name || (root.kind === "CronJob" && root.children.some((job) => job.name === name));
+  return kind === "workload" ? roots.find((root) => root.namespace === namespace && has(root)) : undefined;
+}
+
+/** A CronJob has no selector, so its template's labels stand in. Without any, a rule would cover the whole namespace. */
+function podSelector(workload: Workload | undefined): Selector | undefined {
+  const matchLabels = (workload && templateOf(workload)?.metadata?.labels) ?? {};
+  return workload?.spec.selector ?? (Object.keys(matchLabels).length > 0 ? { matchLabels } : undefined);
 }
 
 /** Finds the workload at one end of a call, which need not be in the selected namespace. */
@@ -207,8 +216,8 @@ export function DenialCard({ denied }: { denied: Denied }): JSX.Element {
   const lastMs = Math.min(...denied.denials.map((denial) => denial.lastMs ?? 0));
   const mayAllow = useCan("create", KINDS.NetworkPolicy, { namespace });
   const caller = useBranch(denied.source);
-  const source = caller?.workload?.spec.selector;
-  const destination = useBranch(denied.destination)?.workload?.spec.selector;
+  const source = podSelector(caller?.workload);
+  const destination = podSelector(useBranch(denied.destination)?.workload);
   const [name] = denied.policies;
   const from = denied.source.namespace
     ? `${denied.source.namespace}/${denied.source.name}`
