@@ -238,6 +238,10 @@ fn several_components_run_behind_an_ingress_with_their_logs_and_traps() {
     dev.ready();
     std::fs::remove_file(folder.0.join("k8s/ingress.yaml")).unwrap();
     dev.lines.line_with("ingress.networking.k8s.io/shop deleted");
+    let service =
+        "{apiVersion: v1, kind: Service, metadata: {name: typo}, spec: {selector: {a: b}, ports: [{port: 1}]}}";
+    folder.save("k8s/typo.yaml", service);
+    dev.lines.line_with("problem: Service shop/typo: The Service selects no Pod");
     dev.interrupt();
     wait_until("no namespace", || !cluster.dhow(&["get", "namespaces"]).contains("shop"));
 }

@@ -17,7 +17,11 @@ const DAY_MS: i64 = 86_400_000;
 #[test]
 fn status_names_each_fault_and_nothing_after_its_repair() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(dir.path(), &["--ingress-http-port", "0", "--ingress-https-port", "0"]);
+    // On a machine with a nearly full disk, the node would warn that it cannot remove enough images.
+    let images = dir.path().join("images.yaml");
+    std::fs::write(&images, "garbageCollection: {highPercent: 100}").unwrap();
+    let flags = ["--ingress-http-port=0", "--ingress-https-port=0", "--registry-config", images.to_str().unwrap()];
+    let cluster = Cluster::start(dir.path(), &flags);
     cluster.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello:1"]);
     cluster.dhow(&["push", "tests/guests/tool.wasm", "tool:1"]);
     let runtime = Runtime::new().unwrap();

@@ -2,19 +2,25 @@
 
 use super::{containers, is_new, workloads};
 use crate::findings::Findings;
-use crate::kinds::WORKLOADS;
 use crate::report::{Problem, Ref, Severity, View};
 use crate::snapshot::{Snapshot, condition, message};
 use crate::text::some;
 use dhow_api::{Tree, meta};
 use dhow_controllers::ObservedPod;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Workloads by the namespace, the key and the value of each label of their Pods.
 type Templates<'a> = BTreeMap<(&'a str, &'a str, &'a str), Vec<&'a Tree>>;
 
+/// By namespace, the labels of one Pod of each workload, and of each Pod without a workload.
+type LabelSets<'a> = BTreeMap<&'a str, BTreeMap<Ref, &'a [(String, String)]>>;
+
+/// Label sets that are compared with a selector that matches none. The hint is the closest of these.
+const COMPARED_MAX: usize = 200;
+
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
-    let mut templates = Templates::new();
+    let (mut templates, labelled) = (Templates::new(), OnceCell::new());
     for workload in workloads::all(cluster) {
         for (key, value) in meta::labels(workloads::template(workload)) {
             templates.entry((meta::namespace(workload), key, value)).or_default().push(workload);
@@ -29,7 +35,9 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             Some(pods) if pods.is_empty() => {
                 let selected = selected(&templates, service);
                 blame(found, service, &callers, selected.iter().map(|workload| Ref::of(workload)).collect());
-                problems.extend(without_pods(cluster, service, &selected, &callers));
+                let hint = selected.is_empty().then(|| closest(labelled.get_or_init(|| label_sets(cluster)), service));
+                let problem = without_pods(cluster, service, &selected, &callers);
+                problems.extend(problem.map(|problem| problem.evidence(hint.flatten())));
             }
             Some(pods) => {
                 if !pods.iter().any(|pod| pod.is_ready()) && !meta::truth(service, "spec.publishNotReadyAddresses") {
@@ -98,17 +106,12 @@ fn selected<'a>(templates: &Templates<'a>, service: &'a Tree) -> Vec<&'a Tree> {
 
 fn without_pods(cluster: &Snapshot, service: &Tree, selected: &[&Tree], callers: &BTreeSet<Ref>) -> Option<Problem> {
     let namespace = meta::namespace(service);
-    let pairs = |tree, path| some(meta::texts(tree, path).map(|(key, value)| format!("{key}={value}")));
     let Some(first) = selected.first() else {
-        let namesakes = WORKLOADS.into_iter().filter_map(|kind| cluster.get(kind, namespace, meta::name(service)));
-        let others = WORKLOADS.into_iter().flat_map(|kind| cluster.within(kind, namespace));
-        let candidates = namesakes.chain(others).filter(|one| !workloads::is_revision(cluster, one)).take(3);
-        let labels = |one| {
-            format!("The Pods of {} have `{}`.", Ref::of(one), pairs(workloads::template(one), "metadata.labels"))
-        };
         let problem = Problem::error("NoMatchingPods", "The Service selects no Pod")
-            .cause(format!("No Pod in its namespace has the labels `{}`.", pairs(service, "spec.selector")))
-            .evidence(candidates.map(labels))
+            .cause(format!(
+                "No Pod in its namespace has the labels `{}`.",
+                pairs(meta::texts(service, "spec.selector"))
+            ))
             .next("Correct `spec.selector`, or deploy the workload.");
         return Some(problem.error_if(!callers.is_empty()));
     };
@@ -125,6 +128,32 @@ fn without_pods(cluster: &Snapshot, service: &Tree, selected: &[&Tree], callers:
             .cause(format!("{} is scaled to zero, and no autoscaler wakes it.", Ref::of(first)))
             .next("Scale it up, or give it an autoscaler with `minReplicas: 0`.")
     })
+}
+
+fn label_sets(cluster: &Snapshot) -> LabelSets<'_> {
+    let mut sets = LabelSets::new();
+    for pod in cluster.observed.pods().filter(|pod| pod.is_active()) {
+        let object = pod.object();
+        sets.entry(&object.key.namespace).or_default().insert(cluster.subject_of(pod), &object.index.labels);
+    }
+    sets
+}
+
+/// Describes the Pods that a selector was probably meant for.
+fn closest(sets: &LabelSets<'_>, service: &Tree) -> Option<String> {
+    let likeness = |(key, value): &(String, String)| match service["spec"]["selector"][key].as_str() {
+        Some(wanted) => 1 + wanted.bytes().zip(value.bytes()).filter(|(a, b)| a == b).count(),
+        None => usize::from(value == meta::name(service)),
+    };
+    let sets = sets.get(meta::namespace(service))?.iter().take(COMPARED_MAX);
+    let scored = sets.map(|(owner, labels)| (labels.iter().map(likeness).sum::<usize>(), owner, labels));
+    let (_, owner, labels) = scored.filter(|(score, ..)| *score > 0).max()?;
+    let labels = labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    Some(format!("The closest match is {owner}, with `{}`.", pairs(labels.filter(|(key, _)| !key.ends_with("-hash")))))
+}
+
+fn pairs<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    some(labels.map(|(key, value)| format!("{key}={value}")))
 }
 
 /// Pods of one controller have the same ports, so one of each is read.

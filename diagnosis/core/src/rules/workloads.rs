@@ -56,7 +56,7 @@ pub(super) fn all(cluster: &Snapshot) -> impl Iterator<Item = &Tree> {
     WORKLOADS.into_iter().flat_map(|kind| cluster.all(kind)).filter(|workload| !is_revision(cluster, workload))
 }
 
-pub(super) fn is_revision(cluster: &Snapshot, workload: &Tree) -> bool {
+fn is_revision(cluster: &Snapshot, workload: &Tree) -> bool {
     meta::kind(workload) == "ReplicaSet" && cluster.controller_of(workload).is_some()
 }
 

@@ -126,6 +126,13 @@ a workload may sleep behind its route:
   HorizontalPodAutoscaler: [{spec: {minReplicas: 0, scaleTargetRef: {name: x}}}]
   codes: []
   says: ["problems: none"]
+a misspelt selector gets the closest labels:
+  Service: [{spec: {selector: {app: handlr}}}]
+  Pod:
+    - {metadata: {name: meant, labels: {app: handler}}, status: {conditions: [*ready]}}
+    - {metadata: {name: other, labels: {app: store}}, status: {conditions: [*ready]}}
+  codes: [NoMatchingPods]
+  says: ["Pod a/meant, with `app=handler`"]
 unread Pods are not missing:
   Service: *service
   Pod: forbidden
