@@ -172,7 +172,8 @@ fn start_broker(router: &Space, control: &Control<'_>) -> Process {
     std::fs::create_dir(&dir).unwrap();
     std::fs::write(dir.join("spin.toml"), include_str!("../guests/sales.toml")).unwrap();
     std::fs::write(dir.join("mqtt.wasm"), include_bytes!("../guests/mqtt.wasm")).unwrap();
-    std::fs::write(dir.join("broker.conf"), "listener 1883 192.168.1.1\nallow_anonymous true\n").unwrap();
+    std::fs::write(dir.join("broker.conf"), "listener 1883 192.168.1.1\nallow_anonymous true\nlog_type error\n")
+        .unwrap();
     router.run("ip link set lo up");
     let broker = Process(router.command("mosquitto").arg("-c").arg(dir.join("broker.conf")).spawn().unwrap());
     control.dhow(&["push", dir.to_str().unwrap(), "sales:1.0"]);

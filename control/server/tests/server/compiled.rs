@@ -1,6 +1,6 @@
 //! Compiled code for agents without a compiler.
 
-use crate::rig::{anywhere, nobody, node};
+use crate::rig::{admin, anywhere, nobody, node};
 use bytes::Bytes;
 use dhow_client::{Client, Response};
 use dhow_pki::{CodeStatement, verify_code};
@@ -76,6 +76,28 @@ async fn a_program_is_compiled_once_and_its_code_is_signed() {
     let agent = node(&server, "n1");
     assert_eq!(vouched(&server, &program, &ask(&agent, Method::GET, &path, b"").await), b"margorp"[..]);
     assert_eq!(std::fs::read_dir(kept).unwrap().count(), 1);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_program_in_the_registry_needs_no_upload_and_both_downloads_resume() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path(), Some(backwards(Arc::default()))).await;
+    let (admin, agent, program) = (admin(&server), node(&server, "n1"), digest(b"program"));
+    let path = format!("{program}?settings=1-x&source=registry");
+    assert_eq!(ask(&agent, Method::POST, &path, b"").await.status, 404);
+    let body = Some(("application/octet-stream", Bytes::from_static(b"program")));
+    admin.request(Method::POST, &format!("/v2/x/blobs/uploads/?digest={program}"), "*/*", body).await.unwrap();
+    assert_eq!(vouched(&server, &program, &ask(&agent, Method::POST, &path, b"").await), b"margorp"[..]);
+    for (offset, status, blob, code) in
+        [("3", 206, "gram", "gorp"), ("7", 200, "program", "margorp"), ("-1", 200, "program", "margorp")]
+    {
+        let answer =
+            admin.request(Method::GET, &format!("/v2/x/blobs/{program}?offset={offset}"), "*/*", None).await.unwrap();
+        assert_eq!((answer.status.as_u16(), &answer.body[..]), (status, blob.as_bytes()));
+        let answer = ask(&agent, Method::GET, &format!("{path}&offset={offset}"), b"").await;
+        assert_eq!((answer.status.as_u16(), &answer.body[..]), (status, code.as_bytes()));
+    }
     server.stop().await;
 }
 
