@@ -139,6 +139,8 @@ mod tests {
         assert_eq!(advertised(&[("a.b/pump", 2)]), json!({"a.b/pump": 2}));
         assert_eq!(advertised(&[("a.b/fan", 1)]), json!({"a.b/fan": 1, "a.b/pump": null}));
         std::fs::write(dir.path().join(ADVERTISED_FILE), "cpu\n\0\na.b/fan").unwrap();
+        assert_eq!(advertised(&[]), json!({"a.b/fan": null, "a.b/pump": null}), "the copy stands in");
+        std::fs::write(dir.path().join(ADVERTISED_FILE), "cpu\n?\na.b/fan").unwrap();
         assert_eq!(advertised(&[]), json!({"a.b/fan": null}));
     }
 
