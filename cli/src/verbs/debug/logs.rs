@@ -49,10 +49,13 @@ pub(crate) struct Args {
     /// Number of recent lines to print, or -1 for all [default: all, or 10 per Pod with --selector, or 10000 in a search]
     #[arg(long, value_name = "LINES", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1..))]
     tail: Option<i64>,
-    /// Only print lines from this time on: a duration such as 15m or 2d, or a time such as 2026-01-02T15:04:05Z
-    #[arg(long, alias = "since-time", value_name = "TIME", value_parser = search::time)]
+    /// Search from this time on: a duration such as 15m or 2d, or a time such as 2026-01-02T15:04:05Z. --since-time
+    /// takes the same values, but starts no search
+    #[arg(long, value_name = "TIME", value_parser = search::time)]
     since: Option<String>,
-    #[arg(long, hide = true, conflicts_with = "since")]
+    #[arg(long, hide = true, conflicts_with = "since", value_parser = search::time)]
+    since_time: Option<String>,
+    #[arg(long, hide = true, conflicts_with_all = ["since", "since_time"])]
     since_seconds: Option<u64>,
     /// Stop after this many bytes of each log
     #[arg(long, value_name = "BYTES", conflicts_with_all = ["searching", "output", "json"])]
@@ -75,13 +78,16 @@ pub(crate) struct Args {
 pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
     args.container = args.container.take().or(args.container_word.take());
     let session = global.session()?;
-    if args.search.is_used() || args.format.is_set() || names_no_pod(&args, &session).await {
-        anyhow::ensure!(!args.previous, "--previous needs a Pod that exists");
+    // A search can neither select a run nor count bytes.
+    let searches_by_time = args.since.is_some() && !args.previous && args.limit_bytes.is_none();
+    args.since = args.since.take().or(args.since_time.take());
+    if args.search.is_used() || args.format.is_set() || searches_by_time {
         return search::run(&args, &session).await;
     }
     let pods = match (&args.pod, &args.selector) {
         (Some(pod), _) => vec![pod_name(&session, pod).await?],
-        (None, selector) => selected(&session, selector.as_deref().unwrap_or_default()).await?,
+        (None, Some(selector)) => selected(&session, selector).await?,
+        (None, None) => bail!("--previous and --limit-bytes need a Pod or --selector"),
     };
     let mut wanted = Vec::new();
     for pod in &pods {
@@ -104,16 +110,6 @@ pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
         ended.context("following a log failed")??;
     }
     Ok(())
-}
-
-/// Checks for `--since` with no name, or with that of a workload or a deleted Pod. Only a search can answer that.
-async fn names_no_pod(args: &Args, session: &Session) -> bool {
-    if args.since.is_none() || args.selector.is_some() {
-        return false;
-    }
-    let Some(name) = &args.pod else { return true };
-    let path = resource_path("", "v1", "pods", Some(&session.namespace), Some(name));
-    !name.contains('/') && session.client.get(&path).await.is_err_and(|error| error.is(404))
 }
 
 /// One log to print.
