@@ -483,7 +483,6 @@ test("a malformed address and a page that fails are explained", async () => {
 
 test("the overview reports no problems only if everything could be checked", async () => {
   const rules = [{ apiGroups: ["", "apps"], resources: ["pods", "deployments", "replicasets"], verbs: ["list", "watch"] }];
-  rules.push({ apiGroups: ["gateway.networking.k8s.io"], resources: ["*"], verbs: ["list"] });
   await cluster.apply({ apiVersion: "rbac.authorization.k8s.io/v1", kind: "Role", metadata: { name: "partial" }, rules });
   await grantViewer("default", "Role", "partial");
   const viewer = await open(viewerDashboard);
