@@ -35,6 +35,9 @@ fn status_names_each_fault_and_nothing_after_its_repair() {
     let viewer = shop.viewer();
     shop.check(&[], 0, &["problems: none"]).unwrap();
     shop.check(&[&viewer], 3, &["namespace: default", "not checked:", "TLS certificates"]).unwrap();
+    let repair = shop.patch(&json!({"kind": "Ingress", "spec": {"tls": null}}));
+    shop.check(&[&viewer], 0, &["problems: none"]).unwrap();
+    shop.repair(repair);
     shop.check(&["-n", "typo"], 3, &["namespace `typo` does not exist"]).unwrap();
 
     for (name, fault) in plan["faults"].as_object().unwrap() {

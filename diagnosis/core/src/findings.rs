@@ -58,6 +58,13 @@ impl Findings {
         false
     }
 
+    /// Checks that the class of an Ingress or a Gateway can be looked up. Like the nodes, the preinstalled class is
+    /// outside the report of a user who may read only a namespace.
+    pub(crate) fn needs_class(&mut self, cluster: &Snapshot, kind: &str, name: Option<&str>) -> bool {
+        let is_outside = name == Some("dhow") && cluster.gap(kind) == Some(Gap::Forbidden);
+        !is_outside && self.needs(cluster, kind)
+    }
+
     /// Checks that an object is known not to exist.
     pub(crate) fn lacks(&mut self, cluster: &Snapshot, kind: &str, namespace: &str, name: &str) -> bool {
         (namespace.is_empty() || cluster.covers(namespace))
@@ -71,7 +78,8 @@ impl Findings {
         let entry = |(why, what): (String, BTreeSet<String>)| Unchecked { what: Vec::from_iter(what).join(", "), why };
         let mut unchecked: Vec<Unchecked> = self.gaps.into_iter().map(entry).collect();
         if problems.len() > PROBLEMS_MAX {
-            let what = count(problems.drain(PROBLEMS_MAX..).len(), "more problem");
+            let what = count(problems.len() - PROBLEMS_MAX, "more problem");
+            problems = share_out(problems);
             unchecked.push(Unchecked { what, why: format!("a report lists {PROBLEMS_MAX}; select a namespace") });
         }
         let verdict = match problems.first().map(|problem| problem.severity) {
@@ -84,4 +92,16 @@ impl Findings {
         let capacity = if has_all_pods { cluster.observed.capacity() } else { Vec::new() };
         Report { verdict, namespace: cluster.namespace.clone(), problems, unchecked, totals: self.totals, capacity }
     }
+}
+
+/// Takes problems from the namespaces in turn, so that one cannot hide those of the others. Keeps their order.
+fn share_out(problems: Vec<Problem>) -> Vec<Problem> {
+    let (mut counts, mut turns) = (BTreeMap::<&str, usize>::new(), BTreeSet::new());
+    for (index, problem) in problems.iter().enumerate() {
+        let turn = counts.entry(&problem.object.namespace).or_default();
+        turns.insert((*turn, index));
+        *turn += 1;
+    }
+    let kept: BTreeSet<usize> = turns.into_iter().take(PROBLEMS_MAX).map(|(_, index)| index).collect();
+    problems.into_iter().enumerate().filter(|(index, _)| kept.contains(index)).map(|(_, problem)| problem).collect()
 }

@@ -41,6 +41,7 @@ pub(crate) const WORKLOADS: [&str; 7] =
 pub(crate) const ROUTES: [&str; 5] = ["HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute"];
 pub(crate) const GATEWAY: &str = "gateway.networking.k8s.io";
 const NETWORKING: &str = "networking.k8s.io";
+const RBAC: &str = "rbac.authorization.k8s.io";
 const ADMISSION: &str = "admissionregistration.k8s.io";
 
 pub static KINDS: &[Kind] = &[
@@ -86,6 +87,12 @@ pub static KINDS: &[Kind] = &[
     kind("PersistentVolume", "", "persistentvolumes", Cluster, Tree),
     kind("Node", "", "nodes", Shared, Both),
     kind("Namespace", "", "namespaces", Shared, Both),
+    kind("PriorityClass", "scheduling.k8s.io", "priorityclasses", Shared, Names),
+    kind("RuntimeClass", "node.k8s.io", "runtimeclasses", Shared, Names),
+    kind("Role", RBAC, "roles", Cluster, Names),
+    kind("ClusterRole", RBAC, "clusterroles", Cluster, Names),
+    kind("RoleBinding", RBAC, "rolebindings", Cluster, Tree),
+    kind("ClusterRoleBinding", RBAC, "clusterrolebindings", Cluster, Tree),
     kind("ValidatingWebhookConfiguration", ADMISSION, "validatingwebhookconfigurations", Cluster, Tree),
     kind("MutatingWebhookConfiguration", ADMISSION, "mutatingwebhookconfigurations", Cluster, Tree),
     kind("APIService", "apiregistration.k8s.io", "apiservices", Cluster, Tree),

@@ -72,7 +72,11 @@ impl Snapshot {
         if kind.name == "Event" {
             trees.sort_by_cached_key(|event| Reverse(event_time(event)));
             for event in trees {
-                self.warnings.entry(Ref::from_reference(&event["involvedObject"])).or_default().push(event);
+                let about = Ref::from_reference(&event["involvedObject"]);
+                // The API accepts an event about another namespace, whose objects its author may not be able to read.
+                if about.namespace.is_empty() || about.namespace == meta::namespace(&event) {
+                    self.warnings.entry(about).or_default().push(event);
+                }
             }
             return objects;
         }

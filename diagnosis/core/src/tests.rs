@@ -80,6 +80,16 @@ fn a_report_is_bounded_and_cannot_be_given_lines_of_its_own() {
 }
 
 #[test]
+fn one_namespace_cannot_fill_the_report() {
+    let claim = |number: usize| {
+        let namespace = if number == 0 { "z" } else { "a" };
+        json!({"metadata": {"namespace": namespace, "name": number.to_string()}, "status": {"phase": "Lost"}})
+    };
+    let report = report(&json!({"PersistentVolumeClaim": (0..=PROBLEMS_MAX).map(claim).collect::<Vec<_>>()}));
+    assert_eq!(report.problems[PROBLEMS_MAX - 1].object.namespace, "z");
+}
+
+#[test]
 fn a_rollout_stops_only_for_a_container_that_fails_now() {
     let exit = |code: u8| json!({"terminated": {"exitCode": code}});
     let waiting = |reason: &str| json!({"waiting": {"reason": reason}});

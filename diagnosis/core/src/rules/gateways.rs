@@ -10,6 +10,7 @@ use dhow_api::{Tree, meta};
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for object in KINDS.iter().filter(|kind| kind.group == GATEWAY).flat_map(|kind| cluster.all(kind.name)) {
         if let Some(class) = object["spec"]["gatewayClassName"].as_str()
+            && found.needs_class(cluster, "GatewayClass", Some(class))
             && found.lacks(cluster, "GatewayClass", "", class)
         {
             let problem = Problem::error("UnknownClass", "No controller serves the Gateway")

@@ -17,7 +17,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for ingress in cluster.all("Ingress").filter(|ingress| meta::annotation(ingress, ACME_RECORD).is_none()) {
         let Some(routes) = cluster.observed.routes(ingress) else { continue };
         let mut problems = Vec::new();
-        if found.needs(cluster, "IngressClass") && !classes.have(routes) {
+        if found.needs_class(cluster, "IngressClass", routes.class.as_deref()) && !classes.have(routes) {
             problems.extend(unknown_class(cluster, routes.class.as_deref()));
         } else {
             let warnings = cluster.observed.ingress_warnings(&classes, ingress).into_iter();

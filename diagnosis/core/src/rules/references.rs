@@ -1,4 +1,4 @@
-//! ConfigMaps and Secrets that a template needs and that do not exist. Running Pods hide that until they are replaced.
+//! References to objects that do not exist, where running Pods show no sign of it.
 
 use super::{containers, workloads};
 use crate::findings::Findings;
@@ -17,7 +17,9 @@ const FIELDS: [(&str, &str); 6] = [
 ];
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    check_bindings(cluster, found);
     for workload in workloads::all(cluster).filter(|one| meta::kind(one) != "Job" && workloads::desired(one) > 0) {
+        check_ignored(cluster, found, workload);
         for (kind, name) in required(workloads::template(workload)) {
             if found.lacks(cluster, kind, meta::namespace(workload), name)
                 && !found.of(&Ref::of(workload)).iter().any(|problem| problem.mentions(&format!("\"{name}\"")))
@@ -27,6 +29,36 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
                     .next(format!("Create the {kind}, or correct the reference to it."));
                 found.add(workload, problem.view(View::Yaml));
             }
+        }
+    }
+}
+
+/// Checks the references without whose targets a workload's Pods still start.
+fn check_ignored(cluster: &Snapshot, found: &mut Findings, workload: &Tree) {
+    let (pod, own) = (&workloads::template(workload)["spec"], meta::namespace(workload));
+    for (spec, field, kind, namespace, effect) in [
+        (pod, "priorityClassName", "PriorityClass", "", "new Pods get priority 0"),
+        (pod, "runtimeClassName", "RuntimeClass", "", "it does not restrict where Pods run"),
+        (&workload["spec"], "serviceName", "Service", own, "the Pods have no DNS names"),
+    ] {
+        let name = meta::text(spec, field);
+        if !name.is_empty() && found.lacks(cluster, kind, namespace, name) {
+            let problem = Problem::warning("IgnoredReference", format!("`{field}` has no effect"))
+                .cause(format!("{kind} `{name}` does not exist, so {effect}."))
+                .next(format!("Create the {kind}, or correct `{field}`."));
+            found.add(workload, problem.view(View::Yaml));
+        }
+    }
+}
+
+fn check_bindings(cluster: &Snapshot, found: &mut Findings) {
+    for binding in cluster.all("RoleBinding").chain(cluster.all("ClusterRoleBinding")) {
+        let (kind, name) = (meta::text(binding, "roleRef.kind"), meta::text(binding, "roleRef.name"));
+        if found.lacks(cluster, kind, if kind == "Role" { meta::namespace(binding) } else { "" }, name) {
+            let problem = Problem::warning("MissingRole", "The binding grants nothing")
+                .cause(format!("{kind} `{name}` does not exist."))
+                .next(format!("Create the {kind}, or create the binding again with another `roleRef`."));
+            found.add(binding, problem.view(View::Yaml));
         }
     }
 }

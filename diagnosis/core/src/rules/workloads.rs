@@ -5,10 +5,11 @@ use crate::kinds::WORKLOADS;
 use crate::report::{Problem, Ref, View};
 use crate::snapshot::{Snapshot, condition, event_time, message};
 use crate::text::advice;
+use dhow_api::cron::{Schedule, Zone};
 use dhow_api::{Tree, meta};
 use std::collections::{BTreeMap, BTreeSet};
 
-const REFUSAL_STEPS: [(&str, &str); 8] = [
+const REFUSAL_STEPS: [(&str, &str); 9] = [
     ("failed calling webhook", "Repair the webhook's server, or delete its configuration."),
     ("must specify", "Set these requests and limits in the template, or give them defaults with a LimitRange."),
     ("quota", "Raise the quota, or lower the replicas or their requests."),
@@ -16,6 +17,8 @@ const REFUSAL_STEPS: [(&str, &str); 8] = [
     ("podsecurity", "Change the template's `securityContext`, or the namespace's Pod security level."),
     ("priorityclass", "Create the PriorityClass, or correct `priorityClassName`."),
     ("runtimeclass", "Create the RuntimeClass, or remove `runtimeClassName`."),
+    // The template passed this check, so the limit was added later.
+    ("must be less than or equal to", "Set a limit in the template: the default of a LimitRange is below the request."),
     ("usage per", "Keep the template's resources within the namespace's LimitRange."),
 ];
 
@@ -30,7 +33,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         if let Some(problem) = refused.or_else(|| refusal_event(cluster, workload)) {
             found.add(workload, problem);
         }
-        match (failure(workload), found.of(&object).first_mut()) {
+        match (failure(workload).or_else(|| skipped_runs(cluster, workload)), found.of(&object).first_mut()) {
             (Some(effect), Some(cause)) => {
                 cause.severity = cause.severity.min(effect.severity);
                 cause.note(&format!("{}: {}", effect.title, effect.cause));
@@ -153,6 +156,23 @@ fn failure(workload: &Tree) -> Option<Problem> {
         return None;
     };
     Some(problem)
+}
+
+/// The controller records a skipped run only in a Normal event. A single one is what `Forbid` is for.
+fn skipped_runs(cluster: &Snapshot, cron: &Tree) -> Option<Problem> {
+    if cron["spec"]["concurrencyPolicy"] != "Forbid" || meta::truth(cron, "spec.suspend") {
+        return None;
+    }
+    let name = meta::text(meta::list(cron, "status.active").first()?, "name");
+    let started = meta::creation_timestamp(cluster.get("Job", meta::namespace(cron), name)?)?;
+    let schedule = Schedule::parse(meta::text(cron, "spec.schedule")).ok()?;
+    let zone = Zone::named(meta::text(cron, "spec.timeZone"))?;
+    (schedule.next(schedule.next(started, &zone)?, &zone)? < cluster.now).then(|| {
+        Problem::warning("RunsSkipped", "Scheduled runs are skipped")
+            .cause(format!("Job `{name}` has run since {}, and `concurrencyPolicy` is `Forbid`.", started.to_rfc3339()))
+            .next("Delete the Job if it hangs, and set `activeDeadlineSeconds` in `jobTemplate`.")
+            .view(View::Logs)
+    })
 }
 
 fn is_observed(workload: &Tree) -> bool {

@@ -185,3 +185,37 @@ a Warning without a rule is shown while it is recent and its object exists:
   codes: [WarningEvent, WarningEvent]
   says: [A new fault., Custom]
   omits: s over
+an event cannot speak for another namespace:
+  Pod: [{metadata: {uid: now}, status: {conditions: [*ready]}}]
+  Event: [{metadata: {namespace: b}, involvedObject: *pod, reason: Forged}]
+  codes: []
+
+a namespace needs no right to the preinstalled class:
+  {namespace: a, GatewayClass: forbidden, Gateway: [{spec: {gatewayClassName: dhow}}], codes: [], says: ["problems: none"]}
+any other class must be read:
+  {namespace: a, GatewayClass: forbidden, Gateway: [{spec: {gatewayClassName: typo}}], codes: [], says: ["gatewayclasses: you"]}
+references that fail silently:
+  PriorityClass: [{metadata: {name: present}}]
+  Deployment: [{spec: {template: {spec: {priorityClassName: present}}}}]
+  StatefulSet: [{spec: {serviceName: peers, template: {spec: {priorityClassName: high, runtimeClassName: gvisor}}}}]
+  ClusterRole: [{metadata: {name: present}}]
+  Role: [{metadata: {namespace: a, name: present}}, {metadata: {namespace: b, name: reader}}]
+  RoleBinding:
+    - {metadata: {namespace: a, name: one}, roleRef: {kind: Role, name: reader}}
+    - {metadata: {namespace: a, name: two}, roleRef: {kind: Role, name: present}}
+    - {metadata: {namespace: a, name: three}, roleRef: {kind: ClusterRole, name: present}}
+  codes: [MissingRole, IgnoredReference]
+  says: ["Service `peers`", "PriorityClass `high`", "RuntimeClass `gvisor`", "Role `reader`"]
+  omits: present
+a Job that hangs blocks its CronJob:
+  Job: [{}]
+  CronJob:
+    - {spec: {schedule: "* * * * *", concurrencyPolicy: Forbid}, status: &active {active: [{name: x}]}}
+    - {metadata: {name: once}, spec: {schedule: "55 * * * *", concurrencyPolicy: Forbid}, status: *active}
+    - {metadata: {name: parallel}, spec: {schedule: "* * * * *"}, status: *active}
+  codes: [RunsSkipped]
+  says: [CronJob a/x]
+a default limit is below the request:
+  Deployment: [{status: {conditions: [{type: ReplicaFailure, status: "True", message: must be less than or equal to cpu limit}]}}]
+  codes: [PodsRefused]
+  says: [LimitRange]
