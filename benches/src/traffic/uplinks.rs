@@ -21,13 +21,13 @@ const FAILOVER_MAX: Duration = Duration::from_secs(200);
 
 /// In these scripts, `device` runs `ip` in the agent's namespace. The address that it has left gets no more packets.
 const MODEM: &str = "
-ip link add carrier up type veth peer name wwan0 netns $1
-ip address add 10.98.0.1/32 dev carrier
+ip link add radio up type veth peer name wwan0 netns $1
+ip address add 10.98.0.1/32 dev radio
 device address add 10.98.0.2/24 dev wwan0
 device link set wwan0 up";
 const TO_MODEM: &str = "
 ip route del 10.99.0.100
-ip route add 10.98.0.2 dev carrier
+ip route add 10.98.0.2 dev radio
 device route add 10.99.0.0/29 via 10.98.0.1";
 const TO_LAN: &str = "
 ip route del 10.98.0.2
