@@ -331,7 +331,10 @@ impl Peer {
             self.check_namespace(switch).await?;
             match &self.caller {
                 Some(pod) => pod.connect(self.addr).await?,
-                None => switch.dial_for_ingress(self.addr).await?,
+                None => switch
+                    .dial_for_ingress(self.addr)
+                    .await
+                    .inspect(|stream| switch.count_stream(stream, &self.namespace))?,
             }
         };
         let Some(tls) = &self.tls else { return Ok(Link::Plain(stream)) };

@@ -8,7 +8,7 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
-use crate::stream::Breaker;
+use crate::stream::{Breaker, Stream};
 use crate::switch::Switch;
 use parking_lot::Mutex;
 use socket::WeakSocket;
@@ -19,7 +19,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// The owner of the node's own connections, such as the proxy's to other nodes. No namespace can have this name.
+/// The owner of the node's own connections, such as probes. No namespace can have this name.
 pub(crate) const NODE: &str = "(node)";
 /// The budget is a quarter of the node's memory, but at least this.
 const BUDGET_BYTES_MIN: u64 = 64 << 20;
@@ -90,6 +90,11 @@ impl Switch {
         if self.census().budget.set((memory_bytes / 4).max(BUDGET_BYTES_MIN)).is_ok() {
             self.spawn(self.census().clone().run());
         }
+    }
+
+    /// Counts a connection that the node has made for the namespace that it serves.
+    pub fn count_stream(&self, stream: &Stream, namespace: &str) {
+        self.census().add(&stream.breaker(), namespace);
     }
 
     /// Counts the kernel's buffers of a socket for `owner`, and `bytes` that the caller holds for it.

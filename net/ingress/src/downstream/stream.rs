@@ -131,6 +131,7 @@ impl Route {
                 arrival.switch.dial_for_client(addr).await
             };
             if let Ok(Ok(stream)) = timeout(CONNECT_MAX, dial).await {
+                arrival.switch.count_stream(&stream, &chosen.peer.namespace);
                 arrival.switch.note_connection(&upstream.backends, addr);
                 return Some((stream, chosen.peer.tls.clone()));
             }

@@ -65,6 +65,22 @@ async fn unread_bytes_cost_only_their_namespace_its_connections() {
 }
 
 #[tokio::test]
+async fn connections_of_the_proxy_count_for_the_namespace_that_they_serve() {
+    let switch = switch();
+    let server = pod(&switch, "server", 2);
+    let listener = server.listen(SocketAddr::new(server.ip(), 80), 64).unwrap();
+    let mut open = Vec::new();
+    for (namespace, bytes) in [("quiet", 110 << 10), ("noisy", 100 << 10), ("noisy", 90 << 10)] {
+        let stream = switch.dial_on_behalf(namespace, "10.64.0.2", 80).await.unwrap();
+        let accepted = listener.accept().await.unwrap();
+        accepted.buffer_gauge().add(bytes);
+        open.push((stream, accepted));
+    }
+    switch.census().pass();
+    assert_eq!(open.iter().map(|(stream, _)| is_reset(stream)).collect::<Vec<_>>(), [false, true, false]);
+}
+
+#[tokio::test]
 async fn a_full_socket_is_reset_and_the_next_with_its_descriptor_is_not() {
     let (switch, listener) = (switch(), TcpListener::bind("127.0.0.1:0").unwrap());
     let [mut full, mut idle, replaced] = [(); 3].map(|()| TcpStream::connect(listener.local_addr().unwrap()).unwrap());

@@ -57,6 +57,7 @@ impl Switch {
             match self.reach_as(pod, &dial, &hop).await {
                 Ok(stream) => {
                     dial.accepted(hop.addr);
+                    self.count_stream(&stream, &pod.identity.namespace);
                     return Ok(stream);
                 }
                 Err(error) => dial.failed(hop.addr, error),
@@ -77,7 +78,6 @@ impl Switch {
                 };
                 socket.set_nodelay(true).map_err(|error| NetError::of_connect(&error))?;
                 dhow_outbound::keep_alive(&socket);
-                self.count_socket(&socket, &pod.identity.namespace, 0);
                 Ok(Stream::host(HostStream::new(socket, self.runtime()).holding(descriptor), from, hop.addr))
             }
             Target::Outside | Target::Dns => Err(NetError::Denied),
