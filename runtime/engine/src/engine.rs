@@ -64,7 +64,7 @@ pub struct Config {
     pub linger_max: Duration,
     /// Maximum time that an HTTP request waits for its turn, for memory and for an instance. Then it gets a 503.
     pub queue_max: Duration,
-    /// Time for which a client may leave its response unread, even if other requests need that memory.
+    /// Period in which unread responses are checked. They last at least four, even if other requests need their memory.
     pub stall_grace: Duration,
     /// Time without connections after which an HTTP container goes dormant. One that keeps instances or database
     /// connections stays awake twelve times as long, and one that was only probed a fiftieth.

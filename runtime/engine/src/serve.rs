@@ -379,7 +379,7 @@ impl Server {
             crowd: ConcurrentInstances::new(engine.linger_max()),
             application,
             linger_max: engine.linger_max(),
-            stall_limit: StallLimit { memory: Some(instances.memory().clone()), grace: engine.stall_grace() },
+            stall_limit: StallLimit::new(Some(instances.memory().clone()), engine.stall_grace()),
             shared: shared.clone(),
             spans: engine.spans().clone(),
             ticker: engine.ticker().clone(),

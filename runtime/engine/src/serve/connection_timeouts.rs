@@ -72,6 +72,8 @@ pub(crate) struct TimedStream<S> {
     /// Is there only while a write waits, or a client sends what nobody reads: most never do.
     limit: Option<BoxFuture<()>>,
     stall_limit: StallLimit,
+    /// When the write that waits began to.
+    stalled_at: Option<Instant>,
     sizes: BufferSizes,
     /// Grows with each write, and is odd while one waits: for who has given the connection away.
     writes: Arc<AtomicU64>,
@@ -108,6 +110,7 @@ impl<S> TimedStream<S> {
             head,
             limit: None,
             stall_limit: StallLimit::default(),
+            stalled_at: None,
             sizes: BufferSizes::default(),
             writes: Arc::default(),
             sends: Arc::default(),
@@ -149,10 +152,14 @@ impl<S> TimedStream<S> {
         let waited = self.limit.is_some();
         if written.is_ready() {
             self.limit = None;
+            if let Some(since) = self.stalled_at.take() {
+                self.stall_limit.note_resumed(since.elapsed());
+            }
             self.writes.fetch_add(if waited { 1 } else { 2 }, Ordering::Relaxed);
             return written;
         }
         if !waited {
+            self.stalled_at = Some(Instant::now());
             self.writes.fetch_add(1, Ordering::Relaxed);
         }
         let limit = self.limit.get_or_insert_with(|| {
