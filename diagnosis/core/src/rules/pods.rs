@@ -110,6 +110,14 @@ fn taints(cluster: &Snapshot, verdict: &Tree) -> Option<String> {
 fn without_node(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, events: &[&Tree]) -> Option<Problem> {
     let name = pod["spec"]["nodeName"].as_str().filter(|_| view.is_active() && !view.is_ready())?;
     let is_down = match cluster.get("Node", "", name) {
+        Some(node) if site::of_node(node).and(condition(node, "Ready", "Unknown")).is_some() => {
+            let problem = Problem::warning("NodeOffline", "Its node is offline")
+                .cause(format!("Node `{name}` of a Site does not report. The Pod may still run and serve there."))
+                .next(
+                    "Check the Site's uplink and the agent. The Site's `replacePodsAfter` says if the Pod is replaced.",
+                );
+            return Some(problem.view(View::Events));
+        }
         Some(node) => !nodes::is_ready(node),
         // An agent that is back corrects the Pod's conditions, so that they agree again.
         None if cluster.gap("Node").is_some() => {

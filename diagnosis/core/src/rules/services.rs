@@ -55,7 +55,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 /// Adds the outage of a Service to the problems of the workloads behind it.
 fn blame(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workloads: BTreeSet<Ref>) {
     for workload in workloads {
-        let Some(problem) = found.of(&workload).first_mut() else { continue };
+        // An offline Site keeps serving its own clients.
+        let Some(problem) = found.of(&workload).iter_mut().find(|one| one.code != "NodeOffline") else { continue };
         problem.severity = Severity::Error;
         problem.note(&format!("Service `{}` has no ready Pod.", meta::name(service)));
         problem.affects.extend(callers.iter().cloned().chain([Ref::of(service)]));

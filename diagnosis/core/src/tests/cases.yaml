@@ -219,3 +219,9 @@ a default limit is below the request:
   Deployment: [{status: {conditions: [{type: ReplicaFailure, status: "True", message: must be less than or equal to cpu limit}]}}]
   codes: [PodsRefused]
   says: [LimitRange]
+an offline Site is not an outage:
+  Node: [{metadata: {labels: {dhow.dev/site: shop}}, spec: *range, status: {conditions: [{type: Ready, status: Unknown}]}}]
+  Service: *service
+  Pod: [{metadata: {labels: {app: x}}, spec: {nodeName: x}}]
+  codes: [NodeOffline, NodeOffline]
+  omits: "error:"
