@@ -34,6 +34,8 @@ pub(super) struct Timetable {
     done_until: Time,
     /// Stands in for `done_until` while that is in the future, as after a boot in 1970.
     behind_since: Option<Time>,
+    /// Set while `done_until` is from such a clock, so that it moves with the correction.
+    is_by_wrong_clock: bool,
     stage: Stage,
 }
 
@@ -62,6 +64,7 @@ impl Timetable {
             retries_max: number("backoffLimit").unwrap_or(RETRIES_DEFAULT),
             done_until: last.map_or(run.start_time, |end| end.started_at),
             behind_since: None,
+            is_by_wrong_clock: false,
             stage: Stage::Rehearsing,
         };
         if was_interrupted && table.retries_max > 0 {
@@ -71,6 +74,9 @@ impl Timetable {
     }
 
     pub(super) fn shift(&mut self, step_ms: i64) {
+        if std::mem::take(&mut self.is_by_wrong_clock) {
+            self.done_until = self.done_until.shifted(step_ms);
+        }
         if let Stage::Running { since, .. } = &mut self.stage {
             *since = since.shifted(step_ms);
         }
@@ -79,8 +85,11 @@ impl Timetable {
     /// Returns the time of the next run, which is in the past if one is due.
     fn next(&mut self, now: Time) -> Option<Time> {
         let (schedule, zone) = self.schedule.as_ref()?;
-        let is_behind = self.done_until.ms_since(now) > SKEW_MAX_MS;
-        self.behind_since = is_behind.then_some(self.behind_since.unwrap_or(now).min(now));
+        let since = self.behind_since.unwrap_or(now).min(now);
+        // A clock that has gone back past only the last run would repeat it, and waiting costs just that run.
+        let second = || schedule.next(schedule.next(since, zone)?, zone);
+        let is_behind = self.done_until.ms_since(now) > SKEW_MAX_MS && second().is_some_and(|at| at <= self.done_until);
+        self.behind_since = is_behind.then_some(since);
         let after = self.behind_since.as_mut().unwrap_or(&mut self.done_until);
         let late_ms = now.ms_since(schedule.next(*after, zone)?);
         if let Some(late_ms_max) = self.late_ms_max.filter(|max| late_ms > *max) {
@@ -111,6 +120,7 @@ impl PodRun {
         table.stage = if is_due { Stage::Running { since: now, retries: 0 } } else { Stage::Waiting };
         let (reason, message) = match next {
             Some(_) if is_due => {
+                table.is_by_wrong_clock |= table.behind_since.is_some();
                 (table.done_until, table.behind_since) = (now, None);
                 return false;
             }

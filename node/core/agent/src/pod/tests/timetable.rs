@@ -82,3 +82,34 @@ fn a_boot_in_1970_neither_repeats_nor_halts_runs() {
     sim.pass(HOUR_MS);
     assert_eq!(sim.wishes(), ["rehearse", "start c 1"]);
 }
+
+#[test]
+fn a_clock_that_is_restored_from_disk_does_not_repeat_the_last_run() {
+    let mut sim = hourly(json!({}));
+    sim.exit("c", 0, 0);
+    sim.pass(5_000);
+    reboot(&mut sim, "2026-01-01T00:17:00Z");
+    sim.pass(HOUR_MS);
+    assert_eq!(sim.wishes(), ["rehearse"]);
+    sim.pass(HOUR_MS);
+    assert_eq!(sim.wishes(), ["start c 1"]);
+}
+
+#[test]
+fn setting_the_clock_after_runs_in_1970_adds_no_run() {
+    let mut sim = hourly(json!({}));
+    sim.exit("c", 0, 0);
+    sim.pass(5_000);
+    let real = sim.now;
+    reboot(&mut sim, "1970-01-01T00:00:05Z");
+    for attempt in [1, 2] {
+        sim.pass(HOUR_MS);
+        sim.exit("c", attempt, 0);
+    }
+    assert_eq!(sim.wishes(), ["rehearse", "start c 1", "start c 2"]);
+    sim.step_clock(real.as_ms());
+    sim.pass(HOUR_MS / 2);
+    assert_eq!(sim.wishes(), NOTHING);
+    sim.pass(HOUR_MS / 2);
+    assert_eq!(sim.wishes(), ["start c 3"]);
+}
