@@ -288,3 +288,26 @@ fn a_cron_job_has_either_jobs_or_one_pod_whose_node_keeps_the_schedule() {
         assert_eq!((jobs(&world), schedules(&world)), (1, expected), "{field}");
     }
 }
+
+#[test]
+fn a_node_gets_no_schedule_whose_runs_must_wait() {
+    use dhow_api::site::{RUN_OFFLINE, SCHEDULE, SCHEDULE_FEATURE};
+    for (field, value, expected) in [
+        ("spec.concurrencyPolicy", json!("Allow"), true),
+        ("spec.concurrencyPolicy", json!("Forbid"), false),
+        ("spec.jobTemplate.spec.suspend", json!(true), false),
+        ("spec.jobTemplate.spec.managedBy", json!("example.com/queue"), false),
+    ] {
+        let mut world = World::new(1, &["a"]);
+        let mut cron = cron_job("idle", json!({}));
+        meta::set(&mut cron, "spec.jobTemplate.spec.template.spec.nodeName", "a");
+        meta::set(&mut cron, field, value);
+        meta::set_annotation(&mut cron, RUN_OFFLINE, "true");
+        world.create(cron);
+        world.pass(65_000);
+        world.edit("nodes", "a", |node| meta::set_annotation(node, "dhow.dev/volume-features", SCHEDULE_FEATURE));
+        world.pass(5_000);
+        let has_schedule = world.pods().iter().any(|pod| meta::annotation(pod, SCHEDULE).is_some());
+        assert_eq!((jobs(&world), has_schedule), (1, expected), "{field}");
+    }
+}

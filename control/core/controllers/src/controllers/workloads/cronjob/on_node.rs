@@ -54,12 +54,19 @@ pub(super) fn reconcile(ctx: &Ctx<'_>, cron: &CronJob, plan: &mut Plan) -> bool 
         }
     }
     // An offline node follows a deleted Pod's schedule until it hears of the deletion.
-    if let Some((template, hash)) = wanted.as_ref().zip(hash).filter(|_| existing.is_empty()) {
+    if let Some((template, hash)) =
+        wanted.as_ref().zip(hash).filter(|_| existing.is_empty() && !awaits_job(&cron.object))
+    {
         let mut pod = pods::from_template(&cron.object, template);
         meta::set_name(&mut pod, &format!("{}-{hash}", cron.object.key.name));
         pods::create(&cron.object, pod, plan);
     }
     wanted.is_some() || !existing.is_empty()
+}
+
+/// Returns whether an ordinary Job is still active, and no run may overlap with it.
+fn awaits_job(cron: &Object) -> bool {
+    cron.part("spec")["concurrencyPolicy"] == "Forbid" && !meta::list(&cron.part("status"), "active").is_empty()
 }
 
 /// Returns the Pod's template, or the reason why a node cannot keep this schedule.
@@ -81,6 +88,11 @@ fn template(ctx: &Ctx<'_>, spec: &Tree) -> Result<Tree, String> {
     if !has_one_pod || spec["concurrencyPolicy"] == "Replace" || !job["podFailurePolicy"].is_null() {
         return Err(
             "remove `parallelism`, `completions`, `podFailurePolicy` and `concurrencyPolicy: Replace`".to_owned()
+        );
+    }
+    if meta::truth(job, "suspend") || job["managedBy"].as_str().is_some_and(|by| by != "kubernetes.io/job-controller") {
+        return Err(
+            "its Jobs wait for another controller: remove `suspend` and `managedBy` from `jobTemplate`".to_owned()
         );
     }
     let deadline = [job, pod].into_iter().filter_map(|spec| meta::int(spec, "activeDeadlineSeconds")).min();
