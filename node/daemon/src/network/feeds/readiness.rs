@@ -24,7 +24,7 @@ use super::{Feeder, Kind, SERVICE_NAME};
 const REPORT_EVERY: Duration = Duration::from_secs(3);
 /// The shortest pause between two rounds of reports or corrections.
 const REST: Duration = Duration::from_millis(50);
-/// A report counts while its sender has a link to this node, and at least this long.
+/// A peer's report counts while it has a link to this node, and at least this long.
 const REPORT_LIFE: Duration = Duration::from_secs(30);
 /// The peers that a node reports to, each on a link of its own. For the others, the slices decide.
 const PEERS_MAX: usize = 128;
@@ -93,12 +93,9 @@ async fn correct_tables(feeder: &Feeder) {
             _ = contact.changed() => true,
             () = sleep(REPORT_EVERY), if has_reports => is_correcting.load(Ordering::Relaxed),
         };
-        reports.send_if_modified(|all| {
-            let before = all.len();
-            let is_linked = |node: &str| fabric.paths().borrow().contains_key(&NodeName::new(node));
-            all.retain(|node, (arrived, _)| arrived.elapsed() < REPORT_LIFE || is_linked(node));
-            all.len() < before
-        });
+        if has_reports {
+            expire(reports, &fabric.site_peers().names(), |node| fabric.paths().borrow().contains_key(node));
+        }
         if !is_changed {
             continue;
         }
@@ -147,6 +144,18 @@ async fn report(feeder: &Feeder) {
     }
 }
 
+/// Removes the reports that nobody would update. A node that has left the Site may keep its link, but sends no more.
+fn expire(reports: &Reports, peers: &[NodeName], is_linked: impl Fn(&NodeName) -> bool) {
+    reports.send_if_modified(|all| {
+        let before = all.len();
+        all.retain(|node, (arrived, _)| {
+            let node = NodeName::new(node.as_str());
+            peers.contains(&node) && (arrived.elapsed() < REPORT_LIFE || is_linked(&node))
+        });
+        all.len() < before
+    });
+}
+
 fn encode(view: &View) -> Vec<u8> {
     let first: BTreeMap<_, _> = view.iter().take(ADDRESSES_MAX).collect();
     serde_json::to_vec(&first).expect("addresses are serializable as keys")
@@ -161,4 +170,23 @@ fn record(reports: &Reports, node: &NodeName, report: &[u8]) {
         all.insert(node.as_str().to_owned(), (Instant::now(), view));
         is_news
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_report_ends_when_its_sender_leaves_the_site_or_stays_away() {
+        let (reports, nodes) = (Reports::default(), ["away", "linked", "moved"].map(NodeName::new));
+        for node in &nodes {
+            record(&reports, node, b"{}");
+        }
+        for expected in [&["away", "linked"][..], &["linked"]] {
+            expire(&reports, &nodes[..2], |node| node.as_str() != "away");
+            let left: Vec<String> = reports.borrow().keys().cloned().collect();
+            assert_eq!(left, expected);
+            sleep(REPORT_LIFE).await;
+        }
+    }
 }
