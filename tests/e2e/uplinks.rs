@@ -100,12 +100,17 @@ fn a_gateway_keeps_its_link_on_a_modem_and_without_udp_and_its_ports_on_the_lan(
     serves_only_on("192.168.1.3");
     control.wait_for_fault("n1", "AddressMissing", false);
 
+    // As a copy of this node would leave it. The end of the next fault repairs it.
+    control.apply(
+        "apiVersion: v1\nkind: Node\nmetadata: {name: n1, annotations: {dhow.dev/quic-address: '192.168.1.9:9'}}",
+    );
     for is_blocked in [true, false] {
         println!("UDP is blocked: {is_blocked}");
         modem.block_udp(is_blocked);
         control.wait_for_fault("n1", "UDPBlocked", is_blocked);
         control.wait_for_streams();
     }
+    control.wait_for_output("get node n1 -o json", |node| node.contains(r#"quic-address": "192.168.1.3:"#));
     let events = control.dhow(&["get", "events"]);
     assert!(!events.contains("KeyInUseTwice"), "a reboot is no second machine: {events}");
 }

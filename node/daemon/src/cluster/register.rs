@@ -322,6 +322,10 @@ impl Registration {
             let work = async {
                 if address != published {
                     self.patch_metadata().await?;
+                } else if published_faults.iter().any(|fault| !faults.contains(fault)) {
+                    // A second machine with this node's key leaves its own address and ports behind.
+                    let patch = json!({"metadata": {"annotations": self.metadata()["annotations"]}});
+                    self.client.patch(&self.path(), PatchType::Merge, &patch).await?;
                 }
                 if status_due {
                     self.write_status(since, pods, &faults).await?;
