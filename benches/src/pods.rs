@@ -85,7 +85,7 @@ pub(crate) async fn replicas(count: u32) -> anyhow::Result<()> {
 
 /// Time of `dhow status` with this many Pods, in Deployments of ten with a Service each.
 pub(crate) async fn status(count: u32) -> anyhow::Result<()> {
-    let cluster = Cluster::start()?;
+    let cluster = Cluster::start_with(&["--eviction-hard", "memory.available<1Mi"])?;
     cluster.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"])?;
     let client = cluster.client()?;
     let names: Vec<String> = (0..count.div_ceil(10)).map(|number| format!("app-{number}")).collect();
