@@ -56,6 +56,31 @@ fn tokens_are_listed_and_deleted_and_a_plain_one_warns() {
 }
 
 #[test]
+fn an_agent_that_lost_the_join_response_joins_with_its_spent_token() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Member::first(dir.path());
+    let token = server.dhow(&["token", "create", "--once"]);
+    let agent = |machine: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
+        command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", "n1"]);
+        command.args(ON_FULL_DISKS).arg("--data-dir").arg(dir.path().join(machine));
+        command
+    };
+    // A directory in the place of the first file keeps the agent from saving the response.
+    let [obstacle, pending] = ["ca.crt.copy", "pending.key"].map(|file| dir.path().join("own/identity").join(file));
+    std::fs::create_dir_all(&obstacle).unwrap();
+    for (machine, error) in [("own", "cannot read or write the identity"), ("other", "expired or used")] {
+        let output = agent(machine).output().unwrap();
+        assert!(text(&output.stderr).contains(error), "{output:?}");
+    }
+    assert!(std::fs::read_to_string(&pending).unwrap().starts_with("1 n1 "));
+    std::fs::remove_dir(obstacle).unwrap();
+    let _agent = Process::start(&mut agent("own")).0;
+    eventually(|| server.try_dhow(&["get", "node", "n1"]));
+    assert!(!pending.exists());
+}
+
+#[test]
 fn a_node_is_deleted_replaced_and_removed() {
     let dir = tempfile::tempdir().unwrap();
     let server = Member::first(dir.path());

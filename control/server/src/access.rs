@@ -5,6 +5,7 @@ pub(crate) mod auth;
 pub(crate) mod fairness;
 pub(crate) mod issuers;
 pub(crate) mod reviews;
+pub(crate) mod spent_tokens;
 pub(crate) mod token_keys;
 
 use crate::pki::certs::Certs;

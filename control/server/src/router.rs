@@ -9,7 +9,7 @@ mod tunnel;
 mod unsent;
 
 use crate::access::auth::{self, ClientCertificate};
-use crate::access::{Access, accounts, reviews};
+use crate::access::{Access, accounts, reviews, spent_tokens};
 use crate::admission::{Admission, webhooks};
 use crate::aggregation::{self, Aggregation};
 use crate::api::feed::Feeds;
@@ -200,7 +200,10 @@ async fn route(
             if let Some(token) = auth::token(request.headers()) {
                 app.access.issuers.refresh_keys(token).await;
             }
-            auth::authenticate(&app.access, certificate, request.headers())
+            auth::authenticate(&app.access, certificate, request.headers()).or_else(|error| {
+                let token = auth::token(request.headers()).filter(|_| path == dhow_gate::authorize::JOIN_PATH);
+                token.and_then(|token| spent_tokens::user(token, &app.store.view(), crate::clock::now())).ok_or(error)
+            })
         }
         Ok(user) if user == User::anonymous() && !app.access.issuers.allows_anonymous(&path) => {
             Err(ApiError::unauthorized())

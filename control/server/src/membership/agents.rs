@@ -1,6 +1,7 @@
 //! Admits agents that join with a token, and revokes their keys.
 
-use crate::access::auth;
+use crate::access::{auth, spent_tokens};
+use crate::clock::now;
 use crate::membership::Membership;
 use crate::membership::member::{self, Member};
 use crate::pki::{self, certs};
@@ -34,32 +35,43 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
     }
     membership.store.barrier().await?;
     membership.store.check_clock()?;
-    let (spend_token, enrollment) = check_token(&membership.store, user, name)?;
+    let names = server_names(membership, name, &[]);
+    let certificate = membership.certs.sign_node(name, &names, csr).map_err(|error| invalid_request(&error))?;
+    let key = KeyId::of_certificate_pem(&certificate).map_err(|error| invalid_request(&error))?;
+    match enroll(&membership.store, user, name, &key).await {
+        // The first response was lost. Signing has verified that the caller has the private key.
+        Err(error)
+            if error.code == 401 && spent_tokens::is_repeat(user, name, &key, &membership.store.view(), now()) => {}
+        enrolled => enrolled?,
+    }
+    tracing::info!(node = name, %key, "signed a node's certificate");
+    certs::record(&membership.store, &certificate, name).await;
+    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca_pem()}), Style::PLAIN))
+}
+
+/// Gives the name to the key, and spends a single-use token.
+async fn enroll(store: &Store, user: &User, name: &str, key: &KeyId) -> Result<(), ApiError> {
+    let (spend_token, enrollment) = check_token(store, user, name, key)?;
     // Its pods' Secrets would be open to the newcomer.
-    if membership.store.view().get(&Key::new("nodes", "", name)).is_some() {
+    if store.view().get(&Key::new("nodes", "", name)).is_some() {
         let message = format!(
             "a node `{name}` exists: choose another name or, if its machine was reinstalled, remove the old \
              node first with `dhow node remove {name}` or `kubectl delete node {name}`"
         );
         return Err(ApiError::new(409, Reason::AlreadyExists, message).with_details(Details::of("nodes", name)));
     }
-    let names = server_names(membership, name, &[]);
-    let certificate = membership.certs.sign_node(name, &names, csr).map_err(|error| invalid_request(&error))?;
-    let key = KeyId::of_certificate_pem(&certificate).map_err(|error| invalid_request(&error))?;
-    let ops = spend_token.into_iter().chain([keys::enroll(name, &key, &enrollment)]).collect();
+    let ops = spend_token.into_iter().chain([keys::enroll(name, key, &enrollment)]).collect();
     // Only the token has a precondition: another node has just used it.
     let used = |error: ApiError| if error.code == 409 { ApiError::unauthorized() } else { error };
-    membership.store.write_raw(Txn { ops }).await.map_err(used)?;
-    tracing::info!(node = name, %key, "signed a node's certificate");
-    certs::record(&membership.store, &certificate, name).await;
-    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca_pem()}), Style::PLAIN))
+    store.write_raw(Txn { ops }).await.map(drop).map_err(used)
 }
 
-/// Refuses a token that is for another name. Returns the deletion of a single-use token, and its labels and taints.
-fn check_token(store: &Store, user: &User, name: &str) -> Result<(Option<Op>, Enrollment), ApiError> {
-    let Some(id) = auth::token_id(user) else { return Ok((None, Enrollment::default())) };
+/// Refuses a token that is for another name. Returns the writes that spend a single-use token, and its labels and taints.
+fn check_token(store: &Store, user: &User, name: &str, node_key: &KeyId) -> Result<(Vec<Op>, Enrollment), ApiError> {
+    let Some(id) = auth::token_id(user) else { return Ok((Vec::new(), Enrollment::default())) };
     let key = Key::new("secrets", "kube-system", auth::token_secret_name(id));
-    let secret = store.view().get(&key).ok_or_else(ApiError::unauthorized)?;
+    let secret =
+        store.view().get(&key).filter(|_| !spent_tokens::is_holder(user)).ok_or_else(ApiError::unauthorized)?;
     let tree = secret.tree();
     if let Some(bound) = auth::secret_value(&tree, NODE_NAME).filter(|bound| bound != name) {
         return Err(ApiError::bad_request(format!(
@@ -70,7 +82,9 @@ fn check_token(store: &Store, user: &User, name: &str) -> Result<(Option<Op>, En
     let [labels, taints] = [NODE_LABELS, NODE_TAINTS].map(|key| auth::secret_value(&tree, key).unwrap_or_default());
     let enrollment = Enrollment::parse(&labels, &taints)
         .map_err(|error| ApiError::bad_request(format!("the token has an {error}; create another one")))?;
-    Ok((auth::secret_value(&tree, SINGLE_USE).map(|_| delete), enrollment))
+    let spend =
+        auth::secret_value(&tree, SINGLE_USE).map(|_| vec![delete, spent_tokens::record(&tree, name, node_key, now())]);
+    Ok((spend.unwrap_or_default(), enrollment))
 }
 
 pub(crate) fn invalid_request(error: &PkiError) -> ApiError {

@@ -264,6 +264,33 @@ async fn a_token_can_be_for_one_name_and_for_one_use() {
     server.stop().await;
 }
 
+#[tokio::test]
+async fn a_spent_token_only_repeats_its_own_join() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let token: JoinToken = server.create_join_token().await.unwrap().parse().unwrap();
+    let secret = format!("/api/v1/namespaces/kube-system/secrets/bootstrap-token-{}", token.id);
+    let patch = json!({"stringData": {SINGLE_USE: "true"}});
+    assert_eq!(request(&admin(&server), Method::PATCH, &secret, Some(patch)).await.0, 200);
+    let once = with_token(&server, &token.bearer());
+    let (csr, key_pem) = dhow_pki::new_csr("n1").unwrap();
+    let ask =
+        async |client: &Client, name: &str| client.create("/dhow/v1/join", &json!({"name": name, "csr": csr})).await;
+    let overlapping = tokio::join!(ask(&once, "n1"), ask(&once, "n1"));
+    assert!(overlapping.0.is_ok() && overlapping.1.is_ok(), "{overlapping:?}");
+    assert!(admin(&server).get(&secret).await.unwrap_err().is(404));
+    assert!(join_as(&once, "n1").await.unwrap_err().is(401), "another key");
+    assert!(ask(&once, "n2").await.unwrap_err().is(401), "another name");
+    assert!(once.get("/api").await.unwrap_err().is(401), "another path");
+    let wrong = with_token(&server, &format!("{}.0123456789abcdef", token.id));
+    assert!(ask(&wrong, "n1").await.unwrap_err().is(401), "another secret");
+    let cert_pem = ask(&once, "n1").await.unwrap()["certificate"].as_str().unwrap().to_owned();
+    register(&server, &Identity { cert_pem, key_pem }, "n1").await.unwrap();
+    admin(&server).delete("/dhow/v1/nodes/n1", None).await.unwrap();
+    assert!(ask(&once, "n1").await.unwrap_err().is(401), "a revoked key");
+    server.stop().await;
+}
+
 /// Proposes a ConfigMap to a leader in each early term, without the mark of a witness. Returns when the stream has ended.
 async fn propose(to: &Server, identity: &Identity, cluster: [u8; 16], sender: u64) {
     let (_endpoint, connection) = link(to, identity).await;

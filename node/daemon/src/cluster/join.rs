@@ -9,12 +9,14 @@ use bytes::Bytes;
 use dhow_client::{Client, ClientError};
 use dhow_files::{Access, mirrored};
 use dhow_pki::token::JoinToken;
-use dhow_pki::{Identity, KeyId, PkiError, new_csr};
+use dhow_pki::{Identity, KeyId, PkiError, csr_for, new_key};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
 
 const DIR: &str = "identity";
+/// The key of an unfinished join, after a line with the format number, the node's name and the token's ID.
+const PENDING_KEY: &str = "pending.key";
 
 /// The credentials of a node that has joined a cluster.
 #[derive(Clone)]
@@ -130,7 +132,7 @@ pub async fn join(server: &str, token: Option<&str>, name: &str, data_dir: &Path
         return Ok(JoinedIdentity { server: server.to_owned(), ca_pem, identity });
     }
     let token = token.ok_or(JoinError::NoToken)?;
-    let (identity, ca_pem) = ask(server, token, name).await?;
+    let (identity, ca_pem) = ask(server, token, name, data_dir).await?;
     keep(data_dir, name, &identity, &ca_pem)?;
     Ok(JoinedIdentity { server: server.to_owned(), ca_pem, identity })
 }
@@ -176,7 +178,7 @@ fn is_certificate(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|pem| KeyId::of_certificate_pem(pem).is_ok())
 }
 
-async fn ask(server: &str, token: &str, name: &str) -> Result<(Identity, String), JoinError> {
+async fn ask(server: &str, token: &str, name: &str, data_dir: &Path) -> Result<(Identity, String), JoinError> {
     let token: JoinToken = token.trim().parse()?;
     let lost = |source| JoinError::Client { server: server.to_owned(), source };
     let ca = dhow_client::bootstrap_get(server, "/cacerts").await.map_err(lost)?;
@@ -187,7 +189,8 @@ async fn ask(server: &str, token: &str, name: &str) -> Result<(Identity, String)
     let wrong = || JoinError::WrongCluster { server: server.to_owned() };
     let bundle = String::from_utf8(ca.to_vec()).map_err(|_| wrong())?;
     let ca_pem = token.pinned(&bundle)?.ok_or_else(wrong)?;
-    let (csr, key_pem) = new_csr(&format!("system:node:{name}"))?;
+    let key_pem = pending_key(data_dir, name, &token)?;
+    let csr = csr_for(&key_pem, &format!("system:node:{name}"))?;
     let client = Client::new(dhow_client::Config {
         server: server.to_owned(),
         others: Vec::new(),
@@ -222,6 +225,23 @@ async fn ask(server: &str, token: &str, name: &str) -> Result<(Identity, String)
     Ok((Identity { cert_pem: certificate, key_pem }, ca))
 }
 
+/// Returns the same key for every attempt, also after a restart, because a spent token admits only the key that spent it.
+///
+/// Another name or token gets a new key, so that copies of a disk image do not share one.
+fn pending_key(data_dir: &Path, name: &str, token: &JoinToken) -> Result<String, JoinError> {
+    let dir = data_dir.join(DIR);
+    let (path, head) = (dir.join(PENDING_KEY), format!("1 {name} {}\n", token.id));
+    let saved = fs::read_to_string(&path).unwrap_or_default();
+    if let Some(key) = saved.strip_prefix(&head).filter(|key| KeyId::of_private_key(key).is_ok()) {
+        return Ok(key.to_owned());
+    }
+    let key = new_key()?;
+    fs::create_dir_all(&dir)
+        .and_then(|()| dhow_files::write(&path, format!("{head}{key}").as_bytes(), Access::Private))
+        .map_err(|source| JoinError::Storage { path, source })?;
+    Ok(key)
+}
+
 fn keep(data_dir: &Path, name: &str, identity: &Identity, ca_pem: &str) -> Result<(), JoinError> {
     let dir = data_dir.join(DIR);
     fs::create_dir_all(&dir).map_err(|source| JoinError::Storage { path: dir.clone(), source })?;
@@ -232,7 +252,11 @@ fn keep(data_dir: &Path, name: &str, identity: &Identity, ca_pem: &str) -> Resul
         mirrored::write(&path, text.as_bytes(), Access::Private)
             .map_err(|source| JoinError::Storage { path, source })?;
     }
-    Ok(())
+    let path = dir.join(PENDING_KEY);
+    match fs::remove_file(&path) {
+        Err(source) if source.kind() != io::ErrorKind::NotFound => Err(JoinError::Storage { path, source }),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]
