@@ -79,6 +79,7 @@ fn a_device_joins_late_and_starts_offline_with_any_file_damaged() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
         command.args(["agent", "--server", &url, "--keep-secrets", "--compile", "control-node"]).args(ON_FULL_DISKS);
         command.args(["--serial-port", "scale=/dev/null", "--data-dir"]).arg(&data).arg("--allow-host-path").arg(&out);
+        command.env("DHOW_LOG", "warn,dhow_files=info");
         Process(command.args(flags).stderr(File::create(&log).unwrap()).spawn().unwrap())
     };
     let wait = |what: &str, holds: &dyn Fn(&str) -> bool| {
@@ -127,6 +128,10 @@ fn a_device_joins_late_and_starts_offline_with_any_file_damaged() {
                 wait(&format!("the name {name} ({case})"), &|log| is_unread || is_unfinished || log.contains(name));
             }
             if group != Group::Programs {
+                // A directory without copies is what an earlier release leaves.
+                let (log, is_upgrade) = (fs::read_to_string(&log).unwrap(), group == Group::Copies && halves.is_none());
+                let warns = log.lines().any(|line| line.contains("WARN") && line.contains("identity/"));
+                assert_eq!(warns, !is_upgrade, "{case}:\n{log}");
                 runs(&case);
             } else if halves.is_some() {
                 drop(device);

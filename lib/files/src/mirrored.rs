@@ -27,7 +27,9 @@ pub fn write(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
 /// If neither is usable: the error of reading the file, or `InvalidData` if `is_valid` rejects it.
 pub fn read(path: &Path, access: Access, is_valid: fn(&[u8]) -> bool) -> io::Result<Vec<u8>> {
     let copy_path = copy_of(path);
-    let encoded = std::fs::read(&copy_path).unwrap_or_default();
+    let encoded = std::fs::read(&copy_path);
+    let has_no_copy = encoded.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+    let encoded = encoded.unwrap_or_default();
     let copy = encoded.get(HEAD_BYTES..).filter(|copy| encode(copy) == encoded && is_valid(copy));
     let is_truncated = |bytes: &[u8]| copy.is_some_and(|copy| copy.len() > bytes.len() && copy.starts_with(bytes));
     let repair = |path: &Path, bytes: &[u8]| {
@@ -36,7 +38,13 @@ pub fn read(path: &Path, access: Access, is_valid: fn(&[u8]) -> bool) -> io::Res
     };
     match (std::fs::read(path), copy) {
         (Ok(bytes), _) if is_valid(&bytes) && !is_truncated(&bytes) => {
-            if copy != Some(bytes.as_slice()) {
+            if has_no_copy {
+                // Not a sign of damage: earlier releases wrote no copies.
+                match crate::write(&copy_path, &encode(&bytes), access) {
+                    Ok(()) => tracing::info!(path = %copy_path.display(), "added a copy of an intact file"),
+                    Err(error) => tracing::warn!(path = %copy_path.display(), %error, "cannot add a copy of a file"),
+                }
+            } else if copy != Some(bytes.as_slice()) {
                 repair(&copy_path, &encode(&bytes));
             }
             Ok(bytes)
