@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use dhow_host::{Accounts, FileAccount, MemoryBounds, Setup, SetupError, Template};
+use dhow_interfaces::Outage;
 use dhow_runtime_contract::{
     Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, HttpServing, MemoryInUse, PodLimits,
     RequestFault, SpinComponent, Usage,
@@ -106,6 +107,8 @@ pub(crate) struct Shared {
     cpu: Arc<Cpu>,
     accounts: Accounts,
     requests: Requests,
+    /// One for each subscription at a broker.
+    outages: Mutex<Box<[Outage]>>,
     /// Where the lines of a logged container go.
     log: Option<Arc<LogPipe>>,
     capture: Option<Arc<Capture>>,
@@ -279,6 +282,11 @@ impl Container {
         self.shared.requests.faults.lock().as_ref().map(|faults| faults.last.clone())
     }
 
+    /// Returns the name and last error of the first subscription that is without its broker.
+    pub fn lost_subscription(&self) -> Option<String> {
+        self.shared.outages.lock().iter().find_map(Outage::reason)
+    }
+
     /// Returns the last trap of a handler, or else its last failure.
     pub fn fault_report(&self) -> Option<FaultReport> {
         self.shared.requests.faults.lock().as_ref().map(|faults| faults.report.clone())
@@ -378,6 +386,10 @@ impl Shared {
             Activity::Awake(desired) => desired.subscribe(),
             Activity::Dormant(_) => unreachable!("a dormant container has no task"),
         }
+    }
+
+    pub(crate) fn watch_outages(&self, outages: Box<[Outage]>) {
+        *self.outages.lock() = outages;
     }
 
     pub(crate) fn has_commands(&self) -> bool {
@@ -497,6 +509,7 @@ pub(crate) fn start(
         cpu,
         accounts,
         requests: Requests::default(),
+        outages: Mutex::default(),
         log: match &sink {
             Sink::Log { pipe, .. } => Some(pipe.clone()),
             Sink::Capture(_) | Sink::Streams { .. } => None,

@@ -113,6 +113,7 @@ async fn start(
             opened.push((source, calls));
         }
     }
+    shared.watch_outages(opened.iter().filter_map(|(source, _)| source.outage()).collect());
     let mut dispatchers = JoinSet::new();
     for (source, calls) in opened {
         let concurrency = source.concurrency().min(serving.requests as usize);

@@ -140,7 +140,9 @@ fn degraded(pod: &Tree) -> Option<Problem> {
     };
     let (read, raise) = ("Read the log for the trap or error.", "Raise `resources.limits.cpu`.");
     let lower = "Request less, or make room on the Pod's node.";
+    let check = "Check the broker, its address and the network policies. The Pod reconnects by itself.";
     holds("dhow.dev/RequestsFailing", "RequestsFailing", "Requests are failing", read, View::Logs)
+        .or_else(|| holds("dhow.dev/SubscriptionLost", "SubscriptionLost", "It lost its broker", check, View::Logs))
         .or_else(|| holds("dhow.dev/CPUThrottled", "CPUThrottled", "Throttled by its CPU limit", raise, View::Metrics))
         .or_else(|| holds("PodResizePending", "ResizePending", "The Pod cannot be resized", lower, View::Events))
 }

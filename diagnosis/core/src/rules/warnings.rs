@@ -51,7 +51,7 @@ fn has_rule(cluster: &Snapshot, kind: &str, reason: &str) -> bool {
         }
         ("Pod", _) => {
             "FailedScheduling Failed BackOff InspectFailed ErrImageNeverPull FailedMount Unhealthy OOMKilled \
-             FailedPostStartHook NodeNotReady RequestsFailing CPUThrottled ResizeDeferred ResizeInfeasible"
+             FailedPostStartHook NodeNotReady RequestsFailing SubscriptionLost CPUThrottled ResizeDeferred ResizeInfeasible"
         }
         ("Deployment", _) => "RolloutAborted",
         ("ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet", _) => "FailedCreate",

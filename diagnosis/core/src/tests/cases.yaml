@@ -90,6 +90,10 @@ Pods that wait:
     - {metadata: {name: offline}, status: {containerStatuses: [{state: {waiting: {reason: WaitingForSchedule}}}]}}
   codes: [UnknownScheduler, Evicted, InitRunning, ReadinessGate, SchedulingGated, DeletionStuck, CPUThrottled]
   says: [volcano, example.com/hold]
+a subscriber has lost its broker:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True", message: MQTT topic}]}}]
+  codes: [SubscriptionLost]
+  says: [MQTT topic]
 only the latest run of a CronJob counts:
   CronJob: [{metadata: {uid: cron}}]
   Job:

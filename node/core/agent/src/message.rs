@@ -121,6 +121,11 @@ pub enum Degradation {
         /// Why it did not answer the last one.
         fault: RequestFault,
     },
+    /// It has lost a subscription at a broker.
+    Unsubscribed {
+        /// The subscription and its last error.
+        why: String,
+    },
 }
 
 /// What the API server answered to a write.

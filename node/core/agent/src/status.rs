@@ -133,8 +133,17 @@ const CONTAINERS_READY: &str = "ContainersReady";
 pub(crate) const SCHEDULED: &str = "PodScheduled";
 const DISRUPTED: &str = "DisruptionTarget";
 pub(crate) const RESTARTING: &str = "AllContainersRestarting";
-const OWNED: [&str; 8] =
-    [READY_TO_START, INITIALIZED, READY, CONTAINERS_READY, SCHEDULED, RESTARTING, health::THROTTLED, health::FAILING];
+const OWNED: [&str; 9] = [
+    READY_TO_START,
+    INITIALIZED,
+    READY,
+    CONTAINERS_READY,
+    SCHEDULED,
+    RESTARTING,
+    health::THROTTLED,
+    health::FAILING,
+    health::UNSUBSCRIBED,
+];
 
 #[derive(Clone, Debug)]
 struct Condition {
@@ -303,7 +312,7 @@ impl PodRun {
             None => self.shutdown_reason().or_else(|| self.closed_gate()),
         };
         // They appear when there is trouble for the first time. What has ended has none.
-        let troubles = [health::THROTTLED, health::FAILING].map(|name| {
+        let troubles = [health::THROTTLED, health::FAILING, health::UNSUBSCRIBED].map(|name| {
             let why = self.trouble(name).filter(|_| outcome.is_none());
             let appears = why.is_some() || self.conditions.has(name);
             appears.then(|| condition(&mut self.conditions, now, (name, why.is_some()), why))

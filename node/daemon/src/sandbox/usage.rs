@@ -83,7 +83,7 @@ impl Meter {
     }
 
     /// Takes a sample. Gives what the container has suffered since the last one, which was taken at `before`.
-    fn sample(&mut self, at: Time, before: Time, container: &Container) -> [Option<Degradation>; 2] {
+    fn sample(&mut self, at: Time, before: Time, container: &Container) -> [Option<Degradation>; 3] {
         let usage = container.usage();
         self.hold_until(before);
         self.peaks.rotate_right(1);
@@ -104,6 +104,7 @@ impl Meter {
         [
             (ms > 0).then_some(Degradation::Throttled { ms }),
             fault.map(|fault| Degradation::Unanswered { requests, fault }),
+            container.lost_subscription().map(|why| Degradation::Unsubscribed { why }),
         ]
     }
 }

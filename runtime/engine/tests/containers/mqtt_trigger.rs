@@ -79,10 +79,14 @@ async fn no_message_is_lost_to_a_failure_a_kill_or_a_restart_of_the_broker() {
         // It starts without its broker, and gets nothing again that was acknowledged.
         server.stop();
         let third = run("").await;
+        until(|| third.lost_subscription().is_some()).await;
         server.restart();
         publish(&server, "320\n").await;
         logged(&third, "got sales/a 320\n").await;
         assert_eq!(handled(&third), [320]);
+        assert_eq!(third.lost_subscription(), None);
+        server.stop();
+        until(|| third.lost_subscription().is_some_and(|why| why.starts_with("MQTT topic `sales/#` at "))).await;
     }
 }
 

@@ -1,10 +1,12 @@
 //! A bounded queue of events, and the task that fills it.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_tasks::boxed;
 use dhow_types::Backoff;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -13,13 +15,40 @@ use super::Event;
 /// The delays between attempts to restore a subscription.
 pub(crate) const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
+/// How much of an error reaches the Pod's status. The log has all of it.
+const REASON_BYTES_MAX: usize = 512;
+
 /// The events of one trigger or subscription. Dropping it ends the subscription.
 pub struct Source {
     name: String,
     concurrency: usize,
     events: mpsc::Receiver<Event>,
     stop: Option<oneshot::Sender<()>>,
+    outage: Option<Outage>,
     _task: JoinSet<()>,
+}
+
+/// Tells whether a source has lost its subscription. Clones share the state.
+#[derive(Clone)]
+pub struct Outage {
+    source: Arc<str>,
+    reason: Arc<Mutex<Option<String>>>,
+}
+
+impl Outage {
+    /// The source's name and its last error, or `None` while it is subscribed.
+    pub fn reason(&self) -> Option<String> {
+        self.reason.lock().clone()
+    }
+
+    pub(crate) fn begin(&self, error: &impl Display) {
+        let reason = format!("{}: {error}", self.source);
+        *self.reason.lock() = Some(reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned());
+    }
+
+    pub(crate) fn end(&self) {
+        *self.reason.lock() = None;
+    }
 }
 
 /// Tells a source's task to produce no more events.
@@ -41,7 +70,23 @@ impl Source {
     ) -> Self {
         let ((stop, stopped), mut tasks) = (oneshot::channel(), JoinSet::new());
         tasks.spawn(boxed(task(Stop(stopped))));
-        Self { name, concurrency, events, stop: Some(stop), _task: tasks }
+        Self { name, concurrency, events, stop: Some(stop), outage: None, _task: tasks }
+    }
+
+    /// The same for a subscription at a broker, whose task reports when it is lost.
+    pub(crate) fn at_broker<F: Future<Output = ()> + Send + 'static>(
+        name: String,
+        concurrency: usize,
+        events: mpsc::Receiver<Event>,
+        task: impl FnOnce(Stop, Outage) -> F,
+    ) -> Self {
+        let outage = Outage { source: name.as_str().into(), reason: Arc::default() };
+        Self { outage: Some(outage.clone()), ..Self::new(name, concurrency, events, |stop| task(stop, outage)) }
+    }
+
+    /// The state of its subscription, if it has a broker.
+    pub fn outage(&self) -> Option<Outage> {
+        self.outage.clone()
     }
 
     /// Its name in the log. It contains no credentials.
@@ -68,16 +113,19 @@ impl Source {
 /// Restores a subscription that failed with `error`, however long that takes.
 pub(crate) async fn reconnect<T, E: Display, F: Future<Output = Result<T, E>>>(
     mut error: E,
+    outage: &Outage,
     log: impl Fn(&str),
     connect: impl Fn() -> F,
 ) -> T {
     let mut backoff = RECONNECT;
     loop {
+        outage.begin(&error);
         let delay = backoff.next_delay();
         log(&format!("{error}; subscribing again in {delay:?}"));
         tokio::time::sleep(delay).await;
         match connect().await {
             Ok(connection) => {
+                outage.end();
                 log("subscribed again");
                 return connection;
             }

@@ -1,4 +1,4 @@
-//! Detects degraded running Pods: a container is throttled by its CPU limit, or fails to respond to requests.
+//! Detects degraded running Pods: a container is throttled by its CPU limit, fails requests or has lost a broker.
 //!
 //! Problems are summed per minute. Once they pass a threshold, the agent records an event and sets a condition. The
 //! condition stays true until several consecutive minutes were healthy, so an intermittent problem is reported once.
@@ -13,6 +13,7 @@ use crate::status::ConditionReason;
 const DOMAIN: &str = "dhow.dev/";
 pub(crate) const THROTTLED: &str = "dhow.dev/CPUThrottled";
 pub(crate) const FAILING: &str = "dhow.dev/RequestsFailing";
+pub(crate) const UNSUBSCRIBED: &str = "dhow.dev/SubscriptionLost";
 
 /// What is counted together, and how often a status is written for it.
 const MINUTE_MS: u64 = 60_000;
@@ -28,7 +29,7 @@ pub(crate) struct ContainerProblem {
     condition: &'static str,
     /// What it suffered last.
     strain: Degradation,
-    /// What it suffered in this minute: milliseconds or requests.
+    /// What it suffered in this minute: milliseconds, requests or samples.
     count: u64,
     good_minutes: u32,
     /// What the condition says of it, once it was worth telling.
@@ -46,6 +47,10 @@ impl ContainerProblem {
                 let about = (percent + 5) / 10 * 10;
                 let message = format!("Container {container} was throttled by its CPU limit for {about}% of a minute");
                 (percent >= THROTTLED_PERCENT_MIN).then_some(ConditionReason { reason: "CPULimit", message })
+            }
+            Degradation::Unsubscribed { why } => {
+                let message = format!("Container {container} could not receive messages from {why}");
+                (count > 0).then_some(ConditionReason { reason: "BrokerUnavailable", message })
             }
             Degradation::Unanswered { fault, .. } => {
                 let requests = if count == 1 { "request" } else { "requests" };
@@ -76,6 +81,7 @@ impl PodRun {
         let (condition, amount) = match &strain {
             Degradation::Throttled { ms } => (THROTTLED, *ms),
             Degradation::Unanswered { requests, .. } => (FAILING, *requests),
+            Degradation::Unsubscribed { .. } => (UNSUBSCRIBED, 1),
         };
         self.judged_at.get_or_insert(now + MINUTE_MS);
         let container = &mut self.containers[at];

@@ -108,8 +108,9 @@ pub(crate) async fn subscribe(template: &Template, log: Notes) -> Result<Option<
             let (nats, queue, name) = (nats.clone(), Arc::new(queue), format!("{name} at {}", nats.endpoint));
             let connection = nats.subscribe(&subscription, &queue).await;
             let connection = connection.map_err(|error| format!("{name} failed: {error}"))?;
-            Source::new(name.clone(), in_flight_max, events, |stop| async move {
-                nats.maintain(subscription, queue, connection, stop, |text| log(&format!("{name}: {text}"))).await;
+            Source::at_broker(name.clone(), in_flight_max, events, |stop, outage| async move {
+                nats.maintain(subscription, queue, connection, stop, &outage, |text| log(&format!("{name}: {text}")))
+                    .await;
             })
         }
         Backend::Cluster(hub) => {

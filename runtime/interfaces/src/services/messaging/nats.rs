@@ -14,7 +14,7 @@ use super::link::{Incoming, LINE_BYTES_MAX, Link, SendError, TIMEOUT};
 use super::queues::{Inboxes, Queue};
 use super::subject::Subscription;
 use super::{Failure, MESSAGE_BYTES_MAX};
-use crate::events::{Event, Stop, reconnect};
+use crate::events::{Event, Outage, Stop, reconnect};
 use crate::services::broker::{Endpoint, Scheme, Wire, read_line};
 
 /// How long requests can still get their replies from the old server after a switchover.
@@ -158,6 +158,7 @@ impl Nats {
         queue: Arc<Queue>,
         mut connection: Connection,
         stop: Stop,
+        outage: &Outage,
         log: impl Fn(&str),
     ) {
         let subscribe = || self.subscribe(&subscription, &queue);
@@ -166,7 +167,7 @@ impl Nats {
                 tokio::select! {
                     Some(ended) = connection.driver.join_next() => {
                         let reason = ended.unwrap_or_else(|error| error.to_string());
-                        connection = reconnect(reason, &log, subscribe).await;
+                        connection = reconnect(reason, outage, &log, subscribe).await;
                     }
                     next = connection.route.clone().follow(&log, subscribe) => {
                         std::mem::replace(&mut connection, next).unsubscribe(&subscription).await;

@@ -20,7 +20,7 @@ use wasmtime::component::{ComponentType, Lift, Lower};
 use super::Error;
 use super::connection::subscriber::{Filter, Head, Packet, Subscriber};
 use super::connection::{Login, OpenArguments};
-use crate::events::{Event, Export, Kind, RECONNECT, Source, call_blocking, call_concurrent, typecheck};
+use crate::events::{Event, Export, Kind, Outage, RECONNECT, Source, call_blocking, call_concurrent, typecheck};
 use crate::services::broker::{BUDGET_BYTES, Budget};
 
 /// How long a container's start waits for the first login, which shows whether the settings are wrong.
@@ -69,6 +69,7 @@ struct Subscription {
     events: mpsc::Sender<Event>,
     stop: Shared<BoxFuture<'static, ()>>,
     log: Notes,
+    outage: Outage,
 }
 
 /// Subscribes to a topic. An unreachable broker is no error, because a device must be able to start offline.
@@ -91,9 +92,10 @@ pub(crate) async fn subscribe(
     let name = format!("MQTT topic `{topic}` at {}", login.endpoint);
     let (template, budget) = (template.clone(), Budget::new(BUDGET_BYTES, &template.services().memory));
     let (events, receiver) = mpsc::channel(1);
-    Ok(Source::new(name.clone(), 1, receiver, move |stop| {
+    Ok(Source::at_broker(name.clone(), 1, receiver, move |stop, outage| {
         let log: Notes = Arc::new(move |text| log(&format!("{name}: {text}")));
-        Subscription { template, login, filter, budget, events, stop: boxed(stop.requested()).shared(), log }.run(first)
+        Subscription { template, login, filter, budget, events, stop: boxed(stop.requested()).shared(), log, outage }
+            .run(first)
     }))
 }
 
@@ -131,6 +133,7 @@ impl Subscription {
                 }
                 Err(error) => error,
             };
+            self.outage.begin(&error);
             let delay = backoff.next_delay();
             (self.log)(&format!("{error}; subscribing again in {delay:?}"));
             let open = async {
@@ -147,9 +150,14 @@ impl Subscription {
         while let Some(packet) = self.unless_stopped(subscriber.next()).await {
             match packet? {
                 Packet::Subscribed { qos } => {
+                    self.outage.end();
                     (self.log)(&format!("subscribed with QoS {qos} as `{}`", self.login.client_id));
                 }
-                Packet::Message(head) => self.deliver(subscriber, &head).await?,
+                Packet::Message(head) => {
+                    // A resumed session can deliver its backlog before the subscription is confirmed.
+                    self.outage.end();
+                    self.deliver(subscriber, &head).await?;
+                }
             }
         }
         Ok(())

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::connection::{Address, COMMAND_TIMEOUT, Connection, Failure};
 use super::{Error, UnversionedError};
-use crate::events::{Event, Export, Kind, Source, call_blocking, call_concurrent, reconnect, typecheck};
+use crate::events::{Event, Export, Kind, Outage, Source, call_blocking, call_concurrent, reconnect, typecheck};
 use crate::services::broker::{BUDGET_BYTES, Budget, Charge};
 
 /// After this much silence the server is pinged, to detect a connection that died without being closed.
@@ -66,10 +66,10 @@ pub(crate) async fn subscribe(
     let subscription = Subscription { services, address, channel, budget };
     let connection = subscription.connect().await.map_err(|error| format!("subscribing to {name} failed: {error}"))?;
     let (sender, events) = mpsc::channel(1);
-    Ok(Source::new(name.clone(), 1, events, |stop| async move {
+    Ok(Source::at_broker(name.clone(), 1, events, |stop, outage| async move {
         tokio::select! {
             () = stop.requested() => {}
-            () = subscription.run(connection, &sender, |text| log(&format!("{name}: {text}"))) => {}
+            () = subscription.run(connection, &sender, &outage, |text| log(&format!("{name}: {text}"))) => {}
         }
     }))
 }
@@ -81,11 +81,11 @@ impl Subscription {
         Ok(connection)
     }
 
-    async fn run(&self, mut connection: Connection, events: &mpsc::Sender<Event>, log: impl Fn(&str)) {
+    async fn run(&self, mut connection: Connection, events: &mpsc::Sender<Event>, outage: &Outage, log: impl Fn(&str)) {
         loop {
             connection = match self.serve(connection, events, &log).await {
                 Ok(next) => next,
-                Err(error) => reconnect(error, &log, || self.connect()).await,
+                Err(error) => reconnect(error, outage, &log, || self.connect()).await,
             };
         }
     }

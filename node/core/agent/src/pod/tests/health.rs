@@ -4,7 +4,7 @@ use dhow_runtime_contract::{FaultReason, RequestFault};
 
 use super::*;
 use crate::Degradation;
-use crate::pod::health::{FAILING, THROTTLED};
+use crate::pod::health::{FAILING, THROTTLED, UNSUBSCRIBED};
 
 /// How often a node looks at its containers.
 const LOOK_MS: u64 = 5_000;
@@ -70,6 +70,22 @@ fn a_trouble_is_over_after_five_good_minutes() {
     sim.throttle(5_000, 1);
     assert!(sim.told(THROTTLED).unwrap().starts_with("True"));
     assert_eq!(sim.events.iter().filter(|event| event.starts_with("CPUThrottled")).count(), 2);
+}
+
+#[test]
+fn a_lost_subscription_is_reported_once_and_cleared() {
+    let mut sim = running();
+    let message = "Container c could not receive messages from topic: refused";
+    for _ in 0..100 {
+        sim.strain(Degradation::Unsubscribed { why: "topic: refused".into() });
+        assert_eq!(sim.told(UNSUBSCRIBED).unwrap(), format!("True BrokerUnavailable {message}"));
+        sim.pass(LOOK_MS);
+    }
+    assert_eq!(sim.events.iter().filter(|event| event.starts_with("SubscriptionLost")).count(), 1);
+    for _ in 0..6 * 12 {
+        sim.pass(LOOK_MS);
+    }
+    assert_eq!(sim.told(UNSUBSCRIBED).unwrap(), "False - -");
 }
 
 #[test]
