@@ -463,7 +463,10 @@ impl Remote for Way {
         let (inner, node) = (self.0.upgrade(), node.clone());
         Box::pin(async move {
             let inner = inner.ok_or(NetError::HostUnreachable)?;
+            // The connections of the proxy and of node ports have no Pod on this node.
+            let owner = inner.switch.local_namespace_at(from.ip()).unwrap_or_else(|| to.ip().to_string());
             let stream = inner.connect_pod(node, from, to).await?;
+            stream.recv.set_owner(owner);
             Ok(Box::new(stream) as Box<dyn Duplex>)
         })
     }
@@ -627,6 +630,7 @@ async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Ope
     };
     match header {
         StreamHeader::Tcp { from, to } => {
+            stream.recv.set_owner(inner.switch.local_namespace_at(to.ip()).unwrap_or_default());
             let accepted = inner.switch.accept_remote(&node_of(&peer), from, to).await;
             let answered = match accepted {
                 // If the caller has given up, the Pod sees a reset.

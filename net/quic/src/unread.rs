@@ -2,7 +2,7 @@
 //!
 //! QUIC returns flow control credit only when a stream is read. With a connection-level limit, a few stalled readers
 //! could block all other streams, so only streams have a limit. When too many streams of an endpoint hold unread data,
-//! those that have stalled longest are reset.
+//! the owner with the most loses those that have stalled longest.
 
 use crate::connection::RESET;
 use bytes::{Buf, BytesMut};
@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 
 /// Limit for the unread bytes of one stream; its sender waits then.
 pub(crate) const STREAM_WINDOW: u32 = dhow_switch::LINK_WINDOW_BYTES;
-/// Limit for stalled streams of an endpoint, 256 MiB if all are full. Beyond it the oldest ones are reset.
+/// Limit for stalled streams of an endpoint, 256 MiB if all are full. Beyond it some are reset.
 const STALLED_MAX: usize = 256;
 /// Unread bytes that a stream may hold without counting as stalled, as many as a connection within a node. Idle
 /// connections often hold a few, such as a TLS session ticket.
@@ -58,6 +58,8 @@ pub(crate) struct Reader {
 
 struct Half {
     recv: RecvStream,
+    /// Empty for the node's own streams.
+    owner: String,
     /// Bytes that a look has taken out of quinn to count them.
     ahead: BytesMut,
     /// Of the task that waits for bytes.
@@ -72,7 +74,15 @@ struct Half {
 
 impl Readers {
     pub(crate) fn add(&self, recv: RecvStream) -> Reader {
-        let half = Half { recv, ahead: BytesMut::new(), waker: None, moved: true, still: 0, broken: false };
+        let half = Half {
+            recv,
+            owner: String::new(),
+            ahead: BytesMut::new(),
+            waker: None,
+            moved: true,
+            still: 0,
+            broken: false,
+        };
         let half = Arc::new(Mutex::new(half));
         let mut streams = self.0.streams.lock();
         let id = streams.next;
@@ -95,23 +105,37 @@ impl Readers {
         }
     }
 
-    /// Resets the streams that have stalled longest, until no more than `allowed` are left that have.
+    /// Resets stalled streams until no more than `allowed` are left.
     fn sweep(&self, allowed: usize) {
         let halves: Vec<_> = self.0.streams.lock().by_id.values().filter_map(Weak::upgrade).collect();
         let mut stalled = Vec::new();
         for half in halves {
             let still = half.lock().look();
             if still > 0 {
-                stalled.push((still, half));
+                let owner = half.lock().owner.clone();
+                stalled.push((owner, still, half));
             }
         }
-        let excess = stalled.len().saturating_sub(allowed);
-        stalled.cold_sort_by_key(|(still, _)| Reverse(*still));
-        for (still, half) in stalled.into_iter().take(excess).filter(|(still, _)| *still >= STILL_MIN) {
-            tracing::warn!(seconds = still, "reset a stalled stream: too many streams have unread data");
+        for (owner, still, half) in victims(stalled, allowed) {
+            tracing::warn!(owner, seconds = still, "reset a stalled stream: too many streams have unread data");
             half.lock().reset();
         }
     }
+}
+
+/// Chooses among stalled streams, each with its owner and its [`Half::still`], those to reset now.
+fn victims<T>(mut stalled: Vec<(String, u32, T)>, allowed: usize) -> impl Iterator<Item = (String, u32, T)> {
+    let excess = stalled.len().saturating_sub(allowed);
+    // A stream's rank is the number of its owner's streams that have stalled no longer.
+    stalled.cold_sort_by_key(|(_, still, _)| *still);
+    let (mut counts, mut ranked) = (BTreeMap::<String, usize>::new(), Vec::new());
+    for stream in stalled {
+        let count = counts.entry(stream.0.clone()).or_default();
+        *count += 1;
+        ranked.push((*count, stream));
+    }
+    ranked.cold_sort_by_key(|(rank, (_, still, _))| Reverse((*rank, *still)));
+    ranked.into_iter().take(excess).map(|(_, stream)| stream).filter(|(_, still, _)| *still >= STILL_MIN)
 }
 
 impl Half {
@@ -153,6 +177,10 @@ impl Half {
 }
 
 impl Reader {
+    pub(crate) fn set_owner(&self, owner: String) {
+        self.half.lock().owner = owner;
+    }
+
     pub(crate) fn poll_read(&self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut half = self.half.lock();
         if half.broken {
@@ -205,6 +233,16 @@ pub(crate) mod tests {
         let key = KeyPair::generate().unwrap();
         let cert = params.signed_by(&key, &ca).unwrap();
         Tls { ca_pem: ca.pem(), cert_pem: cert.pem(), key_pem: key.serialize_pem() }
+    }
+
+    #[test]
+    fn the_owner_with_the_most_stalled_streams_loses_them() {
+        let stalled = [("quiet", 60), ("noisy", 20), ("noisy", 30), ("noisy", 2), ("noisy", 1)];
+        for (allowed, expected) in [(5, &[][..]), (4, &[30]), (2, &[30, 20]), (1, &[30, 20, 60])] {
+            let streams = stalled.map(|(owner, still)| (owner.to_owned(), still, ()));
+            let reset: Vec<u32> = victims(streams.into(), allowed).map(|(_, still, ())| still).collect();
+            assert_eq!(reset, expected, "{allowed} allowed");
+        }
     }
 
     #[tokio::test]
