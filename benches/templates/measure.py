@@ -46,7 +46,11 @@ def main() -> None:
                 project.parent.mkdir(exist_ok=True)
                 servers.build(dhow, template, project)
             with servers.cluster(dhow, Path(data), project, upstream.server_address[1]) as cluster:
-                measure(cluster, template, upstream.server_address[1], args)
+                try:
+                    measure(cluster, template, upstream.server_address[1], args)
+                except RuntimeError:
+                    print(cluster.dhow("logs", "--grep", "a request"))
+                    raise
 
 
 def measure(cluster: Cluster, template: Template, upstream_port: int, args: argparse.Namespace) -> None:
