@@ -204,6 +204,12 @@ impl Machine {
         files.filter_map(|file| Some((file.clone(), fs::read_to_string(file).ok()?))).collect()
     }
 
+    /// Returns the text of the files with this name at the top of the machine's volumes.
+    pub(super) fn read_in_volumes(&self, name: &str) -> String {
+        let volumes = fs::read_dir(self.in_data("volumes")).into_iter().flatten().flatten();
+        volumes.filter_map(|volume| fs::read_to_string(volume.path().join(name)).ok()).collect()
+    }
+
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.file("log")).unwrap_or_default()).into_owned()
     }

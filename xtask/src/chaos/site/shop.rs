@@ -140,7 +140,7 @@ impl<'a> Shop<'a> {
         ledger::verify(&(self.call(AGENTS[0], "rows")?, self.call(AGENTS[0], "check")?), &self.rows)?;
         self.publish()?;
         self.poll(LOCAL_TIMEOUT, |shop| {
-            for (_, payload) in shop.subscriber_log().lines().filter_map(|line| line.split_once("got sales/1 ")) {
+            for payload in shop.machine(AGENTS[1]).read_in_volumes("received").lines() {
                 shop.unseen.remove(payload);
             }
             ensure!(shop.unseen.is_empty(), "acknowledged messages have not arrived: {:?}", shop.unseen);

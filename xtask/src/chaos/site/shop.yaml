@@ -23,11 +23,21 @@ metadata: {name: ledger}
 spec: {type: NodePort, selector: {app: ledger}, ports: [{port: 8080, nodePort: 30081}]}
 ---
 apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: sales}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+---
+apiVersion: v1
 kind: Pod
 metadata: {name: sales}
 spec:
   nodeSelector: {kubernetes.io/hostname: a2}
-  containers: [{name: c, image: "sales:1.0"}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: sales}}]
+  containers:
+    - name: c
+      image: "sales:1.0"
+      env: [{name: RECORD, value: /data/received}]
+      volumeMounts: [{name: data, mountPath: /data}]
 ---
 apiVersion: batch/v1
 kind: CronJob
