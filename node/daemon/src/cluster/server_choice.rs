@@ -39,6 +39,10 @@ pub(crate) async fn run(client: Client, control: ControlNodes, site: Site, node:
 
 /// The generation that an earlier agent saved, or 0.
 pub(crate) fn saved_generation(file: &Path) -> u64 {
+    // Operators delete the file to undo a restore, so its copy must not bring it back.
+    if !file.exists() {
+        return 0;
+    }
     dhow_files::mirrored::read_text(file).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
 }
 
