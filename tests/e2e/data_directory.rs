@@ -120,7 +120,7 @@ fn a_device_joins_late_and_starts_offline_with_any_file_damaged() {
             }
             let (device, case) = (boot(&[]), format!("{group:?} with {halves:?} halves left"));
             for file in files.keys() {
-                // Each start writes these anew. Code is not read without its program.
+                // Each start rewrites these. Code is not read without its program.
                 let is_unread =
                     ["lock", "logs", "pods", "compiled"].iter().any(|name| file.starts_with(data.join(name)));
                 let is_unfinished = file.file_name().unwrap().to_str().unwrap().starts_with('.');

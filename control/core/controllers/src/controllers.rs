@@ -14,9 +14,9 @@ mod workloads;
 
 pub use network::acme::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
 pub use network::address_pool::{is_pool, pools_overlap};
-pub(crate) use resource_quota::Tally;
 pub(crate) use network::endpointslice::ports as endpoint_ports;
 pub(crate) use network::ingress::warnings as ingress_warnings;
+pub(crate) use resource_quota::Tally;
 pub(crate) use scaling::autoscaler::{Memories, Memory, called_service};
 pub(crate) use scaling::node_groups::NodeGroupMemory;
 pub use storage::snapshots::content::NO_SNAPSHOT;

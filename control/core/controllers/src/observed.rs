@@ -20,7 +20,7 @@ pub struct Observed(Cache);
 #[derive(Clone, Copy)]
 pub struct ObservedPod<'a>(&'a Pod);
 
-/// What the scheduler has placed on a node, and what it may place there.
+/// A node's requested and allocatable resources, as the scheduler counts them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeCapacity {
     pub node: String,

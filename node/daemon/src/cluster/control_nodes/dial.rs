@@ -26,7 +26,7 @@ pub(super) struct Link {
     _tunnel: Option<Tunnel>,
 }
 
-/// What the attempts so far have shown.
+/// The results of earlier attempts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum History {
     Untried,

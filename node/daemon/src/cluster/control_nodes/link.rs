@@ -47,7 +47,7 @@ const ROUTE_CHECK: Duration = Duration::from_secs(1);
 /// The time after the last report at which a duplicate agent counts as gone.
 const DUPLICATE_EXPIRY: Duration = Duration::from_secs(60);
 
-/// What a link needs.
+/// The parts of the node that a link uses.
 #[derive(Clone)]
 pub(crate) struct LinkParts {
     pub(crate) endpoint: Endpoint,
