@@ -41,7 +41,7 @@ pub enum ConfigError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// The file is not a kubeconfig.
@@ -49,7 +49,7 @@ pub enum ConfigError {
     Parse {
         /// The file.
         path: PathBuf,
-        /// What the parser said.
+        /// The parser's error.
         source: serde_yaml::Error,
     },
     /// Something that it refers to is missing or unreadable.
@@ -57,7 +57,7 @@ pub enum ConfigError {
     Incomplete {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The reason.
         what: String,
     },
     /// Its address, certificates or credentials cannot be used.
@@ -75,7 +75,7 @@ pub struct Kubeconfig {
     users: Vec<Named<User>>,
 }
 
-/// What a command line may change.
+/// Settings that command-line flags override.
 #[derive(Clone, Debug, Default)]
 pub struct Overrides {
     /// The context to use instead of the current one.
