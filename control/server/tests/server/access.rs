@@ -351,6 +351,8 @@ async fn an_agent_changes_its_own_node_alone_and_draws_no_pods_to_itself() {
     }
     let mut own = agent.get("/api/v1/nodes/n1").await.unwrap();
     own["metadata"]["labels"]["node-restriction.kubernetes.io/a"] = json!("x");
+    // Controllers also write to a new Node, so the update must be unconditional.
+    own["metadata"].as_object_mut().unwrap().remove("resourceVersion");
     let kept = put(&agent, "/api/v1/nodes/n1/status", &own).await.unwrap();
     assert!(kept["metadata"]["labels"]["node-restriction.kubernetes.io/a"].is_null(), "a status is a status: {kept}");
     let components = admin.get("/api/v1/componentstatuses").await.unwrap();
