@@ -53,7 +53,7 @@ static ALLOCATOR: dhow_node::Allocator<allocator::Mimalloc> = dhow_node::Allocat
 
 /// Kubernetes for WebAssembly, in one binary.
 #[derive(Parser)]
-#[command(name = "dhow", version, about, max_term_width = 100)]
+#[command(name = "dhow", version = dhow_metrics::process::version(), about, max_term_width = 100)]
 struct Cli {
     #[cfg(feature = "control")]
     #[command(flatten)]

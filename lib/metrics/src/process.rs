@@ -3,10 +3,18 @@
 use crate::{Page, plain};
 use std::sync::OnceLock;
 
-/// The version that nodes and control nodes report: the Kubernetes API's, with Dhow's own as build metadata.
-pub const VERSION: &str = concat!("v1.36.0+dhow.", env!("CARGO_PKG_VERSION"));
-
 static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// Returns the version that nodes and control nodes report: the Kubernetes API's, with Dhow's own as build metadata.
+pub fn git_version() -> &'static str {
+    // Tests and benchmarks of updates rewrite this string in a copy of the binary, so it must be read at run time.
+    std::hint::black_box(concat!("v1.36.0+dhow.", env!("CARGO_PKG_VERSION")))
+}
+
+/// Returns Dhow's version, such as `0.4.0`.
+pub fn version() -> &'static str {
+    git_version().split_once("+dhow.").expect("the version has build metadata").1
+}
 
 /// Records the commit of this program; only the first call counts. The binary passes it at run time, so that a new
 /// commit recompiles no library.
@@ -21,7 +29,7 @@ pub fn commit() -> Option<&'static str> {
 
 /// Returns Dhow's version, with the commit as build metadata if it is known: `0.4.0+1a2b3c4d5e6f`.
 pub fn build() -> String {
-    let version = env!("CARGO_PKG_VERSION");
+    let version = version();
     commit().map_or_else(|| version.to_owned(), |commit| format!("{version}+{commit}"))
 }
 
@@ -40,7 +48,7 @@ pub fn add_to(page: &mut Page) {
     page.gauge("process_resident_memory_bytes", "Resident memory size in bytes", plain(Some(resident_bytes() as f64)));
     let open_files = std::fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as f64);
     page.gauge("process_open_fds", "Number of open file descriptors", plain(open_files));
-    let version = [("git_version", VERSION), ("major", "1"), ("minor", "36")];
+    let version = [("git_version", git_version()), ("major", "1"), ("minor", "36")];
     let labels = version.map(|(name, value)| (name, value.to_owned())).into();
     page.gauge("kubernetes_build_info", "The version of this program; the value is always 1", vec![(labels, 1.0)]);
 }

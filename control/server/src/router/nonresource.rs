@@ -188,7 +188,7 @@ fn version() -> Tree {
         "emulationMinor": MINOR,
         "minCompatibilityMajor": "1",
         "minCompatibilityMinor": "35",
-        "gitVersion": dhow_metrics::process::VERSION,
+        "gitVersion": dhow_metrics::process::git_version(),
         "gitCommit": dhow_metrics::process::commit().unwrap_or_default(),
         "gitTreeState": "clean",
         "buildDate": "1970-01-01T00:00:00Z",

@@ -495,7 +495,7 @@ impl Registration {
                 "kernelVersion": read("/proc/sys/kernel/osrelease"),
                 "osImage": "Dhow",
                 "containerRuntimeVersion": runtime,
-                "kubeletVersion": dhow_metrics::process::VERSION,
+                "kubeletVersion": dhow_metrics::process::git_version(),
                 "kubeProxyVersion": "",
                 "operatingSystem": OS,
                 "architecture": arch(std::env::consts::ARCH),
