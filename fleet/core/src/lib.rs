@@ -1,0 +1,13 @@
+//! Decides how a fleet changes: what a node is asked and reports, and how its agent updates itself.
+//!
+//! Invariants: nothing here does I/O. The small agent links this crate, so it has few dependencies. Readers ignore
+//! fields that they do not know, because agents, starters and control nodes of different releases share these types.
+
+mod version;
+mod wire;
+
+pub use version::{InvalidVersion, Version};
+pub use wire::{
+    Failure, LOG_LINE_BYTES_MAX, LOG_LINES_MAX, Phase, Progress, REPORT_ANNOTATION, REQUEST_ANNOTATION,
+    RESTART_ANNOTATION, Reason, Report, Request, Unable,
+};
