@@ -4,7 +4,7 @@
 //! node's store, the cluster's own registry, any other registry or its mirrors, or, if allowed, a file on the node.
 //! [`Registries`] is the node's registry configuration, and [`Keyring`] holds the credentials from pull secrets.
 //! [`push`] uploads a program to the cluster's registry, and [`pack`] adds the files in its directory.
-//! [`SpinApp`] packs a Spin application from its manifest.
+//! [`SpinApp`] packs a Spin application from its manifest. [`release`] pushes and fetches releases of Dhow itself.
 //!
 //! Invariants:
 //! * Content in the store matches its digest: it is verified on download, and again on first use after a restart.
@@ -24,6 +24,7 @@ mod pack;
 mod pull;
 mod push;
 mod reference;
+pub mod release;
 mod remote;
 mod signature;
 mod spin_app;

@@ -1,5 +1,6 @@
 //! Pulls an image from a registry into the store.
 
+pub(crate) mod artifact;
 mod layers;
 pub(crate) mod lock;
 mod spin;

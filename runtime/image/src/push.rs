@@ -96,7 +96,7 @@ pub async fn push(client: &Client, upload: impl Into<Upload>, reference: &Refere
             ((FILES_LAYER, archive), (FILES_CONFIG, config))
         }
     };
-    publish(client, reference, config, vec![layer]).await
+    publish(client, reference, config, vec![described(layer)]).await
 }
 
 /// Puts a Spin application into the cluster's registry, and returns the manifest's digest.
@@ -105,15 +105,19 @@ pub async fn push_spin_app(client: &Client, app: SpinApp, reference: &Reference)
         "architecture": "wasm", "os": "wasip1", "rootfs": {"type": "layers", "diff_ids": []},
         "config": {"Labels": {"com.fermyon.spin.lockedAppDigest": app.digest}},
     });
-    publish(client, reference, (FILES_CONFIG, config), app.layers).await
+    publish(client, reference, (FILES_CONFIG, config), app.layers.into_iter().map(described).collect()).await
+}
+
+fn described((media_type, bytes): (&str, Bytes)) -> (Descriptor, Bytes) {
+    (Descriptor::of(media_type, &bytes), bytes)
 }
 
 /// Uploads layers and a configuration, each with its media type, and then their manifest.
-fn publish<'a>(
+pub(crate) fn publish<'a>(
     client: &'a Client,
     reference: &'a Reference,
     (config_type, config): (&'a str, Value),
-    layers: Vec<(&'a str, Bytes)>,
+    layers: Vec<(Descriptor, Bytes)>,
 ) -> BoxFuture<'a, Result<String, PushError>> {
     Box::pin(async move {
         let refuse = |why| PushError::InvalidName { name: reference.to_string(), why };
@@ -128,10 +132,10 @@ fn publish<'a>(
             schema_version: 2,
             media_type: MANIFEST.to_owned(),
             config: Descriptor::of(config_type, &config),
-            layers: layers.iter().map(|(media_type, bytes)| Descriptor::of(media_type, bytes)).collect(),
+            layers: layers.iter().map(|(layer, _)| layer.clone()).collect(),
         };
         let registry = Registry { client, repository: &reference.repository };
-        for (layer, (_, bytes)) in manifest.layers.iter().zip(layers) {
+        for (layer, bytes) in layers {
             registry.put_blob("layer", &layer.digest, bytes).await?;
         }
         registry.put_blob("configuration", &manifest.config.digest, config).await?;

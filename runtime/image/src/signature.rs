@@ -130,7 +130,7 @@ impl PublicKey {
         digest_of(&self.bytes)
     }
 
-    fn accepts(&self, message: &[u8], signature: &[u8]) -> bool {
+    pub(crate) fn accepts(&self, message: &[u8], signature: &[u8]) -> bool {
         let algorithm: &dyn VerificationAlgorithm = match self.algorithm {
             Algorithm::P256 => &ECDSA_P256_SHA256_ASN1,
             Algorithm::Ed25519 => &ED25519,

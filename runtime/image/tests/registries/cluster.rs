@@ -18,7 +18,7 @@ use tokio_rustls::TlsAcceptor;
 const WASM: &[u8] = b"\0asm\x0d\0\x01\0 and more";
 
 /// A registry that answers on a port of its own, and a client of it.
-async fn registry(dir: &Path) -> (Client, tokio::task::JoinHandle<()>) {
+pub(crate) async fn registry(dir: &Path) -> (Client, tokio::task::JoinHandle<()>) {
     let since = std::time::UNIX_EPOCH.elapsed().unwrap();
     let now = Time::from_ms(since.as_millis() as i64);
     let ca = Ca::create("test", now).unwrap();

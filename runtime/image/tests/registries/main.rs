@@ -6,6 +6,7 @@
 mod cluster;
 mod faults;
 mod registry;
+mod release;
 mod spin;
 
 use std::collections::BTreeSet;

@@ -1,5 +1,5 @@
 //! Authorizes requests to the cluster's registry. A namespace with strict isolation owns the repositories
-//! `NAMESPACE/…`, and a node pulls only from the repositories that its Pods name.
+//! `NAMESPACE/…`, and a node pulls only from the repositories that its Pods name, and releases of Dhow.
 
 use super::authorize::{MEMBERS, contains};
 use super::user::{AUTHENTICATED, User};
@@ -9,6 +9,9 @@ use crate::view::View;
 use dhow_api::{Tree, meta};
 use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
 use dhow_state::Key;
+
+/// The repository from which agents update themselves. `kube-system` owns it, with or without strict isolation.
+const RELEASES: &str = "kube-system/dhow-release";
 
 /// RBAC, except that an owned repository is open only to those who can create Pods in its namespace, and to rules whose
 /// URL names that namespace. A rule for `/v2/*` does not reach it. Every user may read `/v2/`, which is empty: tools
@@ -28,6 +31,9 @@ pub(super) fn roles_allow(user: &User, info: &RequestInfo, view: &dyn View) -> b
 /// manifests and signatures that the Pod does not name.
 pub(super) fn node_may_pull(node: &str, path: &str, view: &dyn View) -> bool {
     let Some((repository, part)) = parse(path) else { return matches!(path, "/v2" | "/v2/") };
+    if repository == RELEASES {
+        return part == Part::Content;
+    }
     part == Part::Content
         && pods::any_on(node, owner(&repository, view), ("image", &repository), view, |pod| {
             contains(pod.json(), repository.as_bytes())
@@ -49,6 +55,9 @@ pub(crate) fn images(pod: &Tree) -> impl Iterator<Item = &str> {
 
 fn owner<'a>(repository: &'a str, view: &dyn View) -> Option<&'a str> {
     let (namespace, _) = repository.split_once('/')?;
+    if repository == RELEASES {
+        return Some(namespace);
+    }
     let found = view.get(&Key::new("namespaces", "", namespace))?;
     (found.index.label(ISOLATION_LABEL) == Some(ISOLATION_STRICT)).then_some(namespace)
 }

@@ -76,9 +76,14 @@ fn a_node_reads_only_its_own_pods_and_their_accounts_and_images() {
         ("n1", "/v2/example.com/far/manifests/1", false),
         ("n2", "/v2/files/manifests/latest", false),
         ("n2", "/v2/a/web/manifests/1", false),
+        ("n2", "/v2/kube-system/dhow-release/manifests/1", true),
+        ("n2", "/v2/kube-system/dhow-release/blobs/sha256:0", true),
+        ("n2", "/v2/kube-system/dhow-release/tags/list", false),
+        ("n2", "/v2/kube-system/other/manifests/1", false),
     ] {
         assert_eq!(may(&state, &agent(node), "GET", path), want, "{node} {path}");
     }
+    assert!(!may(&state, &agent("n1"), "PUT", "/v2/kube-system/dhow-release/manifests/1"));
 }
 
 #[test]
@@ -126,6 +131,9 @@ fn a_strict_namespace_owns_its_repositories() {
         ("wide", "POST", "/v2/a/web/blobs/uploads/", false),
         ("wide", "GET", "/v2/a/web/blobs/sha256:0", false),
         ("wide", "GET", "/v2/a/web/tags/list", false),
+        ("wide", "PUT", "/v2/kube-system/dhow-release/manifests/1", false),
+        ("wide", "DELETE", "/v2//kube-system/dhow-release/manifests/1/", false),
+        ("ann", "PUT", "/v2/kube-system/dhow-release/manifests/1", false),
         ("ci", "PUT", "/v2/a/web/manifests/1", true),
         ("ann", "PATCH", "/v2/a/web/blobs/uploads/1", true),
         ("ann", "PUT", "/v2/b/web/manifests/1", false),

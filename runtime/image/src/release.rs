@@ -1,0 +1,142 @@
+//! Releases of Dhow in the cluster's registry, from which agents update themselves.
+//!
+//! A release is an OCI artifact tagged with its version. Its layers are files of the release folder: `SHA256SUMS`, the
+//! signature of that file, and the archives. [`Release`] pushes a folder, and [`fetch`] installs one binary from it.
+//!
+//! Invariants:
+//! * The registry is not trusted. An archive's digest comes from the signed checksums, where its file name binds the
+//!   version, the variant and the architecture.
+//! * No archive is downloaded before the signature is verified, and none is unpacked before its digest is.
+
+mod checksums;
+mod folder;
+mod unpack;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use dhow_client::Client;
+
+use crate::pull::artifact::Artifact;
+use crate::store::blocking;
+use crate::{PullError, Reference, Store};
+
+pub use checksums::{Build, ReleaseKey, Variant};
+pub use folder::Release;
+
+/// The repository of releases. The API server lets every node read it.
+pub const REPOSITORY: &str = "kube-system/dhow-release";
+
+const CHECKSUMS: &str = "SHA256SUMS";
+const SIGNATURE: &str = "SHA256SUMS.sig";
+/// The limit for each of these two files. A release has about 1.5 KiB of checksums.
+const CHECKSUMS_BYTES_MAX: usize = 64 << 10;
+
+/// Why a release cannot be read or installed.
+#[derive(Debug, thiserror::Error)]
+pub enum ReleaseError {
+    /// The registry is unreachable or denies the request.
+    #[error(transparent)]
+    Download(PullError),
+    #[error("release {version} is not in the cluster's registry; push it with `dhow fleet push DIR`")]
+    NotFound { version: String },
+    #[error(
+        "the signature of release {version} matches no update key; sign its `SHA256SUMS` with a key that \
+         `dhow agent --update-key` names, and push it again"
+    )]
+    BadSignature { version: String },
+    #[error("the release has no `{archive}`; add it to the release folder and to `SHA256SUMS`, and push it again")]
+    NoArchive { archive: String },
+    #[error("the binary in `{archive}` is for another architecture (ELF machine {machine}); rebuild the release")]
+    WrongArchitecture { archive: String, machine: u16 },
+    /// A file or a name is malformed, damaged or too large.
+    #[error("`{name}` is invalid: {why}")]
+    Invalid { name: String, why: String },
+    #[error("reading or writing `{}` failed", path.display())]
+    Io { path: PathBuf, source: io::Error },
+}
+
+impl ReleaseError {
+    /// Whether a retry is cheap and may succeed. Disk errors are final, because each retry would repeat the download.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Download(_) | Self::NotFound { .. })
+    }
+
+    /// The reason for a Node's status.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Download(_) => "DownloadFailed",
+            Self::NotFound { .. } => "ReleaseNotFound",
+            Self::BadSignature { .. } => "BadSignature",
+            Self::NoArchive { .. } | Self::WrongArchitecture { .. } => "WrongArchitecture",
+            Self::Invalid { .. } => "BadRelease",
+            Self::Io { source, .. } => match source.kind() {
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "DiskFull",
+                _ => "DiskError",
+            },
+        }
+    }
+
+    fn invalid(name: impl ToString, why: impl ToString) -> Self {
+        Self::Invalid { name: name.to_string(), why: why.to_string() }
+    }
+
+    fn io_at(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::Io { path: path.to_owned(), source }
+    }
+
+    fn of_pull(error: PullError, version: &str) -> Self {
+        match error {
+            PullError::Unreachable { .. } | PullError::Unauthorized { .. } => Self::Download(error),
+            PullError::NotFound { .. } => Self::NotFound { version: version.to_owned() },
+            PullError::Io { path, source } => Self::Io { path, source },
+            other => Self::invalid(version, other),
+        }
+    }
+}
+
+/// An installed binary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fetched {
+    /// The size of the download.
+    pub archive_bytes: u64,
+    /// The SHA-256 of the binary, in hex.
+    pub sha256: String,
+}
+
+/// The image name of a version. A tag cannot contain `+`, so `_` replaces it.
+pub fn reference(version: &str) -> Result<Reference, ReleaseError> {
+    let parsed = Reference::parse(&format!("{REPOSITORY}:{}", version.replace('+', "_"))).ok();
+    let is_version = version.starts_with(|first: char| first.is_ascii_digit()) && !version.contains(['@', '_']);
+    parsed.filter(|_| is_version).ok_or_else(|| ReleaseError::invalid(version, "expected a version, such as 0.4.1"))
+}
+
+/// Downloads a build that one of `keys` has signed, and atomically writes its binary to `to`.
+///
+/// An interrupted or canceled download stays in `store`, and the next call resumes it.
+pub async fn fetch(
+    store: &Store,
+    client: &Client,
+    keys: &[ReleaseKey],
+    build: &Build,
+    to: &Path,
+) -> Result<Fetched, ReleaseError> {
+    let (reference, archive) = (reference(&build.version)?, build.archive());
+    let name = reference.to_string();
+    let failed = |error: PullError| ReleaseError::of_pull(error, &build.version);
+    let mut artifact = Artifact::open(store, client, &reference, &name).await.map_err(failed)?;
+    let sums = artifact.read(CHECKSUMS, CHECKSUMS_BYTES_MAX).await.map_err(failed)?;
+    let signature = artifact.read(SIGNATURE, CHECKSUMS_BYTES_MAX).await.map_err(failed)?;
+    checksums::verify(&build.version, &sums, &signature, keys)?;
+
+    let missing = || ReleaseError::NoArchive { archive: archive.clone() };
+    let digest = checksums::parse(&sums)?.remove(&archive).ok_or_else(missing)?;
+    let download = artifact.download(&digest).await.map_err(failed)?.ok_or_else(missing)?;
+    let (archive_bytes, build, path) = (download.size(), build.clone(), to.to_owned());
+    let unpacked = blocking(move || {
+        let unpacked = unpack::install(download.path(), &build, &path);
+        download.discard();
+        Ok(unpacked)
+    });
+    Ok(Fetched { archive_bytes, sha256: unpacked.await.map_err(ReleaseError::io_at(to))?? })
+}

@@ -1,0 +1,87 @@
+//! Reads a release folder and pushes it.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use bytes::Bytes;
+use dhow_client::Client;
+use serde_json::json;
+
+use super::{Build, CHECKSUMS, CHECKSUMS_BYTES_MAX, ReleaseError, ReleaseKey, SIGNATURE, checksums, reference};
+use crate::manifest::{Descriptor, digest_of};
+use crate::pull::artifact::TITLE;
+use crate::push::publish;
+use crate::{IMAGE_BYTES_MAX, PushError, Reference};
+
+/// The media type of the artifact's configuration, with the number of this layout.
+const CONFIG: &str = "application/vnd.dhow.release.config.v1+json";
+const FILE: &str = "application/octet-stream";
+
+/// The files of a release folder that agents need.
+pub struct Release {
+    pub version: String,
+    reference: Reference,
+    sums: Bytes,
+    signature: Bytes,
+    archives: Vec<(Build, Bytes)>,
+}
+
+impl Release {
+    /// Reads the archives that `SHA256SUMS` lists and checks their digests. Absent ones are skipped, since a fleet
+    /// rarely needs every build. Blocks.
+    pub fn read(dir: &Path) -> Result<Self, ReleaseError> {
+        let sums = read(&dir.join(CHECKSUMS), CHECKSUMS_BYTES_MAX as u64)?;
+        let signature = read(&dir.join(SIGNATURE), CHECKSUMS_BYTES_MAX as u64)?;
+        let mut archives = Vec::new();
+        for (name, digest) in checksums::parse(&sums)? {
+            let path = dir.join(&name);
+            let Some(build) = Build::of_archive(&name).filter(|_| path.exists()) else { continue };
+            let bytes = read(&path, IMAGE_BYTES_MAX)?;
+            if digest_of(&bytes) != digest {
+                return Err(ReleaseError::invalid(path.display(), "it does not match `SHA256SUMS`; download it again"));
+            }
+            archives.push((build, bytes));
+        }
+        let Some(version) = archives.first().map(|(build, _)| build.version.clone()) else {
+            let why = "it has no `dhow[-agent]-VERSION-ARCH-linux.tar.xz` that its `SHA256SUMS` lists";
+            return Err(ReleaseError::invalid(dir.display(), why));
+        };
+        if let Some((other, _)) = archives.iter().find(|(build, _)| build.version != version) {
+            let why = format!("it mixes versions {version} and {}; use a folder for each", other.version);
+            return Err(ReleaseError::invalid(dir.display(), why));
+        }
+        Ok(Self { reference: reference(&version)?, version, sums, signature, archives })
+    }
+
+    /// The builds in the folder, with the sizes of their archives.
+    pub fn builds(&self) -> impl Iterator<Item = (&Build, u64)> {
+        self.archives.iter().map(|(build, bytes)| (build, bytes.len() as u64))
+    }
+
+    /// Checks the signature as a node with these keys would.
+    pub fn verify(&self, keys: &[ReleaseKey]) -> Result<(), ReleaseError> {
+        checksums::verify(&self.version, &self.sums, &self.signature, keys)
+    }
+
+    /// Pushes the release, replacing one of the same version, and returns the manifest's digest.
+    pub async fn push(&self, client: &Client) -> Result<String, PushError> {
+        let mut layers = vec![layer(CHECKSUMS, &self.sums), layer(SIGNATURE, &self.signature)];
+        layers.extend(self.archives.iter().map(|(build, bytes)| layer(&build.archive(), bytes)));
+        publish(client, &self.reference, (CONFIG, json!({"version": self.version})), layers).await
+    }
+}
+
+fn layer(name: &str, bytes: &Bytes) -> (Descriptor, Bytes) {
+    let annotations = [(TITLE.to_owned(), name.to_owned())].into();
+    (Descriptor { annotations, ..Descriptor::of(FILE, bytes) }, bytes.clone())
+}
+
+fn read(path: &Path, bytes_max: u64) -> Result<Bytes, ReleaseError> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes));
+    if read.map_err(ReleaseError::io_at(path))? as u64 > bytes_max {
+        return Err(ReleaseError::invalid(path.display(), format!("it is larger than {bytes_max} bytes")));
+    }
+    Ok(bytes.into())
+}
