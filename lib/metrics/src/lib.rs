@@ -2,6 +2,7 @@
 //!
 //! A [`Page`] is built for each scrape from values that the caller keeps, so there is no global registry.
 
+pub mod cgroup;
 mod format;
 mod histogram;
 mod page;

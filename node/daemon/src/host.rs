@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use dhow_agent::eviction::Availability;
+use dhow_metrics::cgroup::Groups;
 
 /// A file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,28 +39,30 @@ fn device_of(mounts: &str, dir: &Path) -> Option<String> {
 /// container) which this process runs in, if there is less.
 pub(crate) fn memory() -> Option<Availability> {
     let host = memory_of(&std::fs::read_to_string("/proc/meminfo").ok()?)?;
-    let group = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    Some(memory_in_groups(host, Path::new("/sys/fs/cgroup"), &group))
+    Some(memory_in_groups(host, &Groups::of_this_process()))
 }
 
-/// Of cgroup v2 only.
-fn memory_in_groups(host: Availability, root: &Path, group: &str) -> Availability {
-    let Some(group) = group.lines().find_map(|line| line.strip_prefix("0::/")) else { return host };
-    let dir = root.join(group);
-    let groups = dir.ancestors().take_while(|dir| dir.starts_with(root)).filter_map(|dir| {
-        let read = |name: &str| std::fs::read_to_string(dir.join(name)).ok();
-        // Of a group without a limit it is no number.
-        let capacity: u64 = read("memory.max")?.trim().parse().ok()?;
-        let used: u64 = read("memory.current")?.trim().parse().ok()?;
-        let stat = read("memory.stat")?;
-        // The kernel takes these back before it refuses anything.
-        let files: u64 = stat.lines().find_map(|line| line.strip_prefix("inactive_file "))?.parse().ok()?;
-        Some(Availability { capacity, available: capacity.saturating_sub(used.saturating_sub(files)) })
-    });
-    groups.fold(host, |least, group| Availability {
-        capacity: least.capacity.min(group.capacity),
-        available: least.available.min(group.available),
+fn memory_in_groups(host: Availability, groups: &Groups) -> Availability {
+    groups.memory().map_or(host, |group| Availability {
+        capacity: host.capacity.min(group.limit),
+        available: host.available.min(group.available),
     })
+}
+
+/// Returns the CPU that this process can use: the processors that it may run on, or a smaller quota.
+pub(crate) fn millicores() -> u64 {
+    // `available_parallelism` alone would round a quota to whole processors.
+    let allowed = std::fs::read_to_string("/proc/self/status").ok().and_then(|status| allowed_processors(&status));
+    let usable = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
+    match Groups::of_this_process().cpu() {
+        Some(quota) if quota.millicores / 1000 <= usable => quota.millicores.min(allowed.unwrap_or(usable) * 1000),
+        _ => usable * 1000,
+    }
+}
+
+fn allowed_processors(status: &str) -> Option<u64> {
+    let mask = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed:"))?;
+    Some(mask.chars().filter_map(|digit| digit.to_digit(16)).map(|bits| u64::from(bits.count_ones())).sum())
 }
 
 /// Returns the bytes of the host's memory that no file backs.
@@ -82,8 +85,11 @@ pub(crate) fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
-/// Nanoseconds that the host's processors have worked since it was started.
+/// Returns the CPU time of the control group whose quota limits this process, or else of the host.
 pub(crate) fn cpu_ns() -> Option<u64> {
+    if let Some(used_ns) = Groups::of_this_process().cpu().and_then(|cpu| cpu.used_ns) {
+        return Some(used_ns);
+    }
     cpu_of(&std::fs::read_to_string("/proc/stat").ok()?, rustix::param::clock_ticks_per_second())
 }
 
@@ -140,8 +146,46 @@ mod tests {
             ("4:memory:/system\n", 100, 50),
             ("", 100, 50),
         ] {
-            assert_eq!(memory_in_groups(host, root.path(), groups), Availability { capacity, available }, "{groups}");
+            let found = memory_in_groups(host, &Groups::new(root.path(), groups.to_owned()));
+            assert_eq!(found, Availability { capacity, available }, "{groups}");
         }
+    }
+
+    #[test]
+    fn container_limits_are_found_in_both_cgroup_versions() {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in [
+            ("memory/memory.limit_in_bytes", "80"),
+            ("memory/memory.usage_in_bytes", "70"),
+            ("memory/memory.stat", "inactive_file 1\ntotal_inactive_file 10\ntotal_active_file 20"),
+            ("memory/open/memory.limit_in_bytes", "9223372036854771712"),
+            ("cpu/cpu.cfs_quota_us", "25000"),
+            ("cpu/cpu.cfs_period_us", "50000"),
+            ("cpu/open/cpu.cfs_quota_us", "-1"),
+            ("cpuacct/cpuacct.usage", "7"),
+            ("pod/memory.max", "60"),
+            ("pod/memory.current", "60"),
+            ("pod/memory.stat", "inactive_file 10\nactive_file 5\nslab_reclaimable 1"),
+            ("pod/cpu.max", "150000 100000"),
+            ("pod/cpu.stat", "usage_usec 9"),
+            ("pod/loose/cpu.max", "400000 100000"),
+            ("open/cpu.max", "max 100000"),
+        ] {
+            let path = root.path().join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, format!("{text}\n")).unwrap();
+        }
+        for (membership, memory, cpu) in [
+            ("4:memory:/hidden/a\n3:cpuset:/\n2:cpu,cpuacct:/hidden/a\n0::/\n", Some((80, 40)), Some((500, Some(7)))),
+            ("4:memory:/open\n2:cpu:/open\n", Some((80, 40)), Some((500, Some(7)))),
+            ("0::/pod/loose\n", Some((60, 16)), Some((1500, Some(9000)))),
+            ("0::/open\n", None, None),
+        ] {
+            let groups = Groups::new(root.path(), membership.to_owned());
+            assert_eq!(groups.memory().map(|found| (found.limit, found.available)), memory, "{membership}");
+            assert_eq!(groups.cpu().map(|found| (found.millicores, found.used_ns)), cpu, "{membership}");
+        }
+        assert_eq!(allowed_processors("Cpus_allowed:\t1,000000f0\nCpus_allowed_list:\t4-7,32\n"), Some(5));
     }
 
     #[test]

@@ -51,7 +51,7 @@ pub use compile::refusals::Refusals;
 pub use compile::remote_compiler::{CodeRequest, CompiledCode, NotCompiled, RemoteCompiler};
 pub use compile::target::{Code, CodeSettings, Target};
 #[cfg(feature = "compiler")]
-pub use compile::translate::compile_worker;
+pub use compile::translate::{abandon_compile, compile_worker};
 pub use container::faults::FaultReport;
 pub use container::{AttachLagged, Container, Io};
 pub use dhow_host::{

@@ -1,6 +1,14 @@
 //! `dhow compile-worker`: the internal subprocess in which a node compiles one program.
 
 use dhow_engine::{CompileLimits, Compiler, Target, Worker};
+use dhow_metrics::cgroup::{Groups, Memory};
+use dhow_metrics::process::resident_bytes;
+use std::time::Duration;
+
+/// How often the free memory of the control group is read.
+const MEMORY_CHECK: Duration = Duration::from_millis(5);
+/// The most memory that a compiler leaves free: several times what it can touch between two checks.
+const MARGIN_BYTES_MAX: u64 = 64 << 20;
 
 /// What it may use.
 #[derive(clap::Parser)]
@@ -15,7 +23,31 @@ pub(crate) struct Args {
 pub(crate) const VERB: &str = "compile-worker";
 
 pub(crate) fn run(args: &Args) -> u8 {
+    let groups = Groups::of_this_process();
+    if groups.memory().is_some() {
+        // The thread starts first, so that it does not inherit the compiler's low priority.
+        std::thread::spawn(move || guard_memory(&groups));
+    }
     dhow_engine::compile_worker(args.limits, &args.target)
+}
+
+/// Ends this process before its control group runs out of memory. With `memory.oom.group`, the kernel would kill the
+/// node together with its compiler.
+fn guard_memory(groups: &Groups) {
+    loop {
+        if let Some(memory) = groups.memory().filter(|memory| must_yield(*memory, resident_bytes())) {
+            let limit = memory.limit >> 20;
+            dhow_engine::abandon_compile(format!(
+                "too little is free of the {limit} MiB of memory that the node's container may use; raise its limit"
+            ));
+        }
+        std::thread::sleep(MEMORY_CHECK);
+    }
+}
+
+/// The margin grows with the compiler's size, so a large one ends before a small one.
+fn must_yield(memory: Memory, own_bytes: u64) -> bool {
+    memory.available < (own_bytes / 2).min(MARGIN_BYTES_MAX)
 }
 
 /// Compiles by executing this binary again.

@@ -76,7 +76,7 @@ pub(crate) const KEY_ANNOTATION: &str = "dhow.dev/key-id";
 /// What the host has to give.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Capacity {
-    pub(crate) cpus: u64,
+    pub(crate) cpu_m: u64,
     pub(crate) memory: u64,
     pub(crate) storage: u64,
     pub(crate) pods: PodCapacity,
@@ -89,14 +89,14 @@ pub(crate) struct Capacity {
 impl Capacity {
     /// Reads it from the host.
     pub(crate) fn of_host(data_dir: &Path) -> Self {
-        let cpus = std::thread::available_parallelism().map_or(1, |n| n.get() as u64);
+        let cpu_m = host::millicores();
         let memory = host::memory().map_or(1 << 30, |memory| memory.capacity);
         let mappings = std::fs::read_to_string("/proc/sys/vm/max_map_count").ok().and_then(|t| t.trim().parse().ok());
         let mappings = mappings.unwrap_or(MAX_MAP_COUNT_DEFAULT);
         let pods = PodCapacity::new(mappings, memory - memory_reserve(memory));
         tracing::info!(pods = pods.pods, with_commands = pods.command_pods, mappings, "the node's Pod capacity");
         let storage = host::file_system(data_dir).map_or(0, |found| found.bytes.capacity);
-        Self { cpus, memory, storage, pods, mappings, extended: BTreeMap::new() }
+        Self { cpu_m, memory, storage, pods, mappings, extended: BTreeMap::new() }
     }
 
     /// Bytes of memory that pods may have.
@@ -450,7 +450,7 @@ impl Registration {
         let c = &self.capacity;
         let resources = |memory: u64, pods: u64| {
             let mut resources = json!({
-                "cpu": c.cpus.to_string(),
+                "cpu": if c.cpu_m.is_multiple_of(1000) { (c.cpu_m / 1000).to_string() } else { format!("{}m", c.cpu_m) },
                 "memory": format!("{}Ki", memory / 1024),
                 "ephemeral-storage": format!("{}Ki", c.storage / 1024),
                 "pods": pods.to_string(),

@@ -159,6 +159,7 @@ pub(super) fn start_engine(
         api_access: Some(Arc::new(AccessFiles::new(late.clone()))),
         cluster_api: Some(Arc::new(ApiCalls::new(late.clone()))),
         spans: config.spans.clone(),
+        workers: usize::try_from(crate::host::millicores().div_ceil(1000)).ok(),
         ..dhow_engine::Config::new(layout.compiled())
     })?)
 }

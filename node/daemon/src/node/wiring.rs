@@ -85,7 +85,7 @@ impl StartUp {
         let signed = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX);
         Location {
             host_ips: both_addresses(self.network.ip),
-            allocatable_cpu_m: signed(self.capacity.cpus.saturating_mul(1000)),
+            allocatable_cpu_m: signed(self.capacity.cpu_m),
             allocatable_memory: signed(self.capacity.allocatable_memory()),
             allocatable_storage: signed(self.capacity.storage),
             limits_since: limits_since(self.data.layout.root(), dhow_tasks::now()),

@@ -52,8 +52,18 @@ pub fn compile_worker(limits: CompileLimits, target: &Target) -> u8 {
             Ok((from, to)) => work(from, to, target),
         },
     };
+    report(&answer)
+}
+
+/// Ends a compiler process from any thread, with a failure that the node retries.
+pub fn abandon_compile(why: String) -> ! {
+    std::process::exit(report(&CompileReport::Failed(why)).into())
+}
+
+/// Sends the result to the parent, and returns the exit code.
+fn report(answer: &CompileReport) -> u8 {
     let done = matches!(answer, CompileReport::Done(_));
-    let text = serde_json::to_string(&answer).expect("plain data serializes to JSON");
+    let text = serde_json::to_string(answer).expect("plain data serializes to JSON");
     let mut stderr = io::stderr().lock();
     // Whoever does not hear it sees the exit code.
     let said = writeln!(stderr, "\n{REPORT_PREFIX}{text}").and_then(|()| stderr.flush());
