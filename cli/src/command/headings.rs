@@ -12,7 +12,7 @@ const OF_SERVERS: &[Heading] = &[
         &["tls-san", "node-ip", "cluster-cidr", "service-cidr", "node-cidr", "load-balancer", "gateway-", "proxy-"],
     ),
     ("Authentication", &["authentication-", "oidc-", "token-auth"]),
-    ("Security and audit", &["hardened", "encryption-", "audit-", "keep-secrets"]),
+    ("Security and audit", &["hardened", "outer-", "deny-", "encryption-", "audit-", "keep-secrets"]),
     ("Backups", &["backup"]),
     ("Logs, metrics and traces", &["log-", "otlp-", "metrics-"]),
     ("Access to the host", &["allow-", "file-image", "share", "serial-"]),

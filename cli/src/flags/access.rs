@@ -1,6 +1,6 @@
 //! Control node options for hardening, authentication, auditing and encryption at rest.
 
-use dhow_server::{AuditConfig, AuthenticationConfig, Config, OidcConfig};
+use dhow_server::{AuditConfig, AuthenticationConfig, Config, OidcConfig, OuterServices};
 use std::path::PathBuf;
 
 /// The same for `dhow up` and `dhow server`.
@@ -10,6 +10,10 @@ pub(crate) struct AccessArgs {
     /// only on labeled nodes. Applies to the whole cluster, and stays on without the flag
     #[arg(long)]
     hardened: bool,
+    /// Let Pods resolve these Services of the Kubernetes cluster that Dhow runs in, e.g. db.shop,*.data. Applies to the
+    /// whole cluster, and stays without the flag; an empty value clears the list
+    #[arg(long, value_name = "SERVICE.NAMESPACE,...")]
+    outer_services: Option<OuterServices>,
     /// Keep the encryption key in this file instead of in the data directory and in backups
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
@@ -67,6 +71,7 @@ impl AccessArgs {
     pub(crate) fn configure(&self, config: &mut Config) {
         let AccessArgs {
             hardened,
+            outer_services,
             encryption_key_file,
             audit_policy_file,
             audit_log_path,
@@ -86,6 +91,7 @@ impl AccessArgs {
             token_auth_file,
         } = self;
         config.hardened = *hardened;
+        config.outer_services.clone_from(outer_services);
         config.encryption_key_file.clone_from(encryption_key_file);
         config.audit = audit_policy_file.clone().zip(audit_log_path.clone()).map(|(policy, path)| AuditConfig {
             policy,

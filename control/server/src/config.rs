@@ -54,6 +54,8 @@ pub struct Config {
     pub packs_pods: bool,
     /// Turns hardening on for the whole cluster. `false` leaves it as it is.
     pub hardened: bool,
+    /// The Services of the outer cluster, which this member publishes while it leads. `None` leaves the list as it is.
+    pub outer_services: Option<dhow_net_types::OuterServices>,
     /// Where the keys lie that encrypt what is stored, if not in the data directory. They are then in no backup either.
     pub encryption_key_file: Option<PathBuf>,
     /// Where it is written down who does what; nowhere if nothing is said.
@@ -87,6 +89,7 @@ impl Config {
             acme: None,
             packs_pods: false,
             hardened: false,
+            outer_services: None,
             encryption_key_file: None,
             audit: None,
             authentication: AuthenticationConfig::default(),

@@ -42,6 +42,7 @@ pub(crate) struct Leader {
     pub(crate) admission: Arc<Admission>,
     pub(crate) aggregation: Arc<Aggregation>,
     pub(crate) membership: Arc<Membership>,
+    pub(crate) outer_services: Option<dhow_net_types::OuterServices>,
 }
 
 /// Leads whenever this member does, until told to stop. In the term `prepared`, the cluster's first objects are there

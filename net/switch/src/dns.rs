@@ -4,7 +4,6 @@
 //! following `/etc/resolv.conf`, and queries for records other than addresses. Names outside the cluster are forwarded
 //! to the host's name servers.
 
-use crate::policy::egress::is_open;
 use crate::stream::Stream;
 use crate::switch::{ALIASES_MAX, Switch};
 use bytes::{Bytes, BytesMut};
@@ -105,13 +104,18 @@ async fn find(switch: &Switch, namespace: &str, name: String, rtype: Rtype) -> O
                 found.exists = false;
                 return Some(found);
             }
-            Records::NotOurs if found.records.is_empty() => return None,
+            Records::NotOurs if found.records.is_empty() => {
+                // The node has to see the addresses of an outer Service. Everything else is forwarded, also after a failure.
+                let is_outer = switch.tables().is_outer(&name.trim_end_matches('.').to_ascii_lowercase());
+                if !is_outer || kind != RecordKind::Address || switch.is_closed() {
+                    return None;
+                }
+                found.records = outside_addresses(switch, namespace, &name).await?;
+                break;
+            }
             Records::NotOurs => {
                 if kind == RecordKind::Address && !switch.is_closed() {
-                    let resolver = switch.resolver().on_behalf_of(&namespace.into());
-                    let ips = resolver.addresses(&format!("{name}.")).await.unwrap_or_default();
-                    let ips = ips.into_iter().filter(|ip| is_open(*ip));
-                    found.records.extend(ips.map(|ip| (name.clone(), Record::Address(ip))));
+                    found.records.extend(outside_addresses(switch, namespace, &name).await.unwrap_or_default());
                 }
                 break;
             }
@@ -132,6 +136,12 @@ async fn find(switch: &Switch, namespace: &str, name: String, rtype: Rtype) -> O
         _ => true,
     });
     Some(found)
+}
+
+async fn outside_addresses(switch: &Switch, namespace: &str, name: &str) -> Option<Vec<(String, Record)>> {
+    let resolver = switch.resolver().on_behalf_of(&namespace.into());
+    let ips = resolver.addresses(&format!("{name}.")).await.ok()?;
+    Some(switch.accept_answer(name, ips).into_iter().map(|ip| (name.to_owned(), Record::Address(ip))).collect())
 }
 
 /// An answer that says only how it went.

@@ -7,6 +7,7 @@
 pub(crate) mod denials;
 pub(crate) mod egress;
 pub(crate) mod loopback;
+pub(crate) mod outer;
 pub(crate) mod owner;
 
 use crate::edges::{Edge, EdgeReading, Edges, WORKLOAD_NAME_BYTES_MAX};

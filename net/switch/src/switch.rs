@@ -19,9 +19,10 @@ use crate::pod::{Pod, PodIdentity, PodNet};
 use crate::policy::PolicyCache;
 use crate::policy::egress::Egress;
 use crate::policy::loopback::Loopback;
+use crate::policy::outer::DeniedRanges;
 use bytes::Bytes;
 use dhow_mesh::{
-    Backends, Call, CallsReading, Exchange, HealthCheck, Origin, Outcome, Pick, Proto, Reachability, RecordKind,
+    Backends, Call, CallsReading, Cidr, Exchange, HealthCheck, Origin, Outcome, Pick, Proto, Reachability, RecordKind,
     Records, Route, ServiceId, ServicePort, Tables, Update, Workload,
 };
 use dhow_outbound::Resolver;
@@ -120,6 +121,8 @@ struct Inner {
     node: NodeName,
     address: NodeAddress,
     egress: RwLock<Egress>,
+    /// Locked after `tables` where both are held.
+    denied: RwLock<DeniedRanges>,
     loopback: Loopback,
     runtime: Handle,
     /// Held for a look-up or for taking one update in: microseconds both.
@@ -163,6 +166,7 @@ impl Switch {
             node,
             address: NodeAddress::new(node_ip),
             egress: RwLock::new(egress),
+            denied: RwLock::default(),
             loopback: Loopback::default(),
             runtime: Handle::current(),
             tables: RwLock::new(Tables::new(mesh)),
@@ -234,7 +238,12 @@ impl Switch {
             Update::Node(node) => Some(node.name.clone()).filter(|name| self.tables().is_trusted(name)),
             _ => None,
         };
+        let changes_outer_services = matches!(update, Update::OuterServices(_));
         self.0.tables.write().apply(update);
+        if changes_outer_services {
+            let tables = self.tables();
+            self.0.denied.write().retain(|name| tables.is_outer(name));
+        }
         if trusted.is_some_and(|name| !self.tables().is_trusted(&name)) {
             self.policies_changed();
         }
@@ -242,6 +251,11 @@ impl Switch {
             true => self.policies_changed(),
             false => self.announce_change(),
         }
+    }
+
+    /// Closes address ranges outside the cluster, except for the API and the addresses of outer Services.
+    pub fn deny_egress(&self, ranges: Vec<Cidr>) {
+        self.0.denied.write().ranges = ranges;
     }
 
     /// Lets pods reach an address that may be closed to them by the general rule, until [`Switch::forbid_egress`] was
@@ -519,7 +533,11 @@ impl Switch {
 
     /// Whether a pod may talk to an address outside.
     pub(crate) fn check_egress(&self, to: SocketAddr) -> Result<(), NetError> {
-        self.0.egress.read().check(to)
+        let egress = self.0.egress.read();
+        if self.0.denied.read().denies(to.ip(), self.now()) && !egress.allow.contains(&to) {
+            return Err(NetError::Denied);
+        }
+        egress.check(to)
     }
 
     pub(crate) fn address(&self) -> &NodeAddress {

@@ -64,6 +64,10 @@ pub(crate) struct Args {
     /// address
     #[arg(long, value_name = "IP:PORT")]
     proxy_bind_address: Option<std::net::SocketAddr>,
+    /// Keep this node's Pods from reaching these address ranges outside the cluster, except for the API and the Services
+    /// that the control nodes list with --outer-services
+    #[arg(long, value_name = "CIDR,...", value_delimiter = ',')]
+    deny_egress: Vec<dhow_node::Cidr>,
     /// Allow Pods to use Wasm files on this machine as images (file:///…)
     #[arg(long)]
     allow_file_images: bool,
@@ -181,6 +185,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     }
     let mut options = StartOptions::default();
     (options.logs, options.shares) = (logs, shares);
+    options.deny_egress = args.deny_egress;
     options.move_ports = args.node_ip.is_none();
     if args.keep_secrets {
         options.keep_secrets = args.keep_secrets_key_file.map_or(KeepSecrets::KeyInDataDir, KeepSecrets::KeyFile);

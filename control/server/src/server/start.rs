@@ -137,7 +137,7 @@ async fn serve(
         spans,
         ..
     } = config;
-    let Config { node_mask, backup_bucket, join, hardened, .. } = config;
+    let Config { node_mask, backup_bucket, join, hardened, outer_services, .. } = config;
     let extra = tls_sans.iter().map(|name| pki::read_san(name)).collect::<Result<Vec<_>, _>>()?;
     if member.witness && !extra.is_empty() {
         info!(
@@ -247,7 +247,7 @@ async fn serve(
     link_tasks.spawn("node connections", accepting);
     background.spawn("addresses", addresses::search(app.membership.clone()));
     background.spawn("peers", peers::poll(app.membership.clone()));
-    let leader = Arc::new(leader_of(&app));
+    let leader = Arc::new(leader_of(&app, outer_services));
     let mut accept = Some(serve::accept(listener, app.clone(), tasks.clone(), tasks.stop_token()));
     let accept_early = async {
         tokio::time::sleep(ACCEPT_AFTER).await;
@@ -340,8 +340,9 @@ async fn warn_of_foreign_peers(mut strangers: watch::Receiver<u64>, certs: Arc<C
     }
 }
 
-fn leader_of(app: &App) -> Leader {
+fn leader_of(app: &App, outer_services: Option<dhow_net_types::OuterServices>) -> Leader {
     Leader {
+        outer_services,
         store: app.store.clone(),
         access: app.access.clone(),
         streams: app.streams.clone(),

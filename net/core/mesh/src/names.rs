@@ -18,6 +18,8 @@ pub enum Answer {
     NotFound,
     /// Not a name of the cluster: the host's resolver may know it, a single word only in the host's search domains.
     NotOurs,
+    /// A Service of the outer cluster: ask the host's resolver for this absolute name.
+    Outer(String),
 }
 
 /// The name by which Pods reach the opened ports of their node's loopback.
@@ -62,14 +64,20 @@ impl Tables {
         if let Some(ip) = host_address(name) {
             return Answer::Addresses(vec![ip]);
         }
+        let outer = |full: &str| self.is_outer(full).then(|| Answer::Outer(format!("{full}.")));
+        if let Some(answer) = outer(name) {
+            return answer;
+        }
+        // Only a Pod's own namespace comes before the outer cluster, so no tenant can take a listed name from another.
+        let search = |rest: &str| outer(&format!("{rest}.{}", self.config.domain)).or_else(|| self.lookup(rest));
         let inside = self.inside(name);
         let found = if absolute {
             inside.and_then(|rest| self.lookup(rest))
         } else {
             // Compose services can have `_` in their names. Their Services cannot, and have `-` instead.
             self.lookup(&format!("{}.{namespace}.svc", name.replace('_', "-")))
-                .or_else(|| self.lookup(&format!("{name}.svc")))
-                .or_else(|| self.lookup(name))
+                .or_else(|| search(&format!("{name}.svc")))
+                .or_else(|| search(name))
                 .or_else(|| inside.and_then(|rest| self.lookup(rest)))
         };
         match found {
@@ -77,6 +85,16 @@ impl Tables {
             None if inside.is_some() || (absolute && !name.contains('.')) => Answer::NotFound,
             None => Answer::NotOurs,
         }
+    }
+
+    /// Returns whether a full name, in lower case and without a final dot, belongs to a listed outer Service.
+    pub fn is_outer(&self, name: &str) -> bool {
+        self.outer.covers(name)
+    }
+
+    /// Returns the target of a Service of type `ExternalName`.
+    pub fn external_name(&self, service: &ServiceId) -> Option<String> {
+        self.service(service)?.spec.external_name.clone()
     }
 
     /// Looks a name without the cluster's domain up: `<svc>.<ns>.svc`, `<host>.<svc>.<ns>.svc`, `<1-2-3-4>.<ns>.pod`.

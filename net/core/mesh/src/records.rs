@@ -68,7 +68,7 @@ impl Tables {
         if let Some(ip) = host_address(&name) {
             return Records::Found((kind == RecordKind::Address).then_some(Record::Address(ip)).into_iter().collect());
         }
-        let Some(rest) = self.inside(&name) else { return Records::NotOurs };
+        let Some(rest) = self.inside(&name).filter(|_| !self.is_outer(&name)) else { return Records::NotOurs };
         let labels: Vec<&str> = rest.split('.').collect();
         match labels[..] {
             [""] if kind == RecordKind::NameServer => {
@@ -90,7 +90,7 @@ impl Tables {
             _ => {}
         }
         Records::Found(match (self.lookup(rest), kind, &labels[..]) {
-            (None | Some(Answer::NotFound | Answer::NotOurs), ..) => return Records::NotFound,
+            (None | Some(Answer::NotFound | Answer::NotOurs | Answer::Outer(_)), ..) => return Records::NotFound,
             // A headless Service without ready endpoints.
             (Some(Answer::Addresses(ips)), ..) if ips.is_empty() => return Records::NotFound,
             (Some(Answer::Alias(alias)), ..) => vec![Record::Alias(alias)],

@@ -13,7 +13,7 @@ use crate::topology::Locality;
 use crate::update::{NodeSpec, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec, Update};
 use crate::workload::Workload;
 use dhow_net_types::claims::{Claim, Claims, Usage};
-use dhow_net_types::{Cidr, Proto, ServiceId};
+use dhow_net_types::{Cidr, OuterServices, Proto, ServiceId};
 use dhow_types::{CLUSTER_DOMAIN, NodeName};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,6 +87,7 @@ pub struct Tables {
     /// The nodes that report each address. Nodes on one machine, or behind one NAT, share theirs.
     node_addresses: BTreeMap<IpAddr, BTreeSet<NodeName>>,
     policies: Policies,
+    pub(crate) outer: OuterServices,
 }
 
 /// Who answers on a port of a service, for clients of IPv4 and for those of IPv6: the endpoints with addresses of the same family,
@@ -161,6 +162,7 @@ impl Tables {
             pod_ranges: BTreeMap::new(),
             node_addresses: BTreeMap::new(),
             policies: Policies::default(),
+            outer: OuterServices::default(),
         }
     }
 
@@ -184,6 +186,7 @@ impl Tables {
             Update::Namespace(name, labels) => self.policies.put_namespace(&name, labels),
             Update::NamespaceGone(name) => self.policies.remove_namespace(&name),
             Update::Ranges { pods, services } => self.set_ranges(pods, services),
+            Update::OuterServices(outer) => self.outer = outer,
         }
     }
 

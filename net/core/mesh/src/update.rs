@@ -3,7 +3,8 @@
 use crate::policy::PolicySpec;
 use dhow_net_types::claims::{Claim, service_claims};
 use dhow_net_types::{
-    Cidr, HostPorts, INGRESS_PORTS, LOAD_BALANCER_CLASS, PROXY_NAME_LABEL, Proto, ServiceId, TrafficPolicy,
+    Cidr, HostPorts, INGRESS_PORTS, LOAD_BALANCER_CLASS, OUTER_SERVICES, OuterServices, OuterServicesError,
+    PROXY_NAME_LABEL, Proto, ServiceId, TrafficPolicy,
 };
 use dhow_types::NodeName;
 use serde_json::Value;
@@ -170,6 +171,8 @@ pub enum Update {
         pods: Vec<Cidr>,
         services: Vec<Cidr>,
     },
+    /// The Services whose names belong to the outer cluster.
+    OuterServices(OuterServices),
 }
 
 /// An object that the network cannot use.
@@ -314,6 +317,11 @@ impl Update {
             ranges.map(|range| range.trim().parse().ok()).collect::<Option<Vec<Cidr>>>()
         });
         Some(Update::Ranges { pods: pods?, services: services? })
+    }
+
+    /// Reads the list of outer Services from `kube-system`.
+    pub fn outer_services(namespace: &Value) -> Result<Update, OuterServicesError> {
+        text(&namespace["metadata"]["annotations"], OUTER_SERVICES).parse().map(Update::OuterServices)
     }
 
     /// The node of that name is gone.

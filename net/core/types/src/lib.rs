@@ -12,6 +12,7 @@ mod hardening;
 mod host_ports;
 mod ingress_nodes;
 mod isolation;
+mod outer;
 mod pod_ranges;
 mod rules;
 mod service;
@@ -24,6 +25,7 @@ pub use hardening::{HARDENED_LABEL, HARDENED_NAMESPACE, HARDENING_FEATURE, VOLUM
 pub use host_ports::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 pub use ingress_nodes::{INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node};
 pub use isolation::{ISOLATION_LABEL, ISOLATION_STRICT};
+pub use outer::{OUTER_SERVICES, OuterServices, OuterServicesError};
 pub use pod_ranges::{CLUSTER_RANGES, EXTRA_POD_RANGES, NODE_PREFIXES, POD_RANGES_MAX, PodRanges, extra_ranges};
 pub use rules::{BACKOFF_MS, EjectionRule, RETRIES_MAX, RetryRule};
 pub use service::{LOAD_BALANCER_CLASS, PROXY_NAME_LABEL, Proto, ServiceId};

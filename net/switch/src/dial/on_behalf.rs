@@ -22,11 +22,7 @@ const LABEL: &str = "dhow.dev/ingress-proxy";
 impl Switch {
     /// Returns the target of a Service of type `ExternalName`.
     pub fn external_name(&self, service: &ServiceId) -> Option<String> {
-        let tables = self.tables();
-        match tables.resolve(&format!("{}.{}.svc.{}.", service.name, service.namespace, tables.domain()), "") {
-            Answer::Alias(name) => Some(name),
-            _ => None,
-        }
+        self.tables().external_name(service)
     }
 
     /// Connects to a host with the reach of a Pod of a namespace. The namespace's own Pods are always reachable, as they

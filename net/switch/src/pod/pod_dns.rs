@@ -36,6 +36,8 @@ pub(crate) struct Question {
     pub(crate) names: Vec<String>,
     /// Whether a single word may be asked for as it is.
     pub(crate) is_machine: bool,
+    /// Whether the servers are the node's. The answers of servers that a Pod chose open no address.
+    pub(crate) is_trusted: bool,
 }
 
 impl PodDns {
@@ -65,7 +67,7 @@ impl PodDns {
             _ => switch.resolver().clone(),
         };
         let names = if self.policy == DnsPolicy::Own { vec![name.to_owned()] } else { self.names(name) };
-        Question { resolver, names, is_machine: true }
+        Question { resolver, names, is_machine: true, is_trusted: self.policy != DnsPolicy::Own }
     }
 
     /// The spec's servers, without those that the pod itself may not reach: the node asks in its place.

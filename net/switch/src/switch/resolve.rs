@@ -10,7 +10,7 @@ use dhow_mesh::{Answer, Backends, Proto, Route};
 use dhow_outbound::LookupError;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 
@@ -21,9 +21,14 @@ impl Switch {
             (Ok(ip), _) => vec![ip],
             (_, Resolved::Inside(known)) => known?,
             (_, Resolved::Outside(name)) => {
-                let question = Question { resolver: self.0.resolver.clone(), names: vec![name], is_machine: true };
+                let question = Question {
+                    resolver: self.0.resolver.clone(),
+                    names: vec![name],
+                    is_machine: true,
+                    is_trusted: true,
+                };
                 let (done, result) = oneshot::channel();
-                self.spawn(lookup(question, done, |_| ()));
+                self.spawn(lookup(self.clone(), question, done, |_| ()));
                 result.await.unwrap_or(Err(NetError::ResolverFailure))?
             }
         };
@@ -49,7 +54,7 @@ impl Switch {
                         }
                     };
                     let resolver = question.resolver.on_behalf_of(&pod.identity.namespace.as_str().into());
-                    self.spawn(lookup(Question { resolver, ..question }, done, note));
+                    self.spawn(lookup(self.clone(), Question { resolver, ..question }, done, note));
                     return Resolving(Resolution::Waits(result));
                 }
                 Err(ips) => Ok(ips),
@@ -91,10 +96,34 @@ impl Switch {
             match self.resolve_inside(&name, &pod.identity.namespace) {
                 Resolved::Inside(Ok(ips)) => return Err(ips),
                 Resolved::Inside(Err(_)) => {}
-                Resolved::Outside(name) => names.push(name),
+                Resolved::Outside(full) => {
+                    // With `*.shop` among the outer Services, `example.shop` may still be a public name.
+                    let is_short = full.starts_with(&format!("{}.svc.", name.to_ascii_lowercase()));
+                    names.push(full);
+                    names.extend(is_short.then_some(name));
+                }
             }
         }
-        Ok(Question { resolver: self.0.resolver.clone(), names, is_machine: false })
+        Ok(Question { resolver: self.0.resolver.clone(), names, is_machine: false, is_trusted: true })
+    }
+
+    /// Returns those of the addresses that the node's resolver gave for a name that Pods may use, and opens the ones of
+    /// an outer Service.
+    pub(crate) fn accept_answer(&self, name: &str, mut ips: Vec<IpAddr>) -> Vec<IpAddr> {
+        ips.retain(|ip| is_open(*ip));
+        let (name, tables) = (name.trim_end_matches('.').to_ascii_lowercase(), self.tables());
+        if tables.is_outer(&name) {
+            // A tenant could give its own Service such an address.
+            if let Some(ip) = ips.iter().find(|ip| tables.is_inside(**ip)) {
+                static WARNING: Once = Once::new();
+                WARNING.call_once(|| {
+                    tracing::warn!(name, %ip, "ignoring an outer Service's address: the clusters' ranges overlap");
+                });
+            }
+            ips.retain(|ip| !tables.is_inside(*ip));
+            self.0.denied.write().open(name, ips.clone(), self.now());
+        }
+        ips
     }
 
     fn resolve_inside(&self, name: &str, namespace: &str) -> Resolved {
@@ -106,6 +135,7 @@ impl Switch {
                 Answer::Addresses(ips) => return Resolved::Inside(Ok(ips)),
                 Answer::NotFound => return Resolved::Inside(Err(NetError::NameNotFound)),
                 Answer::NotOurs => return Resolved::Outside(name),
+                Answer::Outer(full) => return Resolved::Outside(full),
                 // An alias is a full name: the search list is not for it.
                 Answer::Alias(alias) => name = format!("{}.", alias.trim_end_matches('.')),
             }
@@ -121,11 +151,12 @@ enum Resolved {
 
 /// Looks a name up outside of the cluster; addresses that no pod may reach are left out. `note` sees the others first.
 async fn lookup(
+    switch: Switch,
     question: Question,
     mut done: oneshot::Sender<Result<Vec<IpAddr>, NetError>>,
     note: impl FnOnce(&[IpAddr]),
 ) {
-    let Question { resolver, names, is_machine } = question;
+    let Question { resolver, names, is_machine, is_trusted } = question;
     let ask = async {
         let mut found = Err(LookupError::NotFound(String::new()));
         for name in names {
@@ -133,6 +164,9 @@ async fn lookup(
                 true => resolver.addresses(&name).await,
                 false => resolver.addresses_in_domains(&name).await,
             };
+            if is_trusted {
+                found = found.map(|ips| switch.accept_answer(&name, ips));
+            }
             if !matches!(found, Err(LookupError::NotFound(_))) {
                 break;
             }

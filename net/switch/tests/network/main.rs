@@ -35,7 +35,9 @@ fn switch_with(egress: Egress) -> Switch {
     let mut config = Config::new(NodeName::new("n1"), "192.0.2.1".parse().unwrap());
     config.egress = egress;
     // A machine whose name servers are gone.
-    let hosts = "192.0.2.8 gitlab\n169.254.169.254 metadata.example\n";
+    let hosts = "192.0.2.8 gitlab\n169.254.169.254 metadata.example\n\
+                 192.0.2.20 db.default.svc.cluster.local\n192.0.2.21 unlisted.default.svc.cluster.local\n\
+                 192.0.2.22 mq.shop.svc.cluster.local\n10.43.0.7 overlap.shop.svc.cluster.local\n";
     config.resolver = Resolver::new(Settings { servers: vec![], ..Settings::parse("", hosts) });
     let switch = Switch::new(config);
     for (name, range) in [("n1", "10.64.0.0/18"), ("n2", "10.64.64.0/18")] {

@@ -2,6 +2,7 @@
 
 use crate::{at, hear, pod, service, switch, switch_with};
 use bytes::Bytes;
+use dhow_mesh::Update;
 use dhow_switch::{DnsPolicy, Egress, NetError, PodDns};
 use domain::base::{Message, MessageBuilder, Name, Rtype};
 use domain::rdata::AllRecordData;
@@ -97,6 +98,42 @@ async fn a_pods_spec_may_choose_whose_names_it_knows() {
             let expected = expected.map(|ip| vec![ip.parse::<IpAddr>().unwrap()]);
             assert_eq!(client.resolve(name).await, expected, "{name}: {conf}");
         }
+    }
+}
+
+#[tokio::test]
+async fn no_service_can_take_the_name_of_an_outer_service() {
+    let switch = switch();
+    let client = pod(&switch, 3);
+    service(&switch, "db", json!({"clusterIP": "10.43.0.7", "ports": [{"port": 80}]}), &[]);
+    service(&switch, "alias", json!({"type": "ExternalName", "externalName": "db.default.svc.cluster.local"}), &[]);
+    switch.apply(Update::OuterServices("db.default,*.shop".parse().unwrap()));
+    for (name, expected) in [
+        ("db.default.svc.cluster.local", Ok("192.0.2.20")),
+        ("DB.default.svc.cluster.local.", Ok("192.0.2.20")),
+        ("db.default.svc", Ok("192.0.2.20")),
+        ("db.default", Ok("192.0.2.20")),
+        ("alias", Ok("192.0.2.20")),
+        ("db", Ok("10.43.0.7")),
+        ("mq.shop.svc.cluster.local", Ok("192.0.2.22")),
+        ("unlisted.default.svc.cluster.local", Err(NetError::NameNotFound)),
+        ("overlap.shop.svc.cluster.local", Err(NetError::NameNotFound)),
+    ] {
+        assert_eq!(client.resolve(name).await, expected.map(|ip| vec![ip.parse::<IpAddr>().unwrap()]), "{name}");
+    }
+    let socket = client.udp_bind(at("0.0.0.0:0")).unwrap();
+    for (name, rtype, expected) in [
+        ("db.default", Rtype::A, "NOERROR: 192.0.2.20"),
+        ("db.default", Rtype::AAAA, "NOERROR: "),
+        ("alias.default", Rtype::A, "NOERROR: db.default.svc.cluster.local., 192.0.2.20"),
+        ("unlisted.default", Rtype::A, "NXDOMAIN: "),
+        ("overlap.shop", Rtype::A, "NOERROR: "),
+        // Forwarded, but this node has no name server.
+        ("db.default", Rtype::SRV, "SERVFAIL: "),
+    ] {
+        let question = question(&format!("{name}.svc.cluster.local"), rtype);
+        assert_eq!(socket.try_send_to(question.clone(), at("10.43.0.10:53")), Ok(true));
+        assert_eq!(shown(&question, hear(&socket).await.0), expected, "{name} {rtype}");
     }
 }
 

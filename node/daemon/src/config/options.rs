@@ -17,4 +17,6 @@ pub struct StartOptions {
     /// Moves the ports on the node's address to the address that replaces it on the same interface, as after a new DHCP
     /// lease. By default they stay on the configured address.
     pub move_ports: bool,
+    /// Address ranges outside the cluster that Pods cannot reach, except for the API and listed outer Services.
+    pub deny_egress: Vec<dhow_mesh::Cidr>,
 }

@@ -48,7 +48,7 @@ use crate::storage::reclaim::reclaim_volumes;
 
 /// Opens the node's resources, builds its parts and starts their tasks.
 pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node, NodeError> {
-    let StartOptions { logs, shares, keep_secrets, move_ports } = options;
+    let StartOptions { logs, shares, keep_secrets, move_ports, deny_egress } = options;
     BUILT.check(&config, &logs)?;
 
     // Resources. Only these steps can fail.
@@ -63,6 +63,7 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let engine = start_engine(&config, &control, &credentials, &data.layout, store.downloads())?;
     let (network, kubelet_streams) = Network::open(&config, ip, &control.client).await?;
     let capacity = Capacity { extended: hardware.advertise(&config.data_dir), ..Capacity::of_host(&config.data_dir) };
+    network.switch.deny_egress(deny_egress);
     network.switch.limit_buffers(capacity.allocatable_memory());
     let (counters, tasks) = (Arc::default(), TaskGroups::new());
     let node = StartUp { config, data, control, network, engine, capacity, counters, tasks };
