@@ -83,6 +83,10 @@ fn main() -> ExitCode {
         let args = verbs::serve::compile_worker::Args::parse_from(std::env::args_os().skip(1));
         return ExitCode::from(verbs::serve::compile_worker::run(&args));
     }
+    if std::env::args_os().nth(1).is_some_and(|word| word == dhow_engine::CodeNeeds::VERB) {
+        output::document(&dhow_engine::CodeNeeds::own_json());
+        return ExitCode::SUCCESS;
+    }
     #[cfg(feature = "control")]
     if std::env::args_os().nth(1).is_some_and(|word| word == verbs::about::reference::VERB) {
         let done =

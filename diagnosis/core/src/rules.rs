@@ -2,6 +2,7 @@
 
 mod admission;
 mod certificates;
+mod code;
 mod containers;
 mod control;
 mod deletions;

@@ -3,12 +3,17 @@
 //! The agent requests code by digest and settings. If the control node has not compiled the program yet, and its
 //! registry lacks it, the agent uploads it. The request uses the agent's connection, but the code is trusted only
 //! because the cluster's CA signed it.
+//!
+//! Before an update, [`prepare_for`] gets the code that the new version needs.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dhow_client::{Body, Client, ClientError};
-use dhow_engine::{CodeRequest, CodeSettings, CompiledCode, NotCompiled, RemoteCompiler};
+use dhow_engine::{CodeNeeds, CodeRequest, CodeSettings, CompiledCode, Engine, NotCompiled, RemoteCompiler};
 use dhow_image::{Download, Downloads};
 use dhow_pki::{CodeStatement, verify_code};
 use dhow_types::Chain;
@@ -23,6 +28,8 @@ const CODE_BYTES_MAX: u64 = 1 << 30;
 const REFUSAL_BYTES_MAX: usize = 64 << 10;
 /// How often it is asked when a control node cannot be reached or cannot serve: another one is called then.
 const ATTEMPTS_MAX: usize = 3;
+/// The time in which another version must report its settings. It takes milliseconds.
+const SETTINGS_MAX: Duration = Duration::from_secs(30);
 
 /// Why there is no code for these settings.
 enum Refusal {
@@ -46,6 +53,22 @@ pub(crate) fn by_control_node(
     // the settings, the kind and the code itself. Control nodes sign nothing but what their own compiler made, and they
     // decide what runs here anyway.
     unsafe { RemoteCompiler::new(fetch) }
+}
+
+/// Caches the code that the verified `binary` needs for the node's Pods, whose images have these digests.
+pub(crate) async fn prepare_for(engine: &Engine, digests: &BTreeSet<String>, binary: &Path) -> Result<(), String> {
+    let cannot_run = |error: std::io::Error| format!("cannot run the new binary: {error}");
+    let binary = std::path::absolute(binary).map_err(cannot_run)?;
+    let mut command = tokio::process::Command::new(&binary);
+    command.arg(CodeNeeds::VERB).stdin(Stdio::null()).kill_on_drop(true);
+    let output = tokio::time::timeout(SETTINGS_MAX, command.output()).await;
+    let output = output.map_err(|_| format!("the new binary did not report its settings within {SETTINGS_MAX:?}"))?;
+    let output = output.map_err(cannot_run)?;
+    let needs: CodeNeeds = serde_json::from_slice(&output.stdout).map_err(|_| {
+        let said: String = String::from_utf8_lossy(&output.stderr).trim().chars().take(500).collect();
+        format!("the new binary did not report its settings ({}): {said}", output.status)
+    })?;
+    engine.prepare_for(&binary, &needs, digests).await.map_err(|error| Chain(&error).to_string())
 }
 
 async fn fetch(

@@ -4,6 +4,7 @@
 //! containers and the simulator can stand in for the runtime.
 
 pub mod bundle;
+pub mod code;
 mod spin;
 
 use dhow_types::{Time, Uid};

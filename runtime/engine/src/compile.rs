@@ -3,6 +3,7 @@
 pub(crate) mod account;
 #[cfg(feature = "compiler")]
 mod adapt;
+pub(crate) mod address_space;
 mod bounds;
 pub(crate) mod bundle;
 pub(crate) mod cache;
@@ -12,6 +13,8 @@ mod candidates;
 mod compose;
 pub(crate) mod dedicated_pool;
 pub(crate) mod features;
+#[cfg(feature = "compiler")]
+mod first_format;
 pub(crate) mod inspect;
 mod interfaces;
 pub(crate) mod linkers;

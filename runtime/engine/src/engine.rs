@@ -1,6 +1,6 @@
 //! Entry point of the crate: loads programs, starts containers, and owns the threads and limits that they share.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 use crate::compile::account::CompileAccount;
 use crate::compile::cache::Cache;
 use crate::compile::linkers::Linkers;
+use crate::compile::loader::prepare::{CodeNeeds, PrepareError};
 use crate::compile::loader::{LoadOptions, Loader};
 use crate::compile::process::Compiler;
 use crate::compile::program::{LoadError, Program};
@@ -60,6 +61,8 @@ pub struct Config {
     pub compiler: Compiler,
     /// What they are compiled to. Code of Pulley is taken in any case from somebody else who can make no other.
     pub code: Code,
+    /// Keeps the code of other versions until [`Engine::remove_other_code`], so that an update can be undone offline.
+    pub keep_other_code: bool,
     /// Maximum time that an HTTP instance may keep running after its clients have disconnected.
     pub linger_max: Duration,
     /// Maximum time that an HTTP request waits for its turn, for memory and for an instance. Then it gets a 503.
@@ -92,6 +95,7 @@ impl Config {
             workers: None,
             compiler: Compiler::default(),
             code: Code::default(),
+            keep_other_code: false,
             linger_max: LINGER_MAX,
             queue_max: QUEUE_MAX,
             stall_grace: STALL_GRACE,
@@ -172,6 +176,7 @@ impl Engine {
             workers,
             compiler,
             code,
+            keep_other_code,
             linger_max,
             queue_max,
             stall_grace,
@@ -189,6 +194,9 @@ impl Engine {
         let linkers = Linkers::new(ticker.clone(), code, interfaces.clone(), busy_interval).map_err(setup)?;
         let instance_slots = InstanceSlots::new(linkers.http_instances_max(), queue_max);
         let cache = Cache::open(cache_dir.clone(), linkers, compiler, code).map_err(failed)?;
+        if !keep_other_code {
+            cache.remove_outdated().map_err(failed)?;
+        }
         let workers = workers.or_else(|| thread::available_parallelism().ok().map(|n| n.get())).unwrap_or(1).max(1);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(workers)
@@ -270,6 +278,22 @@ impl Engine {
     /// Removes the code of a program. Returns `false` if it is in use, and stays.
     pub fn forget<'a>(&'a self, digest: &'a str) -> BoxFuture<'a, bool> {
         Box::pin(self.inner.loader.forget(digest))
+    }
+
+    /// Caches the code that `binary`, another version of this node, needs for the programs that are in use, and for those
+    /// among `digests` that were loaded earlier. The path must be absolute.
+    pub fn prepare_for<'a>(
+        &'a self,
+        binary: &'a Path,
+        needs: &'a CodeNeeds,
+        digests: &'a BTreeSet<String>,
+    ) -> BoxFuture<'a, Result<(), PrepareError>> {
+        Box::pin(self.inner.loader.prepare(binary, needs, digests))
+    }
+
+    /// Removes the code that this version cannot use. Blocks.
+    pub fn remove_other_code(&self) -> io::Result<()> {
+        self.inner.loader.cache().remove_outdated()
     }
 
     /// Starts a container. What goes wrong from here on is its exit.
@@ -455,11 +479,4 @@ async fn keep_balance(engine: Weak<Inner>, ticker: Arc<Ticker>) {
         };
         balance.look(&engine.runtime.handle().metrics(), &engine.lane, containers);
     }
-}
-
-/// How many instances of commands the kernel lets one process have: each takes some six mappings, and a fifth of them
-/// is left to everything else. `None` where the limit cannot be read.
-pub fn instances_max() -> Option<u32> {
-    let mappings: u64 = std::fs::read_to_string("/proc/sys/vm/max_map_count").ok()?.trim().parse().ok()?;
-    u32::try_from(mappings * 4 / 5 / 6).ok()
 }

@@ -39,10 +39,12 @@ mod trap;
 mod triggers;
 
 pub use compile::account::CompileAccount;
+pub use compile::address_space::AddressSpace;
 pub use compile::bundle::PARTS_MAX;
 pub use compile::features::check;
 pub use compile::inspect::{Description, describe};
 pub use compile::loader::LoadOptions;
+pub use compile::loader::prepare::{CodeNeeds, PrepareError};
 pub use compile::pod::{PodComponent, PodProgram, link_in_pod};
 pub use compile::process::{CompileLimits, Compiler, WASM_BYTES_MAX, Worker};
 pub use compile::program::{LoadError, Program, explain_imports};
@@ -58,7 +60,7 @@ pub use dhow_host::{
     Answer, ApiAccess, ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiFiles, ApiKind, ApiPart, ApiSelection, ApiWatch,
     BucketId, Change, ClusterApi, ClusterBuckets, Entry, HostInterface, SERIAL_RESOURCE_PREFIX, Value,
 };
-pub use engine::{Config, Engine, EngineError, instances_max};
+pub use engine::{Config, Engine, EngineError};
 
 /// The version of Wasmtime that runs the guests, as `Cargo.lock` has it.
 pub const RUNTIME_VERSION: &str = env!("DHOW_WASMTIME_VERSION");

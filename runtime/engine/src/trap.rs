@@ -177,7 +177,7 @@ mod tests {
     /// What is said of a module whose `run` traps.
     fn said(module: &str) -> String {
         let engine = Engine::new(
-            &crate::compile::linkers::settings(dhow_host::Wasi::P2, &crate::compile::target::Target::Host).unwrap(),
+            &crate::compile::linkers::settings(dhow_host::Wasi::P2, &crate::Target::here(crate::Code::Native)).unwrap(),
         )
         .unwrap();
         let module = Module::new(&engine, wat::parse_str(module).unwrap()).unwrap();

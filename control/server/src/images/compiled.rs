@@ -47,6 +47,8 @@ const NAMED_MAX: usize = 4;
 /// What the code of all programs may take on the disk. Beyond it goes what was asked for the longest ago: who needs
 /// that again has it compiled again.
 const CODE_BYTES_MAX: u64 = 4 << 30;
+/// The same limit for the number of files, because each request lists them.
+const CODE_FILES_MAX: usize = 20_000;
 /// How much of a file is sent at a time.
 const PIECE_BYTES: usize = 64 << 10;
 /// Settings and kinds are short words.
@@ -222,8 +224,9 @@ impl Compiled {
         all.sort();
         let mut bytes: u64 =
             fs::metadata(self.dir.join(newest))?.len() + all.iter().map(|(_, len, _)| len).sum::<u64>();
-        for (_, len, path) in all {
-            if bytes <= CODE_BYTES_MAX {
+        let excess = (all.len() + 1).saturating_sub(CODE_FILES_MAX);
+        for (removed, (_, len, path)) in all.into_iter().enumerate() {
+            if bytes <= CODE_BYTES_MAX && removed >= excess {
                 break;
             }
             fs::remove_file(path)?;

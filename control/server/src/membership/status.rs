@@ -4,6 +4,7 @@ use crate::membership::member::Member;
 use crate::membership::members::client_of;
 use crate::membership::{Membership, hardening, witness};
 use dhow_api::{Tree, meta};
+use dhow_runtime_contract::code::CodeFormat;
 use dhow_store::{Progress, Status};
 use dhow_types::Time;
 use dhow_types::clocks::{self, SKEW_MAX_MS, SKEW_REPORTED_MS};
@@ -59,6 +60,9 @@ pub(crate) async fn about_self(membership: &Membership) -> Tree {
         "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),
         "commit": membership.member.commit, "lastBackup": (membership.backups)().last, "hardening": true,
     });
+    if !membership.member.witness {
+        about["compilesFor"] = json!(CodeFormat::ALL.map(CodeFormat::wasmtime));
+    }
     let ca = membership.certs.ca();
     if ca.has_issued(&membership.certs.identity()) && !witness::has_outdated_admin(membership) {
         about["caGeneration"] = ca.record.generation.into();
@@ -108,7 +112,7 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
             "problems": if about.is_null() { clock_problem(membership, member) } else { about["problems"].clone() },
         });
         if whole {
-            for field in ["databaseBytes", "logBytes", "lastBackup"] {
+            for field in ["databaseBytes", "logBytes", "lastBackup", "compilesFor"] {
                 row[field] = about[field].clone();
             }
             let time = |backup: &Tree| meta::text(backup, "time").to_owned();

@@ -27,6 +27,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         }
         faults.extend((is_ready(node) && silent.contains(meta::name(node))).then(unreachable));
         faults.extend(control.and_then(|control| skew(node, control)));
+        faults.extend(super::code::fault(cluster, node));
         for (words, problem) in faults {
             groups.entry(words).or_insert((problem, Vec::new())).1.push(node);
         }

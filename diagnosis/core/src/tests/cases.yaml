@@ -42,6 +42,22 @@ a ready node has no link, and is too new:
   traffic: {missing: [x]}
   codes: [VersionSkew, NodeUnreachable]
   says: [is newer, "request counts: these nodes did not respond: x"]
+a control node cannot compile for an agent:
+  control: {leader: {}, members: [{name: a, compilesFor: [48.0.11]}, {name: b, compilesFor: [60.0.1]}, {name: c}]}
+  Node:
+    - metadata: {name: small, annotations: {dhow.dev/compile: control-node}}
+      spec: *range
+      status: &wasmtime48 {conditions: [*ready], nodeInfo: {containerRuntimeVersion: "wasmtime://48.0.11+volumes"}}
+    - {metadata: {name: full, annotations: {dhow.dev/compile: here}}, spec: *range, status: *wasmtime48}
+  codes: [NoCompiledCode]
+  says: [control node b cannot compile, 1 node without compiled code for Wasmtime 48.0.11 (small)]
+an upgrade would leave an agent without code:
+  Node:
+    - {metadata: {name: old}, spec: *range, status: {conditions: [*ready], nodeInfo: {containerRuntimeVersion: "wasmtime://48.0.9"}}}
+    - {metadata: {name: released}, spec: *range, status: {conditions: [*ready], nodeInfo: {containerRuntimeVersion: "wasmtime://48.0.8"}}}
+    - {metadata: {name: newer}, spec: *range, status: {conditions: [*ready], nodeInfo: {containerRuntimeVersion: "wasmtime://100.0.0"}}}
+  codes: [UpgradeStopsCode]
+  says: [Unless it compiles programs itself, after an upgrade (old)]
 
 taints are named:
   Node: [{spec: {podCIDR: 10.0.0.0/24, taints: [{key: gpu}]}, status: {conditions: [*ready]}}]

@@ -57,6 +57,15 @@ impl PodCapacity {
         Self { pods, command_pods: share.min(COMMAND_PODS_MAX).min(pods), slots: share + SPARE_SLOTS }
     }
 
+    /// Lowers the limits to the slots that a small address space has room for.
+    #[must_use]
+    pub fn within(self, slots: u64) -> Self {
+        // The least that is of use: one command and its program.
+        let slots = slots.max(2);
+        let command_pods = slots - slots.div_ceil(4).min(SPARE_SLOTS);
+        Self { pods: self.pods, command_pods: self.command_pods.min(command_pods), slots: self.slots.min(slots) }
+    }
+
     /// Returns the next value of `allocatable.pods`. It changes in steps, because each change is a write of the Node.
     ///
     /// It is never below the `active` Pods, for the scheduler would preempt all Pods beyond it to place one.
@@ -99,6 +108,15 @@ mod tests {
         ] {
             let capacity = PodCapacity::new(mappings, memory);
             assert_eq!((capacity.pods, capacity.command_pods), (pods, command_pods), "{mappings} {memory}");
+        }
+    }
+
+    #[test]
+    fn a_small_address_space_lowers_the_allocatable_pods() {
+        for (slots, pods) in [(0, 1), (11, 8), (1004, 876), (60_000, 8736)] {
+            let capacity = PodCapacity::new(DEFAULT, LARGE).within(slots);
+            assert_eq!(capacity.allocatable(8736, false, SlotUse::default(), 0, 131_000), pods, "{slots}");
+            assert!(capacity.slots > pods);
         }
     }
 

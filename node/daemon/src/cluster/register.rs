@@ -94,6 +94,7 @@ impl Capacity {
         let mappings = std::fs::read_to_string("/proc/sys/vm/max_map_count").ok().and_then(|t| t.trim().parse().ok());
         let mappings = mappings.unwrap_or(MAX_MAP_COUNT_DEFAULT);
         let pods = PodCapacity::new(mappings, memory - memory_reserve(memory));
+        let pods = dhow_engine::AddressSpace::of_process().commands_max().map_or(pods, |slots| pods.within(slots));
         tracing::info!(pods = pods.pods, with_commands = pods.command_pods, mappings, "the node's Pod capacity");
         let storage = host::file_system(data_dir).map_or(0, |found| found.bytes.capacity);
         Self { cpu_m, memory, storage, pods, mappings, extended: BTreeMap::new() }
@@ -144,6 +145,8 @@ pub(crate) struct Registration {
     /// Labels beside those that every node has.
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) volume_features: String,
+    /// Where its programs are compiled, as a value of `--compile`.
+    pub(crate) compile: &'static str,
     /// Where its QUIC endpoint answers, on the node's own address.
     pub(crate) quic: watch::Receiver<SocketAddr>,
     pub(crate) capacity: Capacity,
@@ -221,6 +224,7 @@ impl Registration {
         let mut annotations =
             json!({"dhow.dev/quic-address": self.quic.borrow().to_string(), KEY_ANNOTATION: self.key});
         annotations[features::FEATURES_ANNOTATION] = json!(self.volume_features);
+        annotations[dhow_runtime_contract::code::COMPILE_ANNOTATION] = self.compile.into();
         annotations["dhow.dev/build"] = dhow_metrics::process::build().into();
         for (name, ports) in &*self.host_ports.borrow() {
             annotations[*name] = json!(ports);

@@ -96,6 +96,13 @@ impl Slots {
             inner.unchecked -= wanted;
             return Ok(());
         }
+        if dhow_engine::AddressSpace::of_process().commands_max().is_some_and(|max| inner.used.slots + wanted > max) {
+            return Err(StartFault::Create(format!(
+                "the node has no address space left beside its {} commands and different programs; run the Pod on \
+                 another node",
+                inner.used.slots
+            )));
+        }
         Err(StartFault::Create(format!(
             "the node has no memory mappings left beside its {} commands and different programs; raise its \
              `vm.max_map_count` and restart its agent, or run the Pod on another node",

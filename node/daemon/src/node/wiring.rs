@@ -12,7 +12,7 @@ use super::TaskGroups;
 use super::resources::{ControlPlane, DataDir, Network};
 use crate::address::both_addresses;
 use crate::cluster::register::{Capacity, Registration};
-use crate::config::Config;
+use crate::config::{Compile, Config};
 use crate::containers::Containers;
 use crate::containers::slots::Slots;
 use crate::counters::Counters;
@@ -302,6 +302,7 @@ impl StartUp {
             key: self.network.key.clone(),
             labels: self.config.labels.clone(),
             volume_features: features::announced(&pods.containers.mounter.shares),
+            compile: if matches!(self.config.compile, Compile::ControlNode) { "control-node" } else { "here" },
             quic,
             capacity: self.capacity.clone(),
             allocatable_pods: pods.allocatable_pods.subscribe(),

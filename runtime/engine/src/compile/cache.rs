@@ -2,8 +2,10 @@
 //!
 //! The file name encodes all metadata: the program's digest, the engine settings, the code's digest, the entry point
 //! and the target. Only this module writes the files, in a directory that only the node can write to. A file gets its
-//! final name once it is complete and compatible, because a mapped file must never change. Corrupt files are not
+//! final name once it is complete, because a mapped file must never change. Corrupt files are not
 //! mapped, since their contents would be executed.
+//!
+//! During an update, two versions of the node share the directory and must agree on these names.
 //!
 //! ```text
 //! <digest of the program>.<settings>.<digest of the code>.command.cwasm
@@ -29,7 +31,7 @@ use crate::compile::process::{CompileLimits, Compiler, Worker, read_program};
 use crate::compile::program::{self, Linked, LoadError, Pre};
 use crate::compile::queue::CompileJob;
 use crate::compile::refusals::Refusals;
-use crate::compile::target::{Code, Target};
+use crate::compile::target::{Code, CodeSettings, Target};
 
 /// What code is called whose engine is not known yet.
 const UNNAMED: &str = "unnamed";
@@ -59,30 +61,50 @@ impl Cache {
             (Compiler::Remote(_), Code::Native) => vec![Code::Native, Code::Pulley],
             _ => vec![code],
         };
-        let cache = Self { dir, linkers, compiler, codes, refusals: Refusals::default(), whole: Mutex::default() };
-        cache.remove_outdated()?;
-        Ok(cache)
+        for entry in fs::read_dir(&dir)? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|extension| extension == UNNAMED) {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(Self { dir, linkers, compiler, codes, refusals: Refusals::default(), whole: Mutex::default() })
     }
 
-    /// Removes code that no engine of this node will use again: of another version, or of other settings.
-    fn remove_outdated(&self) -> io::Result<()> {
+    /// Removes code of another version, or of other settings.
+    pub(crate) fn remove_outdated(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.dir)? {
             let name = entry?.file_name().into_string().unwrap_or_default();
             let family = EngineFamily::ALL.into_iter().find(|family| name.ends_with(&format!(".{}", family.suffix())));
-            let outdated = match family {
-                // Engines that come late are not made for this.
-                Some(family) if self.linkers.is_lazy(family) => false,
-                Some(family) => self.linker(family).is_ok_and(|linker| {
-                    let digest = name.split('.').next().unwrap_or_default();
-                    code_of(&name, &beginning(digest, family, linker), family).is_none()
-                }),
-                None => name.ends_with(UNNAMED),
-            };
-            if outdated {
-                fs::remove_file(self.dir.join(name))?;
+            let (Some(family), Some((digest, _))) = (family, name.split_once('.')) else { continue };
+            let own = beginning(digest, &family.code.settings());
+            if code_of(&name, &own, family).is_some() {
+                continue;
+            }
+            #[cfg(feature = "compiler")]
+            if let Some(code) = Self::former_beginning(digest, family).and_then(|old| code_of(&name, &old, family)) {
+                fs::rename(self.dir.join(&name), self.dir.join(format!("{own}{code}.{}", family.suffix())))?;
+                continue;
+            }
+            match fs::remove_file(self.dir.join(name)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed?,
             }
         }
         Ok(())
+    }
+
+    /// How a build of Dhow 0.3 with a compiler named the same code.
+    #[cfg(feature = "compiler")]
+    fn former_beginning(digest: &str, family: EngineFamily) -> Option<String> {
+        let mut config = crate::compile::linkers::settings(family.wasi, &Target::here(family.code)).ok()?;
+        let engine = wasmtime::Engine::new(config.native_unwind_info(true)).ok()?;
+        Some(hashed(digest, (family.code.settings().to_string(), engine.precompile_compatibility_hash())))
+    }
+
+    /// Whether a program has code for one of these settings.
+    pub(crate) fn has(&self, digest: &str, settings: &[CodeSettings]) -> bool {
+        let names = self.names(digest).unwrap_or_default();
+        settings.iter().any(|settings| names.iter().any(|name| name.starts_with(&beginning(digest, settings))))
     }
 
     /// What there is, by digest: bytes, and when it was made.
@@ -137,14 +159,14 @@ impl Cache {
 
     /// The program under this digest, if it has been compiled before. Fails if it was refused lately.
     pub(crate) fn find(&self, digest: &str) -> Result<Option<Linked>, LoadError> {
-        let (prefix, names) = (format!("{}.", file_name(digest)), self.names(digest).unwrap_or_default());
+        let names = self.names(digest).unwrap_or_default();
         let families =
             self.codes.iter().flat_map(|code| EngineFamily::ALL.into_iter().filter(|family| family.code == *code));
         let found =
             families.flat_map(|family| names.iter().map(move |name| (name, family))).find_map(|(name, family)| {
-                // Before it has an engine: those that come late are not made in vain.
-                code_of(name, &prefix, family)?;
-                let code = code_of(name, &beginning(digest, family, self.linker(family).ok()?), family)?;
+                let code = code_of(name, &beginning(digest, &family.code.settings()), family)?;
+                // Without an engine, good code would count as unusable and be removed.
+                self.linker(family).ok()?;
                 self.open_whole(name, code, digest, family)
             });
         if found.is_some() {
@@ -205,7 +227,7 @@ impl Cache {
         }
         self.check(wasm).inspect_err(|error| self.note_refusal(digest, error))?;
         let file = self.unnamed(digest);
-        let family = self.compiler.compile(wasm, &file, &Target::HostQuick, &CompileJob::default());
+        let family = self.compiler.compile(wasm, &file, &Target::quick(), &CompileJob::default());
         let linked = family.and_then(|family| {
             let linker = self.linkers.get_quick(family.wasi).map_err(|why| LoadError::Failed { why })?;
             self.link(linker, &file, digest, family)
@@ -264,11 +286,7 @@ impl Cache {
     /// Keeps code that lies there, if it fits; else it is removed.
     pub(crate) fn install(&self, unnamed: &Path, digest: &str, family: EngineFamily) -> Result<Linked, LoadError> {
         let installed = self.open_compiled(unnamed, digest, family).and_then(|linked| {
-            let failed = |source| LoadError::Io { path: unnamed.to_owned(), source };
-            let code = dhow_files::sha256(unnamed).map_err(failed)?;
-            let name = format!("{}{code}.{}", beginning(digest, family, self.linker(family)?), family.suffix());
-            let path = self.dir.join(name);
-            fs::rename(unnamed, &path).map_err(failed)?;
+            let path = self.keep(unnamed, digest, &family.code.settings(), family)?;
             Ok(self.linkers.allow_dedicated_pool(linked, family, path))
         });
         if installed.is_err() {
@@ -276,6 +294,21 @@ impl Cache {
             let _removed = fs::remove_file(unnamed);
         }
         installed
+    }
+
+    /// Gives code the name by which a node with these settings finds it.
+    pub(crate) fn keep(
+        &self,
+        unnamed: &Path,
+        digest: &str,
+        settings: &CodeSettings,
+        family: EngineFamily,
+    ) -> Result<PathBuf, LoadError> {
+        let failed = |source| LoadError::Io { path: unnamed.to_owned(), source };
+        let code = dhow_files::sha256(unnamed).map_err(failed)?;
+        let path = self.dir.join(format!("{}{code}.{}", beginning(digest, settings), family.suffix()));
+        fs::rename(unnamed, &path).map_err(failed)?;
+        Ok(path)
     }
 
     fn linker(&self, family: EngineFamily) -> Result<&Linker<Guest>, LoadError> {
@@ -335,11 +368,14 @@ fn map_module(linker: &Linker<Guest>, path: &Path) -> Result<wasmtime::Module, L
     module.map_err(|error| LoadError::Unfit { detail: format!("{error:#}") })
 }
 
-/// How the name of a program's code for this engine begins.
-fn beginning(digest: &str, family: EngineFamily, linker: &Linker<Guest>) -> String {
+/// How the name of a program's code begins. Wasmtime checks the processor's features when it loads the code.
+fn beginning(digest: &str, settings: &CodeSettings) -> String {
+    hashed(digest, settings.to_string())
+}
+
+fn hashed(digest: &str, settings: impl Hash) -> String {
     let mut hasher = DefaultHasher::new();
-    family.code.settings().to_string().hash(&mut hasher);
-    hash_details(linker.engine(), &mut hasher);
+    settings.hash(&mut hasher);
     format!("{}.{:016x}.", file_name(digest), hasher.finish())
 }
 
@@ -347,16 +383,6 @@ fn beginning(digest: &str, family: EngineFamily, linker: &Linker<Guest>) -> Stri
 fn code_of<'a>(name: &'a str, beginning: &str, family: EngineFamily) -> Option<&'a str> {
     name.strip_prefix(beginning)?.strip_suffix(family.suffix())?.strip_suffix('.')
 }
-
-/// What the compiler of an engine takes into account, such as what the processor can do.
-#[cfg(feature = "compiler")]
-fn hash_details(engine: &wasmtime::Engine, hasher: &mut impl Hasher) {
-    engine.precompile_compatibility_hash().hash(hasher);
-}
-
-/// Without a compiler there is nothing to take into account; whether code fits is seen when it is loaded.
-#[cfg(not(feature = "compiler"))]
-fn hash_details(_: &wasmtime::Engine, _: &mut impl Hasher) {}
 
 fn file_name(digest: &str) -> String {
     digest.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect()

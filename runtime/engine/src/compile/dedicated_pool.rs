@@ -254,7 +254,7 @@ mod tests {
 
     impl Node {
         fn new(busy_interval: Duration) -> Self {
-            let engine = Engine::new(&settings(Wasi::P2, &Target::Host).unwrap()).unwrap();
+            let engine = Engine::new(&settings(Wasi::P2, &Target::here(Code::Native)).unwrap()).unwrap();
             let code = NamedTempFile::new().unwrap();
             std::fs::write(&code, engine.precompile_component(&wat::parse_str(HANDLER).unwrap()).unwrap()).unwrap();
             let pools = DedicatedPools::new(Ticker::start().unwrap(), Vec::new(), busy_interval);

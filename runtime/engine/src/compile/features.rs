@@ -6,7 +6,7 @@ use wasmparser::{BinaryReaderError, Parser, Payload, Validator, WasmFeatures};
 use crate::compile::bounds;
 use crate::compile::linkers::settings;
 use crate::compile::program::{self, LoadError};
-use crate::compile::target::Target;
+use crate::compile::target::{Code, Target};
 
 /// Checks that a file is whole and valid, and uses only features that a node supports. It does not judge imports and
 /// exports; [`describe`](crate::describe) reports those.
@@ -37,7 +37,7 @@ pub fn check(wasm: &[u8]) -> Result<(), LoadError> {
 fn node_features(wasm: &[u8]) -> Result<WasmFeatures, LoadError> {
     // The engines for 0.3 have all features of those for 0.2.
     let wasi = program::inspect(wasm, &[]).map_or(Wasi::P3, |shape| shape.family.wasi);
-    let engine = settings(wasi, &Target::Host).and_then(|settings| wasmtime::Engine::new(&settings));
+    let engine = settings(wasi, &Target::here(Code::Native)).and_then(|settings| wasmtime::Engine::new(&settings));
     Ok(engine.map_err(|error| LoadError::Failed { why: format!("{error:#}") })?.get_wasm_features())
 }
 

@@ -10,18 +10,22 @@ use std::time::Duration;
 
 use dhow_host::{Guest, HostInterface, Wasi};
 use dhow_runtime_contract::EntryPoint;
+use dhow_runtime_contract::code::CodeFormat;
 use wasmtime::component::Linker;
-use wasmtime::{Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmBacktraceDetails};
+use wasmtime::{
+    Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmBacktraceDetails, WasmFeatures,
+};
 
+use crate::compile::address_space::{AddressSpace, Reservation, SMALL_GUARD_BYTES, SMALL_RESERVATION_BYTES};
 use crate::compile::dedicated_pool::DedicatedPools;
 use crate::compile::program::{Linked, Pre};
-use crate::compile::target::{Code, Target};
+use crate::compile::target::{Code, Processor, Target};
 use crate::cpu::ticker::Ticker;
 use crate::trap::FRAMES_FOUND_MAX;
 
 /// Instances that all HTTP containers have at a time; further requests wait.
 const HTTP_INSTANCES_MAX: u32 = 512;
-/// The same limit without the pool: half of an address space of 512 GiB, so that commands can still start.
+/// The same limit without the pool, which is mostly on boards with a small address space and little memory.
 const HTTP_INSTANCES_UNPOOLED_MAX: u32 = 64;
 /// A component is several core instances (the program and its adapters), with a table each.
 const CORE_INSTANCES_MAX: u32 = 4 * HTTP_INSTANCES_MAX;
@@ -133,7 +137,7 @@ impl Linkers {
     }
 
     /// Whether the engine is created on first use.
-    pub(crate) fn is_lazy(&self, family: EngineFamily) -> bool {
+    fn is_lazy(&self, family: EngineFamily) -> bool {
         family.wasi != Wasi::P2 || family.code != self.code
     }
 
@@ -152,7 +156,7 @@ impl Linkers {
     /// The linker for quickly compiled code. Wasmtime loads it only into an engine that is configured for Winch.
     pub(crate) fn get_quick(&self, wasi: Wasi) -> Result<&Linker<Guest>, String> {
         let family = EngineFamily { entry: EntryPoint::Command, wasi, code: Code::Native };
-        self.get_or_make(&self.quick[usize::from(wasi == Wasi::P3)], family, &Target::HostQuick)
+        self.get_or_make(&self.quick[usize::from(wasi == Wasi::P3)], family, &Target::quick())
     }
 
     fn get_or_make<'a>(
@@ -174,9 +178,23 @@ pub(crate) fn settings(wasi: Wasi, target: &Target) -> wasmtime::Result<wasmtime
         config.target(&triple)?;
     }
     #[cfg(feature = "compiler")]
-    if *target == Target::HostQuick {
+    if target.processor == Processor::HostQuick {
         config.strategy(wasmtime::Strategy::Winch);
     }
+    if target.format == CodeFormat::First {
+        // Those agents were built without the runtime functions that these features call.
+        let missing = WasmFeatures::GC | WasmFeatures::GC_TYPES | WasmFeatures::EXCEPTIONS | WasmFeatures::THREADS;
+        config.wasm_features(missing, false);
+    }
+    if target.reservation == Reservation::Small {
+        // Garbage-collected heaps follow these settings.
+        config.memory_reservation(SMALL_RESERVATION_BYTES);
+        if !matches!(target.processor, Processor::Pulley(_)) {
+            config.memory_guard_size(SMALL_GUARD_BYTES);
+        }
+    }
+    // Traps and backtraces use frame pointers. The unwinder of musl builds takes quadratic time to drop these tables.
+    config.native_unwind_info(false);
     config.epoch_interruption(true);
     config.concurrency_support(wasi == Wasi::P3);
     // What a dump needs is noted when a guest traps; it is written only for those that want it.
@@ -194,8 +212,10 @@ fn make(
     interfaces: &[HostInterface],
 ) -> wasmtime::Result<Linker<Guest>> {
     let mut config = settings(family.wasi, target)?;
-    let engine = if family.entry == EntryPoint::Http {
-        // Many AArch64 boards give a process only 512 GiB of address space.
+    let engine = if target.reservation == Reservation::Small {
+        // No pool: its memories cannot move, so they could not outgrow their reservation.
+        Engine::new(config.memory_reservation_for_growth(AddressSpace::of_process().growth_bytes()))?
+    } else if family.entry == EntryPoint::Http {
         Engine::new(config.allocation_strategy(pool_settings())).or_else(|error| {
             tracing::warn!(%error, "no address space for the instance pool; HTTP programs get fewer, slower instances");
             Engine::new(config.allocation_strategy(InstanceAllocationStrategy::OnDemand))

@@ -3,6 +3,8 @@
 //! A large program is first compiled with Winch, which takes a seventh of Cranelift's time. A background task then
 //! optimizes it and hands the result to its containers. Only optimized code is kept on disk.
 
+pub(crate) mod prepare;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,7 +23,7 @@ use crate::compile::process::Compiler;
 use crate::compile::program::{Linked, LoadError, Program};
 use crate::compile::progress::{CompileStage, Progress};
 use crate::compile::queue::{CompileJob, CompileQueue, Size};
-use crate::compile::remote_compiler::{CodeRequest, NotCompiled, RemoteCompiler};
+use crate::compile::remote_compiler::{CodeRequest, CompiledCode, NotCompiled, RemoteCompiler};
 use crate::compile::target::CodeSettings;
 
 /// The pause before each attempt to optimize, in which the program starts and serves its first requests undisturbed.
@@ -50,6 +52,10 @@ pub(crate) struct Loader {
     reads: Shares,
     /// Programs by digest, as long as something uses them.
     slots: Mutex<BTreeMap<String, Arc<Slot>>>,
+    /// Where each program was last loaded from, until its code is removed.
+    sources: Mutex<BTreeMap<String, Arc<Source>>>,
+    /// Held while code for another version is fetched or compiled.
+    preparing: tokio::sync::Mutex<()>,
     runtime: Handle,
 }
 
@@ -105,6 +111,8 @@ impl Loader {
             queue: CompileQueue::new(),
             reads: Shares::new(READS_MAX),
             slots: Mutex::default(),
+            sources: Mutex::default(),
+            preparing: tokio::sync::Mutex::default(),
             runtime,
         })
     }
@@ -119,19 +127,32 @@ impl Loader {
         digest: &str,
         LoadOptions { namespace, observer, account }: LoadOptions,
     ) -> Result<Program, LoadError> {
-        let slot = self.slot(digest);
+        let source = Arc::new(Source { wasm: wasm.to_owned(), digest: digest.to_owned(), namespace, account });
+        let program = self.load_source(source.clone(), observer).await?;
+        if source.account.is_none() {
+            self.sources.lock().insert(digest.to_owned(), source);
+        }
+        Ok(program)
+    }
+
+    async fn load_source(
+        self: &Arc<Self>,
+        source: Arc<Source>,
+        observer: Option<mpsc::Sender<CompileStage>>,
+    ) -> Result<Program, LoadError> {
+        let slot = self.slot(&source.digest);
         if let Some(program) = slot.program.try_lock().ok().and_then(|program| program.upgrade()) {
             return Ok(program);
         }
         if let Some(observer) = observer {
             slot.progress.subscribe(observer);
         }
-        let admitted = slot.loads.wait(&namespace).await;
+        let admitted = slot.loads.wait(&source.namespace).await;
         let loaded = slot.program.clone().lock_owned().await;
         if let Some(program) = loaded.upgrade() {
             return Ok(program);
         }
-        let source = Arc::new(Source { wasm: wasm.to_owned(), digest: digest.to_owned(), namespace, account });
+        let wasm = source.wasm.clone();
         // The task holds the lock, so that the next caller gets its result even if this one gives up.
         let (loader, (mut sender, receiver)) = (self.clone(), oneshot::channel());
         self.runtime.spawn(async move {
@@ -151,7 +172,7 @@ impl Loader {
                 loader.optimize(&source, &slot, quick).await;
             }
         });
-        receiver.await.unwrap_or_else(|_| Err(aborted(wasm)))
+        receiver.await.unwrap_or_else(|_| Err(aborted(&wasm)))
     }
 
     /// Gives up its place in the queue when `abandoned` completes; a compiler that has started runs to its end.
@@ -245,14 +266,7 @@ impl Loader {
             }
             delivered = &mut delivery => delivered,
         };
-        let delivered = delivered.map_err(|error| match error {
-            NotCompiled::Refused(detail) => LoadError::Compile { detail },
-            NotCompiled::Failed(why) => LoadError::NotCompiled { why },
-        })?;
-        let family = EngineFamily::of_suffix(&delivered.kind).ok_or_else(|| {
-            let detail = format!("its kind `{}` is unknown to this node", delivered.kind);
-            LoadError::Unfit { detail }
-        })?;
+        let family = family_of(delivered)?;
         self.blocking(source, move |cache, source| cache.install(&to, &source.digest, family)).await
     }
 
@@ -267,6 +281,7 @@ impl Loader {
                 let mut loaded = slot.program.lock().await;
                 if quick.is_server() && Arc::strong_count(&quick.inner) == 1 {
                     *loaded = WeakProgram::default();
+                    self.sources.lock().remove(&source.digest);
                     return;
                 }
             }
@@ -298,6 +313,7 @@ impl Loader {
         if program.is_in_use() {
             return false;
         }
+        self.sources.lock().remove(digest);
         let (loader, of) = (self.clone(), digest.to_owned());
         let removed = self.runtime.spawn_blocking(move || loader.cache.remove(&of)).await;
         if let Err(error) = removed.unwrap_or_else(|error| Err(io::Error::other(error))) {
@@ -332,6 +348,18 @@ impl Loader {
         let done = self.runtime.spawn_blocking(move || work(&loader.cache, &own)).await;
         done.unwrap_or_else(|_| Err(aborted(&source.wasm)))
     }
+}
+
+/// Interprets the answer of a remote compiler.
+fn family_of(delivered: Result<CompiledCode, NotCompiled>) -> Result<EngineFamily, LoadError> {
+    let delivered = delivered.map_err(|error| match error {
+        NotCompiled::Refused(detail) => LoadError::Compile { detail },
+        NotCompiled::Failed(why) => LoadError::NotCompiled { why },
+    })?;
+    EngineFamily::of_suffix(&delivered.kind).ok_or_else(|| {
+        let detail = format!("its kind `{}` is unknown to this node", delivered.kind);
+        LoadError::Unfit { detail }
+    })
 }
 
 fn aborted(wasm: &Path) -> LoadError {

@@ -141,43 +141,52 @@ impl Compiler {
         target: &Target,
         job: &CompileJob,
     ) -> Result<EngineFamily, LoadError> {
-        let failed = |path: &Path| {
-            let path = path.to_owned();
-            move |source| LoadError::Io { path, source }
-        };
-        let from = File::open(wasm).map_err(failed(wasm))?;
-        let file = NewFile::create(to, Access::Public).map_err(failed(to))?;
-        let family = match self {
+        write_code(wasm, to, |from, into| match self {
             #[cfg(feature = "compiler")]
             Self::InProcess => {
-                let (mut from, mut file) = (from, file.try_clone().map_err(failed(to))?);
+                let (mut from, mut into) = (from, into);
                 let (family, code) = crate::compile::translate::translate(&mut from, target)?;
-                io::Write::write_all(&mut file, &code).map_err(failed(to))?;
-                family
+                io::Write::write_all(&mut into, &code).map_err(failed(to))?;
+                Ok(family)
             }
             Self::Worker(worker) => {
-                let into = file.try_clone().map_err(failed(to))?;
-                worker.run(from, into, target, job).map_err(failed(&worker.program))??
+                worker.run(from, into, &target.to_string(), job).map_err(failed(&worker.program))?
             }
-            Self::Remote(_) | Self::Nowhere => return Err(LoadError::NoCompiler),
-        };
-        file.commit().map_err(failed(to))?;
-        Ok(family)
+            Self::Remote(_) | Self::Nowhere => Err(LoadError::NoCompiler),
+        })
     }
 }
 
+/// Passes the program and a new file to `compile`, and names that file `to` if it succeeds.
+fn write_code(
+    wasm: &Path,
+    to: &Path,
+    compile: impl FnOnce(File, File) -> Result<EngineFamily, LoadError>,
+) -> Result<EngineFamily, LoadError> {
+    let from = File::open(wasm).map_err(failed(wasm))?;
+    let file = NewFile::create(to, Access::Public).map_err(failed(to))?;
+    let family = compile(from, file.try_clone().map_err(failed(to))?)?;
+    file.commit().map_err(failed(to))?;
+    Ok(family)
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> LoadError {
+    move |source| LoadError::Io { path: path.to_owned(), source }
+}
+
 impl Worker {
-    fn run(
-        &self,
-        from: File,
-        to: File,
-        target: &Target,
-        job: &CompileJob,
-    ) -> io::Result<Result<EngineFamily, LoadError>> {
+    /// Compiles for a target that this release need not know, because the worker is of another one. Blocks.
+    pub(crate) fn compile(&self, wasm: &Path, to: &Path, target: &str) -> Result<EngineFamily, LoadError> {
+        write_code(wasm, to, |from, into| {
+            self.run(from, into, target, &CompileJob::default()).map_err(failed(&self.program))?
+        })
+    }
+
+    fn run(&self, from: File, to: File, target: &str, job: &CompileJob) -> io::Result<Result<EngineFamily, LoadError>> {
         let mut child = Command::new(&self.program)
             .args(&self.args)
             .arg(self.limits.to_string())
-            .arg(target.to_string())
+            .arg(target)
             .env_clear()
             // Else our allocator takes a GiB before it is asked for anything, which counts against the limit.
             .env("MIMALLOC_ARENA_EAGER_COMMIT", "0")

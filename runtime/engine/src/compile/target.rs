@@ -1,14 +1,21 @@
-//! Compilation targets: this machine's processor, any machine of an architecture, or Pulley, an interpreter that
-//! runs everywhere.
+//! Compilation targets: a processor, the address space that a memory reserves, and a format of code.
 
 use std::fmt;
 use std::str::FromStr;
 
-use crate::RUNTIME_VERSION;
+use dhow_runtime_contract::code::CodeFormat;
+use serde::{Deserialize, Serialize};
 
-/// Counts changes in what is made of a program, or in the settings that it is compiled with: code of another generation
-/// is not used.
-const GENERATION: u32 = 2;
+use crate::compile::address_space::{AddressSpace, Reservation};
+
+/// The processors that a control node compiles for. Cranelift always has the back end of its host.
+const FOR_AGENTS: [Processor; 5] = [
+    Processor::Architecture("x86_64"),
+    Processor::Architecture("aarch64"),
+    Processor::Architecture(std::env::consts::ARCH),
+    Processor::Pulley(64),
+    Processor::Pulley(32),
+];
 
 /// The kind of code that programs are compiled to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,71 +30,93 @@ pub enum Code {
 impl Code {
     /// Returns the settings that a remote compiler needs to produce such code for this machine.
     pub fn settings(self) -> CodeSettings {
-        let name = match self {
-            Self::Native => std::env::consts::ARCH,
-            Self::Pulley => pulley_here(),
+        let target = match self {
+            Self::Native => Target::own(Processor::Architecture(std::env::consts::ARCH)),
+            Self::Pulley => Target::here(self),
         };
-        CodeSettings { version: version(), target: name.to_owned() }
+        target.settings()
     }
 }
 
-/// The Pulley that this machine runs: bytecode knows how wide addresses are.
-fn pulley_here() -> &'static str {
-    if cfg!(target_pointer_width = "32") { PULLEY_32 } else { PULLEY_64 }
-}
-
-const PULLEY_64: &str = "pulley64";
-const PULLEY_32: &str = "pulley32";
-
-/// For whom one program is compiled.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
-    /// This very machine, with all that its processor can do.
+/// What executes the code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Processor {
+    /// This machine, with all features of its processor.
     Host,
     /// The same, with Winch: a quick compile without optimization, which lacks some WebAssembly features.
     HostQuick,
-    /// Any machine of this one's architecture.
-    Architecture,
+    /// Any machine of an architecture, with its baseline instructions.
+    Architecture(&'static str),
     /// Pulley, for addresses of so many bits.
-    Pulley(u8),
+    Pulley(u32),
+}
+
+/// Everything that decides the code of a program. As text `48.0.8-1-x86_64` or, in the current format, `host.small`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    pub(crate) processor: Processor,
+    pub(crate) reservation: Reservation,
+    pub(crate) format: CodeFormat,
 }
 
 impl Target {
     /// What this node runs itself.
     pub(crate) fn here(code: Code) -> Self {
-        match code {
-            Code::Native => Self::Host,
-            Code::Pulley if pulley_here() == PULLEY_32 => Self::Pulley(32),
-            Code::Pulley => Self::Pulley(64),
-        }
+        Self::own(match code {
+            Code::Native => Processor::Host,
+            Code::Pulley => Processor::Pulley(usize::BITS),
+        })
+    }
+
+    /// The target of this node's quick compiles.
+    pub(crate) fn quick() -> Self {
+        Self::own(Processor::HostQuick)
+    }
+
+    fn own(processor: Processor) -> Self {
+        Self { processor, reservation: AddressSpace::of_process().reservation(), format: CodeFormat::CURRENT }
+    }
+
+    /// Lists the targets that a release uses on a processor.
+    fn all_of(processor: Processor) -> impl Iterator<Item = Self> {
+        CodeFormat::ALL.into_iter().flat_map(move |format| {
+            let has_small = format != CodeFormat::First && processor != Processor::Pulley(32);
+            let reservations = std::iter::once(Reservation::Full).chain(has_small.then_some(Reservation::Small));
+            reservations.map(move |reservation| Self { processor, reservation, format })
+        })
     }
 
     #[cfg(feature = "compiler")]
     pub(crate) fn code(&self) -> Code {
-        match self {
-            Self::Host | Self::HostQuick | Self::Architecture => Code::Native,
-            Self::Pulley(_) => Code::Pulley,
+        if matches!(self.processor, Processor::Pulley(_)) { Code::Pulley } else { Code::Native }
+    }
+
+    /// Returns Wasmtime's name of the target, or `None` for this machine.
+    pub(crate) fn triple(&self) -> Option<String> {
+        match self.processor {
+            Processor::Host | Processor::HostQuick => None,
+            // The code calls no C library, and Wasmtime also loads it with musl.
+            Processor::Architecture(name) => Some(format!("{name}-unknown-linux-gnu")),
+            Processor::Pulley(bits) => Some(format!("pulley{bits}")),
         }
     }
 
-    /// As the engine is told; nothing for this very machine.
-    pub(crate) fn triple(&self) -> Option<String> {
-        match self {
-            Self::Host | Self::HostQuick => None,
-            Self::Architecture => Some(format!("{}-unknown-linux-gnu", std::env::consts::ARCH)),
-            Self::Pulley(_) => Some(self.to_string()),
-        }
+    fn settings(&self) -> CodeSettings {
+        let processor = match self.processor {
+            Processor::Host => "host".to_owned(),
+            Processor::HostQuick => "quick".to_owned(),
+            Processor::Architecture(name) => name.to_owned(),
+            Processor::Pulley(bits) => format!("pulley{bits}"),
+        };
+        let suffix = if self.reservation == Reservation::Small { ".small" } else { "" };
+        CodeSettings { version: self.format.to_string(), target: processor + suffix }
     }
 }
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Host => f.write_str("host"),
-            Self::HostQuick => f.write_str("quick"),
-            Self::Architecture => f.write_str(std::env::consts::ARCH),
-            Self::Pulley(bits) => write!(f, "pulley{bits}"),
-        }
+        let settings = self.settings();
+        if self.format == CodeFormat::CURRENT { f.write_str(&settings.target) } else { write!(f, "{settings}") }
     }
 }
 
@@ -95,50 +124,49 @@ impl FromStr for Target {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "host" => Ok(Self::Host),
-            "quick" => Ok(Self::HostQuick),
-            std::env::consts::ARCH => Ok(Self::Architecture),
-            PULLEY_64 => Ok(Self::Pulley(64)),
-            PULLEY_32 => Ok(Self::Pulley(32)),
-            _ => {
-                let here = std::env::consts::ARCH;
-                Err(format!("`{text}` is not one of `host`, `quick`, `{here}`, `{PULLEY_64}` or `{PULLEY_32}`"))
-            }
-        }
+        let mut all = [Processor::Host, Processor::HostQuick].into_iter().chain(FOR_AGENTS).flat_map(Self::all_of);
+        all.find(|target| target.to_string() == text)
+            .ok_or_else(|| format!("`{text}` is not a target such as `host`, `aarch64.small` or `pulley64`"))
     }
 }
 
-/// What must agree between those who compile and those who run: the version of the engine and its settings, and the
-/// target. As text `48.0.11-2-x86_64`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The name of a [`Target`] of any release, by which an agent requests code. As text `48.0.11-2-x86_64`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub struct CodeSettings {
     version: String,
     target: String,
 }
 
-fn version() -> String {
-    format!("{RUNTIME_VERSION}-{GENERATION}")
-}
-
 impl CodeSettings {
-    /// Whom this compiler has to compile for. Fails, in words for who asked, if it cannot.
+    /// Returns the target, or an explanation for the agent. Each target has one name, so a node cannot multiply a control
+    /// node's work or files by inventing settings.
     pub(crate) fn target(&self) -> Result<Target, String> {
-        let own = version();
-        if self.version != own {
-            let wanted = &self.version;
+        let Self { version, target } = self;
+        let formats = CodeFormat::ALL.map(|format| format.to_string());
+        if !formats.contains(version) {
             return Err(format!(
-                "its version is `{own}`, but `{wanted}` was requested: run the same version of dhow on both \
-                 machines"
+                "it supports the versions `{}`, but `{version}` was requested: run the same version of dhow on both \
+                 machines",
+                formats.join("`, `")
             ));
         }
-        match self.target.parse() {
-            Ok(Target::Host | Target::HostQuick) | Err(_) => {
-                let (target, here) = (&self.target, std::env::consts::ARCH);
-                Err(format!("it compiles for `{here}` and Pulley, not for `{target}`"))
-            }
-            Ok(target) => Ok(target),
-        }
+        let found = FOR_AGENTS.into_iter().flat_map(Target::all_of).find(|known| known.settings() == *self);
+        found.ok_or_else(|| format!("it compiles for `x86_64`, `aarch64` and Pulley, not for `{target}`"))
+    }
+}
+
+impl TryFrom<String> for CodeSettings {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<CodeSettings> for String {
+    fn from(settings: CodeSettings) -> Self {
+        settings.to_string()
     }
 }
 
@@ -167,6 +195,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_current_format_names_the_linked_wasmtime() {
+        assert_eq!(CodeFormat::CURRENT.wasmtime(), crate::RUNTIME_VERSION, "a new Wasmtime needs a new `CodeFormat`");
+    }
+
+    #[test]
     fn settings_are_text_and_say_who_can_make_them() {
         for code in [Code::Native, Code::Pulley] {
             let settings = code.settings();
@@ -174,9 +207,12 @@ mod tests {
             assert_eq!((target.code(), settings.to_string().parse()), (code, Ok(settings)));
             assert_eq!(target.to_string().parse(), Ok(target));
         }
-        let own = version();
+        let own = CodeFormat::CURRENT;
         for (text, part) in [
             ("1.2.3-1-pulley64".to_owned(), "`1.2.3-1` was requested"),
+            ("48.0.9-2-x86_64".to_owned(), "`48.0.9-2` was requested"),
+            ("48.0.11-02-x86_64".to_owned(), "`48.0.11-02` was requested"),
+            ("48.0.8-1-x86_64.small".to_owned(), "not for `x86_64.small`"),
             (format!("{own}-vax"), "not for `vax`"),
             (format!("{own}-host"), "not for `host`"),
             (format!("{own}-quick"), "not for `quick`"),

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use dhow_runtime_contract::code::CodeFormat;
 use rustix::process::{Resource, Rlimit, getpriority_process, getrlimit, setpriority_process, setrlimit};
 
 use crate::compile::features::refuse_shared_memory;
@@ -12,7 +13,7 @@ use crate::compile::linkers::{EngineFamily, settings};
 use crate::compile::process::{CODE_TIME, CompileLimits, CompileReport, REPORT_PREFIX, read};
 use crate::compile::program::{self, LoadError};
 use crate::compile::target::Target;
-use crate::compile::{adapt, bundle, candidates, compose};
+use crate::compile::{adapt, bundle, candidates, compose, first_format};
 
 /// How often the child looks whether its parent is there, and at the clock.
 const WATCH_EVERY: Duration = Duration::from_millis(250);
@@ -24,9 +25,10 @@ pub(crate) fn translate(from: &mut File, target: &Target) -> Result<(EngineFamil
     let bytes = read(from)?;
     let shape = program::inspect_for_others(&bytes)?;
     refuse_shared_memory(&bytes)?;
+    let is_first_format = target.format == CodeFormat::First;
     let mut bytes = match bundle::read(&bytes)? {
         Some(members) => compose::compose(&members)?,
-        None if shape.adapt => adapt::adapt(&bytes)?,
+        None if shape.adapt || (is_first_format && wasmparser::Parser::is_core_wasm(&bytes)) => adapt::adapt(&bytes)?,
         None => bytes,
     };
     candidates::release(&mut bytes).map_err(|error| refused(error.into()))?;
@@ -35,7 +37,10 @@ pub(crate) fn translate(from: &mut File, target: &Target) -> Result<(EngineFamil
     let engine = wasmtime::Engine::new(&settings).map_err(refused)?;
     let is_module = wasmparser::Parser::is_core_wasm(&bytes);
     let code = if is_module { engine.precompile_module(&bytes) } else { engine.precompile_component(&bytes) };
-    let code = code.map_err(refused)?;
+    let mut code = code.map_err(refused)?;
+    if is_first_format {
+        first_format::convert(&mut code).map_err(refused)?;
+    }
     Ok((EngineFamily { code: target.code(), ..shape.family }, code))
 }
 

@@ -72,8 +72,8 @@ impl End {
 
 /// Adds what to do about the one failure to start that is the machine's and not the program's.
 fn with_hint(mut message: String) -> String {
-    if message.contains("Cannot allocate memory") {
-        message.push_str("; raise the node's `vm.max_map_count`, or run fewer Pods on it");
+    if message.contains("(os error 12)") {
+        message.push_str("; raise the node's `vm.max_map_count` or address space limit, or run fewer Pods on it");
     }
     message
 }
