@@ -105,5 +105,6 @@ pub use dhow_s3::Bucket;
 pub use error::{Rebuild, ServerError};
 pub use images::compiled::{Compile, CompileJob, CompileRefusal};
 pub use membership::admit::CONFIRMED_CONTROL;
+pub use membership::directory::{ClusterIdentity, mark_superseded};
 pub use membership::join::Join;
 pub use server::Server;

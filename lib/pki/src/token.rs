@@ -4,11 +4,16 @@
 //! secret. The ID and secret are a Kubernetes bootstrap token
 //! (<https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/>), stored in the cluster as a Secret.
 
+mod preset;
+
+pub use preset::{PROOF_KEY, PresetToken, PresetTokenError, prove};
+
 use crate::ca::first_certificate;
 use crate::{PkiError, certificate_pem, certificate_sha256_hex};
 use std::fmt;
 use std::str::FromStr;
 
+const LETTERS: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
 const PREFIX: &str = "dhow1";
 const HASH_LEN: usize = 64;
 const ID_LEN: usize = 6;
@@ -43,7 +48,7 @@ pub struct JoinToken {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "not a join token: expected `dhow1.<64 hex digits>.<6 letters>.<16 letters>`, as printed by `dhow token create \
-     --agent` or `dhow member add`"
+     --agent` or `dhow member add`, or a preset token of 32 to 256 characters"
 )]
 pub struct TokenError;
 
@@ -105,7 +110,6 @@ impl FromStr for JoinToken {
 }
 
 fn random_letters(len: usize) -> Result<String, PkiError> {
-    const LETTERS: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
     let mut text = String::with_capacity(len);
     while text.len() < len {
         let mut byte = [0u8; 1];

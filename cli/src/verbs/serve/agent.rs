@@ -1,6 +1,7 @@
 //! `dhow agent`: runs a node that joins a control node.
 
 mod first_start;
+mod ready_port;
 
 use crate::flags::ingress::IngressArgs;
 use crate::flags::node_logs::NodeLogArgs;
@@ -31,6 +32,12 @@ pub(crate) struct Args {
     /// A token from `dhow token create --agent`; required only on the first start
     #[arg(long, env = "DHOW_TOKEN", value_name = "TOKEN")]
     token: Option<String>,
+    /// Read the token from this file; it can also be a preset token (`dhow server --agent-token-file`)
+    #[arg(long, value_name = "FILE", conflicts_with = "token")]
+    token_file: Option<PathBuf>,
+    /// Accept TCP connections on this port once the node is ready, for a readiness probe
+    #[arg(long, value_name = "PORT")]
+    ready_port: Option<u16>,
     /// The node's name, in which {hostname}, {serial}, {mac} and {machine-id} are replaced at the first start [default:
     /// the saved name, or the hostname]
     #[arg(long)]
@@ -156,7 +163,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let shares = shares(&args.shares, &args.allow_host_paths)?;
     let data_dir = args.data_dir.map_or_else(|| Ok::<_, anyhow::Error>(paths::data_dir()?.join("agent")), Ok)?;
     let name = first_start::name(args.name.as_deref(), &data_dir)?;
-    let joined = first_start::join(&args.server, args.token.as_deref(), &name, &data_dir)
+    let joined = first_start::join(&args.server, args.token.as_deref(), args.token_file.as_deref(), &name, &data_dir)
         .await
         .with_context(|| format!("joining `{}` as node `{name}`", args.server))?;
     let node_ip = match (args.node_ip, &args.node_interface) {
@@ -202,6 +209,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         spans.stop().await;
         return stopped.context("waiting for signals");
     }
+    let _ready_port = ready_port::open(args.ready_port).await?;
     let metrics = node.metrics_addr().map(|address| format!(", metrics at http://{address}/metrics"));
     let proxy = node.proxy_addr().map(|address| format!(", proxy at http://{address}"));
     output::line(format!("ready: node {name}{}{}", metrics.unwrap_or_default(), proxy.unwrap_or_default()));

@@ -9,10 +9,11 @@
 //! |---|---|
 //! | a token for any control node | a new name, or that of an unreachable member that never voted (its join was interrupted) |
 //! | a token for one name (`dhow member add NAME`) | that name, even if it is taken, provided its member is unreachable |
+//! | a preset token (`--control-token-file`) | any name whose member is unreachable, so that a control node that lost its disk returns unattended |
 //! | the old member's certificate | its own name, unless it is a witness |
 //!
-//! A reusable token is often kept in scripts, so it cannot replace a voter. A token for one name is valid until the
-//! member with that name becomes a voter.
+//! Other reusable tokens are often kept in scripts, so they cannot replace a voter. A token for one name is valid until
+//! the member with that name becomes a voter.
 
 use crate::access::auth;
 use crate::membership::Membership;
@@ -29,7 +30,7 @@ use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::access::hardening;
 use dhow_gate::write::claims;
-use dhow_pki::token::{MEMBER_NAME, NODE_NAME, SINGLE_USE};
+use dhow_pki::token::{MEMBER_NAME, NODE_NAME, PROOF_KEY, SINGLE_USE};
 use dhow_pki::{SigningRequest, Usage};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{MemberChange, Status, WriteError};
@@ -303,7 +304,7 @@ fn rights(membership: &Membership, request: &Request, status: &Status) -> Result
                  `dhow token create --control`",
             ));
         }
-        return Ok((May::Join, None));
+        return Ok((if value(PROOF_KEY).is_some() { May::Replace } else { May::Join }, None));
     };
     let another = format!("create another token with `dhow member add {}`", request.name);
     if bound != request.name {

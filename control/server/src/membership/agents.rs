@@ -14,7 +14,7 @@ use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::keys::{self, NODE_KEYS};
 use dhow_gate::write::View;
-use dhow_pki::token::{NODE_LABELS, NODE_NAME, NODE_TAINTS, SINGLE_USE};
+use dhow_pki::token::{NODE_LABELS, NODE_NAME, NODE_TAINTS, PROOF_KEY, SINGLE_USE};
 use dhow_pki::{KeyId, PkiError, San};
 use dhow_state::{Expect, Key, Op, Txn};
 use serde_json::json;
@@ -47,6 +47,18 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
     tracing::info!(node = name, %key, "signed a node's certificate");
     certs::record(&membership.store, &certificate, name).await;
     Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca_pem()}), Style::PLAIN))
+}
+
+/// GET `/cacerts?proof=ID&nonce=TEXT`: vouches for the CA to the holder of a preset token.
+pub(crate) fn prove_ca(membership: &Membership, id: &str, nonce: &str) -> Result<ApiResponse, ApiError> {
+    let secret = membership.store.view().get(&Key::new("secrets", "kube-system", auth::token_secret_name(id)));
+    let Some(key) = secret.and_then(|secret| auth::secret_value(&secret.tree(), PROOF_KEY)) else {
+        let message = "the cluster does not know this preset token: give it to the control nodes with \
+                       --agent-token-file or --control-token-file";
+        return Err(ApiError::new(404, Reason::NotFound, message.to_owned()));
+    };
+    let proof = dhow_pki::token::prove(&key, &membership.certs.ca_pem(), nonce);
+    Ok(response::text(200, proof.map_err(|error| ApiError::internal(error.to_string()))?))
 }
 
 /// Gives the name to the key, and spends a single-use token.

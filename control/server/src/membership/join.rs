@@ -13,7 +13,7 @@ use crate::pki::{self, IssuedCertificates, StoredKeys};
 use bytes::Bytes;
 use dhow_client::{Client, ClientError, Method};
 use dhow_gate::authorize::MEMBER_JOIN_PATH;
-use dhow_pki::token::JoinToken;
+use dhow_pki::token::{JoinToken, PresetToken};
 use dhow_pki::{Ca, Identity};
 use dhow_types::Chain;
 use serde::Deserialize;
@@ -125,9 +125,12 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
             );
             return Err(refused(&why));
         }
-        _ => Credential::Token(
-            join.token.trim().parse().map_err(|error: dhow_pki::token::TokenError| refused(&error.to_string()))?,
-        ),
+        _ => Credential::Token(match join.token.parse::<PresetToken>() {
+            Ok(preset) => {
+                dhow_client::pin_preset(server, &preset).await.map_err(|error| refused(&Chain(&error).to_string()))?
+            }
+            Err(_) => join.token.parse::<JoinToken>().map_err(|error| refused(&error.to_string()))?,
+        }),
     };
     let (answer, credential) = ask(server, credential, request).await?;
     let malformed = |error: &dyn std::fmt::Display| refused(&format!("invalid response: {error}"));

@@ -3,10 +3,9 @@
 //! A restored cluster never calls the old members: restoring a backup as a rehearsal must not stop the real cluster.
 
 use crate::membership::Membership;
-use crate::membership::member::{self, Member};
-use crate::pki;
+use crate::membership::directory::mark_superseded;
+use crate::membership::member::Member;
 use dhow_client::{Client, GENERATION_HEADER, Method};
-use dhow_files::Access;
 use dhow_types::Time;
 use futures_util::future::join_all;
 use std::sync::Arc;
@@ -76,7 +75,7 @@ fn fence(membership: &Membership, url: &str) {
         return;
     }
     error!(url, "a restored or recovered cluster has replaced this one; stopping");
-    if let Err(error) = pki::write(&membership.dir().join(member::SUPERSEDED), url, Access::Public) {
+    if let Err(error) = mark_superseded(&membership.dir(), url) {
         warn!(error = %dhow_types::Chain(&error), "recording that this cluster was replaced failed");
     }
 }

@@ -66,7 +66,10 @@ pub(crate) async fn handle(
     match path.trim_end_matches('/') {
         "" => root(query, headers),
         "/version" => show(&version(), query, headers),
-        "/cacerts" => Ok(response::new(200, "application/x-pem-file", response::full(app.membership.certs.ca_pem()))),
+        "/cacerts" => match query.non_empty("proof").zip(query.non_empty("nonce")) {
+            Some((id, nonce)) => agents::prove_ca(&app.membership, id, nonce),
+            None => Ok(response::new(200, "application/x-pem-file", response::full(app.membership.certs.ca_pem()))),
+        },
         "/healthz" | "/livez" | "/readyz" => health(&app.store, path.trim_matches('/'), query).await,
         "/metrics" => prometheus::page(&app.membership, &app.access, &app.metrics, &app.spans).await,
         "/metrics/slis" => health_metrics(&app.store).await,

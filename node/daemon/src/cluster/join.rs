@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use dhow_client::{Client, ClientError};
 use dhow_files::{Access, mirrored};
-use dhow_pki::token::JoinToken;
+use dhow_pki::token::{JoinToken, PresetToken};
 use dhow_pki::{Identity, KeyId, PkiError, csr_for, new_key};
 use http::Method;
 use serde::Deserialize;
@@ -179,8 +179,11 @@ fn is_certificate(bytes: &[u8]) -> bool {
 }
 
 async fn ask(server: &str, token: &str, name: &str, data_dir: &Path) -> Result<(Identity, String), JoinError> {
-    let token: JoinToken = token.trim().parse()?;
     let lost = |source| JoinError::Client { server: server.to_owned(), source };
+    let token: JoinToken = match token.parse::<PresetToken>() {
+        Ok(preset) => dhow_client::pin_preset(server, &preset).await.map_err(lost)?,
+        Err(_) => token.parse()?,
+    };
     let ca = dhow_client::bootstrap_get(server, "/cacerts").await.map_err(lost)?;
     if !is_certificate(&ca) {
         let what = "it is not a CA certificate; a captive portal may be in the way".to_owned();

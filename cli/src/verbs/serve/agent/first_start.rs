@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use dhow_node::{JoinError, JoinedIdentity};
+use dhow_node::JoinedIdentity;
 
 /// The pause between attempts to join doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -55,14 +55,22 @@ fn text_of(file: &Path) -> Option<String> {
 pub(super) async fn join(
     server: &str,
     token: Option<&str>,
+    token_file: Option<&Path>,
     name: &str,
     data_dir: &Path,
-) -> Result<JoinedIdentity, JoinError> {
+) -> anyhow::Result<JoinedIdentity> {
     let (mut pause, mut reported) = (Duration::from_millis(250), String::new());
     loop {
+        // The file may change while the agent waits, and may be deleted once it has joined.
+        let read = |file: &Path| std::fs::read_to_string(file).with_context(|| format!("reading `{}`", file.display()));
+        let from_file = match token_file.map(read).transpose() {
+            Err(_) if dhow_node::joined_name(data_dir).is_some() => None,
+            text => text?,
+        };
+        let token = from_file.as_deref().or(token);
         let why = match tokio::time::timeout(ATTEMPT_MAX, dhow_node::join(server, token, name, data_dir)).await {
             Ok(Err(error)) if error.is_transient() => format!("{:#}", anyhow::Error::new(error)),
-            Ok(result) => return result,
+            Ok(result) => return Ok(result?),
             Err(_) => "the server did not respond".to_owned(),
         };
         if why != reported {
