@@ -11,10 +11,11 @@ const OF_SERVERS: &[Heading] = &[
         "Network",
         &["tls-san", "node-ip", "cluster-cidr", "service-cidr", "node-cidr", "load-balancer", "gateway-", "proxy-"],
     ),
+    ("Preset join tokens", &["agent-token", "control-token"]),
     ("Authentication", &["authentication-", "oidc-", "token-auth"]),
     ("Security and audit", &["hardened", "outer-", "deny-", "encryption-", "audit-", "keep-secrets"]),
     ("Backups", &["backup"]),
-    ("Logs, metrics and traces", &["log-", "otlp-", "metrics-"]),
+    ("Logs, metrics and traces", &["log-", "otlp-", "metrics-", "ready-"]),
     ("Access to the host", &["allow-", "file-image", "share", "serial-"]),
     ("Pods and images", &["scheduler-", "eviction-", "shutdown-", "registry-", "compile", "pulley"]),
 ];

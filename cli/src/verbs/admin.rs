@@ -1,7 +1,7 @@
 //! Commands that administer a cluster: its members, credentials, volumes and backups.
 
 pub(crate) mod backup;
-mod backup_place;
+pub(crate) mod backup_place;
 mod backup_verify;
 pub(crate) mod certificate;
 pub(crate) mod encryption;

@@ -7,7 +7,7 @@ use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 /// A backup that is being read. Reads block.
-pub(super) type Input = Box<dyn Read + Send>;
+pub(crate) type Input = Box<dyn Read + Send>;
 
 /// An object in a bucket.
 pub(super) struct Object {
@@ -42,7 +42,7 @@ impl Object {
 }
 
 /// Opens a backup, and returns it with its size.
-pub(super) async fn open(place: &Path) -> anyhow::Result<(Input, u64)> {
+pub(crate) async fn open(place: &Path) -> anyhow::Result<(Input, u64)> {
     let reading = || format!("reading `{}`", place.display());
     let Some(Object { bucket, key }) = Object::at(place)? else {
         let file = std::fs::File::open(place).with_context(reading)?;

@@ -14,9 +14,9 @@ use http::Method;
 use serde_json::{Value as Tree, json};
 
 /// The group of those who may join as a control node, which holds the keys of the whole cluster.
-const CONTROL_NODES: &str = "system:bootstrappers:dhow:control-nodes";
-const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
-const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
+pub(crate) const CONTROL_NODES: &str = "system:bootstrappers:dhow:control-nodes";
+pub(crate) const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
+pub(crate) const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 
 /// What to do with tokens.
 #[derive(clap::Args)]

@@ -209,7 +209,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         spans.stop().await;
         return stopped.context("waiting for signals");
     }
-    let _ready_port = ready_port::open(args.ready_port).await?;
+    let _ready_port = ready_port::open(args.node_ip, args.ready_port).await?;
     let metrics = node.metrics_addr().map(|address| format!(", metrics at http://{address}/metrics"));
     let proxy = node.proxy_addr().map(|address| format!(", proxy at http://{address}"));
     output::line(format!("ready: node {name}{}{}", metrics.unwrap_or_default(), proxy.unwrap_or_default()));

@@ -1,5 +1,9 @@
 //! `dhow server`: runs a control node.
 
+mod chart;
+mod duties;
+mod tokens;
+
 use crate::flags::spans::SpanArgs;
 use crate::flags::{access, acme, ranges};
 use crate::kube::Global;
@@ -74,6 +78,10 @@ pub(crate) struct Args {
     access: access::AccessArgs,
     #[command(flatten)]
     spans: SpanArgs,
+    #[command(flatten)]
+    tokens: tokens::TokenArgs,
+    #[command(flatten)]
+    chart: chart::ChartArgs,
     /// Lifetime of the certificates that this control node issues; for tests, which cannot wait a year
     #[arg(long, hide = true, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(3..))]
     certificate_seconds: Option<u32>,
@@ -107,6 +115,12 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     }
     acme.configure(&mut config);
     access.configure(&mut config);
+    let (preset, chart) = (args.tokens.read()?, chart::Chart::new(args.chart, &data_dir)?);
+    anyhow::ensure!(
+        preset.labels.is_empty() || preset.agent.is_some() || chart.is_some(),
+        "--agent-token-labels needs --agent-token-file"
+    );
+    let token = token.or_else(|| preset.control.clone());
     // A control node that has joined needs no token any more: that one is missing is told by the join itself.
     config.join = join.map(|server| Join { server, token: token.unwrap_or_default() });
     config.witness = witness;
@@ -118,8 +132,15 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     }
     config.backups =
         BackupConfig { every: (!every.is_zero()).then_some(every), kept: backups_kept, volumes: args.backup_volumes };
-    let server = start(config, &kubeconfig).await.map_err(|err| with_hint(err, &data_dir, bind))?;
-    let served = serve(&server, &kubeconfig).await;
+    let server = match &chart {
+        // The first process of a container ignores signals for which it has no handler.
+        Some(chart) => signals::unless_stopped(chart.start(&config, &kubeconfig, preset.control.as_deref())).await??,
+        None => start(config, &kubeconfig).await.map_err(|err| with_hint(err, &data_dir, bind))?,
+    };
+    let served = tokio::select! {
+        served = serve(&server, &kubeconfig) => served,
+        () = duties::run(&server, &args.tokens, chart) => Ok(()),
+    };
     server.stop().await;
     spans.stop().await;
     served.map_err(|err| with_hint(err, &data_dir, bind))

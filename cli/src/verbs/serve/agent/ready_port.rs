@@ -1,7 +1,7 @@
 //! A port for readiness probes. Unlike the metrics port, it reveals nothing to Pods that reach it.
 
 use anyhow::Context as _;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Accepts and closes connections until the result is dropped.
-pub(super) async fn open(port: Option<u16>) -> anyhow::Result<JoinSet<()>> {
+pub(super) async fn open(ip: Option<IpAddr>, port: Option<u16>) -> anyhow::Result<JoinSet<()>> {
     let mut task = JoinSet::new();
     if let Some(port) = port {
-        let bound = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await;
+        let bound = TcpListener::bind((ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), port)).await;
         let listener = bound.with_context(|| format!("listening on --ready-port {port}"))?;
         task.spawn(async move {
             loop {

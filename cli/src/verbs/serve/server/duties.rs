@@ -1,0 +1,85 @@
+//! Keeps preset tokens and the chart's Secrets current while this control node leads.
+
+use super::{chart, tokens};
+use anyhow::Context as _;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use dhow_client::Client;
+use dhow_pki::Identity;
+use dhow_server::Server;
+use serde_json::Value as Tree;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// Interval between checks of the leadership, and between attempts after a failure.
+const RETRY: Duration = Duration::from_secs(2);
+/// Interval between rounds, and the timeout of one. A change of the members or the CA starts one at once.
+const ROUND: Duration = Duration::from_secs(30);
+
+/// The administrator's access to this control node.
+pub(super) struct Admin {
+    pub(super) client: Client,
+    pub(super) config: dhow_client::Config,
+    /// The CA bundle, in base64.
+    pub(super) ca_data: Tree,
+    /// The `user` of a kubeconfig.
+    pub(super) user: Tree,
+}
+
+impl Admin {
+    /// Does not read the kubeconfig file, whose current context may be another cluster.
+    fn of(server: &Server) -> anyhow::Result<Self> {
+        let kubeconfig = dhow_cli_core::yaml::read(&server.admin_kubeconfig())?.pop().context("no kubeconfig")?;
+        let ca_data = kubeconfig["clusters"][0]["cluster"]["certificate-authority-data"].clone();
+        let user = kubeconfig["users"][0]["user"].clone();
+        let pair = decode(&user["client-certificate-data"]).zip(decode(&user["client-key-data"]));
+        let config = dhow_client::Config {
+            server: server.url(),
+            others: Vec::new(),
+            ca_pem: decode(&ca_data),
+            identity: pair.map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem }),
+            token: None,
+            namespace: String::new(),
+        };
+        Ok(Self { client: Client::new(config.clone())?, config, ca_data, user })
+    }
+}
+
+/// Decodes a text in base64.
+pub(super) fn decode(value: &Tree) -> Option<String> {
+    String::from_utf8(STANDARD.decode(value.as_str()?).ok()?).ok()
+}
+
+/// Never ends.
+pub(super) async fn run(server: &Server, tokens: &tokens::TokenArgs, mut chart: Option<chart::Chart>) {
+    if chart.is_none() && !tokens.has_files() {
+        return std::future::pending().await;
+    }
+    let (mut changes, mut reported) = (server.kubeconfigs(), String::new());
+    loop {
+        while !server.replica().status().await.is_ok_and(|status| status.leader == Some(status.member)) {
+            sleep(RETRY).await;
+        }
+        let round = async {
+            let (admin, given) = (Admin::of(server)?, tokens.read()?);
+            match &mut chart {
+                Some(chart) => chart.publish(&admin, given).await,
+                None => given.store(&admin.client).await,
+            }
+        };
+        if let Err(error) = timeout(ROUND, round).await.unwrap_or_else(|late| Err(late.into())) {
+            let why = format!("{error:#}");
+            if why != reported {
+                tracing::warn!(why, "updating join tokens or Secrets failed; retrying");
+                reported = why;
+            }
+            sleep(RETRY).await;
+        } else {
+            reported.clear();
+            tokio::select! {
+                Ok(()) = changes.changed() => {}
+                () = sleep(ROUND) => {}
+            }
+        }
+    }
+}
