@@ -5,6 +5,7 @@
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
+mod address_space;
 mod api;
 mod apps;
 mod cluster;
@@ -180,6 +181,8 @@ enum What {
     Volumes,
     /// Memory of the agent without a compiler, with ten HTTP Pods in a cgroup of 64 MB
     SmallAgent,
+    /// Commands on an agent with 512 GiB of address space
+    AddressSpace,
     /// Bytes of an idle device among simulated nodes, with and without Sites
     Traffic,
 }
@@ -293,6 +296,9 @@ async fn main() -> anyhow::Result<()> {
     if wants(What::Traffic) {
         let members = args.members.unwrap_or(3);
         traffic::measure(traffic::Size { agents: args.agents.into(), members, idle_s: args.idle_seconds }).await?;
+    }
+    if wants(What::AddressSpace) {
+        address_space::measure().await?;
     }
     if wants(What::SmallAgent) {
         small_agent::measure().await?;

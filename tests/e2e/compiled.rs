@@ -1,5 +1,7 @@
 //! Tests agents that do not compile and get their code from a control node, as real processes.
 
+mod targets;
+
 use crate::harness::{ON_FULL_DISKS, eventually};
 use crate::members::{Member, Process};
 use std::path::Path;

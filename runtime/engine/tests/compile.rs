@@ -7,6 +7,8 @@
 mod rig;
 #[path = "compile/tiers.rs"]
 mod tiers;
+#[path = "compile/versions.rs"]
+mod versions;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -52,6 +54,10 @@ fn main() -> ExitCode {
         tiers::a_namespace_does_not_wait_for_the_backlog_of_another(),
         tiers::a_container_pays_for_its_compiles_within_its_limit(),
         tiers::a_handler_that_was_replaced_is_not_optimized(),
+        versions::the_code_for_released_agents_does_not_change(),
+        versions::code_for_another_version_stays_until_the_update_ends("here"),
+        versions::code_for_another_version_stays_until_the_update_ends("remote"),
+        versions::prepared_code_is_loaded_without_a_compiler(),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
