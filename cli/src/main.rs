@@ -18,6 +18,8 @@ mod kube;
 mod kubeconfig;
 #[cfg(feature = "control")]
 mod listing;
+#[cfg(any(target_env = "musl", test))]
+mod memcmp;
 #[cfg_attr(not(feature = "control"), allow(dead_code, reason = "an agent prints little"))]
 mod output;
 #[cfg_attr(not(feature = "control"), allow(dead_code, reason = "an agent has no kubeconfig"))]
