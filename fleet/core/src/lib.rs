@@ -4,6 +4,7 @@
 //! fields that they do not know, because agents, starters and control nodes of different releases share these types.
 
 mod version;
+pub mod waves;
 mod wire;
 
 pub use version::{InvalidVersion, Version};

@@ -1,0 +1,25 @@
+//! Rollouts in waves of Sites, for agents and for DaemonSets.
+//!
+//! [`plan`] takes the state of each node and the stored [`Record`], and returns the next record and an [`Order`] for
+//! each node. [`agents`] applies it to an AgentUpdate, and [`operate`] makes an administrator's changes.
+//!
+//! Invariants: the record is the only memory, and a node is told to update only after the record that admits its Site
+//! has been stored. A revision leaves the first wave only on evidence that it works, never for lack of bad news.
+
+pub mod agents;
+mod machine;
+mod operations;
+mod record;
+mod settings;
+mod status;
+#[cfg(test)]
+mod tests;
+mod window;
+
+pub use agents::{KIND, OWNER, PATH, RESOURCE};
+pub use machine::{Decision, Member, Order, Progress, Rollout, most_common, plan};
+pub use operations::{Operation, OperationError, operate};
+pub use record::Record;
+pub use settings::{APPROVED, Controls, ENABLED, PAUSED, RESUMED, Settings};
+pub use status::{CONDITION, Phase, RECORD_CONDITION, Status};
+pub use window::Window;

@@ -1,0 +1,145 @@
+//! AgentUpdates: turns the reports of nodes into their progress, and the orders of the waves into requests.
+
+use std::collections::BTreeMap;
+
+use dhow_api::field::{Fault, Faults, Path};
+use dhow_api::selector::{self, LabelSelector};
+use dhow_api::{Tree, meta};
+use dhow_types::Time;
+
+use super::{Controls, Member, Order, Progress, Record, Rollout, Settings, Status, Window, most_common};
+use crate::{Phase, Report, Request, Version, wire};
+
+/// The name of the kind.
+pub const KIND: &str = "AgentUpdate";
+/// The resource, as in keys of the state.
+pub const RESOURCE: &str = "agentupdates.dhow.dev";
+/// The path of the collection.
+pub const PATH: &str = "/apis/dhow.dev/v1alpha1/agentupdates";
+/// The annotation of a Node that names the AgentUpdate which wrote its request.
+pub const OWNER: &str = "dhow.dev/agent-update-owner";
+
+/// The wishes of an AgentUpdate.
+#[derive(Clone, Debug)]
+pub struct Spec {
+    pub version: Version,
+    pub trial_seconds: Option<u64>,
+    pub settings: Settings,
+    pub controls: Controls,
+}
+
+impl Spec {
+    /// Reads an AgentUpdate, or returns all its faults.
+    pub fn of(update: &Tree) -> Result<Self, Faults> {
+        let mut faults = Faults::new();
+        let text = meta::text(update, "spec.version");
+        let version = text.parse::<Version>().ok();
+        if version.is_none() {
+            faults.push(Fault::invalid("spec.version", text, "must be a version such as 0.4.1 or 0.5.0-rc.1"));
+        }
+        if let Some(tree) = meta::at(update, "spec.nodeSelector") {
+            selector::validate(&Path::root("spec").field("nodeSelector"), tree, &mut faults);
+            let keys = tree.as_object().into_iter().flat_map(serde_json::Map::keys);
+            for key in keys.filter(|key| !matches!(key.as_str(), "matchLabels" | "matchExpressions")) {
+                faults.push(Fault::forbidden(format!("spec.nodeSelector.{key}"), "put labels under matchLabels"));
+            }
+        }
+        let settings = Settings::of_agent_update(update, &mut faults);
+        let controls = Controls::of(update, &mut faults);
+        let trial_seconds = meta::int(update, "spec.trialSeconds").and_then(|seconds| u64::try_from(seconds).ok());
+        match version {
+            Some(version) if faults.is_empty() => Ok(Self { version, trial_seconds, settings, controls }),
+            _ => Err(faults),
+        }
+    }
+}
+
+/// Returns the selector for the nodes of an AgentUpdate.
+pub fn node_selector(update: &Tree) -> LabelSelector {
+    meta::at(update, "spec.nodeSelector").map_or_else(LabelSelector::everything, |tree| {
+        LabelSelector::from_tree(tree).unwrap_or_else(|_| LabelSelector::nothing())
+    })
+}
+
+/// A node of an AgentUpdate. The first fields are those of a [`Member`].
+#[derive(Clone, Copy, Debug)]
+pub struct Agent<'a> {
+    pub name: &'a str,
+    pub site: Option<&'a str>,
+    pub is_online: bool,
+    pub heard: Time,
+    pub request: Option<&'a Request>,
+    pub report: Option<&'a Report>,
+}
+
+/// The result of [`plan`].
+#[derive(Clone, Debug)]
+pub struct Decision {
+    pub status: Status,
+    /// The request that each agent's Node should have.
+    pub requests: Vec<Option<Request>>,
+    pub wake: Option<Time>,
+}
+
+/// Decides the next step of an AgentUpdate. The status and the requests may be written in any order.
+pub fn plan(
+    now: Time,
+    spec: &Spec,
+    agents: &[Agent<'_>],
+    windows: &BTreeMap<&str, &Window>,
+    stored: &Record,
+) -> Decision {
+    let members: Vec<Member<'_>> = agents
+        .iter()
+        .map(|agent| {
+            let Agent { name, site, is_online, heard, .. } = *agent;
+            Member { name, site, is_online, heard, progress: progress(agent, &spec.version, stored.attempt) }
+        })
+        .collect();
+    let revision = spec.version.as_str();
+    let reports = agents.iter().filter_map(|agent| agent.report).filter(|report| report.unable.is_none());
+    // What nodes claim to run never exempts the wanted version from the first wave.
+    let baseline = most_common(reports.map(|report| report.version.as_str())).filter(|version| *version != revision);
+    let rollout =
+        Rollout { revision, baseline, settings: &spec.settings, controls: &spec.controls, members: &members, windows };
+    let super::Decision { status, orders, wake } = super::plan(now, &rollout, stored);
+    let requests = agents.iter().zip(&members).zip(orders).map(|((agent, member), order)| {
+        let current = agent.request.filter(|request| request.version == spec.version).cloned();
+        match (&member.progress, order) {
+            (Progress::Outdated | Progress::Preparing, Order::Update) => {
+                let window = agent.site.and_then(|site| windows.get(site)).filter(|_| !status.record.undoing);
+                Some(Request {
+                    switch_until: window.and_then(|window| window.next_change(now)),
+                    trial_seconds: spec.trial_seconds,
+                    ..Request::new(spec.version.clone(), stored.attempt)
+                })
+            }
+            // The download may continue.
+            (Progress::Outdated | Progress::Preparing, _) => current.map(|it| Request { may_switch: false, ..it }),
+            // This lets the Node show that it is out of date.
+            (Progress::Skipped(_), _) => Some(Request { may_switch: false, ..Request::new(spec.version.clone(), 0) }),
+            _ => current,
+        }
+    });
+    let requests = requests.collect();
+    Decision { status, requests, wake }
+}
+
+fn progress(agent: &Agent<'_>, version: &Version, attempt: u64) -> Progress {
+    let Some(report) = agent.report else {
+        return Progress::Skipped("its agent is too old to update itself".to_owned());
+    };
+    let is_asked = agent.request.is_some_and(|it| it.version == *version && it.attempt == attempt && it.may_switch);
+    match (report.progress(version, attempt), report.unable) {
+        // Even with the wanted version, such a node is no evidence that the release works.
+        (_, Some(unable)) => Progress::Skipped(unable.explain().to_owned()),
+        (wire::Progress::Done, _) => Progress::Updated,
+        (wire::Progress::Unable, _) => Progress::Skipped("its installed binary is newer".to_owned()),
+        (wire::Progress::Failed, _) => {
+            Progress::Failed(report.failure.as_ref().map(|failure| failure.message.clone()).unwrap_or_default())
+        }
+        _ if report.phase == Phase::Trial && report.target.as_ref() == Some(version) => Progress::Starting,
+        _ if is_asked => Progress::Preparing,
+        _ => Progress::Outdated,
+    }
+}

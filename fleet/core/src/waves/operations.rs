@@ -1,0 +1,84 @@
+//! Pause, resume, approve and undo, as changes to an AgentUpdate or a DaemonSet.
+
+use dhow_api::{Tree, meta};
+
+use super::{APPROVED, PAUSED, Phase, RESUMED, Status};
+
+/// An administrator's intervention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Pause,
+    /// Ends a pause. If there is none, continues without the failed and silent nodes, and has failed agents try again.
+    Resume,
+    /// Lets the current revision leave the first wave.
+    Approve,
+    /// Returns to the last completed revision.
+    Undo,
+}
+
+/// Why an [`Operation`] does not apply.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OperationError {
+    #[error("it has no rollout in waves; a DaemonSet needs the annotation `dhow.dev/waves: \"true\"`")]
+    NoWaves,
+    #[error("its status does not show its last change yet; try again")]
+    Outdated,
+    #[error("the rollout is not paused, halted or blocked, but {}", .0.as_str())]
+    NotStopped(Phase),
+    #[error("an undo cannot be paused")]
+    Undoing,
+    #[error("no earlier revision is known to work; set the wanted version or template instead")]
+    NoEarlierRevision,
+    #[error("the template of revision `{0}` is no longer stored; apply the earlier manifest instead")]
+    RevisionGone(String),
+}
+
+/// Returns the changed object. It keeps its `resourceVersion`, so that the write fails if the rollout has moved on.
+///
+/// `revisions` are the ControllerRevisions of the namespace. Only the undo of a DaemonSet needs them.
+pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Result<Tree, OperationError> {
+    let is_daemon_set = meta::at(object, "spec.template").is_some();
+    let missing = if is_daemon_set { OperationError::NoWaves } else { OperationError::Outdated };
+    let Status { phase, failed, record, .. } = Status::of(object).ok_or(missing)?;
+    let is_current = meta::int(object, "status.observedGeneration").unwrap_or(0) >= meta::generation(object);
+    let mut changed = object.clone();
+    match operation {
+        Operation::Pause if phase == Phase::Undoing => return Err(OperationError::Undoing),
+        Operation::Pause => meta::set_annotation(&mut changed, PAUSED, "true"),
+        Operation::Resume if meta::annotation(object, PAUSED) == Some("true") => remove(&mut changed, PAUSED),
+        _ if !is_current => return Err(OperationError::Outdated),
+        Operation::Resume if failed > 0 || matches!(phase, Phase::Halted | Phase::Blocked) => {
+            meta::set_annotation(&mut changed, RESUMED, &record.attempt.to_string());
+        }
+        Operation::Resume => return Err(OperationError::NotStopped(phase)),
+        Operation::Approve => meta::set_annotation(&mut changed, APPROVED, &record.revision),
+        Operation::Undo => {
+            let target = record.undo_target().ok_or(OperationError::NoEarlierRevision)?;
+            if is_daemon_set {
+                let gone = || OperationError::RevisionGone(target.to_owned());
+                meta::set(&mut changed, "spec.template", template(object, target, revisions).ok_or_else(gone)?);
+            } else {
+                meta::set(&mut changed, "spec.version", target);
+            }
+            remove(&mut changed, APPROVED);
+            remove(&mut changed, PAUSED);
+        }
+    }
+    Ok(changed)
+}
+
+fn template(set: &Tree, hash: &str, revisions: &[Tree]) -> Option<Tree> {
+    let revision = revisions.iter().find(|revision| {
+        meta::label(revision, "controller-revision-hash") == Some(hash)
+            && meta::controller_of(revision).is_some_and(|owner| owner.uid == meta::uid(set))
+    })?;
+    let mut template = meta::at(revision, "data.spec.template")?.clone();
+    meta::remove(&mut template, "$patch");
+    Some(template)
+}
+
+fn remove(object: &mut Tree, annotation: &str) {
+    if let Some(Tree::Object(annotations)) = meta::at_mut(object, "metadata.annotations") {
+        annotations.retain(|key, _| key != annotation);
+    }
+}

@@ -1,0 +1,82 @@
+//! The status of a rollout, and its place in each kind.
+
+use std::collections::BTreeMap;
+
+use dhow_api::{Tree, meta};
+use serde::{Deserialize, Serialize};
+
+use super::record::{FORMAT, Record};
+
+/// The condition of a DaemonSet whose reason is the [`Phase`].
+pub const CONDITION: &str = "Waves";
+/// The condition of a DaemonSet whose message is the [`Status`] as JSON. The kind's status has no other free field, and
+/// tools that apply manifests would remove an annotation or report it as drift.
+pub const RECORD_CONDITION: &str = "WavesRecord";
+
+/// The state of a rollout.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    #[default]
+    Progressing,
+    /// In the pause after a wave.
+    Observing,
+    AwaitingApproval,
+    /// Waiting for a window, or briefly for a node.
+    Waiting,
+    /// Nothing has failed, but there is no evidence that the revision works, or the settings are invalid.
+    Blocked,
+    Paused,
+    Halted,
+    Undoing,
+    /// No online node is left to update.
+    Complete,
+}
+
+impl Phase {
+    /// Returns the name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Progressing => "Progressing",
+            Self::Observing => "Observing",
+            Self::AwaitingApproval => "AwaitingApproval",
+            Self::Waiting => "Waiting",
+            Self::Blocked => "Blocked",
+            Self::Paused => "Paused",
+            Self::Halted => "Halted",
+            Self::Undoing => "Undoing",
+            Self::Complete => "Complete",
+        }
+    }
+}
+
+/// The progress of a rollout.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Status {
+    pub phase: Phase,
+    pub message: String,
+    /// The number of waves that have begun; 0 when the rollout is complete.
+    pub wave: usize,
+    /// All selected nodes, including the skipped ones.
+    pub nodes: usize,
+    pub updated: usize,
+    /// The offline nodes that have yet to update.
+    pub offline: usize,
+    pub failed: usize,
+    /// The number of nodes that cannot follow, by cause.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub skipped: BTreeMap<String, usize>,
+    pub record: Record,
+}
+
+impl Status {
+    /// Reads the status of an AgentUpdate or a DaemonSet. Returns `None` if it has no rollout in waves.
+    pub fn of(object: &Tree) -> Option<Self> {
+        let conditions = meta::list(object, "status.conditions");
+        let status: Self = match conditions.iter().find(|it| meta::text(it, "type") == RECORD_CONDITION) {
+            Some(condition) => serde_json::from_str(meta::text(condition, "message")).ok()?,
+            None => Self::deserialize(object.get("status")?).ok()?,
+        };
+        (status.record.format == FORMAT).then_some(status)
+    }
+}
