@@ -129,6 +129,7 @@ pub(crate) struct Cache {
     /// The hosts and costs of Ingresses.
     pub(crate) ingresses: Directory,
     heartbeats: BTreeMap<String, Time>,
+    renewals: BTreeMap<String, Time>,
     ready_seen: BTreeMap<String, Time>,
     absences: BTreeMap<String, Absence>,
     /// Nodes that pods are bound to and that do not exist, since when.
@@ -290,6 +291,9 @@ impl Cache {
         let name = &*seen.key.name;
         if seen.is(resource::LEASES) && &*seen.key.namespace == LEASE_NAMESPACE && seen.new.is_some() {
             self.heartbeats.insert(name.to_owned(), now);
+            if seen.old.is_some() {
+                self.renewals.insert(name.to_owned(), now);
+            }
             self.absences.retain(|_, absence| !absence.is_over(now));
         } else if seen.is(resource::NODES) {
             if seen.new.is_some() {
@@ -387,6 +391,7 @@ impl Cache {
         }
         let name = &*seen.key.name;
         if seen.is(resource::LEASES) && &*seen.key.namespace == LEASE_NAMESPACE && seen.new.is_none() {
+            self.renewals.remove(name);
             // Of a node without a lease its condition still tells.
             if self.named::<Node>(name).is_none() {
                 self.heartbeats.remove(name);
@@ -611,6 +616,12 @@ impl Cache {
         self.ready_seen.get(node).copied()
     }
 
+    /// Returns when this leader last saw a node renew its Lease, or the epoch. Unlike [`Self::heartbeat`], this is proof
+    /// of life: a new grace period does not move it.
+    pub(crate) fn renewed(&self, node: &str) -> Time {
+        self.renewals.get(node).copied().unwrap_or_default()
+    }
+
     /// When a node was last heard of, by our clock.
     pub(crate) fn heartbeat(&self, node: &str) -> Option<Time> {
         self.heartbeats.get(node).copied()
@@ -658,10 +669,11 @@ impl Cache {
     }
 
     /// Returns the number of entries of each map.
-    pub(crate) fn sizes(&self) -> [(&'static str, usize); 17] {
+    pub(crate) fn sizes(&self) -> [(&'static str, usize); 18] {
         [
             ("objects", self.objects.values().map(BTreeMap::len).sum()),
             ("uids", self.by_uid.len()),
+            ("lease renewals", self.renewals.len()),
             ("owners", self.dependents.len()),
             ("groups", self.group_revision.len()),
             ("pod controllers", self.pods_by_controller.len()),

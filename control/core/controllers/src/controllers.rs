@@ -57,6 +57,7 @@ pub(crate) static CONTROLLERS: &[Controller] = &[
     nodes::node_lifecycle::CONTROLLER,
     nodes::eviction_rate::CONTROLLER,
     nodes::site::CONTROLLER,
+    nodes::agent_update::CONTROLLER,
     nodes::node_ipam::CONTROLLER,
     workloads::pod_gc::CONTROLLER,
     nodes::taint_eviction::CONTROLLER,

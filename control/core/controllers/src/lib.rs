@@ -31,6 +31,7 @@ mod plan;
 mod queue;
 mod scheduler;
 mod views;
+mod waves;
 
 pub use config::Config;
 pub use controllers::{

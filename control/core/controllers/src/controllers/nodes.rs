@@ -1,5 +1,6 @@
-//! Controllers for Nodes: Pod address ranges, health and eviction.
+//! Controllers for Nodes: Pod address ranges, health, eviction and agent updates.
 
+pub(super) mod agent_update;
 pub(super) mod eviction_rate;
 pub(super) mod node_ipam;
 pub(super) mod node_lifecycle;

@@ -4,6 +4,7 @@ use super::resources::{Resources, whole};
 use super::taints::blocking_taints;
 use crate::conditions::condition;
 use dhow_api::{Tree, meta};
+use dhow_fleet::{REPORT_ANNOTATION, REQUEST_ANNOTATION, Report, Request, waves};
 use dhow_net_types::{Cidr, INGRESS_NODE_LABEL, is_ingress_node};
 use dhow_replication::aside;
 use dhow_routes::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
@@ -83,6 +84,26 @@ pub(crate) struct Node {
     /// The value of [`VOLUME_FEATURES`].
     pub(crate) volume_features: String,
     pub(crate) set_aside: Vec<aside::SetAside>,
+    pub(crate) agent: Agent,
+}
+
+/// The annotations about the version of a node's agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Agent {
+    /// The AgentUpdate that wrote the request.
+    pub(crate) owner: Option<String>,
+    pub(crate) request: Option<Request>,
+    pub(crate) report: Option<Report>,
+}
+
+impl Agent {
+    fn of(node: &Tree) -> Self {
+        Self {
+            owner: meta::annotation(node, waves::OWNER).map(str::to_owned),
+            request: meta::annotation(node, REQUEST_ANNOTATION).and_then(|json| serde_json::from_str(json).ok()),
+            report: meta::annotation(node, REPORT_ANNOTATION).and_then(|json| serde_json::from_str(json).ok()),
+        }
+    }
 }
 
 /// Where the world can come in by a node.
@@ -203,6 +224,7 @@ impl Node {
                 .collect(),
             volume_features: volume_features(&tree).to_owned(),
             set_aside: aside::parse(meta::annotation(&tree, aside::ANNOTATION)),
+            agent: Agent::of(&tree),
             pod_cidr: (!cidr.is_empty()).then(|| cidr.to_owned()),
             has_one_range: meta::annotation(&tree, "dhow.dev/quic-address").is_some()
                 && meta::annotation(&tree, "dhow.dev/key-id").is_none(),

@@ -1,17 +1,22 @@
 //! The view of a Site.
 
 use dhow_api::site::Profile;
+use dhow_fleet::waves::Window;
 use dhow_state::Object;
 use std::sync::Arc;
 
 /// A Site.
 #[derive(Clone, Debug)]
 pub(crate) struct Site {
+    pub(crate) name: Arc<str>,
     pub(crate) profile: Profile,
+    pub(crate) window: Option<Window>,
 }
 
 impl Site {
     pub(super) fn read(object: &Arc<Object>) -> Self {
-        Self { profile: Profile::of(&object.tree()) }
+        let tree = object.tree();
+        let window = Window::of(&tree).unwrap_or_else(|_| Some(Window::closed()));
+        Self { name: Arc::clone(&object.key.name), profile: Profile::of(&tree), window }
     }
 }

@@ -14,6 +14,7 @@ pub(super) mod pods;
 mod policy;
 mod quota;
 pub(super) mod volumes;
+mod waves;
 
 use super::{Context, Part};
 use crate::access::rbac;
@@ -74,6 +75,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["namespaces"], admit: pod_security::admit_namespace, ..NOTHING },
     Plugin { resources: &["namespaces"], default: hardening::label_namespace, ..NOTHING },
     Plugin { resources: &["pods"], release: hardening::release_pod, ..NOTHING },
+    Plugin { resources: waves::RESOURCES, admit: waves::admit, ..NOTHING },
     Plugin { resources: ROLES, admit: grant, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], admit: refuse_reserved_resource, ..NOTHING },
     Plugin {

@@ -40,8 +40,12 @@ pub(super) const SNAPSHOT: Bundle = Bundle {
     revision: 1,
     files: &[include_str!("snapshot.yaml")],
 };
-pub(super) const SITE: Bundle =
-    Bundle { group: "dhow.dev", plurals: &["sites"], revision: 1, files: &[include_str!("site.yaml")] };
+pub(super) const SITE: Bundle = Bundle {
+    group: "dhow.dev",
+    plurals: &["sites", "agentupdates"],
+    revision: 2,
+    files: &[include_str!("site.yaml"), include_str!("agent_update.yaml")],
+};
 
 /// The files of one API group. It repeats their names and revision, so that an up-to-date cluster parses nothing.
 pub(super) struct Bundle {

@@ -16,7 +16,7 @@ definitions:
       schema:
         openAPIV3Schema:
           type: object
-          title: Built into Dhow, revision 1
+          title: Built into Dhow, revision 2
           description: A Site holds the settings of the nodes whose label dhow.dev/site has its name.
           properties:
             apiVersion: {type: string, description: API group and version.}
@@ -70,6 +70,21 @@ definitions:
                   maxItems: 256
                   description: >-
                     Services outside the site that its nodes also learn about, as NAMESPACE/NAME or NAMESPACE/*.
+                # Admission checks the values, with the parser that the controllers use.
+                updateWindow:
+                  type: object
+                  required: [start, end, timeZone]
+                  properties:
+                    start: {type: string, description: 'The local time at which it opens, such as 22:00.'}
+                    end: {type: string, description: 'The local time at which it closes, possibly on the next day.'}
+                    timeZone: {type: string, description: 'An IANA time zone, such as Europe/Berlin.'}
+                    days:
+                      type: array
+                      items: {type: string}
+                      minItems: 1
+                      maxItems: 7
+                      description: The days on which it opens, from Mon to Sun; all by default.
+                  description: The time in which rollouts in waves may update the site's nodes; any time by default.
               default: {}
               description: The settings.
             metadata: {type: object}

@@ -1,13 +1,15 @@
 //! DaemonSets: one Pod on each node that the scheduler would allow.
 //!
 //! `manage` creates missing Pods and deletes surplus ones, `update` replaces outdated Pods, `template` builds the Pod
-//! for a node, `prefetch` has new images fetched first, and `status` computes the status.
+//! for a node, `prefetch` has new images fetched first, `waves` limits an update to some Sites, and `status` computes
+//! the status.
 
 mod manage;
 mod prefetch;
 mod status;
 mod template;
 mod update;
+mod waves;
 
 use super::adoption::{Claimed, Controls, claim_pods, wake_owners};
 use super::history::{self, Owner};
@@ -24,6 +26,7 @@ use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use waves::Waves;
 
 /// Pods that one round starts, and as many that it stops.
 const BURST_MAX: usize = 250;
@@ -60,6 +63,10 @@ struct Spot<'a> {
     fit: Fit,
     /// True if rollouts pass the node until it returns.
     is_offline: bool,
+    /// True if the node is to have a Pod of the present template or, until its wave, of the stable one.
+    is_desired: bool,
+    /// False if waves exclude the node from the rolling update and its budget.
+    may_update: bool,
     pods: Vec<&'a Arc<Pod>>,
     /// The Pods that only prefetch images.
     requests: Vec<&'a Arc<Pod>>,
@@ -80,6 +87,7 @@ struct Round<'a> {
     images: BTreeSet<String>,
     /// True if nodes of a site fetch them before their old Pod is deleted.
     prefetches: bool,
+    waves: Option<Waves<'a>>,
 }
 
 /// The nodes on which a round starts pods, and the pods that it stops.
@@ -111,7 +119,12 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let hash = history.present.object.index.label(REVISION_HASH).unwrap_or_default();
     let tree = set.object.tree();
     let template = template::of(&tree, hash);
-    let round = Round::new(ctx, set, hash, &template, pods);
+    let mut round = Round::new(ctx, set, hash, &template, pods);
+    round.plan_waves(&tree, &history, &mut plan);
+    if round.waves.as_ref().is_some_and(Waves::must_store_first) {
+        round.write_status(&mut plan);
+        return plan;
+    }
     let mut changes = round.manage(&mut plan);
     if changes.start.is_empty() && changes.stop.is_empty() && !set.on_delete {
         changes = round.update(&mut plan);
@@ -124,6 +137,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         let is_used = |revision: &Revision| {
             let hash = revision.object.index.label(REVISION_HASH);
             pods().any(|pod| pod.label(REVISION_HASH) == hash)
+                || round.waves.as_ref().is_some_and(|waves| waves.status.record.undo_target() == hash)
         };
         history.forget(is_used, set.history_max, &mut plan);
     }
@@ -148,7 +162,16 @@ impl<'a> Round<'a> {
                 by_node.remove(name).unwrap_or_default().into_iter().partition(|pod| prefetch::is_request(pod));
             pods.sort_by_key(|pod| (pod.node.is_none(), pod.created, pod.object.key.name.clone()));
             let is_offline = node.ready == Some(ConditionStatus::Unknown) || ctx.cache.is_offline_at_site(node);
-            spots.push(Spot { name, fit: placement.fit(node), is_offline, pods, requests });
+            let fit = placement.fit(node);
+            spots.push(Spot {
+                name,
+                fit,
+                is_offline,
+                is_desired: fit == Fit::Starts,
+                may_update: true,
+                pods,
+                requests,
+            });
         }
         // Of nodes that are gone, the garbage collector for pods deletes those that were bound.
         let lost = by_node.into_values().map(|pods| pods.into_iter().filter(|pod| pod.node.is_none()).collect());
@@ -156,17 +179,20 @@ impl<'a> Round<'a> {
             name: "",
             fit: Fit::Never,
             is_offline: false,
+            is_desired: false,
+            may_update: true,
             pods,
             requests: Vec::new(),
         }));
-        let desired = spots.iter().filter(|spot| spot.fit == Fit::Starts).count();
+        let desired = spots.iter().filter(|spot| spot.is_desired).count();
         let generation = meta::label(template, template::GENERATION.0).map(str::to_owned);
         let desired = i64::try_from(desired).unwrap_or(i64::MAX);
         // With a surge, the old Pod stays until the new one is available anyway.
         let prefetches = !set.on_delete
             && set.max_surge(desired) == 0
             && meta::annotation(&set.object.metadata(), PREFETCH) != Some("false");
-        Self { ctx, set, hash, generation, spots, desired, images: prefetch::images(&template["spec"]), prefetches }
+        let images = prefetch::images(&template["spec"]);
+        Self { ctx, set, hash, generation, spots, desired, images, prefetches, waves: None }
     }
 
     /// Whether a pod has the present template. Its revision may be another one that somebody made of the same template:
@@ -187,7 +213,8 @@ impl<'a> Round<'a> {
         let mut names = Names::new(self.ctx, &self.set.object);
         let prefix = format!("{}-", self.set.object.key.name);
         for node in changes.start.iter().take(burst) {
-            let mut pod = pods::from_template(&self.set.object, template);
+            let stable = self.waves.as_ref().and_then(|waves| waves.template_for(node));
+            let mut pod = pods::from_template(&self.set.object, stable.unwrap_or(template));
             meta::set_name(&mut pod, &names.next(&prefix));
             template::bind_to(&mut pod, node);
             pods::create(&self.set.object, pod, plan);

@@ -48,8 +48,9 @@ impl<'a> Round<'a> {
                     changes.stop.push(pod);
                 }
             }
+            let is_due = spot.may_update && !spot.is_offline && !has_new;
             // Pods that run come first: a request could take the quota that an old Pod has just freed.
-            if changes.start.is_empty() && kept.is_none() && !spot.is_offline && !has_new && self.needs_images(spot) {
+            if changes.start.is_empty() && kept.is_none() && is_due && self.needs_images(spot) {
                 changes.prefetch.push(spot.name);
             }
         }

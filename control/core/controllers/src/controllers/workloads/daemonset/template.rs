@@ -22,11 +22,16 @@ const TERMS: &str = "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredD
 
 /// The pod template of a set, labelled with the hash of its revision.
 pub(super) fn of(set: &Tree, hash: &str) -> Tree {
-    let mut template = meta::at(set, "spec.template").cloned().unwrap_or(Tree::Null);
-    meta::set_label(&mut template, REVISION_HASH, hash);
+    let mut template = labelled(meta::at(set, "spec.template").cloned().unwrap_or(Tree::Null), hash);
     if let Some(generation) = meta::annotation(set, GENERATION.1) {
         meta::set_label(&mut template, GENERATION.0, generation);
     }
+    template
+}
+
+/// Adds the hash of its revision and the tolerations to a template.
+pub(super) fn labelled(mut template: Tree, hash: &str) -> Tree {
+    meta::set_label(&mut template, REVISION_HASH, hash);
     let mut tolerations = meta::list(&template, "spec.tolerations").to_vec();
     let network = meta::truth(&template, "spec.hostNetwork").then_some(NO_NETWORK);
     for (key, effect) in TOLERATED.into_iter().chain(network) {

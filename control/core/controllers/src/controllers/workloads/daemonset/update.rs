@@ -37,7 +37,7 @@ impl<'a> Round<'a> {
     fn stop_first(&self) -> Changes<'a> {
         let mut unavailable = 0;
         let (mut stop, mut candidates) = (Vec::new(), Vec::new());
-        for spot in self.spots.iter().filter(|spot| !spot.pods.is_empty()) {
+        for spot in self.spots.iter().filter(|spot| spot.may_update && !spot.pods.is_empty()) {
             match self.pair(spot) {
                 Pair { new, .. } if spot.is_offline => {
                     unavailable += usize::from(new.is_some_and(|new| self.suggests_bad_template(new, spot.name)));
@@ -77,7 +77,7 @@ impl<'a> Round<'a> {
     fn start_first(&self, surge: usize) -> Changes<'a> {
         let mut under_way = 0;
         let (mut start, mut candidates) = (Vec::new(), Vec::new());
-        for spot in self.spots.iter().filter(|spot| spot.fit == Fit::Starts && !spot.is_offline) {
+        for spot in self.spots.iter().filter(|spot| spot.may_update && spot.fit == Fit::Starts && !spot.is_offline) {
             match self.pair(spot) {
                 Pair { new: None, old: Some(old) } if self.is_available(old) => candidates.push(spot.name),
                 Pair { new: None, old: Some(old) } if is_unconfirmed(old) => {}

@@ -1,0 +1,151 @@
+//! Waves: limits a rolling update to the Sites whose turn it is. The other nodes follow the stable template, also for
+//! new Pods and for the choice of nodes.
+
+use super::{Fit, Placement, Round, Spot, is_unconfirmed, template};
+use crate::controllers::workloads::history::History;
+use crate::events::Note;
+use crate::plan::Plan;
+use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH};
+use crate::waves::{report_faults, site_of, windows};
+use dhow_api::site::PREFETCH;
+use dhow_api::{Tree, meta};
+use dhow_fleet::waves::{self, Controls, Decision, Member, Order, Progress, Rollout, Settings, Status};
+use std::collections::BTreeSet;
+
+/// The rollout of a set with waves.
+pub(super) struct Waves<'a> {
+    pub(super) stored: Status,
+    pub(super) status: Status,
+    stable_template: Option<Tree>,
+    /// The nodes that follow the stable template.
+    held: BTreeSet<&'a str>,
+}
+
+impl Waves<'_> {
+    /// Returns the template for a new Pod on a node, unless that is the present one.
+    pub(super) fn template_for(&self, node: &str) -> Option<&Tree> {
+        self.stable_template.as_ref().filter(|_| self.held.contains(node))
+    }
+
+    /// Returns whether the status has to be stored before any Pod changes. A Pod may be the only trace of a failure.
+    pub(super) fn must_store_first(&self) -> bool {
+        let (old, new) = (&self.stored.record, &self.status.record);
+        old.attempt != new.attempt || new.failures.keys().any(|node| !old.failures.contains_key(node))
+    }
+}
+
+impl Round<'_> {
+    /// Gives each node its order, if the set asks for waves.
+    pub(super) fn plan_waves(&mut self, set: &Tree, history: &History<'_>, plan: &mut Plan) {
+        let Some((stored, Decision { status, orders, wake })) = self.decide(set) else { return };
+        wake.into_iter().for_each(|at| plan.again_in(at.ms_since(self.ctx.now)));
+        let stable = status.record.stable().filter(|stable| *stable != self.hash);
+        let stable_template = stable.and_then(|hash| {
+            let revision = history.revisions.iter().find(|it| it.object.index.label(REVISION_HASH) == Some(hash))?;
+            Some(template::labelled(revision.template_tree(), hash))
+        });
+        if let (Some(hash), None) = (stable, &stable_template) {
+            let why = format!("The ControllerRevision {hash} was deleted, so nodes get no new Pod before their wave");
+            plan.notes.push(Note::warning(&self.set.object, "StableRevisionMissing", why));
+        }
+        let placement = stable_template.as_ref().map(|template| Placement::of(&template["spec"]));
+        let mut held = BTreeSet::new();
+        let mut spots = std::mem::take(&mut self.spots);
+        for (spot, order) in spots.iter_mut().zip(orders) {
+            let Some(node) = self.ctx.cache.named::<Node>(spot.name) else { continue };
+            let has_new = spot.pods.iter().any(|pod| pod.active() && self.is_present(pod));
+            // The waves account for these nodes. If they used up `maxUnavailable`, a rollout could not be resumed.
+            let is_written_off = spot.is_offline || (has_new && status.record.failures.contains_key(spot.name));
+            spot.may_update = order == Order::Update && !is_written_off;
+            let has_old = spot.pods.iter().any(|pod| !self.is_present(pod));
+            if stable.is_some() && !has_new && (order == Order::Hold || (order == Order::Wait && has_old)) {
+                spot.fit = placement.as_ref().map_or(Fit::Stays, |placement| placement.fit(node));
+                self.desired += i64::from(!spot.is_desired && spot.fit == Fit::Starts);
+                spot.is_desired |= spot.fit == Fit::Starts;
+                held.insert(spot.name);
+            }
+        }
+        self.spots = spots;
+        self.waves = Some(Waves { stored, status, stable_template, held });
+    }
+
+    /// Returns the stored status and the next decision.
+    fn decide(&self, set: &Tree) -> Option<(Status, Decision)> {
+        let mut faults = Vec::new();
+        let settings = Settings::of_daemon_set(set, &mut faults)?;
+        let mut controls = Controls::of(set, &mut faults);
+        controls.paused |= !faults.is_empty();
+        let stored = Status::of(set).unwrap_or_default();
+        let old = self.spots.iter().flat_map(|spot| &spot.pods).filter(|pod| !self.is_present(pod));
+        // A new set has nothing to protect, so its first template is stable at once.
+        let baseline = waves::most_common(old.filter_map(|pod| pod.label(REVISION_HASH))).unwrap_or(self.hash);
+        let is_stable = stored.record.stable().unwrap_or(baseline) == self.hash;
+        let cache = self.ctx.cache;
+        let members = self.spots.iter().map(|spot| {
+            let node = cache.named::<Node>(spot.name);
+            Member {
+                name: spot.name,
+                site: node.and_then(|node| site_of(cache, node)),
+                is_online: node.is_some_and(|node| node.ready == Some(ConditionStatus::True)),
+                heard: cache.renewed(spot.name),
+                progress: node.map_or(Progress::Exempt, |node| self.progress(spot, node, is_stable)),
+            }
+        });
+        let rollout = Rollout {
+            revision: self.hash,
+            baseline: Some(baseline),
+            settings: &settings,
+            controls: &controls,
+            members: &members.collect::<Vec<Member<'_>>>(),
+            windows: &windows(cache),
+        };
+        let mut decision = waves::plan(self.ctx.now, &rollout, &stored.record);
+        report_faults(&mut decision.status, &faults);
+        Some((stored, decision))
+    }
+
+    fn progress(&self, spot: &Spot<'_>, node: &Node, is_stable: bool) -> Progress {
+        if let Some(new) = spot.pods.iter().rev().find(|pod| self.is_present(pod)) {
+            let serves = !new.deleting() && (self.is_available(new) || (spot.is_offline && is_unconfirmed(new)));
+            // Once a template is stable, a crash in the past says little about it.
+            return match failure(new).filter(|_| !(is_stable && serves)) {
+                Some(cause) => Progress::Failed(cause),
+                None if serves => Progress::Updated,
+                None if spot.is_offline && new.created > node.ready_changed => Progress::Preparing,
+                None => Progress::Starting,
+            };
+        }
+        let is_fetching =
+            spot.requests.iter().any(|pod| pod.label(PREFETCH) == Some(self.hash) && pod.phase != Phase::Succeeded);
+        match spot.fit {
+            Fit::Starts if spot.pods.is_empty() && is_stable => Progress::Starting,
+            Fit::Stays | Fit::Never if spot.pods.is_empty() => Progress::Exempt,
+            Fit::Stays if self.set.max_surge(self.desired) > 0 => {
+                Progress::Skipped("a taint keeps new Pods off it".to_owned())
+            }
+            _ if is_fetching || spot.pods.iter().all(|pod| pod.deleting()) => Progress::Preparing,
+            _ => Progress::Outdated,
+        }
+    }
+}
+
+/// Describes why a Pod ended or one of its containers was restarted. A restart of the node does not count.
+fn failure(pod: &Pod) -> Option<String> {
+    if pod.deleting() || (pod.restarts == 0 && pod.ready()) {
+        return None;
+    }
+    let (name, status) = (&pod.object.key.name, pod.object.part("status"));
+    if pod.phase == Phase::Failed {
+        return Some(format!("Pod {name} has failed. {}", meta::text(&status, "message")).trim_end().to_owned());
+    }
+    // Init containers run again, successfully, when their node restarts.
+    let inits = meta::list(&status, "initContainerStatuses").iter();
+    let inits = inits.filter(|init| meta::int(init, "lastState.terminated.exitCode").is_some_and(|code| code != 0));
+    inits.chain(meta::list(&status, "containerStatuses")).find_map(|container| {
+        let end = meta::at(container, "lastState.terminated")?;
+        let (reason, code) = (meta::text(end, "reason"), meta::int(end, "exitCode").unwrap_or(0));
+        let container = meta::text(container, "name");
+        (reason != "ContainerStatusUnknown")
+            .then(|| format!("container {container} of Pod {name} exited with code {code} ({reason})"))
+    })
+}
