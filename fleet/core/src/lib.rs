@@ -3,6 +3,7 @@
 //! Invariants: nothing here does I/O. The small agent links this crate, so it has few dependencies. Readers ignore
 //! fields that they do not know, because agents, starters and control nodes of different releases share these types.
 
+pub mod update;
 mod version;
 pub mod waves;
 mod wire;

@@ -23,9 +23,6 @@ const MESSAGE_BYTES_MAX: usize = 512;
 #[serde(rename_all = "camelCase")]
 pub struct Request {
     pub version: Version,
-    /// The release in the cluster's registry. Empty for the default location of `version`.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub release: String,
     /// A node tries a failed version again only when this number changes.
     #[serde(default)]
     pub attempt: u64,
@@ -43,7 +40,7 @@ pub struct Request {
 impl Request {
     /// Returns a request to switch to `version` as soon as possible.
     pub fn new(version: Version, attempt: u64) -> Self {
-        Self { version, release: String::new(), attempt, may_switch: true, switch_until: None, trial_seconds: None }
+        Self { version, attempt, may_switch: true, switch_until: None, trial_seconds: None }
     }
 
     /// Returns the length of the trial. The default leaves 30 s of two minutes for the way back.
@@ -129,6 +126,7 @@ pub enum Unable {
     NoKey,
     Embedded,
     ControlNode,
+    Emulated,
     #[serde(other)]
     Unknown,
 }
@@ -140,6 +138,7 @@ impl Unable {
             Self::NoKey => "its agent runs without --update-key",
             Self::Embedded => "it is embedded in another program",
             Self::ControlNode => "it runs in the process of a control node",
+            Self::Emulated => "it runs in an emulator that cannot start other programs",
             Self::Unknown => "its agent does not update itself",
         }
     }

@@ -1,0 +1,321 @@
+//! Decides which version of the agent runs.
+
+use dhow_types::{Machine, Time};
+
+use super::{Binary, Message, PROTOCOL, Problem, RECORD_FORMAT, Record, Status, TRIES_MAX, Trial};
+use crate::{Failure, Reason, Version};
+
+/// The interval of [`Message::Alive`].
+pub const ALIVE_EVERY_MS: u64 = 10_000;
+/// An agent that is silent for this long is killed. Slow flash memory can stall one for many seconds.
+const SILENCE_MAX_MS: u64 = 120_000;
+/// The time that an agent gets to exit, beyond the grace period of its containers.
+const STOP_MS: u64 = 10_000;
+/// A committed version is given up after this many exits in a row, each within [`STABLE_MS`] of its start.
+pub const CRASHES_MAX: u32 = 5;
+const STABLE_MS: u64 = 600_000;
+const CRASH_PAUSE_MS: u64 = 1_000;
+/// An unsaved record is saved when an agent has run for this long, and again at this interval if that fails.
+const SAVE_DELAY_MS: u64 = 10_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum In {
+    Message(Message),
+    /// The result of [`Out::Save`]. It must be the next input.
+    Saved(Result<(), String>),
+    /// The agent has exited or could not be run. Signal N has the code 128 + N.
+    Exited {
+        code: u8,
+        log: String,
+    },
+    /// The binary of [`Out::Start`] is missing or differs from its checksum.
+    Corrupt,
+    /// The starter got a signal to stop, which the driver has forwarded to the agent.
+    Terminate,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Out {
+    /// Replaces the stored record atomically.
+    Save(Record),
+    /// Runs a stored binary, or the installed one, and sends it the status.
+    Start(Option<Binary>, Status),
+    Send(Status),
+    /// Kills the agent. [`In::Exited`] follows.
+    Kill,
+    /// Deletes a stored version.
+    Remove(Version),
+    /// Logs why a version was given up.
+    Log(Failure),
+    Exit(u8),
+}
+
+#[derive(Clone, Debug)]
+enum State {
+    /// No agent runs until the deadline.
+    Paused,
+    /// The committed version runs.
+    Running {
+        since: Time,
+    },
+    /// The start of a trial is being saved.
+    Announcing(Trial),
+    /// The agent is exiting. A trial follows, or else the committed version.
+    Replacing(Option<Trial>),
+    /// A new version runs, and fails with the problem at the deadline.
+    Trying(Binary, Problem),
+    Committing(Binary),
+    /// The agent of a failed trial is exiting.
+    Reverting(Binary, Problem),
+    Ended,
+}
+
+/// The starter. Its first wake starts an agent.
+#[derive(Clone, Debug)]
+pub struct Starter {
+    installed: Version,
+    grace_ms: u64,
+    record: Record,
+    state: State,
+    /// When the state times out.
+    deadline: Option<Time>,
+    /// Set while `record` is not stored.
+    save_at: Option<Time>,
+    crashes: u32,
+    is_terminating: bool,
+}
+
+impl Starter {
+    /// Takes the stored record, or the default one. `grace_ms` is the time that containers get to exit at a switch.
+    pub fn new(now: Time, installed: Binary, mut record: Record, grace_ms: u64) -> Self {
+        // An installation by hand or by package supersedes all versions up to its own.
+        record.current.take_if(|binary| binary.version <= installed.version);
+        record.previous.take_if(|binary| binary.version <= installed.version);
+        record.failure.take_if(|failure| failure.version <= installed.version && record.current.is_none());
+        record.format = RECORD_FORMAT;
+        record.data_level = record.data_level.max(installed.data_level);
+        Self {
+            installed: installed.version,
+            grace_ms,
+            record,
+            state: State::Paused,
+            deadline: Some(now),
+            save_at: None,
+            crashes: 0,
+            is_terminating: false,
+        }
+    }
+
+    fn status(&self) -> Status {
+        let stop = matches!(self.state, State::Replacing(_) | State::Reverting(..));
+        Status { protocol: PROTOCOL, installed: self.installed.clone(), record: self.record.clone(), trial: None, stop }
+    }
+
+    fn enter(&mut self, state: State, deadline: Time) {
+        (self.state, self.deadline) = (state, Some(deadline));
+    }
+
+    fn start_committed(&mut self, now: Time, out: &mut Vec<Out>) {
+        self.enter(State::Running { since: now }, now + SILENCE_MAX_MS);
+        self.save_at = self.save_at.map(|_| now + SAVE_DELAY_MS);
+        out.push(Out::Start(self.record.current.clone(), self.status()));
+    }
+
+    fn keep_agent(&mut self, now: Time, out: &mut Vec<Out>) {
+        self.enter(State::Running { since: now }, now + SILENCE_MAX_MS);
+        out.push(Out::Send(self.status()));
+    }
+
+    fn stop_agent(&mut self, now: Time, next: State, out: &mut Vec<Out>) {
+        self.enter(next, now + self.grace_ms + STOP_MS);
+        out.push(Out::Send(self.status()));
+    }
+
+    fn end(&mut self, code: u8, out: &mut Vec<Out>) {
+        (self.state, self.deadline) = (State::Ended, None);
+        out.push(Out::Exit(code));
+    }
+
+    fn failure(&self, binary: &Binary, problem: &Problem, log: &str) -> Failure {
+        let is_external =
+            matches!(problem.reason, Reason::NoContact | Reason::Interrupted | Reason::Disk | Reason::Corrupt);
+        let failure = Failure::new(binary.version.clone(), binary.attempt, problem.reason, &problem.message, log);
+        Failure { retrying: is_external && self.record.tries < TRIES_MAX, ..failure }
+    }
+
+    fn fail(&mut self, binary: &Binary, problem: &Problem, log: &str, out: &mut Vec<Out>) {
+        let failure = self.failure(binary, problem, log);
+        out.push(Out::Log(failure.clone()));
+        self.record.failure = Some(failure);
+    }
+
+    fn committed(&self, binary: &Binary) -> Record {
+        let data_level = self.record.data_level.max(binary.data_level);
+        let current = Some(binary.clone()).filter(|binary| binary.version != self.installed);
+        let previous = self.record.current.clone().filter(|old| old.data_level >= data_level);
+        Record { data_level, current, previous, failure: None, tries: 0, ..self.record.clone() }
+    }
+
+    fn handle_message(&mut self, now: Time, message: Message, out: &mut Vec<Out>) {
+        match (&mut self.state, message) {
+            (State::Running { .. }, Message::Alive) => self.deadline = Some(now + SILENCE_MAX_MS),
+            _ if self.is_terminating => {}
+            (State::Running { .. }, Message::Switch(trial)) => {
+                let Binary { version, attempt, .. } = &trial.binary;
+                let last = self.record.failure.as_ref();
+                let is_retry = last.is_some_and(|last| last.version == *version && last.attempt == *attempt);
+                self.record.tries = if is_retry { self.record.tries.saturating_add(1) } else { 1 };
+                // The trial is stored as already failed, which is what a power cut must leave behind.
+                let problem = Problem::new(Reason::Interrupted, "the machine or the service stopped during the trial");
+                let failure = Some(self.failure(&trial.binary, &problem, ""));
+                out.push(Out::Save(Record { failure, ..self.record.clone() }));
+                self.state = State::Announcing(trial);
+            }
+            (State::Running { .. }, Message::Failed(failure)) => {
+                self.record.failure = Some(failure);
+                out.push(Out::Save(self.record.clone()));
+            }
+            (State::Running { .. }, Message::Restart(token)) => {
+                self.record.restarted = token;
+                out.push(Out::Save(self.record.clone()));
+                self.stop_agent(now, State::Replacing(None), out);
+            }
+            (State::Trying(_, known), Message::Waiting(problem)) => *known = problem,
+            (State::Trying(binary, _), Message::Commit) => {
+                let binary = binary.clone();
+                out.push(Out::Save(self.committed(&binary)));
+                self.state = State::Committing(binary);
+            }
+            (State::Trying(..), Message::Cancel) => {
+                out.push(Out::Save(self.record.clone()));
+                self.stop_agent(now, State::Replacing(None), out);
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_saved(&mut self, now: Time, result: Result<(), String>, out: &mut Vec<Out>) {
+        self.save_at = result.is_err().then(|| now + SAVE_DELAY_MS);
+        let result = result.map_err(|message| Problem { reason: Reason::Disk, message });
+        match (std::mem::replace(&mut self.state, State::Ended), result) {
+            (State::Announcing(trial), Ok(())) => self.stop_agent(now, State::Replacing(Some(trial)), out),
+            (State::Announcing(trial), Err(problem)) => {
+                self.fail(&trial.binary, &problem, "", out);
+                self.keep_agent(now, out);
+            }
+            (State::Committing(binary), Ok(())) => {
+                (self.record, self.crashes) = (self.committed(&binary), 0);
+                self.keep_agent(now, out);
+            }
+            (State::Committing(binary), Err(problem)) => self.stop_agent(now, State::Reverting(binary, problem), out),
+            (state, _) => self.state = state,
+        }
+    }
+
+    fn handle_exit(&mut self, now: Time, code: u8, exit: &Problem, log: &str, out: &mut Vec<Out>) {
+        let has_hung = self.deadline.is_none();
+        match std::mem::replace(&mut self.state, State::Ended) {
+            _ if self.is_terminating => self.end(code, out),
+            State::Replacing(Some(trial)) => {
+                let binary = trial.binary.clone();
+                let problem = Problem::new(Reason::Hung, "the agent did not finish starting");
+                self.enter(State::Trying(binary.clone(), problem), now + trial.limit_ms);
+                let stored = Some(binary).filter(|binary| binary.version != self.installed);
+                out.push(Out::Start(stored, Status { trial: Some(trial), ..self.status() }));
+            }
+            State::Trying(binary, _) => self.revert(now, &binary, exit, log, out),
+            State::Reverting(binary, problem) => self.revert(now, &binary, &problem, log, out),
+            State::Running { .. } if exit.reason == Reason::Corrupt => self.fall_back(now, exit, log, out),
+            // No version is left to fall back to, so the service manager sees what it would see without a starter.
+            State::Running { .. } if self.record.current.is_none() && !has_hung => self.end(code, out),
+            State::Running { since } => {
+                self.crashes = if now.ms_since(since) < STABLE_MS { self.crashes + 1 } else { 1 };
+                if self.crashes < CRASHES_MAX {
+                    return self.enter(State::Paused, now + CRASH_PAUSE_MS);
+                }
+                let last = if has_hung { "the agent stopped responding" } else { &exit.message };
+                let message = format!("{CRASHES_MAX} starts in a row failed: {last}");
+                self.fall_back(now, &Problem { reason: Reason::CrashLoop, message }, log, out);
+            }
+            _ => self.start_committed(now, out),
+        }
+    }
+
+    /// Returns from a failed trial.
+    fn revert(&mut self, now: Time, binary: &Binary, problem: &Problem, log: &str, out: &mut Vec<Out>) {
+        self.fail(binary, problem, log, out);
+        let is_needed = self.record.failure.as_ref().is_some_and(|failure| failure.retrying)
+            || self.record.binaries().any(|kept| kept.version == binary.version);
+        if !is_needed {
+            out.push(Out::Remove(binary.version.clone()));
+        }
+        out.push(Out::Save(self.record.clone()));
+        self.enter(State::Paused, now);
+    }
+
+    /// Gives up the committed version. This is saved only when an older one keeps running: if all fail, the cause is
+    /// the machine or its settings.
+    fn fall_back(&mut self, now: Time, problem: &Problem, log: &str, out: &mut Vec<Out>) {
+        if let Some(binary) = self.record.current.take() {
+            // The cluster may still ask for a newer version that has failed for good.
+            let newer = self.record.failure.take_if(|last| last.version > binary.version && !last.retrying);
+            self.record.tries = 0;
+            self.fail(&binary, problem, log, out);
+            self.record.failure = newer.or(self.record.failure.take());
+            // A newer previous version is one that an administrator has undone.
+            self.record.current = self.record.previous.take().filter(|previous| previous.version < binary.version);
+            self.save_at = Some(now);
+        }
+        self.crashes = 0;
+        self.start_committed(now, out);
+    }
+
+    fn save_due(&self) -> Option<Time> {
+        self.save_at.filter(|_| matches!(self.state, State::Running { .. }))
+    }
+}
+
+impl Machine for Starter {
+    type In = In;
+    type Out = Out;
+
+    fn handle(&mut self, now: Time, input: In, out: &mut Vec<Out>) {
+        match input {
+            In::Message(message) => self.handle_message(now, message, out),
+            In::Saved(result) => self.handle_saved(now, result, out),
+            In::Exited { code, log } => {
+                let message = format!("the agent exited with code {code}");
+                self.handle_exit(now, code, &Problem { reason: Reason::Exited, message }, &log, out);
+            }
+            In::Corrupt => {
+                let problem = Problem::new(Reason::Corrupt, "the stored binary is missing or has changed");
+                self.handle_exit(now, 1, &problem, "", out);
+            }
+            In::Terminate if matches!(self.state, State::Paused) => self.end(0, out),
+            In::Terminate => self.is_terminating = true,
+        }
+    }
+
+    fn next_wake(&self) -> Option<Time> {
+        self.deadline.into_iter().chain(self.save_due()).min()
+    }
+
+    fn wake(&mut self, now: Time, out: &mut Vec<Out>) {
+        if self.deadline.take_if(|deadline| *deadline <= now).is_some() {
+            match &self.state {
+                State::Paused => self.start_committed(now, out),
+                State::Trying(binary, problem) if problem.reason == Reason::Hung => {
+                    self.state = State::Reverting(binary.clone(), problem.clone());
+                    out.push(Out::Kill);
+                }
+                State::Trying(binary, problem) => {
+                    self.stop_agent(now, State::Reverting(binary.clone(), problem.clone()), out);
+                }
+                _ => out.push(Out::Kill),
+            }
+        } else if self.save_due().is_some_and(|at| at <= now) {
+            self.save_at = None;
+            out.push(Out::Save(self.record.clone()));
+        }
+    }
+}
