@@ -40,7 +40,8 @@ impl Lock {
             file.rewind()?;
             writeln!(file, "{}", std::process::id())
         };
-        note(&mut file).map_err(LockError::Io)?;
+        // The number is only for messages, so a full disk must not keep the owner from starting.
+        let _noted = note(&mut file);
         Ok(Self { _file: file })
     }
 }
