@@ -102,6 +102,15 @@ fn main() -> ExitCode {
     if let Some(commit) = option_env!("DHOW_BUILD_COMMIT") {
         dhow_metrics::process::set_commit(commit);
     }
+    // Before the runtime exists, because a starter needs only one thread.
+    let other_role = match &cli.verb {
+        #[cfg(feature = "control")]
+        Verb::Cluster(_) => None,
+        Verb::Agent(args) => args.run_other_role().transpose(),
+    };
+    if let Some(ended) = other_role {
+        return ended.map_or_else(|err| failed(&err), ExitCode::from);
+    }
     // A node holds a log file per container: the usual soft limit of 1,024 files would be its capacity.
     if let Err(err) = rlimit::increase_nofile_limit(u64::MAX) {
         tracing::warn!(%err, "raising the open file limit failed");

@@ -64,15 +64,16 @@
 // | 5 | `volumes` | `Mounter` | sets up the volumes of a Pod and the files of a container |
 // | 6 | `cluster` | `ControlNodes`, `Registration` | joining, the Node object, the certificate, control links |
 // | 6 | `sandbox` | `Sandboxes`, `UsageMeters` | the table of Pods and containers, and their usage |
-// | 7 | `config` | `Config` | the settings |
-// | 7 | `guests` | `Credentials` | buckets, credential files and API calls of programs |
-// | 7 | `housekeeping` | `Collector`, `Monitor` | garbage collection and eviction |
-// | 7 | `network` | `Feeder`, `Ingress` | the network tables, Ingresses, health checks, the local proxy |
-// | 7 | `storage` | `Storage` | reclaims, replicates and transfers PersistentVolumes |
-// | 8 | `containers` | `Containers` | starts containers; `exec`, probes and hooks |
-// | 9 | `kubelet` | `Kubelet`, `Reports` | the kubelet API; statistics and metrics |
-// | 9 | `pods` | `Pods`, `SandboxSetUp` | the loop around the agent |
-// | 10 | `node` | `Node` | start-up and shutdown |
+// | 7 | `update` | `Driver`, `StarterLink` | the starter, and the agent's updates of itself |
+// | 8 | `config` | `Config` | the settings |
+// | 8 | `guests` | `Credentials` | buckets, credential files and API calls of programs |
+// | 8 | `housekeeping` | `Collector`, `Monitor` | garbage collection and eviction |
+// | 8 | `network` | `Feeder`, `Ingress` | the network tables, Ingresses, health checks, the local proxy |
+// | 8 | `storage` | `Storage` | reclaims, replicates and transfers PersistentVolumes |
+// | 9 | `containers` | `Containers` | starts containers; `exec`, probes and hooks |
+// | 10 | `kubelet` | `Kubelet`, `Reports` | the kubelet API; statistics and metrics |
+// | 10 | `pods` | `Pods`, `SandboxSetUp` | the loop around the agent |
+// | 11 | `node` | `Node` | start-up and shutdown |
 //
 // # Invariants
 //
@@ -95,6 +96,7 @@ mod layout;
 mod location;
 mod panics;
 mod parts;
+mod pod_census;
 mod set_up_memory;
 mod singleflight;
 mod small_map;
@@ -116,6 +118,9 @@ mod volumes;
 
 mod cluster;
 mod sandbox;
+
+#[doc(hidden)]
+pub mod update;
 
 mod config;
 mod guests;

@@ -25,6 +25,7 @@ use crate::last_known::LastKnown;
 use crate::layout::Layout;
 use crate::location::Location;
 use crate::logs::Logs;
+use crate::pod_census::PodCensus;
 use crate::pods::runner::Drain;
 use crate::pods::set_up::SandboxSetUp;
 use crate::sandbox::Sandboxes;
@@ -35,6 +36,7 @@ pub(crate) struct Pods {
     /// The Node's `allocatable.pods`; `None` until the Pods of an earlier agent have started.
     pub(crate) allocatable_pods: watch::Sender<Option<u64>>,
     pub(crate) drain: watch::Sender<Drain>,
+    pub(crate) census: Arc<PodCensus>,
     /// The Node's Pod ranges, joined by commas.
     pub(crate) pod_cidrs: watch::Receiver<Option<String>>,
     pub(crate) set_up: SandboxSetUp,

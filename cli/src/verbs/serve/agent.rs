@@ -2,6 +2,7 @@
 
 mod first_start;
 mod ready_port;
+mod updates;
 
 use crate::flags::ingress::IngressArgs;
 use crate::flags::node_logs::NodeLogArgs;
@@ -12,7 +13,9 @@ use crate::{output, paths, signals};
 use anyhow::Context as _;
 use dhow_engine::Code;
 use dhow_image::Registries;
+use dhow_node::update::StarterLink;
 use dhow_node::{Compile, KeepSecrets, Node, StartOptions, Thresholds};
+use futures_util::future::OptionFuture;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,6 +25,9 @@ const READY_SOON: Duration = Duration::from_secs(10);
 
 /// Delay before the note that containers are still exiting.
 const STOPPED_SOON: Duration = Duration::from_secs(1);
+
+/// The time for exporting spans when another agent is waiting to start.
+const LAST_SPANS: Duration = Duration::from_millis(200);
 
 /// Which cluster to join, and as whom.
 #[derive(clap::Args)]
@@ -104,6 +110,8 @@ pub(crate) struct Args {
     /// The longest time that containers get to exit when the agent stops, whatever their Pods' grace periods
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     shutdown_grace_seconds: u32,
+    #[command(flatten)]
+    updates: updates::UpdateArgs,
     /// YAML file that configures registry mirrors, CAs, credentials, signature keys and image garbage collection
     #[arg(long, value_name = "FILE")]
     registry_config: Option<PathBuf>,
@@ -131,6 +139,15 @@ enum CompileWhere {
 }
 
 impl Args {
+    fn data_dir(&self) -> anyhow::Result<PathBuf> {
+        self.data_dir.clone().map_or_else(|| Ok(paths::data_dir()?.join("agent")), Ok)
+    }
+
+    /// Returns an exit code if this process had another role than the agent's, such as the starter's.
+    pub(crate) fn run_other_role(&self) -> anyhow::Result<Option<u8>> {
+        self.updates.run_other_role(&self.data_dir()?)
+    }
+
     #[cfg(feature = "compiler")]
     fn compile(&self) -> Compile {
         match self.compile {
@@ -158,10 +175,11 @@ pub(crate) fn shares(settings: &[String], host_paths: &[PathBuf]) -> anyhow::Res
 }
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
+    let (updates, link) = args.updates.connect().await?;
     let (compile, grace) = (args.compile(), Duration::from_secs(args.shutdown_grace_seconds.into()));
     let (spans, logs) = (args.spans.start()?, args.logs.config()?);
     let shares = shares(&args.shares, &args.allow_host_paths)?;
-    let data_dir = args.data_dir.map_or_else(|| Ok::<_, anyhow::Error>(paths::data_dir()?.join("agent")), Ok)?;
+    let data_dir = args.data_dir()?;
     let name = first_start::name(args.name.as_deref(), &data_dir)?;
     let joined = first_start::join(&args.server, args.token.as_deref(), args.token_file.as_deref(), &name, &data_dir)
         .await
@@ -193,30 +211,36 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let mut options = StartOptions::default();
     (options.logs, options.shares) = (logs, shares);
     options.deny_egress = args.deny_egress;
+    options.updates = updates;
     options.move_ports = args.node_ip.is_none();
     if args.keep_secrets {
         options.keep_secrets = args.keep_secrets_key_file.map_or(KeepSecrets::KeyInDataDir, KeepSecrets::KeyFile);
     }
     let node = Node::start_with(config, options).await.with_context(|| format!("starting node `{name}`"))?;
-    let stop = signals::stop_requested();
-    tokio::pin!(stop);
-    let stopped = tokio::select! {
-        () = ready(&node, &name) => None,
-        stopped = &mut stop => Some(stopped),
+    let serve = async {
+        ready(&node, &name).await;
+        let _ready_port = ready_port::open(args.node_ip, args.ready_port).await?;
+        let metrics = node.metrics_addr().map(|address| format!(", metrics at http://{address}/metrics"));
+        let proxy = node.proxy_addr().map(|address| format!(", proxy at http://{address}"));
+        output::line(format!("ready: node {name}{}{}", metrics.unwrap_or_default(), proxy.unwrap_or_default()));
+        std::future::pending::<anyhow::Result<()>>().await
     };
-    if let Some(stopped) = stopped {
-        self::stop(vec![node], grace).await;
+    let replaced = OptionFuture::from(link.as_ref().map(StarterLink::replaced));
+    let ended = tokio::select! {
+        biased;
+        signal = signals::stop_requested() => Some(signal.context("waiting for signals")),
+        Some(()) = replaced => None,
+        failed = serve => Some(failed),
+    };
+    if let Some(result) = ended {
+        stop(vec![node], grace).await;
         spans.stop().await;
-        return stopped.context("waiting for signals");
+        return result;
     }
-    let _ready_port = ready_port::open(args.node_ip, args.ready_port).await?;
-    let metrics = node.metrics_addr().map(|address| format!(", metrics at http://{address}/metrics"));
-    let proxy = node.proxy_addr().map(|address| format!(", proxy at http://{address}"));
-    output::line(format!("ready: node {name}{}{}", metrics.unwrap_or_default(), proxy.unwrap_or_default()));
-    stop.await.context("waiting for signals")?;
-    self::stop(vec![node], grace).await;
-    spans.stop().await;
-    Ok(())
+    args.updates.make_way(node).await;
+    let _in_time = tokio::time::timeout(LAST_SPANS, spans.stop()).await;
+    // Dropping the runtime would wait for its blocking tasks, while the Pods are down.
+    std::process::exit(0)
 }
 
 /// Stops nodes, and gives their containers time to exit unless another signal arrives.

@@ -202,9 +202,10 @@ async fn start_node(
         config.registries = Registries::load(path)?;
     }
     let shares = agent::shares(&args.shares, &args.allow_host_paths)?;
-    let node = Node::start_with_shares(config, logs.clone(), shares)
-        .await
-        .with_context(|| format!("starting node `{name}`"))?;
+    let mut options = dhow_node::StartOptions::default();
+    (options.logs, options.shares) = (logs.clone(), shares);
+    options.updates = dhow_node::update::Updates::Off(dhow_fleet::Unable::ControlNode);
+    let node = Node::start_with(config, options).await.with_context(|| format!("starting node `{name}`"))?;
     node.allow_loopback_ports(&args.allow_loopback_ports);
     node.route_loopback_ports(Box::new(crate::project::host_ports::routes(data_dir, &args.allow_loopback_ports)?));
     Ok(node)

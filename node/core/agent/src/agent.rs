@@ -166,6 +166,12 @@ impl Agent {
         view
     }
 
+    /// Returns the Pods that should be running after a restart of the agent, and whether each is ready.
+    pub fn long_running(&self) -> impl Iterator<Item = (&Uid, &Pod, bool)> {
+        let pods = self.pods.iter().filter(|(_, run)| run.is_long_running());
+        pods.map(|(uid, run)| (uid, &*run.pod, readiness_of(run).is_some_and(|(_, ready)| ready)))
+    }
+
     /// Returns whether [`Self::readiness`] may have changed since the last call.
     pub fn take_readiness_change(&mut self) -> bool {
         std::mem::take(&mut self.has_readiness_change)

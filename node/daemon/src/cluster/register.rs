@@ -47,7 +47,7 @@ const AMEND_MIN: Duration = Duration::from_secs(1);
 /// A heartbeat that takes longer has the API server checked. A lease write may wait 3 s for another write's sync.
 const HEARTBEAT_SLOW: Duration = Duration::from_secs(5);
 /// Asks for a response without the status that was just sent.
-const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+pub(crate) const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 /// Maximum images in the status. The largest are listed.
 const IMAGES_MAX: usize = 50;
 const REGISTER_RETRY: Backoff = Backoff::from_ms(100, 5_000);
@@ -145,6 +145,8 @@ pub(crate) struct Registration {
     /// Labels beside those that every node has.
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) volume_features: String,
+    /// The report on updates, unless the updater writes it.
+    pub(crate) fixed_report: Option<String>,
     /// Where its programs are compiled, as a value of `--compile`.
     pub(crate) compile: &'static str,
     /// Where its QUIC endpoint answers, on the node's own address.
@@ -226,6 +228,9 @@ impl Registration {
         annotations[features::FEATURES_ANNOTATION] = json!(self.volume_features);
         annotations[dhow_runtime_contract::code::COMPILE_ANNOTATION] = self.compile.into();
         annotations["dhow.dev/build"] = dhow_metrics::process::build().into();
+        if let Some(report) = &self.fixed_report {
+            annotations[dhow_fleet::REPORT_ANNOTATION] = json!(report);
+        }
         for (name, ports) in &*self.host_ports.borrow() {
             annotations[*name] = json!(ports);
         }

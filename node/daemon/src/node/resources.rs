@@ -34,6 +34,7 @@ use crate::last_known::LastKnown;
 use crate::last_known::secret_key::KeepSecrets;
 use crate::layout::Layout;
 use crate::network::workloads;
+use crate::update::Updates;
 
 /// Maximum wait for peers to acknowledge the shutdown. Those that are gone never do.
 const DRAIN_MAX: Duration = Duration::from_millis(500);
@@ -144,6 +145,7 @@ pub(super) fn start_engine(
     late: &LateCredentials,
     layout: &Layout,
     downloads: Downloads,
+    updates: &Updates,
 ) -> Result<Engine, NodeError> {
     let compiler = match config.compile.clone() {
         Compile::Here(compiler) => compiler,
@@ -154,6 +156,7 @@ pub(super) fn start_engine(
     Ok(Engine::new(dhow_engine::Config {
         compiler,
         code: config.code,
+        keep_other_code: matches!(updates, Updates::On(..)),
         interfaces: config.interfaces.clone(),
         buckets: Some(Arc::new(Buckets::new(control.client.clone()))),
         api_access: Some(Arc::new(AccessFiles::new(late.clone()))),

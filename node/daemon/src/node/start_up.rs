@@ -48,7 +48,7 @@ use crate::storage::reclaim::reclaim_volumes;
 
 /// Opens the node's resources, builds its parts and starts their tasks.
 pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node, NodeError> {
-    let StartOptions { logs, shares, keep_secrets, move_ports, deny_egress } = options;
+    let StartOptions { logs, shares, keep_secrets, move_ports, deny_egress, updates } = options;
     BUILT.check(&config, &logs)?;
 
     // Resources. Only these steps can fail.
@@ -60,13 +60,13 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let control = ControlPlane::new(&config, &data.layout)?;
     let credentials = LateCredentials::default();
     let store = Store::open(data.layout.images()).map_err(NodeError::Images)?;
-    let engine = start_engine(&config, &control, &credentials, &data.layout, store.downloads())?;
+    let engine = start_engine(&config, &control, &credentials, &data.layout, store.downloads(), &updates)?;
     let (network, kubelet_streams) = Network::open(&config, ip, &control.client).await?;
     let capacity = Capacity { extended: hardware.advertise(&config.data_dir), ..Capacity::of_host(&config.data_dir) };
     network.switch.deny_egress(deny_egress);
     network.switch.limit_buffers(capacity.allocatable_memory());
     let (counters, tasks) = (Arc::default(), TaskGroups::new());
-    let node = StartUp { config, data, control, network, engine, capacity, counters, tasks };
+    let node = StartUp { config, data, control, network, engine, capacity, counters, tasks, updates };
 
     // Parts.
     let logs = node.start_logs(logs);
@@ -96,6 +96,9 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let quic = node.follow_address(move_ports);
     let registration = node.registration(&pods, &feeder.derived, &ingress, quic, refused);
     let ready = registration.ready.subscribe();
+    if let Some(updater) = node.updater(&pods, &feeder.derived, ready.clone()) {
+        node.tasks.pods.spawn("updates", updater.run(node.tasks.pods.stop_token()));
+    }
     node.serve_ingress(ingress, node_ports.as_ref());
     #[cfg(feature = "replication")]
     node.replicate(storage.clone());

@@ -41,6 +41,10 @@ use crate::sandbox::Sandboxes;
 use crate::sandbox::usage::UsageMeters;
 use crate::set_up_memory::{SetUpMemory, limits_since};
 use crate::storage::Storage;
+use crate::update::Updates;
+use crate::update::driver::Driver;
+use crate::update::prepare::Preparation;
+use crate::update::versions::Versions;
 use crate::volumes::features;
 use crate::volumes::host_path::HostPaths;
 use crate::volumes::mounter::{COMPUTATIONS_MAX, DISK_WORK_MAX, Mounter};
@@ -57,6 +61,7 @@ pub(super) struct StartUp {
     pub(super) capacity: Capacity,
     pub(super) counters: Arc<Counters>,
     pub(super) tasks: TaskGroups,
+    pub(super) updates: Updates,
 }
 
 impl StartUp {
@@ -153,6 +158,7 @@ impl StartUp {
     pub(super) fn feeder(&self, containers: &Containers) -> Feeder {
         let derived = Derived {
             standing: watch::Sender::default(),
+            annotations: watch::Sender::default(),
             pod_cidrs: watch::Sender::default(),
             ingress_selection: watch::Sender::default(),
             roster: self.network.fabric.roster(),
@@ -206,6 +212,7 @@ impl StartUp {
         Arc::new(Pods {
             allocatable_pods: watch::Sender::default(),
             drain: watch::Sender::new(Drain::Done),
+            census: Arc::default(),
             pod_cidrs: derived.pod_cidrs.subscribe(),
             set_up,
             containers: containers.clone(),
@@ -288,6 +295,29 @@ impl StartUp {
         })
     }
 
+    pub(super) fn updater(&self, pods: &Pods, derived: &Derived, ready: watch::Receiver<bool>) -> Option<Driver> {
+        let Updates::On(link, variant, keys) = &self.updates else { return None };
+        let preparation = Preparation {
+            versions: Versions::new(&self.config.data_dir),
+            variant: *variant,
+            keys: keys.clone(),
+            thresholds: self.config.eviction.clone(),
+            client: self.control.client.clone(),
+            store: pods.containers.images.store().clone(),
+            engine: self.engine.clone(),
+            sandboxes: pods.sandboxes.clone(),
+        };
+        Some(Driver {
+            link: link.clone(),
+            preparation,
+            node: self.config.name.clone(),
+            annotations: derived.annotations.subscribe(),
+            ready,
+            links: self.control.nodes.links(),
+            census: pods.census.clone(),
+        })
+    }
+
     pub(super) fn registration(
         &self,
         pods: &Pods,
@@ -301,6 +331,7 @@ impl StartUp {
             node: self.config.name.clone(),
             key: self.network.key.clone(),
             labels: self.config.labels.clone(),
+            fixed_report: self.updates.fixed_report(),
             volume_features: features::announced(&pods.containers.mounter.shares),
             compile: if matches!(self.config.compile, Compile::ControlNode) { "control-node" } else { "here" },
             quic,

@@ -188,6 +188,7 @@ enum Woken {
     Ranges,
     Contact,
     PublishReady,
+    Census,
     Shutdown,
     Time,
     Stop,
@@ -261,6 +262,7 @@ impl Runner {
                 Ok(()) = ranges.changed() => Woken::Ranges,
                 Ok(()) = contact.changed() => Woken::Contact,
                 () = sleep_until(ready_at.unwrap_or_else(tokio::time::Instant::now)), if ready_at.is_some() => Woken::PublishReady,
+                () = self.pods.census.asked.notified() => Woken::Census,
                 Ok(()) = shutdown.changed() => Woken::Shutdown,
                 () = tokio::time::sleep(wake.unwrap_or(Duration::MAX)), if wake.is_some() => Woken::Time,
             };
@@ -285,6 +287,7 @@ impl Runner {
                     self.publish_ready();
                     continue;
                 }
+                Woken::Census => self.pods.census.answer((self.listed && !is_stopping).then_some(&self.agent)),
                 Woken::Shutdown => {
                     if let Some(grace) = *shutdown.borrow() {
                         let now = self.now();

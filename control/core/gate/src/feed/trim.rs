@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dhow_api::feed::{Line, SHARES};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
+use dhow_fleet::{REPORT_ANNOTATION, REQUEST_ANNOTATION, RESTART_ANNOTATION};
 use dhow_net_types::claims::PORTS_SINCE;
 use dhow_net_types::{EXTRA_POD_RANGES, INGRESS_NODE_LABEL};
 use dhow_replication::{RECORD_ANNOTATION, Record};
@@ -166,6 +167,11 @@ pub(super) fn node(tree: &Tree) -> (Line, Line) {
     }
     let peer = line("nodes", &kept);
     copy_entries(tree, &mut kept, "metadata.labels", |_| true);
+    for key in [REQUEST_ANNOTATION, RESTART_ANNOTATION, REPORT_ANNOTATION] {
+        if let Some(value) = meta::annotation(tree, key) {
+            meta::set_annotation(&mut kept, key, value);
+        }
+    }
     let ready = meta::list(tree, "status.conditions").iter().filter(|one| one["type"] == "Ready");
     meta::set(&mut kept, "status.conditions", ready.map(|one| pick(one, &["type", "status"])).collect::<Vec<_>>());
     (peer, line("nodes", &kept))
@@ -268,6 +274,16 @@ pub(super) fn volume(tree: &Tree) -> Option<Volume> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_its_own_agent_learns_the_updates_of_a_node() {
+        for key in [REQUEST_ANNOTATION, RESTART_ANNOTATION, REPORT_ANNOTATION] {
+            let (peer, own) =
+                node(&json!({"metadata": {"name": "n", "annotations": {key: "x", "dhow.dev/key-id": "k"}}}));
+            let (peer, own) = (format!("{peer:?}"), format!("{own:?}"));
+            assert!(!peer.contains(key) && own.contains(key) && own.contains("key-id"), "{peer} {own}");
+        }
+    }
 
     #[test]
     fn a_site_learns_the_web_ports_of_a_peer_beside_its_other_annotations() {

@@ -17,6 +17,12 @@ impl PodRun {
         }
     }
 
+    /// Whether the Pod is meant to keep running. That includes one that this node has rejected or evicted.
+    pub(crate) fn is_long_running(&self) -> bool {
+        let policy = self.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
+        matches!(policy, None | Some("Always")) && self.timetable.is_none() && !self.gone && !self.deleting()
+    }
+
     /// Marks the Pod as not ready while its containers are still stopping, so that Services drop it first.
     pub(crate) fn shutdown_reason(&self) -> Option<ConditionReason> {
         self.shutdown_grace_ms

@@ -22,6 +22,8 @@ use crate::network::service_links::ServiceLinks;
 pub(crate) struct Derived {
     /// The state of this node's own Node.
     pub(crate) standing: watch::Sender<StoredNodeState>,
+    /// Its annotations; `None` until a control node has sent them.
+    pub(crate) annotations: watch::Sender<Option<Tree>>,
     /// Its Pod ranges, joined by commas; `None` until it has any.
     pub(crate) pod_cidrs: watch::Sender<Option<String>>,
     pub(crate) ingress_selection: watch::Sender<Selection>,
@@ -47,6 +49,8 @@ impl Derived {
                 self.pod_cidrs.send_if_modified(|known| std::mem::replace(known, pod_cidrs(tree)) != *known);
                 if origin != Origin::Disk {
                     self.standing.send_replace(StoredNodeState::of(tree));
+                    let annotations = Some(tree["metadata"]["annotations"].clone());
+                    self.annotations.send_if_modified(|known| std::mem::replace(known, annotations) != *known);
                 }
             }
             Kind::Namespace => {

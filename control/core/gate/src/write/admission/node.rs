@@ -9,6 +9,7 @@ use dhow_api::enrollment::Enrollment;
 use dhow_api::field::quote;
 use dhow_api::status::ApiError;
 use dhow_api::{meta, site};
+use dhow_fleet::{REQUEST_ANNOTATION, RESTART_ANNOTATION};
 use dhow_net_types::{
     EXTRA_POD_RANGES, INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node,
 };
@@ -89,6 +90,10 @@ pub(crate) fn admit_node_restriction(attributes: &Attributes<'_>, new: &Tree) ->
     }
 }
 
+/// The annotations through which the cluster directs a node.
+const CLUSTER_ANNOTATIONS: [&str; 4] =
+    [EXTRA_POD_RANGES, REQUEST_ANNOTATION, RESTART_ANNOTATION, "dhow.dev/agent-update-owner"];
+
 /// What an agent would change of its node that others rely on, if anything.
 fn overreach(old: Option<&Tree>, new: &Tree, enrollment: &Enrollment) -> Option<String> {
     if let Some(old) = old {
@@ -98,8 +103,10 @@ fn overreach(old: Option<&Tree>, new: &Tree, enrollment: &Enrollment) -> Option<
             }
         }
     }
-    if old.and_then(|old| meta::annotation(old, EXTRA_POD_RANGES)) != meta::annotation(new, EXTRA_POD_RANGES) {
-        return Some(format!("to modify the annotation {EXTRA_POD_RANGES}"));
+    for key in CLUSTER_ANNOTATIONS {
+        if old.and_then(|old| meta::annotation(old, key)) != meta::annotation(new, key) {
+            return Some(format!("to modify the annotation {key}"));
+        }
     }
     let label = |tree: Option<&Tree>, key: &str| tree.and_then(|tree| meta::label(tree, key)).map(str::to_owned);
     let labels = |tree| meta::texts(tree, "metadata.labels").map(|(key, _)| key);
@@ -171,5 +178,7 @@ mod tests {
         let extended = json!({"metadata": {"annotations": {EXTRA_POD_RANGES: "10.65.0.0/20"}}});
         assert!(overreach(None, &extended).is_some() && overreach(Some(&extended), &json!({})).is_some());
         assert_eq!(overreach(Some(&extended), &extended), None);
+        let annotated = |key: &str| overreach(Some(&json!({})), &json!({"metadata": {"annotations": {key: "x"}}}));
+        assert!(annotated(REQUEST_ANNOTATION).is_some() && annotated(dhow_fleet::REPORT_ANNOTATION).is_none());
     }
 }

@@ -1,0 +1,97 @@
+//! Drives the machines of `dhow_fleet::update`, for `dhow agent --update-key`. This is not a stable API.
+//!
+//! `starter` is the parent process. In the agent, `link` talks to it, `driver` follows the Node, and `prepare` gets a
+//! release ready.
+
+mod channel;
+mod child;
+pub(crate) mod driver;
+mod link;
+pub(crate) mod prepare;
+mod starter;
+pub(crate) mod versions;
+
+use dhow_fleet::update::{Binary, Description};
+use dhow_fleet::{Report, Unable, Version};
+use dhow_image::release::{ReleaseKey, Variant};
+
+pub use link::{StarterLink, describe};
+pub use starter::run_starter;
+
+/// Set for the starter's child, to the starter's process ID.
+const STARTER_ENV: &str = "DHOW_STARTER";
+/// Asks `dhow agent` to describe its binary and exit.
+const DESCRIBE_ENV: &str = "DHOW_DESCRIBE";
+
+/// The newest level of the data directory that this release reads. A new format of any file there raises it;
+/// `xtask/tests/repository/data_level.rs` checks that.
+const DATA_LEVEL: u32 = 1;
+/// The oldest level to which this release can limit its writes. It may be lower than [`DATA_LEVEL`] only if the
+/// writers of the newer formats wait for `Record::data_level`. Nodes below it refuse this release.
+const DATA_LEVEL_MIN: u32 = 1;
+
+/// Why this process was started.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// A user or a service manager started it.
+    First,
+    /// It is a starter's agent.
+    Child,
+    /// It must only call [`describe`].
+    Describe,
+}
+
+impl Role {
+    /// Reads the role from the environment.
+    pub fn of_process() -> Self {
+        match [DESCRIBE_ENV, STARTER_ENV].map(|name| std::env::var_os(name).is_some()) {
+            [true, _] => Self::Describe,
+            [false, true] => Self::Child,
+            [false, false] => Self::First,
+        }
+    }
+}
+
+/// Whether a node updates itself.
+pub enum Updates {
+    /// It only reports its version.
+    Off(Unable),
+    /// It accepts releases of this variant that one of the keys has signed.
+    On(StarterLink, Variant, Vec<ReleaseKey>),
+}
+
+impl Default for Updates {
+    fn default() -> Self {
+        Self::Off(Unable::Embedded)
+    }
+}
+
+impl Updates {
+    /// Returns the report of a node that does not update itself.
+    pub(crate) fn fixed_report(&self) -> Option<String> {
+        let Self::Off(unable) = self else { return None };
+        Some(to_json(&Report::new(own_version(), Some(*unable))))
+    }
+}
+
+fn own_version() -> Version {
+    dhow_metrics::process::version().parse().expect("a build has a semantic version")
+}
+
+fn own_binary() -> Binary {
+    Binary { version: own_version(), sha256: String::new(), data_level: DATA_LEVEL, attempt: 0 }
+}
+
+fn own_description() -> Description {
+    Description {
+        version: own_version(),
+        arch: std::env::consts::ARCH.to_owned(),
+        protocol_min: 1,
+        data_level_min: DATA_LEVEL_MIN,
+        data_level: DATA_LEVEL,
+    }
+}
+
+fn to_json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).expect("these types have only text keys")
+}

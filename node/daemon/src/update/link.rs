@@ -1,0 +1,91 @@
+//! A child's end of the socket to its parent.
+
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_fleet::update::starter::ALIVE_EVERY_MS;
+use dhow_fleet::update::{Message, Status};
+use dhow_tasks::Tasks;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use super::channel::Channel;
+use super::{own_description, to_json};
+
+/// An agent's link to its starter. Cheap to clone.
+#[derive(Clone)]
+pub struct StarterLink {
+    pub(super) status: watch::Receiver<Status>,
+    outbox: Arc<Outbox>,
+    /// The link outlives the node, so that a slow start or stop does not look like a hang.
+    _tasks: Tasks,
+}
+
+#[derive(Default)]
+struct Outbox {
+    messages: Mutex<Vec<Message>>,
+    filled: Notify,
+}
+
+impl StarterLink {
+    /// Receives the first status, and starts to send signs of life.
+    ///
+    /// # Errors
+    ///
+    /// Fails if standard input is not a starter's socket.
+    pub async fn connect() -> io::Result<Self> {
+        // Otherwise `top` shows the installed version as `exe`.
+        let _renamed = std::fs::write("/proc/self/comm", "dhow");
+        let mut channel = Channel::new(socket()?)?;
+        let (sender, status) = watch::channel(next(&mut channel).await.ok_or(io::ErrorKind::UnexpectedEof)?);
+        let (outbox, tasks) = (Arc::<Outbox>::default(), Tasks::new("starter"));
+        tasks.spawn("link", keep(channel, sender, outbox.clone()));
+        Ok(Self { status, outbox, _tasks: tasks })
+    }
+
+    /// Waits until the agent must make way for another one, or the starter is gone.
+    pub async fn replaced(&self) {
+        let mut status = self.status.clone();
+        while !status.borrow_and_update().stop && status.changed().await.is_ok() {}
+    }
+
+    pub(super) fn send(&self, message: Message) {
+        self.outbox.messages.lock().push(message);
+        self.outbox.filled.notify_one();
+    }
+}
+
+/// Describes this binary to the agent that started it.
+///
+/// # Errors
+///
+/// Fails if standard input is not that agent's socket.
+pub fn describe() -> io::Result<()> {
+    writeln!(socket()?, "{}", to_json(&own_description()))
+}
+
+fn socket() -> io::Result<UnixStream> {
+    Ok(io::stdin().as_fd().try_clone_to_owned()?.into())
+}
+
+async fn next(channel: &mut Channel) -> Option<Status> {
+    serde_json::from_slice(&channel.next().await?).ok()
+}
+
+async fn keep(mut channel: Channel, status: watch::Sender<Status>, outbox: Arc<Outbox>) {
+    loop {
+        channel.send(&to_json(&Message::Alive));
+        outbox.messages.lock().drain(..).for_each(|message| channel.send(&to_json(&message)));
+        tokio::select! {
+            received = next(&mut channel) => {
+                let Some(received) = received else { return };
+                status.send_replace(received);
+            }
+            () = outbox.filled.notified() => {}
+            () = tokio::time::sleep(Duration::from_millis(ALIVE_EVERY_MS)) => {}
+        }
+    }
+}

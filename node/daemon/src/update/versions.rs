@@ -1,0 +1,82 @@
+//! The directory `updates`: the starter's record, and a directory for each stored version. All calls block.
+
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use dhow_files::{Access, mirrored};
+use dhow_fleet::Version;
+use dhow_fleet::update::{RECORD_FORMAT, Record};
+
+#[derive(Clone)]
+pub(crate) struct Versions {
+    pub(super) root: PathBuf,
+}
+
+impl Versions {
+    pub(crate) fn new(data_dir: &Path) -> Self {
+        Self { root: data_dir.join("updates") }
+    }
+
+    pub(super) fn create(&self) -> io::Result<()> {
+        std::fs::create_dir_all(&self.root)?;
+        std::fs::set_permissions(&self.root, std::fs::Permissions::from_mode(0o700))
+    }
+
+    pub(super) fn directory(&self, version: &Version) -> PathBuf {
+        self.root.join(version.as_str())
+    }
+
+    pub(super) fn binary(&self, version: &Version) -> PathBuf {
+        self.directory(version).join("dhow")
+    }
+
+    /// Returns the stored record. Without a readable one, the installed binary runs.
+    pub(super) fn load(&self) -> Record {
+        fn decode(bytes: &[u8]) -> Option<Record> {
+            serde_json::from_slice::<Record>(bytes).ok().filter(|record| record.format == RECORD_FORMAT)
+        }
+        let read = mirrored::read(&self.root.join("record"), Access::Private, |bytes| decode(bytes).is_some());
+        if let Err(err) = &read
+            && err.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%err, "cannot read `updates/record`; running the installed version");
+        }
+        read.ok().and_then(|bytes| decode(&bytes)).unwrap_or_default()
+    }
+
+    pub(super) fn save(&self, record: &Record) -> io::Result<()> {
+        self.create()?;
+        dhow_files::remove_unfinished(&self.root)?;
+        mirrored::write(&self.root.join("record"), super::to_json(record).as_bytes(), Access::Private)
+    }
+
+    pub(super) fn is_intact(&self, version: &Version, sha256: &str) -> bool {
+        dhow_files::sha256(&self.binary(version)).is_ok_and(|found| found == sha256)
+    }
+
+    /// Records that the binary came from a signed release.
+    pub(super) fn mark_verified(&self, version: &Version, sha256: &str) -> io::Result<()> {
+        dhow_files::write(&self.directory(version).join("sha256"), sha256.as_bytes(), Access::Private)
+    }
+
+    /// Returns the checksum of a binary that is unchanged since [`Self::mark_verified`].
+    pub(super) fn verified(&self, version: &Version) -> Option<String> {
+        let sha256 = std::fs::read_to_string(self.directory(version).join("sha256")).ok()?;
+        self.is_intact(version, &sha256).then_some(sha256)
+    }
+
+    pub(super) fn remove(&self, version: &Version) {
+        if let Err(err) = dhow_files::remove_dir_all(&self.directory(version))
+            && err.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%err, %version, "cannot remove a stored version");
+        }
+    }
+
+    pub(super) fn keep_only(&self, keep: &[Version]) {
+        let entries = std::fs::read_dir(&self.root).into_iter().flatten().flatten();
+        let stored = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<Version>().ok());
+        stored.filter(|version| !keep.contains(version)).for_each(|version| self.remove(&version));
+    }
+}
