@@ -320,9 +320,10 @@ impl Dial {
                     Ok(Reached::Socket(self.switch.loopback().connect(namespace, hop.addr).await?, descriptor))
                 }
                 Target::Pod(_) | Target::Dns | Target::Outside => {
-                    self.switch.check_egress(hop.addr)?;
+                    let addr = self.switch.dialed_address(hop.addr);
+                    self.switch.check_egress(addr)?;
                     let descriptor = self.descriptor()?;
-                    let socket = tokio::net::TcpStream::connect(hop.addr).await;
+                    let socket = tokio::net::TcpStream::connect(addr).await;
                     Ok(Reached::Socket(socket.map_err(|error| NetError::of_connect(&error))?, descriptor))
                 }
             }

@@ -121,6 +121,7 @@ struct Inner {
     node: NodeName,
     address: NodeAddress,
     egress: RwLock<Egress>,
+    control_nodes: RwLock<Vec<SocketAddr>>,
     /// Locked after `tables` where both are held.
     denied: RwLock<DeniedRanges>,
     loopback: Loopback,
@@ -166,6 +167,7 @@ impl Switch {
             node,
             address: NodeAddress::new(node_ip),
             egress: RwLock::new(egress),
+            control_nodes: RwLock::default(),
             denied: RwLock::default(),
             loopback: Loopback::default(),
             runtime: Handle::current(),
@@ -278,6 +280,21 @@ impl Switch {
         &self.0.loopback
     }
 
+    /// Sets the endpoints of the Service `kubernetes`. Connections to one that [`Switch::allow_egress`] has not named go
+    /// to the address that it named last. A node names those of its links, such as a load balancer's.
+    pub fn set_control_nodes(&self, addresses: Vec<SocketAddr>) {
+        *self.0.control_nodes.write() = addresses;
+    }
+
+    /// Returns the address to dial for an outside destination.
+    pub(crate) fn dialed_address(&self, to: SocketAddr) -> SocketAddr {
+        if !self.0.control_nodes.read().contains(&to) {
+            return to;
+        }
+        let linked = &self.0.egress.read().allow;
+        linked.last().copied().filter(|_| !linked.contains(&to)).unwrap_or(to)
+    }
+
     /// Takes back what [`Switch::allow_egress`] allowed once.
     pub fn forbid_egress(&self, to: SocketAddr) {
         let allow = &mut self.0.egress.write().allow;
@@ -344,7 +361,7 @@ impl Switch {
             Some(node) if *node == self.0.node => Err(NetError::HostUnreachable),
             Some(node) => Ok(Target::Node(node.clone())),
             None if tables.in_pod_range(to.ip()) => Err(NetError::HostUnreachable),
-            None => self.check_egress(to).map(|()| Target::Outside),
+            None => self.check_egress(self.dialed_address(to)).map(|()| Target::Outside),
         }
     }
 

@@ -211,6 +211,7 @@ impl ControlNodes {
         loop {
             let now = known.borrow_and_update().clone();
             self.reserve_ports(&links.switch);
+            links.switch.set_control_nodes(now.members().into_iter().collect());
             let Some(resolved) = stop.or(resolve(&now.joined.quic)).await else { break };
             let wanted = now.links(&resolved);
             kept.retain(|control, task| {

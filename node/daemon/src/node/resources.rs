@@ -220,8 +220,9 @@ mod tests {
             "clusterIPs": ["10.43.0.1"], "ports": ports(443)}});
         let slice = json!({"metadata": meta, "addressType": "IPv4", "ports": ports(addr.port()),
             "endpoints": [{"addresses": ["127.0.0.1"], "conditions": {"ready": true}}]});
-        let connect = async |api_server: Vec<SocketAddr>| {
+        let connect = async |api_server: Vec<SocketAddr>, control_nodes: Vec<SocketAddr>| {
             let switch = Switch::new(switch_config(&NodeName::new("n"), addr.ip(), api_server));
+            switch.set_control_nodes(control_nodes);
             switch.apply(Update::service(&service).unwrap());
             switch.apply(Update::slice(&slice).unwrap());
             let pod = switch.add_pod(PodIdentity {
@@ -234,8 +235,11 @@ mod tests {
             });
             pod.connect("10.43.0.1:443".parse().unwrap()).await.err()
         };
-        assert_eq!(connect(vec![addr]).await, None);
+        assert_eq!(connect(vec![addr], vec![]).await, None);
         let other = SocketAddr::new(addr.ip(), addr.port() ^ 1);
-        assert_eq!(connect(vec![other]).await, Some(NetError::Denied));
+        assert_eq!(connect(vec![other], vec![]).await, Some(NetError::Denied));
+        let balancer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        drop(server);
+        assert_eq!(connect(vec![balancer.local_addr().unwrap()], vec![addr]).await, None);
     }
 }

@@ -93,7 +93,10 @@ impl Dialer {
         let (stream, peer) = opened.map_err(|err| Chain(&err).to_string())?;
         let dialed = self.endpoint.connect_through(stream, peer, CONTROL_NAME, self.timing).await;
         let (connection, tunnel) = dialed.map_err(|err| Chain(&err).to_string())?;
-        let api = (self.control == peer.to_string()).then_some(peer);
+        // Behind a proxy the name may not resolve, so the port is compared first.
+        let is_direct = self.control.ends_with(&format!(":{}", peer.port()))
+            && crate::address::addresses_of(&self.control).await.contains(&peer);
+        let api = is_direct.then_some(peer);
         Ok(Link { connection: verify(connection)?, api, _tunnel: Some(tunnel) })
     }
 }
