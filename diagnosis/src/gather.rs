@@ -1,6 +1,7 @@
 //! Sends the requests of one examination.
 
 use dhow_client::{Client, ClientError, Method, Response, escape, refusal, resource_path};
+use dhow_diagnosis_core::fleet::{self, Fleet};
 use dhow_diagnosis_core::{Gap, KINDS, Kind, Page, Report, Snapshot, diagnose};
 use dhow_tasks::spawn_blocking;
 use dhow_types::Chain;
@@ -31,6 +32,31 @@ pub async fn examine(client: &Client, namespace: Option<&str>) -> Report {
 /// Like [`examine`], for a caller that has requested [`CONTROL_STATUS`] itself.
 pub async fn examine_with(client: &Client, namespace: Option<&str>, control: Result<Tree, ClientError>) -> Report {
     Reader::new(client, namespace).examine(control.map_err(|error| gap(&error))).await
+}
+
+/// Reads the view of the fleet, with the DaemonSets of one namespace or of all. Leaves out forbidden kinds, and fails on
+/// any other error.
+pub fn read_fleet<'a>(client: &'a Client, namespace: Option<&'a str>) -> BoxFuture<'a, Result<Fleet, Gap>> {
+    Box::pin(async move {
+        let reader = Reader::new(client, namespace);
+        let mut lists = Vec::new();
+        for (kind, fixed) in fleet::KINDS {
+            lists.push(Reader { namespace: fixed.or(namespace), ..reader }.list(kind).boxed());
+        }
+        let lists = join_all(lists).await;
+        let now = reader.get("/version", JSON).await?.date().unwrap_or_else(dhow_tasks::now);
+        let mut snapshot = Snapshot::new(now, namespace, Err(Gap::NotFound));
+        let view = spawn_blocking(move || {
+            for ((kind, _), pages) in fleet::KINDS.iter().zip(lists) {
+                match pages {
+                    Err(Gap::Failed(why)) => return Err(failed(format!("listing {}: {why}", kind.plural))),
+                    pages => snapshot.add(kind, pages),
+                }
+            }
+            Ok(Fleet::of(&snapshot))
+        });
+        view.await.map_err(failed)?
+    })
 }
 
 #[derive(Clone, Copy)]

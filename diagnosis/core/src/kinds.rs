@@ -1,5 +1,6 @@
 //! The table of the kinds that a diagnosis reads.
 
+use crate::fleet::LEASE_NAMESPACE;
 use Form::{Both, Names, Tree, Viewed};
 use Scope::{Cluster, Namespaced, Shared};
 
@@ -86,6 +87,7 @@ pub static KINDS: &[Kind] = &[
     kind("StorageClass", "storage.k8s.io", "storageclasses", Shared, Tree),
     kind("PersistentVolume", "", "persistentvolumes", Cluster, Tree),
     kind("Node", "", "nodes", Shared, Both),
+    dhow("AgentUpdate", "agentupdates"),
     kind("Namespace", "", "namespaces", Shared, Both),
     kind("PriorityClass", "scheduling.k8s.io", "priorityclasses", Shared, Names),
     kind("RuntimeClass", "node.k8s.io", "runtimeclasses", Shared, Names),
@@ -97,6 +99,19 @@ pub static KINDS: &[Kind] = &[
     kind("MutatingWebhookConfiguration", ADMISSION, "mutatingwebhookconfigurations", Cluster, Tree),
     kind("APIService", "apiregistration.k8s.io", "apiservices", Cluster, Tree),
 ];
+
+/// The kinds of a fleet's view, each with its namespace if that is fixed.
+pub static FLEET_KINDS: &[(Kind, Option<&str>)] = &[
+    (kind("DaemonSet", "apps", "daemonsets", Namespaced, Tree), None),
+    (dhow("AgentUpdate", "agentupdates"), None),
+    (dhow("Site", "sites"), None),
+    (kind("Node", "", "nodes", Shared, Tree), None),
+    (kind("Lease", "coordination.k8s.io", "leases", Namespaced, Tree), Some(LEASE_NAMESPACE)),
+];
+
+const fn dhow(name: &'static str, plural: &'static str) -> Kind {
+    Kind { versions: &["v1alpha1"], ..kind(name, "dhow.dev", plural, Shared, Tree) }
+}
 
 const fn kind(name: &'static str, group: &'static str, plural: &'static str, scope: Scope, form: Form) -> Kind {
     Kind { name, group, versions: &["v1"], plural, query: "", scope, form }

@@ -1,7 +1,8 @@
 //! Turns objects, events and request counts into problems, each with its cause, its evidence and the next step.
 //!
 //! The caller lists the [`KINDS`] into a [`Snapshot`], and [`diagnose`] runs the `rules` over it. Requests, readiness,
-//! endpoints and routes are read with the code of the scheduler and the controllers.
+//! endpoints and routes are read with the code of the scheduler and the controllers. [`fleet`] builds the view of
+//! Sites and rollouts from a snapshot of fewer kinds.
 //!
 //! Invariants:
 //! * A report is healthy only if all that the rules needed could be read. What was not read is never taken as absent.
@@ -11,6 +12,7 @@
 //! * No clock or I/O. Healthy Pods are never parsed into trees.
 
 mod findings;
+pub mod fleet;
 mod kinds;
 mod page;
 mod report;

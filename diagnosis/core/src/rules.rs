@@ -6,6 +6,7 @@ mod code;
 mod containers;
 mod control;
 mod deletions;
+mod fleet;
 mod gateways;
 mod ingresses;
 mod nodes;
@@ -32,11 +33,12 @@ use dhow_api::Tree;
 const GRACE_MS: u64 = 15_000;
 
 /// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
-const RULES: [fn(&Snapshot, &mut Findings); 15] = [
+const RULES: [fn(&Snapshot, &mut Findings); 16] = [
     control::check,
     nodes::check,
     pods::check,
     workloads::check,
+    fleet::check,
     references::check,
     storage::check,
     scaling::check,

@@ -1,7 +1,9 @@
 //! Nodes: their conditions, links and versions. Nodes with the same fault share one problem.
 
 use super::control::{release, releases};
+use super::fleet::update_fault;
 use crate::findings::Findings;
+use crate::fleet::{State, WantedVersions};
 use crate::report::{Problem, Ref, View};
 use crate::snapshot::{Snapshot, condition, message};
 use crate::text::{count, line, some};
@@ -19,6 +21,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let silent = cluster.traffic.iter().flat_map(|traffic| meta::list(traffic, "missing"));
     let silent: BTreeSet<&str> = silent.filter_map(Tree::as_str).collect();
     let mut groups: BTreeMap<String, (Problem, Vec<&Tree>)> = BTreeMap::new();
+    let wanted = WantedVersions::of(cluster);
     for node in cluster.all("Node") {
         let mut faults = Vec::from_iter(outage(node));
         // The other conditions of a node that has stopped reporting are outdated.
@@ -26,7 +29,13 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             faults.extend(meta::list(node, "status.conditions").iter().filter_map(abnormal));
         }
         faults.extend((is_ready(node) && silent.contains(meta::name(node))).then(unreachable));
-        faults.extend(control.and_then(|control| skew(node, control)));
+        let agent = wanted.node(node);
+        faults.extend(update_fault(&agent));
+        // A rollout to the control nodes' release ends the skew, or reports its own problem.
+        let pending = agent.wanted.filter(|_| !matches!(agent.state, State::Current | State::Newer));
+        if pending.and_then(|version| release(version.as_str())) != control {
+            faults.extend(control.and_then(|control| skew(node, control)));
+        }
         faults.extend(super::code::fault(cluster, node));
         for (words, problem) in faults {
             groups.entry(words).or_insert((problem, Vec::new())).1.push(node);

@@ -53,6 +53,7 @@ fn has_rule(cluster: &Snapshot, kind: &str, reason: &str) -> bool {
             "FailedScheduling Failed BackOff InspectFailed ErrImageNeverPull FailedMount Unhealthy OOMKilled \
              FailedPostStartHook NodeNotReady RequestsFailing SubscriptionLost CPUThrottled ResizeDeferred ResizeInfeasible"
         }
+        ("AgentUpdate" | "DaemonSet", "RolloutHalted" | "RolloutBlocked") => return true,
         ("Deployment", _) => "RolloutAborted",
         ("ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet", _) => "FailedCreate",
         ("Job", _) => "FailedCreate BackoffLimitExceeded DeadlineExceeded PodFailurePolicy FailedIndexes",

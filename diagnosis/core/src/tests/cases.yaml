@@ -245,3 +245,47 @@ an offline Site is not an outage:
   Pod: [{metadata: {labels: {app: x}}, spec: {nodeName: x}}]
   codes: [NodeOffline, NodeOffline]
   omits: "error:"
+a wave that waits is no fault, nor is an older agent that waits for it:
+  control: {leader: {}, members: [{version: 0.5.0}]}
+  AgentUpdate:
+    - {metadata: {name: u1}, spec: &wanted {version: 0.5.0}, status: {phase: Waiting, record: &record {format: 1, revision: 0.5.0, completed: [0.4.0]}}}
+    - {metadata: {name: u2}, spec: *wanted, status: {phase: AwaitingApproval, record: *record}}
+    - {metadata: {name: u3}, spec: *wanted, status: {phase: Observing, record: *record}}
+  Node:
+    - metadata: {annotations: {dhow.dev/agent-status: '{"version": "0.4.0", "installed": "0.4.0"}'}}
+      spec: *range
+      status: &agent {conditions: [*ready], nodeInfo: {kubeletVersion: v1.36.0+dhow.0.4.0}}
+  codes: []
+a failed agent halts its rollout:
+  AgentUpdate: [{spec: *wanted, status: {phase: Halted, message: x failed, record: *record}}]
+  Node:
+    - &failed-agent
+      metadata:
+        annotations:
+          dhow.dev/agent-update: '{"version": "0.5.0", "attempt": 7}'
+          dhow.dev/agent-status: >
+            {"version": "0.4.0", "installed": "0.4.0",
+             "failure": {"version": "0.5.0", "attempt": 7, "reason": "Exited", "message": "it exited", "log": [ "boom" ]}}
+      spec: *range
+      status: *agent
+  codes: [RolloutHalted, AgentUpdateFailed]
+  says: ["`dhow fleet undo agents/x`", It exited, "| boom"]
+an undo ends the problem of a failed agent:
+  AgentUpdate: [{spec: {version: 0.4.0}}]
+  Node: [*failed-agent]
+  codes: []
+an embedded node is out of date:
+  AgentUpdate: [{spec: *wanted}]
+  Node:
+    - metadata: {annotations: {dhow.dev/agent-status: '{"version": "0.4.0", "installed": "0.4.0", "unable": "Embedded"}'}}
+      spec: *range
+      status: *agent
+  codes: [AgentOutOfDate]
+  says: [embedded in another program]
+a user of one namespace sees a blocked DaemonSet:
+  namespace: a
+  AgentUpdate: forbidden
+  DaemonSet: [{status: {conditions: [{type: WavesRecord, message: '{"phase": "Blocked", "record": {"format": 1}}'}]}}]
+  codes: [RolloutBlocked]
+  says: ["`dhow fleet resume daemonset/x -n a`"]
+  omits: not checked

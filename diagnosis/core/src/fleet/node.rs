@@ -1,0 +1,118 @@
+//! The version of a node's agent, and the state of its update.
+
+use crate::snapshot::{Snapshot, condition};
+use dhow_api::selector::LabelSelector;
+use dhow_api::{Tree, meta};
+use dhow_fleet::waves::{KIND, agents};
+use dhow_fleet::{Failure, Phase, Progress, REPORT_ANNOTATION, REQUEST_ANNOTATION, Report, Request, Unable, Version};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Node {
+    pub name: String,
+    pub online: bool,
+    pub version: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wanted: Option<Version>,
+    pub state: State,
+    /// Why the agent neither updates nor restarts on request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unable: Option<&'static str>,
+    /// The last renewal of its Lease, in RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_contact: Option<String>,
+    /// The last failure, even if its version is no longer wanted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Failure>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum State {
+    /// It runs the wanted version, or none is wanted.
+    Current,
+    /// Its turn has not come, or it is offline.
+    Waiting,
+    Downloading,
+    Staged,
+    Trial,
+    Retrying,
+    Failed,
+    /// It is older than wanted, and does not update itself.
+    OutOfDate,
+    /// Its installed binary is newer than wanted.
+    Newer,
+}
+
+/// The versions that AgentUpdates want. The oldest AgentUpdate that selects a node decides.
+pub(crate) struct WantedVersions(Vec<(LabelSelector, Option<Version>)>);
+
+impl WantedVersions {
+    pub(crate) fn of(cluster: &Snapshot) -> Self {
+        let mut updates: Vec<&Tree> = cluster.all(KIND).collect();
+        updates.sort_by_key(|update| meta::creation_timestamp(update));
+        let wish = |update: &Tree| (agents::node_selector(update), meta::text(update, "spec.version").parse().ok());
+        Self(updates.into_iter().map(wish).collect())
+    }
+
+    pub(crate) fn node(&self, node: &Tree) -> Node {
+        let selected = self.0.iter().find(|(selector, _)| selector.matches_tree(node));
+        Node::of(node, selected.and_then(|(_, version)| version.clone()))
+    }
+}
+
+impl Node {
+    /// Reads a Node. `wanted` comes from its AgentUpdate, since the Node has no request before its wave.
+    pub fn of(node: &Tree, wanted: Option<Version>) -> Self {
+        let report: Option<Report> = annotation(node, REPORT_ANNOTATION);
+        let request: Option<Request> = annotation(node, REQUEST_ANNOTATION);
+        let wanted = wanted.or_else(|| request.as_ref().map(|request| request.version.clone()));
+        let registered = meta::text(node, "status.nodeInfo.kubeletVersion").split_once("+dhow.");
+        let (version, unable) = match &report {
+            Some(report) => (report.version.as_str(), report.unable.map(Unable::explain)),
+            None => {
+                (registered.map_or("unknown", |(_, version)| version), Some("its agent is too old to update itself"))
+            }
+        };
+        let state = match (&wanted, &report) {
+            (Some(wanted), Some(report)) => state(report, wanted, request.as_ref()),
+            (Some(wanted), None) if wanted.as_str() != version => State::OutOfDate,
+            _ => State::Current,
+        };
+        Self {
+            name: meta::name(node).to_owned(),
+            online: ["True", "False"].iter().any(|status| condition(node, "Ready", status).is_some()),
+            version: version.to_owned(),
+            wanted,
+            state,
+            unable,
+            last_contact: None,
+            failure: report.and_then(|report| report.failure),
+        }
+    }
+
+    /// Returns the failure that keeps the node from its wanted version.
+    pub fn current_failure(&self) -> Option<&Failure> {
+        self.failure.as_ref().filter(|_| matches!(self.state, State::Failed | State::Retrying))
+    }
+}
+
+fn annotation<T: DeserializeOwned>(node: &Tree, key: &str) -> Option<T> {
+    serde_json::from_str(meta::annotation(node, key)?).ok()
+}
+
+fn state(report: &Report, wanted: &Version, request: Option<&Request>) -> State {
+    let is_retrying = report.failure.as_ref().is_some_and(|failure| failure.retrying && failure.version == *wanted);
+    match (report.progress(wanted, request.map_or(0, |request| request.attempt)), report.phase) {
+        (Progress::Done, _) => State::Current,
+        (Progress::Unable, _) if *wanted < report.version => State::Newer,
+        (Progress::Unable, _) => State::OutOfDate,
+        (Progress::Failed, _) => State::Failed,
+        (Progress::Pending, Phase::Trial) => State::Trial,
+        (Progress::Pending, Phase::Staged) => State::Staged,
+        (Progress::Pending, _) if is_retrying => State::Retrying,
+        (Progress::Pending, Phase::Downloading) => State::Downloading,
+        (Progress::Pending, _) => State::Waiting,
+    }
+}

@@ -1,0 +1,86 @@
+use super::{Fleet, KINDS, Node, State};
+use crate::{Gap, Page, Snapshot};
+use dhow_api::Tree;
+use dhow_fleet::{REPORT_ANNOTATION, REQUEST_ANNOTATION};
+use dhow_types::Time;
+use serde_json::json;
+
+/// Builds the view at noon. Kinds that `objects` lacks are forbidden.
+fn view(objects: &Tree) -> Tree {
+    let mut cluster = Snapshot::new(Time::parse("2026-01-01T12:00:00Z").unwrap(), None, Err(Gap::NotFound));
+    for (kind, _) in KINDS {
+        let list = objects.get(kind.name).map(|items| json!({"metadata": {}, "items": items}).to_string());
+        let pages = list.map(|list| vec![Page::parse(kind, kind.versions[0], list.as_bytes()).unwrap()]);
+        cluster.add(kind, pages.ok_or(Gap::Forbidden));
+    }
+    json!(Fleet::of(&cluster))
+}
+
+fn node(name: &str, site: &str, ready: &str, version: &str) -> Tree {
+    let report = json!({"version": version, "installed": "1.0.0"}).to_string();
+    json!({"metadata": {"name": name, "labels": {"dhow.dev/site": site}, "annotations": {REPORT_ANNOTATION: report}},
+        "status": {"conditions": [{"type": "Ready", "status": ready}]}})
+}
+
+fn status(phase: &str) -> Tree {
+    json!({"phase": phase, "record": {"format": 1, "revision": "2.0.0", "completed": ["1.0.0"], "waves": [["a"], []]}})
+}
+
+#[test]
+fn a_site_sums_up_its_nodes() {
+    let lease = |name: &str, time: &str| json!({"metadata": {"name": name, "namespace": "kube-node-lease"}, "spec": {"renewTime": time}});
+    let window = json!({"start": "22:00", "end": "04:00", "timeZone": "UTC"});
+    let fleet = view(&json!({
+        "Node": [node("a1", "a", "True", "2.0.0"), node("a2", "a", "Unknown", "1.0.0"), node("b1", "b", "True", "1.0.0")],
+        "Lease": [lease("a1", "2026-01-01T11:59:50Z"), lease("a2", "2026-01-01T09:00:00Z")],
+        "Site": [{"metadata": {"name": "c"}, "spec": {"updateWindow": window}}],
+        "AgentUpdate": [{"metadata": {"name": "x"}, "spec": {"version": "2.0.0"}, "status": status("Observing")}],
+        "DaemonSet": [{"metadata": {"name": "without-waves", "namespace": "a"}}],
+    }));
+    let summary = |site: &Tree| json!([site["online"], site["versions"], site["lastContact"], site["rollouts"]]);
+    let sites = &fleet["sites"];
+    assert_eq!(summary(&sites[0]), json!([1, {"1.0.0": 1, "2.0.0": 1}, "2026-01-01T11:59:50Z", ["agents/x (wave 1)"]]));
+    assert_eq!(summary(&sites[1]), json!([1, {"1.0.0": 1}, null, []]));
+    assert_eq!(sites[1]["nodes"][0]["state"], "Waiting");
+    assert!(sites[2]["window"].as_str().unwrap().starts_with("closed: 22:00"), "{}", sites[2]);
+    assert_eq!((fleet["rollouts"].as_array().unwrap().len(), &fleet["unread"]), (1, &json!([])));
+}
+
+#[test]
+fn a_user_of_one_namespace_sees_its_rollouts_and_their_operations() {
+    for (phase, generation, operations) in [
+        ("Progressing", 0, json!(["pause", "undo"])),
+        ("AwaitingApproval", 0, json!(["approve", "pause", "undo"])),
+        ("Halted", 0, json!(["resume", "undo"])),
+        ("Halted", 1, json!([])),
+        ("Complete", 0, json!(["undo"])),
+    ] {
+        let fleet = view(&json!({"DaemonSet": [{
+            "metadata": {"name": "x", "namespace": "a", "generation": generation},
+            "status": {"conditions": [{"type": "WavesRecord", "message": status(phase).to_string()}]},
+        }]}));
+        assert_eq!(fleet["rollouts"][0]["operations"], operations, "{phase}");
+        assert_eq!(fleet["unread"][0]["what"], "agentupdates, sites, nodes, leases");
+    }
+}
+
+#[test]
+fn the_state_of_a_node_follows_its_report() {
+    let failure = |attempt: u64, retrying: bool| json!({"version": "2.0.0", "attempt": attempt, "reason": "Exited", "message": "", "retrying": retrying});
+    for (field, value, wanted, expected) in [
+        ("phase", json!("Trial"), "2.0.0", State::Trial),
+        ("unable", json!("Embedded"), "2.0.0", State::OutOfDate),
+        ("unable", json!("Embedded"), "1.0.0", State::Current),
+        ("phase", json!("Idle"), "0.9.0", State::Newer),
+        ("failure", failure(7, false), "2.0.0", State::Failed),
+        ("failure", failure(7, true), "2.0.0", State::Retrying),
+        ("failure", failure(6, false), "2.0.0", State::Waiting),
+        ("failure", failure(7, false), "1.0.0", State::Current),
+        ("version", json!("malformed"), "2.0.0", State::OutOfDate),
+    ] {
+        let report = json!({"version": "1.0.0", "installed": "1.0.0", field: value}).to_string();
+        let request = json!({"version": wanted, "attempt": 7}).to_string();
+        let node = json!({"metadata": {"annotations": {REPORT_ANNOTATION: report, REQUEST_ANNOTATION: request}}});
+        assert_eq!(Node::of(&node, None).state, expected, "{node}");
+    }
+}
