@@ -20,6 +20,8 @@ pub(crate) enum Verb {
     Token(admin::token::Args),
     /// List, drain or remove nodes
     Node(admin::node::Args),
+    /// Show Sites and their rollouts, update agents, and pause, approve or undo waves
+    Fleet(admin::fleet::Args),
     /// List, add, remove or promote control nodes
     Member(admin::member::Args),
     /// Show the state of the control nodes, and what is wrong with the cluster
@@ -109,6 +111,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Server(args) => Box::pin(serve::server::run(args, global)),
         Verb::Token(args) => Box::pin(admin::token::run(args, global)),
         Verb::Node(args) => Box::pin(admin::node::run(args, global)),
+        Verb::Fleet(args) => Box::pin(admin::fleet::run(args, global)),
         Verb::Member(args) => Box::pin(admin::member::run(args, global)),
         Verb::Volume(args) => Box::pin(admin::volume::run(args, global)),
         Verb::Status(args) => Box::pin(admin::status::run(args, global)),

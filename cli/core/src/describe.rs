@@ -5,6 +5,7 @@
 //! related objects (events, the replica sets of a Deployment, the Pods of a Node) from the paths that [`related`]
 //! returns.
 
+mod agent;
 mod common;
 mod config;
 mod containers;

@@ -11,7 +11,10 @@ pub(crate) const TASKS: [(&str, &[&str]); 8] = [
     ("Change", &["scale", "set", "rollout", "delete"]),
     ("Debug", &["exec", "cp", "port-forward", "connect", "coredump"]),
     ("Run a cluster", &["up", "down", "server", "agent"]),
-    ("Administer", &["node", "member", "token", "volume", "backup", "restore", "recover", "certificate", "encryption"]),
+    (
+        "Administer",
+        &["node", "fleet", "member", "token", "volume", "backup", "restore", "recover", "certificate", "encryption"],
+    ),
     ("Other", &["version", "completion"]),
 ];
 

@@ -5,6 +5,7 @@ pub(crate) mod backup_place;
 mod backup_verify;
 pub(crate) mod certificate;
 pub(crate) mod encryption;
+pub(crate) mod fleet;
 pub(crate) mod member;
 pub(crate) mod node;
 pub(crate) mod recover;

@@ -1,6 +1,7 @@
 //! Describes Nodes.
 
 use super::Object;
+use super::agent::agent;
 use super::common::{NONE, age, annotations, labels, list, names, scalar, sorted, text, time};
 use super::page::Page;
 use dhow_api::quantity::Quantity;
@@ -45,6 +46,7 @@ pub(super) fn node(page: &mut Page, object: &Object<'_>) {
         }
     }
     system(page, &status["nodeInfo"]);
+    agent(page, node);
     if !text(&spec["podCIDR"]).is_empty() {
         page.line(0, format!("PodCIDR:\t{}", text(&spec["podCIDR"])));
     }

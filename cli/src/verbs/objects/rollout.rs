@@ -210,6 +210,9 @@ fn check_not_paused(workload: &Tree, label: &str) -> anyhow::Result<()> {
 
 async fn set_paused(session: &Session, path: &str, label: &str, paused: bool) -> anyhow::Result<()> {
     let workload = session.client.get(path).await?;
+    if dhow_fleet::waves::Status::of(&workload).is_some() {
+        bail!("{label} rolls out in waves\nhint: use `dhow fleet {} {label}`", if paused { "pause" } else { "resume" });
+    }
     if workload["kind"] != "Deployment" {
         bail!("{label} cannot be paused or resumed: only a Deployment can");
     }

@@ -2,6 +2,7 @@
 
 use anyhow::bail;
 use dhow_api::{Tree, meta};
+use dhow_fleet::waves::{Phase, Status};
 
 /// Returns whether the rollout is complete, and the line that says how far it is.
 pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
@@ -25,6 +26,11 @@ pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(boo
     let to_update = wanted - number("spec.updateStrategy.rollingUpdate.partition");
     let pending = if number("status.observedGeneration") < meta::generation(object) {
         "its controller has not seen the change yet".to_owned()
+    } else if let Some(waves) = Status::of(object).filter(|waves| waves.phase != Phase::Complete) {
+        if waves.phase == Phase::Halted {
+            bail!("the rollout of {kind} \"{name}\" has halted: {}\nhint: see `dhow fleet status`", waves.message);
+        }
+        waves.message
     } else if updated < to_update {
         format!("{updated} of {to_update} Pods are updated")
     } else if ready < wanted {
@@ -86,6 +92,15 @@ mod tests {
             ),
         ] {
             assert_eq!(of_deployment(&deployment(status), "web").unwrap(), (done, text.to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_rollout_in_waves_ends_when_it_completes_or_halts() {
+        for (phase, expected) in [("Observing", Some(false)), ("Complete", Some(true)), ("Halted", None)] {
+            let record = json!({"phase": phase, "record": {"format": 1}}).to_string();
+            let set = json!({"status": {"conditions": [{"type": "WavesRecord", "message": record}]}});
+            assert_eq!(of("daemonsets", &set, "till").ok().map(|(done, _)| done), expected, "{phase}");
         }
     }
 
