@@ -14,6 +14,7 @@ mod api;
 mod assets;
 mod diagnosis;
 mod exec;
+mod fleet;
 mod guard;
 mod history;
 mod lines;

@@ -7,7 +7,7 @@ use crate::programs::{Images, Programs};
 use crate::response::{Failure, Request, Response, json, read_body};
 use crate::traffic::Traffic;
 use crate::usage::Usage;
-use crate::{api, assets, exec, scheduling, streams};
+use crate::{api, assets, exec, fleet, scheduling, streams};
 use dhow_client::Client;
 use dhow_gate::Query;
 use dhow_tasks::{BoxFuture, Tasks};
@@ -199,6 +199,11 @@ async fn route(shared: &Arc<Shared>, request: Request) -> Result<Response, Failu
         ("GET", "/ui/traffic") => Ok(json(&shared.traffic.map(shared, query.non_empty("namespace")).await?)),
         ("GET", "/ui/programs") => Ok(json(&shared.programs.of_pod(&shared.client, &query).await?)),
         ("GET", "/ui/scheduling") => Ok(json(&scheduling::explain(&shared.client, &query).await?)),
+        ("GET", "/ui/fleet") => Ok(json(&fleet::view(&shared.client, &query).await?)),
+        ("POST", "/ui/fleet") => {
+            shared.access.check_write()?;
+            Ok(json(&fleet::operate(&shared.client, &query).await?))
+        }
         ("POST", "/ui/upload") => {
             shared.access.check_write()?;
             Ok(json(&shared.programs.upload(&query, request).await?))

@@ -11,7 +11,7 @@ import { gzipSync } from "fflate";
 const ROOT = import.meta.dirname;
 const DIST = join(ROOT, "../dist");
 /** The files that every page loads, and their budget in compressed bytes. */
-const FIRST_PAGE = ["index.html", "app.js", "app.css", "icon.svg"];
+const FIRST_PAGE = ["index.html", "app.js", "chunk.js", "app.css", "icon.svg"];
 const FIRST_PAGE_BYTES_MAX = 100_000;
 
 /** Keeps each file of src/vendor in a bundle of its own, so that a change of the pages leaves the libraries' files alone. */
@@ -25,9 +25,8 @@ const vendorBundles = {
 };
 
 const vendors = readdirSync(join(ROOT, "src/vendor")).sort();
-const { outputFiles, metafile } = await build({
+const options = {
   absWorkingDir: ROOT,
-  entryPoints: [{ in: "src/main.tsx", out: "app" }, ...vendors.map((f) => ({ in: `src/vendor/${f}`, out: basename(f, ".ts") }))],
   outdir: "out",
   bundle: true,
   minify: true,
@@ -37,11 +36,17 @@ const { outputFiles, metafile } = await build({
   metafile: true,
   write: false,
   plugins: [vendorBundles],
-});
+};
+const builds = await Promise.all([
+  // A page that is imported on demand gets its own file. The code that it shares with app.js goes into chunk.js.
+  build({ ...options, entryPoints: [{ in: "src/main.tsx", out: "app" }], splitting: true, chunkNames: "[name]" }),
+  build({ ...options, entryPoints: vendors.map((f) => ({ in: `src/vendor/${f}`, out: basename(f, ".ts") })) }),
+]);
+const outputFiles = builds.flatMap((result) => result.outputFiles);
 
 const files = new Map(outputFiles.map((file) => [basename(file.path), file.contents]));
 for (const name of ["index.html", "icon.svg"]) files.set(name, readFileSync(join(ROOT, "src", name)));
-files.set("licenses.txt", Buffer.from(licenses(Object.keys(metafile.inputs))));
+files.set("licenses.txt", Buffer.from(licenses(builds.flatMap(({ metafile }) => Object.keys(metafile.inputs)))));
 
 const [argument] = process.argv.slice(2);
 if (argument && argument !== "--check") {

@@ -37,6 +37,11 @@ export const ROUTES = {
   usage: "/ui/usage",
   /** GET `Report`, optionally `?namespace=`. */
   diagnosis: "/ui/diagnosis",
+  /**
+   * GET `Fleet`, optionally `?namespace=` for its DaemonSets. POST with `?operation=&name=&revision=` changes a rollout, unless
+   * it has another revision by now: a DaemonSet's with `&namespace=`, and otherwise an AgentUpdate.
+   */
+  fleet: "/ui/fleet",
   /** GET `Traffic`, optionally `?namespace=` for the edges with an end in it. */
   traffic: "/ui/traffic",
   /** GET `Programs`, with `?namespace=&pod=`. */
@@ -403,4 +408,60 @@ export interface Upload {
   program: Program;
   /** For a new application: the Deployment of `dhow run`, and its Service unless that exists. Neither has a namespace. */
   objects: object[];
+}
+
+/** The view of `dhow fleet status`. Its times are RFC 3339. */
+export interface Fleet {
+  rollouts: FleetRollout[];
+  sites: FleetSite[];
+  unread: { what: string; why: string }[];
+}
+
+export type FleetOperation = "pause" | "resume" | "approve" | "undo";
+
+export interface FleetRollout {
+  kind: "AgentUpdate" | "DaemonSet";
+  namespace?: string;
+  name: string;
+  /** The agent's version, or the hash of the Pod template. */
+  revision: string;
+  /** The agent's version, or the images. */
+  target: string;
+  phase: string;
+  message: string;
+  nodes: number;
+  updated: number;
+  offline: number;
+  failed: number;
+  /** The numbers of nodes that cannot take part, by the reason. */
+  skipped: Record<string, number>;
+  /** The Sites of each wave so far. */
+  waves: string[][];
+  /** The reasons, by node. */
+  failures: Record<string, string>;
+  operations: FleetOperation[];
+  undoTo?: string;
+}
+
+export interface FleetSite {
+  /** Empty for the nodes without a Site. */
+  name: string;
+  online: number;
+  versions: Record<string, number>;
+  lastContact?: string;
+  window?: string;
+  rollouts: string[];
+  nodes: FleetNode[];
+}
+
+export interface FleetNode {
+  name: string;
+  online: boolean;
+  version: string;
+  wanted?: string;
+  state: "Current" | "Waiting" | "Downloading" | "Staged" | "Trial" | "Retrying" | "Failed" | "OutOfDate" | "Newer";
+  /** Why the agent neither updates nor restarts on request. */
+  unable?: string;
+  lastContact?: string;
+  failure?: { version: string; reason: string; message: string; log?: string[] };
 }

@@ -19,6 +19,7 @@ export const PAGES: Place[] = [
   { label: "Overview", icon: "overview", path: "/", key: "o" },
   { label: "Workloads", icon: "workloads", path: "/workloads", key: "w" },
   { label: "Traffic", icon: "traffic", path: "/traffic", key: "t" },
+  { label: "Fleet", icon: "fleet", path: "/fleet", key: "f" },
   { label: "Logs", icon: "logs", path: "/logs", key: "l" },
   { label: "Events", icon: "events", path: "/events", key: "e", resource: KINDS.Event },
 ];

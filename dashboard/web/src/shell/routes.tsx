@@ -1,6 +1,7 @@
 import type { JSX } from "preact";
 import { useErrorBoundary } from "preact/hooks";
 import { useCluster } from "../client/cluster.ts";
+import { useLoad } from "../client/load.ts";
 import { KINDS } from "../core/resources.ts";
 import { Deploy } from "../pages/deploy.tsx";
 import { Events } from "../pages/events.tsx";
@@ -16,6 +17,7 @@ const PAGES = new Map([
   ["/", Overview],
   ["/workloads", Workloads],
   ["/traffic", TrafficPage],
+  ["/fleet", Fleet],
   ["/logs", Logs],
   ["/events", Events],
   ["/resources", Kinds],
@@ -33,6 +35,16 @@ export function Route({ path }: { path: string }): JSX.Element {
         <p>{String(error)}</p>
         <Button onClick={retry}>Try again</Button>
       </Empty>
+    </Page>
+  );
+}
+
+function Fleet(): JSX.Element {
+  const { value: page, error } = useLoad("fleet", () => import("../pages/fleet.tsx"));
+  if (page) return <page.FleetPage />;
+  return (
+    <Page title="Fleet">
+      <Pending error={error} />
     </Page>
   );
 }

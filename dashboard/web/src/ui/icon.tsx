@@ -7,6 +7,7 @@ const PATHS = {
   overview: "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z",
   workloads: "M12 3l9 5-9 5-9-5zM3 12.5l9 5 9-5M3 16.5l9 5 9-5",
   traffic: "M2 9.5h5v5H2zM17 3h5v5h-5zM17 16h5v5h-5zM7 12c6 0 4-6.5 10-6.5M7 12c6 0 4 6.5 10 6.5",
+  fleet: "M12 21c-4-4-7-7.5-7-11a7 7 0 0 1 14 0c0 3.5-3 7-7 11zM10 10a2 2 0 1 0 4 0a2 2 0 1 0-4 0",
   logs: "M4 5h16M4 10h11M4 15h16M4 20h8",
   events: "M2 12h4l3-8 6 16 3-8h4",
   pod: "M12 2.5l8.5 4.5v10L12 21.5 3.5 17V7zM3.5 7l8.5 5 8.5-5M12 12v9.5",
