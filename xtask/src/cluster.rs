@@ -54,7 +54,7 @@ pub(crate) struct Process(Child);
 
 impl Process {
     /// Starts `dhow` and waits for its `ready:` line. Also returns the first word after that prefix.
-    fn start(command: &mut Command, say: &impl Fn(&str)) -> anyhow::Result<(Self, String)> {
+    pub(crate) fn start(command: &mut Command, say: &impl Fn(&str)) -> anyhow::Result<(Self, String)> {
         let program = Path::new(command.get_program()).display().to_string();
         let mut process =
             Self(command.stdout(Stdio::piped()).spawn().with_context(|| format!("starting `{program}`"))?);

@@ -1,19 +1,32 @@
-//! Builds the release packages: an archive, a Debian package and an OCI image, each with one binary. Also
-//! builds the agent for AArch64 boards.
+//! Makes a release: one flat folder with archives, Debian packages, an OCI image, the chart, the install script and
+//! signed checksums.
 //!
-//! The output is reproducible for a given binary: timestamps are zero and the owner is root.
+//! Apart from the signature, the output is reproducible for given binaries: timestamps are zero and the owner is root.
 
-mod agent;
+mod archive;
+mod binary;
+mod chart;
 mod deb;
+mod folder;
 mod oci;
 mod pack;
+mod sign;
+mod smoke;
+#[cfg(test)]
+mod tests;
+mod zig;
 
-use crate::{cargo, docs};
-use anyhow::{Context as _, ensure};
-use pack::{Entry, gzip, tar};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+
+use crate::cargo;
+use archive::Parts;
+use binary::{Arch, Binary, Build, Variant};
+use folder::Folder;
+use pack::Effort;
+use sign::Key;
 
 /// The version of the workspace, which this crate shares.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -22,172 +35,189 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const BINARY_BYTES_MAX: u64 = 88_000_000;
 const AGENT_BYTES_MAX: u64 = 19_300_000;
 
-/// The units, and the files with their options.
-const UNITS: [(&str, &str); 2] = [
-    ("dhow-server.service", include_str!("../systemd/dhow-server.service")),
-    ("dhow-agent.service", include_str!("../systemd/dhow-agent.service")),
-];
-const DEFAULTS: [(&str, &str); 2] = [
-    ("dhow-server", include_str!("../systemd/dhow-server.default")),
-    ("dhow-agent", include_str!("../systemd/dhow-agent.default")),
-];
+/// The largest archives, in bytes. Every installation and every update of a device downloads one.
+const BINARY_DOWNLOAD_BYTES_MAX: u64 = 30_000_000;
+const AGENT_DOWNLOAD_BYTES_MAX: u64 = 8_000_000;
 
-/// What all packages are made of.
-struct Parts {
-    binary: Vec<u8>,
-    licence: Vec<u8>,
-    /// By file name: `dhow-get.1`.
-    manual: Vec<(String, Vec<u8>)>,
-    /// By shell.
-    completions: Vec<(&'static str, Vec<u8>)>,
+/// The options of `cargo xtask dist`.
+#[derive(Default, clap::Args)]
+pub struct Options {
+    /// Signs the release with this ECDSA P-256 private key. The install script refuses an unsigned release.
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// The release's folder. A release that is already there is replaced [default: target/dist/release]
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// The address at which the folder will be published; the install script's default.
+    #[arg(long, value_name = "URL")]
+    base_url: Option<String>,
+    /// Packs this full binary; can be repeated. Nothing is then built, except the agents with `--only agent`.
+    #[arg(long, value_name = "[ARCH=]FILE")]
+    binary: Vec<PathBuf>,
+    /// Packs this small agent; can be repeated. Nothing is then built.
+    #[arg(long, value_name = "[ARCH=]FILE")]
+    agent: Vec<PathBuf>,
+    /// Makes only these files.
+    #[arg(long)]
+    only: Option<Only>,
+    /// The CA certificates for the image [default: Mozilla's, from Debian's package ca-certificates]
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// For trials: compresses little, and applies no size limits.
+    #[arg(long)]
+    fast: bool,
+    /// Does not run the sample on the packed binaries.
+    #[arg(long)]
+    no_test: bool,
 }
 
 /// A subset of the release files.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Only {
-    /// The packages for this machine's architecture
+enum Only {
+    /// Everything but the small agents
     Packages,
-    /// The agent for AArch64
+    /// The small agents
     Agent,
 }
 
-/// Builds the release files into `target/dist`, from the given binary or from a fresh build with the `dist` profile.
-pub fn run(binary: Option<PathBuf>, only: Option<Only>, say: impl Fn(&str)) -> anyhow::Result<String> {
-    // `--binary` alone builds nothing.
-    let with_agent = only.map_or(binary.is_none(), |only| only == Only::Agent);
-    if with_agent {
-        agent::check_tools()?;
+/// Makes the release. Tools, the key and all other inputs are checked before the first build.
+pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
+    let mut binaries = options.prebuilt()?;
+    let to_compile = options.to_compile();
+    let builds: Vec<Build> = binaries.iter().map(|binary| binary.build).chain(to_compile.iter().copied()).collect();
+    let has_full = builds.iter().any(|build| build.variant == Variant::Full);
+    ensure!(builds.iter().any(|build| options.packs(build.variant)), "`--only` excludes all given binaries");
+    ensure!(
+        options.no_test || builds.iter().copied().any(smoke::is_control_node),
+        "the test needs a full binary for this machine as its control node\nhint: add `--binary` or `--no-test`"
+    );
+
+    let key = options.key.as_deref().map(Key::read).transpose()?;
+    let script = sign::install_script(key.as_ref(), options.base_url.as_deref())?;
+    if key.is_none() {
+        say("warning: without `--key` the release is unsigned, so the install script and agents will refuse it");
     }
-    let binary = match binary {
-        Some(binary) => std::path::absolute(binary).context("resolving `--binary`")?,
-        None => cargo::build("dist")?,
-    };
-    let out = cargo::target_dir()?.join("dist");
-    fs::create_dir_all(&out).with_context(|| format!("creating the directory `{}`", out.display()))?;
-    let write = |(file, bytes): (String, Vec<u8>)| {
-        let path = out.join(file);
-        fs::write(&path, &bytes).with_context(|| format!("writing `{}`", path.display()))?;
-        say(&format!("{} ({} MB)", path.display(), bytes.len() / 1_000_000));
-        anyhow::Ok(())
-    };
-    if only != Some(Only::Agent) {
-        check_size(&binary, BINARY_BYTES_MAX)?;
-        let parts = Parts::of(&binary, &out)?;
-        let machine = std::env::consts::ARCH;
-        let name = format!("dhow-{VERSION}-{machine}-linux");
-        write((format!("{name}.tar.gz"), gzip(&tar(&archive(&name, &parts))?)?))?;
-        write((format!("dhow_{VERSION}_{}.deb", deb::architecture(machine)), deb::package(&parts, machine)?))?;
-        write((format!("{name}-image.tar"), oci::image(&parts, &binary, machine)?))?;
+    pack::xz(&[], Effort::Fast)?;
+    zig::check_tools(&to_compile)?;
+    builds.iter().try_for_each(|build| build.arch.emulator().map(drop))?;
+    binaries.iter().try_for_each(Binary::check_version)?;
+    let out = options.out.clone().unwrap_or(cargo::target_dir()?.join("dist/release"));
+    let mut folder = Folder::open(&out)?;
+    let mut image = None;
+    if has_full && options.packs(Variant::Full) {
+        image = Some(oci::Image::new(oci::authorities(options.ca_file.as_deref())?));
+        folder.add(&format!("dhow-{VERSION}.tgz"), &chart::package(&cargo::root()?.join("deploy/chart"))?)?;
     }
-    if with_agent {
-        let agent = agent::build()?;
-        check_size(&agent, AGENT_BYTES_MAX)?;
-        agent::test(&agent, &binary, &say).context("testing the agent for AArch64")?;
-        write(agent::archive(&agent)?)?;
+
+    for build in to_compile {
+        say(&format!("building {build}"));
+        binaries.push(options.inspect(&zig::compile(build)?, build.variant)?);
     }
-    Ok("done".to_owned())
+    binaries.sort_by_key(|binary| binary.build);
+    for binary in binaries.iter().filter(|binary| options.packs(binary.build.variant)) {
+        say(&format!("packing {}", binary.build));
+        let archive = add_packages(binary, options, &mut folder, image.as_mut())?;
+        if !options.no_test {
+            smoke::test(&archive, binary, &binaries, &say).with_context(|| format!("testing {}", binary.build))?;
+        }
+    }
+    if let Some(image) = image {
+        folder.add(&format!("dhow-{VERSION}-image.tar"), &image.finish()?)?;
+    }
+    folder.add("install.sh", script.as_bytes())?;
+    let missing = Build::all().filter(|build| !(builds.contains(build) && options.packs(build.variant)));
+    let missing = missing.map(|build| build.to_string()).collect::<Vec<_>>().join(", ");
+    let mut summary = format!("{} release in {}", if key.is_some() { "signed" } else { "UNSIGNED" }, out.display());
+    if !missing.is_empty() {
+        folder.add("PARTIAL.txt", format!("This release lacks {missing}.\n").as_bytes())?;
+        summary = format!("PARTIAL {summary}; it lacks {missing}");
+    }
+    folder.finish(key.as_ref(), &say)?;
+    Ok(summary)
 }
 
-fn check_size(binary: &Path, bytes_max: u64) -> anyhow::Result<()> {
-    let bytes = fs::metadata(binary).with_context(|| format!("reading `{}`", binary.display()))?.len();
+/// Adds the files that contain a binary, and returns the path of its archive.
+fn add_packages(
+    binary: &Binary,
+    options: &Options,
+    folder: &mut Folder,
+    image: Option<&mut oci::Image>,
+) -> anyhow::Result<PathBuf> {
+    let Build { variant, arch } = binary.build;
+    let effort = if options.fast { Effort::Fast } else { Effort::Best };
+    let (name, parts) = (binary.build.name(VERSION), Parts::of(binary)?);
+    let archive = folder.add(&format!("{name}.tar.xz"), &pack::xz(&archive::tar(&name, &parts)?, effort)?)?;
+    let is_full = variant == Variant::Full;
+    if !options.fast {
+        check_size(&archive, if is_full { BINARY_DOWNLOAD_BYTES_MAX } else { AGENT_DOWNLOAD_BYTES_MAX })?;
+    }
+    if is_full && let Some(image) = image {
+        folder.add(&format!("dhow_{VERSION}_{}.deb", arch.debian_name()), &deb::package(&parts, arch, effort)?)?;
+        image.add(arch, parts.binary, binary.libraries()?, effort)?;
+    }
+    Ok(archive)
+}
+
+impl Options {
+    fn packs(&self, variant: Variant) -> bool {
+        self.only.is_none_or(|only| (only == Only::Agent) == (variant == Variant::Small))
+    }
+
+    fn to_compile(&self) -> Vec<Build> {
+        let is_needed = |build: &Build| match (build.variant, self.only) {
+            _ if !self.agent.is_empty() => false,
+            (Variant::Small, Some(Only::Agent)) => true,
+            _ if !self.binary.is_empty() => false,
+            // The control node for the agents' test.
+            (Variant::Full, Some(Only::Agent)) => build.arch.is_native() && !self.no_test,
+            (variant, _) => self.packs(variant),
+        };
+        Build::all().filter(is_needed).collect()
+    }
+
+    fn prebuilt(&self) -> anyhow::Result<Vec<Binary>> {
+        let mut binaries: Vec<Binary> = Vec::new();
+        for (variant, arguments) in [(Variant::Full, &self.binary), (Variant::Small, &self.agent)] {
+            for argument in arguments {
+                let (claimed, path) = Arch::split_prefix(argument);
+                let binary = self.inspect(path, variant)?;
+                let (build, argument) = (binary.build, argument.display());
+                ensure!(claimed.is_none_or(|arch| arch == build.arch), "`{argument}` is for {}", build.arch.name());
+                ensure!(binaries.iter().all(|other| other.build != build), "`{argument}`: {build} is given twice");
+                binaries.push(binary);
+            }
+        }
+        Ok(binaries)
+    }
+
+    fn inspect(&self, path: &Path, variant: Variant) -> anyhow::Result<Binary> {
+        if !self.fast && self.packs(variant) {
+            check_size(path, if variant == Variant::Full { BINARY_BYTES_MAX } else { AGENT_BYTES_MAX })?;
+        }
+        Binary::inspect(path, variant)
+    }
+}
+
+fn check_size(file: &Path, bytes_max: u64) -> anyhow::Result<()> {
+    let bytes = fs::metadata(file).with_context(|| format!("reading `{}`", file.display()))?.len();
     ensure!(
         bytes <= bytes_max,
         "`{}` has {bytes} bytes, and the limit is {bytes_max}\n\
          hint: docs/internals/build.md explains how to find what grew; the limit is in xtask/src/dist.rs",
-        binary.display()
+        file.display()
     );
     Ok(())
 }
 
-impl Parts {
-    fn of(binary: &Path, out: &Path) -> anyhow::Result<Self> {
-        let read = |path: &Path| fs::read(path).with_context(|| format!("reading `{}`", path.display()));
-        let pages = out.join("man");
-        docs::manual_of(binary, &pages)?;
-        let mut manual = Vec::new();
-        for entry in fs::read_dir(&pages).context("listing the manual pages")? {
-            let entry = entry.context("listing the manual pages")?;
-            manual.push((entry.file_name().to_string_lossy().into_owned(), read(&entry.path())?));
-        }
-        manual.sort();
-        fs::remove_dir_all(&pages).context("removing the directory of manual pages")?;
-        let completion = |shell| anyhow::Ok((shell, docs::output(Command::new(binary).args(["completion", shell]))?));
-        Ok(Self {
-            binary: read(binary)?,
-            licence: read(&cargo::root()?.join("LICENSE"))?,
-            manual,
-            completions: ["bash", "zsh", "fish"].into_iter().map(completion).collect::<anyhow::Result<_>>()?,
-        })
-    }
+fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
+    fs::read(path).with_context(|| format!("reading `{}`", path.display()))
 }
 
-fn archive(name: &str, parts: &Parts) -> Vec<Entry> {
-    let mut entries = vec![
-        Entry::program(format!("{name}/dhow"), parts.binary.clone()),
-        Entry::file(format!("{name}/LICENSE"), parts.licence.clone()),
-    ];
-    entries.extend(parts.manual.iter().map(|(page, text)| Entry::file(format!("{name}/man/{page}"), text.clone())));
-    let completions = parts.completions.iter();
-    entries
-        .extend(completions.map(|(shell, text)| Entry::file(format!("{name}/completions/dhow.{shell}"), text.clone())));
-    entries.extend(UNITS.map(|(unit, text)| Entry::file(format!("{name}/systemd/{unit}"), text.into())));
-    entries.extend(DEFAULTS.map(|(file, text)| Entry::file(format!("{name}/systemd/{file}.default"), text.into())));
-    entries
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use dhow_testing::{CommandExt as _, skip};
-
-    /// Packages of a small program; that of the real binary takes a release build.
-    fn parts() -> Parts {
-        Parts {
-            binary: b"\x7fELF GLIBC_2.9\0 GLIBC_2.34\0".to_vec(),
-            licence: b"Apache".to_vec(),
-            manual: vec![("dhow.1".to_owned(), b".TH dhow 1".to_vec())],
-            completions: vec![("bash", b"complete".to_vec()), ("zsh", Vec::new()), ("fish", Vec::new())],
-        }
-    }
-
-    #[test]
-    fn a_binary_above_the_limit_is_not_packaged() {
-        let binary = tempfile::NamedTempFile::new().unwrap();
-        binary.as_file().set_len(BINARY_BYTES_MAX).unwrap();
-        check_size(binary.path(), BINARY_BYTES_MAX).unwrap();
-        binary.as_file().set_len(BINARY_BYTES_MAX + 1).unwrap();
-        let error = run(Some(binary.path().to_owned()), None, |_| {}).unwrap_err().to_string();
-        assert!(error.contains(&format!("the limit is {BINARY_BYTES_MAX}")), "{error}");
-    }
-
-    #[test]
-    fn the_archive_has_one_directory() {
-        let bytes = tar(&archive("dhow-1", &parts())).unwrap();
-        let mut archive = ::tar::Archive::new(&bytes[..]);
-        let mut found = Vec::new();
-        for entry in archive.entries().unwrap() {
-            let entry = entry.unwrap();
-            found.push((entry.path().unwrap().display().to_string(), entry.header().mode().unwrap()));
-        }
-        assert!(found.contains(&("dhow-1/dhow".to_owned(), 0o755)), "{found:?}");
-        assert!(found.contains(&("dhow-1/systemd/dhow-agent.service".to_owned(), 0o644)), "{found:?}");
-        assert!(found.iter().all(|(path, _)| path.starts_with("dhow-1/")), "{found:?}");
-    }
-
-    #[test]
-    fn dpkg_takes_the_package() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("dhow.deb");
-        fs::write(&path, deb::package(&parts(), "x86_64").unwrap()).unwrap();
-        let dpkg = |args: &[&str]| Command::new("dpkg-deb").args(args).arg(&path).output_in_time();
-        let Ok(fields) = dpkg(&["--field"]) else {
-            return skip("`dpkg-deb` is not installed");
-        };
-        let fields = String::from_utf8(fields.stdout).unwrap();
-        assert!(fields.contains("Package: dhow\n") && fields.contains("Depends: libc6 (>= 2.34)"), "{fields}");
-        let files = String::from_utf8(dpkg(&["--contents"]).unwrap().stdout).unwrap();
-        for path in ["usr/bin/dhow", "usr/lib/systemd/system/dhow-server.service", "usr/share/man/man1/dhow.1.gz"] {
-            assert!(files.contains(path), "{path} in {files}");
-        }
-    }
+/// Returns the names in a directory, sorted.
+fn list(dir: &Path) -> anyhow::Result<Vec<String>> {
+    let names = fs::read_dir(dir)
+        .and_then(|entries| entries.map(|entry| Ok(entry?.file_name().display().to_string())).collect());
+    let mut names: Vec<String> = names.with_context(|| format!("listing `{}`", dir.display()))?;
+    names.sort();
+    Ok(names)
 }

@@ -30,7 +30,7 @@ pub fn manual(dir: &Path) -> anyhow::Result<String> {
 }
 
 /// Writes the manual pages of a binary.
-pub(crate) fn manual_of(binary: &Path, dir: &Path) -> anyhow::Result<()> {
+fn manual_of(binary: &Path, dir: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("creating the directory `{}`", dir.display()))?;
     cargo::check(Command::new(binary).args(["reference", "man"]).arg(dir))
 }

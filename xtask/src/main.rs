@@ -38,15 +38,8 @@ enum Task {
         /// The output directory, which is created if necessary.
         dir: std::path::PathBuf,
     },
-    /// Builds the release packages: an archive, a Debian package, an OCI image and the agent for AArch64, in `target/dist`.
-    Dist {
-        /// Uses this binary instead of building one. The agent is then built only with `--only agent`.
-        #[arg(long, value_name = "FILE")]
-        binary: Option<std::path::PathBuf>,
-        /// Builds only these files.
-        #[arg(long)]
-        only: Option<xtask::dist::Only>,
-    },
+    /// Makes a release for x86-64 and AArch64: archives, Debian packages, an image, the chart and signed checksums.
+    Dist(xtask::dist::Options),
     /// Runs the Kubernetes conformance tests and compares the results with the recorded ones.
     Conformance(xtask::conformance::Options),
     /// Runs the Gateway API conformance tests and compares the results with the recorded ones.
@@ -70,7 +63,7 @@ fn main() -> ExitCode {
         Task::Samples { record: true } => xtask::samples::record(),
         Task::Docs { check } => xtask::docs::reference(check),
         Task::Man { dir } => xtask::docs::manual(&dir),
-        Task::Dist { binary, only } => xtask::dist::run(binary, only, say),
+        Task::Dist(options) => xtask::dist::run(&options, say),
         Task::Conformance(options) => xtask::conformance::run(&options, say),
         Task::GatewayConformance(options) => xtask::gateway::run(&options, say),
         Task::Chaos(options) => xtask::chaos::run(&options, say),

@@ -1,7 +1,9 @@
 //! The Debian package: an `ar` archive of two compressed tar archives.
 
-use super::pack::{Entry, gzip, tar};
-use super::{DEFAULTS, Parts, UNITS, VERSION};
+use super::VERSION;
+use super::archive::{DEFAULTS, Parts, UNITS};
+use super::binary::Arch;
+use super::pack::{Effort, Entry, gzip, tar, xz};
 
 /// Reads the units anew, and lets running services go on with the new binary.
 const POSTINST: &str = "#!/bin/sh
@@ -29,21 +31,12 @@ fi
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
 ";
 
-/// Debian's name of a machine.
-pub(super) fn architecture(machine: &str) -> &str {
-    match machine {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
-}
-
 /// The whole package.
-pub(super) fn package(parts: &Parts, machine: &str) -> anyhow::Result<Vec<u8>> {
+pub(super) fn package(parts: &Parts, arch: Arch, effort: Effort) -> anyhow::Result<Vec<u8>> {
     let files = files(parts)?;
     let conffiles: String = DEFAULTS.iter().map(|(file, _)| format!("/etc/default/{file}\n")).collect();
     let control = [
-        Entry::file("control", control(parts, machine).into_bytes()),
+        Entry::file("control", control(parts, arch).into_bytes()),
         Entry::file("conffiles", conffiles.into_bytes()),
         Entry::program("postinst", POSTINST.into()),
         Entry::program("prerm", PRERM.into()),
@@ -52,8 +45,8 @@ pub(super) fn package(parts: &Parts, machine: &str) -> anyhow::Result<Vec<u8>> {
     let mut out = b"!<arch>\n".to_vec();
     for (name, bytes) in [
         ("debian-binary", b"2.0\n".to_vec()),
-        ("control.tar.gz", gzip(&tar(&control)?)?),
-        ("data.tar.gz", gzip(&tar(&files)?)?),
+        ("control.tar.gz", gzip(&tar(&control)?, effort)?),
+        ("data.tar.xz", xz(&tar(&files)?, effort)?),
     ] {
         out.extend(format!("{name:<16}{:<12}{:<6}{:<6}{:<8}{:<10}`\n", 0, 0, 0, "100644", bytes.len()).as_bytes());
         out.extend(&bytes);
@@ -65,13 +58,15 @@ pub(super) fn package(parts: &Parts, machine: &str) -> anyhow::Result<Vec<u8>> {
     Ok(out)
 }
 
-fn control(parts: &Parts, machine: &str) -> String {
-    let architecture = architecture(machine);
+fn control(parts: &Parts, arch: Arch) -> String {
+    let architecture = arch.debian_name();
     let size = parts.binary.len() / 1024;
-    let libc = libc_version(&parts.binary).map_or("libc6".to_owned(), |minor| format!("libc6 (>= 2.{minor})"));
+    let libc = || libc_version(&parts.binary).map_or("libc6".to_owned(), |minor| format!("libc6 (>= 2.{minor})"));
+    // Debian 10 and older have the second name.
+    let depends = if parts.is_static { String::new() } else { format!("Depends: {}, libgcc-s1 | libgcc1\n", libc()) };
     format!(
         "Package: dhow\nVersion: {VERSION}\nArchitecture: {architecture}\nMaintainer: The Dhow developers <dhow@localhost>\n\
-         Installed-Size: {size}\nDepends: {libc}, libgcc-s1\nRecommends: ca-certificates\nSection: admin\nPriority: optional\n\
+         Installed-Size: {size}\n{depends}Recommends: ca-certificates\nSection: admin\nPriority: optional\n\
          Description: Kubernetes for WebAssembly\n Runs WebAssembly components as pods, with the API and the clients of Kubernetes.\n"
     )
 }
@@ -83,7 +78,8 @@ fn libc_version(binary: &[u8]) -> Option<u32> {
         let digits = binary[at + MARK.len()..].iter().take_while(|byte| byte.is_ascii_digit());
         digits.map(|digit| char::from(*digit)).collect::<String>().parse().ok()
     };
-    (0..binary.len()).filter(|at| binary[*at..].starts_with(MARK)).filter_map(minor).max()
+    // The names of dynamic symbols are at the start of the file.
+    (0..binary.len().min(1 << 20)).filter(|at| binary[*at..].starts_with(MARK)).filter_map(minor).max()
 }
 
 fn files(parts: &Parts) -> anyhow::Result<Vec<Entry>> {
@@ -92,7 +88,7 @@ fn files(parts: &Parts) -> anyhow::Result<Vec<Entry>> {
         Entry::file("usr/share/doc/dhow/copyright", parts.licence.clone()),
     ];
     for (page, text) in &parts.manual {
-        files.push(Entry::file(format!("usr/share/man/man1/{page}.gz"), gzip(text)?));
+        files.push(Entry::file(format!("usr/share/man/man1/{page}.gz"), gzip(text, Effort::Best)?));
     }
     for (shell, text) in &parts.completions {
         let path = match *shell {
@@ -102,7 +98,11 @@ fn files(parts: &Parts) -> anyhow::Result<Vec<Entry>> {
         };
         files.push(Entry::file(path, text.clone()));
     }
+    for (path, bytes) in &parts.samples {
+        files.push(Entry::file(format!("usr/share/dhow-samples/{path}"), bytes.clone()));
+    }
     files.extend(UNITS.map(|(unit, text)| Entry::file(format!("usr/lib/systemd/system/{unit}"), text.into())));
-    files.extend(DEFAULTS.map(|(file, text)| Entry::file(format!("etc/default/{file}"), text.into())));
+    // They may hold tokens.
+    files.extend(DEFAULTS.map(|(file, text)| Entry::private(format!("etc/default/{file}"), text.into())));
     Ok(files)
 }

@@ -1,88 +1,122 @@
-//! The OCI image, as an archive for `docker load`, `podman load` and `skopeo`. It has no base image, only the binary,
-//! its shared libraries and the CA certificates.
+//! The OCI image for all architectures, as one archive for Docker, Podman, skopeo and containerd. It has no base image,
+//! only the binary, the CA certificates and any shared libraries.
 
-use super::pack::{Entry, gzip, tar};
-use super::{Parts, VERSION};
-use crate::docs;
-use anyhow::Context as _;
-use serde_json::{Value as Tree, json};
-use sha2::{Digest as _, Sha256};
-use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-/// The authorities that nodes believe when they pull images.
-const AUTHORITIES: &str = "etc/ssl/certs/ca-certificates.crt";
+use anyhow::{Context as _, ensure};
+use serde_json::{Value as Tree, json};
 
-/// The archive.
-pub(super) fn image(parts: &Parts, binary: &Path, machine: &str) -> anyhow::Result<Vec<u8>> {
-    let mut files = vec![Entry::program("usr/bin/dhow", parts.binary.clone())];
-    for library in libraries(&String::from_utf8_lossy(&docs::output(Command::new("ldd").arg(binary))?)) {
-        let bytes = fs::read(&library).with_context(|| format!("reading `{library}`"))?;
-        files.push(Entry::program(library.trim_start_matches('/'), bytes));
-    }
-    // A machine without them makes an image that pulls from registries with an authority of their own only.
-    if let Ok(authorities) = fs::read(Path::new("/").join(AUTHORITIES)) {
-        files.push(Entry::file(AUTHORITIES, authorities));
-    }
-    files.push(Entry::file("tmp/.keep", Vec::new()));
-    layout(&tar(&files)?, super::deb::architecture(machine))
+use super::binary::Arch;
+use super::pack::{Effort, Entry, digest, gzip, tar};
+use super::{VERSION, list, read};
+
+/// The user and group. They are numeric, so that a kubelet can check `runAsNonRoot`.
+const USER: u64 = 65532;
+
+/// Not the machine's bundle, which may include the private CAs of whoever builds the release.
+const PUBLIC_AUTHORITIES: &str = "/usr/share/ca-certificates/mozilla";
+
+const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+
+#[derive(Default)]
+pub(super) struct Image {
+    authorities: Vec<u8>,
+    files: Vec<Entry>,
+    manifests: Vec<Tree>,
+    /// The same images for Docker's classic store, which knows no index.
+    docker: Vec<Tree>,
 }
 
-/// The paths in the answer of `ldd`: `libc.so.6 => /lib/libc.so.6 (0x…)`, and `/lib64/ld-linux.so.2 (0x…)`.
-fn libraries(text: &str) -> Vec<String> {
-    let path = |line: &str| {
-        let (path, _) = line.trim().rsplit_once(" (0x")?;
-        let path = path.rsplit_once("=> ").map_or(path, |(_, path)| path);
-        path.starts_with('/').then(|| path.to_owned())
+impl Image {
+    pub(super) fn new(authorities: Vec<u8>) -> Self {
+        Self { authorities, ..Self::default() }
+    }
+
+    pub(super) fn add(
+        &mut self,
+        arch: Arch,
+        binary: Vec<u8>,
+        libraries: Vec<Entry>,
+        effort: Effort,
+    ) -> anyhow::Result<()> {
+        let mut files = vec![
+            Entry::program("usr/bin/dhow", binary),
+            Entry::file("etc/ssl/certs/ca-certificates.crt", self.authorities.clone()),
+            Entry::directory("data", 0o755, USER),
+            Entry::directory("tmp", 0o1777, 0),
+        ];
+        files.extend(libraries);
+        let (layer, architecture) = (tar(&files)?, arch.debian_name());
+        let config = json!({
+            "architecture": architecture, "os": "linux",
+            "config": {
+                "User": format!("{USER}:{USER}"), "Env": ["PATH=/usr/bin", "HOME=/data"],
+                "Entrypoint": ["/usr/bin/dhow"], "Cmd": ["up", "--data-dir", "/data", "--bind", "0.0.0.0:6443"],
+                "ExposedPorts": {"6443/tcp": {}, "6443/udp": {}}, "Volumes": {"/data": {}},
+            },
+            "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(&layer))]},
+        });
+        let config = self.blob("application/vnd.oci.image.config.v1+json", text(&config));
+        let layer = self.blob("application/vnd.oci.image.layer.v1.tar+gzip", gzip(&layer, effort)?);
+        let mut tags = Vec::from_iter(self.docker.is_empty().then(|| format!("dhow:{VERSION}")));
+        tags.push(format!("dhow:{VERSION}-{architecture}"));
+        self.docker.push(json!({"Config": path_of(&config), "RepoTags": tags, "Layers": [path_of(&layer)]}));
+        let manifest = json!({"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer]});
+        let mut manifest = self.blob(MANIFEST, text(&manifest));
+        manifest["platform"] = json!({"architecture": architecture, "os": "linux"});
+        self.manifests.push(manifest);
+        Ok(())
+    }
+
+    /// Returns the archive.
+    pub(super) fn finish(mut self) -> anyhow::Result<Vec<u8>> {
+        let index = |manifests: &[Tree]| text(&json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests}));
+        // Tools take each entry of `index.json` for a separate image, so the platforms need an index of their own.
+        let mut image = self.blob(INDEX, index(&self.manifests));
+        // containerd, and Docker on top of it, find an image by its full name only.
+        image["annotations"] = json!({
+            "org.opencontainers.image.ref.name": VERSION,
+            "io.containerd.image.name": format!("docker.io/library/dhow:{VERSION}"),
+        });
+        self.files.extend([
+            Entry::file("oci-layout", text(&json!({"imageLayoutVersion": "1.0.0"}))),
+            Entry::file("index.json", index(&[image])),
+            Entry::file("manifest.json", text(&json!(self.docker))),
+        ]);
+        tar(&self.files)
+    }
+
+    /// Stores a blob, and returns its descriptor.
+    fn blob(&mut self, media_type: &str, bytes: Vec<u8>) -> Tree {
+        let digest = format!("sha256:{}", digest(&bytes));
+        let descriptor = json!({"mediaType": media_type, "digest": digest, "size": bytes.len()});
+        self.files.push(Entry::file(path_of(&descriptor), bytes));
+        descriptor
+    }
+}
+
+/// Returns the CA certificates without which the image could reach no public registry.
+pub(super) fn authorities(file: Option<&Path>) -> anyhow::Result<Vec<u8>> {
+    let source = file.unwrap_or(Path::new(PUBLIC_AUTHORITIES));
+    let bundle = if file.is_some() {
+        read(source)?
+    } else {
+        let names = list(source).context("the image needs Debian's package ca-certificates, or `--ca-file`")?;
+        names.iter().map(|name| read(&source.join(name))).collect::<anyhow::Result<Vec<_>>>()?.join(&b'\n')
     };
-    text.lines().filter_map(path).collect()
+    let pem = String::from_utf8_lossy(&bundle);
+    let is_bundle = pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY");
+    ensure!(is_bundle, "`{}` must hold certificates in PEM format, and no private key", source.display());
+    Ok(bundle)
 }
 
-fn digest(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+fn path_of(descriptor: &Tree) -> String {
+    format!("blobs/{}", descriptor["digest"].as_str().expect("a descriptor has a digest").replace(':', "/"))
 }
 
-fn layout(layer: &[u8], architecture: &str) -> anyhow::Result<Vec<u8>> {
-    let name = format!("dhow:{VERSION}");
-    let packed = gzip(layer)?;
-    let config = json!({
-        "architecture": architecture, "os": "linux",
-        "config": {
-            "Entrypoint": ["/usr/bin/dhow"], "Cmd": ["up", "--data-dir", "/data", "--bind", "0.0.0.0:6443"],
-            "Env": ["PATH=/usr/bin", "HOME=/data"], "ExposedPorts": {"6443/tcp": {}, "6443/udp": {}}, "Volumes": {"/data": {}},
-        },
-        "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(layer))]},
-    })
-    .to_string()
-    .into_bytes();
-    let described = |media_type: &str, bytes: &[u8]| json!({"mediaType": media_type, "digest": format!("sha256:{}", digest(bytes)), "size": bytes.len()});
-    let manifest = json!({
-        "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
-        "config": described("application/vnd.oci.image.config.v1+json", &config),
-        "layers": [described("application/vnd.oci.image.layer.v1.tar+gzip", &packed)],
-    })
-    .to_string()
-    .into_bytes();
-    let mut listed = described("application/vnd.oci.image.manifest.v1+json", &manifest);
-    // containerd, and Docker on top of it, find an image by its full name only.
-    listed["annotations"] = json!({
-        "org.opencontainers.image.ref.name": VERSION, "io.containerd.image.name": format!("docker.io/library/{name}"),
-    });
-    let blob = |bytes: &[u8]| format!("blobs/sha256/{}", digest(bytes));
-    // What `docker load` looked for before it knew OCI layouts.
-    let docker = json!([{"Config": blob(&config), "RepoTags": [name], "Layers": [blob(&packed)]}]);
-    let index =
-        json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [listed]});
-    let text = |tree: Tree| tree.to_string().into_bytes();
-    tar(&[
-        Entry::file("oci-layout", text(json!({"imageLayoutVersion": "1.0.0"}))),
-        Entry::file("index.json", text(index)),
-        Entry::file("manifest.json", text(docker)),
-        Entry::file(blob(&config), config),
-        Entry::file(blob(&manifest), manifest),
-        Entry::file(blob(&packed), packed),
-    ])
+fn text(tree: &Tree) -> Vec<u8> {
+    tree.to_string().into_bytes()
 }
 
 #[cfg(test)]
@@ -92,15 +126,12 @@ mod tests {
     use std::io::Read as _;
 
     #[test]
-    fn libraries_are_found_in_both_forms() {
-        let text = "\tlinux-vdso.so.1 (0x00007ffd)\n\tlibc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x00007f)\n\t/lib64/ld-linux-x86-64.so.2 (0x00007f)\n";
-        assert_eq!(libraries(text), ["/lib/x86_64-linux-gnu/libc.so.6", "/lib64/ld-linux-x86-64.so.2"]);
-        assert!(libraries("\tstatically linked\n").is_empty());
-    }
-
-    #[test]
     fn every_digest_names_a_blob() {
-        let bytes = layout(&tar(&[Entry::file("a", b"b".to_vec())]).unwrap(), "amd64").unwrap();
+        let mut image = Image::new(b"roots".to_vec());
+        for arch in Arch::ALL {
+            image.add(arch, arch.name().into(), Vec::new(), Effort::Fast).unwrap();
+        }
+        let bytes = image.finish().unwrap();
         let mut files = BTreeMap::new();
         for entry in ::tar::Archive::new(&bytes[..]).entries().unwrap() {
             let mut entry = entry.unwrap();
@@ -118,11 +149,21 @@ mod tests {
             );
             path
         };
-        let manifest = read(&blob(&read("index.json")["manifests"][0]));
+        let index = read(&blob(&read("index.json")["manifests"][0]));
         let docker = read("manifest.json");
         let full_name = &read("index.json")["manifests"][0]["annotations"]["io.containerd.image.name"];
         assert_eq!(*full_name, format!("docker.io/library/{}", docker[0]["RepoTags"][0].as_str().unwrap()));
-        assert_eq!(docker[0]["Config"], blob(&manifest["config"]));
-        assert_eq!(docker[0]["Layers"][0], blob(&manifest["layers"][0]));
+        for (at, architecture) in ["amd64", "arm64"].into_iter().enumerate() {
+            assert_eq!(index["manifests"][at]["platform"]["architecture"], architecture);
+            let manifest = read(&blob(&index["manifests"][at]));
+            let (config, layer) = (blob(&manifest["config"]), blob(&manifest["layers"][0]));
+            assert_eq!(docker[at]["Config"], config);
+            assert_eq!(docker[at]["Layers"][0], layer);
+            assert_eq!(read(&config)["config"]["User"], "65532:65532");
+            let mut layer = ::tar::Archive::new(flate2::read::GzDecoder::new(&files[&layer][..]));
+            let owned =
+                layer.entries().unwrap().map(Result::unwrap).filter(|entry| entry.header().uid().unwrap() == USER);
+            assert_eq!(owned.map(|entry| entry.path().unwrap().into_owned()).collect::<Vec<_>>(), [Path::new("data")]);
+        }
     }
 }

@@ -1,0 +1,156 @@
+//! Tests with small stand-ins for the binary, whose real build takes too long.
+
+mod install;
+
+use std::process::Command;
+
+use dhow_testing::{CommandExt as _, skip};
+
+use super::*;
+
+fn parts() -> Parts {
+    Parts {
+        binary: b"\x7fELF GLIBC_2.9\0 GLIBC_2.34\0".to_vec(),
+        is_static: false,
+        licence: b"Apache".to_vec(),
+        manual: vec![("dhow.1".to_owned(), b".TH dhow 1".to_vec())],
+        completions: vec![("bash", b"complete".to_vec()), ("zsh", Vec::new()), ("fish", Vec::new())],
+        samples: vec![("hello-http/hello-http.wasm", b"\0asm".to_vec())],
+    }
+}
+
+fn find_program(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    let found = std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file());
+    if found.is_none() {
+        skip(format!("`{name}` is not installed: run `.ci/install system`"));
+    }
+    found
+}
+
+fn generate_key(path: &Path, curve: &str) {
+    let mut openssl = Command::new("openssl");
+    openssl.args(["genpkey", "-algorithm", "EC", "-pkeyopt", &format!("ec_paramgen_curve:{curve}"), "-out"]).arg(path);
+    assert!(openssl.output_in_time().unwrap().status.success());
+}
+
+fn options(arguments: &str) -> Options {
+    let command = <Options as clap::Args>::augment_args(clap::Command::new("dist").no_binary_name(true));
+    clap::FromArgMatches::from_arg_matches(&command.get_matches_from(arguments.split_whitespace())).unwrap()
+}
+
+#[test]
+fn a_binary_above_the_limit_is_not_packaged() {
+    let binary = tempfile::NamedTempFile::new().unwrap();
+    binary.as_file().set_len(BINARY_BYTES_MAX).unwrap();
+    check_size(binary.path(), BINARY_BYTES_MAX).unwrap();
+    binary.as_file().set_len(BINARY_BYTES_MAX + 1).unwrap();
+    let options = Options { binary: vec![binary.path().to_owned()], ..Options::default() };
+    let error = run(&options, |_| {}).unwrap_err().to_string();
+    assert!(error.contains(&format!("the limit is {BINARY_BYTES_MAX}")), "{error}");
+}
+
+#[test]
+fn only_what_is_not_given_is_compiled() {
+    for (arguments, full_and_small) in [
+        ("", [2, 2]),
+        ("--only packages", [2, 0]),
+        ("--only agent", [1, 2]),
+        ("--only agent --no-test", [0, 2]),
+        ("--binary a", [0, 0]),
+        ("--binary a --only agent", [0, 2]),
+        ("--agent a --only agent", [0, 0]),
+    ] {
+        let builds = options(arguments).to_compile();
+        let count = |variant| builds.iter().filter(|build| build.variant == variant).count();
+        assert_eq!([Variant::Full, Variant::Small].map(count), full_and_small, "{arguments}");
+    }
+}
+
+#[test]
+fn bad_input_is_refused_before_any_work() {
+    let (Some(_), Some(xz)) = (find_program("openssl"), find_program("xz")) else { return };
+    let dir = tempfile::tempdir().unwrap();
+    generate_key(&dir.path().join("p384"), "P-384");
+    std::os::unix::fs::symlink(xz, dir.path().join("xz")).unwrap();
+    for (name, machine) in [("arm", 183), ("riscv", 243)] {
+        fs::write(dir.path().join(name), [&b"\x7fELF\x02\x01"[..], &[0; 12], &[machine], &[0; 45]].concat()).unwrap();
+    }
+    for (arguments, expected) in [
+        ("--binary @/p384", "not an ELF program"),
+        ("--binary @/riscv", "not an ELF program"),
+        ("--binary x86_64=@/arm", "is for aarch64"),
+        ("--agent aarch64=@/arm --agent @/arm", "given twice"),
+        ("--agent @/arm", "control node"),
+        ("--agent @/arm --only packages", "excludes all"),
+        ("--binary @/xz --key @/p384", "P-256"),
+        ("--binary @/xz --key @/none", "not a file"),
+        ("--binary @/xz --base-url https://a/'b", "HTTP address"),
+        ("--binary @/xz", "but this checkout is"),
+    ] {
+        let options = options(&format!("{arguments} --out @/out").replace('@', dir.path().to_str().unwrap()));
+        let error = run(&options, |_| {}).unwrap_err().to_string();
+        assert!(error.contains(expected) && !dir.path().join("out").exists(), "{arguments}: {error}");
+    }
+}
+
+#[test]
+fn a_release_replaces_only_a_release_and_only_when_finished() {
+    let dir = tempfile::tempdir().unwrap();
+    let with = |name| {
+        let mut folder = Folder::open(dir.path())?;
+        folder.add(name, b"").map(|_| folder)
+    };
+    for name in ["dhow-1", "dhow-2"] {
+        with(name).unwrap().finish(None, &|_| {}).unwrap();
+    }
+    drop(with("dhow-3").unwrap());
+    assert_eq!(list(dir.path()).unwrap(), ["SHA256SUMS", "dhow-2"]);
+    fs::write(dir.path().join("dhow.key"), "").unwrap();
+    assert!(with("dhow-4").is_err_and(|error| error.to_string().contains("dhow.key` is not part of a release")));
+}
+
+#[test]
+fn the_chart_has_the_version_of_the_workspace() {
+    chart::package(&cargo::root().unwrap().join("deploy/chart")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("Chart.yaml"), format!("version: {VERSION}\nappVersion: 0.0.1\n")).unwrap();
+    assert!(chart::package(dir.path()).unwrap_err().to_string().contains("appVersion"));
+}
+
+#[test]
+fn the_archive_has_one_directory() {
+    let bytes = archive::tar("dhow-1", &parts()).unwrap();
+    let mut archive = ::tar::Archive::new(&bytes[..]);
+    let mut found = Vec::new();
+    for entry in archive.entries().unwrap() {
+        let entry = entry.unwrap();
+        found.push((entry.path().unwrap().display().to_string(), entry.header().mode().unwrap()));
+    }
+    assert!(found.contains(&("dhow-1/dhow".to_owned(), 0o755)), "{found:?}");
+    assert!(found.contains(&("dhow-1/systemd/dhow-agent.service".to_owned(), 0o644)), "{found:?}");
+    assert!(found.iter().all(|(path, _)| path.starts_with("dhow-1/")), "{found:?}");
+}
+
+#[test]
+fn dpkg_takes_the_package() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("dhow.deb");
+    fs::write(&path, deb::package(&parts(), Arch::X86_64, Effort::Fast).unwrap()).unwrap();
+    let dpkg = |args: &[&str]| Command::new("dpkg-deb").args(args).arg(&path).output_in_time();
+    let Ok(fields) = dpkg(&["--field"]) else {
+        return skip("`dpkg-deb` is not installed");
+    };
+    let fields = String::from_utf8(fields.stdout).unwrap();
+    assert!(fields.contains("Package: dhow\n") && fields.contains("Depends: libc6 (>= 2.34)"), "{fields}");
+    let files = String::from_utf8(dpkg(&["--contents"]).unwrap().stdout).unwrap();
+    for path in ["usr/bin/dhow", "usr/lib/systemd/system/dhow-server.service", "usr/share/man/man1/dhow.1.gz"] {
+        assert!(files.contains(path), "{path} in {files}");
+    }
+    assert!(files.contains("usr/share/dhow-samples/hello-http/hello-http.wasm"), "{files}");
+
+    fs::write(&path, deb::package(&Parts { is_static: true, ..parts() }, Arch::Aarch64, Effort::Fast).unwrap())
+        .unwrap();
+    let fields = String::from_utf8(dpkg(&["--field"]).unwrap().stdout).unwrap();
+    assert!(fields.contains("Architecture: arm64\n") && !fields.contains("Depends"), "{fields}");
+}
