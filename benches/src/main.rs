@@ -14,6 +14,7 @@ mod dashboard;
 mod flash;
 mod fleet;
 mod heap;
+mod install;
 mod key_value;
 mod kubernetes;
 mod namespace;
@@ -94,6 +95,8 @@ enum What {
     All,
     /// Time from an empty data directory to ready, and resident memory when idle
     Startup,
+    /// Time from the start of the install script to the first answer of the sample
+    Install,
     /// Time from an accepted apply to a Ready pod
     Latency,
     /// Time until a large Deployment is Ready, and memory per pod
@@ -196,6 +199,9 @@ async fn main() -> anyhow::Result<()> {
     let wants = |what: What| args.what == What::All || args.what == what;
     if wants(What::Startup) {
         startup::measure().await?;
+    }
+    if wants(What::Install) {
+        install::measure(rounds)?;
     }
     if wants(What::Latency) {
         pods::latency(args.rounds.unwrap_or(100)).await?;
