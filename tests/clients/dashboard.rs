@@ -174,6 +174,7 @@ fn read_only_refuses_changes_uploads_and_shells() {
         (format!("PATCH {CONFIG_MAPS}/a"), "content-type: application/merge-patch+json\r\n", "{}", 200),
         (format!("DELETE {CONFIG_MAPS}/a"), "", "", 200),
         ("POST /ui/upload?namespace=default&name=a".to_owned(), "", "not WebAssembly", 422),
+        ("POST /ui/fleet?operation=undo&name=a&revision=1".to_owned(), "", "", 404),
         ("GET /ui/exec?namespace=default&pod=a".to_owned(), WEBSOCKET, "", 101),
     ] {
         assert_eq!(read_only.send(&request, &format!("{headers}{more}"), body).body["reason"], "ReadOnly", "{request}");
