@@ -374,10 +374,11 @@ stage_record() {
 
 rename_staged() {
     while IFS= read -r file; do
-        # After a power cut, each path has its old content or its new one.
-        sync "$file.dhow-new"
+        set -- "$@" "$file.dhow-new"
         [ ! -e "$file" ] || ln "$file" "$file.dhow-old" 2>/dev/null || cp -p "$file" "$file.dhow-old"
     done <"$work/staged"
+    # After a power cut, each path has its old content or its new one.
+    [ $# = 0 ] || sync "$@"
     renaming=yes
     # The record is staged last and renamed first, so that a run after a power cut recognizes its own files.
     sed '1!G;h;$!d' "$work/staged" >"$work/reversed"
