@@ -86,8 +86,8 @@ for name in "$@"; do
             fi
             ;;
         linters)
-            conda_install linters cargo-deny=0.19 shellcheck=0.11 actionlint=1.7.12
-            ln -sf ../linters/bin/{cargo-deny,shellcheck,actionlint} "$tools/bin"
+            conda_install linters cargo-deny=0.19 shellcheck=0.11
+            ln -sf ../linters/bin/{cargo-deny,shellcheck} "$tools/bin"
             ;;
         wasi)
             [[ -d $(rustc --print target-libdir --target wasm32-wasip2) ]] || rustup target add wasm32-wasip2 ||
