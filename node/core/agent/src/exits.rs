@@ -13,9 +13,12 @@ use crate::pod::{CODE_TOLD_TO_END, PodRun};
 
 /// The exit of a container that ended while the agent was stopping. A program that exits cleanly when it is told to stop
 /// has not completed its work, so this is never a success.
+///
+/// Rollouts in waves look for "node agent was stopped" in the message, to tell this from a crash or a failed probe.
 pub fn interrupted(exit: Exit) -> Exit {
     if exit.code != 0 {
-        return exit;
+        let message = format!("{}\nThe node agent was stopped.", exit.message).trim_start().to_owned();
+        return Exit { message, ..exit };
     }
     let message = "The container exited with code 0 when the node agent was stopped.".to_owned();
     Exit { code: CODE_TOLD_TO_END, reason: ExitReason::Error, message, ..exit }

@@ -12,6 +12,9 @@ use dhow_api::{Tree, meta};
 use dhow_fleet::waves::{self, Controls, Decision, Member, Order, Progress, Rollout, Settings, Status};
 use std::collections::BTreeSet;
 
+/// Part of the message of a container that ended with its agent. Its exit code is the same as after a failed probe.
+const AGENT_STOPPED: &str = "node agent was stopped";
+
 /// The rollout of a set with waves.
 pub(super) struct Waves<'a> {
     pub(super) stored: Status,
@@ -145,7 +148,7 @@ fn failure(pod: &Pod) -> Option<String> {
         let end = meta::at(container, "lastState.terminated")?;
         let (reason, code) = (meta::text(end, "reason"), meta::int(end, "exitCode").unwrap_or(0));
         let container = meta::text(container, "name");
-        (reason != "ContainerStatusUnknown")
+        (reason != "ContainerStatusUnknown" && !meta::text(end, "message").contains(AGENT_STOPPED))
             .then(|| format!("container {container} of Pod {name} exited with code {code} ({reason})"))
     })
 }
