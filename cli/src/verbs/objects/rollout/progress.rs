@@ -3,6 +3,7 @@
 use anyhow::bail;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::{Phase, Status};
+use dhow_fleet::waves::{Phase, Status};
 
 /// Returns whether the rollout is complete, and the line that says how far it is.
 pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
@@ -31,6 +32,12 @@ pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(boo
             bail!("the rollout of {kind} \"{name}\" has halted: {}\nhint: see `dhow fleet status`", waves.message);
         }
         waves.message
+    } else if let Some(Status { phase, message, .. }) = Status::of(object).filter(is_decisive) {
+        match phase {
+            Phase::Halted => bail!("the rollout of {kind} \"{name}\" has halted: {message}"),
+            Phase::Complete => return Ok((true, format!("{kind} \"{name}\" successfully rolled out: {message}"))),
+            _ => message,
+        }
     } else if updated < to_update {
         format!("{updated} of {to_update} Pods are updated")
     } else if ready < wanted {
@@ -41,6 +48,12 @@ pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(boo
         return Ok((true, format!("{kind} \"{name}\" successfully rolled out")));
     };
     Ok((false, format!("Waiting for {kind} \"{name}\" rollout to finish: {pending}...")))
+}
+
+/// Returns false if the waves are complete but online nodes lack a ready Pod, as in a new DaemonSet.
+fn is_decisive(waves: &Status) -> bool {
+    let left_out = waves.offline + waves.skipped.values().sum::<usize>();
+    waves.phase != Phase::Complete || (waves.updated > 0 && waves.updated + left_out >= waves.nodes)
 }
 
 fn of_deployment(deployment: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
@@ -101,6 +114,21 @@ mod tests {
             let record = json!({"phase": phase, "record": {"format": 1}}).to_string();
             let set = json!({"status": {"conditions": [{"type": "WavesRecord", "message": record}]}});
             assert_eq!(of("daemonsets", &set, "till").ok().map(|(done, _)| done), expected, "{phase}");
+        }
+    }
+
+    #[test]
+    fn waves_decide_about_their_daemon_set() {
+        for (phase, offline, expected) in [
+            ("Halted", 0, None),
+            ("Observing", 1, Some(false)),
+            ("Complete", 0, Some(false)),
+            ("Complete", 1, Some(true)),
+        ] {
+            let waves = json!({"phase": phase, "nodes": 3, "updated": 2, "offline": offline, "record": {"format": 1}});
+            let conditions = json!([{"type": "WavesRecord", "message": waves.to_string()}]);
+            let set = json!({"status": {"desiredNumberScheduled": 3, "conditions": conditions}});
+            assert_eq!(of("daemonsets", &set, "till").ok().map(|(done, _)| done), expected, "{waves}");
         }
     }
 
