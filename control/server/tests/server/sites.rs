@@ -46,6 +46,49 @@ async fn a_site_gets_defaults_and_mistakes_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn mistakes_in_the_settings_of_waves_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let client = admin(&server);
+    let custom = |kind: &str, spec: Value| {
+        let tree = json!({"apiVersion": "dhow.dev/v1alpha1", "kind": kind, "metadata": {"name": "x"}, "spec": spec});
+        (format!("/apis/dhow.dev/v1alpha1/{}s", kind.to_lowercase()), tree)
+    };
+    let update = |spec: Value| custom("AgentUpdate", spec);
+    let site =
+        |zone: &str| custom("Site", json!({"updateWindow": {"start": "22:00", "end": "4:00", "timeZone": zone}}));
+    let set = |key: &str, strategy: &str| {
+        let tree = json!({"apiVersion": "apps/v1", "kind": "DaemonSet",
+            "metadata": {"name": "x", "annotations": {key: "true"}},
+            "spec": {"selector": {"matchLabels": {"a": "b"}}, "updateStrategy": {"type": strategy}, "template": {
+                "metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}}});
+        ("/apis/apps/v1/namespaces/default/daemonsets".to_owned(), tree)
+    };
+    // The built-in definition was stored without validation.
+    let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let mut copy = get(&client, &format!("{definitions}/agentupdates.dhow.dev")).await;
+    copy["metadata"] = json!({"name": "agentupdates.example.com"});
+    copy["spec"]["group"] = "example.com".into();
+    for ((path, tree), fault) in [
+        (update(json!({"version": "latest"})), "must be a version such as"),
+        (update(json!({"version": "1.0.0", "nodeSelector": {"role": "till"}})), "put labels under matchLabels"),
+        (update(json!({"version": "1.0.0", "waves": {"batchSize": 0}})), "spec.waves.batchSize"),
+        (update(json!({"version": "1.0.0", "waves": {"firstSites": ["x"], "pause": "1h"}})), ""),
+        (site("Berlin"), "must be an IANA time zone"),
+        (site("Europe/Berlin"), ""),
+        (set("dhow.dev/waves-approval", "RollingUpdate"), "needs the annotation dhow.dev/waves"),
+        (set("dhow.dev/waves", "OnDelete"), "must be RollingUpdate"),
+        (set("dhow.dev/waves", "RollingUpdate"), ""),
+        ((definitions.to_owned(), copy), ""),
+    ] {
+        let (code, answer) = request(&client, Method::POST, &path, Some(tree)).await;
+        let wanted = if fault.is_empty() { 201 } else { 422 };
+        assert!(code == wanted && meta::text(&answer, "message").contains(fault), "{answer}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_keeps_the_site_labels_and_taints_of_its_token() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(dir.path()).await;

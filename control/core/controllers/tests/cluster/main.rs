@@ -31,4 +31,5 @@ mod stateful;
 mod steps;
 mod storage;
 mod versions;
+mod waves;
 mod world;

@@ -1,0 +1,237 @@
+//! Rollouts in waves, of DaemonSets and of agents. The rules themselves have their tables in `dhow-fleet`.
+
+use crate::world::{World, condition, template};
+use dhow_api::{Tree, meta, site};
+use dhow_controllers::Propagation;
+use dhow_fleet::waves::{self, Operation, Status, operate};
+use dhow_fleet::{Failure, REPORT_ANNOTATION, REQUEST_ANNOTATION, Reason, Report, Request, Unable};
+use serde_json::json;
+
+const SET: (&str, &str, &str) = ("daemonsets.apps", "default", "till");
+const UPDATE: (&str, &str, &str) = (waves::RESOURCE, "", "main");
+const REVISIONS: &str = "controllerrevisions.apps";
+
+/// Events separated by spaces, and the state ten seconds after them.
+type Script<'a> = &'a [(&'a str, &'a str)];
+
+/// The Sites `a` with two nodes, and `b` and `c` with one.
+fn fleet(seed: u64) -> World {
+    let mut world = World::new(seed, &[]);
+    for (kind, plural) in [("Site", "sites"), (waves::KIND, "agentupdates")] {
+        let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+        world.create(json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": format!("{plural}.dhow.dev")},
+            "spec": {"group": "dhow.dev", "scope": "Cluster", "names": {"kind": kind, "plural": plural},
+                "versions": [{"name": "v1alpha1", "served": true, "storage": true, "schema": schema,
+                    "subresources": {"status": {}}}]}}));
+    }
+    world.settle();
+    for name in ["a", "b", "c"] {
+        create(&mut world, "Site", name, &json!({"heartbeatInterval": "10s"}));
+    }
+    ["a1", "a2", "b1", "c1"].into_iter().for_each(|node| join(&mut world, node));
+    world
+}
+
+fn create(world: &mut World, kind: &str, name: &str, spec: &Tree) {
+    world.create(json!({"apiVersion": "dhow.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec}));
+}
+
+fn join(world: &mut World, name: &str) {
+    world.add_node(name, json!({"cpu": "4", "memory": "4Gi", "pods": "10"}));
+    world.edit("nodes", name, |node| {
+        meta::set_label(node, site::LABEL, &name[..1]);
+        meta::set_annotation(node, "dhow.dev/volume-features", if name == "c9" { site::PREFETCH_FEATURE } else { "" });
+    });
+    report(world, name, |_, _| ());
+}
+
+fn request(node: &Tree) -> Option<Request> {
+    meta::annotation(node, REQUEST_ANNOTATION).map(|json| serde_json::from_str(json).unwrap())
+}
+
+fn report(world: &mut World, name: &str, change: impl Fn(&mut Report, Option<Request>)) {
+    world.edit("nodes", name, |node| {
+        let mut report = Report::new("0.4.0".parse().unwrap(), None);
+        change(&mut report, request(node));
+        meta::set_annotation(node, REPORT_ANNOTATION, &json!(report).to_string());
+    });
+}
+
+fn apply(world: &mut World, (resource, namespace, name): (&str, &str, &str), event: &str) {
+    let (verb, value) = event.split_once('=').unwrap_or((event, ""));
+    let pod = world.pods().into_iter().find(|pod| meta::text(pod, "spec.nodeName") == value);
+    let revisions = world.list(REVISIONS);
+    let run = |operation: Operation| {
+        let revisions = &revisions;
+        move |object: &mut Tree| *object = operate(operation, object, revisions).unwrap()
+    };
+    match verb {
+        "pause" => world.edit(resource, name, run(Operation::Pause)),
+        "resume" => world.edit(resource, name, run(Operation::Resume)),
+        "approve" => world.edit(resource, name, run(Operation::Approve)),
+        "undo" => world.edit(resource, name, run(Operation::Undo)),
+        "delete" => world.delete(resource, namespace, name, Propagation::Background),
+        "seconds" => world.pass(value.parse::<u64>().unwrap() * 1000),
+        "leader" => world.change_leader(),
+        "join" => join(world, value),
+        "off" => world.lose(&[value], true),
+        "on" => world.bring_back(value),
+        "window" => world.edit(site::RESOURCE, value, |site| {
+            site["spec"]["updateWindow"] = json!({"start": "01:05", "end": "02:00", "timeZone": "Europe/Berlin"});
+        }),
+        "image" => world.edit(resource, name, |set| set["spec"]["template"] = template("till", value)),
+        "nowhere" => world.edit(resource, name, |set| meta::set(set, "spec.template.spec.nodeSelector.no", "node")),
+        "evict" => world.delete("pods", "default", meta::name(&pod.unwrap()), Propagation::Background),
+        "crash" | "reboot" => {
+            let message = if verb == "reboot" { "The node agent was stopped." } else { "" };
+            let mut pod = pod.unwrap();
+            pod["status"]["containerStatuses"] = json!([{"name": pod["spec"]["containers"][0]["name"],
+                "restartCount": 1, "lastState": {"terminated": {"exitCode": 143, "message": message}}}]);
+            world.update_status(pod).unwrap();
+        }
+        "version" => world.edit(resource, name, |update| meta::set(update, "spec.version", value)),
+        "rival" => create(world, waves::KIND, "another", &json!({"version": value})),
+        "keyless" => report(world, value, |report, _| report.unable = Some(Unable::NoKey)),
+        "ok" => report(world, value, |report, request| report.version = request.unwrap().version),
+        "fail" => report(world, value, |report, request| {
+            report.failure = request.map(|it| Failure::new(it.version, it.attempt, Reason::Exited, "it exited", ""));
+        }),
+        _ => world.edit(resource, name, |set| meta::set_annotation(set, &format!("dhow.dev/{verb}"), value)),
+    }
+}
+
+/// Runs a script, and then checks that the controllers are idle.
+fn check(world: &mut World, object: (&str, &str, &str), script: Script<'_>, show: fn(&World, &Tree) -> String) {
+    for (events, expected) in script {
+        events.split_whitespace().for_each(|event| apply(world, object, event));
+        world.settle();
+        let status = world.get(object.0, object.1, object.2).and_then(|tree| Status::of(&tree));
+        let nodes: Vec<String> = world.list("nodes").iter().map(|node| show(world, node)).collect();
+        let found = format!("{} {}", status.as_ref().map_or("None", |it| it.phase.as_str()), nodes.join(" "));
+        assert_eq!(found, *expected, "after `{events}` of {script:#?}: {status:?}");
+    }
+    world.forget_counts();
+    world.change_leader();
+    world.settle();
+    let ours = ["daemonset-controller", "agent-update-controller"];
+    assert!(!world.counts.keys().any(|(by, _)| ours.contains(by)), "{script:#?}: {:?}", world.counts);
+}
+
+fn images(world: &World, node: &Tree) -> String {
+    let pods = world.pods();
+    let own = pods.iter().filter(|pod| meta::text(pod, "spec.nodeName") == meta::name(node));
+    let images: Vec<&str> = own.map(|pod| meta::text(&pod["spec"]["containers"][0], "image")).collect();
+    if images.is_empty() { "-".to_owned() } else { images.join("+") }
+}
+
+fn tills(seed: u64, rolling_update: &Tree) -> World {
+    let mut world = fleet(seed);
+    world.broken_images.insert("bad".to_owned());
+    let annotations = json!({"dhow.dev/waves": "true", "dhow.dev/waves-pause": "30s", "dhow.dev/waves-timeout": "30s"});
+    world.create(json!({"apiVersion": "apps/v1", "kind": "DaemonSet",
+        "metadata": {"name": "till", "namespace": "default", "annotations": annotations},
+        "spec": {"selector": {"matchLabels": {"app": "till"}}, "template": template("till", "v1"),
+            "revisionHistoryLimit": 0, "updateStrategy": {"rollingUpdate": rolling_update}}}));
+    world.settle();
+    world
+}
+
+#[test]
+fn a_daemon_set_updates_site_by_site() {
+    let scripts: [Script<'_>; 6] = [
+        &[
+            ("waves-approval=true image=v2", "Observing v2 v2 v1 v1"),
+            ("evict=a1 evict=b1 join=c2 leader", "Observing v2 v2 v1 v1 v1"),
+            ("reboot=a1 seconds=40", "AwaitingApproval v2 v2 v1 v1 v1"),
+            ("approve", "Observing v2 v2 v2 v2 v2"),
+            ("seconds=30", "Complete v2 v2 v2 v2 v2"),
+            ("window=b undo", "Complete v1 v1 v1 v1 v1"),
+        ],
+        // The node c9 would show a Pod for a prefetch.
+        &[
+            ("join=c9 image=v2", "Observing v2 v2 v1 v1 v1"),
+            ("crash=a1", "Halted v2 v2 v1 v1 v1"),
+            ("evict=a1 leader seconds=40", "Halted v1 v2 v1 v1 v1"),
+            ("image=v3", "Observing v3 v3 v1 v1 v1"),
+            ("evict=b1", "Observing v3 v3 v1 v1 v1"),
+            ("image=v1", "Complete v1 v1 v1 v1 v1"),
+        ],
+        &[("nowhere seconds=40", "Blocked - - v1 v1"), ("undo", "Complete v1 v1 v1 v1")],
+        &[
+            ("window=c off=c1 seconds=60 image=v2 seconds=80", "Complete v2 v2 v2 v1"),
+            ("on=c1", "Waiting v2 v2 v2 v1"),
+            ("seconds=120", "Complete v2 v2 v2 v2"),
+        ],
+        &[
+            ("image=v2", "Observing v2 v2 v1 v1"),
+            ("off=a2 seconds=25 leader seconds=60", "Blocked v2 v2 v1 v1"),
+            ("resume seconds=70", "Complete v2 v2 v2 v2"),
+        ],
+        &[
+            ("waves=false", "None v1 v1 v1 v1"),
+            ("waves=true waves-pause=soon image=v2", "Blocked v1 v1 v1 v1"),
+            ("waves-pause=1h pause", "Paused v1 v1 v1 v1"),
+            ("resume", "Observing v2 v2 v1 v1"),
+        ],
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        for strategy in [json!({"maxUnavailable": 1}), json!({"maxUnavailable": 0, "maxSurge": 1})] {
+            check(&mut tills(seed, &strategy), SET, script, images);
+        }
+    }
+}
+
+#[test]
+fn pods_that_never_get_ready_stay_in_the_first_wave() {
+    let mut world = tills(7, &json!({"maxUnavailable": 1}));
+    let script = [
+        ("image=bad", "Progressing bad v1 v1 v1"),
+        ("seconds=30", "Halted bad v1 v1 v1"),
+        ("resume seconds=70", "Halted bad bad v1 v1"),
+        ("resume seconds=70", "Blocked bad bad v1 v1"),
+    ];
+    check(&mut world, SET, &script, images);
+    let set = world.get(SET.0, SET.1, SET.2).unwrap();
+    let counts = ["updatedNumberScheduled", "desiredNumberScheduled"].map(|field| set["status"][field].as_i64());
+    assert_eq!((counts, condition(&set, "Waves").as_str()), ([Some(2), Some(4)], "False"));
+    assert!(world.events("RolloutHalted").iter().any(|it| it.contains("a1: it did not become ready within 30s")));
+}
+
+#[test]
+fn agents_are_asked_site_by_site() {
+    // The requested patch version of each node, in parentheses if it may not switch.
+    let show = |_: &World, node: &Tree| match request(node) {
+        Some(request) if request.may_switch => request.version.as_str()[4..].to_owned(),
+        Some(request) => format!("({})", &request.version.as_str()[4..]),
+        None => "-".to_owned(),
+    };
+    let scripts: [Script<'_>; 3] = [
+        &[
+            ("keyless=c1", "Progressing 1 - - (1)"),
+            ("ok=a1 leader", "Progressing 1 1 - (1)"),
+            ("pause", "Paused 1 (1) - (1)"),
+            ("resume", "Progressing 1 1 - (1)"),
+            ("ok=a2", "Observing 1 1 - (1)"),
+            ("seconds=40", "Progressing 1 1 1 (1)"),
+            ("ok=b1 seconds=30", "Complete 1 1 1 (1)"),
+            ("undo", "Undoing 0 0 0 (0)"),
+            ("delete", "None - - - -"),
+        ],
+        &[
+            ("", "Progressing 1 - - -"),
+            ("fail=a1", "Halted 1 - - -"),
+            ("resume", "Progressing 1 - - -"),
+            ("fail=a1", "Progressing 1 1 - -"),
+            ("fail=a2 off=a2 seconds=60 leader", "Halted 1 1 - -"),
+            ("version=0.4.2", "Progressing 2 - - -"),
+            ("version=0.4.0", "Complete - - - -"),
+        ],
+        &[("seconds=2 rival=0.4.2", "Progressing 1 - - -"), ("delete", "None 2 - - -")],
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        let mut world = fleet(seed);
+        create(&mut world, waves::KIND, UPDATE.2, &json!({"version": "0.4.1", "waves": {"pause": "30s"}}));
+        check(&mut world, UPDATE, script, show);
+    }
+}
