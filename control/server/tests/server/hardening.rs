@@ -55,3 +55,18 @@ async fn a_witness_needs_a_token_to_rejoin_and_is_no_administrator_of_a_hardened
     assert!(refused.to_string().contains("cannot enforce"), "{refused}");
     trio.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn outer_services_stay_without_the_flag_until_an_empty_list_clears_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let listed = "db.shop.svc.cluster.local";
+    for (flag, expected) in [(Some("db.shop"), listed), (None, listed), (Some(""), "")] {
+        let outer_services = flag.map(|list| list.parse().unwrap());
+        let server = start_patiently(Config { outer_services, ..config(dir.path(), "m1", anywhere()) }).await.unwrap();
+        until(&admin(&server), "/api/v1/namespaces/kube-system", |namespace| {
+            namespace["metadata"]["annotations"]["dhow.dev/outer-services"] == expected
+        })
+        .await;
+        server.stop().await;
+    }
+}
