@@ -24,17 +24,17 @@ const COMPONENT: &str = r#"(component
 
 /// Settings, and the start of the digest of both programs' kinds and code.
 const RELEASED: &str = "\
-48.0.8-1-x86_64 0
-48.0.8-1-aarch64 0
-48.0.8-1-pulley64 0
-48.0.8-1-pulley32 0
-48.0.11-2-x86_64 0
-48.0.11-2-aarch64 0
-48.0.11-2-pulley64 0
-48.0.11-2-pulley32 0
-48.0.11-2-x86_64.small 0
-48.0.11-2-aarch64.small 0
-48.0.11-2-pulley64.small 0
+48.0.8-1-x86_64 5438632dbbec0c5a
+48.0.8-1-aarch64 c7ef5701485a61fd
+48.0.8-1-pulley64 2ffd576524706b09
+48.0.8-1-pulley32 515996c95cfdb7b1
+48.0.11-2-x86_64 b851fbeaaea84596
+48.0.11-2-aarch64 3cbab206897b6106
+48.0.11-2-pulley64 2d4a6a6cc066024d
+48.0.11-2-pulley32 dedbf6d8bce38228
+48.0.11-2-x86_64.small 7610180ee86eb1d5
+48.0.11-2-aarch64.small 39a6a0a0f7d302ca
+48.0.11-2-pulley64.small 50c8e7e1e05dbc19
 ";
 
 fn worker() -> Compiler {
