@@ -3,7 +3,6 @@
 use anyhow::bail;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::{Phase, Status};
-use dhow_fleet::waves::{Phase, Status};
 
 /// Returns whether the rollout is complete, and the line that says how far it is.
 pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
@@ -27,14 +26,11 @@ pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(boo
     let to_update = wanted - number("spec.updateStrategy.rollingUpdate.partition");
     let pending = if number("status.observedGeneration") < meta::generation(object) {
         "its controller has not seen the change yet".to_owned()
-    } else if let Some(waves) = Status::of(object).filter(|waves| waves.phase != Phase::Complete) {
-        if waves.phase == Phase::Halted {
-            bail!("the rollout of {kind} \"{name}\" has halted: {}\nhint: see `dhow fleet status`", waves.message);
-        }
-        waves.message
     } else if let Some(Status { phase, message, .. }) = Status::of(object).filter(is_decisive) {
         match phase {
-            Phase::Halted => bail!("the rollout of {kind} \"{name}\" has halted: {message}"),
+            Phase::Halted => {
+                bail!("the rollout of {kind} \"{name}\" has halted: {message}\nhint: see `dhow fleet status`")
+            }
             Phase::Complete => return Ok((true, format!("{kind} \"{name}\" successfully rolled out: {message}"))),
             _ => message,
         }
