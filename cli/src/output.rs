@@ -15,6 +15,11 @@ pub(crate) fn line(text: impl AsRef<str>) {
     write_all(b"\n");
 }
 
+/// Prints one line to standard output for a service, which must outlive a closed pipe or a full disk.
+pub(crate) fn announce(text: impl AsRef<str>) {
+    let _told = std::io::stdout().write_all(format!("{}\n", escape::text(text.as_ref())).as_bytes());
+}
+
 /// Prints text of several lines to standard output.
 pub(crate) fn page(text: &str) {
     write_all(escape::text(text).as_bytes());

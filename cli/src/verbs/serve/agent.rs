@@ -222,7 +222,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         let _ready_port = ready_port::open(args.node_ip, args.ready_port).await?;
         let metrics = node.metrics_addr().map(|address| format!(", metrics at http://{address}/metrics"));
         let proxy = node.proxy_addr().map(|address| format!(", proxy at http://{address}"));
-        output::line(format!("ready: node {name}{}{}", metrics.unwrap_or_default(), proxy.unwrap_or_default()));
+        output::announce(format!("ready: node {name}{}{}", metrics.unwrap_or_default(), proxy.unwrap_or_default()));
         std::future::pending::<anyhow::Result<()>>().await
     };
     let replaced = OptionFuture::from(link.as_ref().map(StarterLink::replaced));

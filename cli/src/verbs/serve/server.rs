@@ -162,13 +162,13 @@ async fn serve(server: &Server, kubeconfig: &Path) -> anyhow::Result<()> {
     let stop = signals::stop_requested();
     write_kubeconfig(server, kubeconfig)?;
     if let Some(aside) = server.set_aside() {
-        output::line(format!("previous data: {} (delete it when you no longer need it)", aside.display()));
+        output::announce(format!("previous data: {} (delete it when you no longer need it)", aside.display()));
     }
-    output::line(format!("kubeconfig: {}", kubeconfig.display()));
+    output::announce(format!("kubeconfig: {}", kubeconfig.display()));
     if let Some(why) = server.outage() {
-        output::line(format!("not serving yet: {why}"));
+        output::announce(format!("not serving yet: {why}"));
     }
-    output::line(format!("ready: {}", server.url()));
+    output::announce(format!("ready: {}", server.url()));
     tokio::select! {
         stopped = stop => stopped.context("waiting for signals"),
         () = keep_kubeconfig(server, kubeconfig) => Ok(()),
