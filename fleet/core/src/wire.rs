@@ -198,9 +198,9 @@ pub(crate) fn printable(text: &str, bytes_max: usize) -> String {
 pub enum Reason {
     /// The download failed.
     Download,
-    /// No key of the node signed the release, or a file differs from its signed checksum.
+    /// No key of the node signed the release.
     Signature,
-    /// The release has no binary that runs on this machine, with its starter and its data.
+    /// The release has no intact binary that runs on this machine, with its starter and its data.
     Incompatible,
     /// The version is older than the installed binary.
     Downgrade,

@@ -17,6 +17,7 @@ const STABLE_MS: u64 = 600_000;
 const CRASH_PAUSE_MS: u64 = 1_000;
 /// An unsaved record is saved when an agent has run for this long, and again at this interval if that fails.
 const SAVE_DELAY_MS: u64 = 10_000;
+const HUNG: &str = "the agent stopped responding";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum In {
@@ -83,6 +84,8 @@ pub struct Starter {
     save_at: Option<Time>,
     crashes: u32,
     is_terminating: bool,
+    /// Set from a request to stop until the next message.
+    is_silent: bool,
 }
 
 impl Starter {
@@ -103,6 +106,7 @@ impl Starter {
             save_at: None,
             crashes: 0,
             is_terminating: false,
+            is_silent: false,
         }
     }
 
@@ -128,6 +132,7 @@ impl Starter {
 
     fn stop_agent(&mut self, now: Time, next: State, out: &mut Vec<Out>) {
         self.enter(next, now + self.grace_ms + STOP_MS);
+        self.is_silent = true;
         out.push(Out::Send(self.status()));
     }
 
@@ -157,6 +162,7 @@ impl Starter {
     }
 
     fn handle_message(&mut self, now: Time, message: Message, out: &mut Vec<Out>) {
+        self.is_silent = false;
         match (&mut self.state, message) {
             (State::Running { .. }, Message::Alive) => self.deadline = Some(now + SILENCE_MAX_MS),
             _ if self.is_terminating => {}
@@ -233,7 +239,7 @@ impl Starter {
                 if self.crashes < CRASHES_MAX {
                     return self.enter(State::Paused, now + CRASH_PAUSE_MS);
                 }
-                let last = if has_hung { "the agent stopped responding" } else { &exit.message };
+                let last = if has_hung { HUNG } else { &exit.message };
                 let message = format!("{CRASHES_MAX} starts in a row failed: {last}");
                 self.fall_back(now, &Problem { reason: Reason::CrashLoop, message }, log, out);
             }
@@ -310,6 +316,10 @@ impl Machine for Starter {
                 }
                 State::Trying(binary, problem) => {
                     self.stop_agent(now, State::Reverting(binary.clone(), problem.clone()), out);
+                }
+                State::Reverting(binary, _) if self.is_silent => {
+                    self.state = State::Reverting(binary.clone(), Problem::new(Reason::Hung, HUNG));
+                    out.push(Out::Kill);
                 }
                 _ => out.push(Out::Kill),
             }

@@ -94,6 +94,23 @@ fn power_cuts_during_trials_are_retried_a_bounded_number_of_times() {
 }
 
 #[test]
+fn a_trial_without_contact_is_retried_unless_the_agent_hangs() {
+    for (is_alive, expected) in [(true, (Reason::NoContact, true)), (false, (Reason::Hung, false))] {
+        let mut device = Device::boot(Record::default());
+        device.switch(binary(5));
+        device.feed(starter::In::Message(Message::Waiting(Problem::new(Reason::NoContact, ""))));
+        device.wake();
+        if is_alive {
+            device.feed(starter::In::Message(Message::Alive));
+        }
+        device.wake();
+        device.agent_exits();
+        device.wake();
+        assert_eq!(device.shown(), ("0.4.0", Some(expected)));
+    }
+}
+
+#[test]
 fn only_a_stored_commit_raises_the_data_level() {
     for is_full in [false, true] {
         let mut device = Device::boot(updated(6, 5));

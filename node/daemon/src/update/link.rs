@@ -6,8 +6,9 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_fleet::Reason;
 use dhow_fleet::update::starter::ALIVE_EVERY_MS;
-use dhow_fleet::update::{Message, Status};
+use dhow_fleet::update::{Message, Problem, Status};
 use dhow_tasks::Tasks;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -41,6 +42,9 @@ impl StarterLink {
         let _renamed = std::fs::write("/proc/self/comm", "dhow");
         let mut channel = Channel::new(socket()?)?;
         let (sender, status) = watch::channel(next(&mut channel).await.ok_or(io::ErrorKind::UnexpectedEof)?);
+        // Start-up may wait for a network interface, which must not count as a hang.
+        let starting = Problem::new(Reason::NoContact, "the agent did not finish starting");
+        channel.send(&to_json(&Message::Waiting(starting)));
         let (outbox, tasks) = (Arc::<Outbox>::default(), Tasks::new("starter"));
         tasks.spawn("link", keep(channel, sender, outbox.clone()));
         Ok(Self { status, outbox, _tasks: tasks })

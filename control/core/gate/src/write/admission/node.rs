@@ -92,7 +92,7 @@ pub(crate) fn admit_node_restriction(attributes: &Attributes<'_>, new: &Tree) ->
 
 /// The annotations through which the cluster directs a node.
 const CLUSTER_ANNOTATIONS: [&str; 4] =
-    [EXTRA_POD_RANGES, REQUEST_ANNOTATION, RESTART_ANNOTATION, "dhow.dev/agent-update-owner"];
+    [EXTRA_POD_RANGES, REQUEST_ANNOTATION, RESTART_ANNOTATION, dhow_fleet::waves::agents::OWNER];
 
 /// What an agent would change of its node that others rely on, if anything.
 fn overreach(old: Option<&Tree>, new: &Tree, enrollment: &Enrollment) -> Option<String> {
