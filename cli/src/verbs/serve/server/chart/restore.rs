@@ -23,6 +23,7 @@ pub(super) fn number_of(state_dir: &Path) -> u64 {
 
 pub(super) async fn run(from: &Path, number: u64, data_dir: &Path, key_file: Option<&Path>) -> anyhow::Result<()> {
     let (current, new) = (state_dir(data_dir), data_dir.join("restored"));
+    fs::create_dir_all(data_dir).with_context(|| format!("creating `{}`", data_dir.display()))?;
     if number_of(&new) != number {
         let restored = unpack(from, data_dir, &new, key_file).await.context("restoring `restore.from`")?;
         output::line(format!("restored: {} objects of revision {}", restored.objects, restored.snapshot.0));
