@@ -42,7 +42,7 @@ function View({ path }: { path: string }): JSX.Element {
         ))}
         {rollouts.length === 0 && (
           <p class="muted">
-            <Prose text='No rollouts. Start one with `dhow fleet update VERSION`, or annotate a DaemonSet with `dhow.dev/waves: "true"`.' />
+            <Prose text='No rollouts to show. Start one with `dhow fleet update VERSION`, or annotate a DaemonSet with `dhow.dev/waves: "true"`.' />
           </p>
         )}
       </Section>

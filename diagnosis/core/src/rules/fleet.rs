@@ -13,7 +13,9 @@ const LOG_LINES: usize = 5;
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for (object, rollout) in Rollout::all(cluster) {
         if let Some(problem) = stopped(&rollout) {
-            found.add(object, problem.cause(&rollout.message).view(View::Events));
+            // The message can start with a name, which must not get a capital letter.
+            let cause = format!("{} of {} nodes are updated; {}", rollout.updated, rollout.nodes, rollout.message);
+            found.add(object, problem.cause(cause).view(View::Events));
         }
     }
 }

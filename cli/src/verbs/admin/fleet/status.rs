@@ -41,7 +41,7 @@ pub(super) async fn run(args: &Args, session: &Session) -> anyhow::Result<()> {
     if args.format.print(&serde_json::to_value(&fleet)?) {
         return Ok(());
     }
-    print_rollouts(&fleet.rollouts);
+    print_rollouts(&fleet);
     if fleet.sites.is_empty() {
         return Ok(());
     }
@@ -85,9 +85,13 @@ impl Args {
     }
 }
 
-fn print_rollouts(rollouts: &[Rollout]) {
+fn print_rollouts(Fleet { rollouts, unread, .. }: &Fleet) {
     if rollouts.is_empty() {
-        return output::line("No rollouts in waves");
+        return output::line(if unread.is_empty() {
+            "No rollouts in waves"
+        } else {
+            "No rollouts in waves that you may read"
+        });
     }
     table(["ROLLOUT", "TARGET", "PHASE", "WAVE", "UPDATED", "FAILED", "OFFLINE"], rollouts.iter().map(rollout_row));
     for rollout in rollouts {
@@ -133,7 +137,7 @@ fn node_row(site: &Site, node: &Node, now: Time) -> [String; 7] {
         age(node.last_contact.as_deref(), now),
         node.version.clone(),
         node.wanted.as_ref().map(ToString::to_string).unwrap_or_default(),
-        format!("{:?}{}", node.state, node.unable.map(|why| format!(" ({why})")).unwrap_or_default()),
+        format!("{:?}{}", node.state, node.unable.map(|why| format!(" (no updates: {why})")).unwrap_or_default()),
     ]
 }
 

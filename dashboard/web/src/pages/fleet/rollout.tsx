@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { request } from "../../client/api.ts";
 import { useCan } from "../../client/cluster.ts";
-import { count, number, sentence } from "../../core/format.ts";
+import { count, number } from "../../core/format.ts";
 import type { Tone } from "../../core/health.ts";
 import { apiVersionOf, KINDS, type Resource, withQuery } from "../../core/resources.ts";
 import { type FleetOperation, type FleetRollout, ROUTES } from "../../protocol.ts";
@@ -83,7 +83,7 @@ export function Rollout({ rollout, onChange }: { rollout: FleetRollout; onChange
       />
       {phase !== "Complete" && (
         <p>
-          <Prose text={sentence(rollout.message)} />
+          <Prose text={`Status: ${rollout.message}.`} />
         </p>
       )}
       {notes.map((note) => (

@@ -41,9 +41,10 @@ const COLUMNS: Column<FleetSite>[] = [
 ];
 
 export function Sites({ sites }: { sites: FleetSite[] }): JSX.Element {
+  const columns = COLUMNS.filter(({ name }) => name !== "Update window" || sites.some((site) => site.window));
   return (
     <Section title="Sites">
-      <Table label="Sites" columns={COLUMNS} rows={sites} rowKey={(site) => site.name} />
+      <Table label="Sites" columns={columns} rows={sites} rowKey={(site) => site.name} />
     </Section>
   );
 }
