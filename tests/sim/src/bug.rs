@@ -59,9 +59,40 @@ pub enum Bug {
     UncomparedCatchUp,
     /// A primary assumes that its own network works.
     UntestedNetwork,
+    /// A starter does not kill an agent that hangs.
+    UnkilledAgent,
+    /// A starter stores a version as the current one when its trial begins.
+    ActivatedBeforeTrial,
+    /// A new version writes its own format during its trial.
+    EarlyFormat,
+    /// A starter takes a failed write of its record for a success.
+    IgnoredFullDisk,
+    /// An agent reports a version as committed when its trial begins.
+    TrialReportedAsDone,
+    /// A new leader does not read the stored record of a rollout.
+    ForgottenWaves,
+    /// An agent accepts a release with any signature.
+    UncheckedSignature,
+    /// A new version judges its Pods by the status that the old one wrote.
+    StaleReadiness,
+    /// A rollout treats an offline node as online.
+    AwaitedOfflineNode,
 }
 
 impl Bug {
+    /// The bugs for [`Scenario::Updates`](crate::Scenario::Updates).
+    pub const OF_UPDATES: [Bug; 9] = [
+        Bug::UnkilledAgent,
+        Bug::ActivatedBeforeTrial,
+        Bug::EarlyFormat,
+        Bug::IgnoredFullDisk,
+        Bug::TrialReportedAsDone,
+        Bug::ForgottenWaves,
+        Bug::UncheckedSignature,
+        Bug::StaleReadiness,
+        Bug::AwaitedOfflineNode,
+    ];
+
     /// The bugs for [`Scenario::Volumes`](crate::Scenario::Volumes).
     pub const OF_VOLUMES: [Bug; 8] = [
         Bug::UnsyncedCopy,

@@ -28,16 +28,25 @@
 //! after a lost disk or a fork. It then survives one lasting fault of a disk or a network, a rollback, or a node that
 //! is drained, deleted or removed.
 //!
+//! [`Scenario::Updates`] runs the starters and updaters of three to five devices, and the waves of an AgentUpdate.
+//! Releases exit, hang, cannot connect, break Pods, or have a wrong signature, architecture or format. Power, links and
+//! disk space fail between any two actions, and leaders between any two writes; an operator changes the version,
+//! pauses, resumes and undoes. Checked during the run: a bad version is never committed, is taken back in time, and
+//! never leaves the first wave; no newer format is written before the commit. Checked at rest: every device runs a
+//! working version, its Node shows why that is not the wanted one, and a good version then reaches all devices.
+//! A version that first crashes after its commit only has to be taken back, and never changes the format.
+//!
 //! [`Bug`]s can be planted in the driver to prove that the checks detect them.
 //!
-//! The tests run 200 seeds of the store, 24 with agents and 300 with a volume. To run more, or to print the steps of
-//! one seed:
+//! The tests run 200 seeds of the store, 24 with agents and 300 each with a volume and with updates. To run more, or
+//! to print the steps of one seed:
 //!
 //! ```text
 //! cargo run --release -p dhow-sim-tests -- --seeds 100000
 //! cargo run --release -p dhow-sim-tests -- --replay 17
 //! cargo run --release -p dhow-sim-tests -- --scenario agents --seeds 10000
 //! cargo run --release -p dhow-sim-tests -- --scenario volumes --seeds 100000
+//! cargo run --release -p dhow-sim-tests -- --scenario updates --seeds 100000
 //! ```
 //!
 //! Production code: consensus, the state, the Pod state machine (`Agent`, `SavedExit`), the renewal schedule
@@ -62,6 +71,7 @@ mod node;
 mod operator;
 mod oracle;
 mod trace;
+mod updates;
 mod volumes;
 mod watchers;
 mod world;

@@ -35,6 +35,8 @@ pub enum Scenario {
     Agents,
     /// The nodes of a replicated volume, without the store.
     Volumes,
+    /// Devices that update their agents in waves, without the store.
+    Updates,
 }
 
 /// What happens at a time.
@@ -108,7 +110,7 @@ pub struct Report {
     pub wipes: usize,
     /// Images that were installed.
     pub images: usize,
-    /// Changes of the members.
+    /// Changes of the members, or of the committed version of a device.
     pub changes: usize,
     /// Terms that had a leader.
     pub terms: usize,
@@ -116,7 +118,7 @@ pub struct Report {
     pub undecided: usize,
     /// Steps of wall clocks.
     pub clock_steps: usize,
-    /// Times that a member went out of service.
+    /// Times that a member went out of service, or a device lost its link.
     pub outages: usize,
     /// Moves of agents to another member.
     pub failovers: usize,
@@ -128,6 +130,8 @@ pub struct Report {
     pub completions: usize,
     /// Copies of a volume that were set aside.
     pub set_aside: usize,
+    /// Versions that a starter took back.
+    pub rollbacks: usize,
 }
 
 impl Report {
@@ -154,6 +158,7 @@ impl Report {
         self.agent_restarts += other.agent_restarts;
         self.completions += other.completions;
         self.set_aside += other.set_aside;
+        self.rollbacks += other.rollbacks;
     }
 }
 
@@ -235,6 +240,7 @@ impl World {
     pub fn try_seed(scenario: Scenario, seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Violation> {
         let run = std::panic::catch_unwind(|| match scenario {
             Scenario::Volumes => crate::volumes::run(seed, bug, keep_trace),
+            Scenario::Updates => crate::updates::run(seed, bug, keep_trace),
             _ => World::new(scenario, seed, bug, keep_trace).run(),
         });
         run.unwrap_or_else(|panic| {

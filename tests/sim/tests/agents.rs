@@ -1,4 +1,4 @@
-//! Runs the simulated control plane with agents.
+//! Runs the simulated control plane with agents, and the simulation of their updates.
 
 use dhow_sim_tests::{Bug, Report, Scenario, World};
 
@@ -42,5 +42,42 @@ fn each_planted_bug_is_detected_by_its_check() {
         };
         let seed = (0..SEEDS_PER_BUG_MAX).find(shows).unwrap_or_else(|| panic!("{bug:?} is not detected"));
         println!("{bug:?}: seed {seed}");
+    }
+}
+
+const UPDATE_SEEDS: u64 = 300;
+
+#[test]
+fn no_seed_violates_a_property_of_updates() {
+    let mut sum = Report::default();
+    for seed in 0..UPDATE_SEEDS {
+        sum.add(&World::try_seed(Scenario::Updates, seed, Bug::Sound, false).unwrap_or_else(|violation| {
+            panic!(
+                "seed {seed}, {violation}\nreplay: cargo run -p dhow-sim-tests -- --scenario updates --replay {seed}"
+            )
+        }));
+    }
+    // A simulation in which little happens would pass any check.
+    let counts = [sum.changes / 3, sum.rollbacks * 2, sum.crashes, sum.outages, sum.terms * 2];
+    assert!(counts.iter().all(|count| *count > UPDATE_SEEDS as usize), "{sum:?}");
+}
+
+#[test]
+fn each_planted_bug_of_updates_is_detected_by_its_check() {
+    let symptoms: [&str; Bug::OF_UPDATES.len()] = [
+        "does not end on a working version",
+        "does not end on a working version",
+        "a newer format before the commit",
+        "a newer format before the commit",
+        "leaves the first wave",
+        "leaves the first wave",
+        "a binary that it must refuse",
+        "commits a bad version",
+        "does not reach every device",
+    ];
+    for (bug, symptom) in Bug::OF_UPDATES.into_iter().zip(symptoms) {
+        let shows =
+            |seed| World::try_seed(Scenario::Updates, seed, bug, false).is_err_and(|it| it.what.contains(symptom));
+        assert!((0..10 * UPDATE_SEEDS).any(shows), "{bug:?} is not detected");
     }
 }
