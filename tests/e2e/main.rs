@@ -52,6 +52,7 @@ mod shop;
 mod sites;
 mod teams;
 mod traces;
+mod updates;
 mod uplinks;
 mod volumes;
 mod webhooks;

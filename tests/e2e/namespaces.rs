@@ -102,7 +102,7 @@ impl Space {
         );
     }
 
-    fn replace_table(&self, name: &str, chain: &str) {
+    pub(crate) fn replace_table(&self, name: &str, chain: &str) {
         self.filter(&format!(
             "add table ip {name}\ndelete table ip {name}\ntable ip {name} {{ chain only {{ {chain} }}; }}\n"
         ));

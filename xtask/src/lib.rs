@@ -16,3 +16,4 @@ pub mod gateway;
 pub mod samples;
 pub mod schema;
 pub mod test;
+pub mod trial_release;

@@ -1,0 +1,149 @@
+//! A device behind a router, whose power, link and disk can fail. Its Pod keeps a ledger in SQLite.
+
+use std::cell::Cell;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use dhow_testing::CommandExt as _;
+use xtask::trial_release::Build;
+
+use super::fleet::Fleet;
+use crate::harness::{ON_FULL_DISKS, eventually, text};
+use crate::members::Process;
+use crate::nat::Site;
+
+const METRICS: &str = "127.0.0.1:9100";
+const LEDGER: &str = "192.168.1.2:8080";
+
+pub(super) enum Disk {
+    Lasting,
+    /// A tmpfs, which can be filled but does not survive a power cut.
+    Fillable,
+}
+
+pub(super) struct Device {
+    starter: Process,
+    command: Command,
+    site: Site,
+    data: PathBuf,
+    /// The rows that the ledger has confirmed.
+    rows: Cell<u32>,
+}
+
+impl Device {
+    /// Starts the node `n<number>` in the Site `s<number>`, with the old version installed.
+    pub(super) fn join(fleet: &Fleet, number: u8, disk: &Disk) -> Self {
+        let (site, name) = (Site::new(&fleet.internet, number, ""), format!("n{number}"));
+        let data = fleet.dir().join(&name);
+        std::fs::create_dir(&data).unwrap();
+        fleet.control().apply(&format!(
+            "apiVersion: dhow.dev/v1alpha1\nkind: Site\nmetadata: {{name: s{number}}}\nspec: {{replacePodsAfter: Never}}"
+        ));
+        let token = fleet.dhow(&format!("token create --agent --site s{number}"));
+        let script = match disk {
+            Disk::Lasting => r#"exec "$@""#,
+            Disk::Fillable => r#"mount -t tmpfs -o size=8g none "$0" && exec "$@""#,
+        };
+        let mut command = site.node.command("unshare");
+        command.args(["--mount", "sh", "-c", script]).arg(&data).arg(&fleet.old.path);
+        command.args(["agent", "--server", &fleet.url, "--name", &name, "--token", token.trim()]).args(ON_FULL_DISKS);
+        command.args(["--metrics-bind-address", METRICS, "--update-key"]).arg(fleet.signer.public_key());
+        command.arg("--data-dir").arg(&data).env("HOME", &data).stdout(Stdio::piped());
+        Self { starter: Process(command.spawn().unwrap()), command, site, data, rows: Cell::new(0) }
+    }
+
+    /// Kills all processes of the device, calls `meanwhile`, and boots. Unlike in a real power cut, unsynced data stays.
+    pub(super) fn cut_power(&mut self, meanwhile: impl FnOnce()) {
+        self.starter.0.kill().unwrap();
+        // The output ends with the last process.
+        std::io::copy(&mut self.starter.0.stdout.take().unwrap(), &mut std::io::sink()).unwrap();
+        meanwhile();
+        self.starter = Process(self.command.spawn().unwrap());
+    }
+
+    /// Makes the router break all connections once it has forwarded this many more bytes.
+    pub(super) fn lose_link_after(&self, bytes: u64) {
+        let rules = format!("quota until {bytes} bytes accept; counter; meta l4proto tcp reject with tcp reset; drop;");
+        self.site.router.replace_table("outage", &format!("type filter hook forward priority filter; {rules}"));
+    }
+
+    pub(super) fn lose_link(&self) {
+        self.lose_link_after(1);
+    }
+
+    /// Waits until the router has refused a packet.
+    #[track_caller]
+    pub(super) fn wait_for_outage(&self) {
+        eventually(|| {
+            let listed = self.site.router.command("nft").args(["list", "table", "ip", "outage"]).output_in_time();
+            let table = text(&listed.unwrap().stdout);
+            if table.contains("counter packets 0 ") { Err(table) } else { Ok(()) }
+        });
+    }
+
+    pub(super) fn restore_link(&self) {
+        self.site.router.filter("delete table ip outage\n");
+    }
+
+    pub(super) fn received_bytes(&self) -> u64 {
+        let table = std::fs::read_to_string(format!("/proc/{}/net/dev", self.site.node.id())).unwrap();
+        table.split_once("eth0:").unwrap().1.split_whitespace().next().unwrap().parse().unwrap()
+    }
+
+    pub(super) fn fill_disk(&self) {
+        self.on_disk(r#"mount -o remount,size=64m "$0" && ! head -c 64M /dev/zero >"$0/filler""#);
+    }
+
+    pub(super) fn free_disk(&self) {
+        self.on_disk(r#"mount -o remount,size=8g "$0" && rm "$0/filler""#);
+    }
+
+    fn on_disk(&self, script: &str) {
+        let mut command = Command::new("nsenter");
+        command.args(["--target", &self.starter.0.id().to_string(), "--mount", "sh", "-c", script]).arg(&self.data);
+        let output = command.output_in_time().unwrap();
+        assert!(output.status.success(), "{script}: {}", text(&output.stderr));
+    }
+
+    /// Returns the sorted names of the files that the device stores for a version.
+    pub(super) fn files_of(&self, build: &Build) -> Vec<String> {
+        let dir = format!("/proc/{}/root{}/updates/{}", self.starter.0.id(), self.data.display(), build.version);
+        let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+        let mut names: Vec<String> = entries.map(|entry| entry.file_name().into_string().unwrap()).collect();
+        names.sort();
+        names
+    }
+
+    /// Waits until the agent's process says that it is this version. That needs no link.
+    #[track_caller]
+    pub(super) fn wait_for_version(&self, build: &Build) {
+        eventually(|| {
+            let page = self.get(METRICS, "metrics")?;
+            let running = page.split_once("+dhow.").and_then(|(_, rest)| rest.split('"').next());
+            if running == Some(&build.version) { Ok(()) } else { Err(format!("the agent is {running:?}")) }
+        });
+    }
+
+    /// Checks that this version runs the Pod, and that the ledger is whole and takes another row.
+    #[track_caller]
+    pub(super) fn assert_works_on(&self, build: &Build) {
+        self.wait_for_version(build);
+        self.assert_ledger_is_whole();
+        eventually(|| self.get(LEDGER, &format!("append/{}", self.rows.get())));
+        self.rows.set(self.rows.get() + 1);
+    }
+
+    #[track_caller]
+    pub(super) fn assert_ledger_is_whole(&self) {
+        let expected: Vec<String> = (0..self.rows.get()).map(|row| row.to_string()).collect();
+        assert_eq!(eventually(|| self.get(LEDGER, "rows")), expected.join(" "));
+        assert_eq!(eventually(|| self.get(LEDGER, "check")), "ok");
+    }
+
+    fn get(&self, address: &str, path: &str) -> Result<String, String> {
+        let mut curl = self.site.node.command("curl");
+        curl.args(["-q", "-fsS", "--max-time", "10", "--noproxy", "*", &format!("http://{address}/{path}")]);
+        let output = curl.output_in_time().unwrap();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+}
