@@ -32,9 +32,11 @@ mod templates;
 mod traffic;
 mod usage;
 mod volumes;
+mod waves;
 mod workloads;
 
 use clap::{Parser, ValueEnum};
+use std::path::PathBuf;
 use std::time::Duration;
 
 #[global_allocator]
@@ -46,14 +48,14 @@ struct Args {
     #[arg(default_value = "all")]
     what: What,
     /// Number of single-Pod Deployments for `latency` [default: 100], of rounds per case for `outage` [default: 3], of
-    /// starts for `offline` [default: 5], of saves for `reload` [default: 20], or of rounds for `network`, `apps`
-    /// and `dormant` [default: 5]
+    /// starts for `offline` [default: 5], of saves for `reload` [default: 20], or of rounds for `network`, `apps`,
+    /// `update` and `dormant` [default: 5]
     #[arg(long)]
     rounds: Option<usize>,
     /// For `links` and `services`: runs only these cases and paths, such as `kept,same,other`
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     only: Vec<String>,
-    /// For `fleet`, `reconnect` and `traffic`: number of simulated agents
+    /// For `fleet`, `reconnect`, `traffic` and `waves`: number of simulated agents
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=4000))]
     agents: u16,
     /// Number of replicas in the large Deployment [default: 1000; 10000 for `workloads`, `dashboard` and `status`]
@@ -88,6 +90,15 @@ struct Args {
     /// For `api`: divides the object counts by this, for a quick trial
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     divisor: u32,
+    /// For `update`: the agent that is installed on the device [default: `dhow` beside this program]
+    #[arg(long, value_name = "FILE")]
+    agent_binary: Option<PathBuf>,
+    /// For `update`: a later version of the same variant [default: a copy with another version string]
+    #[arg(long, value_name = "FILE")]
+    next_agent_binary: Option<PathBuf>,
+    /// For `update` and `waves`: the `trialSeconds` of the rollout
+    #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u64).range(5..=300))]
+    trial_seconds: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -188,6 +199,10 @@ enum What {
     AddressSpace,
     /// Bytes of an idle device among simulated nodes, with and without Sites
     Traffic,
+    /// Bytes and outage of one agent's update, and the time to take a bad version back; takes about 5 minutes
+    Update,
+    /// Time to update simulated agents in Sites of ten
+    Waves,
 }
 
 #[tokio::main]
@@ -305,6 +320,19 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::AddressSpace) {
         address_space::measure().await?;
+    }
+    if wants(What::Update) {
+        let (agent, next_agent) = (args.agent_binary.as_deref(), args.next_agent_binary.as_deref());
+        traffic::update::measure(traffic::update::Options {
+            agent,
+            next_agent,
+            trial_seconds: args.trial_seconds,
+            rounds,
+        })
+        .await?;
+    }
+    if wants(What::Waves) {
+        waves::measure(args.agents.into(), args.trial_seconds).await?;
     }
     if wants(What::SmallAgent) {
         small_agent::measure().await?;

@@ -12,6 +12,11 @@ pub(crate) fn is_inside() -> bool {
 
 /// Runs one benchmark with these flags, or reports it as skipped if the machine has no such namespaces.
 pub(crate) fn run_inside(benchmark: &str, flags: &str) -> anyhow::Result<()> {
+    run_inside_with(benchmark, &flags.split(' ').map(str::to_owned).collect::<Vec<_>>())
+}
+
+/// The same, for flags that may contain spaces.
+pub(crate) fn run_inside_with(benchmark: &str, flags: &[String]) -> anyhow::Result<()> {
     let unshare = || {
         let mut command = Command::new("unshare");
         command.args(["--map-root-user", "--net"]);
@@ -22,7 +27,7 @@ pub(crate) fn run_inside(benchmark: &str, flags: &str) -> anyhow::Result<()> {
         return Ok(());
     }
     let own = std::env::current_exe()?;
-    let status = unshare().arg(own).arg(benchmark).args(flags.split(' ')).env(INSIDE, "1").status()?;
+    let status = unshare().arg(own).arg(benchmark).args(flags).env(INSIDE, "1").status()?;
     ensure!(status.success(), "`{benchmark}` exited with {status}");
     Ok(())
 }

@@ -8,6 +8,7 @@
 mod feed;
 mod link;
 pub(crate) mod summary;
+pub(crate) mod updates;
 
 use crate::cluster::{Sum, until};
 use crate::control::{Control, Resident, bytes_below, syncs};
@@ -260,7 +261,9 @@ impl Node {
         let (told, is_stored_ready) = watch::channel(true);
         let (sender, pods) = mpsc::channel(PODS_QUEUE);
         if self.site.is_some() {
-            tasks.spawn(feed::follow((self.client.clone(), self.name.clone()), sender, told));
+            let own = watch::Sender::new(Tree::Null);
+            tasks.spawn(updates::follow(self.client.clone(), self.name.clone(), own.subscribe()));
+            tasks.spawn(feed::follow((self.client.clone(), self.name.clone()), sender, told, own));
         } else {
             self.watch(&mut tasks, sender, told);
         }

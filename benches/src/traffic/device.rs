@@ -3,11 +3,13 @@
 use crate::cluster::binary;
 use crate::control::{Control, Process};
 use anyhow::{Context as _, ensure};
+use std::path::Path;
 use std::process::Command;
 
 /// The addresses of the control nodes, in the namespace of the benchmark.
 pub(super) const SERVERS: [&str; 3] = ["10.99.0.1", "10.99.0.2", "10.99.0.3"];
 pub(super) const NAME: &str = "device";
+pub(super) const ADDRESS: &str = "10.99.0.100";
 /// The interface counts this header too, but a mobile link has none.
 const ETHERNET_BYTES: u64 = 14;
 
@@ -54,9 +56,20 @@ impl Traffic {
 
 impl Device {
     pub(super) fn start(control: &Control, token: &str, dir: tempfile::TempDir) -> anyhow::Result<Self> {
+        Self::start_with(control, token, dir, &binary()?, &[])
+    }
+
+    /// The same with another binary and more flags.
+    pub(super) fn start_with(
+        control: &Control,
+        token: &str,
+        dir: tempfile::TempDir,
+        binary: &Path,
+        flags: &[String],
+    ) -> anyhow::Result<Self> {
         let mut command = Command::new("unshare");
-        command.args(["--net", "sh", "-ec", UPLINK, "sh"]).arg(binary()?);
-        command.args(["agent", "--server", control.url(), "--token", token, "--name", NAME]);
+        command.args(["--net", "sh", "-ec", UPLINK, "sh"]).arg(binary);
+        command.args(["agent", "--server", control.url(), "--token", token, "--name", NAME]).args(flags);
         command.args(["--eviction-hard", "memory.available<1Mi", "--data-dir"]).arg(dir.path());
         Ok(Self { process: Process::start(&mut command)?, _dir: dir })
     }

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::{mpsc, watch};
 
-/// Reconnects forever. Passes on the changes of the node's Pods, and whether the node is stored as Ready.
+/// Reconnects forever. Passes on the changes of the node's Pods, its Node, and whether that is stored as Ready.
 pub(super) async fn follow(
     (client, name): (Client, String),
     pods: mpsc::Sender<Event>,
     is_stored_ready: watch::Sender<bool>,
+    own_node: watch::Sender<Tree>,
 ) -> anyhow::Result<()> {
     let (mut mirror, mut known) = (Mirror::default(), BTreeMap::<String, Arc<str>>::new());
     let (mut backoff, mut is_exact) = (RETRY, true);
@@ -37,6 +38,7 @@ pub(super) async fn follow(
                 let mut nodes = mirror.objects("nodes").filter_map(|(_, json)| serde_json::from_str::<Tree>(json).ok());
                 let own = nodes.find(|node| node["metadata"]["name"] == name.as_str());
                 is_stored_ready.send_replace(own.as_ref().is_none_or(is_ready));
+                own_node.send_replace(own.unwrap_or_default());
             }
         }
         tokio::time::sleep(jitter(backoff.next_delay())).await;
