@@ -29,7 +29,7 @@ async fn fill(who: &str, binary: &Path) -> anyhow::Result<()> {
     let control = Control::start(dir.path())?;
     let mut command = Command::new("sh");
     command.args(["-c", r#"ulimit -v 536870912 && exec "$0" "$@""#]).arg(binary);
-    command.args(["agent", "--name", "board", "--compile", "control-node", "--server", control.url()]);
+    command.args(["agent", "--name", "board", "--server", control.url()]);
     command.args(["--eviction-hard", "memory.available<1Mi", "--data-dir"]).arg(dir.path().join("agent"));
     let agent = Process::start(command.env("DHOW_TOKEN", control.dhow(&["token", "create", "--agent"])?))?;
     control.dhow(&["push", "tests/guests/idle.wasm", "idle:1.0"])?;

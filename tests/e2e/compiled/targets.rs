@@ -28,8 +28,14 @@ impl Device {
         let dir = tempfile::tempdir().unwrap();
         let server = Member::first(dir.path());
         let token = server.dhow(&["token", "create", "--agent"]);
+        let script = format!("{shell} agent \"$@\"");
+        let help = Command::new("sh").args(["-c", &script, "sh", "--help"]).output().unwrap().stdout;
         let mut command = Command::new("sh");
-        command.args(["-c", &format!("{shell} \"$@\""), "sh", "agent", "--name", "device", "--compile", compile]);
+        command.args(["-c", &script, "sh", "--name", "device"]);
+        // A binary without a compiler lacks the flag.
+        if String::from_utf8_lossy(&help).contains("--compile ") {
+            command.args(["--compile", compile]);
+        }
         command.args(["--server", &server.url, "--token", token.trim()]).args(ON_FULL_DISKS);
         let (agent, _) = Process::start(command.arg("--data-dir").arg(dir.path().join("device")));
         Self { _agent: agent, server, dir }
