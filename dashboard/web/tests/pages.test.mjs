@@ -661,6 +661,55 @@ describe("a team in a strictly isolated namespace", () => {
     await inspect(administrator, "pods");
   });
 
+  test("a rollout in waves is paused, approved and undone without the right to list nodes", async () => {
+    const labels = { app: "till" };
+    const deploy = (release, approval) => {
+      const annotations = { "dhow.dev/waves": "true", "dhow.dev/waves-pause": "0s", "dhow.dev/waves-approval": approval };
+      const containers = [{ name: "till", image: "hello-http:1.0", args: [release] }];
+      const spec = { selector: { matchLabels: labels }, template: { metadata: { labels }, spec: { containers } } };
+      return cluster.apply({
+        apiVersion: "apps/v1",
+        kind: "DaemonSet",
+        metadata: { name: "till", namespace: "yard", annotations },
+        spec,
+      });
+    };
+    await deploy("old", "false");
+    await visit(page, "/fleet", "Complete", "2 of 2 nodes", /Not shown:.*nodes/);
+    await deploy("new", "true");
+    await shows(main(), "AwaitingApproval", "1 of 2 nodes");
+    await inspect(page, "waves");
+    for (const [verb, phase] of [
+      ["Pause", "Paused"],
+      ["Resume", "AwaitingApproval"],
+      ["Approve", "Complete"],
+    ]) {
+      await button(verb).click();
+      await confirm(verb);
+      await shows(main(), phase);
+    }
+    await button("Undo").click();
+    await confirm("Undo");
+    assert.deepEqual((await cluster.get("daemonset", "till", "-n", "yard")).spec.template.spec.containers[0].args, ["old"]);
+    await cluster.dhow("delete", "daemonset", "till", "-n", "yard", "--cascade=foreground");
+  });
+
+  test("the fleet page shows an agent's last failure as text", async () => {
+    const failure = { version: "2.0.0", attempt: 0, reason: "Exited", message: "it exited with code 1", log: [HOSTILE] };
+    const annotations = { "dhow.dev/agent-status": JSON.stringify({ version: "1.0.0", installed: "1.0.0", failure }) };
+    await cluster.apply({
+      apiVersion: "v1",
+      kind: "Node",
+      metadata: { name: "kiosk", labels: { "dhow.dev/site": "quay" }, annotations },
+    });
+    await visit(administrator, "/fleet", /quay\s+0\/1\s+1\.0\.0 \(1\)/, "dhow-2");
+    await inspect(administrator, "fleet");
+    await button("Exited", administrator).click();
+    await shows(administrator.getByRole("dialog"), "It exited with code 1", HOSTILE);
+    await assertInert(administrator);
+    await cluster.dhow("delete", "node", "kiosk");
+  });
+
   test("a drain asks before it loses a Pod, and waits for a disruption budget", async () => {
     const dialog = administrator.getByRole("dialog");
     await administrator.goto("/r/core/v1/nodes/dhow-2");
