@@ -98,7 +98,7 @@ export function Nodes({ sites }: { sites: FleetSite[] }): JSX.Element {
     .sort((a, b) => urgency(a) - urgency(b));
   const failure: Column<Row> = {
     name: "Last failure",
-    width: 165,
+    width: 180,
     cell: (node) =>
       node.failure && (
         <Button icon="logs" onClick={() => setFailed(node)}>
