@@ -7,6 +7,10 @@ use dhow_fleet::{REPORT_ANNOTATION, REQUEST_ANNOTATION, RESTART_ANNOTATION, Repo
 pub(super) fn agent(page: &mut Page, node: &Tree) {
     let annotation = |key: &str| meta::annotation(node, key).unwrap_or_default();
     let Ok(report) = serde_json::from_str::<Report>(annotation(REPORT_ANNOTATION)) else { return };
+    // A node that has no part in updates is described exactly as by `kubectl`.
+    if report.unable.is_some() && annotation(REQUEST_ANNOTATION).is_empty() {
+        return;
+    }
     page.line(0, "Agent:");
     page.line(1, format!("Version:\t{}", report.version));
     page.line(1, format!("Installed Version:\t{}", report.installed));
