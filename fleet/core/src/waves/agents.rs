@@ -8,7 +8,7 @@ use dhow_api::{Tree, meta};
 use dhow_types::Time;
 
 use super::{Controls, Member, Order, Progress, Record, Rollout, Settings, Status, Window, most_common};
-use crate::{Phase, Report, Request, Version, wire};
+use crate::{Phase, Reason, Report, Request, Version, wire};
 
 /// The name of the kind.
 pub const KIND: &str = "AgentUpdate";
@@ -116,6 +116,11 @@ pub fn plan(
             }
             // The download may continue.
             (Progress::Outdated | Progress::Preparing, _) => current.map(|it| Request { may_switch: false, ..it }),
+            (Progress::Starting, Order::Wait | Order::Hold)
+                if agent.report.is_some_and(|it| it.phase != Phase::Trial) =>
+            {
+                current.map(|it| Request { may_switch: false, ..it })
+            }
             // This lets the Node show that it is out of date.
             (Progress::Skipped(_), _) => Some(Request { may_switch: false, ..Request::new(spec.version.clone(), 0) }),
             _ => current,
@@ -139,7 +144,14 @@ fn progress(agent: &Agent<'_>, version: &Version, attempt: u64) -> Progress {
             Progress::Failed(report.failure.as_ref().map(|failure| failure.message.clone()).unwrap_or_default())
         }
         _ if report.phase == Phase::Trial && report.target.as_ref() == Some(version) => Progress::Starting,
+        _ if !agent.is_online && is_between_trials(report, version) => Progress::Starting,
         _ if is_asked => Progress::Preparing,
         _ => Progress::Outdated,
     }
+}
+
+/// Returns whether a trial ended without a verdict. If the node then goes offline, the version is still a suspect.
+fn is_between_trials(report: &Report, version: &Version) -> bool {
+    let failure = report.failure.as_ref().filter(|failure| failure.retrying && failure.version == *version);
+    failure.is_some_and(|failure| matches!(failure.reason, Reason::NoContact | Reason::Interrupted))
 }

@@ -94,6 +94,10 @@ fn apply(world: &mut World, (resource, namespace, name): (&str, &str, &str), eve
         "rival" => create(world, waves::KIND, "another", &json!({"version": value})),
         "keyless" => report(world, value, |report, _| report.unable = Some(Unable::NoKey)),
         "ok" => report(world, value, |report, request| report.version = request.unwrap().version),
+        "retry" => report(world, value, |report, request| {
+            let failure = request.map(|it| Failure::new(it.version, it.attempt, Reason::NoContact, "", ""));
+            report.failure = failure.map(|failure| Failure { retrying: true, ..failure });
+        }),
         "fail" => report(world, value, |report, request| {
             report.failure = request.map(|it| Failure::new(it.version, it.attempt, Reason::Exited, "it exited", ""));
         }),
@@ -206,7 +210,8 @@ fn agents_are_asked_site_by_site() {
         Some(request) => format!("({})", &request.version.as_str()[4..]),
         None => "-".to_owned(),
     };
-    let scripts: [Script<'_>; 3] = [
+    let scripts: [Script<'_>; 4] = [
+        &[("", "Progressing 1 - - -"), ("retry=a1 off=a1 seconds=200", "Blocked (1) - - -")],
         &[
             ("keyless=c1", "Progressing 1 - - (1)"),
             ("ok=a1 leader", "Progressing 1 1 - (1)"),
