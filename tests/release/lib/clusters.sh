@@ -67,5 +67,5 @@ no_restarts() {
 
 # has_members COUNT
 has_members() {
-    prints "^$1\$" grep -cE '^dhow-control-.*(leader|follower)' <(dhow member list)
+    prints "^$1\$" grep -cE '^dhow-control-.*(leader|voter)' <(dhow member list)
 }

@@ -16,9 +16,8 @@ refuses 'imed out|Timeout' on_device curl --insecure --max-time 2 "https://$NODE
 install -d -o 65534 device
 user=(setpriv --reuid 65534 --regid 65534 --clear-groups env HOME="$WORK/device")
 dhow token create --agent >join-token
-# With updates, the agent would execute its own binary, which needs a binfmt handler on the machine.
 on_device "${user[@]}" sh release/install.sh --arch aarch64 --agent --server "https://$PUBLIC:6443" --token-file join-token \
-    --no-start --no-updates -- --name board
+    --no-start -- --name board
 service=$(sed -n 's/^ExecStart=//p' device/.config/systemd/user/dhow-agent.service)
 # 512 GiB is the address space of a kernel with 39 bits.
 start device on_device "${user[@]}" sh -c "set -af; . device/.config/dhow/dhow-agent; exec qemu-aarch64 -R 512G $service"

@@ -38,8 +38,8 @@ kubectl create ingress store --rule 'store.test/*=store:80'
 for host in db.shop.svc.cluster.local db.shop database; do
     eventually prints 'Int32\(42\)' query_from_pod "$host"
 done
-for host in private.shop.svc.cluster.local private.shop 10.96.0.21; do
-    prints ConnectionFailed query_from_pod "$host"
-done
+prints 'name not found' query_from_pod private.shop.svc.cluster.local
+prints 'denied by policy' query_from_pod private.shop
+prints 'denied by policy' query_from_pod 10.96.0.21
 prints '^10.96.0.20$' kubectl exec deployment/store -- dig +short db.shop.svc.cluster.local
 prints '5432 db.shop' kubectl exec deployment/store -- dig +short _sql._tcp.db.shop.svc.cluster.local SRV

@@ -14,6 +14,7 @@ recovers() {
     sample_answers three
 }
 
+helm --kubeconfig "$OUTER" --namespace dhow uninstall --ignore-not-found dhow
 install_chart three --set control.replicas=3,agent.replicas=2,api.service.nodePort=30444
 eventually has_members 3
 deploy_sample

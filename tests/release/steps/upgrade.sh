@@ -9,7 +9,7 @@ chart dhow upgrade --reuse-values --set image.repository=next/dhow --set 'outerS
 prints '^(next/dhow:\S+ ?){2}$' outer --namespace dhow get pods -o 'jsonpath={..spec.containers[0].image}'
 sample_answers dhow
 eventually prints 'Int32\(42\)' query_from_pod private.shop.svc.cluster.local
-prints ConnectionFailed query_from_pod 10.96.0.20
+prints 'denied by policy' query_from_pod 10.96.0.20
 
 refuses replicas helm --kubeconfig "$OUTER" --namespace dhow upgrade dhow release/dhow-*.tgz --reuse-values --set control.replicas=2
 chart dhow upgrade --reuse-values --set control.replicas=3 --set 'outerServices={db.shop}'
