@@ -39,10 +39,10 @@ fn a_bad_release_is_taken_back_and_stays_in_the_first_wave() {
             assert!(status.message.contains(&failure.message), "{status:?}");
             assert!(failure.log.iter().chain([&failure.message]).all(|line| view.contains(line.trim())), "{view}");
         }
-        device.assert_works_on(&fleet.old);
         assert!(fleet.get("node/n2").unwrap()["metadata"]["annotations"][REQUEST_ANNOTATION].is_null());
         fleet.dhow("delete agentupdate default");
         eventually(|| device.files_of(build).pop().map_or(Ok(()), |file| Err(format!("`{file}` is still stored"))));
+        device.assert_works_on(&fleet.old);
         failure
     };
 
@@ -62,7 +62,7 @@ fn a_bad_release_is_taken_back_and_stays_in_the_first_wave() {
 
     // On a busy machine, the short trial can end before the agent has started, which counts as a hang.
     let reason = |trial_seconds: u64| try_release(&fleet.signer, &launcher(CANNOT_CONNECT), trial_seconds).reason;
-    let found = [SHORT_TRIAL_S, TRIAL_S].into_iter().map(reason).find(|reason| *reason != Reason::Hung);
+    let found = [2 * SHORT_TRIAL_S, TRIAL_S].into_iter().map(reason).find(|reason| *reason != Reason::Hung);
     assert_eq!(found, Some(Reason::NoContact));
 
     assert_eq!(fleet.report("n2"), Ok(untouched));

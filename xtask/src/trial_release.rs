@@ -16,9 +16,11 @@ pub const PROGRAMS: [&str; 4] = ["openssl", "strip", "tar", "xz"];
 pub const EXITS: &str = "[ $step != start ] || { echo 'a planted defect' >&2; exit 3; }";
 /// A version that hangs when it starts, and ignores SIGTERM.
 pub const HANGS: &str = "[ $step != start ] || { echo 'a planted defect' >&2; trap '' TERM; exec sleep 3600; }";
-/// A version that runs the real agent without a network.
-pub const CANNOT_CONNECT: &str =
-    r#"[ $step != start ] || exec unshare --net sh -c 'ip link set lo up; exec "$@"' sh "$binary" "$@""#;
+/// A version that runs the real agent on a copy of the device's interface, which leads nowhere.
+pub const CANNOT_CONNECT: &str = r#"[ $step != start ] || exec unshare --net sh -ec '
+    copy() { ip link add $2 up type veth peer name nowhere; ip address add $4 dev $2; }
+    copy $0; ip link set nowhere up; ip link set lo up
+    exec "$@"' "$(ip -o -4 address show scope global)" "$binary" "$@""#;
 
 /// What precedes the version in `dhow_metrics::process::git_version`.
 const STAMP: &str = "+dhow.";

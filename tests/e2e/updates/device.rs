@@ -17,7 +17,8 @@ const LEDGER: &str = "192.168.1.2:8080";
 
 pub(super) enum Disk {
     Lasting,
-    /// A tmpfs, which can be filled but does not survive a power cut.
+    /// A tmpfs, which can be filled but does not survive a power cut. `updates` has a second one, so that no file which
+    /// the agent deletes makes room for the commit.
     Fillable,
 }
 
@@ -42,10 +43,12 @@ impl Device {
         let token = fleet.dhow(&format!("token create --agent --site s{number}"));
         let script = match disk {
             Disk::Lasting => r#"exec "$@""#,
-            Disk::Fillable => r#"mount -t tmpfs -o size=8g none "$0" && exec "$@""#,
+            Disk::Fillable => {
+                r#"for dir in "$0" "$0/updates"; do mkdir -p "$dir"; mount -t tmpfs none "$dir"; done; exec "$@""#
+            }
         };
         let mut command = site.node.command("unshare");
-        command.args(["--mount", "sh", "-c", script]).arg(&data).arg(&fleet.old.path);
+        command.args(["--mount", "sh", "-ec", script]).arg(&data).arg(&fleet.old.path);
         command.args(["agent", "--server", &fleet.url, "--name", &name, "--token", token.trim()]).args(ON_FULL_DISKS);
         command.args(["--metrics-bind-address", METRICS, "--update-key"]).arg(fleet.signer.public_key());
         command.arg("--data-dir").arg(&data).env("HOME", &data).stdout(Stdio::piped());
@@ -99,10 +102,12 @@ impl Device {
     }
 
     fn on_disk(&self, script: &str) {
-        let mut command = Command::new("nsenter");
-        command.args(["--target", &self.starter.0.id().to_string(), "--mount", "sh", "-c", script]).arg(&self.data);
-        let output = command.output_in_time().unwrap();
-        assert!(output.status.success(), "{script}: {}", text(&output.stderr));
+        for dir in [self.data.clone(), self.data.join("updates")] {
+            let mut command = Command::new("nsenter");
+            command.args(["--target", &self.starter.0.id().to_string(), "--mount", "sh", "-c", script]).arg(dir);
+            let output = command.output_in_time().unwrap();
+            assert!(output.status.success(), "{script}: {}", text(&output.stderr));
+        }
     }
 
     /// Returns the sorted names of the files that the device stores for a version.
