@@ -13,7 +13,7 @@ pub(crate) struct PodCensus {
 }
 
 impl PodCensus {
-    /// Returns the long-running Pods in the order of their UIDs, or `None` while the node starts or stops.
+    /// Returns the long-running Pods, the ready ones sorted by UID, or `None` while the node starts or stops.
     pub(crate) async fn take(&self) -> Option<Vec<Pod>> {
         let answered = self.answered.notified();
         self.asked.notify_one();

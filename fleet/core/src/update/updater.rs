@@ -22,7 +22,7 @@ pub struct Asked {
     pub restart: String,
 }
 
-/// A Pod that should keep running: it always restarts, and is not being deleted.
+/// A Pod that should keep running: it always restarts, and was not deleted, except after an eviction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
     pub uid: String,
@@ -37,7 +37,7 @@ pub struct Contact {
     pub asked: Asked,
     /// The control node's clock.
     pub time: Time,
-    /// Sorted by UID. `None` unless the node is ready, has a link, and has got its Pods from a control node.
+    /// The ready ones are sorted by UID. `None` unless the node is ready, has a link, and has got its Pods.
     pub pods: Option<Vec<Pod>>,
 }
 

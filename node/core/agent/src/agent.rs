@@ -14,6 +14,9 @@ use crate::pod::admission::OtherPods;
 use crate::pod::resize::PodRequests;
 use crate::readiness::{PodReadiness, View};
 
+/// Evicted Pods that are remembered. The first ones are kept, because an update's trial begins with the agent.
+const EVICTED_MAX: usize = 16;
+
 /// What the agent must know about its node.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -65,6 +68,8 @@ pub struct Agent {
     pods: BTreeMap<Uid, Box<PodRun>>,
     /// The Pods with a pending resize.
     resizing: BTreeSet<Uid>,
+    /// Long-running Pods that were evicted under pressure, and are gone.
+    evicted: Vec<(Uid, Arc<Pod>)>,
     wakes: BTreeSet<(Time, Uid)>,
     totals: Totals,
     has_readiness_change: bool,
@@ -79,6 +84,7 @@ impl Agent {
             config,
             pods: BTreeMap::new(),
             resizing: BTreeSet::new(),
+            evicted: Vec::new(),
             wakes: BTreeSet::new(),
             totals: Totals::default(),
             has_readiness_change: true,
@@ -170,6 +176,7 @@ impl Agent {
     pub fn long_running(&self) -> impl Iterator<Item = (&Uid, &Pod, bool)> {
         let pods = self.pods.iter().filter(|(_, run)| run.is_long_running());
         pods.map(|(uid, run)| (uid, &*run.pod, readiness_of(run).is_some_and(|(_, ready)| ready)))
+            .chain(self.evicted.iter().map(|(uid, pod)| (uid, &**pod, false)))
     }
 
     /// Returns whether [`Self::readiness`] may have changed since the last call.
@@ -219,6 +226,9 @@ impl Agent {
             self.totals.subtract(pod);
             if let Some(at) = pod.wake() {
                 self.wakes.remove(&(at, uid.clone()));
+            }
+            if pod.is_long_running() && self.evicted.len() < EVICTED_MAX {
+                self.evicted.push((uid.clone(), pod.pod.clone()));
             }
             self.pods.remove(uid);
         }

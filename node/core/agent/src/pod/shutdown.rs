@@ -17,10 +17,13 @@ impl PodRun {
         }
     }
 
-    /// Whether the Pod is meant to keep running. That includes one that this node has rejected or evicted.
+    /// Whether the Pod is meant to keep running. One that this node evicted under pressure counts even when it is
+    /// deleted, because the controllers of DaemonSets and StatefulSets delete failed Pods at once.
     pub(crate) fn is_long_running(&self) -> bool {
         let policy = self.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
-        matches!(policy, None | Some("Always")) && self.timetable.is_none() && !self.gone && !self.deleting()
+        let is_evicted = self.failure.as_ref().is_some_and(|failure| failure.disrupted);
+        let is_wanted = is_evicted || !(self.gone || self.deleting());
+        matches!(policy, None | Some("Always")) && self.timetable.is_none() && is_wanted
     }
 
     /// Marks the Pod as not ready while its containers are still stopping, so that Services drop it first.

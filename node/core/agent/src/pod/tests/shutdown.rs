@@ -82,3 +82,17 @@ fn a_saved_exit_completes_a_pod_whose_status_was_not_written() {
     assert_eq!(next.line(), "Succeeded false terminated Completed 0");
     assert!(!next.wishes().iter().any(|wish| wish.starts_with("start")));
 }
+
+#[test]
+fn a_deleted_pod_counts_against_an_update_only_if_the_node_evicted_it_under_pressure() {
+    for (disrupted, expected) in [(true, vec![false]), (false, vec![])] {
+        let mut sim = Sim::new(pod(json!({})));
+        sim.apply();
+        sim.feed(In::Evict { uid: Uid::new("u1"), message: String::new(), grace_ms: 0, disrupted });
+        sim.exit("c", 0, 143);
+        sim.feed(In::Gone(Uid::new("u1")));
+        sim.pass(60_000);
+        assert!(sim.agent.is_empty());
+        assert_eq!(sim.agent.long_running().map(|(_, _, ready)| ready).collect::<Vec<bool>>(), expected);
+    }
+}
