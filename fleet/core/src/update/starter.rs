@@ -83,6 +83,8 @@ pub struct Starter {
     /// Set while `record` is not stored.
     save_at: Option<Time>,
     crashes: u32,
+    /// Set while the agent is the first one after a crash loop.
+    follows_crash_loop: bool,
     is_terminating: bool,
     /// Set from a request to stop until the next message.
     is_silent: bool,
@@ -105,6 +107,7 @@ impl Starter {
             deadline: Some(now),
             save_at: None,
             crashes: 0,
+            follows_crash_loop: false,
             is_terminating: false,
             is_silent: false,
         }
@@ -220,6 +223,7 @@ impl Starter {
 
     fn handle_exit(&mut self, now: Time, code: u8, exit: &Problem, log: &str, out: &mut Vec<Out>) {
         let has_hung = self.deadline.is_none();
+        let follows_crash_loop = std::mem::take(&mut self.follows_crash_loop);
         match std::mem::replace(&mut self.state, State::Ended) {
             _ if self.is_terminating => self.end(code, out),
             State::Replacing(Some(trial)) => {
@@ -236,14 +240,30 @@ impl Starter {
             State::Running { .. } if self.record.current.is_none() && !has_hung => self.end(code, out),
             State::Running { since } => {
                 self.crashes = if now.ms_since(since) < STABLE_MS { self.crashes + 1 } else { 1 };
-                if self.crashes < CRASHES_MAX {
+                let hung = Problem::new(Reason::Hung, HUNG);
+                let last = if has_hung { &hung } else { exit };
+                // Retrying the older version would make it the committed one as soon as the machine recovers.
+                let is_machine_at_fault = follows_crash_loop && now.ms_since(since) < SAVE_DELAY_MS;
+                if self.crashes < CRASHES_MAX && !is_machine_at_fault {
+                    self.report_crash(last, log);
                     return self.enter(State::Paused, now + CRASH_PAUSE_MS);
                 }
-                let last = if has_hung { HUNG } else { &exit.message };
-                let message = format!("{CRASHES_MAX} starts in a row failed: {last}");
+                let message = format!("{CRASHES_MAX} starts in a row failed: {}", last.message);
+                self.follows_crash_loop = true;
                 self.fall_back(now, &Problem { reason: Reason::CrashLoop, message }, log, out);
             }
             _ => self.start_committed(now, out),
+        }
+    }
+
+    /// Lets a rollout see a crash of the committed version, since a slow crash loop outlasts the pause after a wave. The
+    /// failure of another version stays, because it keeps that version from being tried again.
+    fn report_crash(&mut self, Problem { reason, message }: &Problem, log: &str) {
+        if let Some(Binary { version, attempt, .. }) = &self.record.current
+            && self.record.failure.as_ref().is_none_or(|last| last.version == *version)
+        {
+            let failure = Failure::new(version.clone(), *attempt, *reason, &format!("after its trial, {message}"), log);
+            self.record.failure = Some(Failure { retrying: true, ..failure });
         }
     }
 

@@ -120,7 +120,8 @@ fn only_a_stored_commit_raises_the_data_level() {
         device.feed(starter::In::Message(Message::Commit));
         device.agent_exits();
         device.wake();
-        assert_eq!(device.shown(), if is_full { ("0.6.0", Some((Reason::Disk, true))) } else { ("0.7.0", None) });
+        let (version, reason) = if is_full { ("0.6.0", Reason::Disk) } else { ("0.7.0", Reason::Exited) };
+        assert_eq!(device.shown(), (version, Some((reason, true))));
         let record = device.status.unwrap().record;
         assert_eq!((record.data_level, record.previous), if is_full { (1, Some(binary(5))) } else { (2, None) });
     }
@@ -134,7 +135,7 @@ fn a_crash_loop_is_stored_only_if_an_older_version_runs() {
             device.agent_exits();
             device.wake();
         }
-        assert_eq!(device.shown(), ("0.6.0", None));
+        assert_eq!(device.shown(), ("0.6.0", Some((Reason::Exited, true))));
         device.agent_exits();
         assert_eq!(device.shown(), ("0.4.0", Some((Reason::CrashLoop, false))));
         if older_runs {
@@ -145,6 +146,20 @@ fn a_crash_loop_is_stored_only_if_an_older_version_runs() {
             assert_eq!((device.exit, device.stored), (Some(3), updated(6, 4)));
         }
     }
+}
+
+#[test]
+fn a_fault_of_the_machine_does_not_leave_it_on_the_previous_version() {
+    let mut device = Device::boot(updated(6, 5));
+    for _ in 1..CRASHES_MAX {
+        device.agent_exits();
+        device.wake();
+    }
+    for version in ["0.6.0", "0.5.0", "0.4.0"] {
+        assert_eq!(device.shown().0, version);
+        device.agent_exits();
+    }
+    assert_eq!((device.exit, device.stored), (Some(3), updated(6, 5)));
 }
 
 #[test]

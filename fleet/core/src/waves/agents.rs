@@ -93,7 +93,7 @@ pub fn plan(
         .iter()
         .map(|agent| {
             let Agent { name, site, is_online, heard, .. } = *agent;
-            Member { name, site, is_online, heard, progress: progress(agent, &spec.version, stored.attempt) }
+            Member { name, site, is_online, heard, progress: progress(agent, &spec.version, stored) }
         })
         .collect();
     let revision = spec.version.as_str();
@@ -130,15 +130,19 @@ pub fn plan(
     Decision { status, requests, wake }
 }
 
-fn progress(agent: &Agent<'_>, version: &Version, attempt: u64) -> Progress {
+fn progress(agent: &Agent<'_>, version: &Version, stored: &Record) -> Progress {
     let Some(report) = agent.report else {
         return Progress::Skipped("its agent is too old to update itself".to_owned());
     };
+    let attempt = stored.attempt;
+    // Once a version is stable, a crash says little about it.
+    let crash =
+        report.failure.as_ref().filter(|it| it.version == *version && it.attempt == attempt && !stored.is_stable());
     let is_asked = agent.request.is_some_and(|it| it.version == *version && it.attempt == attempt && it.may_switch);
     match (report.progress(version, attempt), report.unable) {
         // Even with the wanted version, such a node is no evidence that the release works.
         (_, Some(unable)) => Progress::Skipped(unable.explain().to_owned()),
-        (wire::Progress::Done, _) => Progress::Updated,
+        (wire::Progress::Done, _) => crash.map_or(Progress::Updated, |it| Progress::Failed(it.message.clone())),
         (wire::Progress::Unable, _) => Progress::Skipped("its installed binary is newer".to_owned()),
         (wire::Progress::Failed, _) => {
             Progress::Failed(report.failure.as_ref().map(|failure| failure.message.clone()).unwrap_or_default())

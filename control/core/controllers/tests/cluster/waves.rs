@@ -94,6 +94,11 @@ fn apply(world: &mut World, (resource, namespace, name): (&str, &str, &str), eve
         "rival" => create(world, waves::KIND, "another", &json!({"version": value})),
         "keyless" => report(world, value, |report, _| report.unable = Some(Unable::NoKey)),
         "ok" => report(world, value, |report, request| report.version = request.unwrap().version),
+        "relapse" => report(world, value, |report, request| {
+            let Request { version, attempt, .. } = request.unwrap();
+            let failure = Failure::new(version.clone(), attempt, Reason::Exited, "", "");
+            (report.version, report.failure) = (version, Some(Failure { retrying: true, ..failure }));
+        }),
         "retry" => report(world, value, |report, request| {
             let failure = request.map(|it| Failure::new(it.version, it.attempt, Reason::NoContact, "", ""));
             report.failure = failure.map(|failure| Failure { retrying: true, ..failure });
@@ -210,7 +215,8 @@ fn agents_are_asked_site_by_site() {
         Some(request) => format!("({})", &request.version.as_str()[4..]),
         None => "-".to_owned(),
     };
-    let scripts: [Script<'_>; 4] = [
+    let scripts: [Script<'_>; 5] = [
+        &[("", "Progressing 1 - - -"), ("relapse=a1", "Halted 1 - - -"), ("resume", "Progressing 1 1 - -")],
         &[("", "Progressing 1 - - -"), ("retry=a1 off=a1 seconds=200", "Blocked (1) - - -")],
         &[
             ("keyless=c1", "Progressing 1 - - (1)"),
@@ -220,6 +226,7 @@ fn agents_are_asked_site_by_site() {
             ("ok=a2", "Observing 1 1 - (1)"),
             ("seconds=40", "Progressing 1 1 1 (1)"),
             ("ok=b1 seconds=30", "Complete 1 1 1 (1)"),
+            ("relapse=b1", "Complete 1 1 1 (1)"),
             ("undo", "Undoing 0 0 0 (0)"),
             ("delete", "None - - - -"),
         ],
