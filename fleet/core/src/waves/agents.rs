@@ -93,7 +93,8 @@ pub fn plan(
         .iter()
         .map(|agent| {
             let Agent { name, site, is_online, heard, .. } = *agent;
-            Member { name, site, is_online, heard, progress: progress(agent, &spec.version, stored) }
+            let is_behind = agent.report.is_some_and(|report| is_behind(report, &spec.version));
+            Member { name, site, is_online, heard, is_behind, progress: progress(agent, &spec.version, stored) }
         })
         .collect();
     let revision = spec.version.as_str();
@@ -104,14 +105,15 @@ pub fn plan(
         Rollout { revision, baseline, settings: &spec.settings, controls: &spec.controls, members: &members, windows };
     let super::Decision { status, orders, wake } = super::plan(now, &rollout, stored);
     let requests = agents.iter().zip(&members).zip(orders).map(|((agent, member), order)| {
-        let current = agent.request.filter(|request| request.version == spec.version).cloned();
+        let target = agent.report.map_or(&spec.version, |report| target(report, &spec.version, stored));
+        let current = agent.request.filter(|request| request.version == *target).cloned();
         match (&member.progress, order) {
             (Progress::Outdated | Progress::Preparing, Order::Update) => {
-                let window = agent.site.and_then(|site| windows.get(site)).filter(|_| !status.record.undoing);
+                let window = agent.site.and_then(|site| windows.get(site)).filter(|_| !status.record.returns(member));
                 Some(Request {
                     switch_until: window.and_then(|window| window.next_change(now)),
                     trial_seconds: spec.trial_seconds,
-                    ..Request::new(spec.version.clone(), stored.attempt)
+                    ..Request::new(target.clone(), stored.attempt)
                 })
             }
             // The download may continue.
@@ -121,6 +123,8 @@ pub fn plan(
             {
                 current.map(|it| Request { may_switch: false, ..it })
             }
+            // Its installed binary is newer. A request would only replace its last failure with a refusal.
+            (Progress::Skipped(_), _) if agent.report.is_some_and(|it| it.unable.is_none()) => None,
             // This lets the Node show that it is out of date.
             (Progress::Skipped(_), _) => Some(Request { may_switch: false, ..Request::new(spec.version.clone(), 0) }),
             _ => current,
@@ -130,11 +134,23 @@ pub fn plan(
     Decision { status, requests, wake }
 }
 
-fn progress(agent: &Agent<'_>, version: &Version, stored: &Record) -> Progress {
+/// Returns the version to request. An undo takes a node back to its installed binary if it cannot go further.
+fn target<'a>(report: &'a Report, wanted: &'a Version, stored: &Record) -> &'a Version {
+    let is_completed = stored.completed.iter().any(|revision| revision == wanted.as_str());
+    if is_completed { wanted.max(&report.installed) } else { wanted }
+}
+
+/// Returns whether a node has yet to reach a version, rather than to return to it.
+fn is_behind(report: &Report, wanted: &Version) -> bool {
+    let tries_another = report.phase == Phase::Trial && report.target.as_ref() != Some(wanted);
+    report.version < *wanted && report.previous.as_ref() != Some(wanted) && !tries_another
+}
+
+fn progress(agent: &Agent<'_>, wanted: &Version, stored: &Record) -> Progress {
     let Some(report) = agent.report else {
         return Progress::Skipped("its agent is too old to update itself".to_owned());
     };
-    let attempt = stored.attempt;
+    let (version, attempt) = (target(report, wanted, stored), stored.attempt);
     // Once a version is stable, a crash says little about it.
     let crash =
         report.failure.as_ref().filter(|it| it.version == *version && it.attempt == attempt && !stored.is_stable());
@@ -142,8 +158,12 @@ fn progress(agent: &Agent<'_>, version: &Version, stored: &Record) -> Progress {
     match (report.progress(version, attempt), report.unable) {
         // Even with the wanted version, such a node is no evidence that the release works.
         (_, Some(unable)) => Progress::Skipped(unable.explain().to_owned()),
-        (wire::Progress::Done, _) => crash.map_or(Progress::Updated, |it| Progress::Failed(it.message.clone())),
-        (wire::Progress::Unable, _) => Progress::Skipped("its installed binary is newer".to_owned()),
+        (wire::Progress::Done, _) if version == wanted => {
+            crash.map_or(Progress::Updated, |it| Progress::Failed(it.message.clone()))
+        }
+        (wire::Progress::Done | wire::Progress::Unable, _) => {
+            Progress::Skipped("its installed binary is newer".to_owned())
+        }
         (wire::Progress::Failed, _) => {
             Progress::Failed(report.failure.as_ref().map(|failure| failure.message.clone()).unwrap_or_default())
         }

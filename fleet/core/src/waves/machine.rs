@@ -38,6 +38,8 @@ pub struct Member<'a> {
     pub heard: Time,
     /// Its last known state, also if it is offline.
     pub progress: Progress,
+    /// True if it runs something older than the wanted revision. It then has nothing to undo, and waits for a wave.
+    pub is_behind: bool,
 }
 
 /// The state of a node with respect to the wanted revision.
@@ -83,6 +85,8 @@ struct Node<'a> {
     /// The index of its wave in the stored record.
     wave: Option<usize>,
     is_open: bool,
+    /// True if an undo applies to it.
+    is_returning: bool,
 }
 
 impl Node<'_> {
@@ -145,12 +149,14 @@ fn locate<'a>(now: Time, rollout: &Rollout<'a>, record: &Record) -> (Vec<Node<'a
     let waves: BTreeMap<&str, usize> =
         waves.flat_map(|(index, sites)| sites.iter().map(move |site| (site.as_str(), index))).collect();
     let outdated = rollout.members.iter().filter(|it| matches!(it.progress, Progress::Outdated | Progress::Preparing));
-    let sites: BTreeSet<&str> = outdated.filter_map(|member| member.site).collect();
-    let windows = rollout.windows.iter().filter(|(site, _)| !record.undoing && sites.contains(**site));
+    let sites: BTreeSet<&str> = outdated.filter(|it| !record.returns(it)).filter_map(|member| member.site).collect();
+    let windows = rollout.windows.iter().filter(|(site, _)| sites.contains(**site));
     let closed: BTreeSet<&str> = windows.clone().filter(|(_, it)| !it.is_open(now)).map(|(site, _)| *site).collect();
     let nodes = rollout.members.iter().map(|member| {
         let site = member.site.map_or_else(|| Cow::Owned(format!("node/{}", member.name)), Cow::Borrowed);
-        Node { member, wave: waves.get(&*site).copied(), is_open: !closed.contains(&*site), site }
+        let is_returning = record.returns(member);
+        let is_open = is_returning || !closed.contains(&*site);
+        Node { member, wave: waves.get(&*site).copied(), is_open, is_returning, site }
     });
     (nodes.collect(), windows.filter_map(|(_, window)| window.next_change(now)).min())
 }
@@ -184,10 +190,10 @@ impl Round<'_> {
         excused.retain(|name| unhealthy.contains(name.as_str()));
         for node in self.nodes {
             let Member { name, is_online, progress, .. } = node.member;
-            let is_timed = *is_online && (node.wave.is_some() || self.record.undoing);
+            let is_timed = *is_online && (node.wave.is_some() || node.is_returning);
             match progress {
                 Progress::Failed(cause) => self.fail(node, cause),
-                Progress::Preparing if is_stopped || !node.is_open => {}
+                Progress::Preparing if (is_stopped && !node.is_returning) || !node.is_open => {}
                 Progress::Preparing | Progress::Starting if is_timed => {
                     let since = started.get(*name).map_or(self.now, |since| self.now.min(*since));
                     self.record.started.insert((*name).to_owned(), since);
@@ -226,7 +232,7 @@ impl Round<'_> {
             *updating.entry(&node.site).or_default() += 1;
         }
         let orders = self.nodes.iter().map(|node| {
-            if self.record.undoing {
+            if node.is_returning {
                 return Order::Update;
             }
             if node.wave.is_none() || is_halted {
@@ -280,7 +286,7 @@ impl Round<'_> {
     }
 
     fn is_paused(&self) -> bool {
-        self.rollout.controls.paused && !self.record.undoing
+        self.rollout.controls.paused
     }
 
     fn has_failed(&self, node: &Node<'_>) -> bool {

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use dhow_types::Time;
 use serde::{Deserialize, Serialize};
 
+use super::Member;
+
 /// A record of another format is ignored, so its rollout starts again with the first wave.
 pub(super) const FORMAT: u32 = 1;
 /// Completed revisions that are remembered, as many as Helm keeps. A return to an older one goes in waves.
@@ -65,6 +67,11 @@ impl Record {
     /// Returns the number of a Site's wave, from 1. A node without a Site is `node/NAME`.
     pub fn wave_of(&self, site: &str) -> Option<usize> {
         self.waves.iter().position(|wave| wave.iter().any(|name| name == site)).map(|index| index + 1)
+    }
+
+    /// Returns whether an undo applies to a node, which then ignores waves, windows and pauses.
+    pub(super) fn returns(&self, member: &Member<'_>) -> bool {
+        self.undoing && !member.is_behind
     }
 
     pub(super) fn is_stable(&self) -> bool {

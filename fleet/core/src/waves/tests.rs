@@ -26,7 +26,14 @@ impl Fleet {
     fn new() -> Self {
         let member = |name: &'static str| {
             let site = Some(&name[..1]).filter(|site| *site != "x");
-            Member { name, site, is_online: true, heard: Time::default(), progress: Progress::Outdated }
+            Member {
+                name,
+                site,
+                is_online: true,
+                heard: Time::default(),
+                progress: Progress::Outdated,
+                is_behind: false,
+            }
         };
         Self {
             now: Time::parse("2026-01-01T00:00:00Z").unwrap(),
@@ -62,6 +69,7 @@ impl Fleet {
                 for member in self.members.iter_mut().filter(|it| value.split(',').any(|to| it.name.starts_with(to))) {
                     match verb {
                         "off" | "on" => member.is_online = verb == "on",
+                        "behind" => member.is_behind = true,
                         "old" => member.progress = Progress::Outdated,
                         "fetch" => member.progress = Progress::Preparing,
                         "start" => member.progress = Progress::Starting,

@@ -99,6 +99,10 @@ fn apply(world: &mut World, (resource, namespace, name): (&str, &str, &str), eve
             let failure = Failure::new(version.clone(), attempt, Reason::Exited, "", "");
             (report.version, report.failure) = (version, Some(Failure { retrying: true, ..failure }));
         }),
+        "installed" => report(world, value, |report, request| {
+            (report.version, report.installed) = (request.unwrap().version, "0.4.1".parse().unwrap());
+        }),
+        "behind" => report(world, value, |report, _| *report = Report::new("0.3.9".parse().unwrap(), None)),
         "retry" => report(world, value, |report, request| {
             let failure = request.map(|it| Failure::new(it.version, it.attempt, Reason::NoContact, "", ""));
             report.failure = failure.map(|failure| Failure { retrying: true, ..failure });
@@ -148,7 +152,12 @@ fn tills(seed: u64, rolling_update: &Tree) -> World {
 
 #[test]
 fn a_daemon_set_updates_site_by_site() {
-    let scripts: [Script<'_>; 6] = [
+    let scripts: [Script<'_>; 7] = [
+        &[
+            ("window=c off=c1 seconds=60 image=v2 seconds=80", "Complete v2 v2 v2 v1"),
+            ("on=c1 image=v3", "Observing v3 v3 v2 v1"),
+            ("undo", "Waiting v2 v2 v2 v1"),
+        ],
         &[
             ("waves-approval=true image=v2", "Observing v2 v2 v1 v1"),
             ("evict=a1 evict=b1 join=c2 leader", "Observing v2 v2 v1 v1 v1"),
@@ -215,7 +224,12 @@ fn agents_are_asked_site_by_site() {
         Some(request) => format!("({})", &request.version.as_str()[4..]),
         None => "-".to_owned(),
     };
-    let scripts: [Script<'_>; 5] = [
+    let scripts: [Script<'_>; 6] = [
+        &[
+            ("behind=c1 window=c version=0.4.2", "Progressing 2 - - -"),
+            ("installed=a1 undo", "Undoing 1 - - -"),
+            ("installed=a1", "Waiting - - - -"),
+        ],
         &[("", "Progressing 1 - - -"), ("relapse=a1", "Halted 1 - - -"), ("resume", "Progressing 1 1 - -")],
         &[("", "Progressing 1 - - -"), ("retry=a1 off=a1 seconds=200", "Blocked (1) - - -")],
         &[

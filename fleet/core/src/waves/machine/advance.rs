@@ -16,12 +16,9 @@ type Stop = (Phase, String);
 
 impl<'a> Round<'a> {
     pub(super) fn advance(&mut self) -> Stop {
-        if self.record.undoing {
-            self.record.undoing = self.nodes.iter().any(Node::is_unfinished);
-            return match self.names(|node| self.is_pending(node)) {
-                Some(names) => (Phase::Undoing, format!("returning {names} to {}", self.record.revision)),
-                None => self.completion(),
-            };
+        self.record.undoing = self.nodes.iter().any(|node| node.is_returning && node.is_unfinished());
+        if let Some(names) = self.names(|node| node.is_returning && self.is_pending(node)) {
+            return (Phase::Undoing, format!("returning {names} to {}", self.record.revision));
         }
         if self.is_halted() {
             self.record.observed_since = None;

@@ -83,6 +83,8 @@ impl Round<'_> {
         // A new set has nothing to protect, so its first template is stable at once.
         let baseline = waves::most_common(old.filter_map(|pod| pod.label(REVISION_HASH))).unwrap_or(self.hash);
         let is_stable = stored.record.stable().unwrap_or(baseline) == self.hash;
+        let older = stored.record.completed.split(|hash| hash == self.hash).next().unwrap_or_default();
+        let is_older = |pod: &Pod| older.iter().any(|hash| pod.label(REVISION_HASH) == Some(hash.as_str()));
         let cache = self.ctx.cache;
         let members = self.spots.iter().map(|spot| {
             let node = cache.named::<Node>(spot.name);
@@ -90,6 +92,7 @@ impl Round<'_> {
                 name: spot.name,
                 site: node.and_then(|node| site_of(cache, node)),
                 is_online: node.is_some_and(|node| node.ready == Some(ConditionStatus::True)),
+                is_behind: !spot.pods.is_empty() && spot.pods.iter().all(|pod| is_older(pod)),
                 heard: cache.renewed(spot.name),
                 progress: node.map_or(Progress::Exempt, |node| self.progress(spot, node, is_stable)),
             }
