@@ -1,5 +1,6 @@
 //! The handle of a running control node, for the binary and for tests.
 
+mod restored_updates;
 mod restored_volumes;
 mod start;
 

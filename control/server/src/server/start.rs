@@ -709,9 +709,10 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
         generation: recorded.map_or(0, |recorded| now().as_ms().unsigned_abs().max(recorded.generation + 1)),
     };
     let marks = super::restored_volumes::mark(&replica.state(), cluster.generation);
-    for txn in marks {
+    let pauses = super::restored_updates::pause(&replica.state());
+    for txn in marks.into_iter().chain(pauses) {
         let written = replica.write(txn).await;
-        written.map_err(|error| ServerError::Refused(format!("marking the restored volumes: {error}")))?;
+        written.map_err(|error| ServerError::Refused(format!("marking the restored objects: {error}")))?;
     }
     let ops = founding(&replica, &cluster, &member);
     let written = replica.write(Txn { ops }).await;
