@@ -43,7 +43,7 @@ impl Defect {
             Self::BreaksPods => &[Reason::PodsNotReady],
             Self::WrongSignature => &[Reason::Signature],
             Self::WrongArchitecture | Self::NeedsNewFormat => &[Reason::Incompatible],
-            Self::CrashesLater => &[Reason::CrashLoop],
+            Self::CrashesLater => &[Reason::CrashLoop, Reason::Exited],
         }
     }
 }
