@@ -429,7 +429,7 @@ impl Node {
             ],
             "nodeInfo": {
                 "machineID": "", "systemUUID": "", "bootID": "", "kernelVersion": "", "osImage": "Dhow",
-                "containerRuntimeVersion": "wasmtime://48", "kubeletVersion": "v1.36.0+dhow", "kubeProxyVersion": "",
+                "containerRuntimeVersion": "wasmtime://48", "kubeletVersion": "v1.36.0+fake", "kubeProxyVersion": "",
                 "operatingSystem": "linux", "architecture": "amd64",
             },
         })

@@ -11,5 +11,5 @@ mod wire;
 pub use version::{InvalidVersion, Version};
 pub use wire::{
     Failure, LOG_LINE_BYTES_MAX, LOG_LINES_MAX, Phase, Progress, REPORT_ANNOTATION, REQUEST_ANNOTATION,
-    RESTART_ANNOTATION, Reason, Report, Request, Unable,
+    RESTART_ANNOTATION, Reason, Report, Request, Unable, predates_reports,
 };

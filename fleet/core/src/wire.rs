@@ -1,5 +1,6 @@
 //! The annotations of a Node through which its agent is updated and restarted.
 
+use dhow_api::{Tree, meta};
 use dhow_types::Time;
 use serde::{Deserialize, Serialize};
 
@@ -96,6 +97,11 @@ impl Report {
         }
     }
 
+    /// Reads the report of a Node. An agent that was rolled back to before 0.4 leaves its successor's, which is ignored.
+    pub fn of(node: &Tree) -> Option<Self> {
+        serde_json::from_str(meta::annotation(node, REPORT_ANNOTATION).filter(|_| !predates_reports(node))?).ok()
+    }
+
     /// Returns how far the node has followed the request for `version` with the number `attempt`.
     pub fn progress(&self, version: &Version, attempt: u64) -> Progress {
         if self.version == *version && self.phase != Phase::Trial {
@@ -108,6 +114,11 @@ impl Report {
             Progress::Pending
         }
     }
+}
+
+/// Returns whether a Node's agent is from 0.1 to 0.3, which register without a version or as 0.1.0.
+pub fn predates_reports(node: &Tree) -> bool {
+    matches!(meta::text(node, "status.nodeInfo.kubeletVersion").split_once("+dhow"), Some((_, "" | ".0.1.0")))
 }
 
 /// The result of [`Report::progress`].

@@ -2,11 +2,11 @@
 
 use super::page::Page;
 use dhow_api::{Tree, meta};
-use dhow_fleet::{REPORT_ANNOTATION, REQUEST_ANNOTATION, RESTART_ANNOTATION, Report, Request};
+use dhow_fleet::{REQUEST_ANNOTATION, RESTART_ANNOTATION, Report, Request};
 
 pub(super) fn agent(page: &mut Page, node: &Tree) {
     let annotation = |key: &str| meta::annotation(node, key).unwrap_or_default();
-    let Ok(report) = serde_json::from_str::<Report>(annotation(REPORT_ANNOTATION)) else { return };
+    let Some(report) = Report::of(node) else { return };
     // A node that has no part in updates is described exactly as by `kubectl`.
     if report.unable.is_some() && annotation(REQUEST_ANNOTATION).is_empty() {
         return;
@@ -36,6 +36,7 @@ pub(super) fn agent(page: &mut Page, node: &Tree) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dhow_fleet::REPORT_ANNOTATION;
     use serde_json::json;
 
     #[test]

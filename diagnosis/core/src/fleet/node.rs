@@ -4,9 +4,8 @@ use crate::snapshot::{Snapshot, condition};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::{KIND, agents};
-use dhow_fleet::{Failure, Phase, Progress, REPORT_ANNOTATION, REQUEST_ANNOTATION, Report, Request, Unable, Version};
+use dhow_fleet::{Failure, Phase, Progress, REQUEST_ANNOTATION, Report, Request, Unable, Version, predates_reports};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -65,14 +64,19 @@ impl WantedVersions {
 impl Node {
     /// Reads a Node. `wanted` comes from its AgentUpdate, since the Node has no request before its wave.
     pub fn of(node: &Tree, wanted: Option<Version>) -> Self {
-        let report: Option<Report> = annotation(node, REPORT_ANNOTATION);
-        let request: Option<Request> = annotation(node, REQUEST_ANNOTATION);
+        let report = Report::of(node);
+        let request: Option<Request> =
+            meta::annotation(node, REQUEST_ANNOTATION).and_then(|json| serde_json::from_str(json).ok());
         let wanted = wanted.or_else(|| request.as_ref().map(|request| request.version.clone()));
         let registered = meta::text(node, "status.nodeInfo.kubeletVersion").split_once("+dhow.");
         let (version, unable) = match &report {
             Some(report) => (report.version.as_str(), report.unable.map(Unable::explain)),
             None => {
-                (registered.map_or("unknown", |(_, version)| version), Some("its agent is too old to update itself"))
+                let version = registered.map_or("unknown", |(_, version)| version);
+                (
+                    if predates_reports(node) { "0.3 or older" } else { version },
+                    Some("its agent is too old to update itself"),
+                )
             }
         };
         let state = match (&wanted, &report) {
@@ -96,10 +100,6 @@ impl Node {
     pub fn current_failure(&self) -> Option<&Failure> {
         self.failure.as_ref().filter(|_| matches!(self.state, State::Failed | State::Retrying))
     }
-}
-
-fn annotation<T: DeserializeOwned>(node: &Tree, key: &str) -> Option<T> {
-    serde_json::from_str(meta::annotation(node, key)?).ok()
 }
 
 fn state(report: &Report, wanted: &Version, request: Option<&Request>) -> State {

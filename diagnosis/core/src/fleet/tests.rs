@@ -84,3 +84,13 @@ fn the_state_of_a_node_follows_its_report() {
         assert_eq!(Node::of(&node, None).state, expected, "{node}");
     }
 }
+
+#[test]
+fn an_agent_that_was_rolled_back_by_hand_is_not_shown_as_updated() {
+    let annotations = json!({REPORT_ANNOTATION: r#"{"version": "0.4.1", "installed": "0.4.0"}"#});
+    for (suffix, expected) in [("", "0.3 or older"), (".0.1.0", "0.3 or older"), (".0.4.2", "0.4.1")] {
+        let status = json!({"nodeInfo": {"kubeletVersion": format!("v1.36.0+dhow{suffix}")}});
+        let node = json!({"metadata": {"annotations": annotations}, "status": status});
+        assert_eq!(Node::of(&node, None).version, expected);
+    }
+}

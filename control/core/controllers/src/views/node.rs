@@ -4,7 +4,7 @@ use super::resources::{Resources, whole};
 use super::taints::blocking_taints;
 use crate::conditions::condition;
 use dhow_api::{Tree, meta};
-use dhow_fleet::{REPORT_ANNOTATION, REQUEST_ANNOTATION, Report, Request, waves};
+use dhow_fleet::{REQUEST_ANNOTATION, Report, Request, waves};
 use dhow_net_types::{Cidr, INGRESS_NODE_LABEL, is_ingress_node};
 use dhow_replication::aside;
 use dhow_routes::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
@@ -101,7 +101,7 @@ impl Agent {
         Self {
             owner: meta::annotation(node, waves::OWNER).map(str::to_owned),
             request: meta::annotation(node, REQUEST_ANNOTATION).and_then(|json| serde_json::from_str(json).ok()),
-            report: meta::annotation(node, REPORT_ANNOTATION).and_then(|json| serde_json::from_str(json).ok()),
+            report: Report::of(node),
         }
     }
 }
