@@ -26,12 +26,18 @@ pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(boo
     let to_update = wanted - number("spec.updateStrategy.rollingUpdate.partition");
     let pending = if number("status.observedGeneration") < meta::generation(object) {
         "its controller has not seen the change yet".to_owned()
-    } else if let Some(Status { phase, message, .. }) = Status::of(object).filter(is_decisive) {
+    } else if let Some(Status { phase, message, nodes, updated, offline, record, .. }) =
+        Status::of(object).filter(is_decisive)
+    {
+        let (is_stable, done) = (record.stable() == Some(record.revision.as_str()), updated + offline);
         match phase {
             Phase::Halted => {
                 bail!("the rollout of {kind} \"{name}\" has halted: {message}\nhint: see `dhow fleet status`")
             }
             Phase::Complete => return Ok((true, format!("{kind} \"{name}\" successfully rolled out: {message}"))),
+            Phase::Paused if is_stable && done >= nodes => {
+                return Ok((true, format!("{kind} \"{name}\" successfully rolled out; further rollouts are paused")));
+            }
             _ => message,
         }
     } else if updated < to_update {
@@ -118,10 +124,13 @@ mod tests {
         for (phase, offline, expected) in [
             ("Halted", 0, None),
             ("Observing", 1, Some(false)),
+            ("Paused", 0, Some(false)),
+            ("Paused", 1, Some(true)),
             ("Complete", 0, Some(false)),
             ("Complete", 1, Some(true)),
         ] {
-            let waves = json!({"phase": phase, "nodes": 3, "updated": 2, "offline": offline, "record": {"format": 1}});
+            let record = json!({"format": 1, "revision": "a", "completed": ["a"]});
+            let waves = json!({"phase": phase, "nodes": 3, "updated": 2, "offline": offline, "record": record});
             let conditions = json!([{"type": "WavesRecord", "message": waves.to_string()}]);
             let set = json!({"status": {"desiredNumberScheduled": 3, "conditions": conditions}});
             assert_eq!(of("daemonsets", &set, "till").ok().map(|(done, _)| done), expected, "{waves}");
