@@ -59,6 +59,11 @@ fn a_release_stays_one_cluster_through_a_lost_claim_and_a_restore() {
     fs::remove_dir_all(release.path("control-0")).unwrap();
     release.start("control-0").log.line_with("will not create a second cluster");
 
+    // The outer cluster has other address ranges.
+    release.until(".", &format!("backup {}", release.path("foreign").display()), "backup");
+    release.upgrade("control.replicas=1,restore.from=/restore,restore.number=1,restore.claim=foreign").unwrap();
+    release.start("control-0").log.line_with("Nothing was replaced");
+
     release.upgrade("control.replicas=1,restore.from=/restore,restore.number=1,restore.claim=control-1").unwrap();
     let first = release.start("control-0");
     release.service = first.ready();

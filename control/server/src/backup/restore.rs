@@ -4,8 +4,10 @@ use crate::backup::file::VolumeName;
 use crate::backup::verify::{self, Contents};
 use crate::backup::volumes::volume_kind;
 use crate::clock::now;
+use crate::config::Config;
 use crate::error::ServerError;
 use crate::membership::member::FOUNDER;
+use crate::membership::ranges::Ranges;
 use crate::pki::StoreKeys;
 use dhow_controllers::VolumeData;
 use dhow_state::Object;
@@ -32,6 +34,23 @@ pub struct Restored {
     pub volumes: usize,
     /// The volumes that could not be read when the backup was made.
     pub skipped_volumes: Vec<VolumeName>,
+    ranges: Ranges,
+}
+
+impl Restored {
+    /// Fails if the address ranges in `config` do not include those of the restored cluster.
+    pub fn check_ranges(&self, config: &Config) -> Result<(), ServerError> {
+        let Ranges { service_cidr, cluster_cidr } = &self.ranges;
+        let wanted = Ranges {
+            service_cidr: config.service_cidr.as_ref().unwrap_or(service_cidr).clone(),
+            cluster_cidr: config.cluster_cidr.as_ref().unwrap_or(cluster_cidr).clone(),
+        };
+        wanted.check_covers(&self.ranges).map_err(|_| {
+            ServerError::Refused(format!(
+                "the backup needs the Service range {service_cidr} and the Pod ranges {cluster_cidr}"
+            ))
+        })
+    }
 }
 
 /// Writes the data directory of a control node that begins with what the backup holds, as a cluster of its own: its
@@ -122,10 +141,11 @@ fn unpack(backup: &mut dyn Read, data_dir: &Path, encryption: Encryption) -> Res
             assume_data(volume);
         }
     }
+    let ranges = Ranges::among(&state.objects);
     let dhow_store::Restored { objects, snapshot, revision } =
         state.restore(&data_dir.join(STORE), FOUNDER, Some(encryption))?;
     let volumes = volumes.restorable.len();
-    Ok(Restored { objects, snapshot, revision, images, missing_images, volumes, skipped_volumes })
+    Ok(Restored { objects, snapshot, revision, images, missing_images, volumes, skipped_volumes, ranges })
 }
 
 /// Keeps nodes from creating an empty directory for a skipped volume, whose node may have failed before it reported its

@@ -6,10 +6,11 @@ use crate::membership::admit::ClusterSettings;
 use crate::store::CLUSTERS;
 use dhow_gate::write::ServiceRanges;
 use dhow_net_types::{Cidr, PodRanges};
-use dhow_state::{Expect, Key, Op, State};
+use dhow_state::{Expect, Key, Object, Op, State};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 const DEFAULT_SERVICES: &str = "10.43.0.0/16,fd64:686f:7700:2::/112";
 const DEFAULT_PODS: &str = "10.64.0.0/10,fd64:686f:7700:1::/96";
@@ -54,6 +55,13 @@ impl Ranges {
         recorded.or_else(|| (state.count("namespaces", None) > 0).then(Ranges::default))
     }
 
+    /// The ranges of the cluster in a backup.
+    pub(crate) fn among(objects: &[Arc<Object>]) -> Ranges {
+        let key = Ranges::key();
+        let record = objects.iter().find(|object| object.key == key);
+        record.and_then(|record| serde_json::from_value(record.part("spec")).ok()).unwrap_or_default()
+    }
+
     /// The write that records these ranges, if the cluster is new or they are wider than the recorded ones.
     pub(crate) fn record(&self, state: &State) -> Option<Op> {
         let is_needed = match Ranges::stored(state) {
@@ -92,7 +100,7 @@ impl Ranges {
         Ok(ranges)
     }
 
-    fn check_covers(&self, stored: &Ranges) -> Result<(), ServerError> {
+    pub(crate) fn check_covers(&self, stored: &Ranges) -> Result<(), ServerError> {
         if !cidrs(&stored.service_cidr).all(|old| cidrs(&self.service_cidr).any(|new| new == old)) {
             let why = format!(
                 "the cluster's Service range is {} and cannot change: omit --service-cidr",

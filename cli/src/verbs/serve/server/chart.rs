@@ -130,7 +130,7 @@ impl Chart {
             Step::Create => {}
             Step::Restore => {
                 let from = self.args.chart_restore_from.as_deref().context("restore.from is not set")?;
-                restore::run(from, facts.restore_wanted, &self.data_dir, config.encryption_key_file.as_deref()).await?;
+                restore::run(from, facts.restore_wanted, &self.data_dir, &config).await?;
             }
             Step::Join => config.join = Some(join),
             Step::Rejoin => {

@@ -7,7 +7,7 @@ use crate::verbs::admin::backup_place;
 use crate::verbs::serve::server::state_dir;
 use anyhow::Context as _;
 use dhow_files::Access;
-use dhow_server::{Restored, StoppedNode};
+use dhow_server::{Config, Restored, StoppedNode};
 use std::fs;
 use std::io::{self, BufReader, Seek as _};
 use std::path::Path;
@@ -21,11 +21,19 @@ pub(super) fn number_of(state_dir: &Path) -> u64 {
     fs::read_to_string(state_dir.join(NUMBER_FILE)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-pub(super) async fn run(from: &Path, number: u64, data_dir: &Path, key_file: Option<&Path>) -> anyhow::Result<()> {
+pub(super) async fn run(from: &Path, number: u64, data_dir: &Path, config: &Config) -> anyhow::Result<()> {
     let (current, new) = (state_dir(data_dir), data_dir.join("restored"));
     fs::create_dir_all(data_dir).with_context(|| format!("creating `{}`", data_dir.display()))?;
     if number_of(&new) != number {
+        let key_file = config.encryption_key_file.as_deref();
         let restored = unpack(from, data_dir, &new, key_file).await.context("restoring `restore.from`")?;
+        if let Err(error) = restored.check_ranges(config) {
+            fs::remove_dir_all(&new)?;
+            anyhow::bail!(
+                "{error}. Nothing was replaced: clear `restore.from`, or restore into a new release with these IPv4 \
+                 ranges as its `network` values"
+            );
+        }
         output::line(format!("restored: {} objects of revision {}", restored.objects, restored.snapshot.0));
         if !restored.missing_images.is_empty() {
             // Automatic backups in the claim have no images, because the registry is beside them.
