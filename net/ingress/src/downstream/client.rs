@@ -167,6 +167,8 @@ impl Client {
         let forwarded = Forwarded {
             address: text(addr.ip().to_canonical().to_string()),
             port: text(real_port.to_string()),
+            default_port: (balancer_port.is_none() && real_port != port.port)
+                .then(|| HeaderValue::from_static(if is_tls { "443" } else { "80" })),
             scheme: HeaderValue::from_static(if is_tls { "https" } else { "http" }),
         };
         let chance = AtomicU64::new(switch.rng().next_u64());
@@ -232,8 +234,12 @@ impl Client {
             copies: self.copies.clone(),
             spans: self.spans.clone(),
         };
+        let mut client = Self::new(origin);
+        if self.is_relayed || request.headers().contains_key("x-forwarded-port") {
+            client.forwarded.default_port = None;
+        }
         // Without forwarded headers, it is the balancer's own request.
-        Box::new(Self { is_relayed: self.is_relayed || found != own, ..Self::new(origin) })
+        Box::new(Self { is_relayed: self.is_relayed || found != own, ..client })
     }
 
     async fn serve(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response<Counted>, Infallible> {

@@ -14,15 +14,19 @@ static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 pub(crate) struct Forwarded {
     pub(crate) address: HeaderValue,
     pub(crate) port: HeaderValue,
+    /// The port for a host without one. It differs where a Service or a router maps port 80 or 443 to the listener's.
+    pub(crate) default_port: Option<HeaderValue>,
     pub(crate) scheme: HeaderValue,
 }
 
 impl Forwarded {
     /// Says it. What the client says of itself does not count: anybody could.
     pub(crate) fn tell(&self, headers: &mut HeaderMap, host: HeaderValue) {
+        let names_port = || host.as_bytes().iter().rfind(|byte| !byte.is_ascii_digit()) == Some(&b':');
+        let port = self.default_port.as_ref().filter(|_| !names_port()).unwrap_or(&self.port);
         headers.insert(&FORWARDED_FOR, self.address.clone());
         headers.insert(&FORWARDED_HOST, host);
-        headers.insert(&FORWARDED_PORT, self.port.clone());
+        headers.insert(&FORWARDED_PORT, port.clone());
         headers.insert(&FORWARDED_PROTO, self.scheme.clone());
         headers.insert(&REAL_IP, self.address.clone());
         headers.remove(header::FORWARDED);

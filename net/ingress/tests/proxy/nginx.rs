@@ -226,6 +226,17 @@ async fn only_a_trusted_load_balancer_speaks_for_its_clients() {
 }
 
 #[tokio::test]
+async fn the_forwarded_port_follows_a_port_mapping() {
+    let settings = Settings { trusted_proxies: vec!["127.0.0.0/8".parse().unwrap()], ..Settings::default() };
+    let world = World::with(0, &["shop"], settings).await;
+    let port = world.serve(&[annotated("shop", "shop", &[])]).await;
+    for (host, headers, expected) in [("shop", "", 80), ("shop:1", "", port), ("shop", "X-Forwarded-Port: 81\r\n", 81)]
+    {
+        check(&get(port, host, "/", headers).await, &[&format!("x-forwarded-port={expected}\n")]);
+    }
+}
+
+#[tokio::test]
 async fn requests_have_an_id_and_a_line_in_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("access.log");
