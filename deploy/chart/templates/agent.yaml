@@ -26,7 +26,9 @@
       {{- $given := .Values.tokens.existingSecret }}
       {{- $item := dict "key" (empty $given | ternary "token" "agent") "path" "agent" }}
       {{- $secret := dict "secretName" ($given | default (print .Release.Name "-agent")) "items" (list $item) }}
-      {{- include "dhow.volumes" (list .Values.agent (dict "/etc/dhow/tokens" (dict "secret" $secret))) }}
+      {{- /* Secrets and memory-backed volumes would not fit into a container's default of 64 MiB. */}}
+      {{- $memory := dict "emptyDir" (dict "medium" "Memory") }}
+      {{- include "dhow.volumes" (list .Values.agent (dict "/etc/dhow/tokens" (dict "secret" $secret) "/dev/shm" $memory)) }}
       serviceAccountName: {{ .Release.Name }}-agent
       automountServiceAccountToken: false
 ---

@@ -3,6 +3,9 @@
 {{- if not $v.image.repository }}
 {{- fail "image.repository is required: copy the release's image to your registry, and name it here" }}
 {{- end }}
+{{- if regexMatch "://|:[^/]*$" (trimSuffix "@sha256" $v.image.repository) }}
+{{- fail "image.repository takes no scheme or tag: write HOST/NAME, and set image.tag if you need another" }}
+{{- end }}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" .Release.Name) }}
 {{- fail "the release name must start with a letter and have at most 40 letters, digits or hyphens" }}
 {{- end }}
@@ -42,8 +45,24 @@
 {{- fail "restore.claim and a restore.from under /restore need each other" }}
 {{- end }}
 
+{{- range $v.outerServices }}
+  {{- if and (eq $v.outerDomain "cluster.local") (has . (list "kubernetes.default" "kube-dns.kube-system")) }}
+  {{- fail (printf "outerServices: %s is a Service of Dhow itself" .) }}
+  {{- end }}
+{{- end }}
+{{- $byte := "(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])" }}
+{{- $ipv4 := "^(B[.]){3}B/(3[0-2]|[12]?[0-9])$" | replace "B" $byte }}
+{{- $ipv6 := "^(H(:H){7}|(H(:H)*)?::(H(:H)*)?)/(12[0-8]|1[01][0-9]|[1-9]?[0-9])$" | replace "H" "[0-9a-f]{1,4}" }}
+{{- range $v.network.deniedEgress }}
+  {{- if or (not (regexMatch (print $ipv4 "|" $ipv6) .)) (gt (len (splitList ":" .)) 8) }}
+  {{- fail (printf "network.deniedEgress: %s is not a range such as 10.0.0.0/8 or fc00::/7" .) }}
+  {{- end }}
+{{- end }}
+
+{{- /* A control node refuses loopback, link-local and multicast addresses. */}}
+{{- $reserved := list "127.0.0.0/8" "169.254.0.0/16" "224.0.0.0/3" }}
 {{- $seen := list }}
-{{- range $range := append $v.network.podCIDRs $v.network.serviceCIDR }}
+{{- range $range := concat $reserved $v.network.podCIDRs (list $v.network.serviceCIDR) }}
   {{- $start := 0 }}
   {{- range splitList "." (dir $range) }}{{ $start = add (mul $start 256) (atoi .) }}{{ end }}
   {{- $size := 1 }}
@@ -53,12 +72,15 @@
   {{- end }}
   {{- range $seen }}
     {{- if and (lt $start .end) (lt .start (add $start $size)) }}
-    {{- fail (printf "network: the ranges %s and %s overlap" .range $range) }}
+    {{- fail (printf "network: the ranges %s%s and %s overlap" .range (has .range $reserved | ternary " (reserved)" "") $range) }}
     {{- end }}
   {{- end }}
   {{- $seen = append $seen (dict "range" $range "start" $start "end" (add $start $size)) }}
 {{- end }}
 {{- range $v.network.podCIDRs }}
+  {{- if gt (atoi (base .)) 24 }}
+  {{- fail (printf "network.podCIDRs: the prefix length of %s must be 8 to 24" .) }}
+  {{- end }}
   {{- if gt (atoi (base .)) (int $v.network.nodeMaskSize) }}
   {{- fail (printf "network.podCIDRs: %s is smaller than one node's range; raise network.nodeMaskSize" .) }}
   {{- end }}

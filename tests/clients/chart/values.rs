@@ -34,6 +34,13 @@ fn conflicting_values_are_refused() {
         ("network.serviceCIDR=198.18.255.0/24", "overlap"),
         ("network.serviceCIDR=192.0.2.1/24", "first address"),
         ("network.podCIDRs={192.0.2.0/24}", "smaller than one node's range"),
+        ("network.podCIDRs={192.0.2.0/25},network.nodeMaskSize=26", "must be 8 to 24"),
+        ("network.podCIDRs={240.0.0.0/12}", "(reserved)"),
+        ("network.deniedEgress={10.0.0/8}", "is not a range"),
+        ("network.deniedEgress={fc00:/7}", "is not a range"),
+        ("outerServices={kubernetes.default}", "of Dhow itself"),
+        ("image.repository=registry.test/dhow:1", "no scheme or tag"),
+        ("control.extraArgs={--flag value}", "extraArgs"),
         ("control.extraArgs={--join=https://other.test}", "controls --join"),
         ("agent.extraArgs={--allow-host-path=/}", "conflicts with hardened"),
     ] {
@@ -59,6 +66,7 @@ fn the_output_is_stable_has_valid_arguments_and_keeps_credentials_from_agents() 
             run(Command::new(DHOW).args(args).arg("--help")).unwrap();
         }
         assert_eq!(agent["automountServiceAccountToken"], false);
+        assert!(agent["containers"][0]["volumeMounts"].to_string().contains("/dev/shm"));
         let tokens = agent["volumes"].as_array().unwrap().iter().find_map(|it| it["secret"].get("items")).unwrap();
         assert_eq!(*tokens, json!([{"key": if values == ALL_OPTIONS { "agent" } else { "token" }, "path": "agent"}]));
         for rule in objects.iter().filter_map(|object| object["rules"].as_array()).flatten() {
