@@ -427,7 +427,7 @@ finish() {
     if [ "$role" ] && [ "$scope" = user ] && [ -z "$no_start" ] && ! loginctl --no-ask-password enable-linger 2>/dev/null; then
         say "The service stops when you log out, until you run: sudo loginctl enable-linger $(id -un)"
     fi
-    [ "$role" != server ] || say "The kubeconfig is $server_data/dhow.kubeconfig."
+    [ "$role" != server ] || say "To use the cluster as this user: export KUBECONFIG=$server_data/dhow.kubeconfig"
     if [ "$variant" = full ] && [ -z "$root" ]; then
         [ "$(command -v dhow)" = "$binary" ] || say "Put it on your path: export PATH=\"$prefix/bin:\$PATH\""
         [ "$services" ] ||

@@ -127,6 +127,7 @@ fn data_outlasts_an_uninstall_but_not_a_purge() {
             unit.contains("\nExecStart=/usr/local/bin/dhow server --data-dir /var/lib/dhow $DHOW_OPTIONS\n"),
             "{unit}"
         );
+        assert!(unit.contains("\nStartLimitIntervalSec=0\n") && unit.contains("\nRestartSec="), "{unit}");
         machine.succeeds("[ ! -e running ]; mkdir -p root/var/lib/private/dhow; : >root/var/lib/private/dhow/log");
         install("--uninstall");
         let kept = ["root/etc/default/dhow-server", "root/etc/dhow/release.pem", "root/var/lib/private/dhow/log"];
