@@ -18,15 +18,17 @@ fn constant(source: &str, name: &str) -> Option<usize> {
     rest.split(['=', ';']).nth(1)?.trim_matches([' ', '"']).parse().ok()
 }
 
-fn collect_formats(folder: &Path, formats: &mut BTreeSet<String>) {
-    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+fn collect_formats(folder: &Path, formats: &mut BTreeSet<String>) -> std::io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
         if entry.path().is_dir() {
-            collect_formats(&entry.path(), formats);
+            collect_formats(&entry.path(), formats)?;
         } else if let Ok(source) = fs::read_to_string(entry.path()) {
             let numbers = ["FORMAT", "VERSION"].into_iter().filter_map(|name| constant(&source, name));
             formats.extend(numbers.map(|number| format!("{} {number}", entry.file_name().display())));
         }
     }
+    Ok(())
 }
 
 #[test]
@@ -34,7 +36,7 @@ fn a_new_format_on_nodes_has_a_new_data_level() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut formats = BTreeSet::new();
     for folder in FOLDERS {
-        collect_formats(&root.join(folder), &mut formats);
+        collect_formats(&root.join(folder), &mut formats).unwrap();
     }
     let level = constant(&fs::read_to_string(root.join("node/daemon/src/update.rs")).unwrap(), "DATA_LEVEL").unwrap();
     assert_eq!(Vec::from_iter(formats), LEVELS[level - 1], "see \"Data levels\" in docs/internals/agent-updates.md");
