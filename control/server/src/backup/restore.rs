@@ -4,7 +4,6 @@ use crate::backup::file::VolumeName;
 use crate::backup::verify::{self, Contents};
 use crate::backup::volumes::volume_kind;
 use crate::clock::now;
-use crate::config::Config;
 use crate::error::ServerError;
 use crate::membership::member::FOUNDER;
 use crate::membership::ranges::Ranges;
@@ -38,12 +37,12 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// Fails if the address ranges in `config` do not include those of the restored cluster.
-    pub fn check_ranges(&self, config: &Config) -> Result<(), ServerError> {
+    /// Fails if these address ranges do not include those of the restored cluster.
+    pub fn check_ranges(&self, services: Option<&str>, pods: Option<&str>) -> Result<(), ServerError> {
         let Ranges { service_cidr, cluster_cidr } = &self.ranges;
         let wanted = Ranges {
-            service_cidr: config.service_cidr.as_ref().unwrap_or(service_cidr).clone(),
-            cluster_cidr: config.cluster_cidr.as_ref().unwrap_or(cluster_cidr).clone(),
+            service_cidr: services.unwrap_or(service_cidr).to_owned(),
+            cluster_cidr: pods.unwrap_or(cluster_cidr).to_owned(),
         };
         wanted.check_covers(&self.ranges).map_err(|_| {
             ServerError::Refused(format!(

@@ -27,7 +27,7 @@ pub(super) async fn run(from: &Path, number: u64, data_dir: &Path, config: &Conf
     if number_of(&new) != number {
         let key_file = config.encryption_key_file.as_deref();
         let restored = unpack(from, data_dir, &new, key_file).await.context("restoring `restore.from`")?;
-        if let Err(error) = restored.check_ranges(config) {
+        if let Err(error) = restored.check_ranges(config.service_cidr.as_deref(), config.cluster_cidr.as_deref()) {
             fs::remove_dir_all(&new)?;
             anyhow::bail!(
                 "{error}. Nothing was replaced: clear `restore.from`, or restore into a new release with these IPv4 \
