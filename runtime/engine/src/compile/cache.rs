@@ -387,3 +387,15 @@ fn code_of<'a>(name: &'a str, beginning: &str, family: EngineFamily) -> Option<&
 fn file_name(digest: &str) -> String {
     digest.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Rust may change `DefaultHasher`. If it does, use SipHash-1-3 with zero keys from a library.
+    #[test]
+    fn names_are_the_same_in_every_release() {
+        let settings = "48.0.11-2-x86_64".parse().unwrap();
+        assert_eq!(beginning("sha256:ab", &settings), "sha256-ab.05ff0fab01ab800f.");
+    }
+}
