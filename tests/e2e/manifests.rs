@@ -21,6 +21,8 @@ const CORE: [&str; 5] = ["LimitRange", "Pod", "ReplicationController", "Resource
 const INTERNAL: [&str; 2] = ["ControllerRevision", "GatewayClass"];
 /// Files for flags look like objects, too.
 const SETTINGS: [&str; 2] = ["apiserver.config.k8s.io/", "audit.k8s.io/"];
+/// The objects of Flux and Argo CD are applied to an outer Kubernetes cluster.
+const OUTER: [&str; 2] = ["argoproj.io/", "kustomize.toolkit.fluxcd.io/"];
 
 /// The files below a folder of the repository with this ending.
 fn files(folder: &str, ending: &str) -> Vec<PathBuf> {
@@ -46,7 +48,7 @@ fn shown() -> Vec<(PathBuf, String)> {
         let text = fs::read_to_string(&page).unwrap();
         for block in text.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()) {
             let version = block.strip_prefix("apiVersion: ").filter(|_| !block.contains('…'));
-            if version.is_some_and(|version| !SETTINGS.iter().any(|group| version.starts_with(group))) {
+            if version.is_some_and(|version| !SETTINGS.iter().chain(&OUTER).any(|group| version.starts_with(group))) {
                 shown.push((page.clone(), block.to_owned()));
             }
         }
