@@ -13,7 +13,7 @@ use super::{VERSION, list, read};
 /// The user and group. They are numeric, so that a kubelet can check `runAsNonRoot`.
 const USER: u64 = 65532;
 
-/// Not the machine's bundle, which may include the private CAs of whoever builds the release.
+/// Not the machine's bundle, which may include the private CAs of the release's builder.
 const PUBLIC_AUTHORITIES: &str = "/usr/share/ca-certificates/mozilla";
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";

@@ -25,7 +25,7 @@ impl ClusterIdentity {
     }
 }
 
-/// Records that the cluster at `url` has replaced the directory's. The member can then only join anew.
+/// Records that the cluster at `url` has replaced the directory's. The member can then only join as a new one.
 pub fn mark_superseded(dir: &Path, url: &str) -> Result<(), ServerError> {
     pki::write(&dir.join(member::SUPERSEDED), url, Access::Public)
 }

@@ -147,7 +147,7 @@ impl Chart {
         match super::start(config, kubeconfig).await {
             Err(error) if matches!(error.downcast_ref(), Some(ServerError::Join { .. })) => Ok(Err(format!(
                 "{error:#}. This Pod has no usable data and will not create a second cluster. If most control nodes \
-                 are lost, set the chart's `restore` values; to start anew, uninstall the chart and delete its claims \
+                 are lost, set the chart's `restore` values; to start over, uninstall the chart and delete its claims \
                  and the Secret `{}`",
                 record.name
             ))),
