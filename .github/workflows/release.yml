@@ -22,9 +22,9 @@ jobs:
       - name: Install tools
         run: |
           sudo apt-get update
-          sudo apt-get install --yes qemu-user libc6-arm64-cross
+          sudo apt-get install --yes qemu-user
           rustup default "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
-          rustup target add {x86_64,aarch64}-unknown-linux-{musl,gnu}
+          rustup target add {x86_64,aarch64}-unknown-linux-musl
           python3 -m venv "$RUNNER_TEMP/zig"
           "$RUNNER_TEMP/zig/bin/pip" install -r xtask/release-tools.txt
           echo "$RUNNER_TEMP/zig/bin" >>"$GITHUB_PATH"

@@ -56,6 +56,11 @@ get() {
     curl --silent --show-error --fail --max-time 20 "$@"
 }
 
+# is_position_independent FILE: succeeds if the ELF type is ET_DYN, so that the kernel can randomize the addresses.
+is_position_independent() {
+    prints '^ +3$' od --address-radix n --skip-bytes 16 --read-bytes 2 --format u2 "$1"
+}
+
 # as_user NAME COMMAND...: runs a command without privileges, in a home folder of its own.
 as_user() {
     install -d -o 65534 -g 65534 "$WORK/$1"

@@ -18,6 +18,7 @@ user=(setpriv --reuid 65534 --regid 65534 --clear-groups env HOME="$WORK/device"
 dhow token create --agent >join-token
 on_device "${user[@]}" sh release/install.sh --arch aarch64 --agent --server "https://$PUBLIC:6443" --token-file join-token \
     --no-start -- --name board
+is_position_independent device/.local/bin/dhow
 service=$(sed -n 's/^ExecStart=//p' device/.config/systemd/user/dhow-agent.service)
 # 512 GiB is the address space of a kernel with 39 bits.
 start device on_device "${user[@]}" sh -c "set -af; . device/.config/dhow/dhow-agent; exec qemu-aarch64 -R 512G $service"

@@ -1,18 +1,20 @@
-//! Compiles the binaries of a release, with Zig as the C compiler and linker.
+//! Compiles the static binaries of a release, with Zig as the C compiler, and Rust's own musl and LLD.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::ensure;
 
-use super::binary::{Build, Variant};
+use super::binary::{Arch, Build, Variant};
 use crate::cargo::{self, check};
 use crate::docs;
 
-/// The C libraries: `musl` for a static binary, or the oldest supported glibc, such as `gnu.2.17`. The packages and the
-/// image follow what they find in the binary.
-const FULL_LIBC: &str = "musl";
-const SMALL_LIBC: &str = "musl";
+/// Lets the kernel randomize the binary's addresses. Rust does not do that for static AArch64 binaries, so these flags
+/// name the startup files themselves.
+const STATIC_PIE: [&str; 7] =
+    ["-pie", "--no-dynamic-linker", "-l:rcrt1.o", "-l:crti.o", "-l:crtbeginS.o", "-l:crtendS.o", "-l:crtn.o"];
+/// Merges identical functions, which Zig's linker cannot, and packs the relocations.
+const SMALLER: [&str; 2] = ["--icf=all", "-zpack-relative-relocs"];
 
 /// Fails with a list of all missing tools.
 pub(super) fn check_tools(builds: &[Build]) -> anyhow::Result<()> {
@@ -21,9 +23,8 @@ pub(super) fn check_tools(builds: &[Build]) -> anyhow::Result<()> {
     if !builds.is_empty() && zig().is_err() {
         hints.insert("\nhint: pip install -r xtask/release-tools.txt".to_owned());
     }
-    for target in builds.iter().copied().map(rust_target) {
-        let libraries = docs::output(Command::new("rustc").args(["--print", "target-libdir", "--target", &target]))?;
-        if !Path::new(String::from_utf8(libraries)?.trim()).is_dir() {
+    for target in builds.iter().map(|build| rust_target(build.arch)) {
+        if !rust_libraries(&target)?.is_dir() {
             hints.insert(format!("\nhint: rustup target add {target}"));
         }
     }
@@ -37,18 +38,25 @@ pub(super) fn compile(build: Build) -> anyhow::Result<PathBuf> {
         Variant::Full => ("dist", None),
         Variant::Small => ("small", Some("--no-default-features")),
     };
-    let mut command = cargo::cargo()?;
-    command.args(["zigbuild", "--locked", "--package", "dhow", "--profile", profile]).args(features);
-    check(command.args(["--target", &zig_target(build)]))?;
-    Ok(cargo::target_dir()?.join(rust_target(build)).join(profile).join("dhow"))
+    let target = rust_target(build.arch);
+    let mut command = cargo::command("cargo-zigbuild")?;
+    command.args(["rustc", "--locked", "--package", "dhow", "--bin", "dhow", "--profile", profile]).args(features);
+    command.args(["--target", &target, "--", "-Clinker=rust-lld", "-Clink-self-contained=no"]);
+    command.arg(format!("-Lnative={}/self-contained", rust_libraries(&target)?.display()));
+    command.args(STATIC_PIE.iter().chain(&SMALLER).map(|flag| format!("-Clink-arg={flag}")));
+    if build.arch == Arch::Aarch64 {
+        // Many boards have this processor, which can compute a wrong address in a rare sequence of instructions.
+        command.arg("-Clink-arg=--fix-cortex-a53-843419");
+    }
+    check(&mut command)?;
+    Ok(cargo::target_dir()?.join(target).join(profile).join("dhow"))
 }
 
-fn zig_target(build: Build) -> String {
-    let libc = if build.variant == Variant::Full { FULL_LIBC } else { SMALL_LIBC };
-    format!("{}-unknown-linux-{libc}", build.arch.name())
+fn rust_libraries(target: &str) -> anyhow::Result<PathBuf> {
+    let path = docs::output(Command::new("rustc").args(["--print", "target-libdir", "--target", target]))?;
+    Ok(String::from_utf8(path)?.trim().into())
 }
 
-/// Rust's targets name no version of glibc.
-fn rust_target(build: Build) -> String {
-    zig_target(build).chars().take_while(|char| *char != '.').collect()
+fn rust_target(arch: Arch) -> String {
+    format!("{}-unknown-linux-musl", arch.name())
 }
