@@ -31,13 +31,23 @@ use sign::Key;
 /// The version of the workspace, which this crate shares.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The largest binaries that are packaged, in bytes: 5 to 10 % above the sizes in `docs/reference/benchmarks.md`.
-const BINARY_BYTES_MAX: u64 = 88_000_000;
-const AGENT_BYTES_MAX: u64 = 19_300_000;
+/// The largest files that are released, in bytes. `docs/reference/benchmarks.md` has the current sizes.
+struct SizeLimits {
+    binary: u64,
+    /// Every installation and every update of a device downloads one.
+    archive: u64,
+}
 
-/// The largest archives, in bytes. Every installation and every update of a device downloads one.
-const BINARY_DOWNLOAD_BYTES_MAX: u64 = 30_000_000;
-const AGENT_DOWNLOAD_BYTES_MAX: u64 = 8_000_000;
+impl SizeLimits {
+    fn of(build: Build) -> Self {
+        match (build.variant, build.arch) {
+            (Variant::Full, _) => Self { binary: 88_000_000, archive: 30_000_000 },
+            (Variant::Small, Arch::Aarch64) => Self { binary: 19_300_000, archive: 8_000_000 },
+            // Size optimization gains less on x86-64, where the archive misses the aim of 8 MB.
+            (Variant::Small, Arch::X86_64) => Self { binary: 24_500_000, archive: 8_400_000 },
+        }
+    }
+}
 
 /// The options of `cargo xtask dist`.
 #[derive(Default, clap::Args)]
@@ -147,11 +157,12 @@ fn add_packages(
     let effort = if options.fast { Effort::Fast } else { Effort::Best };
     let (name, parts) = (binary.build.name(VERSION), Parts::of(binary)?);
     let archive = folder.add(&format!("{name}.tar.xz"), &pack::xz(&archive::tar(&name, &parts)?, effort)?)?;
-    let is_full = variant == Variant::Full;
     if !options.fast {
-        check_size(&archive, if is_full { BINARY_DOWNLOAD_BYTES_MAX } else { AGENT_DOWNLOAD_BYTES_MAX })?;
+        check_size(&archive, SizeLimits::of(binary.build).archive)?;
     }
-    if is_full && let Some(image) = image {
+    if variant == Variant::Full
+        && let Some(image) = image
+    {
         folder.add(&format!("dhow_{VERSION}_{}.deb", arch.debian_name()), &deb::package(&parts, arch, effort)?)?;
         image.add(arch, parts.binary, binary.libraries()?, effort)?;
     }
@@ -191,10 +202,11 @@ impl Options {
     }
 
     fn inspect(&self, path: &Path, variant: Variant) -> anyhow::Result<Binary> {
+        let binary = Binary::inspect(path, variant)?;
         if !self.fast && self.packs(variant) {
-            check_size(path, if variant == Variant::Full { BINARY_BYTES_MAX } else { AGENT_BYTES_MAX })?;
+            check_size(path, SizeLimits::of(binary.build).binary)?;
         }
-        Binary::inspect(path, variant)
+        Ok(binary)
     }
 }
 

@@ -41,13 +41,18 @@ fn options(arguments: &str) -> Options {
 
 #[test]
 fn a_binary_above_the_limit_is_not_packaged() {
-    let binary = tempfile::NamedTempFile::new().unwrap();
-    binary.as_file().set_len(BINARY_BYTES_MAX).unwrap();
-    check_size(binary.path(), BINARY_BYTES_MAX).unwrap();
-    binary.as_file().set_len(BINARY_BYTES_MAX + 1).unwrap();
-    let options = Options { binary: vec![binary.path().to_owned()], ..Options::default() };
-    let error = run(&options, |_| {}).unwrap_err().to_string();
-    assert!(error.contains(&format!("the limit is {BINARY_BYTES_MAX}")), "{error}");
+    for build in Build::all() {
+        let (binary, limit) = (tempfile::NamedTempFile::new().unwrap(), SizeLimits::of(build).binary);
+        let machine = if build.arch == Arch::X86_64 { 62 } else { 183 };
+        fs::write(&binary, [b"\x7fELF\x02\x01".as_slice(), &[0; 12], &[machine]].concat()).unwrap();
+        let flag = if build.variant == Variant::Full { "--binary" } else { "--agent" };
+        let options = options(&format!("{flag} {}", binary.path().display()));
+        binary.as_file().set_len(limit).unwrap();
+        assert_eq!(options.prebuilt().unwrap()[0].build, build);
+        binary.as_file().set_len(limit + 1).unwrap();
+        let error = run(&options, |_| {}).unwrap_err().to_string();
+        assert!(error.contains(&format!("the limit is {limit}")), "{build}: {error}");
+    }
 }
 
 #[test]
