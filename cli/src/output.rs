@@ -39,8 +39,13 @@ pub(crate) fn note(text: impl AsRef<str>) {
 /// Writes bytes to standard output as they are.
 pub(crate) fn write_all(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
-    if out.write_all(bytes).and_then(|()| out.flush()).is_err() {
-        std::process::exit(0);
+    match out.write_all(bytes).and_then(|()| out.flush()) {
+        Ok(()) => {}
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
+        Err(error) => {
+            note(format!("error: writing to standard output: {error}"));
+            std::process::exit(1);
+        }
     }
 }
 
