@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::faults::{ADDRESS_PROBLEM, Faults, Raised};
 use home::Home;
 pub use routes::address_towards;
-pub(crate) use routes::{address_of_route, addresses_of, authority, both_addresses, own_address};
+pub(crate) use routes::{address_of_route, addresses_of, authority, both_addresses, own_address, resolve};
 use routes::{address_to_server, host_addresses, unspecified};
 
 /// The interval at which the node checks that the machine still has its address.

@@ -6,6 +6,7 @@
 use crate::membership::Membership;
 use crate::membership::member::Member;
 use crate::membership::members::client_at;
+use dhow_outbound::Resolver;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -53,8 +54,9 @@ async fn search_once(membership: &Membership) {
         let reported: BTreeSet<_> = reports.iter().flatten().filter_map(|report| report.get(&member.id)).collect();
         let mut candidates: Vec<SocketAddr> = reported.into_iter().copied().collect();
         for name in own_names(member, &all) {
-            let found = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((name, member.address.port()))).await;
-            candidates.extend(found.into_iter().flatten().flatten());
+            let found = tokio::time::timeout(TIMEOUT, Resolver::system().addresses(name)).await;
+            candidates
+                .extend(found.into_iter().flatten().flatten().map(|ip| SocketAddr::new(ip, member.address.port())));
         }
         candidates.truncate(CANDIDATES_MAX);
         membership.links.set_candidates(member.id, candidates);

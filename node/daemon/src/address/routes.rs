@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use dhow_outbound::Resolver;
 use dhow_types::{ColdSort, IpPair};
 
 use super::home::{Address, Home, ipv6_beside};
@@ -87,8 +88,8 @@ pub(crate) fn address_of_route(to: SocketAddr) -> io::Result<IpAddr> {
 /// Resolves a server's URL. Returns no address after a failure or a timeout.
 pub(crate) async fn addresses_of(server: &str) -> Vec<SocketAddr> {
     let authority = authority(server);
-    match tokio::time::timeout(LOOKUP_MAX, tokio::net::lookup_host(&authority)).await {
-        Ok(Ok(found)) => found.collect(),
+    match tokio::time::timeout(LOOKUP_MAX, resolve(&authority)).await {
+        Ok(Ok(found)) => found,
         Ok(Err(err)) => {
             tracing::warn!(authority, %err, "cannot resolve the API server's address");
             Vec::new()
@@ -98,6 +99,17 @@ pub(crate) async fn addresses_of(server: &str) -> Vec<SocketAddr> {
             Vec::new()
         }
     }
+}
+
+/// Resolves `host:port` as the API client does.
+pub(crate) async fn resolve(authority: &str) -> Result<Vec<SocketAddr>, String> {
+    if let Ok(address) = authority.parse() {
+        return Ok(vec![address]);
+    }
+    let parts = authority.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let (host, port) = parts.ok_or_else(|| format!("`{authority}` is not of the form HOST:PORT"))?;
+    let ips = Resolver::system().addresses(host).await.map_err(|err| err.to_string())?;
+    Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
 }
 
 /// Returns the `host:port` of a URL. The default port is 443.
@@ -137,6 +149,13 @@ mod tests {
         if let Ok(ip) = address_of_route("192.0.2.1:6443".parse().unwrap()) {
             assert!(!ip.is_loopback() && !ip.is_unspecified(), "{ip}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_server_name_does_not_depend_on_the_c_library() {
+        // Neither glibc nor musl knows this name by itself.
+        assert!(addresses_of("https://Control.Localhost:6443").await.contains(&([127, 0, 0, 1], 6443).into()));
+        assert!(resolve("localhost:https").await.unwrap_err().contains("HOST:PORT"));
     }
 
     #[tokio::test]

@@ -41,8 +41,9 @@ async fn act(containers: &Containers, hook: &Hook) -> Result<(), String> {
         let gone = || "the container no longer exists".to_owned();
         let container = spec::container(pod, &at.container).ok_or_else(gone)?;
         let ip = containers.sandboxes.with(&at.uid, |sandbox| sandbox.ips.first).ok_or_else(gone)?;
+        let network = probes::Network::of(&containers.switch, pod);
         // As a kubelet has it: the request is what counts, not what is answered to it.
-        return probes::http_get::get(&containers.switch, ip, container, http, timeout).await.map(drop);
+        return probes::http_get::get(network, ip, container, http, timeout).await.map(drop);
     }
     if let Some(sleep) = &handler.sleep {
         let wanted = Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or(0));

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use dhow_agent::k8s::{Container, IntOrString, Pod, Probe};
 use dhow_agent::{ContainerRef, In, ProbeKind, ProbeOutcome, spec};
-use dhow_switch::Switch;
 
+pub(crate) use crate::containers::probes::connect::Network;
 use crate::containers::probes::connect::{connect, port_number};
 use crate::containers::probes::http_get::HttpAnswer;
 use crate::containers::{Containers, exec};
@@ -32,8 +32,9 @@ pub(crate) struct ProbeRequest {
 /// Runs a probe and gives its outcome to the agent.
 pub(crate) async fn run(containers: &Containers, request: ProbeRequest) -> In {
     let ProbeRequest { at, attempt, kind, probe, timeout, pod } = request;
+    let network = Network::of(&containers.switch, &pod);
     let outcome = match (spec::container(&pod, &at.container), containers.sandboxes.with(&at.uid, |s| s.ips.first)) {
-        (Some(container), Some(ip)) => match ask(&containers.switch, ip, container, &probe, timeout).await {
+        (Some(container), Some(ip)) => match ask(network, ip, container, &probe, timeout).await {
             Some(outcome) => outcome,
             None => {
                 let command = probe.exec.as_ref().and_then(|e| e.command.clone()).unwrap_or_default();
@@ -47,14 +48,14 @@ pub(crate) async fn run(containers: &Containers, request: ProbeRequest) -> In {
 
 /// Asks by HTTP, gRPC or TCP; `None` if the probe is of neither kind.
 async fn ask(
-    switch: &Switch,
+    network: Network<'_>,
     pod_ip: IpAddr,
     container: &Container,
     probe: &Probe,
     timeout: Duration,
 ) -> Option<ProbeOutcome> {
     if let Some(action) = &probe.http_get {
-        return Some(match http_get::get(switch, pod_ip, container, action, timeout).await {
+        return Some(match http_get::get(network, pod_ip, container, action, timeout).await {
             Ok(answer) => judge(&answer),
             Err(why) => ProbeOutcome::Failure(why),
         });
@@ -62,13 +63,13 @@ async fn ask(
     let own_ip = pod_ip.to_string();
     if let Some(tcp) = &probe.tcp_socket {
         let host = tcp.host.as_deref().filter(|host| !host.is_empty()).unwrap_or(&own_ip);
-        let connected = async { connect(switch, host, port_number(&tcp.port, container)?, timeout).await.map(drop) };
+        let connected = async { connect(network, host, port_number(&tcp.port, container)?, timeout).await.map(drop) };
         return Some(outcome(connected.await));
     }
     if let Some(grpc) = &probe.grpc {
         let checked = async {
             let port = port_number(&IntOrString::Int(grpc.port), container)?;
-            let stream = connect(switch, &own_ip, port, timeout).await?;
+            let stream = connect(network, &own_ip, port, timeout).await?;
             let service = grpc.service.as_deref().unwrap_or_default();
             let answer = tokio::time::timeout(timeout, grpc::check(stream, (pod_ip, port).into(), service)).await;
             answer.unwrap_or_else(|_| Err(format!("timeout: health rpc did not complete within {timeout:?}")))
@@ -101,6 +102,7 @@ fn outcome(result: Result<(), String>) -> ProbeOutcome {
 mod tests {
     use super::*;
     use bytes::Bytes;
+    use dhow_switch::Switch;
     use http_body_util::Full;
     use hyper_util::rt::TokioIo;
     use serde_json::json;
@@ -159,6 +161,7 @@ mod tests {
 
     /// Asks a pod whose server speaks TLS or does not.
     async fn ask_pod(scheme: &str, serves_tls: bool, path: &str) -> ProbeOutcome {
+        let object = Pod::default();
         let (switch, ip) = (switch(), IpAddr::from([10, 64, 0, 2]));
         let pod = switch.add_pod(dhow_switch::PodIdentity {
             uid: dhow_types::Uid::new("u"),
@@ -193,7 +196,7 @@ mod tests {
         let probe: Probe = serde_json::from_value(probe).unwrap();
         let container: Container = serde_json::from_value(json!({"name": "c"})).unwrap();
         tokio::select! {
-            outcome = ask(&switch, ip, &container, &probe, Duration::from_secs(10)) => outcome.unwrap(),
+            outcome = ask(Network::of(&switch, &object), ip, &container, &probe, Duration::from_secs(10)) => outcome.unwrap(),
             () = serving => unreachable!("the server goes on"),
         }
     }
@@ -225,13 +228,16 @@ mod tests {
     #[tokio::test]
     async fn a_host_may_be_a_name() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let object = Pod::default();
         let (switch, addr) = (switch(), listener.local_addr().unwrap());
         switch.allow_egress(addr);
         let container: Container = serde_json::from_value(json!({"name": "c"})).unwrap();
-        for (host, succeeds) in [("localhost", true), ("no such name", false)] {
+        for (host, succeeds) in [("localhost", true), ("App.Localhost", true), ("no such name", false)] {
             let probe = json!({"tcpSocket": {"host": host, "port": addr.port()}});
             let probe: Probe = serde_json::from_value(probe).unwrap();
-            let outcome = ask(&switch, [10, 64, 0, 2].into(), &container, &probe, Duration::from_secs(10)).await;
+            let outcome =
+                ask(Network::of(&switch, &object), [10, 64, 0, 2].into(), &container, &probe, Duration::from_secs(10))
+                    .await;
             assert_eq!(outcome == Some(ProbeOutcome::Success), succeeds, "{host}: {outcome:?}");
         }
     }

@@ -74,7 +74,7 @@ impl Dialer {
     pub(super) fn over_udp(&self) -> BoxFuture<'_, Result<Link, String>> {
         boxed(async move {
             let mut why = format!("`{}` has no address", self.control);
-            for addr in tokio::net::lookup_host(self.control.as_str()).await.map_err(|err| err.to_string())? {
+            for addr in crate::address::resolve(&self.control).await? {
                 let dialed = match self.timing {
                     Timing::Quiet(idle) => self.endpoint.connect_quiet(addr, CONTROL_NAME, idle).await,
                     _ => self.endpoint.connect(addr, CONTROL_NAME).await,

@@ -1,9 +1,24 @@
 //! Connects to the target of a probe or hook: its Pod, or another host.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use dhow_agent::k8s::{Container, IntOrString};
+use dhow_agent::k8s::{Container, IntOrString, Pod};
+use dhow_outbound::Resolver;
 use dhow_switch::{NetError, Stream, Switch};
+
+/// The network for a Pod's probes and hooks. Lookups count toward the share of the Pod's namespace.
+#[derive(Clone, Copy)]
+pub(crate) struct Network<'a> {
+    switch: &'a Switch,
+    namespace: &'a str,
+}
+
+impl<'a> Network<'a> {
+    pub(crate) fn of(switch: &'a Switch, pod: &'a Pod) -> Self {
+        Self { switch, namespace: pod.metadata.namespace.as_deref().unwrap_or_default() }
+    }
+}
 
 /// The number of a port, which may be named after one of the container's.
 pub(super) fn port_number(port: &IntOrString, container: &Container) -> Result<u16, String> {
@@ -21,13 +36,13 @@ pub(super) fn port_number(port: &IntOrString, container: &Container) -> Result<u
 }
 
 /// Connects to an IP address, or to the first address of a name that answers.
-pub(super) async fn connect(switch: &Switch, host: &str, port: u16, timeout: Duration) -> Result<Stream, String> {
+pub(super) async fn connect(network: Network<'_>, host: &str, port: u16, timeout: Duration) -> Result<Stream, String> {
     let connected = async {
-        let found = tokio::net::lookup_host((host, port)).await;
+        let found = Resolver::system().on_behalf_of(&network.namespace.into()).addresses(host).await;
         let addresses = found.map_err(|err| format!("dial tcp: lookup {host}: {err}"))?;
         let mut failure = format!("dial tcp: lookup {host}: no such host");
-        for to in addresses {
-            let why = match switch.dial(to).await {
+        for to in addresses.into_iter().map(|ip| SocketAddr::new(ip, port)) {
+            let why = match network.switch.dial(to).await {
                 Ok(stream) => return Ok(stream),
                 Err(NetError::Refused) => "connect: connection refused".to_owned(),
                 Err(NetError::HostUnreachable) => "connect: no route to host".to_owned(),

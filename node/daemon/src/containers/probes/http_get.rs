@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dhow_agent::k8s::{Container, HTTPGetAction};
 use dhow_http::exchange_with;
-use dhow_switch::{Stream, Switch};
+use dhow_switch::Stream;
 use dhow_types::Chain;
 use http::{StatusCode, header};
 use http_body_util::{BodyExt, Empty};
@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use url::Url;
 
-use super::connect::{connect, port_number};
+use super::connect::{Network, connect, port_number};
 
 /// What is read of an answer.
 const BODY_BYTES_MAX: usize = 10 * 1024;
@@ -48,7 +48,7 @@ impl HttpAnswer {
 
 /// Does what a probe or hook asks for.
 pub(crate) async fn get(
-    switch: &Switch,
+    network: Network<'_>,
     pod_ip: IpAddr,
     container: &Container,
     action: &HTTPGetAction,
@@ -61,7 +61,7 @@ pub(crate) async fn get(
         let (first, mut keeps_host) = (url.clone(), true);
         for _ in 0..=REDIRECTS_MAX {
             let step = Step { action, url: &url, keeps_host };
-            let answer = once(switch, step, timeout).await.map_err(|why| failed(&url, &why))?;
+            let answer = once(network, step, timeout).await.map_err(|why| failed(&url, &why))?;
             match answer.redirect(&url).map_err(|why| failed(&url, &why))? {
                 Some(next) if next.host() == first.host() => {
                     // A `Host` of the probe's own is for the server that it names, not for another one.
@@ -108,7 +108,7 @@ struct Step<'a> {
 }
 
 async fn once(
-    switch: &Switch,
+    network: Network<'_>,
     Step { action, url, keeps_host }: Step<'_>,
     timeout: Duration,
 ) -> Result<HttpAnswer, String> {
@@ -116,7 +116,7 @@ async fn once(
     let port =
         url.port_or_known_default().ok_or_else(|| format!("unsupported protocol scheme \"{}\"", url.scheme()))?;
     let request = request(action, url, keeps_host)?;
-    let stream = connect(switch, host, port, timeout).await?;
+    let stream = connect(network, host, port, timeout).await?;
     let answer = match url.scheme() {
         "https" => exchange_with(secured(stream, host).await.map_err(|err| err.to_string())?, request, read).await,
         _ => exchange_with(stream, request, read).await,
