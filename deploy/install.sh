@@ -266,7 +266,7 @@ fetch() (
     # This fails only if a lower limit is in force.
     ulimit -f "$2" 2>/dev/null || true
     if [ -d "$from" ]; then
-        cat <"$from/$1" >"$work/$1"
+        [ -e "$from/$1" ] && cat <"$from/$1" >"$work/$1"
     elif has curl; then
         curl -fsSL --retry 2 --connect-timeout 30 --speed-limit 1 --speed-time 60 -o "$work/$1" "$from/$1"
     else
