@@ -1,9 +1,10 @@
 //! Compiles the static binaries of a release, with Zig as the C compiler, and Rust's own musl and LLD.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 
 use super::binary::{Arch, Build, Variant};
 use crate::cargo::{self, check};
@@ -15,12 +16,15 @@ const STATIC_PIE: [&str; 7] =
     ["-pie", "--no-dynamic-linker", "-l:rcrt1.o", "-l:crti.o", "-l:crtbeginS.o", "-l:crtendS.o", "-l:crtn.o"];
 /// Merges identical functions, which Zig's linker cannot, and packs the relocations.
 const SMALLER: [&str; 2] = ["--icf=all", "-zpack-relative-relocs"];
+/// Keeps the largest binary within its size limit. Link-time optimization inlines functions of other crates up to this
+/// many instructions. The default of 100 adds about 4 MB, and 20 costs 4 % of the HTTP rate.
+const LESS_INLINING: &str = "-Cllvm-args=-import-instr-limit=30";
 
 /// Fails with a list of all missing tools.
 pub(super) fn check_tools(builds: &[Build]) -> anyhow::Result<()> {
     let mut hints = std::collections::BTreeSet::new();
     let zig = || docs::output(Command::new("cargo-zigbuild").args(["zig", "cc", "--", "--version"]));
-    if !builds.is_empty() && zig().is_err() {
+    if !builds.is_empty() && zig().and_then(|_| zig_dir()).is_err() {
         hints.insert("\nhint: pip install -r xtask/release-tools.txt".to_owned());
     }
     for target in builds.iter().map(|build| rust_target(build.arch)) {
@@ -39,6 +43,7 @@ pub(super) fn compile(build: Build) -> anyhow::Result<PathBuf> {
         Variant::Small => ("small", Some("--no-default-features")),
     };
     let target = rust_target(build.arch);
+    let out = cargo::target_dir()?.join(&target);
     let mut command = cargo::command("cargo-zigbuild")?;
     command.args(["rustc", "--locked", "--package", "dhow", "--bin", "dhow", "--profile", profile]).args(features);
     command.args(["--target", &target, "--", "-Clinker=rust-lld", "-Clink-self-contained=no"]);
@@ -47,14 +52,37 @@ pub(super) fn compile(build: Build) -> anyhow::Result<PathBuf> {
     if build.arch == Arch::Aarch64 {
         // Many boards have this processor, which can compute a wrong address in a rare sequence of instructions.
         command.arg("-Clink-arg=--fix-cortex-a53-843419");
+    } else if build.variant == Variant::Full {
+        command.arg(LESS_INLINING).args(compile_copy_functions(&out.join("zig"))?);
     }
     check(&mut command)?;
-    Ok(cargo::target_dir()?.join(target).join(profile).join("dhow"))
+    Ok(out.join(profile).join("dhow"))
+}
+
+/// Compiles Zig's `memcpy` and `memmove` for x86-64, and returns the flags that link them in place of musl's. Those are
+/// slow for short copies, which adds about 2 % to the processor time of a request.
+fn compile_copy_functions(dir: &Path) -> anyhow::Result<Vec<String>> {
+    fs::create_dir_all(dir).with_context(|| format!("creating `{}`", dir.display()))?;
+    let (zig_dir, mut flags) = (zig_dir()?, vec![format!("-Lnative={}", dir.display())]);
+    for name in ["memcpy", "memmove"] {
+        let mut zig = Command::new(zig_dir.join("zig"));
+        zig.args(["build-lib", "-OReleaseFast", "-fPIC", "-fstrip", "-fno-builtin", "-target", "x86_64-linux-musl"]);
+        check(zig.arg(zig_dir.join(format!("lib/compiler_rt/{name}.zig"))).current_dir(dir))?;
+        flags.push(format!("-lstatic={name}"));
+    }
+    Ok(flags)
+}
+
+fn zig_dir() -> anyhow::Result<PathBuf> {
+    printed_path(Command::new("python3").args(["-c", "import ziglang; print(ziglang.__path__[0])"]))
 }
 
 fn rust_libraries(target: &str) -> anyhow::Result<PathBuf> {
-    let path = docs::output(Command::new("rustc").args(["--print", "target-libdir", "--target", target]))?;
-    Ok(String::from_utf8(path)?.trim().into())
+    printed_path(Command::new("rustc").args(["--print", "target-libdir", "--target", target]))
+}
+
+fn printed_path(command: &mut Command) -> anyhow::Result<PathBuf> {
+    Ok(String::from_utf8(docs::output(command)?)?.trim().into())
 }
 
 fn rust_target(arch: Arch) -> String {
