@@ -1,8 +1,8 @@
 //! Subcommands for control nodes and for the client.
 
 use crate::kube::Global;
-use crate::project;
 use crate::verbs::{about, admin, debug, develop, objects, serve};
+use crate::{output, project};
 use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;
 
@@ -132,12 +132,12 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Deploy(args) => Box::pin(develop::deploy::run(args, global)),
         Verb::Doctor(args) => Box::pin(develop::doctor::run(args, global)),
         Verb::Compose(args) => Box::pin(develop::compose::run(args, global)),
-        Verb::Get(args) => Box::pin(objects::get::run(args, global)),
+        Verb::Get(args) => Box::pin(only_printing(objects::get::run(args, global))),
         Verb::Describe(args) => Box::pin(objects::describe::run(args, global)),
         Verb::Scheduling(args) => Box::pin(debug::scheduling::run(args, global)),
         Verb::Apply(args) => Box::pin(objects::apply::run(args, global)),
         Verb::Delete(args) => Box::pin(objects::delete::run(args, global)),
-        Verb::Logs(args) => Box::pin(debug::logs::run(args, global)),
+        Verb::Logs(args) => Box::pin(only_printing(debug::logs::run(args, global))),
         Verb::Exec(args) => Box::pin(debug::exec::run(args, global)),
         Verb::Cp(args) => Box::pin(debug::cp::run(args, global)),
         Verb::PortForward(args) => Box::pin(debug::port_forward::run(args, global)),
@@ -155,4 +155,9 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Version(args) => Box::pin(about::version::run(args, global)),
     };
     command.await
+}
+
+/// Runs a command that has nothing left to do once its output has failed.
+async fn only_printing(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    output::unless_failed(command).await.unwrap_or(Ok(()))
 }

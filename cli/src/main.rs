@@ -78,6 +78,11 @@ enum Verb {
 }
 
 fn main() -> ExitCode {
+    let code = run();
+    if code == ExitCode::SUCCESS && output::is_lost() { ExitCode::FAILURE } else { code }
+}
+
+fn run() -> ExitCode {
     // Before there are threads or files: this process is to have nothing but its one program. It is no verb of the command
     // line, so that neither help nor suggestions name it.
     #[cfg(feature = "compiler")]
@@ -97,7 +102,15 @@ fn main() -> ExitCode {
     }
     let parsed = command::complete(<Cli as clap::CommandFactory>::command()).try_get_matches();
     let parsed = parsed.and_then(|matches| Cli::from_arg_matches(&matches));
-    let cli = parsed.unwrap_or_else(|err| command::with_advice(err).exit());
+    let cli = match parsed {
+        Ok(cli) => cli,
+        Err(err) if err.use_stderr() => command::with_advice(err).exit(),
+        // clap would ignore an error while it prints the help or the version.
+        Err(help) => {
+            output::write_all(help.to_string().as_bytes());
+            return ExitCode::SUCCESS;
+        }
+    };
     init_logging();
     if let Some(commit) = option_env!("DHOW_BUILD_COMMIT") {
         dhow_metrics::process::set_commit(commit);

@@ -1,6 +1,9 @@
 //! Writes to the terminal: lines, tables, errors with a hint.
 //!
 //! Other users write the objects that are shown, so all but [`write_all`] escape control characters.
+//!
+//! A failed write never ends the program, which could leave a change half done. Later output is dropped, and commands
+//! that print without end stop themselves with [`unless_failed`].
 
 use crate::escape;
 use dhow_client::{CertificateProblem, ClientError};
@@ -8,14 +11,18 @@ use dhow_files::{Access, NewFile};
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
+use tokio::sync::SetOnce;
 
-/// Prints one line to standard output. A closed pipe ends the program quietly, as for any Unix tool.
+/// The first error of standard output.
+static FAILURE: SetOnce<io::ErrorKind> = SetOnce::const_new();
+
+/// Prints one line to standard output.
 pub(crate) fn line(text: impl AsRef<str>) {
     page(text.as_ref());
     write_all(b"\n");
 }
 
-/// Prints one line to standard output for a service, which must outlive a closed pipe or a full disk.
+/// Prints one line to standard output for a service, whose exit code does not depend on its output.
 pub(crate) fn announce(text: impl AsRef<str>) {
     let _told = std::io::stdout().write_all(format!("{}\n", escape::text(text.as_ref())).as_bytes());
 }
@@ -39,13 +46,28 @@ pub(crate) fn note(text: impl AsRef<str>) {
 /// Writes bytes to standard output as they are.
 pub(crate) fn write_all(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
-    match out.write_all(bytes).and_then(|()| out.flush()) {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
-        Err(error) => {
-            note(format!("error: writing to standard output: {error}"));
-            std::process::exit(1);
-        }
+    if FAILURE.initialized() {
+        return;
+    }
+    if let Err(error) = out.write_all(bytes).and_then(|()| out.flush())
+        && FAILURE.set(error.kind()).is_ok()
+        && is_lost()
+    {
+        note(format!("error: writing to standard output: {error}"));
+    }
+}
+
+/// Whether output was lost, as on a full disk. A reader that has closed its pipe did not want the rest.
+pub(crate) fn is_lost() -> bool {
+    FAILURE.get().is_some_and(|kind| *kind != io::ErrorKind::BrokenPipe)
+}
+
+/// Runs `work`, and drops it once a write to standard output has failed.
+pub(crate) async fn unless_failed<T>(work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        _ = FAILURE.wait() => None,
+        result = work => Some(result),
     }
 }
 

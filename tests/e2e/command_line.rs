@@ -115,15 +115,3 @@ fn drain(cluster: &Cluster) {
     ok(cluster, "node uncordon dhow-1");
     ok(cluster, "rollout status sts/sts");
 }
-
-#[test]
-fn a_full_disk_fails_a_command_and_a_closed_pipe_does_not() {
-    let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
-    let closed = std::io::pipe().unwrap().1;
-    for (stdout, code) in [(std::process::Stdio::from(full), 1), (closed.into(), 0)] {
-        let mut dhow = std::process::Command::new(env!("CARGO_BIN_EXE_dhow"));
-        let output = dhow.args(["completion", "bash"]).stdout(stdout).output().unwrap();
-        assert_eq!(output.status.code(), Some(code));
-        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("writing to standard output"), code == 1);
-    }
-}

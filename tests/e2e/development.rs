@@ -2,11 +2,12 @@
 //! real toolchains.
 
 use crate::harness::{Cluster, Lines, eventually, signal, text};
+use crate::members::Process;
 use dhow_testing::{ChildExt as _, CommandExt as _, wait_until};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 
 const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 const COPY: &str = "[build]\ncommand = 'test ! -e broken && cp src/app.wasm app.wasm'\n";
@@ -144,6 +145,21 @@ fn visits(parent: &Path) -> Folder {
 
 fn objects(cluster: &Cluster) -> String {
     cluster.dhow(&["get", "deployments,replicasets,pods,pvc,ingresses,jobs", "-o", "name"])
+}
+
+#[test]
+fn a_closed_pipe_cleans_up() {
+    let (dir, cluster) = start_cluster();
+    let folder = visits(dir.path());
+    let mut command = folder.command(Some(&cluster), &["dev", "--port", "0"]);
+    let mut dev = Process(command.stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(dev.0.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("ready: ")));
+    drop(lines);
+    // The rebuild prints a line.
+    folder.save_program("samples/visits/visits.wasm", 1);
+    assert!(dev.0.wait_in_time().unwrap().success());
+    assert_eq!(cluster.dhow(&["get", "deployments", "-o", "name"]), "");
 }
 
 #[test]

@@ -38,6 +38,7 @@ mod node_limits;
 mod node_protection;
 mod noisy_neighbour;
 mod operators;
+mod output;
 mod own_namespace;
 mod pods;
 mod policies;

@@ -55,9 +55,9 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         read_in_background(std::io::stdin(), to.clone());
     }
     let told = tell_sizes(tty, to);
-    let ended = relay(streams, typed, async |bytes| output::write_all(&bytes));
+    let ended = output::unless_failed(relay(streams, typed, async |bytes| output::write_all(&bytes)));
     let code = tokio::select! {
-        code = ended => code,
+        code = ended => code.unwrap_or(Ok(CODE_BROKEN_PIPE)),
         told = told => told,
         // A raw terminal would stay so.
         stopped = signals::stop_requested(), if raw.is_some() => {
@@ -73,6 +73,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 
 /// The exit code of what SIGTERM has ended.
 const CODE_TERMINATED: i32 = 128 + 15;
+/// The exit code of a process that SIGPIPE has ended.
+const CODE_BROKEN_PIPE: i32 = 128 + 13;
 
 /// Tells each new size of the terminal; ends only if that is not possible.
 async fn tell_sizes(tty: bool, to: mpsc::Sender<CommandInput>) -> anyhow::Result<i32> {

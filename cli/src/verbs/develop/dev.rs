@@ -97,7 +97,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         built: BTreeMap::new(),
         project,
     };
-    let Err(signals::Interrupted) = signals::unless_stopped(run.forever()).await;
+    let (Ok(None) | Err(signals::Interrupted)) = signals::unless_stopped(output::unless_failed(run.forever())).await;
     output::note("cleaning up; press Ctrl-C again to skip this");
     signals::unless_stopped(async {
         host_ports.close()?;

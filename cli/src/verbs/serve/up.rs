@@ -140,7 +140,7 @@ async fn serve(
     let stop = signals::stop_requested();
     tokio::pin!(stop);
     server::write_kubeconfig(server, kubeconfig)?;
-    output::line(format!("kubeconfig: {}", kubeconfig.display()));
+    output::announce(format!("kubeconfig: {}", kubeconfig.display()));
     let session =
         Global { kubeconfig: Some(kubeconfig.clone()), namespace: global.namespace.clone(), ..Global::default() }
             .session()?;
@@ -157,10 +157,10 @@ async fn serve(
         output::error(&err);
     }
     if let Some(address) = nodes.iter().find_map(Node::proxy_addr) {
-        output::line(format!("proxy: http://{address} and socks5h://{address}"));
+        output::announce(format!("proxy: http://{address} and socks5h://{address}"));
     }
-    output::line("dashboard: run `dhow ui`");
-    output::line(format!("ready: {}", server.url()));
+    output::announce("dashboard: run `dhow ui`");
+    output::announce(format!("ready: {}", server.url()));
     if !args.apply.is_empty()
         && let Err(err) = apply::apply(&session, &args.apply, apply::DryRun::None).await
     {

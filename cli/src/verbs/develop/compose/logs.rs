@@ -50,8 +50,12 @@ pub(super) async fn run(stack: &Stack, args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Follows every run of the services' containers, until all of their Pods have ended for good.
+/// Follows every run of the services' containers, until all of their Pods have ended for good or the output fails.
 pub(super) async fn follow(stack: &Stack, services: &[String], query: &str) -> anyhow::Result<()> {
+    output::unless_failed(follow_pods(stack, services, query)).await.unwrap_or(Ok(()))
+}
+
+async fn follow_pods(stack: &Stack, services: &[String], query: &str) -> anyhow::Result<()> {
     let mut watcher = stack.session.client.watch(&stack.selection(PODS));
     let query = format!("follow=true&{query}");
     let mut logs = JoinSet::new();

@@ -34,7 +34,7 @@ pub(super) async fn run(from: &Path, number: u64, data_dir: &Path, config: &Conf
                  ranges as its `network` values"
             );
         }
-        output::line(format!("restored: {} objects of revision {}", restored.objects, restored.snapshot.0));
+        output::announce(format!("restored: {} objects of revision {}", restored.objects, restored.snapshot.0));
         if !restored.missing_images.is_empty() {
             // Automatic backups in the claim have no images, because the registry is beside them.
             if current.join("registry").is_dir() {
@@ -51,7 +51,7 @@ pub(super) async fn run(from: &Path, number: u64, data_dir: &Path, config: &Conf
         let aside = data_dir.join(format!("before-restore-{number}"));
         fs::create_dir_all(&aside)?;
         fs::rename(&current, state_dir(&aside)).with_context(|| format!("moving the data to `{}`", aside.display()))?;
-        output::line(format!("previous data: {}", aside.display()));
+        output::announce(format!("previous data: {}", aside.display()));
     }
     fs::rename(&new, &current)?;
     Ok(dhow_files::sync_directory(data_dir)?)
