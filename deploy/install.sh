@@ -303,7 +303,7 @@ unpack_archive() {
     [ "$wanted" ] || [ "$oldest" = "${old_version%%[-+]*}" ] ||
         die "version $version is older than the installed $old_version" "to downgrade, pass --version $version"
     archive=$stem-$version-$arch-linux.tar.xz
-    fetch "$archive" $ARCHIVE_BLOCKS_MAX || die "cannot get $from/$archive"
+    fetch "$archive" $ARCHIVE_BLOCKS_MAX || die "cannot get $from/$archive" 'try again, or use another mirror'
     [ "$(sha256 "$work/$archive")" = "${found%% *}" ] ||
         die "$archive does not match its signed checksum" 'the file is truncated or was changed; try again, or use another mirror'
     xzcat "$work/$archive" | tar -xof - -C "$work" || die "cannot unpack $archive in $work" 'free some space, or set TMPDIR'
@@ -440,6 +440,8 @@ remove_installation() {
         'run it as the user who installed Dhow, or use your package manager'
     # The key outlasts --uninstall. Without it, the data belongs to a package or to a build from source.
     [ "$old_prefix" ] || [ -f "$root$config/release.pem" ] || die 'this script has installed nothing here, so it deletes no data'
+    check_unused server "$server_data/server/store/lock"
+    check_unused agent "$agent_data/lock"
     take_lock
     for service in $services; do
         if has_systemd && [ -e "$units/dhow-$service.service" ]; then
@@ -465,6 +467,21 @@ remove_installation() {
     rm -rf "$root$agent_data" "$root$server_data"
     rm -f "$root$settings_dir/dhow-server" "$root$settings_dir/dhow-agent" "$root$config/release.pem"
     say "Removed Dhow, its settings, $server_data and $agent_data."
+}
+
+# check_unused SERVICE LOCK_FILE: if a process that this script cannot stop uses the data, refuses --purge or warns.
+check_unused() {
+    [ -f "$root$2" ] || return 0
+    # shellcheck disable=SC2012 # POSIX has no other way to get an inode's number.
+    inode=$(ls -i "$root$2" | sed 's/^ *//;s/ .*//')
+    process=$(sed -n "s/^[0-9]*: FLOCK .* \([0-9]*\) [0-9a-f:]*:$inode .*/\1/p" /proc/locks | sed 1q)
+    [ "$process" ] || return 0
+    if is_ours "$units/dhow-$1.service" && has_systemd && [ "$(manager show -p MainPID "dhow-$1")" != MainPID=0 ]; then
+        return 0
+    fi
+    [ -z "$purge" ] || die "Dhow is still running: process $process has locked $root$2" \
+        "stop it first, with 'dhow down' or 'kill $process'"
+    say "warning: Dhow keeps running as process $process; stop it with 'kill $process'" >&2
 }
 
 # Services. These functions work on $service, which is `server` or `agent`.
