@@ -107,7 +107,7 @@ fn run() -> ExitCode {
         Err(err) if err.use_stderr() => command::with_advice(err).exit(),
         // clap would ignore an error while it prints the help or the version.
         Err(help) => {
-            output::write_all(help.to_string().as_bytes());
+            output::record(help.print());
             return ExitCode::SUCCESS;
         }
     };
@@ -145,7 +145,9 @@ fn run() -> ExitCode {
 fn failed(err: &anyhow::Error) -> ExitCode {
     #[cfg(feature = "control")]
     if let Some(session::Terminated(code)) = err.downcast_ref() {
-        output::note(err.to_string());
+        if !output::has_failed() {
+            output::note(err.to_string());
+        }
         // What is greater than a byte is not zero, and must not look like it.
         return ExitCode::from(u8::try_from(*code).unwrap_or(u8::MAX));
     }

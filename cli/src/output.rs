@@ -46,15 +46,24 @@ pub(crate) fn note(text: impl AsRef<str>) {
 /// Writes bytes to standard output as they are.
 pub(crate) fn write_all(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
-    if FAILURE.initialized() {
-        return;
+    if !has_failed() {
+        record(out.write_all(bytes).and_then(|()| out.flush()));
     }
-    if let Err(error) = out.write_all(bytes).and_then(|()| out.flush())
+}
+
+/// Records the result of a write to standard output, and reports the first loss.
+pub(crate) fn record(written: io::Result<()>) {
+    if let Err(error) = written
         && FAILURE.set(error.kind()).is_ok()
         && is_lost()
     {
         note(format!("error: writing to standard output: {error}"));
     }
+}
+
+/// Whether a write to standard output has failed.
+pub(crate) fn has_failed() -> bool {
+    FAILURE.initialized()
 }
 
 /// Whether output was lost, as on a full disk. A reader that has closed its pipe did not want the rest.

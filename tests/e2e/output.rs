@@ -56,11 +56,18 @@ fn changes_are_completed_and_streams_end() {
             let output = command.stdout(sink.open()).stderr(Stdio::piped()).spawn().unwrap().output_in_time().unwrap();
             let errors = text(&output.stderr);
             assert_eq!(output.status.code(), Some(code), "{sink:?}, {line}: {errors}");
+            assert!(!errors.contains("terminated"), "{sink:?}, {line}: {errors}");
             let reports = errors.matches("error: writing to standard output").count();
             assert_eq!(reports, usize::from(sink == Sink::Full), "{sink:?}, {line}: {errors}");
         }
         cluster.dhow(&["get", "configmap", &format!("{prefix}-last")]);
     }
+}
+
+#[test]
+fn help_keeps_its_styles() {
+    let output = Command::new(DHOW).arg("--help").env_clear().env("CLICOLOR_FORCE", "1").output().unwrap();
+    assert!(text(&output.stdout).contains("\x1b[1m"));
 }
 
 #[test]
