@@ -442,6 +442,7 @@ remove_installation() {
     [ "$old_prefix" ] || [ -f "$root$config/release.pem" ] || die 'this script has installed nothing here, so it deletes no data'
     check_unused server "$server_data/server/store/lock"
     check_unused agent "$agent_data/lock"
+    check_unused agent "$agent_data/updates/lock"
     take_lock
     for service in $services; do
         if has_systemd && [ -e "$units/dhow-$service.service" ]; then
@@ -472,16 +473,16 @@ remove_installation() {
 # check_unused SERVICE LOCK_FILE: if a process that this script cannot stop uses the data, refuses --purge or warns.
 check_unused() {
     [ -f "$root$2" ] || return 0
-    # shellcheck disable=SC2012 # POSIX has no other way to get an inode's number.
-    inode=$(ls -i "$root$2" | sed 's/^ *//;s/ .*//')
-    process=$(sed -n "s/^[0-9]*: FLOCK .* \([0-9]*\) [0-9a-f:]*:$inode .*/\1/p" /proc/locks | sed 1q)
-    [ "$process" ] || return 0
     if is_ours "$units/dhow-$1.service" && has_systemd && [ "$(manager show -p MainPID "dhow-$1")" != MainPID=0 ]; then
         return 0
     fi
-    [ -z "$purge" ] || die "Dhow is still running: process $process has locked $root$2" \
-        "stop it first, with 'dhow down' or 'kill $process'"
-    say "warning: Dhow keeps running as process $process; stop it with 'kill $process'" >&2
+    if ! has flock; then
+        [ -z "$purge" ] || die 'without flock, this script cannot check that the data is unused' 'install the package util-linux'
+    elif ! (flock -n 9) 9<"$root$2"; then
+        problem="Dhow is still running: process $(cat "$root$2") has locked $root$2"
+        [ -z "$purge" ] || die "$problem" "stop it first, for example with 'dhow down'"
+        say "warning: $problem" >&2
+    fi
 }
 
 # Services. These functions work on $service, which is `server` or `agent`.

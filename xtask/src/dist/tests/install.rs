@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 use super::*;
 
 const TOOLS: &str =
-    "cat chmod cmp cp dirname find grep head id ln ls mkdir mktemp mv readlink rm rmdir sed sort tar tr uname xzcat";
+    "cat chmod cmp cp dirname find grep head id ln mkdir mktemp mv readlink rm rmdir sed sort tar tr uname xzcat";
 
 /// Defines `install`, which pipes a release's script into the shell. Functions replace waits and systemd, whose
 /// service keeps running unless the file `crash` exists.
@@ -140,16 +140,16 @@ fn data_outlasts_an_uninstall_but_not_a_purge() {
 #[test]
 fn a_purge_refuses_data_that_is_in_use() {
     for machine in Machine::all() {
-        for dir in ["server/store", "agent"].map(|dir| format!("home/.local/share/dhow/{dir}")) {
-            machine.succeeds(&format!("install v9 --user; mkdir -p {dir}"));
-            let lock = fs::File::create(machine.path(&dir).join("lock")).unwrap();
+        for dir in ["server/store", "agent", "agent/updates"].map(|dir| format!("home/.local/share/dhow/{dir}")) {
+            machine.succeeds(&format!("install v9 --user; mkdir -p {dir}; echo 123 >{dir}/lock"));
+            let lock = fs::File::open(machine.path(&dir).join("lock")).unwrap();
             lock.lock().unwrap();
             let before = machine.files("home");
             let error = machine.run("install v9 --user --uninstall --purge").unwrap_err();
-            assert!(error.contains(&format!("process {} has locked", std::process::id())), "{error}");
+            assert!(error.contains("process 123 has locked"), "{error}");
             assert_eq!(machine.files("home"), before);
-            assert!(machine.succeeds("install v9 --user --uninstall 2>&1").contains("keeps running"));
-            if dir.ends_with("agent") {
+            assert!(machine.succeeds("install v9 --user --uninstall 2>&1").contains("warning: Dhow is still"));
+            if dir.contains("agent") {
                 // The script stops its own service.
                 machine.succeeds(JOIN);
             } else {
@@ -204,7 +204,7 @@ impl Machine {
             fs::create_dir(machine.path(dir)).unwrap();
         }
         let tools = TOOLS.split(' ').chain([client]).map(|tool| (tool, if shell == "busybox" { shell } else { tool }));
-        for (name, program) in tools.chain([("sh", shell), ("openssl", "openssl")]) {
+        for (name, program) in tools.chain([("sh", shell), ("openssl", "openssl"), ("flock", "flock")]) {
             symlink(find_program(program)?, machine.path("bin").join(name)).unwrap();
         }
         let [ours, theirs] = ["ours.key", "theirs.key"].map(|name| {
