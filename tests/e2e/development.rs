@@ -148,7 +148,7 @@ fn objects(cluster: &Cluster) -> String {
 }
 
 #[test]
-fn a_closed_pipe_cleans_up() {
+fn a_closed_pipe_cleans_up_and_keeps_the_volumes() {
     let (dir, cluster) = start_cluster();
     let folder = visits(dir.path());
     let mut command = folder.command(Some(&cluster), &["dev", "--port", "0"]);
@@ -160,6 +160,7 @@ fn a_closed_pipe_cleans_up() {
     folder.save_program("samples/visits/visits.wasm", 1);
     assert!(dev.0.wait_in_time().unwrap().success());
     assert_eq!(cluster.dhow(&["get", "deployments", "-o", "name"]), "");
+    assert_eq!(cluster.dhow(&["get", "pvc", "-o", "name"]).lines().count(), 1);
 }
 
 #[test]

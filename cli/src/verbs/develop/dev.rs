@@ -98,6 +98,10 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         project,
     };
     let (Ok(None) | Err(signals::Interrupted)) = signals::unless_stopped(output::unless_failed(run.forever())).await;
+    if output::has_failed() {
+        // Only a signal asks for the data to be deleted.
+        owned.keep_volumes();
+    }
     output::note("cleaning up; press Ctrl-C again to skip this");
     signals::unless_stopped(async {
         host_ports.close()?;

@@ -166,6 +166,11 @@ impl Owned {
         Ok(())
     }
 
+    /// Leaves the objects that hold data in place from now on.
+    pub(super) fn keep_volumes(&mut self) {
+        self.development.keeps_volumes = true;
+    }
+
     /// Deletes the claims that the project's StatefulSets have created during this run, and waits for all claims.
     async fn remove_claims(&self, deleted: &[&Location]) -> anyhow::Result<()> {
         for (owner, prefix) in &self.claim_owners {
