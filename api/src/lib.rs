@@ -9,6 +9,10 @@
 //!
 //! Invariants: pure, with no clock, randomness or I/O; `now` is an argument. Nothing panics on bad input. Knows nothing
 //! about HTTP, storage or users.
+//!
+//! * An object that a client writes back unchanged stays the same, because typed clients keep the normal form
+//!   (`decode/normal.rs`).
+//! * Typed structs serve controllers and agents, never storage.
 
 #![warn(missing_docs)]
 

@@ -7,6 +7,7 @@
 //!
 //! Invariants: knows no kinds; JSON trees go in and come out. Uses one connection at a time and reconnects when it
 //! breaks, to another server if there is one; its watches follow. Never retries a write.
+//! After it has seen a generation of the cluster, it refuses servers with a lower one (`failover`).
 
 #![warn(missing_docs)]
 

@@ -13,7 +13,7 @@
 //! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
 //!
 //! Invariants: no clock, randomness or I/O; `now` is an argument. Where `kubectl` defines a behavior, this crate
-//! matches it.
+//! matches it. Compose keeps anonymous volumes across updates, and named ones across projects (`compose`).
 
 pub mod columns;
 pub mod compose;

@@ -53,6 +53,19 @@
 //! * A GET of stored objects parses nothing unless another format was requested.
 //! * A read shows every write that was acknowledged by any member before it, unless it allows stale data.
 //! * The leader's duties are safe if two members perform them at once: every write has a precondition.
+//! * A member that cannot follow the leader serves no stale state. It ends its watches and answers 503
+//!   (`membership/health.rs`).
+//! * A restored or recovered cluster has a higher generation. A member that meets a higher one stops permanently
+//!   (`membership/peers.rs`).
+//! * A member whose clock differs from the majority's signs no certificates.
+//! * The Lease is the only record of a node's liveness that outlasts a leader. A node of a site sends heartbeats on its
+//!   links, and any control node that receives one renews the Lease (`membership/heartbeats.rs`).
+//! * One link is enough to reach a node from every control node: the others forward over one hop
+//!   (`membership/forwarding.rs`).
+//! * Restores and the verification of backups share one reader (`backup/verify.rs`). Older backups are deleted only
+//!   after a new one is verified, and the last backup of a volume that still exists is never deleted. A bad volume
+//!   affects no other part of a backup.
+//! * If a handler panics, its request is answered with 500.
 //! * Shutdown is ordered: no new connections, watches end, requests drain, controllers stop, the store closes, links
 //!   end, the audit log is flushed.
 

@@ -14,8 +14,14 @@
 //!
 //! * Nothing is acknowledged before it is durable in the logs of a majority; nothing is dropped from the log that the
 //!   object database has not durably flushed.
+//! * sled is never the only copy. It is flushed with its applied index, and compared at startup with a checksum in the
+//!   log. A member whose checksum does not match stops and explains how to rebuild it.
+//! * A control node encrypts its data in one place (`encryption`): the log as a whole, and the Secrets and the
+//!   cluster's own records in the object database and in backups.
 //! * Reads are served from memory. No read touches a disk, and an idle single-member store writes nothing.
-//! * Heartbeats never wait for a disk.
+//! * Heartbeats never wait for a disk: the replica's thread waits for neither a disk nor another member, so a slow disk
+//!   does not cause an election. A single member writes small entries itself if the disk is fast.
+//! * The thread of the object database has a lower priority. Writes are held back only when it is 256 MiB behind.
 //! * A write that cannot be persisted is rejected with the reason; corrupted data prevents startup. A member that can
 //!   no longer write stops sending, so that the others continue without it, and notifies its owner
 //!   ([`Replica::failed`]).

@@ -6,6 +6,7 @@
 //!
 //! Invariants:
 //! * A report is healthy only if all that the rules needed could be read. What was not read is never taken as absent.
+//! * This is the only diagnosis: `dhow status`, `dhow dev` and the dashboard all use it.
 //! * The current state decides whether there is a problem, and events only explain it, so a repair ends it. A recent
 //!   Warning that no rule covers is a problem of its own.
 //! * A fault is reported on the object to repair. Objects that fail because of it are listed as affected.

@@ -10,6 +10,8 @@
 //! crate. A stalled reader blocks only its own stream. Reading a stream header is bounded in bytes and in time. A Pod
 //! address is trusted only from the node that owns it, and kubelet streams are accepted only on connections that this
 //! side dialed to the control node.
+//!
+//! The nodes of a Site recognize each other by key, whatever their clocks say (`site_peers`).
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
 

@@ -12,6 +12,10 @@
 //! and for moving bytes, never across an await. Only a stream to another node calls wakers under a lock, its own or the
 //! link's, so a waker that is given to a [`Stream`] must not use or drop any stream. The crate knows nothing about WASI,
 //! HTTP or QUIC.
+//!
+//! * A tenant's listening socket on the host needs a lease from `Switch::open_port`.
+//! * Connection buffers outside the memory limits of containers are measured in the background, and the namespace with
+//!   the most loses connections first (`census`).
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
 

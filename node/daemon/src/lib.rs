@@ -81,6 +81,25 @@
 // * Every task belongs to a group that `Node::stop` ends, and every queue is bounded.
 // * The engine's callbacks hold only weak references to the parts, so there is no reference cycle.
 // * A name from the API never escapes the data directory (`layout`), nor a link its volume (`volumes`).
+// * A node starts offline only from a state that it once had (`last_known`). A batch of changes counts as a whole, and
+//   routes are served only if all their kinds were saved.
+// * In a site, the agent applies the network tables before it sees Pods, and keeps a namespace's policies until its
+//   last Pod has ended.
+// * Only the I/O runtime polls a link to a control node, so busy guests cannot make a node look lost.
+// * Links follow the machine's routes, but listening ports do not: they change their interface only from a modem to a
+//   LAN (`address/home.rs`).
+// * An agent keeps its certificate until the new one is valid by its own clock, and moves its timers when the clock
+//   steps.
+// * A Pod never gets an empty volume in place of its data. A restored or cloned volume is complete before its
+//   PersistentVolume exists, and a node uses a share only while the share has its marker file.
+// * A volume's status is true. A node reports a bad disk or a partly broken network without touching the disk, and a
+//   primary with such a fault gives way when another copy can serve.
+// * Log files are the buffer of the log export. A position advances only when the collector accepts the lines or their
+//   loss is counted (`logs/export.rs`).
+// * A container gets only the hardware that it requests. The node counts the units itself and does not rely on the
+//   scheduler. An embedder's interface without a resource name is open to all containers.
+// * The memory for a container's variables and mounted files is counted in `set_up_memory`.
+// * The agent samples and scans only Pods that were recently awake.
 // * Deliberately absent: Wasm (`dhow-engine`), packet formats (`dhow-switch`), QUIC (`dhow-quic`).
 #![warn(missing_docs)]
 

@@ -22,6 +22,9 @@
 //! * Every container ends with exactly one [`Exit`](dhow_runtime_contract::Exit), whatever happens to it.
 //! * Code is loaded only from files that this node wrote, with output from its own compiler or from a trusted control
 //!   node (`remote_compiler`). Without the `compiler` feature only the latter is possible.
+//! * An HTTP container without connections is a record with no task or open file, which its listeners wake. It is
+//!   instantiated for each request, or keeps instances for a while if its Pod asks for that. Kept instances take at
+//!   most half of the node's slots.
 //! * Does not know about the Pod lifecycle, restarts, images or Kubernetes.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]

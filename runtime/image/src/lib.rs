@@ -11,6 +11,8 @@
 //! * A file gets its final name only when it is complete. The same holds for an image's other files, which are never
 //!   modified afterward.
 //! * If the configuration requires a signature, it is verified before the program is fetched.
+//! * One signature covers a release. The install script and an updating agent check it with a key on the machine before
+//!   they run or replace anything. The registry is not trusted.
 //! * If pulling an image required credentials, each later user of the image must present credentials too.
 //! * Does not know what a program contains or how it is run.
 

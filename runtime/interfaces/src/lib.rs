@@ -1,7 +1,7 @@
 //! Implements the optional imports of guests: the WASI drafts, and the services of Spin and wasmCloud.
 //!
 //! [`add_to_linker`] links them together with the imports of `dhow-host`. To add an interface, write its module, and give
-//! it a Cargo feature and an entry in `optional.rs` and `origins.rs`.
+//! it an entry in `optional.rs` and `origins.rs`.
 //!
 //! A module imports only modules of lower layers; `xtask/tests/repository/modules.rs` checks that.
 //!
@@ -16,6 +16,14 @@
 //!
 //! Invariants:
 //! * Connections use the Pod's network, so Service names and network policies apply.
+//! * Database and broker clients do not trust the server: its replies are bounded as they arrive.
+//! * A pooled database connection behaves like a new one. It is reused only for a few seconds, while its address leads
+//!   to its server, and if a reset restores its settings. One instance at a time may use the pools' reserves, so
+//!   instances that open several connections do not deadlock (`services/pool/slots.rs`).
+//! * SQLite sees two files and holds no shared thread. It runs as a coroutine with Dhow's allocator and file system
+//!   (`services/sqlite/`), so it is metered, follows no link and maps no file. Only cheap statements run on the guest's
+//!   thread.
+//! * A store takes any Unicode name within its length limit, and a read lists no directory (`stores/names.rs`).
 //! * An interface creates its state on first use.
 //! * Release builds optimize this crate for size, so code that every `wasi:http` request runs belongs in `dhow-host`.
 

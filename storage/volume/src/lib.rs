@@ -10,6 +10,8 @@
 //! * Reads take no lock. A volume without subscribers makes no system call for the record.
 //! * A replicated volume reports no successful `sync` after a failed one, or after an I/O error in a change.
 //! * A replicated volume accepts no tree that its copies would refuse. Holes count toward no size.
+//! * A volume has one measure of size: the pages that hold data, with each file counted once (`size`).
+//! * A copy follows no symbolic link.
 //! * Nothing here knows about nodes, epochs or the network.
 
 mod change;

@@ -11,6 +11,13 @@
 //! * A key is not reconciled until the cache reflects its own last writes.
 //! * Namespaces take turns (`fair`): the backlog of one does not delay the keys or events of another.
 //! * Names of created objects are derived from observed state, so a repeated decision creates no second object.
+//! * The Pods of a silent node are replaced only once it has the `NoExecute` taint. A zone's eviction rate or the
+//!   node's Site decides when (`controllers/nodes/`).
+//! * The copies of a volume stay in its Site, or outside all Sites if the volume is in none, and on nodes with the
+//!   labels of its class (`drivers/replicated/placement.rs`).
+//! * If a controller panics, its key is retried and an event is recorded. If the scheduler panics, it restarts and
+//!   skips that Pod. Only a panic while the cache takes in a change restarts all controllers, because deciding without
+//!   that object could delete others.
 //! * No clock, randomness, I/O or hash order: the same inputs produce the same writes.
 //!
 //! Deliberately absent: retries of single writes (the key is reconciled again), watches (the shell supplies changes),

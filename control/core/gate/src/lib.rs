@@ -16,7 +16,12 @@
 //! * Pure: no sockets, clock or randomness. Time and seeds are arguments; the same inputs give the same plan.
 //! * A plan records the revisions that it was based on. Nothing is decided twice and nothing is written here.
 //! * Kinds are data (`dhow_api::kinds`). Logic that a kind's file cannot express (unique addresses, extra verbs) is in one
-//!   place: `write/service.rs`, `write/pod.rs`.
+//!   place: `write/admission/`, for example `network/service.rs` and `pods/pod.rs` there.
+//! * Node authorization caches no decision. Its search starts at the Pod that last answered the same question, but
+//!   reads that Pod from the current state and tests it again (`access/pods.rs`).
+//! * Hardening is one label of `kube-system` (`access/hardening.rs`), so that it reaches Sites and offline starts. The
+//!   address ranges are annotations of that namespace for the same reason.
+//! * A Pod in a site gets its policies first: one ordered feed carries both.
 //!
 //! Deliberately absent: HTTP, sockets, TLS and keys (see the server), and relationships between objects (see the controllers).
 

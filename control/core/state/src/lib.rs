@@ -13,6 +13,7 @@
 //! * The revision increases by exactly one for each accepted, non-empty transaction, and at no other time.
 //! * Objects are stored as the JSON text that clients sent, plus the few keys that selectors need. Trees are parsed on
 //!   demand; `metadata.resourceVersion` is spliced into the text without serializing it again.
+//! * Frequent writes (a binding, a status, one more Pod of a template) change the text in only a few places.
 //! * There are no old versions beyond the bounded history: an older list is the current one with later changes undone.
 //!
 //! Deliberately absent: the meaning of kinds (see the gate), persistence (see the store), and authorization.

@@ -8,7 +8,8 @@
 //! Invariants: a malformed part of an object is skipped with a [`Problem`] and affects no other part, but a guard that
 //! cannot be enforced closes its routes. If two objects claim the same host and path, the older one wins. Hosts have
 //! [`Owners`], and each namespace has a budget ([`Cost`]). A lookup is logarithmic in the number of hosts, and in the number
-//! of paths for each path segment. Deliberately absent: sockets, certificates, the clock and Service endpoints.
+//! of paths for each path segment. The first claim to a host keeps it. Deliberately absent: sockets, certificates, the
+//! clock and Service endpoints.
 
 mod annotations;
 mod bcrypt;

@@ -3,6 +3,9 @@
 //!
 //! Invariants: no I/O. Routing tables, endpoint selection and retry accounting are in `dhow-mesh`, so that a change
 //! to them does not rebuild the control plane.
+//!
+//! * The first claim to a port keeps it (`claims`).
+//! * The name of a listed Service of the outer cluster belongs to no tenant (`outer`).
 
 mod cidr;
 pub mod claims;

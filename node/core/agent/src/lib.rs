@@ -16,6 +16,11 @@
 //! agent considers running was reported as started and not yet as exited. A Pod is deleted from the API only after all
 //! its containers have exited and its sandbox is removed. Deliberately absent: Wasm (here an image is a name and a
 //! digest), HTTP, the layout of the data directory.
+//!
+//! * A Pod's own node decides whether it is ready (`readiness`). The nodes of a Site tell each other the result.
+//! * A CronJob has one scheduler: the controller or, for offline runs, the node (`pod/timetable.rs`).
+//! * A node offers only as many Pods as it could run as commands. `allocatable.pods` starts at the limit that memory
+//!   mappings set, and grows with each Pod that needs none (`capacity`).
 
 pub mod agent;
 pub mod backoff;

@@ -10,6 +10,10 @@
 //!   needs an acknowledgement of the new one, which stores its epoch and closes the old stream before it leads.
 //! - A node whose data is missing or damaged never leads, so it never overwrites another copy.
 //! - A node replaces or removes its data only if the primary's [`Lineage`] covers it. Otherwise it sets it aside.
+//! - Each copy carries its lineage and position (`lineage`). Data that the primary does not cover is destroyed only by
+//!   a person, as when the claim is deleted.
+//! - A node stores a record before it acts on it. A copy holds a prefix of its primary's history.
+//! - Drains, node removal and the autoscaler share one test for the last current copy (`last_copy`).
 //! - Clocks decide when to give up on a node, never what is safe.
 //!
 //! Nothing here sees the data: the driver carries it, and reports how far each copy has got.

@@ -2,6 +2,9 @@
 //!
 //! The object can be of any kind with a `scale` subresource. It uses the annotations of Cluster API's autoscaler, and
 //! has the same label as its nodes.
+//!
+//! A group is an object, and not a plug-in with an RPC contract, so that any script or Wasm controller that reconciles
+//! these objects can create machines, and the binary contains no cloud provider code.
 
 use crate::cache::{Cache, Seen, Side};
 use crate::events::Note;
