@@ -1,6 +1,9 @@
 //! Encrypts the data that the store writes to disk and to backups. The caller supplies the keys and stores them
 //! elsewhere.
 //!
+//! Memory, watches and the messages between control nodes hold plaintext, so reads need no decryption and the protocol
+//! does not depend on encryption.
+//!
 //! ```text
 //! sealed = key u64 | salt (16 bytes) | number u64 | AES-256-GCM of the text | tag (16 bytes)      little endian
 //! ```

@@ -1,4 +1,6 @@
 //! The nodes that belong to the cluster, so that links to removed and replaced nodes end.
+//!
+//! Each agent publishes its key on its Node. A link from a name without a Node, or with another key, is closed.
 
 use crate::connection::Connection;
 use dhow_types::NodeName;

@@ -4,6 +4,8 @@
 //! connections are served. Messages use one ordered stream in each direction. A message that cannot be sent is dropped
 //! and reported to consensus, which resends what matters.
 //!
+//! A peer's key must be the recorded one, and a message must name the link's member as its sender.
+//!
 //! Messages of a removed member are dropped; its connection only serves to tell it of its removal. A member that is not
 //! known here is heard, because it may have joined and become the leader while this one was away.
 //!

@@ -1,5 +1,7 @@
 //! Ties the identities of nodes and control nodes to keys, so that their certificates can be revoked.
 //!
+//! There is no list of revoked certificates: a renewal changes no record, and one write revokes all of a name.
+//!
 //! | record | lists | written |
 //! |---|---|---|
 //! | [`NODE_KEYS`], by node name | the keys that authenticate as the node; the labels and taints of its token | when it joins; emptied by `dhow node remove` |
