@@ -2,13 +2,13 @@
 //!
 //! `DHOW_OTHER_AGENT` names a second binary to compare with, such as an earlier release.
 
-use crate::cluster::{binary, post};
-use crate::control::{Control, Process, Resident};
+use crate::cluster::{binary, post, start_node};
+use crate::control::{Control, Resident};
 use crate::figure;
 use anyhow::ensure;
+use dhow_testing::{Dhow, ON_FULL_DISKS};
 use serde_json::{Value as Tree, json};
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -27,11 +27,8 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
 async fn fill(who: &str, binary: &Path) -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let control = Control::start(dir.path())?;
-    let mut command = Command::new("sh");
-    command.args(["-c", r#"ulimit -v 536870912 && exec "$0" "$@""#]).arg(binary);
-    command.args(["agent", "--name", "board", "--server", control.url()]);
-    command.args(["--eviction-hard", "memory.available<1Mi", "--data-dir"]).arg(dir.path().join("agent"));
-    let agent = Process::start(command.env("DHOW_TOKEN", control.dhow(&["token", "create", "--agent"])?))?;
+    let dhow = Dhow::new(binary).wrapped(["sh", "-c", r#"ulimit -v 536870912 && exec "$0" "$@""#]);
+    let agent = start_node(&mut control.agent(&dhow, &dir.path().join("agent"), "board")?.args(ON_FULL_DISKS))?;
     control.dhow(&["push", "tests/guests/idle.wasm", "idle:1.0"])?;
 
     let client = control.client()?;
@@ -58,6 +55,6 @@ async fn fill(who: &str, binary: &Path) -> anyhow::Result<()> {
     };
     let outcome = format!("{running} run, {failed} failed, {unscheduled} were not scheduled");
     figure(&format!("{who}: {CREATED} commands in 512 GiB"), outcome);
-    figure("the agent with them, resident", Resident::of(agent.pid())?);
+    figure("the agent with them, resident", Resident::of(agent.id())?);
     Ok(())
 }

@@ -3,14 +3,18 @@
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use dhow_client::{Client, Config, Method};
+use dhow_testing::{Dhow, Launch, Node, output};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
-use std::{fs, io::BufRead as _, io::BufReader};
+
+/// Long enough for a node that starts with 100,000 Pods.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A running cluster in a directory of its own.
 pub(crate) struct Cluster {
-    process: Child,
+    node: Node,
     dir: tempfile::TempDir,
     /// From the start of the process to its `ready:` line.
     pub(crate) ready_after: Duration,
@@ -26,22 +30,8 @@ impl Cluster {
     pub(crate) fn start_with(flags: &[&str]) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir().context("creating a data directory")?;
         let start = Instant::now();
-        let mut process = Command::new(binary()?)
-            .args(["up", "--bind", "127.0.0.1:0", "--data-dir"])
-            .arg(dir.path())
-            .args(flags)
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("starting `dhow up`")?;
-        let out = BufReader::new(process.stdout.take().context("the output is piped")?);
-        let mut cluster = Self { process, dir, ready_after: Duration::ZERO };
-        for line in out.lines() {
-            if line.context("reading the cluster's output")?.starts_with("ready: ") {
-                cluster.ready_after = start.elapsed();
-                return Ok(cluster);
-            }
-        }
-        bail!("`dhow up` exited before it was ready")
+        let node = dhow()?.up(dir.path(), "127.0.0.1:0").args(flags).start_within(START_TIMEOUT, |_| ())?;
+        Ok(Self { node, dir, ready_after: start.elapsed() })
     }
 
     /// An API client with the administrator's certificate.
@@ -51,23 +41,16 @@ impl Cluster {
 
     /// Runs the command line against the cluster.
     pub(crate) fn dhow(&self, args: &[&str]) -> anyhow::Result<()> {
-        let status = Command::new(binary()?)
-            .current_dir(root())
-            .env("KUBECONFIG", self.kubeconfig())
-            .args(args)
-            .stdout(Stdio::null())
-            .status()
-            .context("running `dhow`")?;
-        if status.success() { Ok(()) } else { bail!("`dhow {}` exited with {status}", args.join(" ")) }
+        run_client(&self.kubeconfig(), args).map(drop)
     }
 
     /// Resident memory of the process, in KiB.
     pub(crate) fn resident_kib(&self) -> anyhow::Result<u64> {
-        resident_kib(self.process.id())
+        resident_kib(self.node.id())
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.process.id()
+        self.node.id()
     }
 
     pub(crate) fn data_dir(&self) -> &Path {
@@ -76,14 +59,6 @@ impl Cluster {
 
     pub(crate) fn kubeconfig(&self) -> PathBuf {
         self.dir.path().join("dhow.kubeconfig")
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
     }
 }
 
@@ -135,6 +110,23 @@ pub(crate) fn resident_kib(pid: u32) -> anyhow::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).context("reading the process's status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("a process has resident memory")?;
     line.trim().trim_end_matches(" kB").trim().parse().context("reading VmRSS")
+}
+
+/// Starts a node whose log is discarded, and waits until it is ready.
+pub(crate) fn start_node(launch: &mut Launch) -> anyhow::Result<Node> {
+    launch.command.stderr(Stdio::null());
+    Ok(launch.start_within(START_TIMEOUT, |_| ())?)
+}
+
+/// Runs a client command in the workspace, and returns its output.
+pub(crate) fn run_client(kubeconfig: &Path, args: &[&str]) -> anyhow::Result<String> {
+    let printed = output(dhow()?.client(kubeconfig).current_dir(root()).args(args), "");
+    Ok(printed.with_context(|| format!("running `dhow {}`", args.join(" ")))?.trim().to_owned())
+}
+
+/// Returns the launcher of [`binary`]. Its nodes share no compiled code.
+pub(crate) fn dhow() -> anyhow::Result<Dhow<'static>> {
+    binary().map(Dhow::new)
 }
 
 /// Returns the `dhow` binary that was built with the same profile as this program.

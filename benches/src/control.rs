@@ -1,54 +1,20 @@
 //! Runs `dhow server` and `dhow agent` as separate child processes, so that their memory can be measured separately.
 //! Both are killed by process ID.
 
-use crate::cluster::{binary, root};
+use crate::cluster::{dhow, run_client, start_node};
 use anyhow::{Context as _, bail};
 use dhow_client::{Client, Config};
+use dhow_testing::{Dhow, Launch, Node};
 use std::ffi::OsStr;
 use std::fs;
-use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
-
-/// A process that said that it is ready.
-pub(crate) struct Process {
-    child: Child,
-    /// What followed `ready: `.
-    ready: String,
-}
-
-impl Process {
-    pub(crate) fn start(command: &mut Command) -> anyhow::Result<Self> {
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().context("starting `dhow`")?;
-        let out = BufReader::new(child.stdout.take().context("the output is piped")?);
-        let mut process = Self { child, ready: String::new() };
-        for line in out.lines() {
-            if let Some(what) = line.context("reading the process's output")?.strip_prefix("ready: ") {
-                what.clone_into(&mut process.ready);
-                return Ok(process);
-            }
-        }
-        bail!("the process exited before it was ready")
-    }
-
-    pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.child.kill();
-        let _reaped = self.child.wait();
-    }
-}
 
 /// A control node.
 pub(crate) struct Control {
-    process: Process,
+    process: Node,
     dir: PathBuf,
     /// Removes the directory if it was made for this.
     _made: Option<tempfile::TempDir>,
@@ -82,21 +48,21 @@ impl Control {
     }
 
     fn run(dir: PathBuf, verb: &str, flags: &[&OsStr]) -> anyhow::Result<Self> {
-        let mut command = Command::new(binary()?);
-        command.args([verb, "--data-dir"]).arg(&dir).args(flags);
-        if !flags.contains(&OsStr::new("--bind")) {
-            command.args(["--bind", "127.0.0.1:0"]);
-        }
-        let process = Process::start(&mut command)?;
+        let bind: &[&str] = if flags.contains(&OsStr::new("--bind")) { &[] } else { &["--bind", "127.0.0.1:0"] };
+        let process = start_node(&mut dhow()?.launch([verb], &dir).args(flags).args(bind))?;
         Ok(Self { process, dir, _made: None })
     }
 
     pub(crate) fn url(&self) -> &str {
-        &self.process.ready
+        self.process.ready()
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.process.pid()
+        self.process.id()
+    }
+
+    pub(crate) fn signal(&mut self, signal: i32) -> anyhow::Result<()> {
+        self.process.signal(signal).context("sending a signal to a control node")
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -110,12 +76,13 @@ impl Control {
 
     /// Runs the command line against the control node and gives what it printed.
     pub(crate) fn dhow(&self, args: &[&str]) -> anyhow::Result<String> {
-        let mut command = Command::new(binary()?);
-        let output = command.current_dir(root()).env("KUBECONFIG", self.kubeconfig()).args(args).output()?;
-        if !output.status.success() {
-            bail!("`dhow {}` exited with {}", args.join(" "), output.status);
-        }
-        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+        run_client(&self.kubeconfig(), args)
+    }
+
+    /// Prepares an agent of this control node, with a new token.
+    pub(crate) fn agent(&self, dhow: &Dhow<'_>, data: &Path, name: &str) -> anyhow::Result<Launch> {
+        let token = self.dhow(&["token", "create", "--agent"])?;
+        Ok(dhow.agent(data, self.url()).flag("--name", name).env("DHOW_TOKEN", token))
     }
 
     pub(crate) fn kubeconfig(&self) -> PathBuf {
@@ -125,7 +92,7 @@ impl Control {
 
 /// A node of a control node.
 pub(crate) struct Agent {
-    process: Process,
+    process: Node,
     dir: tempfile::TempDir,
     flags: Vec<String>,
 }
@@ -159,25 +126,20 @@ impl Agent {
         Ok((Self { process, dir, flags }, done))
     }
 
-    fn process(control: &Control, args: &[&str], dir: &Path) -> anyhow::Result<Process> {
-        let mut command = Command::new(binary()?);
-        command.args(["agent", "--server", control.url()]).args(args).arg("--data-dir").arg(dir);
-        Process::start(&mut command)
+    fn process(control: &Control, args: &[&str], dir: &Path) -> anyhow::Result<Node> {
+        start_node(&mut dhow()?.agent(dir, control.url()).args(args))
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.process.pid()
+        self.process.id()
     }
 
     pub(crate) fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    pub(crate) fn signal(&self, signal: i32) -> anyhow::Result<()> {
-        let pid = i32::try_from(self.pid())?;
-        // SAFETY: kill(2) takes two integers; the process is our child and has not been reaped.
-        let sent = unsafe { libc::kill(pid, signal) };
-        if sent == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()).context("sending a signal to an agent") }
+    pub(crate) fn signal(&mut self, signal: i32) -> anyhow::Result<()> {
+        self.process.signal(signal).context("sending a signal to an agent")
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn measure(rounds: usize) -> anyhow::Result<()> {
     let mut times = (0..rounds).map(|_| round(&url)).collect::<anyhow::Result<Vec<_>>>()?;
     for (at, name) in ["install script, median", "script start to the sample's answer, median"].into_iter().enumerate()
     {
-        times.sort_by(|one, other| one[at].total_cmp(&other[at]));
+        times.sort_unstable_by(|one, other| one[at].total_cmp(&other[at]));
         figure(name, format!("{:.1} s", times[rounds / 2][at]));
     }
     Ok(())

@@ -5,11 +5,12 @@ use crate::store::etcd::{Etcd, free_port};
 use anyhow::{Context as _, bail};
 use dhow_client::{Client, Config};
 use dhow_pki::{Ca, San, Subject, Usage};
+use dhow_testing::Process;
 use dhow_types::Time;
 use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 /// The token of this program, which may do everything.
@@ -25,27 +26,11 @@ pub(crate) fn program(variable: &str, name: &str) -> Option<String> {
     ran.is_ok_and(|status| status.success()).then_some(program)
 }
 
-/// A process that is killed when it is dropped.
-pub(crate) struct Process(Child);
-
-impl Process {
-    pub(crate) fn start(program: &str, args: &[String]) -> anyhow::Result<Self> {
-        let mut command = Command::new(program);
-        let child = command.args(args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        Ok(Self(child.with_context(|| format!("starting `{program}`"))?))
-    }
-
-    pub(crate) fn pid(&self) -> u32 {
-        self.0.id()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.0.kill();
-        let _reaped = self.0.wait();
-    }
+/// Starts a program whose output is discarded.
+pub(crate) fn spawn(program: &str, args: &[String]) -> anyhow::Result<Process> {
+    Ok(Process::spawn(
+        Command::new(program).args(args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()),
+    )?)
 }
 
 /// An API server, and whatever else was started for it.
@@ -103,7 +88,7 @@ impl Kubernetes {
             format!("--service-account-signing-key-file={}", file("key.pem")),
             format!("--token-auth-file={}", file("tokens.csv")),
         ];
-        let process = Process::start(apiserver, &args)?;
+        let process = spawn(apiserver, &args)?;
         let config = Config {
             server,
             others: Vec::new(),
@@ -137,8 +122,8 @@ impl Kubernetes {
         let with = |more: &[String]| [&common[..], more].concat();
         let port = || anyhow::Ok(format!("--secure-port={}", free_port()?));
         let signing = format!("--service-account-private-key-file={}", self.dir.path().join("key.pem").display());
-        self.processes.push(("kube-scheduler", Process::start(scheduler, &with(&[port()?]))?));
-        self.processes.push(("kube-controller-manager", Process::start(controllers, &with(&[port()?, signing]))?));
+        self.processes.push(("kube-scheduler", spawn(scheduler, &with(&[port()?]))?));
+        self.processes.push(("kube-controller-manager", spawn(controllers, &with(&[port()?, signing]))?));
         Ok(())
     }
 
@@ -153,7 +138,7 @@ impl Kubernetes {
 
     /// The processes by name.
     pub(crate) fn pids(&self) -> impl Iterator<Item = (&'static str, u32)> {
-        self.processes.iter().map(|(name, process)| (*name, process.pid()))
+        self.processes.iter().map(|(name, process)| (*name, process.id()))
     }
 }
 

@@ -1,7 +1,7 @@
-//! Repeats the benchmark program in new user and network namespaces, where it may change the network without root.
+//! Repeats the benchmark program in a new network namespace, where it may change the network without root.
 
 use anyhow::ensure;
-use std::process::Command;
+use dhow_testing::{in_new_network, output};
 
 /// Set in the process that runs in the namespaces.
 const INSIDE: &str = "DHOW_BENCH_NAMESPACE";
@@ -17,17 +17,12 @@ pub(crate) fn run_inside(benchmark: &str, flags: &str) -> anyhow::Result<()> {
 
 /// The same, for flags that may contain spaces.
 pub(crate) fn run_inside_with(benchmark: &str, flags: &[String]) -> anyhow::Result<()> {
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--net"]);
-        command
-    };
-    if !unshare().args(["ip", "link", "set", "lo", "up"]).status().is_ok_and(|status| status.success()) {
+    if output(&mut in_new_network("true"), "").is_err() {
         println!("SKIPPED: `{benchmark}` needs `unshare`, `ip` and user namespaces");
         return Ok(());
     }
     let own = std::env::current_exe()?;
-    let status = unshare().arg(own).arg(benchmark).args(flags).env(INSIDE, "1").status()?;
+    let status = in_new_network(own).arg(benchmark).args(flags).env(INSIDE, "1").status()?;
     ensure!(status.success(), "`{benchmark}` exited with {status}");
     Ok(())
 }

@@ -2,13 +2,13 @@
 //!
 //! The agent runs `samples/shop`. The request needs the saved Ingress, a kept Secret and a Pod with a SQLite claim.
 
-use crate::cluster::binary;
-use crate::control::{Control, Process};
+use crate::cluster::{dhow, start_node};
+use crate::control::Control;
 use crate::figure;
 use anyhow::{Context as _, ensure};
+use dhow_testing::ON_FULL_DISKS;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// An address of its own, because the sample has fixed ports.
@@ -24,32 +24,28 @@ const REQUEST: &str =
 pub(crate) fn measure(rounds: usize) -> anyhow::Result<()> {
     ensure!(rounds > 0, "`--rounds` must be at least 1");
     let dir = tempfile::tempdir()?;
-    let control = Control::start(dir.path())?;
+    let mut control = Control::start(dir.path())?;
     control.dhow(&["push", "samples/hello-http/hello-http.wasm", "front:1.0"])?;
     control.dhow(&["push", "tests/guests/ledger.wasm", "ledger:1.0"])?;
     control.dhow(&["apply", "-f", "samples/shop/site.yaml", "-f", "samples/shop/shop.yaml"])?;
     let ingress = TcpListener::bind((ADDRESS, 0))?.local_addr()?;
-    let mut agent = Command::new(binary()?);
-    agent.args(["agent", "--name", "till", "--keep-secrets", "--server", control.url()]);
-    agent.args(["--node-ip", &ADDRESS.to_string(), "--ingress-http-port", &ingress.port().to_string()]);
-    agent.args(["--eviction-hard", "memory.available<1Mi", "--data-dir"]).arg(dir.path().join("till"));
-    agent.env("DHOW_TOKEN", control.dhow(&["token", "create", "--agent", "--site", "shop"])?);
-    let online = Process::start(&mut agent)?;
+    let token = control.dhow(&["token", "create", "--agent", "--site", "shop"])?;
+    let agent = dhow()?.agent(dir.path().join("till"), control.url()).args(["--name", "till", "--keep-secrets"]);
+    let agent = agent.args(["--node-ip", &ADDRESS.to_string(), "--ingress-http-port", &ingress.port().to_string()]);
+    let mut agent = agent.args(ON_FULL_DISKS).env("DHOW_TOKEN", token);
+    let online = start_node(&mut agent)?;
     wait_for_answer(ingress).context("before the outage")?;
     std::thread::sleep(SAVE);
     // A stopped server refuses nothing, like one behind a cut uplink.
-    // SAFETY: kill(2) takes two integers; the process is our child and has not been reaped.
-    ensure!(unsafe { libc::kill(i32::try_from(control.pid())?, libc::SIGSTOP) } == 0, "stopping the control node");
+    control.signal(libc::SIGSTOP)?;
     drop(online);
 
     let mut times = Vec::new();
     for _ in 0..rounds {
         let began = Instant::now();
-        let mut process = agent.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let time = wait_for_answer(ingress).map(|()| began.elapsed());
-        process.kill()?;
-        process.wait()?;
-        times.push(time?);
+        let _offline = agent.spawn()?;
+        wait_for_answer(ingress)?;
+        times.push(began.elapsed());
     }
     times.sort();
     let [median, maximum] = [rounds / 2, rounds - 1].map(|at| times[at].as_secs_f64());

@@ -70,7 +70,7 @@ struct Outcome {
 }
 
 fn summarize(mut outcomes: Vec<Outcome>) -> String {
-    outcomes.sort_by_key(|outcome| outcome.time);
+    outcomes.sort_unstable_by_key(|outcome| outcome.time);
     let count = outcomes.len();
     let [median, maximum] = [count / 2, count - 1].map(|at| outcomes[at].time.as_secs_f64());
     let agents = outcomes.iter().map(|outcome| outcome.agents).min().unwrap_or(0);

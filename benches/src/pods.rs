@@ -108,7 +108,7 @@ pub(crate) async fn status(count: u32) -> anyhow::Result<()> {
         cluster.dhow(&["status", "--check"])?;
         times.push(start.elapsed().as_secs_f64());
     }
-    times.sort_by(f64::total_cmp);
+    times.sort_unstable_by(f64::total_cmp);
     let what = format!("`dhow status` with {} Pods, median and slowest of 5", names.len() * 10);
     figure(&what, format!("{:.2} s, {:.2} s", times[2], times[4]));
     Ok(())

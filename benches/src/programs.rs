@@ -4,12 +4,11 @@
 //! number. Every request runs that function. The programs differ in code, size and digest, so a runtime compiles and
 //! maps each of them separately, and a response shows which program computed it.
 
-use crate::cluster::binary;
-use anyhow::{Context as _, ensure};
+use crate::cluster::run_client;
+use anyhow::Context as _;
 use dhow_types::Rng;
 use std::ops::Range;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 const TEMPLATE: &[u8] = include_bytes!("../guests/app.wasm");
 /// The constant in the template's placeholder function.
@@ -91,10 +90,7 @@ pub(crate) fn push(kubeconfig: &Path, count: usize) -> anyhow::Result<()> {
     let file = dir.path().join("app.wasm");
     for number in 0..count {
         std::fs::write(&file, Program::new(number)?.wasm)?;
-        let mut command = Command::new(binary()?);
-        command.env("KUBECONFIG", kubeconfig).arg("push").arg(&file).arg(image(number)).stdout(Stdio::null());
-        let status = command.status().context("running `dhow push`")?;
-        ensure!(status.success(), "pushing `{}` ended with {status}", image(number));
+        run_client(kubeconfig, &["push", &file.to_string_lossy(), &image(number)])?;
     }
     Ok(())
 }

@@ -59,7 +59,7 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
 }
 
 pub(crate) fn median(values: &mut [f64]) -> f64 {
-    values.sort_by(f64::total_cmp);
+    values.sort_unstable_by(f64::total_cmp);
     values[values.len() / 2]
 }
 

@@ -3,16 +3,16 @@
 //! Needs `cargo build --profile small -p dhow --no-default-features` (or `DHOW_SMALL_AGENT`). The limit needs root and
 //! the memory controller of cgroup v1; otherwise the agent runs without it.
 
-use crate::cluster::{Sum, post, root, until};
-use crate::control::{Control, Process, Resident};
+use crate::cluster::{Sum, post, root, start_node, until};
+use crate::control::{Control, Resident};
 use crate::figure;
 use anyhow::{Context as _, ensure};
+use dhow_testing::Dhow;
 use serde_json::json;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 const LIMIT_BYTES: u64 = 64_000_000;
@@ -33,16 +33,14 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
     let control = Control::start(dir.path())?;
     // The shell enters the group first, so that all of the agent's allocations are charged to it.
     let members = group.as_ref().map_or_else(|| "/dev/null".into(), |group| group.0.join("cgroup.procs"));
-    let mut command = Command::new("sh");
-    command.args(["-c", r#"echo $$ >"$0" && exec "$@""#]).arg(members).arg(&binary);
-    command.args(["agent", "--name", "small", "--server", control.url(), "--data-dir"]).arg(dir.path().join("agent"));
-    let agent = Process::start(command.env("DHOW_TOKEN", control.dhow(&["token", "create", "--agent"])?))?;
+    let dhow = Dhow::new(&binary).wrapped([members]).wrapped(["sh", "-c", r#"echo $$ >"$0" && exec "$@""#]);
+    let agent = start_node(&mut control.agent(&dhow, &dir.path().join("agent"), "small")?)?;
 
     let port = deploy(&control).await?;
     tokio::time::sleep(SETTLE).await;
-    figure("with ten HTTP Pods, resident", Resident::of(agent.pid())?);
+    figure("with ten HTTP Pods, resident", Resident::of(agent.id())?);
     (0..REQUESTS).try_for_each(|_| request(port))?;
-    figure(&format!("after {REQUESTS} requests, resident"), Resident::of(agent.pid())?);
+    figure(&format!("after {REQUESTS} requests, resident"), Resident::of(agent.id())?);
     if let Some(group) = &group {
         let peak: f64 = fs::read_to_string(group.0.join("memory.max_usage_in_bytes"))?.trim().parse()?;
         figure("peak charge to the cgroup of 64 MB", format!("{:.0} MB", peak / 1e6));

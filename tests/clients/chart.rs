@@ -3,14 +3,13 @@
 mod release;
 mod values;
 
-use crate::harness::{eventually, text};
+use crate::harness::{eventually, launcher, text};
 use dhow_testing::{CommandExt as _, skip};
 use release::Release;
 use std::fs;
 use std::process::Command;
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/chart");
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 
 #[track_caller]
 fn helm(major: u32) -> Option<String> {
@@ -101,8 +100,7 @@ fn a_release_admits_its_agents_and_publishes_working_credentials() {
     let trusted = "node-restriction.kubernetes.io/ingress=true,node-restriction.kubernetes.io/storage=true";
     release.until("control-0", &format!("get nodes -l {trusted}"), "dhow-agent-0");
 
-    let mut server = Command::new(DHOW);
-    server.args(["server", "--bind=127.0.0.1:0", "--join", &release.service, "--data-dir"]).arg(release.path("other"));
+    let mut server = launcher().server(release.path("other"), "127.0.0.1:0").flag("--join", &release.service).command;
     assert_refused(run(server.arg("--control-token-file").arg(&file)), "the token is for agents");
     assert_refused(run(server.arg("--agent-token-file").arg(&file)), "are equal");
 

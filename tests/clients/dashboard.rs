@@ -1,12 +1,12 @@
 //! Tests `dhow ui`: its guards with plain HTTP requests, and its pages in Chromium (`dashboard/web/tests`).
 
-use crate::harness::{Cluster, Lines, TIMEOUT, eventually, has_programs, text};
-use dhow_testing::{ChildExt as _, CommandExt as _, skip};
+use crate::harness::{Cluster, DHOW, TIMEOUT, eventually, has_programs, text};
+use dhow_testing::{CommandExt as _, Lines, Process, skip};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 const BROWSER_TIMEOUT: Duration = Duration::from_secs(600);
@@ -16,7 +16,7 @@ const CONFIG_MAPS: &str = "/k8s/api/v1/namespaces/default/configmaps";
 
 /// A running `dhow ui`.
 struct Ui {
-    process: Child,
+    _process: Process,
     lines: Lines,
     host: String,
     /// The token of the first link.
@@ -31,13 +31,12 @@ struct Answer {
 
 impl Ui {
     fn start(cluster: &Cluster, flags: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["ui", "--no-open", "--port", "0"]).args(flags).env("KUBECONFIG", cluster.kubeconfig());
-        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let lines = Lines::read("dhow ui", process.stdout.take().unwrap());
+        let mut command = cluster.client();
+        command.args(["ui", "--no-open", "--port", "0"]).args(flags);
+        let (process, lines) = Process::with_lines("dhow ui", &mut command).unwrap();
         let link = lines.after("dashboard: http://");
         let (host, token) = link.split_once("/#token=").unwrap();
-        Self { process, lines, host: host.to_owned(), token: token.to_owned() }
+        Self { _process: process, lines, host: host.to_owned(), token: token.to_owned() }
     }
 
     /// The headers that a browser sends from the dashboard's own page.
@@ -66,13 +65,6 @@ impl Ui {
         let mut body = vec![0; length.unwrap_or(0)];
         reader.read_exact(&mut body).unwrap();
         Answer { code: head[9..12].parse().unwrap(), head, body: serde_json::from_slice(&body).unwrap_or_default() }
-    }
-}
-
-impl Drop for Ui {
-    fn drop(&mut self) {
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait_in_time();
     }
 }
 
@@ -193,7 +185,7 @@ fn the_pages_work_in_chromium() {
         return skip("Playwright is not installed: run `npm ci` in `dashboard/web`");
     }
     let mut node = Command::new("node");
-    node.arg("tests/pages.test.mjs").current_dir(web).env("DHOW", env!("CARGO_BIN_EXE_dhow"));
+    node.arg("tests/pages.test.mjs").current_dir(web).env("DHOW", DHOW);
     let output = node.output_within(BROWSER_TIMEOUT).unwrap();
     assert!(output.status.success(), "{}\n{}", text(&output.stdout), text(&output.stderr));
 }

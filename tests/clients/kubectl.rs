@@ -7,12 +7,12 @@ mod policies;
 mod terminal;
 mod toolbox;
 
-use crate::harness::{self, Cluster, Lines, eventually, find_kubectl, http_get};
-use dhow_testing::skip;
+use crate::harness::{self, Cluster, eventually, find_kubectl, http_get};
+use dhow_testing::{Lines, Process, skip};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 #[test]
 fn kubectl_works_unchanged() {
@@ -53,29 +53,17 @@ impl Kubectl<'_> {
     }
 
     fn spawn(&self, line: &str) -> Background {
-        let mut process = Command::new(&self.program)
-            .env("KUBECONFIG", self.cluster.kubeconfig())
-            .args(words(line))
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let lines = Lines::read("kubectl", process.stdout.take().unwrap());
-        Background { process, lines }
+        let mut command = Command::new(&self.program);
+        command.env("KUBECONFIG", self.cluster.kubeconfig()).args(words(line));
+        let (process, lines) = Process::with_lines("kubectl", &mut command).unwrap();
+        Background { _process: process, lines }
     }
 }
 
 /// A `kubectl` that runs until it is dropped.
 struct Background {
-    process: Child,
+    _process: Process,
     lines: Lines,
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
-    }
 }
 
 fn words(line: &str) -> Vec<&str> {

@@ -1,13 +1,13 @@
 //! Tests operators written with third-party frameworks. Each reconciles the same custom resource with the permissions
 //! of its ServiceAccount. `.ci/install` builds them.
 
-use crate::harness::{self, Cluster, Lines, eventually, tools};
+use crate::harness::{self, Cluster, DHOW, eventually, tools};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use dhow_testing::{ChildExt as _, skip};
+use dhow_testing::{Lines, Process, skip};
 use serde_json::Value as Tree;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// The manifests and sources of the operators.
 const HERE: &str = "tests/clients/operators";
@@ -83,7 +83,7 @@ fn serves_greetings(operator: &Operator) {
         let mut command = Command::new(&program);
         command.current_dir(root).args(args.split_whitespace());
         command.env("KUBECONFIG", &kubeconfig).env("NAME", name).env("NAMESPACE", "default");
-        Process::start(name, command)
+        Running::start(name, command)
     };
     let greet = |text: &str| {
         let greeting = format!(
@@ -134,7 +134,7 @@ fn answer(cluster: &Cluster, text: &str) -> String {
 }
 
 fn get(cluster: &Cluster, kind: &str, name: &str) -> Option<Tree> {
-    let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["get", kind, name, "-o", "json"]);
+    let output = cluster.run(DHOW, &["get", kind, name, "-o", "json"]);
     output.status.success().then(|| serde_json::from_slice(&output.stdout).unwrap())
 }
 
@@ -158,29 +158,20 @@ fn kubeconfig_of_account(cluster: &Cluster) -> String {
 }
 
 /// A process of an operator, ended with the test.
-struct Process {
-    child: Child,
+struct Running {
+    child: Process,
     lines: Lines,
 }
 
-impl Process {
-    fn start(name: &'static str, mut command: Command) -> Process {
-        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+impl Running {
+    fn start(name: &'static str, mut command: Command) -> Running {
+        let mut child = Process::spawn(command.stderr(Stdio::piped())).unwrap();
         let lines = Lines::read(name, child.stderr.take().unwrap());
-        Process { child, lines }
+        Running { child, lines }
     }
 
     /// Asks it to end, and waits until it has.
     fn end(&mut self) {
-        harness::signal(&self.child, libc::SIGTERM);
-        assert!(self.child.wait_in_time().unwrap().success());
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.child.kill();
-        let _reaped = self.child.wait();
+        self.child.terminate().unwrap();
     }
 }

@@ -1,10 +1,9 @@
 //! Tests the export of logs with the OTLP receiver of the OpenTelemetry Collector.
 
-use crate::harness::{Cluster, Lines, eventually, own_address, tool};
+use crate::harness::{Cluster, eventually, own_address, tool};
 use crate::printer::{apply, create_namespace, run, spec};
-use crate::prometheus::Process;
 use dhow_client::{Client, Config};
-use dhow_testing::skip;
+use dhow_testing::{Lines, Process, skip};
 use http::Method;
 use serde_json::{Value, json};
 use std::net::TcpListener;
@@ -47,8 +46,8 @@ fn logs_reach_a_collector_after_its_outage_and_restarts_of_the_node() {
     });
     assert!(cluster.stop().success());
 
-    let mut receiver = Process(Command::new(receiver).arg(address).stdout(Stdio::piped()).spawn().unwrap());
-    let received = Lines::read("collector", receiver.0.stdout.take().unwrap());
+    let mut receiver = Process::spawn(Command::new(receiver).arg(address).stdout(Stdio::piped())).unwrap();
+    let received = Lines::read("collector", receiver.stdout.take().unwrap());
     let record = |text: &str| serde_json::from_str::<Value>(&received.line_with(text)).unwrap();
     let cluster = Cluster::start(dir.path(), &flags);
     let first = &record("first")["resource"];

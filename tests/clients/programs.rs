@@ -2,7 +2,7 @@
 //! few requests in one namespace. Those must succeed, and all others must be denied. The Java program uses the
 //! kubeconfig that the cluster writes.
 
-use crate::harness::{Cluster, eventually, text};
+use crate::harness::{Cluster, DHOW, eventually, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_testing::{CommandExt as _, skip};
@@ -88,7 +88,7 @@ fn run(language: &str, kubeconfig: &str) -> Option<String> {
 
 /// Sets up the account and returns the path of its kubeconfig.
 fn kubeconfig(cluster: &Cluster) -> String {
-    let dhow = env!("CARGO_BIN_EXE_dhow");
+    let dhow = DHOW;
     let get = |what: &str| {
         let found = cluster.run(dhow, &["get", what, "--namespace", "team", "-o", "json"]);
         serde_json::from_slice::<Value>(&found.stdout).map_err(|_| text(&found.stderr))

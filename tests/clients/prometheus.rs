@@ -1,16 +1,15 @@
 //! Tests `samples/prometheus` with `promtool`, and with a real Prometheus that scrapes a cluster.
 
-use crate::harness::{Lines, ON_FULL_DISKS, eventually, has_programs, own_address, text, tool};
+use crate::harness::{eventually, has_programs, launcher, own_address, text, tool};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use dhow_testing::{ChildExt as _, CommandExt as _, skip};
+use dhow_testing::{ChildExt as _, CommandExt as _, Lines, Node, ON_FULL_DISKS, Process, skip};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../samples/prometheus");
 
 /// The address in `prometheus.yaml` that users replace.
@@ -63,9 +62,8 @@ fn prometheus_scrapes_a_cluster_and_notices_a_dead_control_node() {
     let token = first.dhow(&["token", "create", "--control"]);
     let join = ["--join", &first.url, "--token", token.trim()];
     let [_second, third] = ["b", "c"].map(|name| Server::start(dir.path(), name, &join));
-    let mut agent = Command::new(DHOW);
-    agent.args(["agent", "--name", "edge", "--server", &first.url, "--token", token.trim()]).args(ON_FULL_DISKS);
-    let _agent = Process(agent.arg("--data-dir").arg(dir.path().join("edge")).stdout(Stdio::null()).spawn().unwrap());
+    let agent = launcher().agent(dir.path().join("edge"), &first.url).args(["--name", "edge", "--token", token.trim()]);
+    let _agent = agent.args(ON_FULL_DISKS).stdout(Stdio::null()).spawn().unwrap();
     first.dhow(&["apply", "-f", &format!("{SAMPLE}/rbac.yaml")]);
     first.dhow(&["apply", "-f", &write(dir.path(), "pod.yaml", POD)]);
 
@@ -174,30 +172,17 @@ fn write(dir: &Path, name: &str, content: &str) -> String {
     dir.join(name).display().to_string()
 }
 
-/// A child process that is killed when it is dropped.
-pub struct Process(pub Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _killed = self.0.kill();
-        let _reaped = self.0.wait();
-    }
-}
-
 /// A running control node.
 struct Server {
-    _process: Process,
+    _node: Node,
     url: String,
     kubeconfig: PathBuf,
 }
 
 impl Server {
     fn start(dir: &Path, name: &str, more: &[&str]) -> Self {
-        let mut command = Command::new(DHOW);
-        command.args(["server", "--bind", "127.0.0.1:0", "--name", name, "--data-dir"]).arg(dir.join(name)).args(more);
-        let mut process = Process(command.stdout(Stdio::piped()).spawn().unwrap());
-        let url = Lines::read("dhow server", process.0.stdout.take().unwrap()).after("ready: ");
-        Self { _process: process, url, kubeconfig: dir.join(name).join("dhow.kubeconfig") }
+        let node = launcher().server(dir.join(name), "127.0.0.1:0").flag("--name", name).args(more).start().unwrap();
+        Self { url: node.ready().to_owned(), _node: node, kubeconfig: dir.join(name).join("dhow.kubeconfig") }
     }
 
     fn address(&self) -> &str {
@@ -205,8 +190,7 @@ impl Server {
     }
 
     fn try_dhow(&self, args: &[&str]) -> Result<String, String> {
-        let output = Command::new(DHOW).env("KUBECONFIG", &self.kubeconfig).args(args).output_in_time().unwrap();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        launcher().client(&self.kubeconfig).args(args).try_run()
     }
 
     /// Retries, because a busy machine can cause an election.
@@ -242,8 +226,8 @@ impl Prometheus {
         let address = TcpListener::bind((own_address(dir), 0)).unwrap().local_addr().unwrap();
         let mut command = Command::new(tool("prometheus"));
         command.current_dir(dir).args(["--config.file", &config, "--web.listen-address", &address.to_string()]);
-        let mut process = Process(command.stderr(Stdio::piped()).spawn().unwrap());
-        Lines::read("prometheus", process.0.stderr.take().unwrap()).line_with("Server is ready");
+        let mut process = Process::spawn(command.stderr(Stdio::piped())).unwrap();
+        Lines::read("prometheus", process.stderr.take().unwrap()).line_with("Server is ready");
         Self { _process: process, address }
     }
 

@@ -1,8 +1,8 @@
 //! Runs the commands of the pages in `docs/start` as they are written. `docs/internals/testing.md` has the notation.
 
-use crate::harness::{Lines, TIMEOUT, find_kubectl, has_programs};
+use crate::harness::{DHOW, TIMEOUT, find_kubectl, has_programs};
 use crate::helm::find_helm;
-use dhow_testing::{Capability, CommandExt as _, skip, skip_unsupported};
+use dhow_testing::{Capability, CommandExt as _, Lines, skip, skip_unsupported};
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -108,7 +108,7 @@ impl Shell {
             .env_clear()
             .env("PATH", std::env::var_os("PATH").unwrap())
             .env("HOME", home)
-            .envs([("DHOW", env!("CARGO_BIN_EXE_dhow")), ("ROOT", ROOT)])
+            .envs([("DHOW", DHOW), ("ROOT", ROOT)])
             .envs(tools)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

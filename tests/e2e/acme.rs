@@ -2,30 +2,17 @@
 //! Let's Encrypt does.
 
 use std::net::{IpAddr, TcpListener};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use dhow_testing::{CommandExt as _, skip};
+use dhow_testing::{CommandExt as _, Process, skip};
 use serde_json::{Value as Tree, json};
 
 use crate::harness::{Cluster, eventually, find_kubectl, has_programs, own_address, reserve_processors, text, tool};
 
-/// A program that ends with the test.
-struct Running(Child);
-
-impl Running {
-    /// Starts one of those that `.ci/install acme` installs; `None` if it is not there.
-    fn start(name: &str, args: &[&str]) -> Option<Self> {
-        let mut command = Command::new(tool(name));
-        command.args(args).env("PEBBLE_VA_NOSLEEP", "1").stdout(Stdio::null()).stderr(Stdio::null());
-        command.spawn().ok().map(Self)
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _killed = self.0.kill();
-        let _reaped = self.0.wait();
-    }
+/// Starts a program that `.ci/install acme` installs; `None` if it is not there.
+fn start(name: &str, args: &[&str]) -> Option<Process> {
+    let mut command = Command::new(tool(name));
+    Process::spawn(command.args(args).env("PEBBLE_VA_NOSLEEP", "1").stdout(Stdio::null()).stderr(Stdio::null())).ok()
 }
 
 fn free_port(ip: IpAddr) -> u16 {
@@ -55,7 +42,7 @@ fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
         ["-tlsalpn01", ""],
         ["-doh", ""],
     ];
-    let Some(_names) = Running::start("pebble-challtestsrv", by_name.as_flattened()) else {
+    let Some(_names) = start("pebble-challtestsrv", by_name.as_flattened()) else {
         return skip("Pebble is not installed: run `.ci/install acme`");
     };
     let san = format!("subjectAltName=IP:{ip}");
@@ -73,7 +60,7 @@ fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
         "profiles": {"default": {"description": "short", "validityPeriod": 12}},
     }});
     std::fs::write(&config, settings.to_string()).unwrap();
-    let _authority = Running::start("pebble", &["-config", &config, "-dnsserver", &names]).unwrap();
+    let _authority = start("pebble", &["-config", &config, "-dnsserver", &names]).unwrap();
 
     let (directory, http) = (format!("https://{ip}:{directory}/dir"), http.to_string());
     let account = ["--acme-email", "admin@example.com", "--acme-directory", &directory, "--acme-ca-file", &certificate];

@@ -4,12 +4,11 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use dhow_testing::ChildExt as _;
+use dhow_testing::ON_FULL_DISKS;
 
-use crate::harness::{ON_FULL_DISKS, eventually, own_address, signal};
-use crate::members::{Member, Process};
+use crate::harness::{eventually, launcher, own_address};
+use crate::members::Member;
 
 /// A pod that says what a file of its volume holds, whose name its environment has.
 const SPEAKER: &str = "
@@ -63,13 +62,8 @@ fn pods_start_with_their_node_though_no_control_node_answers() {
     let mut server = Member::first(dir.path());
     server.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
     let token = server.dhow(&["token", "create", "--agent"]);
-    let agent = |token: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", &server.url, "--name", "device", "--data-dir"]).arg(&data);
-        command.args(ON_FULL_DISKS).args(token);
-        command
-    };
-    let (first, _ready) = Process::start(&mut agent(&["--token", token.trim()]));
+    let agent = || launcher().agent(&data, &server.url).flag("--name", "device").args(ON_FULL_DISKS);
+    let first = agent().flag("--token", token.trim()).start().unwrap();
     let manifest = dir.path().join("speaker.yaml");
     fs::write(&manifest, SPEAKER).unwrap();
     server.dhow(&["apply", "-f", manifest.to_str().unwrap()]);
@@ -79,12 +73,12 @@ fn pods_start_with_their_node_though_no_control_node_answers() {
         if known.contains("\"phase\":\"Running\"") { Ok(()) } else { Err(known) }
     });
 
-    let mut again = agent(&[]);
+    let mut again = agent();
     drop(first);
     fs::write(&manifest, SPEAKER.replace("a word", "changed offline")).unwrap();
     server.dhow(&["apply", "-f", manifest.to_str().unwrap()]);
     server.kill();
-    let _second = Process(again.spawn().unwrap());
+    let _second = again.spawn().unwrap();
     is_spoken(&data, 2);
 
     // From now on the control node's word holds.
@@ -194,11 +188,9 @@ fn routes_policies_secrets_and_finished_work_survive_offline_reboots() {
     let at = TcpListener::bind((own_address(&data), 0)).unwrap().local_addr().unwrap();
     let boot = |flags: &[&str]| {
         logs(&data, "").iter().for_each(|log| fs::remove_file(log).unwrap());
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", &url, "--name", "device", "--token", token.trim()]);
-        command.args(["--node-ip", &at.ip().to_string(), "--ingress-http-port", &at.port().to_string()]);
-        command.arg("--data-dir").arg(&data).arg("--allow-host-path").arg(&out);
-        Process(command.args(ON_FULL_DISKS).args(flags).spawn().unwrap())
+        let agent = launcher().agent(&data, &url).args(["--name", "device", "--token", token.trim()]);
+        let agent = agent.args(["--node-ip", &at.ip().to_string(), "--ingress-http-port", &at.port().to_string()]);
+        agent.flag("--allow-host-path", &out).args(ON_FULL_DISKS).args(flags).spawn().unwrap()
     };
     let is_isolated = || {
         for (pod, is_denied) in [("_free_", false), ("_caged_", true)] {
@@ -225,8 +217,7 @@ fn routes_policies_secrets_and_finished_work_survive_offline_reboots() {
     // The mark waits for a sync of the whole file system, which can take longer than an agent may take to stop.
     eventually(|| saved("last-known.copy").find("initialized/").ok_or("the init container is not marked".to_owned()));
     // An orderly shutdown leaves EndpointSlices in which the Pods are not ready.
-    signal(&device.0, libc::SIGTERM);
-    assert!(device.0.wait_in_time().unwrap().success());
+    device.terminate().unwrap();
     assert!(saved("last-known").contains("secret/default/till") && !saved("last-known").contains("NDcxMQ"));
     server.kill();
 

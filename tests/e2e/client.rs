@@ -1,12 +1,10 @@
 //! Tests the everyday commands of the `dhow` client against a cluster.
 
-use crate::harness::{Cluster, Lines, ON_FULL_DISKS, eventually, exchange, http_get, text};
-use dhow_testing::CommandExt as _;
+use crate::harness::{Cluster, DHOW, eventually, exchange, http_get, launcher, text};
+use dhow_testing::{CommandExt as _, ON_FULL_DISKS, Process};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 const HELLO: &str = "samples/hello-http/hello-http.wasm";
 /// Answers with other words than [`HELLO`].
 const HELLO_P3: &str = "samples/hello-p3/hello-p3.wasm";
@@ -91,27 +89,9 @@ fn a_spin_application_runs_from_its_directory() {
     assert_eq!([http_get(at, "/env?ROLE"), http_get(at, "/ok")], ["unset", "fine"]);
 }
 
-/// A `dhow port-forward`, ended by its id.
-struct Forward(Child);
-
-impl Drop for Forward {
-    fn drop(&mut self) {
-        // It may have ended: then there is nothing to kill, and nothing to reap.
-        let _killed = self.0.kill();
-        let _reaped = self.0.wait();
-    }
-}
-
-fn forward(cluster: &Cluster, args: &[&str]) -> (Forward, SocketAddr) {
-    let mut process = Command::new(DHOW)
-        .env("KUBECONFIG", cluster.kubeconfig())
-        .arg("port-forward")
-        .args(args)
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let lines = Lines::read("port-forward", process.stdout.take().unwrap());
-    let forward = Forward(process);
+fn forward(cluster: &Cluster, args: &[&str]) -> (Process, SocketAddr) {
+    let (forward, lines) =
+        Process::with_lines("port-forward", cluster.client().arg("port-forward").args(args)).unwrap();
     let line = lines.after("Forwarding from ");
     let address = line.split(' ').next().and_then(|address| address.parse().ok());
     (forward, address.unwrap_or_else(|| panic!("{line}")))
@@ -190,7 +170,7 @@ struct Down<'a>(&'a Path);
 impl Drop for Down<'_> {
     fn drop(&mut self) {
         // It may have been stopped.
-        let _stopped = Command::new(DHOW).args(["down", "--data-dir"]).arg(self.0).output_in_time();
+        let _stopped = launcher().command().args(["down", "--data-dir"]).arg(self.0).output_in_time();
     }
 }
 
@@ -201,7 +181,7 @@ fn a_cluster_joins_a_kubeconfig_and_runs_in_the_background() {
     std::fs::write(&config, "clusters: [{name: prod, cluster: {server: 'https://prod:1'}}]\ncurrent-context: prod\n")
         .unwrap();
     let dhow = |args: &[&str], data: &Path| {
-        let mut command = Command::new(DHOW);
+        let mut command = launcher().command();
         let output =
             command.env("KUBECONFIG", &config).args(args).arg("--data-dir").arg(data).output_in_time().unwrap();
         (output.status.success(), text(&output.stdout), text(&output.stderr))
@@ -213,7 +193,7 @@ fn a_cluster_joins_a_kubeconfig_and_runs_in_the_background() {
     assert!(is_up && said.contains("ready: https://127.0.0.1:"), "{said}{err}");
     let merged = std::fs::read_to_string(&config).unwrap();
     assert!(merged.contains("https://prod:1") && merged.contains("current-context: dhow\n"), "{merged}");
-    let nodes = Command::new(DHOW).env("KUBECONFIG", &config).args(["get", "nodes"]).output_in_time().unwrap();
+    let nodes = launcher().client(&config).args(["get", "nodes"]).output_in_time().unwrap();
     assert!(text(&nodes.stdout).contains("Ready"), "{nodes:?}");
 
     let (again, _, err) = dhow(&up, &data);

@@ -1,6 +1,6 @@
 //! Tests the flags that commands share, the rollouts of StatefulSets and DaemonSets, and draining.
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, DHOW};
 use crate::printer::apply;
 use serde_json::{Value as Tree, json};
 
@@ -10,7 +10,7 @@ fn ok(cluster: &Cluster, line: &str) -> String {
 
 #[track_caller]
 fn refused(cluster: &Cluster, line: &str, expected: &str) {
-    let error = cluster.refused(env!("CARGO_BIN_EXE_dhow"), &line.split(' ').collect::<Vec<_>>());
+    let error = cluster.refused(DHOW, &line.split(' ').collect::<Vec<_>>());
     assert!(error.contains(expected), "{line}: {error}");
 }
 

@@ -2,18 +2,14 @@
 
 mod targets;
 
-use crate::harness::{ON_FULL_DISKS, eventually};
-use crate::members::{Member, Process};
+use crate::harness::eventually;
+use crate::members::Member;
+use dhow_testing::Node;
 use std::path::Path;
-use std::process::Command;
 
 /// An agent whose programs the control node compiles.
-pub(crate) fn agent(server: &Member, dir: &Path, name: &str, more: &[&str]) -> Process {
-    let token = server.dhow(&["token", "create", "--agent"]);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-    command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", name]);
-    command.args(["--compile", "control-node"]).args(ON_FULL_DISKS).args(more);
-    Process::start(command.arg("--data-dir").arg(dir.join(name))).0
+pub(crate) fn agent(server: &Member, dir: &Path, name: &str, more: &[&str]) -> Node {
+    server.agent(dir.join(name), name).flag("--compile", "control-node").args(more).start().unwrap()
 }
 
 /// A Deployment on one node, called as the node is.

@@ -1,13 +1,10 @@
 //! Tests `dhow compose` against a cluster.
 
-use crate::harness::{Cluster, Lines, eventually, http_get, signal, text};
-use dhow_testing::ChildExt as _;
+use crate::harness::{Cluster, DHOW, eventually, http_get, text};
+use dhow_testing::{ChildExt as _, Process};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::{Command, Stdio};
-
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 
 /// `check` runs once `my_web` is healthy, which needs the file that `prepare` writes before it.
 const SHOP: &str = r#"
@@ -266,12 +263,11 @@ fn a_project_starts_in_order_and_is_removed() {
 
     // In the foreground, it prints logs until it is interrupted.
     let text = "services: {a: {image: dhow.dev/toolbox, command: [sh, -c, echo ahoy; sleep 600]}}";
-    let mut up = Command::new(DHOW);
+    let mut up = cluster.client();
     up.args(["compose", "-f", &cluster.manifest("other.yaml", text), "-p", "attached", "up"]);
-    let mut up = up.env("KUBECONFIG", cluster.kubeconfig()).stdout(Stdio::piped()).spawn().unwrap();
-    let lines = Lines::read("dhow compose up", up.stdout.take().unwrap());
+    let (mut up, lines) = Process::with_lines("dhow compose up", &mut up).unwrap();
     lines.line_with("| ahoy");
-    signal(&up, libc::SIGINT);
+    up.signal(libc::SIGINT).unwrap();
     assert!(up.wait_in_time().unwrap().success());
     assert_eq!(cluster.dhow(&["get", "pods", "-n", "attached", "-o", "name"]), "");
     assert!(compose("-p attached down -v").contains("namespace/attached deleted"));

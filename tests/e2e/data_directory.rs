@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use dhow_testing::ChildExt as _;
+use dhow_testing::ON_FULL_DISKS;
 
-use crate::harness::{ON_FULL_DISKS, eventually, signal};
-use crate::members::{Member, Process};
+use crate::harness::{eventually, launcher};
+use crate::members::Member;
 
 /// A schedule that needs an image, a ConfigMap and a Secret, and that leaves a file outside the data directory.
 const WORK: &str = r#"
@@ -76,11 +75,9 @@ fn a_device_joins_late_and_starts_offline_with_any_file_damaged() {
     let (url, token) = (server.url.clone(), server.dhow(&["token", "create", "--agent"]));
     let boot = |flags: &[&str]| {
         files_below(&out).keys().for_each(|mark| fs::remove_file(mark).unwrap());
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", &url, "--keep-secrets", "--compile", "control-node"]).args(ON_FULL_DISKS);
-        command.args(["--serial-port", "scale=/dev/null", "--data-dir"]).arg(&data).arg("--allow-host-path").arg(&out);
-        command.env("DHOW_LOG", "warn,dhow_files=info");
-        Process(command.args(flags).stderr(File::create(&log).unwrap()).spawn().unwrap())
+        let agent = launcher().agent(&data, &url).args(["--keep-secrets", "--compile", "control-node"]);
+        let agent = agent.args(ON_FULL_DISKS).flag("--serial-port", "scale=/dev/null").flag("--allow-host-path", &out);
+        agent.env("DHOW_LOG", "warn,dhow_files=info").args(flags).stderr(File::create(&log).unwrap()).spawn().unwrap()
     };
     let wait = |what: &str, holds: &dyn Fn(&str) -> bool| {
         eventually(|| {
@@ -104,8 +101,7 @@ fn a_device_joins_late_and_starts_offline_with_any_file_damaged() {
             .find("lastSuccessfulTime")
             .ok_or("no run is reported".to_owned())
     });
-    signal(&device.0, libc::SIGTERM);
-    assert!(device.0.wait_in_time().unwrap().success());
+    device.terminate().unwrap();
     server.kill();
 
     // Without `--name` from here on: the hostname is not `device`.

@@ -1,15 +1,13 @@
 //! `dhow dev`, `build`, `deploy` and `doctor`, with projects whose builds only copy files. `tests/templates` has the
 //! real toolchains.
 
-use crate::harness::{Cluster, Lines, eventually, signal, text};
-use crate::members::Process;
-use dhow_testing::{ChildExt as _, CommandExt as _, wait_until};
+use crate::harness::{Cluster, eventually, launcher, text};
+use dhow_testing::{ChildExt as _, CommandExt as _, Lines, Process, wait_until};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 const COPY: &str = "[build]\ncommand = 'test ! -e broken && cp src/app.wasm app.wasm'\n";
 const SITE: &str = "[build]\ncommand = 'mkdir -p dist && cp page.html dist/index.html'\n";
 
@@ -38,7 +36,7 @@ impl Folder {
     }
 
     fn command(&self, cluster: Option<&Cluster>, args: &[&str]) -> Command {
-        let mut command = Command::new(DHOW);
+        let mut command = launcher().command();
         command.args(args).current_dir(&self.0).env("XDG_DATA_HOME", self.0.with_file_name("data"));
         command.env("KUBECONFIG", cluster.map(Cluster::kubeconfig).unwrap_or_default());
         command
@@ -57,13 +55,13 @@ impl Folder {
     fn dev_on(&self, port: u16, cluster: Option<&Cluster>, more: &[&str]) -> Dev {
         let (reader, writer) = std::io::pipe().unwrap();
         let mut command = self.command(cluster, &["dev", "--port", &port.to_string()]);
-        let process = command.args(more).stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap();
-        Dev { process, lines: Lines::read("dhow dev", reader) }
+        let process = Process::spawn(command.args(more).stdout(writer.try_clone().unwrap()).stderr(writer)).unwrap();
+        Dev { process: process.ending_with(libc::SIGINT), lines: Lines::read("dhow dev", reader) }
     }
 }
 
 struct Dev {
-    process: Child,
+    process: Process,
     lines: Lines,
 }
 
@@ -74,17 +72,8 @@ impl Dev {
     }
 
     fn interrupt(mut self) {
-        signal(&self.process, libc::SIGINT);
+        self.process.signal(libc::SIGINT).unwrap();
         assert!(self.process.wait_in_time().unwrap().success());
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        if self.process.try_wait().unwrap().is_none() {
-            signal(&self.process, libc::SIGINT);
-            let _ended = self.process.wait_in_time();
-        }
     }
 }
 
@@ -152,13 +141,13 @@ fn a_closed_pipe_cleans_up_and_keeps_the_volumes() {
     let (dir, cluster) = start_cluster();
     let folder = visits(dir.path());
     let mut command = folder.command(Some(&cluster), &["dev", "--port", "0"]);
-    let mut dev = Process(command.stdout(Stdio::piped()).spawn().unwrap());
-    let mut lines = BufReader::new(dev.0.stdout.take().unwrap()).lines();
+    let mut dev = Process::spawn(command.stdout(Stdio::piped())).unwrap();
+    let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().contains("ready: ")));
     drop(lines);
     // The rebuild prints a line.
     folder.save_program("samples/visits/visits.wasm", 1);
-    assert!(dev.0.wait_in_time().unwrap().success());
+    assert!(dev.wait_in_time().unwrap().success());
     assert_eq!(cluster.dhow(&["get", "deployments", "-o", "name"]), "");
     assert_eq!(cluster.dhow(&["get", "pvc", "-o", "name"]).lines().count(), 1);
 }

@@ -1,7 +1,7 @@
 //! Breaks a healthy cluster in the ways of `diagnosis/faults.yaml`, one at a time. `dhow status` must name each cause,
 //! and report nothing after the repair.
 
-use crate::harness::{Cluster, eventually, get_once, text};
+use crate::harness::{Cluster, DHOW, eventually, get_once, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::kinds::Kinds;
@@ -11,7 +11,6 @@ use dhow_pki::{Ca, San, Subject, Usage};
 use serde_json::{Value as Tree, json};
 use tokio::runtime::Runtime;
 
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 const DAY_MS: i64 = 86_400_000;
 
 #[test]

@@ -6,7 +6,8 @@
 mod greenhouse;
 
 use crate::harness::eventually;
-use crate::members::{Member, Process};
+use crate::members::Member;
+use dhow_testing::{Launch, Node};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -22,12 +23,12 @@ fn device() {
     }
 }
 
-fn start(server: &Member, device: &Path) -> Process {
+fn start(server: &Member, device: &Path) -> Node {
     let token = server.dhow(&["token", "create", "--agent"]);
     let mut command = Command::new(std::env::current_exe().unwrap());
     // The test harness takes the sample's arguments for names of further tests, which there are none of.
     command.args(["embedded::device", "--exact", "--nocapture", "--test-threads=2", &server.url, token.trim()]);
-    Process::start(command.arg(device).env(DEVICE, "1")).0
+    Launch::from(command).args([device]).env(DEVICE, "1").start().unwrap()
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests what the Pods of a site can reach, with real agents that enter and leave their sites.
 
-use crate::harness::{Cluster, eventually, http_get};
+use crate::harness::{Cluster, DHOW, eventually, http_get};
 
 /// A Pod and its Service.
 const APP: &str = "
@@ -47,7 +47,7 @@ fn a_site_reaches_its_own_and_shared_services_and_no_other_site() {
     let apply = |namespace: &str, text: &str| {
         let manifest = cluster.manifest("objects.yaml", text);
         eventually(|| {
-            let done = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["apply", "-n", namespace, "-f", &manifest]);
+            let done = cluster.run(DHOW, &["apply", "-n", namespace, "-f", &manifest]);
             if done.status.success() { Ok(()) } else { Err(crate::harness::text(&done.stderr)) }
         });
     };

@@ -1,8 +1,6 @@
 //! Tests `--hardened` on a cluster that already has a Site, a Pod and a join token.
 
-use crate::harness::{Cluster, eventually, get_once, http_get, text};
-
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
+use crate::harness::{Cluster, DHOW, eventually, get_once, http_get, text};
 
 const OBJECTS: &str = "
 {apiVersion: dhow.dev/v1alpha1, kind: Site, metadata: {name: shop}, spec: {}}

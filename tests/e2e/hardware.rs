@@ -1,7 +1,8 @@
 //! Tests agents on devices: `samples/sensor` with a pseudo-terminal as its serial port, and a small address space.
 
-use crate::harness::{Lines, ON_FULL_DISKS, TIMEOUT, eventually, get_once, http_get, own_address};
-use crate::members::{Member, Process};
+use crate::harness::{TIMEOUT, eventually, get_once, http_get, own_address};
+use crate::members::Member;
+use dhow_testing::{Launch, Lines};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -10,7 +11,6 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::Command;
 
 const RESOURCE: &str = "serial.dhow.dev/sensor";
 
@@ -46,12 +46,8 @@ fn plug(path: &Path) -> File {
     master
 }
 
-fn agent_command(server: &Member, dir: &Path) -> Command {
-    let token = server.dhow(&["token", "create", "--agent"]);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-    command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", "device"]);
-    command.args(["--compile", "control-node"]).args(ON_FULL_DISKS).arg("--data-dir").arg(dir.join("device"));
-    command
+fn device(server: &Member, dir: &Path) -> Launch {
+    server.agent(dir.join("device"), "device").flag("--compile", "control-node")
 }
 
 fn apply_pod(server: &Member, dir: &Path, name: &str, spec: &Value) {
@@ -65,16 +61,16 @@ fn apply_pod(server: &Member, dir: &Path, name: &str, spec: &Value) {
 fn slow_clients_of_one_pod_do_not_exhaust_a_small_address_space() {
     let dir = tempfile::tempdir().unwrap();
     let (server, ip) = (Member::first(dir.path()), own_address(dir.path()));
-    let mut command = agent_command(&server, dir.path());
+    let mut agent = device(&server, dir.path());
     let limit = libc::rlimit { rlim_cur: 512 << 30, rlim_max: 512 << 30 };
     // SAFETY: setrlimit(2) is async-signal-safe, and only reads `limit`.
     unsafe {
-        command.pre_exec(move || match libc::setrlimit(libc::RLIMIT_AS, &raw const limit) {
+        agent.command.pre_exec(move || match libc::setrlimit(libc::RLIMIT_AS, &raw const limit) {
             0 => Ok(()),
             _ => Err(std::io::Error::last_os_error()),
         });
     }
-    let _agent = Process::start(command.args(["--node-ip", &ip.to_string()]));
+    let _agent = agent.flag("--node-ip", ip.to_string()).start().unwrap();
     server.dhow(&["push", "tests/guests/http.wasm", "http:1.0"]);
     let [busy, neighbor] = ["busy", "neighbor"].map(|name| {
         let at = TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap();
@@ -112,7 +108,7 @@ fn slow_clients_of_one_pod_do_not_exhaust_a_small_address_space() {
 fn only_the_pod_that_holds_a_serial_port_reads_it_and_it_survives_unplugging() {
     let dir = tempfile::tempdir().unwrap();
     let (server, tty) = (Member::first(dir.path()), dir.path().join("tty"));
-    let start_agent = |more: &[&str]| Process::start(agent_command(&server, dir.path()).args(more)).0;
+    let start_agent = |more: &[&str]| device(&server, dir.path()).args(more).start().unwrap();
     let agent = start_agent(&["--serial-port", &format!("sensor={}", tty.display())]);
     let get = |kind: &str, name: &str| -> Value {
         serde_json::from_str(&server.dhow(&["get", kind, name, "-o", "json"])).unwrap()

@@ -1,13 +1,12 @@
 //! Starts the built `dhow` as a child process, runs commands against it, and locates the tools that tests need.
 
-use dhow_testing::{ChildExt as _, CommandExt as _, SharedCode, skip};
+use dhow_testing::{ChildExt as _, CommandExt as _, Dhow, Node, ON_FULL_DISKS, SharedCode, require_programs, skip};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::io::{BufRead as _, BufReader, Read, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::mpsc;
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 /// How long anything may take before the test fails. Generous: the machine may be busy, and nothing waits for it
@@ -17,8 +16,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(20);
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(750);
 
-/// No Pod has to leave because somebody else has filled the disk of the machine that runs the tests.
-pub const ON_FULL_DISKS: [&str; 2] = ["--eviction-hard", "memory.available<1Mi"];
+pub const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 
 /// The oldest minor version of `kubectl` that the tests support.
 const KUBECTL_MINOR_MIN: u32 = 30;
@@ -37,10 +35,13 @@ pub fn reserve_processors() -> RwLockReadGuard<'static, ()> {
     PROCESSORS.read()
 }
 
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
 /// Returns the directory of the tools that `.ci/install` has installed.
 pub fn tools() -> PathBuf {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    std::env::var_os("GUEST_TOOLS").map_or_else(|| root.join("target/guest-tools"), Into::into)
+    std::env::var_os("GUEST_TOOLS").map_or_else(|| root().join("target/guest-tools"), Into::into)
 }
 
 /// Returns the path of a tool that `.ci/install` has installed, or else its name, to be found on `PATH`.
@@ -52,12 +53,9 @@ pub fn tool(name: &str) -> String {
 /// Checks that all of these programs are on `PATH`, and reports the test as skipped if one is not.
 #[track_caller]
 pub fn has_programs(programs: &[&str]) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let missing = programs.iter().find(|name| !std::env::split_paths(&path).any(|dir| dir.join(name).is_file()));
-    if let Some(name) = missing {
-        skip(format!("`{name}` is not installed"));
-    }
-    missing.is_none()
+    let Err(missing) = require_programs(programs) else { return true };
+    missing.skip();
+    false
 }
 
 /// Returns `kubectl` and its minor version, or reports the test as skipped. `DHOW_TEST_KUBECTL` selects another program.
@@ -76,57 +74,6 @@ pub fn find_kubectl() -> Option<(String, u32)> {
     found
 }
 
-/// The output of a running process, line by line. It is also shown if the test fails.
-pub struct Lines(mpsc::Receiver<String>);
-
-impl Lines {
-    pub fn read(name: &'static str, pipe: impl Read + Send + 'static) -> Self {
-        let (sender, lines) = mpsc::channel();
-        std::thread::spawn(move || {
-            // Drains the pipe even after the receiver is gone, so that the process never blocks on it.
-            for line in BufReader::new(pipe).lines().map_while(Result::ok) {
-                #[allow(clippy::print_stderr, reason = "the test harness captures it")]
-                {
-                    eprintln!("{name}: {line}");
-                }
-                let _sent = sender.send(line);
-            }
-        });
-        Self(lines)
-    }
-
-    /// Waits for the next line that contains `text`, and returns it.
-    #[track_caller]
-    pub fn line_with(&self, text: &str) -> String {
-        self.line_within(text, TIMEOUT)
-    }
-
-    /// Like [`Lines::line_with`], with another timeout.
-    #[track_caller]
-    pub fn line_within(&self, text: &str, timeout: Duration) -> String {
-        let (deadline, mut seen) = (Instant::now() + timeout, Vec::new());
-        loop {
-            match self.0.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-                Ok(line) if line.contains(text) => return line,
-                Ok(line) => seen.push(line),
-                Err(why) => panic!("no line contains `{text}` ({why}); the output was: {seen:?}"),
-            }
-        }
-    }
-
-    /// Returns the lines that have arrived, without waiting for more.
-    #[allow(dead_code, reason = "only one of the two test programs uses it")]
-    pub fn try_iter(&self) -> impl Iterator<Item = String> {
-        self.0.try_iter()
-    }
-
-    /// Waits for the next line that contains `text`, and returns what follows it.
-    #[track_caller]
-    pub fn after(&self, text: &str) -> String {
-        self.line_with(text).split_once(text).unwrap().1.to_owned()
-    }
-}
-
 /// An address of this machine for the cluster in `data` alone, where there are more than one: node ports are few, and two
 /// clusters that run at a time may give out the same.
 pub fn own_address(data: &Path) -> IpAddr {
@@ -139,50 +86,48 @@ pub fn own_address(data: &Path) -> IpAddr {
 /// Returns the code that the built `dhow` has compiled in the tests that use this name.
 pub fn shared_code(name: &str) -> SharedCode {
     let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join("code").join(name);
-    SharedCode::new(root, &[Path::new(env!("CARGO_BIN_EXE_dhow"))]).unwrap()
+    SharedCode::new(root, &[Path::new(DHOW)]).unwrap()
+}
+
+/// Returns the launcher of the built binary, whose nodes share compiled code with those of all other tests.
+pub fn launcher() -> Dhow<'static> {
+    Dhow::new(DHOW).sharing(shared_code("nodes"))
+}
+
+/// Returns the command of a client of the control node in `data`. It runs in the root of the repository.
+pub fn client_of(launcher: &Dhow<'_>, data: &Path) -> Command {
+    let mut command = launcher.client(data.join("dhow.kubeconfig"));
+    command.current_dir(root()).env("HOME", data);
+    command
 }
 
 /// A running `dhow up`.
 pub struct Cluster {
-    process: Child,
-    url: String,
+    node: Node,
     address: IpAddr,
     data: PathBuf,
-    shares_code: bool,
 }
 
 impl Cluster {
-    /// Starts a cluster in `data` and waits until it says that it is ready. Its nodes get the code that other tests'
-    /// clusters have compiled, and share their own when it ends.
+    /// Starts a cluster in `data`, and waits until it is ready.
     pub fn start(data: &Path, more: &[&str]) -> Self {
-        let mut cluster = Self::start_without_code(data, more);
-        for cache in cluster.code_caches() {
-            shared_code("clusters").copy_to(&cache).unwrap();
-        }
-        cluster.shares_code = true;
-        cluster
+        Self::start_with(&launcher(), own_address(data), data, more)
     }
 
     /// Starts a cluster that shares no code, for tests of the compiler or its cache, and for large programs.
     pub fn start_without_code(data: &Path, more: &[&str]) -> Self {
-        Self::start_on(own_address(data), data, more)
+        Self::start_with(&Dhow::new(DHOW), own_address(data), data, more)
     }
 
-    /// The same on an address that others may have as well. `127.0.0.1` goes with one of IPv6.
+    /// Starts a cluster on an address that others may have as well. `127.0.0.1` goes with one of IPv6.
     pub fn start_on(address: IpAddr, data: &Path, more: &[&str]) -> Self {
+        Self::start_with(&launcher(), address, data, more)
+    }
+
+    fn start_with(launcher: &Dhow<'_>, address: IpAddr, data: &Path, more: &[&str]) -> Self {
         let calm: &[&str] = if more.contains(&ON_FULL_DISKS[0]) { &[] } else { &ON_FULL_DISKS };
-        let mut process = Command::new(env!("CARGO_BIN_EXE_dhow"))
-            .args(["up", "--bind", &format!("{address}:0"), "--data-dir"])
-            .arg(data)
-            .args(calm)
-            .args(more)
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let lines = Lines::read("dhow up", process.stdout.take().unwrap());
-        let mut cluster = Self { process, url: String::new(), address, data: data.to_owned(), shares_code: false };
-        cluster.url = format!("https://{}", lines.after("ready: https://"));
-        cluster
+        let node = launcher.up(data, format!("{address}:0")).args(calm).args(more).start().unwrap();
+        Self { node, address, data: data.to_owned() }
     }
 
     /// Where the kubeconfig is.
@@ -190,34 +135,20 @@ impl Cluster {
         self.data.join("dhow.kubeconfig")
     }
 
-    /// Sends a signal by process id.
-    pub fn signal(&self, signal: i32) {
-        self::signal(&self.process, signal);
-    }
-
     /// Kills the process without warning.
     pub fn kill(mut self) {
-        self.signal(libc::SIGKILL);
-        self.process.wait_in_time().unwrap();
+        self.node.signal(libc::SIGKILL).unwrap();
     }
 
     /// Asks the process to end and returns how it did.
     pub fn stop(mut self) -> std::process::ExitStatus {
-        self.signal(libc::SIGTERM);
-        self.process.wait_in_time().unwrap()
+        self.node.signal(libc::SIGTERM).unwrap();
+        self.node.wait_in_time().unwrap()
     }
 
     /// Runs a command against the cluster and returns what it said.
     pub fn run(&self, program: impl AsRef<std::ffi::OsStr>, args: &[&str]) -> Output {
-        let program = program.as_ref();
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-        Command::new(program)
-            .current_dir(root)
-            .env("KUBECONFIG", self.kubeconfig())
-            .env("HOME", &self.data)
-            .args(args)
-            .output_in_time()
-            .unwrap()
+        client_of(&Dhow::new(program), &self.data).args(args).output_in_time().unwrap()
     }
 
     /// As [`Cluster::run`], and it must succeed; returns its standard output.
@@ -237,10 +168,15 @@ impl Cluster {
         text(&output.stderr)
     }
 
+    /// Returns the command of our own client, for a test that needs more than its output.
+    pub fn client(&self) -> Command {
+        client_of(&launcher(), &self.data)
+    }
+
     /// Runs our own client.
     #[track_caller]
     pub fn dhow(&self, args: &[&str]) -> String {
-        self.ok(env!("CARGO_BIN_EXE_dhow"), args)
+        self.ok(DHOW, args)
     }
 
     /// Pushes the sample images.
@@ -260,19 +196,9 @@ impl Cluster {
         }
     }
 
-    /// Empty if the test has removed its directory already.
-    fn code_caches(&self) -> impl Iterator<Item = PathBuf> {
-        std::fs::read_dir(self.data.join("nodes"))
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|node| node.path().join("compiled"))
-    }
-
     /// Writes a manifest of the samples with its fixed node ports left out, so that tests do not share ports.
     pub fn sample(&self, path: &str) -> String {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-        let text = std::fs::read_to_string(root.join(path)).unwrap();
+        let text = std::fs::read_to_string(root().join(path)).unwrap();
         let text: String =
             text.lines().filter(|line| !line.contains("nodePort:")).map(|line| format!("{line}\n")).collect();
         self.manifest(&path.replace('/', "-"), &text)
@@ -292,7 +218,7 @@ impl Cluster {
 
     /// Where its API is.
     pub fn url(&self) -> &str {
-        &self.url
+        self.node.ready()
     }
 
     /// The address that the cluster has for itself.
@@ -312,27 +238,6 @@ impl Cluster {
         let port = u16::try_from(json["spec"]["ports"][0]["nodePort"].as_u64().unwrap()).unwrap();
         (self.address, port).into()
     }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        // It may have ended: then there is nothing to kill, and nothing to reap.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
-        if self.shares_code {
-            for cache in self.code_caches() {
-                // A failure only makes another test compile.
-                let _shared = shared_code("clusters").add_from(&cache, "");
-            }
-        }
-    }
-}
-
-/// Sends a signal to a process that has not been waited for.
-pub fn signal(process: &Child, signal: i32) {
-    let pid = i32::try_from(process.id()).unwrap();
-    // SAFETY: kill(2) takes two integers; the process is our child and has not been reaped.
-    assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
 }
 
 /// Bytes as text.

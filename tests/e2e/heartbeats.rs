@@ -1,9 +1,8 @@
 //! Tests that control nodes keep a node of a Site alive by its heartbeats, and that its Node says why it was gone.
 
-use crate::harness::{ON_FULL_DISKS, eventually, own_address, reserve_processors};
-use crate::members::{Member, Process};
+use crate::harness::{eventually, own_address, reserve_processors};
+use crate::members::Member;
 use std::collections::BTreeSet;
-use std::process::Command;
 
 const SITE: &str = "{apiVersion: dhow.dev/v1alpha1, kind: Site, metadata: {name: shop}, spec: {heartbeatInterval: 1s}}";
 
@@ -40,13 +39,8 @@ fn heartbeats_outlast_the_leader_and_the_node_says_why_they_stopped() {
     eventually(|| first.try_dhow(&["apply", "-f", file.to_str().unwrap()]));
     let (data, token) = (dir.path().join("till"), first.dhow(&["token", "create", "--agent", "--site", "shop"]));
     let member = &others[0];
-    let start = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", &member.url, "--token", token.trim(), "--name", "till"]);
-        command.args(["--node-ip", &own_address(&data).to_string()]).args(ON_FULL_DISKS).arg("--data-dir").arg(&data);
-        Process::start(&mut command).0
-    };
-    let agent = start();
+    let mut till = member.agent_with(token.trim(), &data, "till").flag("--node-ip", own_address(&data).to_string());
+    let agent = till.start().unwrap();
     wait_for_ready(member, "message", "dhow agent is ready");
     eventually(|| {
         let list = first.try_dhow(&["member", "list"])?;
@@ -58,6 +52,6 @@ fn heartbeats_outlast_the_leader_and_the_node_says_why_they_stopped() {
     assert_eq!(ready(member, "status").unwrap(), "True");
 
     drop(agent);
-    let _agent = start();
+    let _agent = till.start().unwrap();
     wait_for_ready(member, "message", ": the agent was restarted");
 }

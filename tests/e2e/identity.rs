@@ -1,11 +1,11 @@
 //! Tests join tokens, and the deletion, replacement and removal of a node.
 
-use crate::harness::{ON_FULL_DISKS, eventually, own_address, text};
-use crate::members::{Member, Process};
+use crate::harness::{client_of, eventually, launcher, own_address, text};
+use crate::members::Member;
+use dhow_testing::CommandExt as _;
 use std::fs::File;
 use std::io::Write as _;
 use std::os::fd::FromRawFd as _;
-use std::process::Command;
 use std::ptr::null_mut;
 
 /// A program that ends at once.
@@ -60,22 +60,17 @@ fn an_agent_that_lost_the_join_response_joins_with_its_spent_token() {
     let dir = tempfile::tempdir().unwrap();
     let server = Member::first(dir.path());
     let token = server.dhow(&["token", "create", "--once"]);
-    let agent = |machine: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", "n1"]);
-        command.args(ON_FULL_DISKS).arg("--data-dir").arg(dir.path().join(machine));
-        command
-    };
+    let agent = |machine: &str| server.agent_with(token.trim(), dir.path().join(machine), "n1");
     // A directory in the place of the first file keeps the agent from saving the response.
     let [obstacle, pending] = ["ca.crt.copy", "pending.key"].map(|file| dir.path().join("own/identity").join(file));
     std::fs::create_dir_all(&obstacle).unwrap();
     for (machine, error) in [("own", "cannot read or write the identity"), ("other", "expired or used")] {
-        let output = agent(machine).output().unwrap();
+        let output = agent(machine).command.output_in_time().unwrap();
         assert!(text(&output.stderr).contains(error), "{output:?}");
     }
     assert!(std::fs::read_to_string(&pending).unwrap().starts_with("1 n1 "));
     std::fs::remove_dir(obstacle).unwrap();
-    let _agent = Process::start(&mut agent("own")).0;
+    let _agent = agent("own").start().unwrap();
     eventually(|| server.try_dhow(&["get", "node", "n1"]));
     assert!(!pending.exists());
 }
@@ -88,10 +83,8 @@ fn a_node_is_deleted_replaced_and_removed() {
     let log = |machine: &str| std::fs::read_to_string(log_of(machine)).unwrap();
     let start = |machine: &str| {
         let (data, token) = (dir.path().join(machine), server.dhow(&["token", "create", "--name", "n1", "--once"]));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", "n1"]);
-        command.args(["--node-ip", &own_address(&data).to_string()]).args(ON_FULL_DISKS).arg("--data-dir").arg(data);
-        Process::start(command.stderr(File::create(log_of(machine)).unwrap())).0
+        let agent = server.agent_with(token.trim(), &data, "n1").flag("--node-ip", own_address(&data).to_string());
+        agent.stderr(File::create(log_of(machine)).unwrap()).start().unwrap()
     };
     let with_file = |name: &str, bytes: &[u8]| {
         std::fs::write(dir.path().join(name), bytes).unwrap();
@@ -132,7 +125,6 @@ fn on_terminal(server: &Member, args: &[&str], input: &str) -> bool {
     // SAFETY: openpty has just opened both descriptors, and nothing else owns them.
     let (mut ours, theirs) = unsafe { (File::from_raw_fd(ours), File::from_raw_fd(theirs)) };
     ours.write_all(input.as_bytes()).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-    command.env("KUBECONFIG", server.data.join("dhow.kubeconfig")).args(args);
-    command.stdin(theirs.try_clone().unwrap()).stderr(theirs).output().unwrap().status.success()
+    let mut command = client_of(&launcher(), &server.data);
+    command.args(args).stdin(theirs.try_clone().unwrap()).stderr(theirs).output().unwrap().status.success()
 }

@@ -1,12 +1,12 @@
 //! Tests the image life cycle from pull to garbage collection, and the diagnostics available for a program.
 
-use crate::harness::{Cluster, Lines, eventually, exchange, http_get, text};
-use dhow_testing::skip;
+use crate::harness::{Cluster, DHOW, eventually, exchange, http_get, text};
+use dhow_testing::{Lines, Process, skip};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// A pod that traps and wants to be looked at.
 const TRAPPING: &str = "
@@ -137,7 +137,7 @@ fn an_image_is_seen_from_its_push_to_its_trap() {
     let dump = std::fs::read(&core).unwrap();
     assert!(dump.starts_with(b"\0asm") && said.contains(&format!("({} bytes)", dump.len())), "{said}");
     assert!(dump.windows(9).any(|part| part == b"corestack"));
-    let none = cluster.refused(env!("CARGO_BIN_EXE_dhow"), &["coredump", "trapping", "-c", "other"]);
+    let none = cluster.refused(DHOW, &["coredump", "trapping", "-c", "other"]);
     assert!(none.contains("has no core dump"), "{none}");
 
     // The news of the pull, and the node's own list.
@@ -193,22 +193,15 @@ fn an_image_is_seen_from_its_push_to_its_trap() {
         (&["push", "README.md", "text:1.0"], "`README.md` is not a Wasm program: it starts with the bytes"),
         (&["push", "Cargo.toml", "text:1.0"], "`Cargo.toml`: `spin_manifest_version` must be 2"),
     ] {
-        let refused = cluster.refused(env!("CARGO_BIN_EXE_dhow"), args);
+        let refused = cluster.refused(DHOW, args);
         assert!(refused.contains(says), "{args:?}: {refused}");
     }
 }
 
 /// `docker-registry` behind a password.
 struct Registry {
-    process: Child,
+    _process: Process,
     authority: String,
-}
-
-impl Drop for Registry {
-    fn drop(&mut self) {
-        self.process.kill().ok();
-        self.process.wait().ok();
-    }
 }
 
 const BASIC: &str = "cm9ib3Q6c2VjcmV0";
@@ -231,18 +224,11 @@ impl Registry {
             "auth": {"htpasswd": {"realm": "test", "path": htpasswd}}});
         let path = dir.join("registry.yml");
         std::fs::write(&path, config.to_string()).unwrap();
-        let mut process = Command::new(program)
-            .arg("serve")
-            .arg(path)
-            .env("OTEL_TRACES_EXPORTER", "none")
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let lines = Lines::read("registry", process.stderr.take().unwrap());
-        let mut registry = Self { process, authority: String::new() };
-        lines.after("listening on ").split(['"', ',', ' ']).next().unwrap().clone_into(&mut registry.authority);
-        Some(registry)
+        let mut command = Command::new(program);
+        command.arg("serve").arg(path).env("OTEL_TRACES_EXPORTER", "none");
+        let mut process = Process::spawn(command.stdout(Stdio::null()).stderr(Stdio::piped())).unwrap();
+        let address = Lines::read("registry", process.stderr.take().unwrap()).after("listening on ");
+        Some(Self { _process: process, authority: address.split(['"', ',', ' ']).next().unwrap().to_owned() })
     }
 
     /// Pushes an image; its layers and its configuration are told with their media types.
@@ -372,14 +358,14 @@ fn a_container_sees_the_files_of_its_image_and_starts_where_that_says() {
         ("mounts", "of the image\n, and a part\n".to_owned() + &refused("/other/x")),
     ] {
         eventually(|| {
-            let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["logs", "site", "-c", container]);
+            let output = cluster.run(DHOW, &["logs", "site", "-c", container]);
             let log = text(&output.stdout);
             if log == expected { Ok(()) } else { Err(format!("{container}: {log}{}", text(&output.stderr))) }
         });
     }
     // Commands begin there as well, and may be programs of the image.
     let exec = |words: &[&str]| {
-        let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &[&["exec", "site", "-c", "waits", "--"], words].concat());
+        let output = cluster.run(DHOW, &[&["exec", "site", "-c", "waits", "--"], words].concat());
         text(&output.stdout) + &text(&output.stderr)
     };
     eventually(|| {

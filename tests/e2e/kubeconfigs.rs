@@ -1,6 +1,6 @@
 //! Tests the credentials, proxies and TLS settings of users' kubeconfigs against a real API server.
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, DHOW};
 use dhow_client::{Client, Config, Kubeconfig, Overrides};
 use dhow_proxy::{Dial, DialFuture, Stream};
 use dhow_types::Chain;
@@ -111,7 +111,7 @@ fn ordinary_kubeconfigs_reach_the_server_as_their_user() {
     assert_eq!((calls.lines().count(), &input["spec"]["cluster"]["server"]), (5, &json!(url)));
 
     let files = format!("KUBECONFIG={}:{}", cluster.kubeconfig().display(), kubeconfig(&cluster, &server, &user));
-    let get = |flag: &str| cluster.refused("env", &[&files, env!("CARGO_BIN_EXE_dhow"), "get", "pods", flag]);
+    let get = |flag: &str| cluster.refused("env", &[&files, DHOW, "get", "pods", flag]);
     for (flag, expected) in
         [("--context=sso", "\"ann\""), ("--as=eve", "\"eve\""), ("--context=x", "one of: dhow, sso")]
     {

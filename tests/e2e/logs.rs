@@ -1,13 +1,10 @@
 //! Tests the search of logs across nodes, the logs of deleted Pods, and the rights that a search needs.
 
-use crate::harness::{Cluster, Lines, eventually, text};
+use crate::harness::{Cluster, DHOW, eventually, text};
 use crate::printer::{apply, create_namespace, run, spec};
 use dhow_client::{Client, Config};
-use dhow_testing::ChildExt as _;
+use dhow_testing::Process;
 use serde_json::{Value, json};
-use std::process::{Command, Stdio};
-
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 
 fn logs(cluster: &Cluster, args: &str) -> String {
     cluster.dhow(&["logs"].into_iter().chain(args.split(' ')).collect::<Vec<_>>())
@@ -79,17 +76,12 @@ fn a_search_merges_the_logs_of_running_and_deleted_pods() {
     wait_for_retained(dir.path(), "dhow-2", 1);
     assert_eq!(logs(&cluster, "job/report --search").lines().count(), 6000);
 
-    let mut follower = Command::new(DHOW);
-    follower
-        .args(["logs", "-f", "-l", "app=web", "--grep", "db", "--tail", "1"])
-        .env("KUBECONFIG", cluster.kubeconfig());
-    let mut follower = follower.stdout(Stdio::piped()).spawn().unwrap();
-    let followed = Lines::read("dhow logs", follower.stdout.take().unwrap());
+    let follow = ["logs", "-f", "-l", "app=web", "--grep", "db", "--tail", "1"];
+    let (follower, followed) = Process::with_lines("dhow logs", cluster.client().args(follow)).unwrap();
     assert_eq!(followed.line_with("db"), three.trim_end());
     print("web-4", "dhow-2", "db ready\n");
     assert_eq!(followed.line_with("db"), "[pod/web-4/c] db ready");
-    follower.kill().unwrap();
-    follower.wait_in_time().unwrap();
+    drop(follower);
 
     // One node stays away, and one of its Pods is deleted meanwhile.
     assert!(cluster.stop().success());

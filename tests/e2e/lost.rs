@@ -1,10 +1,10 @@
 //! Tests that the Pods of a killed agent serve from another node within seconds, and resume when the agent returns.
 
-use crate::harness::{ON_FULL_DISKS, eventually, own_address, reserve_processors};
-use crate::members::{Member, Process};
+use crate::harness::{eventually, own_address, reserve_processors};
+use crate::members::Member;
+use dhow_testing::Node;
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// A node without a link is found silent by its lease, after 50 s: links have to tell it well before, on a busy machine too.
@@ -47,14 +47,11 @@ fn the_pods_of_a_killed_node_serve_elsewhere_until_it_is_back() {
     let dir = tempfile::tempdir().unwrap();
     let server = Member::first(dir.path());
     let start = |name: &str| {
-        let (data, token) = (dir.path().join(name), server.dhow(&["token", "create"]));
+        let data = dir.path().join(name);
         let ip = own_address(&data);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", name]);
-        command.args(["--node-ip", &ip.to_string()]).args(ON_FULL_DISKS).arg("--data-dir").arg(data);
-        (Process::start(&mut command).0, ip)
+        (server.agent(data, name).flag("--node-ip", ip.to_string()).start().unwrap(), ip)
     };
-    let mut nodes: Vec<(&str, (Process, IpAddr))> = ["n1", "n2"].into_iter().map(|name| (name, start(name))).collect();
+    let mut nodes: Vec<(&str, (Node, IpAddr))> = ["n1", "n2"].into_iter().map(|name| (name, start(name))).collect();
     server.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"]);
     let file = dir.path().join("web.yaml");
     std::fs::write(&file, WEB).unwrap();

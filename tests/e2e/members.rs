@@ -1,48 +1,21 @@
 //! Tests three control nodes under load: killed, paused, out of disk space, wiped, restarted and restored.
 
-use crate::harness::{Lines, ON_FULL_DISKS, eventually, exchange, has_programs, http_get, reserve_processors, text};
+use crate::harness::{client_of, eventually, exchange, has_programs, http_get, launcher, reserve_processors, text};
 use dhow_client::{Client, Config};
-use dhow_testing::{Capability, ChildExt as _, CommandExt as _, skip_unsupported};
+use dhow_testing::{Capability, CommandExt as _, Launch, Node, ON_FULL_DISKS, skip_unsupported};
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-/// A `dhow server` or `dhow agent` process, ended by its id.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Process {
-    /// Starts it and waits for its `ready:` line; gives what follows there.
-    pub(crate) fn start(command: &mut Command) -> (Self, String) {
-        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let lines = Lines::read("dhow", process.stdout.take().unwrap());
-        let process = Self(process);
-        (process, lines.after("ready: "))
-    }
-
-    fn signal(&self, signal: i32) {
-        let pid = i32::try_from(self.0.id()).unwrap();
-        // SAFETY: kill(2) takes two integers; the process is our child and has not been reaped.
-        assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended: then there is nothing to kill, and nothing to reap.
-        let _killed = self.0.kill();
-        let _reaped = self.0.wait();
-    }
-}
 
 /// A control node. Its process may be down.
 pub(crate) struct Member {
     name: String,
     pub(crate) data: PathBuf,
     pub(crate) url: String,
-    process: Option<Process>,
+    process: Option<Node>,
 }
 
 impl Member {
@@ -60,31 +33,37 @@ impl Member {
     }
 
     pub(crate) fn launch(dir: &Path, name: &str, more: &[&str]) -> Self {
-        let mut member = Self { name: name.to_owned(), data: dir.join(name), url: String::new(), process: None };
-        let (process, url) = Process::start(member.command("127.0.0.1:0").args(["--name", name]).args(more));
-        (member.process, member.url) = (Some(process), url);
-        member
+        let data = dir.join(name);
+        let node = launcher().server(&data, "127.0.0.1:0").flag("--name", name).args(more).start().unwrap();
+        Self { name: name.to_owned(), data, url: node.ready().to_owned(), process: Some(node) }
     }
 
-    fn command(&self, bind: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["server", "--bind", bind, "--data-dir"]).arg(&self.data);
-        command
+    /// Prepares an agent of this control node, with a new token.
+    pub(crate) fn agent(&self, data: impl AsRef<Path>, name: &str) -> Launch {
+        self.agent_with(self.dhow(&["token", "create", "--agent"]).trim(), data, name)
+    }
+
+    pub(crate) fn agent_with(&self, token: &str, data: impl AsRef<Path>, name: &str) -> Launch {
+        launcher().agent(data, &self.url).args(["--token", token, "--name", name]).args(ON_FULL_DISKS)
     }
 
     /// Starts it again where it was.
     pub(crate) fn restart(&mut self) {
-        let (process, url) = Process::start(&mut self.command(self.bind()));
-        assert_eq!(url, self.url);
-        self.process = Some(process);
+        self.restart_with(launcher().server(&self.data, self.bind()));
+    }
+
+    fn restart_with(&mut self, mut launch: Launch) {
+        let node = launch.start().unwrap();
+        assert_eq!(node.ready(), self.url);
+        self.process = Some(node);
     }
 
     pub(crate) fn kill(&mut self) {
         self.process = None;
     }
 
-    fn signal(&self, signal: i32) {
-        self.process.as_ref().unwrap().signal(signal);
+    fn signal(&mut self, signal: i32) {
+        self.process.as_mut().unwrap().signal(signal).unwrap();
     }
 
     fn bind(&self) -> &str {
@@ -94,10 +73,9 @@ impl Member {
     /// Starts it again, waits until it ends by itself, and gives what it said; it must not pass for a success.
     pub(crate) fn fail(&self) -> String {
         let log = self.data.with_extension("log");
-        let mut command = self.command(self.bind());
-        let spawned = command.stdout(Stdio::null()).stderr(std::fs::File::create(&log).unwrap()).spawn();
-        let mut process = Process(spawned.unwrap());
-        let status = eventually(|| process.0.try_wait().unwrap().ok_or_else(|| "it runs".to_owned()));
+        let launch = launcher().server(&self.data, self.bind()).stdout(Stdio::null());
+        let mut process = launch.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap();
+        let status = eventually(|| process.try_wait().unwrap().ok_or_else(|| "it runs".to_owned()));
         let said = std::fs::read_to_string(&log).unwrap();
         assert!(!status.success(), "{said}");
         said
@@ -107,31 +85,23 @@ impl Member {
     pub(crate) fn rebuild(&mut self, said: &str) {
         let command = said.split_once("with `dhow ").and_then(|(_, rest)| rest.split_once('`'));
         let (command, _) = command.unwrap_or_else(|| panic!("it names no command: {said}"));
-        let (process, url) = Process::start(Command::new(env!("CARGO_BIN_EXE_dhow")).args(command.split(' ')));
-        assert_eq!(url, self.url);
-        self.process = Some(process);
+        let mut suggested = launcher().command();
+        suggested.args(command.split(' '));
+        self.restart_with(suggested.into());
     }
 
     /// Asks it to end, and waits.
     fn stop(&mut self) {
-        let mut process = self.process.take().unwrap();
-        process.signal(libc::SIGTERM);
-        assert!(process.0.wait_in_time().unwrap().success());
+        self.process.take().unwrap().terminate().unwrap();
     }
 
     pub(crate) fn run(&self, args: &[&str]) -> Output {
-        Command::new(env!("CARGO_BIN_EXE_dhow"))
-            .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap())
-            .env("KUBECONFIG", self.data.join("dhow.kubeconfig"))
-            .args(args)
-            .output_in_time()
-            .unwrap()
+        client_of(&launcher(), &self.data).args(args).output_in_time().unwrap()
     }
 
     /// Runs our own client by this member's kubeconfig.
     pub(crate) fn try_dhow(&self, args: &[&str]) -> Result<String, String> {
-        let output = self.run(args);
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        client_of(&launcher(), &self.data).args(args).try_run()
     }
 
     #[track_caller]
@@ -247,16 +217,7 @@ fn three_control_nodes_survive_kills_and_stops_of_their_leader() {
     let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
     let mut members = three(dir.path());
-    let agents: Vec<Process> = ["n1", "n2"]
-        .iter()
-        .map(|name| {
-            let token = members[0].dhow(&["token", "create"]);
-            let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-            command.args(["agent", "--server", &members[0].url, "--token", token.trim(), "--name", name]);
-            command.args(ON_FULL_DISKS);
-            Process::start(command.arg("--data-dir").arg(dir.path().join(name))).0
-        })
-        .collect();
+    let agents = ["n1", "n2"].map(|name| members[0].agent(dir.path().join(name), name).start().unwrap());
     members[1].dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"]);
     members[2].dhow(&["apply", "-f", &plain_sample(dir.path())]);
     members[2].dhow(&["rollout", "status", "deployment/hello-http"]);
@@ -392,15 +353,11 @@ const HELLO: &str = r#"(module
 fn an_agent_shows_its_metrics_where_it_is_told_to_and_nothing_else() {
     let dir = tempfile::tempdir().unwrap();
     let server = Member::first(dir.path());
-    let agent = |name: &str, address: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", &server.url, "--token", server.dhow(&["token", "create"]).trim()]);
-        command.args(["--name", name, "--metrics-bind-address", address]).args(ON_FULL_DISKS);
-        command.arg("--data-dir").arg(dir.path().join(name));
-        command
-    };
-    let (_agent, ready) = Process::start(&mut agent("n1", "127.0.0.1:0"));
-    let address = ready.strip_prefix("node n1, metrics at http://").and_then(|rest| rest.strip_suffix("/metrics"));
+    let agent =
+        |name: &str, address: &str| server.agent(dir.path().join(name), name).flag("--metrics-bind-address", address);
+    let first = agent("n1", "127.0.0.1:0").start().unwrap();
+    let address =
+        first.ready().strip_prefix("node n1, metrics at http://").and_then(|rest| rest.strip_suffix("/metrics"));
     let address: SocketAddr = address.unwrap().parse().unwrap();
     assert!(http_get(address, "/metrics").contains("\nkubelet_running_pods 0"));
     assert_eq!(http_get(address, "/healthz"), "ok");
@@ -410,7 +367,7 @@ fn an_agent_shows_its_metrics_where_it_is_told_to_and_nothing_else() {
             assert!(answer.starts_with("HTTP/1.1 404 "), "{request}: {answer}");
         }
     }
-    let second = agent("n2", &address.to_string()).output_in_time().unwrap();
+    let second = agent("n2", &address.to_string()).command.output_in_time().unwrap();
     let said = String::from_utf8_lossy(&second.stderr);
     assert!(!second.status.success() && said.contains("set a different --metrics-bind-address"), "{said}");
 }
@@ -421,12 +378,8 @@ fn an_agent_outlives_its_certificates() {
     let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
     let server = Member::launch(dir.path(), "a", &["--certificate-seconds", "6"]);
-    let token = server.dhow(&["token", "create"]);
     let agent = dir.path().join("n1");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-    command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", "n1", "--allow-file-images"]);
-    command.args(ON_FULL_DISKS);
-    let (process, _) = Process::start(command.arg("--data-dir").arg(&agent));
+    let process = server.agent(&agent, "n1").args(["--allow-file-images"]).start().unwrap();
     let shown = || std::fs::read_to_string(agent.join("identity/node.crt")).unwrap();
     let first = shown();
     let program = dir.path().join("hello.wasm");
@@ -503,22 +456,9 @@ fn joins_that_cannot_be_are_refused_with_the_reason() {
         ("ours", &good, "`ours`"),
         ("x", &"nonsense".to_owned(), "token"),
     ] {
-        let output = Command::new(env!("CARGO_BIN_EXE_dhow"))
-            .args([
-                "server",
-                "--bind",
-                "127.0.0.1:0",
-                "--join",
-                &ours.url,
-                "--token",
-                token,
-                "--name",
-                name,
-                "--data-dir",
-            ])
-            .arg(dir.path().join("refused"))
-            .output_in_time()
-            .unwrap();
+        let join = ["--join", &ours.url, "--token", token, "--name", name];
+        let output =
+            launcher().server(dir.path().join("refused"), "127.0.0.1:0").args(join).command.output_in_time().unwrap();
         let err = text(&output.stderr);
         assert!(!output.status.success() && err.contains(says), "{says}: {err}");
     }
@@ -545,17 +485,18 @@ fn a_full_disk_stops_one_member_and_nobody_else() {
     let small = dir.path().join("a");
     std::fs::create_dir(&small).unwrap();
     let kubeconfig = dir.path().join("a.kubeconfig");
-    let script = r#"mount -t tmpfs -o size=300m none "$1" && exec "$2" server --bind 127.0.0.1:0 --name a --data-dir "$1" --kubeconfig "$3""#;
-    let mut command = Command::new("unshare");
-    command.args(["-Urm", "sh", "-c", script, "sh"]).args([
-        &small,
-        &PathBuf::from(env!("CARGO_BIN_EXE_dhow")),
-        &kubeconfig,
-    ]);
-    let (process, url) = Process::start(&mut command);
+    let script = r#"mount -t tmpfs -o size=300m none "$0" && exec "$@""#;
+    let on_small_disk = launcher().wrapped(["unshare", "-Urm", "sh", "-c", script, small.to_str().unwrap()]);
+    let process = on_small_disk
+        .server(&small, "127.0.0.1:0")
+        .flag("--name", "a")
+        .flag("--kubeconfig", &kubeconfig)
+        .start()
+        .unwrap();
+    let url = process.ready().to_owned();
     // Our own view of the directory is empty: the file system is mounted for the member alone.
     std::fs::copy(&kubeconfig, small.join("dhow.kubeconfig")).unwrap();
-    let inside = PathBuf::from(format!("/proc/{}/root{}", process.0.id(), small.display()));
+    let inside = PathBuf::from(format!("/proc/{}/root{}", process.id(), small.display()));
     let a = Member { name: "a".to_owned(), data: small, url, process: Some(process) };
     let b = Member::join(dir.path(), "b", &a, &[]);
     let c = Member::join(dir.path(), "c", &a, &[]);

@@ -3,29 +3,23 @@
 
 use std::collections::BTreeMap;
 
+use dhow_testing::{Namespace, Node, ON_FULL_DISKS};
 use serde_json::Value as Tree;
 
-use crate::harness::{ON_FULL_DISKS, eventually, reserve_processors};
-use crate::members::Process;
-use crate::namespaces::{Control, Space, is_supported};
+use crate::harness::{eventually, launcher, reserve_processors};
+use crate::namespaces::{Control, internet, is_supported};
 
 /// A router and a node behind it.
 pub(crate) struct Site {
-    pub(crate) router: Space,
-    pub(crate) node: Space,
+    pub(crate) router: Namespace,
+    pub(crate) node: Namespace,
 }
 
 impl Site {
     /// The site of this number. Its router masquerades in a certain way.
-    pub(crate) fn new(internet: &Space, number: u8, how: &str) -> Self {
-        let site = Self { router: internet.add_router(number, how), node: Space::new().unwrap() };
-        site.router.run(&format!("ip link add node type veth peer name eth0 netns {}", site.node.id()));
-        site.router.run("ip link set node master lan up");
-        site.node.run("ip address add 192.168.1.2/24 dev eth0");
-        site.node.run("ip link set eth0 up");
-        site.node.run("ip link set lo up");
-        site.node.run("ip route add default via 192.168.1.1");
-        site
+    pub(crate) fn new(internet: &Namespace, number: u8, how: &str) -> Self {
+        let router = internet.add_nat(number, how).unwrap();
+        Self { node: router.add_device("node", "192.168.1.2").unwrap(), router }
     }
 }
 
@@ -98,7 +92,7 @@ fn nodes_behind_different_address_translations_meet() {
     }
     let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
-    let internet = Space::internet();
+    let internet = internet();
     // The third gives each peer another port, which nobody can foresee.
     let sites = ["", "", "fully-random"].iter().zip(1..).map(|(how, number)| Site::new(&internet, number, how));
     let sites: Vec<Site> = sites.collect();
@@ -108,11 +102,10 @@ fn nodes_behind_different_address_translations_meet() {
     control.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
     let join = |(site, name): (&Site, &str)| {
         let token = control.dhow(&["token", "create", "--agent"]);
-        let mut agent = site.node.command(env!("CARGO_BIN_EXE_dhow"));
-        agent.args(["agent", "--server", &url, "--token", token.trim(), "--name", name, "--data-dir"]);
-        Process::start(agent.arg(dir.path().join(name)).args(ON_FULL_DISKS)).0
+        let agent = launcher().inside(&site.node).agent(dir.path().join(name), &url);
+        agent.args(["--token", token.trim(), "--name", name]).args(ON_FULL_DISKS).start().unwrap()
     };
-    let _agents: Vec<Process> = sites.iter().zip(["n1", "n2", "n3"]).map(join).collect();
+    let _agents: Vec<Node> = sites.iter().zip(["n1", "n2", "n3"]).map(join).collect();
     control.apply(SERVER);
     eventually(|| match control.try_dhow(&["get", "pod", "server", "-o", "jsonpath={.status.phase}"])? {
         phase if phase.trim() == "Running" => Ok(()),
@@ -125,7 +118,7 @@ fn nodes_behind_different_address_translations_meet() {
     control.wait_for_paths("n2", &["LinkRelayed", "LinkDirect"]);
     control.call_from("n2", "straight");
     // The direct path dies: the control node is still there.
-    sites[1].router.filter("add rule ip filter through ip saddr 198.51.100.11 drop");
+    sites[1].router.filter("add rule ip filter through ip saddr 198.51.100.11 drop").unwrap();
     control.call_from("n2", "again");
     control.wait_for_paths("n2", &["LinkRelayed", "LinkDirect", "LinkRelayed"]);
     assert_eq!(control.paths("n3"), ["LinkRelayed"], "it has searched as long as the others");

@@ -1,28 +1,21 @@
 //! Tests `samples/node-pool`: nodes are added for unschedulable Pods and removed when they are empty.
 
-use crate::harness::{Cluster, ON_FULL_DISKS, eventually, signal};
+use crate::harness::{Cluster, DHOW, eventually};
+use dhow_testing::{ON_FULL_DISKS, Process};
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 
 /// The sample's provider. It ends its nodes when it is asked to end.
-struct Provider(Child);
-
-impl Provider {
-    fn start(cluster: &Cluster) -> Self {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-        let programs = Path::new(env!("CARGO_BIN_EXE_dhow")).parent().unwrap();
-        let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
-        let mut provider = Command::new(root.join("samples/node-pool/provider.sh"));
-        provider.args(["small", cluster.url()]).args(ON_FULL_DISKS);
-        Self(provider.env("PATH", path).env("KUBECONFIG", cluster.kubeconfig()).spawn().unwrap())
-    }
-}
-
-impl Drop for Provider {
-    fn drop(&mut self) {
-        signal(&self.0, libc::SIGTERM);
-        let _reaped = self.0.wait();
-    }
+fn start_provider(cluster: &Cluster) -> Process {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let path = format!("{}:{}", Path::new(DHOW).parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let mut provider = Command::new(root.join("samples/node-pool/provider.sh"));
+    provider
+        .args(["small", cluster.url()])
+        .args(ON_FULL_DISKS)
+        .env("PATH", path)
+        .env("KUBECONFIG", cluster.kubeconfig());
+    Process::spawn(&mut provider).unwrap().ending_with(libc::SIGTERM)
 }
 
 #[test]
@@ -36,7 +29,7 @@ fn the_samples_nodes_come_and_go() {
     let hasty = pool.replace("scaledownunneededtime: 1m", "scaledownunneededtime: 1s");
     assert_ne!(pool, hasty);
     cluster.dhow(&["apply", "-f", &cluster.manifest("hasty.yaml", &hasty)]);
-    let _provider = Provider::start(&cluster);
+    let _provider = start_provider(&cluster);
     let nodes = || cluster.dhow(&["get", "nodes", "-l", "dhow.dev/node-group=small", "-o", "name"]);
     assert_eq!(nodes(), "");
     cluster.dhow(&["apply", "-f", "samples/node-pool/demand.yaml"]);

@@ -1,10 +1,9 @@
 //! Tests that an agent follows what the cluster assigns to it: its Pod range, and whether it serves Ingresses.
 
 use std::fs;
-use std::process::Command;
 
-use crate::harness::{Cluster, ON_FULL_DISKS, eventually};
-use crate::members::{Member, Process};
+use crate::harness::{Cluster, eventually};
+use crate::members::Member;
 
 const SLEEPER: &str = "
 apiVersion: apps/v1
@@ -36,9 +35,8 @@ fn an_agent_whose_range_was_given_away_restarts_its_pods_in_a_new_one() {
         server.dhow(&["apply", "-f", manifest.to_str().unwrap()]);
     };
     server.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
-    let mut agent = Command::new(env!("CARGO_BIN_EXE_dhow"));
-    agent.args(["agent", "--server", &server.url, "--name", "device", "--data-dir"]).arg(&data).args(ON_FULL_DISKS);
-    let (first, _ready) = Process::start(agent.env("DHOW_TOKEN", server.dhow(&["token", "create", "--agent"]).trim()));
+    let mut agent = server.agent(&data, "device");
+    let first = agent.start().unwrap();
     apply(SLEEPER);
     eventually(|| {
         let known = fs::read_to_string(data.join("last-known")).unwrap_or_default();
@@ -51,7 +49,7 @@ fn an_agent_whose_range_was_given_away_restarts_its_pods_in_a_new_one() {
     // Without a control node, the agent starts its Pod in the range that it knew.
     server.kill();
     let log = dir.path().join("agent.log");
-    let _second = Process(agent.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
+    let _second = agent.stderr(fs::File::create(&log).unwrap()).spawn().unwrap();
     eventually(|| {
         let said = fs::read_to_string(&log).unwrap();
         if said.contains("starting the last known Pods offline") { Ok(()) } else { Err(said) }

@@ -2,27 +2,23 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use dhow_testing::{Capability, ChildExt as _, skip_unsupported};
+use dhow_testing::{Capability, Dhow, Node, ON_FULL_DISKS, skip_unsupported};
 
-use crate::harness::{ON_FULL_DISKS, eventually, has_programs, signal};
-use crate::members::{Member, Process, can_mount};
+use crate::harness::{DHOW, eventually, has_programs, launcher};
+use crate::members::{Member, can_mount};
 
-/// Runs an agent whose data directory is `$1`, with the rest of the arguments as its command.
-const PLAIN: &str = r#"shift && exec "$@""#;
-const ON_SMALL_DISK: &str = r#"mount -t tmpfs -o size=100m none "$1" && shift && exec "$@""#;
+/// Mounts a small file system on `$0`, and runs its arguments.
+const ON_SMALL_DISK: &str = r#"mount -t tmpfs -o size=100m none "$0" && exec "$@""#;
 
-fn start_agent(server: &Member, data: &Path, name: &str, wrapper: &[&str], more: &[&str]) -> Process {
+fn start_agent(dhow: &Dhow<'_>, server: &Member, data: &Path, flags: &[&str]) -> Node {
     fs::create_dir_all(data).unwrap();
-    let mut command = Command::new(wrapper[0]);
-    command.args(&wrapper[1..]).arg("sh").arg(data).arg(env!("CARGO_BIN_EXE_dhow"));
-    command.args(["agent", "--server", &server.url, "--name", name, "--data-dir"]).arg(data).args(more);
-    Process::start(command.env("DHOW_TOKEN", server.dhow(&["token", "create", "--agent"]).trim())).0
+    let agent = dhow.agent(data, &server.url).flag("--name", "device").args(flags);
+    agent.env("DHOW_TOKEN", server.dhow(&["token", "create", "--agent"]).trim()).start().unwrap()
 }
 
-fn plain_agent(server: &Member, data: &Path, name: &str) -> Process {
-    start_agent(server, data, name, &["sh", "-c", PLAIN], &ON_FULL_DISKS)
+fn plain_agent(server: &Member, data: &Path, name: &str) -> Node {
+    server.agent(data, name).start().unwrap()
 }
 
 fn apply(server: &Member, text: &str) {
@@ -68,14 +64,14 @@ fn eviction_frees_the_disk_and_spares_the_other_pods() {
     }
     let dir = tempfile::tempdir().unwrap();
     let (server, data) = (Member::first(dir.path()), dir.path().join("device"));
-    let wrapper = ["unshare", "-Urm", "sh", "-c", ON_SMALL_DISK];
-    let agent = start_agent(&server, &data, "device", &wrapper, &["--eviction-hard", "nodefs.available<10%"]);
+    let dhow = Dhow::new(DHOW).wrapped(["unshare", "-Urm", "sh", "-c", ON_SMALL_DISK, data.to_str().unwrap()]);
+    let agent = start_agent(&dhow, &server, &data, &["--eviction-hard", "nodefs.available<10%"]);
     apply(&server, &shell_pod("neighbor", "echo x > /v/small; sleep 1000", "emptyDir: {}", ""));
     status_shows(&server, "neighbor", "\"phase\":\"Running\"");
     apply(&server, &shell_pod("filler", "cat /dev/zero > /v/big; sleep 1000", "emptyDir: {}", ""));
     let status = status_shows(&server, "filler", "Evicted");
     assert!(status.contains(r#"EmptyDir volume \"v\" was using"#), "{status}");
-    let probe = format!("/proc/{}/root{}/probe", agent.0.id(), data.display());
+    let probe = format!("/proc/{}/root{}/probe", agent.id(), data.display());
     eventually(|| fs::write(&probe, vec![1; 30 << 20]).map_err(|error| error.to_string()));
     assert_eq!(server.dhow(&["exec", "neighbor", "--", "cat", "/v/small"]), "x\n");
 }
@@ -116,8 +112,7 @@ fn a_stopping_agent_runs_hooks_and_the_next_one_resumes_the_pod() {
     for pod in ["p", "web"] {
         status_shows(&server, pod, "\"phase\":\"Running\"");
     }
-    signal(&agent.0, libc::SIGTERM);
-    assert!(agent.0.wait_in_time().unwrap().success());
+    agent.terminate().unwrap();
     assert!(server.dhow(&["get", "pod", "p", "-o", "json"]).contains("AgentStopped"));
     let _next = plain_agent(&server, &data, "device");
     shows(&server, &["logs", "p"], "saved");
@@ -130,7 +125,7 @@ fn a_container_that_completed_offline_does_not_run_again() {
     let (mut server, data, shared) = (Member::first(dir.path()), dir.path().join("device"), dir.path().join("shared"));
     fs::create_dir(&shared).unwrap();
     let flags = [ON_FULL_DISKS[0], ON_FULL_DISKS[1], "--allow-host-path", shared.to_str().unwrap()];
-    let agent = start_agent(&server, &data, "device", &["sh", "-c", PLAIN], &flags);
+    let agent = start_agent(&launcher(), &server, &data, &flags);
     let script = "while [ ! -e /v/go ]; do sleep 0.1; done; echo ran >> /v/runs";
     let volume = format!("hostPath: {{path: '{}'}}", shared.display());
     apply(&server, &shell_pod("p", script, &volume, "restartPolicy: OnFailure,"));
@@ -144,7 +139,7 @@ fn a_container_that_completed_offline_does_not_run_again() {
     });
     drop(agent);
     server.restart();
-    let _next = start_agent(&server, &data, "device", &["sh", "-c", PLAIN], &flags);
+    let _next = start_agent(&launcher(), &server, &data, &flags);
     status_shows(&server, "p", "Succeeded");
     assert_eq!(fs::read_to_string(shared.join("runs")).unwrap(), "ran\n");
 }

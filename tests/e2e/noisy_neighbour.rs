@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::{Cluster, eventually, find_kubectl, get_once, http_get, text};
+use crate::harness::{Cluster, DHOW, eventually, find_kubectl, get_once, http_get, text};
 
 type Trial = (&'static str, fn(&Teams));
 
@@ -100,7 +100,7 @@ impl<'a> Team<'a> {
 
     #[track_caller]
     fn dhow(&self, args: &[&str]) -> String {
-        succeeded(self.run(env!("CARGO_BIN_EXE_dhow"), args))
+        succeeded(self.run(DHOW, args))
     }
 
     /// Creates the objects of a manifest. Warnings and errors are in the standard error of the result.

@@ -1,7 +1,7 @@
 //! Tests the sample operator, a component that calls the API through a host interface with the permissions of its
 //! ServiceAccount.
 
-use crate::harness::{Cluster, eventually, http_get, text};
+use crate::harness::{Cluster, DHOW, eventually, http_get, text};
 
 /// Another door to the pages than the operator's own Service, which is for the cluster alone; and an operator without a token.
 const MORE: &str = "
@@ -31,7 +31,7 @@ fn an_operator_keeps_its_objects_in_order() {
 
     let says = |pod: &str, words: &str| {
         eventually(|| {
-            let log = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["logs", pod]);
+            let log = cluster.run(DHOW, &["logs", pod]);
             let log = text(&log.stdout);
             if log.contains(words) { Ok(()) } else { Err(format!("{words} is not in {log}")) }
         });
@@ -45,7 +45,7 @@ fn an_operator_keeps_its_objects_in_order() {
     let site = cluster.sample("samples/operator/website.yaml");
     cluster.dhow(&["apply", "-f", &site]);
     let get = |what: &str, path: &str| {
-        let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["get", what, "home", "-o", &format!("jsonpath={path}")]);
+        let output = cluster.run(DHOW, &["get", what, "home", "-o", &format!("jsonpath={path}")]);
         text(if output.status.success() { &output.stdout } else { &output.stderr }).trim().to_owned()
     };
     let becomes = |what: &str, path: &str, value: &str| {

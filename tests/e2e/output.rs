@@ -1,13 +1,10 @@
 //! Commands whose standard output is a closed pipe or a full disk.
 
-use crate::harness::{Cluster, ON_FULL_DISKS, eventually, own_address, signal, text};
-use crate::members::Process;
-use dhow_testing::ChildExt as _;
+use crate::harness::{Cluster, eventually, launcher, own_address, text};
+use dhow_testing::{ChildExt as _, ON_FULL_DISKS};
 use serde_json::json;
 use std::path::Path;
 use std::process::{Command, Stdio};
-
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Sink {
@@ -25,8 +22,8 @@ impl Sink {
 }
 
 fn dhow(kubeconfig: &Path, line: &str) -> Command {
-    let mut command = Command::new(DHOW);
-    command.args(line.split(' ')).env("KUBECONFIG", kubeconfig);
+    let mut command = launcher().client(kubeconfig);
+    command.args(line.split(' '));
     command
 }
 
@@ -66,7 +63,7 @@ fn changes_are_completed_and_streams_end() {
 
 #[test]
 fn help_keeps_its_styles() {
-    let output = Command::new(DHOW).arg("--help").env_clear().env("CLICOLOR_FORCE", "1").output().unwrap();
+    let output = launcher().command().arg("--help").env_clear().env("CLICOLOR_FORCE", "1").output().unwrap();
     assert!(text(&output.stdout).contains("\x1b[1m"));
 }
 
@@ -77,15 +74,14 @@ fn a_cluster_keeps_running() {
         let (data, manifest) = (dir.path().join("data"), dir.path().join("maps.yaml"));
         std::fs::write(&manifest, config_maps("map")).unwrap();
         let kubeconfig = data.join("dhow.kubeconfig");
-        let mut up = dhow(&kubeconfig, &format!("up --bind {}:0", own_address(&data)));
-        up.args(ON_FULL_DISKS).arg("--data-dir").arg(&data).arg("--apply").arg(&manifest);
-        let mut up = Process(up.stdout(sink.open()).spawn().unwrap());
+        let up = launcher().up(&data, format!("{}:0", own_address(&data))).env("KUBECONFIG", &kubeconfig);
+        let mut up = up.args(ON_FULL_DISKS).flag("--apply", &manifest).stdout(sink.open()).spawn().unwrap();
         eventually(|| {
-            assert_eq!(up.0.try_wait().unwrap(), None, "{sink:?}");
+            assert_eq!(up.try_wait().unwrap(), None, "{sink:?}");
             let output = dhow(&kubeconfig, "get configmap map-last").output().unwrap();
             if output.status.success() { Ok(()) } else { Err(text(&output.stderr)) }
         });
-        signal(&up.0, libc::SIGTERM);
-        assert_eq!(up.0.wait_in_time().unwrap().success(), sink == Sink::Closed);
+        up.signal(libc::SIGTERM).unwrap();
+        assert_eq!(up.wait_in_time().unwrap().success(), sink == Sink::Closed);
     }
 }

@@ -1,11 +1,9 @@
 //! Tests that `view` in a namespace shows its traffic, usage and traps, and nothing of another namespace.
 
-use crate::harness::{Cluster, eventually, get_once};
+use crate::harness::{Cluster, DHOW, eventually, get_once};
 use crate::printer::create_namespace;
 use serde_json::{Value as Tree, json};
 use std::net::SocketAddr;
-
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 
 const SHOP: &str = "
 {apiVersion: v1, kind: Pod, metadata: {name: web, labels: {app: web}}, spec: {containers: [{name: c, image: 'http:1'}]}}

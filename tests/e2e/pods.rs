@@ -1,6 +1,6 @@
 //! Tests a container's environment and life cycle, with real guests.
 
-use crate::harness::{Cluster, TIMEOUT, eventually, http_get, text};
+use crate::harness::{Cluster, DHOW, TIMEOUT, eventually, http_get, text};
 use serde_json::Value;
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
@@ -432,7 +432,7 @@ fn commands_have_what_their_container_was_started_with() {
         (&["tool", "env"], 0, "env WORD=of the map\n"),
         (&["sh", "-c", "echo $WORD; echo >/data/ready"], 0, "of the map\n"),
     ] {
-        let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &[&["exec", "kept", "--"], words].concat());
+        let output = cluster.run(DHOW, &[&["exec", "kept", "--"], words].concat());
         let said = text(&output.stdout) + &text(&output.stderr);
         assert!(output.status.code() == Some(code) && said.contains(says), "{words:?}: {:?} {said}", output.status);
     }

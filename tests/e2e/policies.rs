@@ -1,10 +1,9 @@
 //! Tests network policies, host ports and the local proxy.
 
-use crate::harness::{Cluster, Lines, TIMEOUT, eventually, http_get};
-use crate::members::Process;
+use crate::harness::{Cluster, TIMEOUT, eventually, http_get, launcher};
+use dhow_testing::Process;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::process::{Command, Stdio};
 
 /// A server, and two who call it: one from its own node, one from another.
 const PODS: &str = "
@@ -86,14 +85,9 @@ fn policies_decide_who_reaches_a_pod() {
 
 /// Asks for a URL through `dhow connect`.
 fn by_proxy(cluster: &Cluster, url: &str) -> String {
-    let mut proxy = Command::new(env!("CARGO_BIN_EXE_dhow"))
-        .args(["connect", "--bind", "127.0.0.1:0", "--kubeconfig"])
-        .arg(cluster.kubeconfig())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let lines = Lines::read("dhow connect", proxy.stdout.take().unwrap());
-    let _proxy = Process(proxy);
+    let mut command = launcher().command();
+    command.args(["connect", "--bind", "127.0.0.1:0", "--kubeconfig"]).arg(cluster.kubeconfig());
+    let (_proxy, lines) = Process::with_lines("dhow connect", &mut command).unwrap();
     let mut stream = TcpStream::connect(lines.after("http://").split(' ').next().unwrap()).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "GET {url} HTTP/1.1\r\nhost: x\r\n\r\n").unwrap();

@@ -1,8 +1,7 @@
 //! Tests that an agent joins a Site with its token, and that a bad image does not stop its DaemonSet's Pod.
 
-use crate::harness::{ON_FULL_DISKS, eventually, own_address};
-use crate::members::{Member, Process};
-use std::process::Command;
+use crate::harness::{eventually, own_address};
+use crate::members::Member;
 
 const SITE: &str =
     "{apiVersion: dhow.dev/v1alpha1, kind: Site, metadata: {name: shop}, spec: {replacePodsAfter: Never}}";
@@ -40,10 +39,8 @@ fn a_device_joins_its_site_and_keeps_its_pod_until_it_has_the_new_image() {
     assert!(server.dhow(&["token", "list"]).contains("dhow.dev/site=shop,role=till"));
     // Released control nodes accept a token only with this key.
     assert!(!server.dhow(&["get", "secrets", "-n", "kube-system", "-o", "json"]).contains("usage-bootstrap"));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-    command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", "device"]);
-    command.args(["--node-ip", &own_address(&data).to_string()]).args(ON_FULL_DISKS).arg("--data-dir").arg(data);
-    let _agent = Process::start(&mut command).0;
+    let agent = server.agent_with(token.trim(), &data, "device");
+    let _agent = agent.flag("--node-ip", own_address(&data).to_string()).start().unwrap();
     until(&["get", "nodes", "-l", "dhow.dev/site=shop,role=till", "-o", "jsonpath={.items[*].spec.taints}"], "edge");
 
     let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../samples");

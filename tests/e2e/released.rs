@@ -1,7 +1,11 @@
 //! Tests that this version opens the data of an earlier release.
 
-use crate::harness::{Cluster, eventually, http_get};
+use crate::harness::{Cluster, DHOW, eventually, http_get, launcher};
+use dhow_testing::CommandExt as _;
 use std::path::{Path, PathBuf};
+
+/// The commits of 0.3 and 0.4.
+const LATER_RELEASES: [&str; 2] = ["c112e4f", "cae00e0"];
 
 fn fixture(name: &str) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
@@ -81,6 +85,11 @@ fn check_second_release(cluster: &Cluster) {
     assert_eq!(cluster.dhow(&["get", "cronjob/yearly", "-o", "jsonpath={.spec.suspend}"]).trim(), "true");
 }
 
+/// Returns the file in the claim of a Pod of the fixtures, once the Pod runs.
+fn file_of(cluster: &Cluster, pod: &str) -> String {
+    eventually(|| cluster.client().args(["exec", pod, "--", "cat", "/d/file"]).try_run()).trim().to_owned()
+}
+
 #[test]
 fn the_second_release_s_data_directory_opens_with_its_routes_and_volumes() {
     let dir = tempfile::tempdir().unwrap();
@@ -88,11 +97,7 @@ fn the_second_release_s_data_directory_opens_with_its_routes_and_volumes() {
     let cluster = Cluster::start_without_code(&dir.path().join("data"), &[]);
     check_second_release(&cluster);
     assert!(http_get((cluster.address(), 16682).into(), "/x").contains("you asked for /x"));
-    let file = eventually(|| {
-        let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["exec", "db-0", "--", "cat", "/d/file"]);
-        if output.status.success() { Ok(output.stdout) } else { Err(crate::harness::text(&output.stderr)) }
-    });
-    assert_eq!(file.trim_ascii(), b"kept");
+    assert_eq!(file_of(&cluster, "db-0"), "kept");
     assert!(cluster.stop().success());
 }
 
@@ -108,19 +113,78 @@ fn the_second_release_s_backups_are_restored() {
     }
 }
 
+/// Checks what the READMEs of the fixtures of 0.3 and 0.4 list, with the contents of all volumes.
+fn check_later_release(cluster: &Cluster, release: &str) {
+    let field = |object: &str, path: &str| cluster.dhow(&["get", object, "-o", &format!("jsonpath={path}")]);
+    check_second_release(cluster);
+    assert_eq!(field("site/shop", "{.spec.replacePodsAfter}").trim(), "Never");
+    assert!(http_get((cluster.address(), 16682).into(), "/x").contains("you asked for /x"));
+    assert_eq!([file_of(cluster, "db-0"), file_of(cluster, "copies-0")], ["kept", "replicated"]);
+
+    let token = std::fs::read_to_string(fixture(&format!("{release}/reader.token"))).unwrap();
+    let server = serde_json::json!({"server": cluster.url(), "insecure-skip-tls-verify": true});
+    let reader = serde_json::json!({
+        "clusters": [{"name": "c", "cluster": server}], "users": [{"name": "u", "user": {"token": token.trim()}}],
+        "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}], "current-context": "c",
+    });
+    let kubeconfig = cluster.manifest("reader.kubeconfig", &reader.to_string());
+    launcher().client(kubeconfig).args(["get", "configmap", "settings", "-n", "old"]).try_run().unwrap();
+
+    if release == "cae00e0" {
+        for port in [30101, 30102] {
+            let rows = http_get((cluster.address(), port).into(), "/rows");
+            assert_eq!(Vec::from_iter(rows.split_whitespace()), ["1", "2", "3"], "port {port}");
+        }
+        cluster.dhow(&["rollout", "status", "daemonset/till"]);
+    }
+}
+
+#[test]
+fn the_data_directories_of_later_releases_open_whole() {
+    for release in LATER_RELEASES {
+        let dir = tempfile::tempdir().unwrap();
+        unpack(&format!("{release}/data.tar.zst"), dir.path());
+        let cluster = Cluster::start(&dir.path().join("data"), &["--nodes", "3"]);
+        check_later_release(&cluster, release);
+        let snapshot = cluster.dhow(&["get", "volumesnapshot/before", "-o", "jsonpath={.status.readyToUse}"]);
+        assert_eq!(snapshot.trim(), "true");
+        assert!(cluster.stop().success());
+    }
+}
+
+#[test]
+fn the_backups_of_later_releases_are_restored_with_their_volumes() {
+    for (release, name) in
+        LATER_RELEASES.into_iter().flat_map(|it| ["cluster", "no-images", "volumes"].map(|name| (it, name)))
+    {
+        let (dir, backup) = (tempfile::tempdir().unwrap(), fixture(&format!("{release}/{name}.dhow-backup")));
+        let restored = dhow_server::restore(&backup, &dir.path().join("server"), None).unwrap();
+        assert_eq!(restored.missing_images.is_empty(), name != "no-images", "{release} {name}");
+        let cluster = Cluster::start(dir.path(), &["--nodes", "3"]);
+        if name == "volumes" {
+            eventually(|| cluster.client().arg("restore").arg(&backup).arg("--volumes").try_run());
+            check_later_release(&cluster, release);
+        } else {
+            check_second_release(&cluster);
+        }
+        assert!(cluster.stop().success());
+    }
+}
+
 #[test]
 fn every_released_flag_is_still_accepted() {
-    let flags = std::fs::read_to_string(fixture("3ec4ece/flags.txt")).unwrap();
+    let read = |release| std::fs::read_to_string(fixture(&format!("{release}/flags.txt"))).unwrap();
+    let flags = read("3ec4ece") + &LATER_RELEASES.map(read).concat();
     let mut helps = std::collections::HashMap::new();
     for (command, flag) in flags.lines().map(|line| line.rsplit_once(' ').unwrap()) {
         let help = helps.entry(command).or_insert_with(|| {
-            let mut dhow = std::process::Command::new(env!("CARGO_BIN_EXE_dhow"));
+            let mut dhow = launcher().command();
             crate::harness::text(&dhow.args(command.split_whitespace()).arg("--help").output().unwrap().stdout)
         });
         let is_shown = help.split([' ', ',', '[', '=', '.', '\n']).any(|word| word == flag);
         // Old spellings are hidden. The parser reaches `--help` only if it knows the flag before it.
         let is_parsed = |flag: &str| {
-            let mut dhow = std::process::Command::new(env!("CARGO_BIN_EXE_dhow"));
+            let mut dhow = launcher().command();
             dhow.args(command.split_whitespace()).args([flag, "--help"]).output().unwrap().status.success()
         };
         let is_hidden = || (is_parsed(flag) || is_parsed(&format!("{flag}=1"))) && !is_parsed("--unknown");
@@ -146,7 +210,7 @@ fn unreadable_objects_of_a_release_can_be_deleted_and_no_new_ones_are_stored() {
         let head = r#""apiVersion":"example.test/v1","kind":"Thing","metadata":{"name":"new"}"#;
         cluster.manifest("thing.json", &format!(r#"{{{head},"spec":{spec}}}"#))
     };
-    let error = cluster.refused(env!("CARGO_BIN_EXE_dhow"), &["apply", "-f", &thing(&nested(121))]);
+    let error = cluster.refused(DHOW, &["apply", "-f", &thing(&nested(121))]);
     assert!(error.contains("nested more than 120 levels"), "{error}");
     cluster.dhow(&["apply", "-f", &thing(&nested(50))]);
     if let Some((kubectl, _)) = crate::harness::find_kubectl() {

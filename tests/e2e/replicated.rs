@@ -4,11 +4,10 @@
 
 mod recovery;
 
-use crate::harness::{
-    ON_FULL_DISKS, eventually, find_kubectl, get_once, own_address, reserve_processors, signal, text,
-};
-use crate::members::{Member, Process};
-use dhow_testing::{ChildExt as _, CommandExt as _};
+use crate::harness::{eventually, find_kubectl, get_once, own_address, reserve_processors, text};
+use crate::members::Member;
+use dhow_testing::{CommandExt as _, Node};
+use dhow_types::ColdSort as _;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
@@ -42,7 +41,7 @@ const LARGE_BYTES: usize = 2 << 20;
 
 /// A control node, agents, and the guest with its claim.
 struct Fleet {
-    agents: BTreeMap<String, Process>,
+    agents: BTreeMap<String, Node>,
     server: Member,
     volume: String,
     port: u16,
@@ -83,17 +82,13 @@ impl Fleet {
     }
 
     fn start_agent(&mut self, name: &str) {
-        let (data, token) = (self.dir.path().join(name), self.server.dhow(&["token", "create"]));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", &self.server.url, "--token", token.trim(), "--name", name]);
-        command.args(["--node-ip", &own_address(&data).to_string()]).args(ON_FULL_DISKS).arg("--data-dir").arg(data);
-        self.agents.insert(name.to_owned(), Process::start(&mut command).0);
+        let data = self.dir.path().join(name);
+        let agent = self.server.agent(&data, name).flag("--node-ip", own_address(&data).to_string()).start();
+        self.agents.insert(name.to_owned(), agent.unwrap());
     }
 
     fn stop_agent(&mut self, name: &str) {
-        let mut agent = self.agents.remove(name).unwrap();
-        signal(&agent.0, libc::SIGTERM);
-        assert!(agent.0.wait_in_time().unwrap().success());
+        self.agents.remove(name).unwrap().terminate().unwrap();
     }
 
     fn back_up(&self) -> String {
@@ -156,7 +151,7 @@ impl Fleet {
         eventually(|| {
             let record = self.record();
             let mut nodes: Vec<String> = serde_json::from_value(record["inSync"].clone()).unwrap_or_default();
-            nodes.sort_by_key(|node| record["primary"] != *node);
+            nodes.cold_sort_by_key(|node| record["primary"] != *node);
             let is_settled = nodes.len() == count && nodes.iter().all(|node| self.agents.contains_key(node));
             if is_settled { Ok(nodes) } else { Err(format!("{record}; {}", self.condition())) }
         })
@@ -222,12 +217,12 @@ fn a_volume_survives_a_killed_and_a_stopped_primary() {
     assert_eq!(fleet.visit(), second);
 
     // The stopped node finds a request waiting when it continues, and still believes that it is the primary.
-    let stopped = fleet.agents.remove(&second).unwrap();
-    signal(&stopped.0, libc::SIGSTOP);
+    let mut stopped = fleet.agents.remove(&second).unwrap();
+    stopped.signal(libc::SIGSTOP).unwrap();
     let service = fleet.service_at(&second);
     let late = std::thread::spawn(move || get_once(service, "/").unwrap_or_default());
     (0..3).for_each(|_| assert_eq!(fleet.visit(), first));
-    signal(&stopped.0, libc::SIGCONT);
+    stopped.signal(libc::SIGCONT).unwrap();
     fleet.agents.insert(second.clone(), stopped);
     if let Some(count) = count_in(&late.join().unwrap()) {
         fleet.confirm(count);

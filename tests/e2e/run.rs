@@ -1,9 +1,7 @@
 //! Tests the flags of `dhow run` that add arguments, volumes, Secrets, limits and an Ingress.
 
-use crate::harness::{Cluster, eventually, exchange};
+use crate::harness::{Cluster, DHOW, eventually, exchange};
 use std::net::SocketAddr;
-
-const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 
 const OTHERS: &str = "
 {apiVersion: v1, kind: Secret, metadata: {name: keys}, stringData: {TOKEN: t0p}}

@@ -1,6 +1,6 @@
 //! Tests `ReadWriteMany` claims on a directory that all nodes have.
 
-use crate::harness::{Cluster, eventually, text};
+use crate::harness::{Cluster, DHOW, eventually, text};
 use serde_json::json;
 use std::fs;
 
@@ -59,7 +59,7 @@ fn start_with(cluster: &Cluster, [namespace, name, node]: [&str; 3], args: &[&st
 #[track_caller]
 fn shows(cluster: &Cluster, command: &str, wanted: &str) -> String {
     eventually(|| {
-        let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &command.split(' ').collect::<Vec<_>>());
+        let output = cluster.run(DHOW, &command.split(' ').collect::<Vec<_>>());
         let output = text(&output.stdout) + &text(&output.stderr);
         if output.contains(wanted) { Ok(output) } else { Err(format!("{command}: {output}")) }
     })

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use dhow_testing::{ChildExt as _, CommandExt as _, skip};
+use dhow_testing::{CommandExt as _, Launch, Namespace, Node, ON_FULL_DISKS, Process, skip};
 
 use crate::alone::logs;
-use crate::harness::{ON_FULL_DISKS, eventually, has_programs, reserve_processors, signal, text};
-use crate::members::Process;
-use crate::namespaces::{Control, Space, is_supported};
+use crate::harness::{eventually, has_programs, launcher, reserve_processors, text};
+use crate::namespaces::{Control, internet, is_supported};
 
 const INGRESS: u16 = 80;
 const HOST_PORT: u16 = 8081;
@@ -32,47 +31,41 @@ spec: {nodeName: till-1, containers: [{name: c, image: 'sales:1.0'}]}
 /// A device in the shop. Customers call it from the router's namespace.
 struct Till<'a> {
     name: &'static str,
-    space: Space,
-    router: &'a Space,
+    space: Namespace,
+    router: &'a Namespace,
     address: String,
     data: PathBuf,
-    agent: Option<Process>,
+    agent: Option<Node>,
 }
 
 impl<'a> Till<'a> {
-    fn join(name: &'static str, host: u8, router: &'a Space, (control, url): (&Control<'_>, &str)) -> Self {
-        let space = Space::new().unwrap();
-        router.run(&format!("ip link add {name} type veth peer name eth0 netns {}", space.id()));
-        router.run(&format!("ip link set {name} master lan up"));
-        space.run("ip link set lo up");
-        space.run("ip link set eth0 up");
+    fn join(name: &'static str, host: u8, router: &'a Namespace, (control, url): (&Control<'_>, &str)) -> Self {
+        let address = format!("192.168.1.{host}");
+        let space = router.add_device(name, &address).unwrap();
         let data = control.data.with_file_name(name);
-        let mut till = Self { name, space, router, address: String::new(), data, agent: None };
-        till.lease(host);
+        let mut till = Self { name, space, router, address, data, agent: None };
         let token = control.dhow(&["token", "create", "--agent", "--site", "shop"]);
-        till.agent = Some(Process::start(till.command(url).args(["--token", token.trim()])).0);
+        till.agent = Some(till.launch(url).flag("--token", token.trim()).start().unwrap());
         till
     }
 
-    fn command(&self, url: &str) -> Command {
-        let mut command = self.space.command(env!("CARGO_BIN_EXE_dhow"));
-        command.args(["agent", "--server", url, "--name", self.name, "--keep-secrets", "--data-dir"]).arg(&self.data);
+    fn launch(&self, url: &str) -> Launch {
+        let agent = launcher().inside(&self.space).agent(&self.data, url).args(["--name", self.name, "--keep-secrets"]);
         // As on small devices. It also compiles each program once instead of twice.
-        command.args(["--compile", "control-node"]).args(ON_FULL_DISKS);
-        command
+        agent.args(["--compile", "control-node"]).args(ON_FULL_DISKS)
     }
 
     /// Starts the agent without waiting for it: offline, it never reports that it is ready.
     fn boot(&mut self, url: &str) {
-        self.agent = Some(Process(self.command(url).stdout(Stdio::null()).spawn().unwrap()));
+        self.agent = Some(self.launch(url).stdout(Stdio::null()).spawn().unwrap());
     }
 
     /// Replaces the device's address, as a DHCP client does.
     fn lease(&mut self, host: u8) {
         self.address = format!("192.168.1.{host}");
-        self.space.run("ip -4 address flush dev eth0");
-        self.space.run(&format!("ip address add {}/24 dev eth0", self.address));
-        self.space.run("ip route add default via 192.168.1.1");
+        self.space.run("ip -4 address flush dev eth0").unwrap();
+        self.space.run(&format!("ip address add {}/24 dev eth0", self.address)).unwrap();
+        self.space.run("ip route add default via 192.168.1.1").unwrap();
     }
 
     /// Lists the device's listening sockets of one protocol.
@@ -82,15 +75,15 @@ impl<'a> Till<'a> {
 
     /// Starts the agent as on a board without a clock battery.
     fn boot_in_1970(&mut self, url: &str, faketime: &Path) {
-        let mut command = self.command(url);
-        command.env("LD_PRELOAD", faketime).env("FAKETIME", "@1970-01-01 00:00:10").env("TZ", "UTC");
-        command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("NO_FAKE_STAT", "1");
-        self.agent = Some(Process(command.stdout(Stdio::null()).spawn().unwrap()));
+        let mut agent = self.launch(url).stdout(Stdio::null());
+        agent.command.env("LD_PRELOAD", faketime).env("FAKETIME", "@1970-01-01 00:00:10").env("TZ", "UTC");
+        agent.command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("NO_FAKE_STAT", "1");
+        self.agent = Some(agent.spawn().unwrap());
     }
 
     fn boot_with_log(&mut self, url: &str) {
         let log = std::fs::File::create(self.data.with_extension("log")).unwrap();
-        self.agent = Some(Process(self.command(url).env("DHOW_LOG", "info").stderr(log).spawn().unwrap()));
+        self.agent = Some(self.launch(url).env("DHOW_LOG", "info").stderr(log).spawn().unwrap());
     }
 
     /// Needs [`Self::boot_with_log`].
@@ -104,9 +97,7 @@ impl<'a> Till<'a> {
     }
 
     fn switch_off(&mut self) {
-        let mut agent = self.agent.take().unwrap();
-        signal(&agent.0, libc::SIGTERM);
-        assert!(agent.0.wait_in_time().unwrap().success());
+        self.agent.take().unwrap().terminate().unwrap();
     }
 
     /// Waits until the subscriber on this device has printed each of these messages.
@@ -167,22 +158,22 @@ impl<'a> Till<'a> {
 }
 
 /// Starts Mosquitto on the router, and the Pod that subscribes to it.
-fn start_broker(router: &Space, control: &Control<'_>) -> Process {
+fn start_broker(router: &Namespace, control: &Control<'_>) -> Process {
     let dir = control.data.with_file_name("sales");
     std::fs::create_dir(&dir).unwrap();
     std::fs::write(dir.join("spin.toml"), include_str!("../guests/sales.toml")).unwrap();
     std::fs::write(dir.join("mqtt.wasm"), include_bytes!("../guests/mqtt.wasm")).unwrap();
     std::fs::write(dir.join("broker.conf"), "listener 1883 192.168.1.1\nallow_anonymous true\nlog_type error\n")
         .unwrap();
-    router.run("ip link set lo up");
-    let broker = Process(router.command("mosquitto").arg("-c").arg(dir.join("broker.conf")).spawn().unwrap());
+    let broker = Process::spawn(router.command("mosquitto").arg("-c").arg(dir.join("broker.conf"))).unwrap();
     control.dhow(&["push", dir.to_str().unwrap(), "sales:1.0"]);
     control.apply(SALES);
     broker
 }
 
-fn publish(router: &Space, numbers: Range<u32>) {
-    numbers.for_each(|number| router.run(&format!("mosquitto_pub -h 192.168.1.1 -q 1 -t sales/1 -m <{number}>")));
+fn publish(router: &Namespace, numbers: Range<u32>) {
+    numbers
+        .for_each(|number| router.run(&format!("mosquitto_pub -h 192.168.1.1 -q 1 -t sales/1 -m <{number}>")).unwrap());
 }
 
 #[track_caller]
@@ -207,8 +198,8 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     let _processors = reserve_processors();
     let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
     let step = |what: &str| println!("{:?}: {what}", Duration::from_secs(began.elapsed().as_secs()));
-    let internet = Space::internet();
-    let router = internet.add_router(1, "");
+    let internet = internet();
+    let router = internet.add_nat(1, "").unwrap();
     let control = Control { internet: &internet, data: dir.path().join("control") };
     let servers = control.start_balanced();
     let url = servers.url.clone();
@@ -253,7 +244,7 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     let front_ip = front_ip.split(' ').next().unwrap();
     tills[1].wait_until_saved(&[&format!(r#"["{front_ip}"],"conditions":{{"ready":false"#)]);
     tills[1].switch_off();
-    internet.run("ip link set site1 down");
+    internet.run("ip link set site1 down").unwrap();
     publish(&router, 10..20);
 
     step("in the morning, one boots in 1970");
@@ -270,10 +261,10 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     tills[0].wait_for_both_fronts(INGRESS);
 
     step("one device is unplugged while the other has idle connections to it");
-    router.run("ip link set till-2 nomaster");
+    router.run("ip link set till-2 nomaster").unwrap();
     tills[0].fronts(INGRESS).unwrap();
     tills[0].serves_alone();
-    router.run("ip link set till-2 master lan");
+    router.run("ip link set till-2 master lan").unwrap();
     assert_eq!(show("pods", "{.items[*].metadata.uid}").unwrap(), pods);
     control.dhow(&["set", "image", "daemonset/front", "front=front:1.1"]);
 
@@ -291,12 +282,12 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     }
 
     step("a running device loses its address, and its ports stay away from its other network");
-    tills[1].space.run("ip link add modem type veth peer name far");
-    tills[1].space.run("ip address add 203.0.113.2/24 dev modem");
-    tills[1].space.run("ip link set modem up");
-    tills[1].space.run("ip link set far up");
-    tills[1].space.run("ip route add default via 203.0.113.1 metric 100");
-    tills[1].space.run("ip -4 address flush dev eth0");
+    tills[1].space.run("ip link add modem type veth peer name far").unwrap();
+    tills[1].space.run("ip address add 203.0.113.2/24 dev modem").unwrap();
+    tills[1].space.run("ip link set modem up").unwrap();
+    tills[1].space.run("ip link set far up").unwrap();
+    tills[1].space.run("ip route add default via 203.0.113.1 metric 100").unwrap();
+    tills[1].space.run("ip -4 address flush dev eth0").unwrap();
     tills[1].wait_for_links_at("203.0.113.2");
 
     step("it gets a new lease");
@@ -308,7 +299,7 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
 
     step("the uplink returns");
     assert!(!show("pods", "{.items[*].status.containerStatuses[0].image}").unwrap().contains("front:1.1"));
-    internet.run("ip link set site1 up");
+    internet.run("ip link set site1 up").unwrap();
     wait_for("nodes", "{.items[*].status.addresses[0].address}", "192.168.1.21 192.168.1.32");
     wait_for("pods", "{.items[*].status.containerStatuses[0].image}", "front:1.1 front:1.1 ledger:1.0 ledger:1.0");
     wait_for("daemonset/front", "{.status.updatedNumberScheduled} {.status.numberReady}", "2 2");
@@ -317,9 +308,9 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     tills[0].wait_for_both_fronts(INGRESS);
 
     step("the router's uplink fails for good, and one device has a modem");
-    let _modem = internet.add_modem(2, &tills[0].space);
-    internet.run("ip link set site1 down");
-    tills[0].space.run("ip route del default via 192.168.1.1");
+    let _modem = internet.add_modem(2, &tills[0].space).unwrap();
+    internet.run("ip link set site1 down").unwrap();
+    tills[0].space.run("ip route del default via 192.168.1.1").unwrap();
     publish(&router, 30..40);
     every_control_node_shows(&control, "got sales/1 <39>");
     tills[0].receives(30..40);

@@ -1,6 +1,6 @@
 //! Tests static sites, SpinApps and `host.dhow.internal` on one cluster.
 
-use crate::harness::{Cluster, eventually, http_get};
+use crate::harness::{Cluster, DHOW, eventually, http_get};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 
@@ -65,7 +65,7 @@ fn sites_are_served_and_pods_reach_opened_ports_of_the_host() {
     let urls = format!("host.dhow.internal:{port} postgres://host.dhow.internal");
     let secret = format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: db}}\nstringData: {{urls: '{urls}'}}");
     cluster.dhow(&["apply", "-f", &cluster.manifest("secret.yaml", &secret)]);
-    let deployed = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["deploy", "--no-wait", project.to_str().unwrap()]);
+    let deployed = cluster.run(DHOW, &["deploy", "--no-wait", project.to_str().unwrap()]);
     let notes = String::from_utf8_lossy(&deployed.stderr);
     assert!(deployed.status.success() && notes.contains("--allow-loopback-port 5432`"), "{notes}");
     assert_eq!(notes.matches("is closed").count(), 1, "{notes}");

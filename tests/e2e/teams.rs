@@ -1,6 +1,6 @@
 //! Tests that one namespace cannot use up a node's streams or control another user's terminal.
 
-use crate::harness::{Cluster, eventually};
+use crate::harness::{Cluster, DHOW, eventually};
 use dhow_client::{Client, Config};
 use http::Method;
 
@@ -34,7 +34,7 @@ fn apply_prints_the_warnings_of_the_server() {
     let services =
         ["a", "b"].map(|name| format!("{{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, {spec}}}"));
     let file = cluster.manifest("services.yaml", &format!("---\n{}", services.join("\n---\n")));
-    let errors = crate::harness::text(&cluster.run(env!("CARGO_BIN_EXE_dhow"), &["apply", "-f", &file]).stderr);
+    let errors = crate::harness::text(&cluster.run(DHOW, &["apply", "-f", &file]).stderr);
     assert!(errors.starts_with("warning: ") && errors.contains("was claimed earlier"), "{errors}");
 }
 

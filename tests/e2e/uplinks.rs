@@ -1,13 +1,11 @@
 //! Tests agents behind modems, load balancers, proxies and firewalls without UDP, in network namespaces.
 
 use std::path::PathBuf;
-use std::process::Command;
 
-use dhow_testing::CommandExt as _;
+use dhow_testing::{CommandExt as _, Launch, Namespace, ON_FULL_DISKS, Process};
 
-use crate::harness::{ON_FULL_DISKS, eventually, has_programs, reserve_processors, text};
-use crate::members::Process;
-use crate::namespaces::{Control, Space, is_supported};
+use crate::harness::{eventually, has_programs, launcher, reserve_processors, text};
+use crate::namespaces::{Control, internet, is_supported};
 use crate::nat::{SERVER, Site};
 
 const SITE: &str = "
@@ -26,10 +24,8 @@ printf 'HTTP/1.1 200 OK\r\n\r\n'
 exec socat - "TCP:$target,nodelay"
 "#;
 
-fn agent(space: &Space, url: &str, name: &str, data: PathBuf) -> Command {
-    let mut command = space.command(env!("CARGO_BIN_EXE_dhow"));
-    command.args(["agent", "--server", url, "--name", name]).args(ON_FULL_DISKS).arg("--data-dir").arg(data);
-    command
+fn agent(space: &Namespace, url: &str, name: &str, data: PathBuf) -> Launch {
+    launcher().inside(space).agent(data, url).flag("--name", name).args(ON_FULL_DISKS)
 }
 
 impl Control<'_> {
@@ -63,15 +59,15 @@ fn a_gateway_keeps_its_link_on_a_modem_and_without_udp_and_its_ports_on_the_lan(
         return;
     }
     let _processors = reserve_processors();
-    let (dir, internet) = (tempfile::tempdir().unwrap(), Space::internet());
+    let (dir, internet) = (tempfile::tempdir().unwrap(), internet());
     let Site { router: _router, node } = Site::new(&internet, 1, "");
-    let modem = internet.add_modem(2, &node);
+    let modem = internet.add_modem(2, &node).unwrap();
     let control = Control { internet: &internet, data: dir.path().join("control") };
     let (_server, url) = control.start();
     control.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
     control.apply(SITE);
     let token = control.dhow(&["token", "create", "--agent", "--site", "shop"]);
-    let boot = || Process::start(agent(&node, &url, "n1", dir.path().join("n1")).args(["--token", token.trim()])).0;
+    let boot = || agent(&node, &url, "n1", dir.path().join("n1")).flag("--token", token.trim()).start().unwrap();
     let serves_only_on = |ip: &str| {
         control.wait_for_output("get node n1 -o jsonpath={.status.addresses[0].address}", |found| found == ip);
         eventually(|| {
@@ -85,8 +81,8 @@ fn a_gateway_keeps_its_link_on_a_modem_and_without_udp_and_its_ports_on_the_lan(
     control.wait_for_streams();
 
     println!("the LAN's uplink fails");
-    internet.run("ip link set site1 down");
-    node.run("ip route del default via 192.168.1.1");
+    internet.run("ip link set site1 down").unwrap();
+    node.run("ip route del default via 192.168.1.1").unwrap();
     control.wait_for_streams();
     control.call_from("n1", "failover");
 
@@ -94,9 +90,9 @@ fn a_gateway_keeps_its_link_on_a_modem_and_without_udp_and_its_ports_on_the_lan(
     drop(running);
     let _running = boot();
     serves_only_on("192.168.1.2");
-    node.run("ip -4 address flush dev eth0");
+    node.run("ip -4 address flush dev eth0").unwrap();
     control.wait_for_fault("n1", "AddressMissing", true);
-    node.run("ip address add 192.168.1.3/24 dev eth0");
+    node.run("ip address add 192.168.1.3/24 dev eth0").unwrap();
     serves_only_on("192.168.1.3");
     control.wait_for_fault("n1", "AddressMissing", false);
 
@@ -106,7 +102,7 @@ fn a_gateway_keeps_its_link_on_a_modem_and_without_udp_and_its_ports_on_the_lan(
     );
     for is_blocked in [true, false] {
         println!("UDP is blocked: {is_blocked}");
-        modem.block_udp(is_blocked);
+        modem.block_udp(is_blocked).unwrap();
         control.wait_for_fault("n1", "UDPBlocked", is_blocked);
         control.wait_for_streams();
     }
@@ -121,30 +117,30 @@ fn every_control_node_behind_a_load_balancer_reaches_every_node() {
         return;
     }
     let _processors = reserve_processors();
-    let (dir, internet) = (tempfile::tempdir().unwrap(), Space::internet());
+    let (dir, internet) = (tempfile::tempdir().unwrap(), internet());
     let [plain, proxied, copied] = [1, 2, 3].map(|number| Site::new(&internet, number, "fully-random"));
     let control = Control { internet: &internet, data: dir.path().join("control") };
     let mut cluster = control.start_balanced();
     control.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
     control.apply(SITE);
 
-    internet.balance(&[1]);
+    control.balance(&[1]);
     let token = control.dhow(&["token", "create", "--agent"]);
     let _n1 =
-        Process::start(agent(&plain.node, &cluster.url, "n1", dir.path().join("n1")).args(["--token", token.trim()]));
+        agent(&plain.node, &cluster.url, "n1", dir.path().join("n1")).flag("--token", token.trim()).start().unwrap();
     control.apply(SERVER);
 
     println!("a device joins through a proxy");
-    internet.balance(&[2]);
-    proxied.router.run("sysctl -qw net.ipv4.ip_forward=0");
+    control.balance(&[2]);
+    proxied.router.run("sysctl -qw net.ipv4.ip_forward=0").unwrap();
     std::fs::write(dir.path().join("proxy.sh"), PROXY).unwrap();
     let mut proxy = proxied.router.command("socat");
     proxy.current_dir(dir.path()).args(["TCP-LISTEN:3128,bind=192.168.1.1,fork,nodelay", "EXEC:sh proxy.sh"]);
-    let _proxy = Process(proxy.spawn().unwrap());
+    let _proxy = Process::spawn(&mut proxy).unwrap();
     let token = control.dhow(&["token", "create", "--agent", "--site", "shop"]);
     let mut n2 = agent(&proxied.node, &cluster.url, "n2", dir.path().join("n2"));
-    n2.env("HTTPS_PROXY", "http://192.168.1.1:3128").env("NO_PROXY", "");
-    let _n2 = Process::start(n2.args(["--metrics-bind-address", "127.0.0.1:9100", "--token", token.trim()]));
+    n2.command.env("HTTPS_PROXY", "http://192.168.1.1:3128").env("NO_PROXY", "");
+    let _n2 = n2.args(["--metrics-bind-address", "127.0.0.1:9100", "--token", token.trim()]).start().unwrap();
     for member in (0..3).map(|number| control.member(number)) {
         member.wait_for_streams();
         member.wait_for_output("top nodes", |table| table.lines().filter(|row| row.contains("Mi")).count() == 2);
@@ -165,11 +161,11 @@ fn every_control_node_behind_a_load_balancer_reaches_every_node() {
     control.call_from("n2", "again");
 
     println!("a copy of a data directory connects to another control node");
-    internet.balance(&[0]);
+    control.balance(&[0]);
     let copy = dir.path().join("copy");
     std::fs::create_dir(&copy).unwrap();
-    copied.node.run(&format!("cp -r {} {}", dir.path().join("n2/identity").display(), copy.display()));
-    let _copy = Process::start(&mut agent(&copied.node, &cluster.url, "n2", copy));
+    copied.node.run(&format!("cp -r {} {}", dir.path().join("n2/identity").display(), copy.display())).unwrap();
+    let _copy = agent(&copied.node, &cluster.url, "n2", copy).start().unwrap();
     control.wait_for_fault("n2", "KeyInUseTwice", true);
 }
 
@@ -179,19 +175,14 @@ fn a_cluster_on_all_addresses_starts_without_a_network_and_finds_a_lan() {
         return;
     }
     let _processors = reserve_processors();
-    let (dir, machine) = (tempfile::tempdir().unwrap(), Space::new().unwrap());
-    machine.run("ip link set lo up");
+    let (dir, machine) = (tempfile::tempdir().unwrap(), Namespace::create().unwrap());
     let control = Control { internet: &machine, data: dir.path().to_owned() };
-    let up = || {
-        let mut up = machine.command(env!("CARGO_BIN_EXE_dhow"));
-        up.env("HOME", dir.path()).args(["up", "--bind", "0.0.0.0:6443"]).args(ON_FULL_DISKS);
-        Process::start(up.arg("--data-dir").arg(dir.path()))
-    };
-    let running = up();
-    machine.run("ip link add eth0 up type veth peer name far");
-    machine.run("ip address add 192.168.1.5/24 dev eth0");
+    let mut up = launcher().inside(&machine).up(dir.path(), "0.0.0.0:6443").env("HOME", dir.path()).args(ON_FULL_DISKS);
+    let running = up.start().unwrap();
+    machine.run("ip link add eth0 up type veth peer name far").unwrap();
+    machine.run("ip address add 192.168.1.5/24 dev eth0").unwrap();
     control.wait_for_output("get nodes -o jsonpath={.items[0].status.addresses[0].address}", |ip| ip == "192.168.1.5");
     drop(running);
-    let _running = up();
+    let _running = up.start().unwrap();
     control.wait_for_output("get endpoints kubernetes", |table| table.contains("192.168.1.5:6443"));
 }

@@ -1,6 +1,6 @@
 //! Tests the contents of volumes, their persistence, and that a Pod cannot escape from them, with real guests.
 
-use crate::harness::{Cluster, eventually, http_get, text};
+use crate::harness::{Cluster, DHOW, eventually, http_get, text};
 use serde_json::Value;
 use std::path::Path;
 
@@ -104,7 +104,7 @@ fn get(cluster: &Cluster, what: &[&str]) -> Value {
 /// The log of a container, once it has one.
 fn log(cluster: &Cluster, pod: &str, container: &str, wanted: impl Fn(&str) -> bool) -> String {
     eventually(|| {
-        let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["logs", pod, "-c", container]);
+        let output = cluster.run(DHOW, &["logs", pod, "-c", container]);
         let log = text(&output.stdout);
         if wanted(&log) { Ok(log) } else { Err(format!("{pod}/{container} says: {log}")) }
     })
@@ -220,8 +220,7 @@ fn nothing_leads_out_of_a_volume() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
     cluster.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
-    let refused =
-        cluster.refused(env!("CARGO_BIN_EXE_dhow"), &["apply", "-f", &cluster.manifest("refused.yaml", REFUSED)]);
+    let refused = cluster.refused(DHOW, &["apply", "-f", &cluster.manifest("refused.yaml", REFUSED)]);
     assert!(
         refused.contains("items[0].path: Invalid value") && refused.contains("subPath: Invalid value"),
         "{refused}"

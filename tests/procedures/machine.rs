@@ -1,13 +1,13 @@
 //! Runs control nodes and agents, each with its own address, log and optional clock, and checks what a user would.
 
-use crate::harness::{ON_FULL_DISKS, eventually, own_address, text};
-use dhow_testing::{ChildExt as _, CommandExt as _};
+use crate::harness::{eventually, launcher, own_address, text};
+use dhow_testing::{ChildExt as _, CommandExt as _, Node, ON_FULL_DISKS};
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 
 /// The image that [`Machine::push_image`] pushes. Its program exits at once.
 const IMAGE: &str = "exit:1.0";
@@ -24,7 +24,7 @@ pub struct Machine {
     /// A command that the program and its arguments are appended to.
     pub wrapper: Vec<String>,
     is_agent: bool,
-    process: Option<Child>,
+    process: Option<Node>,
     /// The offset of the latest process's output in the log.
     log_start: usize,
 }
@@ -85,23 +85,19 @@ impl Machine {
         self.kill();
         self.log_start = self.whole_log().len();
         let log = File::options().create(true).append(true).open(self.data.with_extension("log")).unwrap();
-        let mut words = self.wrapper.iter().map(String::as_str).chain([env!("CARGO_BIN_EXE_dhow")]);
-        let mut command = Command::new(words.next().unwrap());
-        command.args(words);
-        if self.is_agent {
-            command.arg("agent").args(ON_FULL_DISKS);
+        let dhow = launcher().wrapped(&self.wrapper);
+        let mut launch = if self.is_agent {
+            dhow.launch(["agent"], &self.data).args(ON_FULL_DISKS)
         } else {
-            command.args(["server", "--bind", &self.address.to_string()]);
-        }
+            dhow.server(&self.data, self.address)
+        };
         if !self.options.iter().any(|option| option == "--name") {
-            command.args(["--name", &self.name]);
+            launch = launch.flag("--name", &self.name);
         }
-        command.args(["--data-dir", self.dir()]).args(&self.options);
         // The variables of the user who runs the tests must not reach a server.
-        command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
-        command.env("DHOW_LOG", "info").envs(self.env.iter().cloned());
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        self.process = Some(command.spawn().unwrap());
+        launch.command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
+        launch.command.env("DHOW_LOG", "info").envs(self.env.iter().cloned()).stdin(Stdio::null());
+        self.process = Some(launch.args(&self.options).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
     }
 
     #[track_caller]
@@ -139,10 +135,7 @@ impl Machine {
     }
 
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _killed = process.kill();
-            let _reaped = process.wait();
-        }
+        self.process = None;
     }
 
     /// Loses the machine with its disk.
@@ -173,10 +166,9 @@ impl Machine {
 
     /// Runs a command with this control node's kubeconfig. Returns its standard output, or its error.
     pub fn try_dhow(&self, args: &[&str]) -> Result<String, String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
+        let mut command = launcher().client(self.kubeconfig());
         command.envs(self.env.iter().filter(|(name, _)| name.starts_with("AWS_")).cloned());
-        let output = command.env("KUBECONFIG", self.kubeconfig()).args(args).output_in_time().unwrap();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        command.args(args).try_run()
     }
 
     #[track_caller]

@@ -1,12 +1,12 @@
 //! Runs SeaweedFS as an S3 server on loopback, and calls it with `curl`.
 
-use crate::harness::{eventually, has_programs, text, tool};
-use dhow_testing::CommandExt as _;
+use crate::harness::{eventually, has_programs, tool};
+use dhow_testing::{CommandExt as _, Process};
 use serde_json::json;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 pub const ACCESS_KEY: &str = "test-key";
 pub const SECRET_KEY: &str = "test-secret";
@@ -16,7 +16,7 @@ const PARTS: [&str; 4] = ["s3", "master", "volume", "filer"];
 
 /// A server with one bucket.
 pub struct Seaweed {
-    process: Child,
+    process: Process,
     ports: [[u16; 2]; 4],
     log: PathBuf,
 }
@@ -46,7 +46,7 @@ impl Seaweed {
         }
         let log = dir.join("log");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log).unwrap());
-        let seaweed = Seaweed { process: command.spawn().unwrap(), ports, log };
+        let seaweed = Seaweed { process: Process::spawn(&mut command).unwrap(), ports, log };
         eventually(|| seaweed.curl("", &["--request", "PUT"]));
         Some(seaweed)
     }
@@ -60,14 +60,13 @@ impl Seaweed {
         self.ports[0][0]
     }
 
-    /// Sends a signed request for a key in the bucket, as `docs/operate/restore.md` does.
+    /// Sends a signed request for a key in the bucket, as `docs/operate/backup.md` does.
     pub fn curl(&self, key: &str, args: &[&str]) -> Result<String, String> {
         let mut command = Command::new("curl");
         command.args(["--disable", "--noproxy", "*", "--silent", "--show-error", "--fail"]);
         command.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", &format!("{ACCESS_KEY}:{SECRET_KEY}")]);
         command.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]).args(args);
-        let output = command.arg(format!("{}/{key}", self.url())).output_in_time().unwrap();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        command.arg(format!("{}/{key}", self.url())).try_run()
     }
 
     /// The keys in the bucket, sorted.
@@ -80,8 +79,7 @@ impl Seaweed {
 impl Drop for Seaweed {
     #[allow(clippy::print_stderr, reason = "the test harness captures it")]
     fn drop(&mut self) {
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
+        self.process.end();
         // No option moves these sockets into the test's directory.
         for (part, [_, grpc]) in PARTS.iter().zip(self.ports) {
             let _removed = fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{grpc}.sock"));

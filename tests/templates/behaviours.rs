@@ -1,11 +1,10 @@
 //! Runs the table in `behaviours/` against one application, natively and in a cluster.
 
-use crate::harness::{eventually, get_once, has_programs, signal};
+use crate::harness::{eventually, get_once, has_programs};
 use crate::project::Project;
-use dhow_testing::{ChildExt as _, Server, ServerKind, ServerOptions};
+use dhow_testing::{Process, Server, ServerKind, ServerOptions};
 use serde_json::{Value as Json, json};
 use std::net::{SocketAddr, TcpListener};
-use std::process::Child;
 
 pub const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/templates/behaviours");
 
@@ -21,18 +20,6 @@ pub struct Trial {
     upstream_port: u16,
     /// Keeps the port from other tests until the table needs it.
     reservation: std::cell::Cell<Option<TcpListener>>,
-}
-
-/// The application outside the cluster.
-struct Native(Child);
-
-impl Drop for Native {
-    fn drop(&mut self) {
-        if self.0.try_wait().unwrap().is_none() {
-            signal(&self.0, libc::SIGTERM);
-            self.0.wait_in_time().unwrap();
-        }
-    }
 }
 
 impl Trial {
@@ -67,7 +54,9 @@ impl Trial {
         let mut command = project.shell(&project.path(""), native_command);
         command.envs(SETTINGS).env("PORT", natively.port().to_string()).env("no_proxy", "*").env("NO_PROXY", "*");
         command.envs(["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE"].map(|name| (name, &ca)));
-        let _native = Native(command.env("DATABASE_URL", self.database_url_at("127.0.0.1")).spawn().unwrap());
+        let _native = Process::spawn(command.env("DATABASE_URL", self.database_url_at("127.0.0.1")))
+            .unwrap()
+            .ending_with(libc::SIGTERM);
         for address in [natively, in_cluster] {
             eventually(|| {
                 let answer = get_once(address, "/t/settings")?;

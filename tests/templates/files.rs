@@ -1,16 +1,14 @@
 //! The files that `dhow new` and `dhow wit` write, and those that they leave alone. These tests need no tools.
 
-use crate::harness::text;
-use crate::project::DHOW;
+use crate::harness::{launcher, text};
 use dhow_testing::CommandExt as _;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// Returns the standard output on success, and the standard error otherwise.
 fn dhow(directory: &Path, args: &str) -> Result<String, String> {
-    let output = Command::new(DHOW).current_dir(directory).args(args.split(' ')).output_in_time().unwrap();
+    let output = launcher().command().current_dir(directory).args(args.split(' ')).output_in_time().unwrap();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
@@ -91,7 +89,7 @@ fn make_released(project: &Path, language: &str) -> BTreeMap<PathBuf, String> {
 
 /// Returns the report, whether or not the tools are installed.
 fn doctor(project: &Path) -> String {
-    let output = Command::new(DHOW).current_dir(project).args(["doctor", "--kubeconfig", "missing"]).output_in_time();
+    let output = launcher().command().current_dir(project).args(["doctor", "--kubeconfig", "missing"]).output_in_time();
     text(&output.unwrap().stdout)
 }
 

@@ -1,6 +1,6 @@
 //! A project from `dhow new`, in a cluster that concurrent tests of one process share.
 
-use crate::harness::{Cluster, eventually, has_programs, own_address, text, tools};
+use crate::harness::{Cluster, DHOW, eventually, has_programs, own_address, text, tools};
 use dhow_testing::{CommandExt as _, skip};
 use parking_lot::Mutex;
 use serde_json::Value as Json;
@@ -10,8 +10,6 @@ use std::process::Command;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tempfile::TempDir;
-
-pub const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 
 /// Includes the wait for other tests' builds in Cargo's shared target directory.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);

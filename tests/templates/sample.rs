@@ -1,10 +1,9 @@
 //! Runs `samples/factors` with `dhow compose up` and with `dhow dev`, and lints its sources.
 
-use crate::harness::{Lines, eventually, signal};
+use crate::harness::eventually;
 use crate::project::{COMMAND_TIMEOUT, Project};
 use crate::running::{LINT_NODE, LINT_PYTHON, LINT_RUST};
-use dhow_testing::ChildExt as _;
-use std::process::{Child, Stdio};
+use dhow_testing::Process;
 
 /// Copies the sample without the results of earlier builds, and the interfaces and the adapter that it refers to.
 const COPY: &str = concat!(
@@ -20,16 +19,6 @@ const KEEP_PROGRAMS: &str = r#"
     keep() { printf '[build]\ncommand = "true"\noutput = "%s"\n' "$2" >"$1/dhow.toml"; }
     keep api "$CARGO_TARGET_DIR/wasm32-wasip2/release/api.wasm"; keep web dist/app.wasm; keep worker app.wasm"#;
 
-/// A `dhow dev` that is stopped when the test ends.
-struct Dev(Child);
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        signal(&self.0, libc::SIGINT);
-        self.0.wait_in_time().unwrap();
-    }
-}
-
 #[test]
 fn a_request_reaches_the_worker_both_ways() {
     let Some(project) = Project::created_by(COPY, "samples/factors", &["cargo", "npm", "python3"]) else { return };
@@ -42,8 +31,8 @@ fn a_request_reaches_the_worker_both_ways() {
 
     project.run(KEEP_PROGRAMS);
     let mut shell = project.shell(&project.path(""), "exec dhow dev --port 0");
-    let mut dev = Dev(shell.stdout(Stdio::piped()).spawn().unwrap());
-    let lines = Lines::read("dhow dev", dev.0.stdout.take().unwrap());
+    let (dev, lines) = Process::with_lines("dhow dev", &mut shell).unwrap();
+    let dev = dev.ending_with(libc::SIGINT);
     let ready = lines.line_within("ready: ", COMMAND_TIMEOUT);
     let url = ready.split(' ').nth(1).unwrap();
     check_page(&project, url);

@@ -17,7 +17,6 @@ mod journal;
 mod ledger;
 mod load;
 mod machine;
-mod namespace;
 mod requirements;
 mod schedule;
 mod setup;
@@ -28,6 +27,7 @@ mod verdict;
 mod volumes;
 
 use anyhow::{Context as _, bail};
+use dhow_testing::require_programs;
 use std::path::PathBuf;
 
 use crate::cargo;
@@ -36,7 +36,7 @@ pub use checks::{Cluster, Probe};
 pub use fault::{AGENTS, Direction, DiskFault, Fault, FaultKind, Host, Peers, Protocol, SERVERS};
 use journal::Journal;
 pub use machine::Paths;
-pub use requirements::{Missing, check_requirements};
+pub use requirements::check_requirements;
 pub use site::SiteFault;
 pub use testbed::Testbed;
 use trial::Program;
@@ -75,13 +75,11 @@ const MINUTES_MAX: u64 = 120;
 pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     let Options { seed, minutes, volumes, only, target, site, binary } = options;
     let faketime = check_requirements()?;
-    if *volumes && !requirements::is_installed("kubectl") {
-        bail!(Missing::Tool("kubectl"));
+    if *volumes {
+        require_programs(&["kubectl"])?;
     }
-    if let Some(tool) =
-        ["mosquitto", "mosquitto_pub"].into_iter().find(|tool| site.is_some() && !requirements::is_installed(tool))
-    {
-        bail!(Missing::Tool(tool));
+    if site.is_some() {
+        require_programs(&["mosquitto", "mosquitto_pub"])?;
     }
     let binary = match binary {
         Some(path) => path.canonicalize().with_context(|| format!("finding `{}`", path.display()))?,

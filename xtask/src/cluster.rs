@@ -1,34 +1,35 @@
 //! Runs a cluster from the built binary for the duration of a task.
 
-use anyhow::{Context as _, bail};
-use std::io::{BufRead as _, BufReader};
+use anyhow::Context as _;
+use dhow_testing::{Dhow, Launch, Node};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use crate::cargo::{self, check};
 use crate::docs;
 
-/// The process ends, by its id, when this value goes.
+/// Long enough for an unoptimized or emulated binary on a busy machine.
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// A running `dhow up`, which is killed on drop.
 pub(crate) struct Cluster {
-    process: Process,
-    url: String,
-    dhow: PathBuf,
+    node: Node,
+    dhow: Dhow<'static>,
     kubeconfig: PathBuf,
 }
 
 impl Cluster {
     /// Starts `dhow up` with its data in `data`, and returns when it is ready.
     pub(crate) fn start(dhow: &Path, data: &Path, args: &[&str], say: &impl Fn(&str)) -> anyhow::Result<Cluster> {
-        let (process, url) = Process::start(Command::new(dhow).args(["up", "--data-dir"]).arg(data).args(args), say)?;
-        Ok(Cluster { process, url, dhow: dhow.to_owned(), kubeconfig: data.join("dhow.kubeconfig") })
+        let dhow = Dhow::new(dhow);
+        let node = dhow.launch(["up"], data).args(args).start_within(START_TIMEOUT, say)?;
+        Ok(Cluster { node, dhow, kubeconfig: data.join("dhow.kubeconfig") })
     }
 
-    /// Starts a `dhow agent` command with this cluster's address and a new token, and returns when it is ready.
-    pub(crate) fn join(&self, agent: &mut Command, say: &impl Fn(&str)) -> anyhow::Result<Process> {
-        let mut create = Command::new(&self.dhow);
-        let token = docs::output(create.env("KUBECONFIG", &self.kubeconfig).args(["token", "create", "--agent"]))?;
-        agent.args(["--server", &self.url]).env("DHOW_TOKEN", String::from_utf8(token)?.trim());
-        Ok(Process::start(agent, say)?.0)
+    /// Prepares an agent of this cluster, with a new token.
+    pub(crate) fn agent(&self, dhow: &Dhow<'_>, data: &Path) -> anyhow::Result<Launch> {
+        let token = docs::output(self.dhow.client(&self.kubeconfig).args(["token", "create", "--agent"]))?;
+        Ok(dhow.agent(data, self.node.ready()).env("DHOW_TOKEN", String::from_utf8(token)?.trim()))
     }
 
     /// The file by which clients find it.
@@ -38,41 +39,11 @@ impl Cluster {
 
     /// Runs a command of `dhow` as a client, in the workspace's directory.
     pub(crate) fn client(&self, args: &[&str]) -> anyhow::Result<()> {
-        let mut command = Command::new(&self.dhow);
-        check(command.current_dir(cargo::root()?).env("KUBECONFIG", &self.kubeconfig).args(args))
+        check(self.dhow.client(&self.kubeconfig).current_dir(cargo::root()?).args(args))
     }
 
-    /// Waits until somebody ends it.
+    /// Waits until the process exits.
     pub(crate) fn wait(&mut self) -> anyhow::Result<()> {
-        self.process.0.wait().context("waiting for the cluster")?;
-        Ok(())
-    }
-}
-
-/// A child process that is killed when this value is dropped.
-pub(crate) struct Process(Child);
-
-impl Process {
-    /// Starts `dhow` and waits for its `ready:` line. Also returns the first word after that prefix.
-    pub(crate) fn start(command: &mut Command, say: &impl Fn(&str)) -> anyhow::Result<(Self, String)> {
-        let program = Path::new(command.get_program()).display().to_string();
-        let mut process =
-            Self(command.stdout(Stdio::piped()).spawn().with_context(|| format!("starting `{program}`"))?);
-        for line in BufReader::new(process.0.stdout.take().context("the output is piped")?).lines() {
-            let line = line.with_context(|| format!("reading the output of `{program}`"))?;
-            say(&line);
-            if let Some(rest) = line.strip_prefix("ready: ") {
-                return Ok((process, rest.split(' ').next().unwrap_or_default().to_owned()));
-            }
-        }
-        bail!("`{program}` exited before it was ready")
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself: then there is nothing to end, and nothing to reap.
-        let _ended = self.0.kill();
-        let _reaped = self.0.wait();
+        self.node.wait().map(drop).context("waiting for the cluster")
     }
 }

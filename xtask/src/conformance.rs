@@ -140,7 +140,7 @@ fn run_all(
     save: impl Fn(Row) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<()> {
     let dhow = options.binary.clone().map_or_else(|| cargo::build("release"), Ok)?;
-    rows.sort_by_key(|row| Reverse(row.seconds));
+    rows.sort_unstable_by_key(|row| Reverse(row.seconds));
     let (alone, together): (Vec<Row>, Vec<Row>) =
         rows.into_iter().partition(|row| row.name.contains("[Serial]") || row.name.contains("[Disruptive]"));
     let (jobs, serial_jobs) = (options.jobs.get().min(together.len()), options.serial_jobs.get().min(alone.len()));

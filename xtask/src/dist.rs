@@ -123,7 +123,7 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
         say(&format!("building {build}"));
         binaries.push(options.inspect(&zig::compile(build)?, build.variant)?);
     }
-    binaries.sort_by_key(|binary| binary.build);
+    binaries.sort_unstable_by_key(|binary| binary.build);
     for binary in binaries.iter().filter(|binary| options.packs(binary.build.variant)) {
         say(&format!("packing {}", binary.build));
         let archive = add_packages(binary, options, &mut folder, image.as_mut())?;

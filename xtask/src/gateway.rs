@@ -10,9 +10,9 @@ mod programs;
 mod results;
 
 use anyhow::{Context as _, bail, ensure};
+use dhow_testing::in_new_network;
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -100,12 +100,8 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
 
 /// Returns the command that repeats this task in a new network namespace.
 fn isolate(dhow: &Path) -> anyhow::Result<Command> {
-    let mut command = Command::new("unshare");
-    // Other users get the privileges for a network namespace from a user namespace.
-    if fs::metadata("/proc/self").context("this task requires Linux")?.uid() != 0 {
-        command.arg("--map-root-user");
-    }
-    command.arg("--net").arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).arg("--isolated").arg(dhow);
+    let mut command = in_new_network(std::env::current_exe()?);
+    command.args(std::env::args_os().skip(1)).arg("--isolated").arg(dhow);
     Ok(command)
 }
 
@@ -124,7 +120,6 @@ fn start_cluster(
     options: &Options,
     say: &impl Fn(&str),
 ) -> anyhow::Result<Cluster> {
-    check(Command::new("ip").args(["link", "set", "lo", "up"]))?;
     // One test has a listener on 6443, the default port of the API.
     let cluster = Cluster::start(dhow, data, &["--bind", "127.0.0.1:0", "--gateway-address-pool", POOL], say)?;
     cluster.client(&["push", &programs.echo().to_string_lossy(), "echo:1"])?;

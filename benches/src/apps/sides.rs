@@ -2,13 +2,14 @@
 
 use crate::cluster::{Sum, post, until};
 use crate::control::Control;
-use crate::kubernetes::{Kubernetes, Process, program};
+use crate::kubernetes::{Kubernetes, program, spawn};
 use crate::network::{node_ip, up};
 use crate::programs::{self, Program};
 use crate::store::etcd;
 use crate::usage::until_compiled;
 use anyhow::{Context as _, ensure};
 use dhow_client::Client;
+use dhow_testing::Process;
 use serde_json::json;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -96,7 +97,7 @@ impl Side {
         match &self.system {
             // Its children are short-lived, and `deploy` waits until it has none.
             System::Dhow(control) => vec![control.pid()],
-            System::Wasmtime { servers, .. } => servers.iter().map(Process::pid).collect(),
+            System::Wasmtime { servers, .. } => servers.iter().map(|server| server.id()).collect(),
             System::Kubernetes(plane) => plane.pids().map(|(_, pid)| pid).chain(plane.etcd_pids()).collect(),
         }
     }
@@ -163,5 +164,5 @@ fn serve(wasmtime: &str, app: &Program, stem: &Path) -> anyhow::Result<(Process,
     ensure!(status.success(), "`{wasmtime} compile` ended with {status}");
     let address = TcpListener::bind((node_ip(2), 0))?.local_addr()?;
     let args = ["serve", "-Scli", "--allow-precompiled", &format!("--addr={address}"), &code.to_string_lossy()];
-    Ok((Process::start(wasmtime, &args.map(str::to_owned))?, address))
+    Ok((spawn(wasmtime, &args.map(str::to_owned))?, address))
 }

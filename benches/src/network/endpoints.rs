@@ -43,7 +43,7 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
     for _ in 0..CHANGES {
         times.push(moving.turn(&nodes.client).await?.as_secs_f64() * 1e3);
     }
-    times.sort_by(f64::total_cmp);
+    times.sort_unstable_by(f64::total_cmp);
     let [half, most] = [times[CHANGES / 2], times[CHANGES * 99 / 100]];
     let all = format!("{SERVICES} Services with {} endpoints", SERVICES * ENDPOINTS_EACH);
     figure(&format!("{all}: time for a node to apply a change"), format!("{half:.1} ms, p99 {most:.1} ms"));

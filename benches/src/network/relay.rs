@@ -28,7 +28,6 @@ pub(crate) async fn measure(options: Options<'_>) -> anyhow::Result<()> {
         }
         return namespace::run_inside("relay", &format!("--seconds {} --rounds {}", options.seconds, options.rounds));
     }
-    run(Command::new("ip").args(["link", "set", "lo", "up"]))?;
     for (name, path) in [("direct", Path::Direct), ("relayed", Path::Relayed), ("over TCP", Path::Tcp)] {
         let (nodes, is_relayed) = (start(path)?, path != Path::Direct);
         let [stream, requests, latency] = sample(&nodes, options).await?;

@@ -6,11 +6,11 @@
 use super::hyper_sidecar;
 use crate::store::etcd::free_port;
 use crate::usage::with_descendants;
-use anyhow::Context as _;
 use dhow_pki::{Ca, San, Subject, Usage};
+use dhow_testing::Process;
 use dhow_types::Time;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::SystemTime;
 
 /// The name in the certificate of both proxies.
@@ -39,7 +39,7 @@ pub(super) struct Hop {
 
 /// Two running proxies.
 pub(super) struct Sidecars {
-    processes: Vec<Child>,
+    processes: Vec<Process>,
     dir: tempfile::TempDir,
 }
 
@@ -57,24 +57,15 @@ impl Sidecars {
                 Proxy::Nginx => nginx(dir, hop)?,
                 Proxy::Hyper => hyper_sidecar::command(hop)?,
             };
-            sidecars.processes.push(command.current_dir(dir).stdin(Stdio::null()).spawn().context("starting a proxy")?);
+            // After SIGKILL, the workers of nginx would keep running.
+            let process = Process::spawn(command.current_dir(dir).stdin(Stdio::null()))?.ending_with(libc::SIGTERM);
+            sidecars.processes.push(process);
         }
         Ok(sidecars)
     }
 
     pub(super) fn pids(&self) -> Vec<u32> {
         self.processes.iter().flat_map(|process| with_descendants(process.id())).collect()
-    }
-}
-
-impl Drop for Sidecars {
-    fn drop(&mut self) {
-        for process in self.processes.iter_mut().rev() {
-            // After SIGKILL, the workers of nginx would keep running.
-            // SAFETY: kill(2) takes two integers; the process is our child and has not been reaped.
-            unsafe { libc::kill(process.id().cast_signed(), libc::SIGTERM) };
-            let _reaped = process.wait();
-        }
     }
 }
 

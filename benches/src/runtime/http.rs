@@ -7,10 +7,11 @@ use super::median;
 use crate::cluster::{Cluster, post, root};
 use crate::figure;
 use anyhow::{Context as _, bail};
+use dhow_testing::Process;
 use serde_json::{Value as Tree, json};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 pub(super) const COMPONENT: &str = "samples/hello-http/hello-http.wasm";
@@ -122,7 +123,7 @@ pub(super) async fn deploy_container(
 
 /// A `wasmtime serve` of the same component.
 pub(super) struct Peer {
-    process: Child,
+    process: Process,
     pub(super) port: u16,
 }
 
@@ -138,21 +139,13 @@ impl Peer {
             .stderr(Stdio::null())
             .spawn()
             .with_context(|| format!("starting `{program} serve`"))?;
-        let peer = Self { process, port };
+        let peer = Self { process: process.into(), port };
         answering(port)?;
         Ok(peer)
     }
 
     pub(super) fn pid(&self) -> u32 {
         self.process.id()
-    }
-}
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
     }
 }
 

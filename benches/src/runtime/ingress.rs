@@ -7,11 +7,11 @@ use super::http::{Load, deploy, runs, wrk};
 use super::median;
 use crate::cluster::{Cluster, post};
 use crate::figure;
-use anyhow::Context as _;
+use dhow_testing::Process;
 use serde_json::json;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Each way is measured this often, in turns, so that a drift of the machine's speed hits all.
@@ -80,14 +80,14 @@ fn answering(port: u16) -> anyhow::Result<()> {
 
 /// Another proxy.
 struct Peer {
-    process: Child,
+    _process: Process,
     port: u16,
 }
 
 impl Peer {
     fn start(command: &mut Command, port: u16) -> anyhow::Result<Self> {
-        let process = command.stdout(Stdio::null()).spawn().context("starting another proxy")?;
-        let peer = Self { process, port };
+        // After SIGKILL, the workers of nginx would keep running.
+        let peer = Self { _process: Process::spawn(command.stdout(Stdio::null()))?.ending_with(libc::SIGTERM), port };
         answering(port)?;
         Ok(peer)
     }
@@ -143,15 +143,4 @@ fn traefik_before(program: &str, dir: &Path, upstream: u16) -> anyhow::Result<Pe
         .arg(format!("--providers.file.filename={}", file.display()))
         .args(["--global.checknewversion=false", "--global.sendanonymoususage=false", "--log.level=ERROR"]);
     Peer::start(&mut command, port)
-}
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        // nginx ends its workers if it is asked.
-        if let Ok(pid) = i32::try_from(self.process.id()) {
-            // SAFETY: kill(2) takes two integers; the process is our child and has not been reaped.
-            unsafe { libc::kill(pid, libc::SIGTERM) };
-        }
-        let _reaped = self.process.wait();
-    }
 }

@@ -7,7 +7,7 @@
 
 use super::http::{COMPONENT, Peer, ROUNDS, deploy_image, runs, wrk};
 use super::median;
-use crate::cluster::{Cluster, binary, root};
+use crate::cluster::{Cluster, dhow, root};
 use crate::figure;
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
@@ -221,8 +221,9 @@ impl Handler {
                 status.success().then(|| dir.join("handler.wasm"))
             }
             Source::Template { language, output } => {
+                let launcher = dhow()?;
                 let dhow = |args: &[&str]| {
-                    let mut command = Command::new(binary()?);
+                    let mut command = launcher.command();
                     command.args(args).current_dir(dir).env("CARGO_TARGET_DIR", dir.join("web/target"));
                     anyhow::Ok(command.stdout(Stdio::null()).status().context("running `dhow`")?.success())
                 };

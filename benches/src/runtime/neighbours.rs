@@ -91,6 +91,6 @@ async fn latencies(port: u16) -> anyhow::Result<Vec<f64>> {
         }
         times.push(begun.elapsed().as_secs_f64() * 1e3);
     }
-    times.sort_by(f64::total_cmp);
+    times.sort_unstable_by(f64::total_cmp);
     Ok(times)
 }

@@ -3,12 +3,13 @@
 
 use super::languages::get;
 use super::median;
-use crate::cluster::{Cluster, binary};
+use crate::cluster::{Cluster, dhow};
 use crate::figure;
 use anyhow::{Context as _, bail};
+use dhow_testing::Process;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -20,14 +21,14 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A running `dhow dev`, and its lines of output with their times.
 struct Dev {
-    process: Child,
+    _process: Process,
     lines: mpsc::Receiver<(Instant, String)>,
 }
 
 pub(crate) fn measure(rounds: usize) -> anyhow::Result<()> {
     for (language, source) in [("rust", "src/app.rs"), ("js", "src/app.js")] {
         let (dir, cluster) = (tempfile::tempdir()?, Cluster::start()?);
-        Command::new(binary()?).args(["new", "web", "--lang", language]).current_dir(&dir).output()?;
+        dhow()?.command().args(["new", "web", "--lang", language]).current_dir(&dir).output()?;
         let dev = Dev::start(&dir.path().join("web"), &cluster)?;
         let (_, ready) = dev.line("ready: ")?;
         let port = ready.split([':', ' ']).find_map(|word| word.parse().ok()).context("the URL has a port")?;
@@ -67,9 +68,9 @@ pub(crate) fn measure(rounds: usize) -> anyhow::Result<()> {
 impl Dev {
     fn start(project: &Path, cluster: &Cluster) -> anyhow::Result<Self> {
         let (reader, writer) = std::io::pipe()?;
-        let mut command = Command::new(binary()?);
-        command.args(["dev", "--port", "0"]).current_dir(project).env("KUBECONFIG", cluster.kubeconfig());
-        let process = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
+        let mut command = dhow()?.client(cluster.kubeconfig());
+        command.args(["dev", "--port", "0"]).current_dir(project);
+        let process = Process::spawn(command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer))?;
         let (sender, lines) = mpsc::channel();
         std::thread::spawn(move || {
             BufReader::new(reader)
@@ -77,7 +78,7 @@ impl Dev {
                 .map_while(Result::ok)
                 .try_for_each(|line| sender.send((Instant::now(), line)))
         });
-        Ok(Self { process, lines })
+        Ok(Self { _process: process, lines })
     }
 
     fn line(&self, prefix: &str) -> anyhow::Result<(Instant, String)> {
@@ -88,13 +89,5 @@ impl Dev {
                 _ => {}
             }
         }
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
     }
 }

@@ -2,12 +2,13 @@
 
 use anyhow::{Context as _, bail};
 use bytes::{BufMut as _, Bytes, BytesMut};
+use dhow_testing::Process;
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
@@ -21,16 +22,8 @@ pub(crate) struct Etcd {
 }
 
 struct Member {
-    process: Child,
+    process: Process,
     port: u16,
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
-    }
 }
 
 /// The program, if the machine has it: the one that `ETCD` names, or `etcd`.
@@ -70,7 +63,7 @@ impl Etcd {
                 .stderr(Stdio::null())
                 .spawn()
                 .with_context(|| format!("starting `{program}`"))?;
-            members.push(Member { process, port });
+            members.push(Member { process: process.into(), port });
         }
         let etcd = Self { members, _dir: dir };
         let begun = Instant::now();

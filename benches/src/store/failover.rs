@@ -1,12 +1,11 @@
 //! Measures the time from the leader's SIGKILL to the next accepted write, with three control node processes.
 
-use crate::cluster::binary;
+use crate::cluster::{dhow, run_client, start_node};
 use crate::figure;
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use dhow_client::{Client, Config};
-use std::io::{BufRead as _, BufReader};
+use dhow_testing::Node;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// How long anything may take.
@@ -16,38 +15,15 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_millis(5);
 
 struct Member {
-    process: Child,
+    process: Node,
     dir: PathBuf,
     url: String,
 }
 
-impl Drop for Member {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
-    }
-}
-
 impl Member {
     fn start(dir: &Path, bind: &str, more: &[&str]) -> anyhow::Result<Self> {
-        let mut process = Command::new(binary()?)
-            .args(["server", "--bind", bind, "--data-dir"])
-            .arg(dir)
-            .args(more)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .context("starting `dhow server`")?;
-        let out = BufReader::new(process.stdout.take().context("the output is piped")?);
-        let mut member = Self { process, dir: dir.to_owned(), url: String::new() };
-        for line in out.lines() {
-            if let Some(url) = line?.strip_prefix("ready: ") {
-                url.clone_into(&mut member.url);
-                return Ok(member);
-            }
-        }
-        bail!("`dhow server` exited before it was ready")
+        let process = start_node(&mut dhow()?.server(dir, bind).args(more))?;
+        Ok(Self { url: process.ready().to_owned(), process, dir: dir.to_owned() })
     }
 
     fn client(&self) -> anyhow::Result<Client> {
@@ -56,31 +32,21 @@ impl Member {
         config.others.clear();
         Ok(Client::new(config)?)
     }
-
-    fn kill(&mut self) -> anyhow::Result<()> {
-        self.process.kill()?;
-        self.process.wait()?;
-        Ok(())
-    }
 }
 
 pub(crate) async fn measure(kills: usize, parent: &Path) -> anyhow::Result<()> {
     let dir = tempfile::tempdir_in(parent)?;
     let mut members = vec![Member::start(&dir.path().join("m0"), "127.0.0.1:0", &["--name", "m0"])?];
     for name in ["m1", "m2"] {
-        let created = Command::new(binary()?)
-            .args(["token", "create"])
-            .env("KUBECONFIG", members[0].dir.join("dhow.kubeconfig"))
-            .output()?;
-        let token = String::from_utf8(created.stdout)?;
-        let more = ["--name", name, "--join", &members[0].url, "--token", token.trim()];
+        let token = run_client(&members[0].dir.join("dhow.kubeconfig"), &["token", "create"])?;
+        let more = ["--name", name, "--join", &members[0].url, "--token", &token];
         let member = Member::start(&dir.path().join(name), "127.0.0.1:0", &more)?;
         members.push(member);
     }
     let mut times = Vec::new();
     for kill in 0..kills {
         let leader = settled_leader(&members).await?;
-        members[leader].kill()?;
+        members[leader].process.end();
         let begun = Instant::now();
         accepted(&members, leader, kill).await?;
         times.push(begun.elapsed());

@@ -22,7 +22,7 @@ impl std::fmt::Display for Outcome {
 
 /// The one whose rate is in the middle; `None` of none.
 pub(crate) fn median(mut outcomes: Vec<Outcome>) -> Option<Outcome> {
-    outcomes.sort_by(|one, other| one.rate.total_cmp(&other.rate));
+    outcomes.sort_unstable_by(|one, other| one.rate.total_cmp(&other.rate));
     let middle = outcomes.len() / 2;
     outcomes.into_iter().nth(middle)
 }

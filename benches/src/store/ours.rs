@@ -1,14 +1,15 @@
 //! Dhow's side of the comparison: one control node in this process, and the others as processes reached over loopback
 //! QUIC.
 
-use crate::cluster::binary;
+use crate::cluster::dhow;
 use anyhow::{Context as _, bail};
 use dhow_client::{Client, Config};
 use dhow_server::Server;
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::Replica;
+use dhow_testing::Node;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 /// How long joined members may take to become voters.
@@ -17,19 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A control plane of one or more members; the first one, which leads, is in this process.
 pub(crate) struct Ours {
     server: Server,
-    _others: Vec<Other>,
+    _others: Vec<Node>,
     kubeconfig: tempfile::NamedTempFile,
     _dir: tempfile::TempDir,
-}
-
-struct Other(Child);
-
-impl Drop for Other {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.0.kill();
-        let _reaped = self.0.wait();
-    }
 }
 
 impl Ours {
@@ -44,15 +35,9 @@ impl Ours {
         for n in 1..count {
             let name = format!("m{n}");
             let token = server.create_member_token(Some(&name)).await?;
-            let process = Command::new(binary()?)
-                .args(["server", "--bind", "127.0.0.1:0", "--join", &server.url(), "--token", &token, "--data-dir"])
-                .arg(dir.path().join(format!("m{n}")))
-                .args(["--name", &name])
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()
-                .context("starting `dhow server`")?;
-            others.push(Other(process));
+            let join = ["--join", &server.url(), "--token", &token, "--name", &name];
+            let member = dhow()?.server(dir.path().join(&name), "127.0.0.1:0").args(join);
+            others.push(member.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
         }
         let ours = Self { server, _others: others, kubeconfig, _dir: dir };
         ours.all_vote(count).await?;

@@ -1,8 +1,9 @@
 //! Runs a real agent in a network namespace of its own, and reads the kernel's counters of its only interface.
 
-use crate::cluster::binary;
-use crate::control::{Control, Process};
-use anyhow::{Context as _, ensure};
+use crate::cluster::{binary, start_node};
+use crate::control::Control;
+use anyhow::Context as _;
+use dhow_testing::{Dhow, Namespace, Node, ON_FULL_DISKS, output};
 use std::path::Path;
 use std::process::Command;
 
@@ -14,28 +15,23 @@ pub(super) const ADDRESS: &str = "10.99.0.100";
 const ETHERNET_BYTES: u64 = 14;
 
 /// Both ends have one hardware address, so that they need no ARP. Segmentation offload would hide headers.
-const UPLINK: &str = "
-ip link add uplink address 02:00:00:00:00:01 gso_max_segs 1 type veth \
-    peer name device address 02:00:00:00:00:01 gso_max_segs 1 netns $PPID
-ip link set uplink arp off addrgenmode none
-ip address add 10.99.0.100/24 dev uplink
-ip link set uplink up
-ip link set lo up
-nsenter -t $PPID -n sh -ec 'ip link set device arp off addrgenmode none; ip link set device up
-    ip route add 10.99.0.100 dev device'
-exec \"$@\"";
+const LINK_END: &str = "address 02:00:00:00:00:01 gso_max_segs 1";
+const WITHOUT_ARP: &str = "arp off addrgenmode none";
 
 /// Gives the benchmark's namespace the addresses of the control nodes.
 pub(super) fn prepare_network() -> anyhow::Result<()> {
-    let addresses = SERVERS.map(|ip| format!("ip address add {ip}/32 dev lo")).join("; ");
-    let status = Command::new("sh").args(["-ec", &format!("ip link set lo up; {addresses}")]).status()?;
-    ensure!(status.success(), "setting up the network with `ip` failed");
-    Ok(())
+    SERVERS.iter().try_for_each(|server| ip(&format!("address add {server}/32 dev lo")))
+}
+
+/// Changes the network of the benchmark's own namespace.
+fn ip(line: &str) -> anyhow::Result<()> {
+    output(Command::new("ip").args(line.split(' ')), "").map(drop).with_context(|| format!("running `ip {line}`"))
 }
 
 /// The agent. Its interface disappears with it.
 pub(super) struct Device {
-    process: Process,
+    process: Node,
+    namespace: Namespace,
     _dir: tempfile::TempDir,
 }
 
@@ -67,15 +63,20 @@ impl Device {
         binary: &Path,
         flags: &[String],
     ) -> anyhow::Result<Self> {
-        let mut command = Command::new("unshare");
-        command.args(["--net", "sh", "-ec", UPLINK, "sh"]).arg(binary);
-        command.args(["agent", "--server", control.url(), "--token", token, "--name", NAME]).args(flags);
-        command.args(["--eviction-hard", "memory.available<1Mi", "--data-dir"]).arg(dir.path());
-        Ok(Self { process: Process::start(&mut command)?, _dir: dir })
+        let namespace = Namespace::create()?;
+        ip(&format!("link add device {LINK_END} type veth peer name uplink {LINK_END} netns {}", namespace.pid()))?;
+        namespace.run(&format!("ip link set uplink {WITHOUT_ARP}"))?;
+        namespace.add_address("uplink", ADDRESS)?;
+        ip(&format!("link set device {WITHOUT_ARP}"))?;
+        ip("link set device up")?;
+        ip(&format!("route add {ADDRESS} dev device"))?;
+        let agent = Dhow::new(binary).inside(&namespace).agent(dir.path(), control.url());
+        let mut agent = agent.args(["--token", token, "--name", NAME]).args(flags).args(ON_FULL_DISKS);
+        Ok(Self { process: start_node(&mut agent)?, namespace, _dir: dir })
     }
 
     pub(super) fn pid(&self) -> u32 {
-        self.process.pid()
+        self.process.id()
     }
 
     /// Returns the traffic while `work` runs.
@@ -92,7 +93,7 @@ impl Device {
 
     fn counters(&self) -> anyhow::Result<Traffic> {
         let row = |file: &str, label: &str| -> anyhow::Result<Vec<u64>> {
-            let text = std::fs::read_to_string(format!("/proc/{}/net/{file}", self.process.pid()))?;
+            let text = std::fs::read_to_string(format!("/proc/{}/net/{file}", self.namespace.pid()))?;
             let row = text.lines().rev().find_map(|line| line.trim().strip_prefix(label));
             Ok(row.context("no such counters")?.split_whitespace().map(|cell| cell.parse().unwrap_or(0)).collect())
         };

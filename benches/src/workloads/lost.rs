@@ -37,7 +37,7 @@ impl Loss {
     /// Keeps a node lost while `work` runs.
     pub(crate) async fn during<T>(
         self,
-        agent: Agent,
+        mut agent: Agent,
         (control, name): (&Control, &str),
         work: impl Future<Output = anyhow::Result<T>>,
     ) -> anyhow::Result<(Agent, T)> {

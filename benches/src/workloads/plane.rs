@@ -4,10 +4,11 @@
 use crate::cluster::{Sum, post, resident_kib, until};
 use crate::control::Control;
 use crate::figure;
-use crate::kubernetes::{Kubernetes, Process, program};
+use crate::kubernetes::{Kubernetes, program};
 use crate::store::{bench_dir, etcd};
 use anyhow::Context as _;
 use dhow_client::Client;
+use dhow_testing::Process;
 use serde_json::{Value as Tree, json};
 use std::path::Path;
 use std::pin::pin;
@@ -181,7 +182,7 @@ impl Drop for Still<'_> {
 }
 
 fn signal(processes: &[Process], signal: i32) {
-    for pid in processes.iter().filter_map(|process| i32::try_from(process.pid()).ok()) {
+    for pid in processes.iter().filter_map(|process| i32::try_from(process.id()).ok()) {
         // SAFETY: kill(2) takes two integers; the process is our child and has not been reaped.
         unsafe { libc::kill(pid, signal) };
     }
@@ -196,7 +197,7 @@ fn simulator(kwok: &str, kubeconfig: &Path, group: &str) -> anyhow::Result<Proce
         "--node-port=0".to_owned(),
         "--node-lease-duration-seconds=40".to_owned(),
     ];
-    Process::start(kwok, &args)
+    crate::kubernetes::spawn(kwok, &args)
 }
 
 pub(super) fn is_ready(object: &Tree) -> bool {

@@ -56,6 +56,14 @@ pub trait CommandExt {
         self.output_within(TIMEOUT)
     }
 
+    /// Returns the standard output or, if the command fails, its standard error. Panics if it cannot be started.
+    #[track_caller]
+    fn try_run(&mut self) -> Result<String, String> {
+        let Output { status, stdout, stderr } = self.output_in_time().expect("the program can be started");
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        if status.success() { Ok(text(&stdout)) } else { Err(text(&stderr)) }
+    }
+
     /// Like [`Command::output`], except that standard input is always empty and both outputs are always captured.
     #[track_caller]
     fn output_within(&mut self, timeout: Duration) -> io::Result<Output>;

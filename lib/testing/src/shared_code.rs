@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// A directory of files from the code caches of engines.
+#[derive(Clone)]
 pub struct SharedCode {
     root: PathBuf,
     version: String,

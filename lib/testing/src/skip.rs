@@ -3,7 +3,7 @@
 //! The test harness has no outcome for "skipped", and it hides what a passing test prints. The notices are therefore
 //! written straight to the standard error of the process.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::io::Write;
 use std::panic::Location;
 
@@ -25,6 +25,47 @@ pub enum Capability {
     PagemapScan,
 }
 
+/// The reason why a test or a run is impossible on this machine.
+#[derive(Debug)]
+pub enum Missing {
+    Tool(String),
+    Capability(Capability),
+}
+
+impl Missing {
+    /// Calls [`skip`] or [`skip_unsupported`].
+    #[track_caller]
+    pub fn skip(self) {
+        match self {
+            Missing::Tool(_) => skip(self),
+            Missing::Capability(capability) => skip_unsupported(capability),
+        }
+    }
+}
+
+impl Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Missing::Tool(name) => return write!(f, "`{name}` is not installed"),
+            Missing::Capability(Capability::Root) => "it must run as root",
+            Missing::Capability(Capability::Namespaces) => "this machine does not allow creating namespaces",
+            Missing::Capability(Capability::Ipv6) => "this machine has no IPv6",
+            Missing::Capability(Capability::Nftables) => "this kernel does not support nftables or bridges",
+            Missing::Capability(Capability::Tmpfs) => "this machine has no writable tmpfs",
+            Missing::Capability(Capability::PagemapScan) => "this kernel does not support PAGEMAP_SCAN",
+        })
+    }
+}
+
+impl std::error::Error for Missing {}
+
+/// Checks that each of these programs is on `PATH`, or is the absolute path of a file.
+pub fn require_programs(programs: &[&str]) -> Result<(), Missing> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let missing = programs.iter().find(|name| !std::env::split_paths(&path).any(|dir| dir.join(name).is_file()));
+    missing.map_or(Ok(()), |name| Err(Missing::Tool((*name).to_owned())))
+}
+
 /// Reports that the calling test is skipped because a tool is missing. The caller then returns.
 ///
 /// # Panics
@@ -42,14 +83,7 @@ pub fn skip(reason: impl Display) {
 /// Reports that the calling test is skipped because the machine lacks a capability. The caller then returns.
 #[track_caller]
 pub fn skip_unsupported(capability: Capability) {
-    report(&match capability {
-        Capability::Root => "it must run as root",
-        Capability::Namespaces => "this machine does not allow creating namespaces",
-        Capability::Ipv6 => "this machine has no IPv6",
-        Capability::Nftables => "this kernel does not support nftables",
-        Capability::Tmpfs => "this machine has no writable tmpfs",
-        Capability::PagemapScan => "this kernel does not support PAGEMAP_SCAN",
-    });
+    report(&Missing::Capability(capability));
 }
 
 #[track_caller]

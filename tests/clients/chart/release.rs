@@ -1,27 +1,27 @@
 //! An installed release, whose Pods run on the loopback interface with the arguments of their StatefulSets.
 
-use super::{CHART, DHOW, run};
-use crate::harness::{Lines, eventually, own_address, text};
+use super::{CHART, run};
+use crate::harness::{eventually, launcher, own_address, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_client::{Client, Config};
+use dhow_testing::{Lines, Node, Process};
 use serde_json::{Value as Tree, json};
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// A process that is killed when this is dropped.
 pub struct Pod {
-    process: Child,
+    _process: Process,
     output: Lines,
     pub log: Lines,
 }
 
 impl Pod {
     fn spawn(command: &mut Command) -> Self {
-        let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let output = Lines::read("output", process.stdout.take().unwrap());
-        Self { output, log: Lines::read("log", process.stderr.take().unwrap()), process }
+        let (mut process, output) = Process::with_lines("output", command.stderr(Stdio::piped())).unwrap();
+        Self { output, log: Lines::read("log", process.stderr.take().unwrap()), _process: process }
     }
 
     /// Waits until it serves. Returns the URL of a control node.
@@ -31,28 +31,21 @@ impl Pod {
     }
 }
 
-impl Drop for Pod {
-    fn drop(&mut self) {
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
-    }
-}
-
 pub struct Release {
     /// The URL that stands for the Service `dhow-api` in Pods that start from now on.
     pub service: String,
     helm: String,
     client: Client,
     runtime: tokio::runtime::Runtime,
-    _outer: Pod,
+    _outer: Node,
     dir: tempfile::TempDir,
 }
 
 impl Release {
     pub fn install(helm: String, values: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let outer = Pod::spawn(Command::new(DHOW).args(["server", "--bind=127.0.0.1:0", "--data-dir"]).arg(dir.path()));
-        let service = outer.ready();
+        let outer = launcher().server(dir.path(), "127.0.0.1:0").start().unwrap();
+        let service = outer.ready().to_owned();
         let config = Config::from_kubeconfig(&dir.path().join("dhow.kubeconfig")).unwrap();
         let account = dir.path().join("account");
         fs::create_dir(&account).unwrap();
@@ -91,7 +84,7 @@ impl Release {
         let claim =
             spec["volumes"].as_array().unwrap().iter().find_map(|it| it["persistentVolumeClaim"]["claimName"].as_str());
         let (path, ip) = (|name: &str| self.path(name).display().to_string(), own_address(self.dir.path()));
-        let mut command = Command::new(DHOW);
+        let mut command = launcher().command();
         command.arg(spec["containers"][0]["args"][0].as_str().unwrap());
         for arg in spec["containers"][0]["args"].as_array().unwrap().iter().skip(1).filter_map(Tree::as_str) {
             let flag = arg.split('=').next().unwrap();
@@ -136,7 +129,8 @@ impl Release {
     }
 
     fn dhow(&self, kubeconfig: &str, line: &str) -> Result<String, String> {
-        run(Command::new(DHOW)
+        run(launcher()
+            .command()
             .current_dir(format!("{CHART}/../.."))
             .env("HOME", self.dir.path())
             .arg("--kubeconfig")

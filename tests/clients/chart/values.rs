@@ -1,6 +1,7 @@
 //! Checks what `helm template` makes of the chart's values.
 
-use super::{CHART, DHOW, assert_refused, helm, run};
+use super::{CHART, assert_refused, helm, run};
+use crate::harness::launcher;
 use serde_json::json;
 use std::process::Command;
 
@@ -63,7 +64,7 @@ fn the_output_is_stable_has_valid_arguments_and_keeps_credentials_from_agents() 
             assert_eq!(container["image"], concat!("dhow:", env!("CARGO_PKG_VERSION")));
             // Flags and values are parsed in order, so a wrong one fails before `--help` is reached.
             let args = container["args"].as_array().unwrap().iter().map(|arg| arg.as_str().unwrap());
-            run(Command::new(DHOW).args(args).arg("--help")).unwrap();
+            run(launcher().command().args(args).arg("--help")).unwrap();
         }
         assert_eq!(agent["automountServiceAccountToken"], false);
         assert!(agent["containers"][0]["volumeMounts"].to_string().contains("/dev/shm"));

@@ -1,6 +1,6 @@
 //! Checks that Dhow's client and `kubectl` print the same output and make the same changes on one cluster.
 
-use crate::harness::{Cluster, eventually, text};
+use crate::harness::{Cluster, DHOW, eventually, text};
 use dhow_testing::{CommandExt as _, skip};
 use serde_json::{Value as Tree, json};
 use std::process::Command;
@@ -122,7 +122,7 @@ pub fn output_is_the_same(cluster: &Cluster, kubectl: &str, minor: u32) {
 fn same(cluster: &Cluster, kubectl: &str, args: &[&str]) {
     // Ages grow and controllers write between the two: they are asked again until they meet.
     eventually(|| {
-        let answers = [env!("CARGO_BIN_EXE_dhow"), kubectl].map(|program| {
+        let answers = [DHOW, kubectl].map(|program| {
             let output = cluster.run(program, args);
             (text(&output.stdout), output.status.success())
         });
@@ -183,7 +183,7 @@ fn history() -> Vec<Change> {
 
 /// Each applies the same history to a deployment of its own: the two must come out alike. Then they take turns on one.
 pub fn apply_does_the_same(cluster: &Cluster, kubectl: &str) {
-    let dhow = env!("CARGO_BIN_EXE_dhow");
+    let dhow = DHOW;
     let manifest = |name: &str, spec: &Tree| {
         let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment",
             "metadata": {"name": name, "annotations": {"note": "<a & b>"}}, "spec": spec});

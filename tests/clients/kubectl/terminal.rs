@@ -2,19 +2,19 @@
 
 use super::{Kubectl, words};
 use crate::harness;
-use dhow_testing::{ChildExt as _, Deadline};
+use dhow_testing::{ChildExt as _, Deadline, Process};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::os::fd::{FromRawFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc;
 
 const CTRL_C: &str = "\x03";
 
 /// A program that runs at a terminal of its own until it is dropped.
 struct Screen {
-    process: Child,
+    process: Process,
     keys: File,
     shows: mpsc::Receiver<Vec<u8>>,
     seen: String,
@@ -39,7 +39,7 @@ impl Screen {
                 Ok(())
             })
         };
-        let process = process.spawn().unwrap();
+        let process = Process::spawn(process).unwrap();
         // The command keeps the other end open, by which we would never see an end.
         drop(command);
         let keys = File::from(ours);
@@ -81,14 +81,6 @@ impl Screen {
     /// Waits for the end of the program, and gives its exit code.
     fn code(mut self) -> Option<i32> {
         self.process.wait_in_time().unwrap().code()
-    }
-}
-
-impl Drop for Screen {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
     }
 }
 

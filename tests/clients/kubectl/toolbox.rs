@@ -1,7 +1,7 @@
 //! Tests `exec`, `cp`, `attach` and `debug` with the toolbox that every node provides.
 
 use super::{Kubectl, terminal};
-use crate::harness::{Cluster, eventually, find_kubectl};
+use crate::harness::{Cluster, DHOW, eventually, find_kubectl};
 use dhow_testing::ChildExt as _;
 use std::fs;
 use std::io::Write as _;
@@ -100,7 +100,7 @@ fn kubectl_finds_a_shell_in_every_pod() {
 fn dhow_finds_a_shell_in_every_pod() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
-    let client = Kubectl { cluster: &cluster, program: env!("CARGO_BIN_EXE_dhow").to_owned() };
+    let client = Kubectl { cluster: &cluster, program: DHOW.to_owned() };
     cluster.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
     client.ok(&format!("apply -f {}", cluster.manifest("toolbox.yaml", POD)));
     eventually(|| {

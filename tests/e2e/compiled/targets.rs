@@ -1,15 +1,17 @@
 //! Tests programs on agents whose settings differ from the control node's.
 
-use crate::harness::{ON_FULL_DISKS, eventually};
-use crate::members::{Member, Process};
+use crate::harness::{DHOW, eventually};
+use crate::members::Member;
+use dhow_testing::{CommandExt as _, Dhow, Node, ON_FULL_DISKS};
 use serde_json::{Value, json};
-use std::process::Command;
 use tempfile::TempDir;
 
 /// Shell words that replace the agent of [`an_agent_runs_every_kind_of_program`], such as a released binary.
 const OTHER_AGENT: &str = "DHOW_TEST_AGENT";
 /// Starts this build with 512 GiB of address space.
-const SMALL_AGENT: &str = concat!("ulimit -v 536870912 && exec '", env!("CARGO_BIN_EXE_dhow"), "'");
+fn small_agent() -> String {
+    format!("ulimit -v 536870912 && exec '{DHOW}'")
+}
 
 /// Grows beyond a small reservation, and aborts unless the old contents are intact and the new pages usable.
 const GROW: &str = "(i32.store (i32.const 8) (i32.const 7))
@@ -18,7 +20,7 @@ const GROW: &str = "(i32.store (i32.const 8) (i32.const 7))
     (if (i32.ne (i32.load (i32.const 0x8100000)) (i32.const 8)) (then unreachable))";
 
 struct Device {
-    _agent: Process,
+    _agent: Node,
     server: Member,
     dir: TempDir,
 }
@@ -28,16 +30,14 @@ impl Device {
         let dir = tempfile::tempdir().unwrap();
         let server = Member::first(dir.path());
         let token = server.dhow(&["token", "create", "--agent"]);
-        let script = format!("{shell} agent \"$@\"");
-        let help = Command::new("sh").args(["-c", &script, "sh", "--help"]).output().unwrap().stdout;
-        let mut command = Command::new("sh");
-        command.args(["-c", &script, "sh", "--name", "device"]);
+        // The shell takes the launcher's binary for its own name, and `shell` names the real one.
+        let dhow = Dhow::new("dhow").wrapped(["sh", "-c", &format!("{shell} \"$@\"")]);
+        let help = dhow.command().args(["agent", "--help"]).try_run().unwrap();
         // A binary without a compiler lacks the flag.
-        if String::from_utf8_lossy(&help).contains("--compile ") {
-            command.args(["--compile", compile]);
-        }
-        command.args(["--server", &server.url, "--token", token.trim()]).args(ON_FULL_DISKS);
-        let (agent, _) = Process::start(command.arg("--data-dir").arg(dir.path().join("device")));
+        let source: &[&str] = if help.contains("--compile ") { &["--compile", compile] } else { &[] };
+        let agent =
+            dhow.agent(dir.path().join("device"), &server.url).args(["--name", "device", "--token", token.trim()]);
+        let agent = agent.args(source).args(ON_FULL_DISKS).start().unwrap();
         Self { _agent: agent, server, dir }
     }
 
@@ -85,7 +85,7 @@ impl Device {
 
 #[test]
 fn an_agent_runs_every_kind_of_program() {
-    let shell = std::env::var(OTHER_AGENT).map_or_else(|_| SMALL_AGENT.to_owned(), |words| format!("exec {words}"));
+    let shell = std::env::var(OTHER_AGENT).map_or_else(|_| small_agent(), |words| format!("exec {words}"));
     let device = Device::start(&shell, "control-node");
     let probed = json!({"readinessProbe": {"httpGet": {"port": 8080}, "periodSeconds": 1}});
     for (name, container, expected) in [
@@ -106,7 +106,7 @@ fn an_agent_runs_every_kind_of_program() {
 
 #[test]
 fn a_compiling_agent_with_a_small_address_space_reports_its_capacity_and_keeps_its_limits() {
-    let device = Device::start(SMALL_AGENT, "here");
+    let device = Device::start(&small_agent(), "here");
     device.wait_for("node/device", "/status/allocatable/pods", &[r#""876""#]);
     device.wait_for("node/device", "/metadata/annotations/dhow.dev~1compile", &["here"]);
     device.check_memory();

@@ -3,7 +3,6 @@
 use std::io::Read;
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::Command;
 
 use dhow_client::{Client, Config};
 use http::Method;
@@ -11,8 +10,7 @@ use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
 use super::{HELLO, Teams};
-use crate::harness::{eventually, own_address, text};
-use crate::members::Process;
+use crate::harness::{DHOW, eventually, launcher, own_address, text};
 
 /// Returns a client with a connection of its own.
 fn connect(kubeconfig: &Path) -> (Runtime, Client) {
@@ -41,7 +39,7 @@ pub(super) fn too_many_images(teams: &Teams) {
     let push = ["push", HELLO, "team-b/large:1"];
     for (value, refusal) in [("=much", "set it to a size"), ("=8Ki", "would exceed the limit of 8192 bytes")] {
         annotate(value);
-        let error = text(&teams.noisy.run(env!("CARGO_BIN_EXE_dhow"), &push).stderr);
+        let error = text(&teams.noisy.run(DHOW, &push).stderr);
         assert!(error.contains(refusal), "{error}");
     }
     teams.check_quiet_team();
@@ -98,10 +96,10 @@ pub(super) fn rollout_under_a_quota(teams: &Teams) {
 #[test]
 fn idle_connections_do_not_lock_clients_out_of_the_api() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = Command::new("sh");
-    command.args(["-c", "ulimit -n 256 && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_dhow"), "server", "--bind"]);
-    command.arg(format!("{}:0", own_address(dir.path()))).arg("--data-dir").arg(dir.path());
-    let (_server, url) = Process::start(command.env("HOME", dir.path()));
+    let limited = launcher().wrapped(["sh", "-c", r#"ulimit -n 256 && exec "$0" "$@""#]);
+    let bind = format!("{}:0", own_address(dir.path()));
+    let server = limited.server(dir.path(), bind).env("HOME", dir.path()).start().unwrap();
+    let url = server.ready();
     let [(runtime, before), (other, after)] = [(); 2].map(|()| connect(&dir.path().join("dhow.kubeconfig")));
     let path = "/api/v1/namespaces?watch=1&fieldSelector=metadata.name%3Dlate";
     let mut watch = runtime.block_on(before.stream(Method::GET, path, "*/*", None)).unwrap().into_body();

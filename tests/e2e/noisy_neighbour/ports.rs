@@ -1,13 +1,12 @@
 //! Attempts to take the ports of another team or of Dhow, and to open too many.
 
 use std::net::SocketAddr;
-use std::process::Command;
 
 use serde_json::{Value, json};
 
 use super::Teams;
-use crate::harness::{ON_FULL_DISKS, eventually, get_once, own_address, text};
-use crate::members::{Member, Process};
+use crate::harness::{eventually, get_once, own_address, text};
+use crate::members::Member;
 
 const GATEWAY_API: &str = "gateway.networking.k8s.io/v1";
 
@@ -70,10 +69,8 @@ fn ports_keep_their_owners_when_an_agent_starts_beside_a_stopped_control_node() 
     let dir = tempfile::tempdir().unwrap();
     let (mut server, ip) = (Member::first(dir.path()), own_address(dir.path()));
     let api: SocketAddr = server.url.trim_start_matches("https://").parse().unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
-    command.args(["agent", "--server", &server.url, "--token", server.dhow(&["token", "create"]).trim()]);
-    command.args(["--name", "n1", "--node-ip", &ip.to_string(), "--data-dir"]).arg(dir.path().join("n1"));
-    let (mut agent, _) = Process::start(command.args(ON_FULL_DISKS));
+    let mut launch = server.agent(dir.path().join("n1"), "n1").flag("--node-ip", ip.to_string());
+    let mut agent = launch.start().unwrap();
     let [of_gateway, of_service] = [17_002, 17_003].map(|port| SocketAddr::new(ip, port));
     let edited = balancer("older", [api.port(), of_gateway.port(), of_service.port()]);
     for object in [balancer("older", [17_001])].into_iter().chain(gateway(of_gateway.port())).chain([edited]) {
@@ -91,9 +88,8 @@ fn ports_keep_their_owners_when_an_agent_starts_beside_a_stopped_control_node() 
     };
     check();
 
-    crate::harness::signal(&agent.0, libc::SIGTERM);
-    agent.0.wait().unwrap();
+    agent.terminate().unwrap();
     server.kill();
-    let _agent = Process(command.spawn().unwrap());
+    let _agent = launch.spawn().unwrap();
     check();
 }

@@ -4,12 +4,11 @@ use std::cell::Cell;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use dhow_testing::CommandExt as _;
+use dhow_testing::{CommandExt as _, Dhow, Launch, Node, ON_FULL_DISKS};
 use xtask::trial_release::Build;
 
 use super::fleet::Fleet;
-use crate::harness::{ON_FULL_DISKS, eventually, text};
-use crate::members::Process;
+use crate::harness::{eventually, shared_code, text};
 use crate::nat::Site;
 
 const METRICS: &str = "127.0.0.1:9100";
@@ -23,8 +22,8 @@ pub(super) enum Disk {
 }
 
 pub(super) struct Device {
-    starter: Process,
-    command: Command,
+    starter: Node,
+    launch: Launch,
     site: Site,
     data: PathBuf,
     /// The rows that the ledger has confirmed.
@@ -47,27 +46,30 @@ impl Device {
                 r#"for dir in "$0" "$0/updates"; do mkdir -p "$dir"; mount -t tmpfs none "$dir"; done; exec "$@""#
             }
         };
-        let mut command = site.node.command("unshare");
-        command.args(["--mount", "sh", "-ec", script]).arg(&data).arg(&fleet.old.path);
-        command.args(["agent", "--server", &fleet.url, "--name", &name, "--token", token.trim()]).args(ON_FULL_DISKS);
-        command.args(["--metrics-bind-address", METRICS, "--update-key"]).arg(fleet.signer.public_key());
-        command.arg("--data-dir").arg(&data).env("HOME", &data).stdout(Stdio::piped());
-        Self { starter: Process(command.spawn().unwrap()), command, site, data, rows: Cell::new(0) }
+        let wrapper = ["unshare", "--mount", "sh", "-ec", script, data.to_str().unwrap()];
+        let dhow = Dhow::new(&fleet.old.path).wrapped(wrapper).inside(&site.node).sharing(shared_code("nodes"));
+        let launch = dhow.agent(&data, &fleet.url).args(["--name", &name, "--token", token.trim()]).args(ON_FULL_DISKS);
+        let launch = launch.flag("--metrics-bind-address", METRICS).flag("--update-key", fleet.signer.public_key());
+        let mut launch = launch.env("HOME", &data).stdout(Stdio::piped());
+        Self { starter: launch.spawn().unwrap(), launch, site, data, rows: Cell::new(0) }
     }
 
     /// Kills all processes of the device, calls `meanwhile`, and boots. Unlike in a real power cut, unsynced data stays.
     pub(super) fn cut_power(&mut self, meanwhile: impl FnOnce()) {
-        self.starter.0.kill().unwrap();
+        self.starter.kill().unwrap();
         // The output ends with the last process.
-        std::io::copy(&mut self.starter.0.stdout.take().unwrap(), &mut std::io::sink()).unwrap();
+        std::io::copy(&mut self.starter.stdout.take().unwrap(), &mut std::io::sink()).unwrap();
         meanwhile();
-        self.starter = Process(self.command.spawn().unwrap());
+        self.starter = self.launch.spawn().unwrap();
     }
 
     /// Makes the router break all connections once it has forwarded this many more bytes.
     pub(super) fn lose_link_after(&self, bytes: u64) {
         let rules = format!("quota until {bytes} bytes accept; counter; meta l4proto tcp reject with tcp reset; drop;");
-        self.site.router.replace_table("outage", &format!("type filter hook forward priority filter; {rules}"));
+        self.site
+            .router
+            .replace_table("outage", &format!("type filter hook forward priority filter; {rules}"))
+            .unwrap();
     }
 
     pub(super) fn lose_link(&self) {
@@ -85,11 +87,11 @@ impl Device {
     }
 
     pub(super) fn restore_link(&self) {
-        self.site.router.filter("delete table ip outage\n");
+        self.site.router.filter("delete table ip outage\n").unwrap();
     }
 
     pub(super) fn received_bytes(&self) -> u64 {
-        let table = std::fs::read_to_string(format!("/proc/{}/net/dev", self.site.node.id())).unwrap();
+        let table = std::fs::read_to_string(format!("/proc/{}/net/dev", self.site.node.pid())).unwrap();
         table.split_once("eth0:").unwrap().1.split_whitespace().next().unwrap().parse().unwrap()
     }
 
@@ -104,7 +106,7 @@ impl Device {
     fn on_disk(&self, script: &str) {
         for dir in [self.data.clone(), self.data.join("updates")] {
             let mut command = Command::new("nsenter");
-            command.args(["--target", &self.starter.0.id().to_string(), "--mount", "sh", "-c", script]).arg(dir);
+            command.args(["--target", &self.starter.id().to_string(), "--mount", "sh", "-c", script]).arg(dir);
             let output = command.output_in_time().unwrap();
             assert!(output.status.success(), "{script}: {}", text(&output.stderr));
         }
@@ -112,7 +114,7 @@ impl Device {
 
     /// Returns the sorted names of the files that the device stores for a version.
     pub(super) fn files_of(&self, build: &Build) -> Vec<String> {
-        let dir = format!("/proc/{}/root{}/updates/{}", self.starter.0.id(), self.data.display(), build.version);
+        let dir = format!("/proc/{}/root{}/updates/{}", self.starter.id(), self.data.display(), build.version);
         let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
         let mut names: Vec<String> = entries.map(|entry| entry.file_name().into_string().unwrap()).collect();
         names.sort();

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use dhow_fleet::waves::{Phase, Status};
 use dhow_fleet::{Failure, REPORT_ANNOTATION, Report};
+use dhow_testing::{Namespace, Node};
 use serde_json::{Value as Tree, json};
 use xtask::trial_release::{Build, PROGRAMS, Signer};
 
 use super::device::{Device, Disk};
-use crate::harness::{eventually, has_programs};
-use crate::members::Process;
-use crate::namespaces::{Control, Space, is_supported};
+use crate::harness::{DHOW, eventually, has_programs};
+use crate::namespaces::{Control, internet, is_supported};
 
 const LEDGER: &str = "
 apiVersion: v1
@@ -32,8 +32,8 @@ spec:
 ";
 
 pub(super) struct Fleet {
-    _server: Process,
-    pub(super) internet: Space,
+    _server: Node,
+    pub(super) internet: Namespace,
     pub(super) url: String,
     pub(super) signer: Signer,
     pub(super) old: Build,
@@ -47,9 +47,9 @@ impl Fleet {
         if !has_programs(&PROGRAMS) || !has_programs(&["curl", "mount"]) || !is_supported() {
             return None;
         }
-        let (dir, internet) = (tempfile::tempdir().unwrap(), Space::internet());
+        let (dir, internet) = (tempfile::tempdir().unwrap(), internet());
         let supplied = |name: &str| std::env::var_os(name).map(|path| Build::of(Path::new(&path)));
-        let own = Path::new(env!("CARGO_BIN_EXE_dhow"));
+        let own = Path::new(DHOW);
         let old = supplied("DHOW_TEST_OLD_AGENT").unwrap_or_else(|| Build::of(own)).unwrap();
         let new = supplied("DHOW_TEST_NEW_AGENT").unwrap_or_else(|| old.successor(dir.path())).unwrap();
         let signer = Signer::create(dir.path().join("releases")).unwrap();

@@ -102,7 +102,7 @@ impl Events {
         // Whoever was never answered comes last, in the order of the calls.
         let returns = operations.iter().enumerate().map(|(n, operation)| (operation.answered, false, n));
         let mut order: Vec<(u64, bool, usize)> = calls.chain(returns).collect();
-        order.sort_by_key(|(moment, is_call, n)| (*moment, !is_call, *n));
+        order.sort_unstable_by_key(|(moment, is_call, n)| (*moment, !is_call, *n));
         let count = order.len();
         let (mut call_of, mut return_of) = (vec![0; operations.len()], vec![0; operations.len()]);
         let list = order.into_iter().enumerate().map(|(at, (_, is_call, operation))| {

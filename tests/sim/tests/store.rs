@@ -32,7 +32,7 @@ fn run_all(
         }
     });
     let mut results = results.into_inner().unwrap();
-    results.sort_by_key(|(seed, _)| *seed);
+    results.sort_unstable_by_key(|(seed, _)| *seed);
     results
 }
 

@@ -1,6 +1,7 @@
 //! Calls the cluster from the bridge's namespace, with `curl`, `kubectl` and the `dhow` CLI.
 
 use anyhow::{Context as _, ensure};
+use dhow_testing::{Namespace, output};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -8,7 +9,6 @@ use std::sync::Arc;
 
 use super::fault::Host;
 use super::machine::Paths;
-use super::namespace::{Namespace, output};
 
 pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";

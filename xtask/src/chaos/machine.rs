@@ -1,6 +1,7 @@
 //! One host of the cluster: its namespaces, disk, clock and `dhow` process.
 
 use anyhow::{Context as _, bail};
+use dhow_testing::{Dhow, Namespace, Process, output};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -10,7 +11,6 @@ use std::process::Stdio;
 
 use super::disk::Disk;
 use super::fault::{DiskFault, Host};
-use super::namespace::{Namespace, Process, output};
 
 /// Size of a data directory. It uses this much memory only while it is full.
 const DISK_MB: u32 = 512;
@@ -39,7 +39,7 @@ pub struct Machine {
 
 impl Machine {
     pub(super) fn create(host: Host, paths: &Paths) -> anyhow::Result<Self> {
-        let namespace = Namespace::create()?;
+        let namespace = Namespace::with_mounts()?;
         let machine =
             Self { process: None, volumes: None, disk: None, args: Vec::new(), namespace, host, paths: paths.clone() };
         fs::create_dir(machine.file("data"))?;
@@ -65,9 +65,9 @@ impl Machine {
 
     pub(super) fn restart(&mut self) -> anyhow::Result<()> {
         let log = File::options().create(true).append(true).open(self.file("log"))?;
-        let mut command = self.namespace.command("env");
-        command.arg(format!("LD_PRELOAD={}", self.paths.faketime.display())).arg(&self.paths.binary);
-        command.args(&self.args).args(["--name", &self.host.to_string(), "--data-dir"]).arg(self.file("data"));
+        let preload = format!("LD_PRELOAD={}", self.paths.faketime.display());
+        let launch = self.dhow().wrapped(["env", &preload]).launch(&self.args, self.file("data"));
+        let mut command = launch.flag("--name", self.host.to_string()).command;
         command.env("FAKETIME_TIMESTAMP_FILE", self.file("clock")).env("FAKETIME_CACHE_DURATION", "1");
         // Setting a real clock changes neither the monotonic clock nor the times of existing files.
         command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("NO_FAKE_STAT", "1");
@@ -81,7 +81,7 @@ impl Machine {
             None => command.spawn().map(|child| (None, child)).map_err(Into::into),
         };
         let (disk, child) = spawned.with_context(|| format!("starting {}", self.host))?;
-        (self.process, self.disk) = (Some(Process(child)), disk);
+        (self.process, self.disk) = (Some(child.into()), disk);
         Ok(())
     }
 
@@ -93,20 +93,19 @@ impl Machine {
     }
 
     pub(super) fn shut_down(&mut self) -> anyhow::Result<()> {
-        self.process.take().map_or(Ok(()), Process::terminate).with_context(|| format!("stopping {}", self.host))
+        let stopped = self.process.take().map_or(Ok(()), |mut process| process.terminate());
+        stopped.with_context(|| format!("stopping {}", self.host))
     }
 
-    pub(super) fn signal(&mut self, name: &str) -> anyhow::Result<()> {
-        // The ID of a reaped process may belong to another process.
+    pub(super) fn signal(&mut self, signal: i32) -> anyhow::Result<()> {
         self.check_alive()?;
-        let pid = self.process.as_ref().context("a signaled process is running")?.0.id();
-        output(self.namespace.command("sh").args(["-c", &format!("kill -s {name} {pid}")]), "").map(drop)
+        Ok(self.process.as_mut().context("a signaled process is running")?.signal(signal)?)
     }
 
     /// Fails if the process has exited without being killed by the run.
     pub(super) fn check_alive(&mut self) -> anyhow::Result<()> {
         let Some(process) = &mut self.process else { return Ok(()) };
-        let Some(status) = process.0.try_wait()? else { return Ok(()) };
+        let Some(status) = process.try_wait()? else { return Ok(()) };
         bail!("{} exited unexpectedly ({status}): {}", self.host, self.log().lines().last().unwrap_or_default())
     }
 
@@ -158,9 +157,9 @@ impl Machine {
 
     /// Copies the disk at one moment, as a hypervisor's snapshot does.
     pub(super) fn save_image(&mut self) -> anyhow::Result<()> {
-        self.signal("STOP")?;
+        self.signal(libc::SIGSTOP)?;
         self.tar(&["--create", "--sparse", "."]).context("saving the image of a disk")?;
-        self.signal("CONT")
+        self.signal(libc::SIGCONT)
     }
 
     pub(super) fn restore_image(&self) -> anyhow::Result<()> {
@@ -170,12 +169,12 @@ impl Machine {
 
     /// Lists the files on the disk, with their sizes.
     pub(super) fn list_disk(&self) -> anyhow::Result<String> {
-        output(self.namespace.command("ls").arg("-lAR").arg(self.disk_dir()), "")
+        Ok(output(self.namespace.command("ls").arg("-lAR").arg(self.disk_dir()), "")?)
     }
 
     /// Fills a server's empty data directory from a backup in the run's directory.
     pub(super) fn restore(&self, backup: &str) -> anyhow::Result<()> {
-        let mut command = self.namespace.command(&self.paths.binary);
+        let mut command = self.dhow().command();
         command.arg("restore").arg(self.paths.dir.join(backup)).arg("--data-dir").arg(self.file("data"));
         output(&mut command, "").map(drop).context("running `dhow restore`")
     }
@@ -218,6 +217,10 @@ impl Machine {
         self.in_data("dhow.kubeconfig")
     }
 
+    fn dhow(&self) -> Dhow<'_> {
+        Dhow::new(&self.paths.binary).inside(&self.namespace)
+    }
+
     fn mount_tmpfs(&self, dir: &Path) -> anyhow::Result<()> {
         let mut mount = self.namespace.command("mount");
         mount.args(["--no-mtab", "-t", "tmpfs", "-o", &format!("size={DISK_MB}m"), "none"]).arg(dir);
@@ -227,7 +230,7 @@ impl Machine {
     fn tar(&self, args: &[&str]) -> anyhow::Result<()> {
         let mut tar = self.namespace.command("tar");
         tar.args(["--xattrs", "--file", "/dev/shm/image", "--directory"]).arg(self.disk_dir());
-        output(tar.args(args), "").map(drop)
+        Ok(output(tar.args(args), "").map(drop)?)
     }
 
     fn disk_dir(&self) -> PathBuf {

@@ -122,9 +122,9 @@ fn flap(shop: &mut Shop, hold: Duration, random: &mut Random) -> anyhow::Result<
 
 /// Changes the routes through the router, as a failover daemon does.
 fn change_routes(shop: &mut Shop, verb: &str) -> anyhow::Result<()> {
-    AGENTS
+    Ok(AGENTS
         .into_iter()
-        .try_for_each(|agent| shop.machine(agent).namespace.run(&format!("ip route {verb} default via {ROUTER}")))
+        .try_for_each(|agent| shop.machine(agent).namespace.run(&format!("ip route {verb} default via {ROUTER}")))?)
 }
 
 /// Switches the devices off, and starts them without an uplink.

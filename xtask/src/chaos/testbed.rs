@@ -1,11 +1,14 @@
 //! Connects the machines to one bridge, and injects faults into them.
 
+use dhow_testing::Namespace;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::fault::{CLIENT_IP, Fault, FaultKind, Host, Protocol, Route};
 use super::machine::{Machine, Paths};
-use super::namespace::Namespace;
+
+/// Partitions add their rules to this chain.
+const FIREWALL: &str = "table ip chaos { chain input { type filter hook input priority filter; }; }\n";
 
 pub struct Testbed {
     machines: BTreeMap<Host, Machine>,
@@ -16,15 +19,13 @@ pub struct Testbed {
 impl Testbed {
     /// Creates the network and the disks, and starts no `dhow` process.
     pub fn create(paths: &Paths) -> anyhow::Result<Self> {
-        let hub = Namespace::create()?;
-        hub.run("ip link add eth0 type bridge")?;
-        configure_network(&hub, CLIENT_IP)?;
+        let hub = Namespace::with_bridge(CLIENT_IP)?;
+        hub.filter(FIREWALL)?;
         let mut machines = BTreeMap::new();
         for host in Host::all() {
             let machine = Machine::create(host, paths)?;
-            hub.run(&format!("ip link add name to-{host} type veth peer name eth0 netns {}", machine.namespace.pid()))?;
-            hub.run(&format!("ip link set dev to-{host} master eth0 up"))?;
-            configure_network(&machine.namespace, &host.ip())?;
+            hub.plug(&format!("to-{host}"), &machine.namespace, ("eth0", &host.ip()))?;
+            machine.namespace.filter(FIREWALL)?;
             machines.insert(host, machine);
         }
         Ok(Self { machines, hub: Arc::new(hub) })
@@ -49,7 +50,7 @@ impl Testbed {
         let machine = self.machine(fault.host);
         match fault.kind {
             FaultKind::Kill => machine.kill(),
-            FaultKind::Stop => machine.signal("STOP"),
+            FaultKind::Stop => machine.signal(libc::SIGSTOP),
             FaultKind::FullDisk => machine.fill_disk(),
             FaultKind::ClockJump { hours } => machine.set_clock(hours),
             FaultKind::Disk(fault) => machine.set_disk_fault(Some(fault)),
@@ -64,13 +65,15 @@ impl Testbed {
         let machine = self.machine(fault.host);
         match fault.kind {
             FaultKind::Kill => machine.restart(),
-            FaultKind::Stop => machine.signal("CONT"),
+            FaultKind::Stop => machine.signal(libc::SIGCONT),
             FaultKind::FullDisk => machine.free_disk(),
             FaultKind::ClockJump { .. } => machine.set_clock(0),
             FaultKind::Disk(_) => machine.set_disk_fault(None),
             FaultKind::Partition(..) | FaultKind::Blocked(_) => {
                 let namespaces = self.machines.values().map(|machine| &machine.namespace);
-                namespaces.chain([&*self.hub]).try_for_each(|namespace| namespace.run("nft flush chain ip chaos input"))
+                namespaces
+                    .chain([&*self.hub])
+                    .try_for_each(|namespace| Ok(namespace.run("nft flush chain ip chaos input")?))
             }
         }
     }
@@ -80,18 +83,7 @@ impl Testbed {
         fault.blocked_routes().iter().try_for_each(|Route { from, to }| {
             let receiver = self.machines.iter().find(|(host, _)| host.ip() == *to);
             let namespace = receiver.map_or(&*self.hub, |(_, machine)| &machine.namespace);
-            namespace.run(&format!("nft add rule ip chaos input ip saddr {from} ip daddr {to} {filter} drop"))
+            Ok(namespace.run(&format!("nft add rule ip chaos input ip saddr {from} ip daddr {to} {filter} drop"))?)
         })
     }
-}
-
-fn configure_network(namespace: &Namespace, ip: &str) -> anyhow::Result<()> {
-    let lines = [
-        "ip link set lo up",
-        &format!("ip address add {ip}/24 dev eth0"),
-        "ip link set eth0 up",
-        "nft add table ip chaos",
-        "nft add chain ip chaos input { type filter hook input priority filter ; }",
-    ];
-    lines.into_iter().try_for_each(|line| namespace.run(line))
 }

@@ -142,7 +142,7 @@ impl Results {
 impl fmt::Display for Results {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rows: Vec<&Row> = self.rows().collect();
-        rows.sort_by_key(|row| (&row.class, &row.name));
+        rows.sort_unstable_by_key(|row| (&row.class, &row.name));
         for Row { outcome, class, seconds, name, note } in rows {
             write!(f, "{outcome}\t{class}\t{seconds}\t{name}")?;
             match outcome {

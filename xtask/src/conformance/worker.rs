@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::catalog::{self, Catalog, ORDER};
@@ -114,13 +114,13 @@ impl<'a> Worker<'a> {
             .stdout(output)
             .spawn()
             .context("starting the test process")?;
-        Ok(Process { child, listener, is_aborted: false })
+        Ok(Process { child: child.into(), listener, is_aborted: false })
     }
 }
 
 /// A process of the suite, which is killed when this value is dropped.
 struct Process {
-    child: Child,
+    child: dhow_testing::Process,
     listener: TcpListener,
     is_aborted: bool,
 }
@@ -188,14 +188,6 @@ impl Process {
             pause = (pause * 2).min(PAUSE_MAX);
         }
         bail!("timed out")
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ended = self.child.kill();
-        let _reaped = self.child.wait();
     }
 }
 

@@ -40,12 +40,12 @@ impl Parts {
             return Ok(parts);
         }
         let pages = tempfile::tempdir()?;
-        docs::output(binary.command()?.args(["reference", "man"]).arg(pages.path()))?;
+        docs::output(binary.launcher()?.command().args(["reference", "man"]).arg(pages.path()))?;
         for page in list(pages.path())? {
             parts.manual.push((page.clone(), read(&pages.path().join(page))?));
         }
         for shell in ["bash", "zsh", "fish"] {
-            parts.completions.push((shell, docs::output(binary.command()?.args(["completion", shell]))?));
+            parts.completions.push((shell, docs::output(binary.launcher()?.command().args(["completion", shell]))?));
         }
         for file in SAMPLES {
             parts.samples.push((file, read(&root.join("samples").join(file))?));

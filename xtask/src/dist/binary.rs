@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
+use dhow_testing::Dhow;
 
 use super::pack::Entry;
 use super::{VERSION, read};
@@ -125,21 +126,19 @@ impl Binary {
 
     /// The signed file names state the version, so the binary must have it.
     pub(super) fn check_version(&self) -> anyhow::Result<()> {
-        let printed = String::from_utf8(docs::output(self.command()?.arg("--version"))?)?;
+        let printed = String::from_utf8(docs::output(self.launcher()?.command().arg("--version"))?)?;
         let (printed, path) = (printed.trim(), self.path.display());
         ensure!(printed == format!("dhow {VERSION}"), "`{path}` is `{printed}`, but this checkout is {VERSION}");
         Ok(())
     }
 
     /// Returns a command that runs the binary, under QEMU if necessary.
-    pub(super) fn command(&self) -> anyhow::Result<Command> {
-        let Some(emulator) = self.build.arch.emulator()? else { return Ok(Command::new(&self.path)) };
-        let mut command = Command::new(emulator);
-        if self.build.arch == Arch::Aarch64 {
-            command.args(["-R", ADDRESS_SPACE]);
-        }
-        command.arg("-L").arg(self.build.arch.system_root()).arg(&self.path);
-        Ok(command)
+    pub(super) fn launcher(&self) -> anyhow::Result<Dhow<'static>> {
+        let dhow = Dhow::new(&self.path);
+        let Some(emulator) = self.build.arch.emulator()? else { return Ok(dhow) };
+        let address_space: &[&str] = if self.build.arch == Arch::Aarch64 { &["-R", ADDRESS_SPACE] } else { &[] };
+        let dhow = dhow.wrapped([self.build.arch.system_root()]).wrapped(["-L"]);
+        Ok(dhow.wrapped(address_space).wrapped([emulator]))
     }
 
     /// Returns the shared libraries that the binary loads, as `ldd` finds them.
@@ -147,7 +146,7 @@ impl Binary {
         if self.is_static {
             return Ok(Vec::new());
         }
-        let (arch, mut command) = (self.build.arch, self.command()?);
+        let (arch, mut command) = (self.build.arch, self.launcher()?.command());
         if arch.is_native() {
             command.env("LD_TRACE_LOADED_OBJECTS", "1");
         } else {

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::VERSION;
 use super::binary::{Binary, Build, Variant};
 use crate::cargo::check;
-use crate::cluster::{Cluster, Process};
+use crate::cluster::{Cluster, START_TIMEOUT};
 use crate::demo;
 
 /// Keeps the test independent of this machine's free disk space and ports.
@@ -34,15 +34,15 @@ pub(super) fn test(archive: &Path, packed: &Binary, all: &[Binary], say: &impl F
     let control = control.context("no binary can run the control node")?;
     let flags = [&["--bind", "127.0.0.1:0"], &NODE_FLAGS[..]].concat();
     let cluster = Cluster::start(&control.path, &dir.join("server"), &flags, say)?;
-    let mut agent = binary.command()?;
-    agent.args(["agent", "--name", "board", "--node-ip", "127.0.0.1"]).args(NODE_FLAGS);
+    let dhow = binary.launcher()?;
+    let agent = cluster.agent(&dhow, &dir.join("agent"))?;
+    let mut agent = agent.args(["--name", "board", "--node-ip", "127.0.0.1"]).args(NODE_FLAGS);
     if build.variant == Variant::Full && !build.arch.is_native() {
-        let mut server = binary.command()?;
-        Process::start(server.args(["server", "--bind", "127.0.0.1:0", "--data-dir"]).arg(dir.join("emulated")), say)?;
+        dhow.server(dir.join("emulated"), "127.0.0.1:0").start_within(START_TIMEOUT, say)?;
         // The compiler is a child process, which the kernel cannot start without a handler for the architecture.
-        agent.args(["--compile", "control-node"]);
+        agent = agent.flag("--compile", "control-node");
     }
-    let _agent = cluster.join(agent.arg("--data-dir").arg(dir.join("agent")), say)?;
+    let _agent = agent.start_within(START_TIMEOUT, say)?;
 
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let container = json!({

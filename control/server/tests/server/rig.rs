@@ -5,6 +5,7 @@ use dhow_client::{Client, Config as ClientConfig};
 use dhow_pki::{Ca, Identity, San, Subject, Usage};
 use dhow_quic::{Endpoint, StreamHeader, Tls};
 use dhow_server::{Config, Server};
+use dhow_testing::Process;
 use dhow_types::Time;
 use http::{Method, Request, Response};
 use http_body::Body;
@@ -16,7 +17,7 @@ use std::convert::Infallible;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::net::TcpStream;
@@ -137,7 +138,7 @@ pub(crate) async fn push(client: &Client, repository: &str, tag: &str, layer: &'
 
 /// A server in Python that extends the cluster's: one of `tests/programs`, ended with the test.
 pub(crate) struct Program {
-    process: Child,
+    _process: Process,
     pub(crate) port: u16,
     /// Who has signed its certificate.
     pub(crate) ca_pem: String,
@@ -165,15 +166,7 @@ impl Program {
         };
         let mut port = String::new();
         BufReader::new(process.stdout.take().unwrap()).read_line(&mut port).unwrap();
-        Some(Program { process, port: port.trim().parse().expect("the program listens"), ca_pem })
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
+        Some(Program { _process: process.into(), port: port.trim().parse().expect("the program listens"), ca_pem })
     }
 }
 

@@ -1,9 +1,9 @@
 //! Moves the agents behind two NATs, a router and a modem, from which only a load balancer is reachable.
 
+use dhow_testing::Namespace;
 use std::sync::Arc;
 
 use crate::chaos::fault::{AGENTS, Host, SERVERS};
-use crate::chaos::namespace::{Namespace, output};
 use crate::chaos::testbed::Testbed;
 
 /// The only address of the servers that agents can reach. Each new flow goes to the next server.
@@ -31,7 +31,7 @@ impl Network {
     }
 
     pub(super) fn cut_router(&self) -> anyhow::Result<()> {
-        self.router.run("nft add rule ip site faults drop")
+        Ok(self.router.run("nft add rule ip site faults drop")?)
     }
 
     /// Resets all connections to the servers, and lets a local port answer new ones.
@@ -46,7 +46,7 @@ impl Network {
     }
 
     fn on_both(&self, line: &str) -> anyhow::Result<()> {
-        self.router.run(line).and_then(|()| self.modem.run(line))
+        Ok(self.router.run(line).and_then(|()| self.modem.run(line))?)
     }
 }
 
@@ -56,24 +56,13 @@ pub(super) fn lan_address(agent: Host) -> String {
 
 /// Creates a NAT, and connects an interface of each agent to it. `number` is also the metric of that route.
 fn gateway(testbed: &mut Testbed, number: u8, (interface, net): (&str, &str)) -> anyhow::Result<Namespace> {
-    let gateway = Namespace::create()?;
-    let script =
-        |space: &Namespace, lines: String| lines.split(';').try_for_each(|line| space.run(&format!("ip {line}")));
-    let pid = gateway.pid();
-    script(
-        &testbed.hub,
-        format!("link add up{number} type veth peer name wan netns {pid}; link set up{number} master eth0 up"),
-    )?;
-    script(&gateway, format!("address add 198.51.100.3{number}/24 dev wan; link set wan up; link set lo up"))?;
-    script(&gateway, format!("link add lan type bridge; address add {net}.1/24 dev lan; link set lan up"))?;
+    let addresses = (format!("198.51.100.3{number}"), format!("{net}.1"));
+    let gateway = testbed.hub.add_router(&format!("up{number}"), (&addresses.0, &addresses.1))?;
     for agent in AGENTS {
         let (device, address) = (&testbed.machine(agent).namespace, agent.ip().replace("198.51.100", net));
-        script(device, format!("link add {interface} type veth peer name to-{agent} netns {pid}"))?;
-        script(&gateway, format!("link set to-{agent} master lan up"))?;
-        script(device, format!("address add {address}/24 dev {interface}; link set {interface} up"))?;
-        script(device, format!("route add default via {net}.1 metric {number}"))?;
+        gateway.plug(&format!("to-{agent}"), device, (interface, &address))?;
+        device.run(&format!("ip route add default via {net}.1 metric {number}"))?;
     }
-    output(gateway.command("tee").arg("/proc/sys/net/ipv4/ip_forward"), "1")?;
     let [first, second, third] = SERVERS.map(Host::ip);
     let rules = format!(
         "table ip site {{
@@ -91,6 +80,6 @@ fn gateway(testbed: &mut Testbed, number: u8, (interface, net): (&str, &str)) ->
             chain out {{ type nat hook postrouting priority srcnat; oifname wan masquerade; }}
         }}\n"
     );
-    output(gateway.command("nft").args(["-f", "-"]), &rules)?;
+    gateway.filter(&rules)?;
     Ok(gateway)
 }

@@ -1,6 +1,7 @@
 //! The workload of the Site, its customers and its broker, and the checks on them.
 
 use anyhow::{Context as _, ensure};
+use dhow_testing::Process;
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Stdio;
@@ -12,7 +13,6 @@ use crate::chaos::api::{Api, NODES};
 use crate::chaos::checks::Cluster;
 use crate::chaos::fault::{AGENTS, Host, SERVERS};
 use crate::chaos::machine::{Machine, Paths};
-use crate::chaos::namespace::Process;
 use crate::chaos::{ledger, setup, verdict};
 
 pub(super) const BROKER_PORT: u16 = 1883;
@@ -98,21 +98,21 @@ impl<'a> Shop<'a> {
 
     pub(super) fn publish(&mut self) -> anyhow::Result<()> {
         let line = format!("mosquitto_pub -h {ROUTER} -q 1 -t sales/1 -m {}", self.messages);
-        self.poll(LOCAL_TIMEOUT, |shop| shop.network.router.run(&line))?;
+        self.poll(LOCAL_TIMEOUT, |shop| Ok(shop.network.router.run(&line)?))?;
         self.unseen.insert(self.messages.to_string());
         self.messages += 1;
         Ok(())
     }
 
     pub(super) fn restart_broker(&mut self) -> anyhow::Result<()> {
-        if let Some(broker) = self.broker.take() {
+        if let Some(mut broker) = self.broker.take() {
             broker.terminate()?;
         }
         let (dir, file) = (self.paths.dir.display(), self.paths.dir.join("mosquitto.conf"));
         let access = format!("user root\nlistener {BROKER_PORT} {ROUTER}\nallow_anonymous true");
         fs::write(&file, format!("{access}\nmax_queued_messages 0\npersistence true\npersistence_location {dir}/\n"))?;
         let mut command = self.network.router.command("mosquitto");
-        self.broker = Some(Process(command.arg("-c").arg(file).stderr(Stdio::null()).spawn()?));
+        self.broker = Some(Process::spawn(command.arg("-c").arg(file).stderr(Stdio::null()))?);
         Ok(())
     }
 
