@@ -293,7 +293,7 @@ fn unreadable(why: &str, body: &[u8], schema: Schema<'_>) -> ApiError {
     let mut shown: String = match body.first() {
         None => "<empty>".to_owned(),
         Some(b'{') => String::from_utf8_lossy(shown).into_owned(),
-        Some(_) => shown.iter().map(|byte| format!("{byte:02x}")).collect(),
+        Some(_) => hex::encode(shown),
     };
     if body.len() > SHOWN_BYTES_MAX {
         shown.push_str(" ...");

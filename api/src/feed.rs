@@ -161,6 +161,7 @@ impl Mirror {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dhow_types::ColdSort as _;
     use serde_json::json;
 
     #[test]
@@ -169,7 +170,7 @@ mod tests {
         for objects in [&[("a", 1), ("b", 1)][..], &[("a", 2), ("b", 1), ("c", 1)], &[("c", 1)], &[]] {
             let line = |(key, value): &(&str, i32)| Line::new("maps", key, &json!({"a b\n": value}));
             let mut wanted: Vec<Line> = objects.iter().map(line).collect();
-            wanted.sort_by_key(|line| line.id);
+            wanted.cold_sort_by_key(|line| line.id);
             let request: Request = serde_json::from_slice(&mirror.request(true, &[])).unwrap();
             mirror.apply(&frame(&request.ids().unwrap(), &wanted).unwrap()[4..]).unwrap();
             let found: Vec<_> = mirror.objects("maps").map(|(key, json)| format!("{key} {json}")).collect();

@@ -1,6 +1,7 @@
 //! Go's formatting of values, for output that must match `kubectl`'s byte for byte: JSON with sorted keys and escaped
 //! `<`, `>` and `&`, and Go's number formats.
 
+use dhow_types::ColdSort as _;
 use serde_json::{Number, Value as Tree};
 
 /// A value as a template prints it: a text as it is, a map or list as JSON on one line.
@@ -20,7 +21,7 @@ pub fn value(tree: &Tree) -> String {
         Tree::Array(list) => format!("[{}]", joined(list.iter().map(value).collect())),
         Tree::Object(map) => {
             let mut fields: Vec<_> = map.iter().collect();
-            fields.sort_by_key(|(key, _)| key.as_str());
+            fields.cold_sort_by_key(|(key, _)| key.as_str());
             format!("map[{}]", joined(fields.iter().map(|(key, field)| format!("{key}:{}", value(field))).collect()))
         }
         other => print(other),
@@ -60,7 +61,7 @@ fn write(tree: &Tree, level: Option<usize>, out: &mut String) {
         }
         Tree::Object(map) => {
             let mut fields: Vec<_> = map.iter().collect();
-            fields.sort_by_key(|(key, _)| key.as_str());
+            fields.cold_sort_by_key(|(key, _)| key.as_str());
             out.push('{');
             for (index, (key, value)) in fields.iter().enumerate() {
                 separate(index, inner, out);

@@ -72,6 +72,18 @@ pub fn list<'a>(tree: &'a Tree, path: &str) -> &'a [Tree] {
     at(tree, path).and_then(Tree::as_array).unwrap_or(&NO_ITEMS)
 }
 
+/// Returns the first condition of this type in the object's status.
+pub fn condition<'a>(tree: &'a Tree, kind: &str) -> Option<&'a Tree> {
+    list(tree, "status.conditions").iter().find(|condition| condition["type"] == kind)
+}
+
+/// Checks that a Pod or Node has the condition `Ready` with the status `True`.
+pub fn is_ready(tree: &Tree) -> bool {
+    list(tree, "status.conditions")
+        .iter()
+        .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+}
+
 /// The map at a path.
 pub fn map<'a>(tree: &'a Tree, path: &str) -> Option<&'a Map<String, Tree>> {
     at(tree, path).and_then(Tree::as_object)

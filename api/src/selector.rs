@@ -1,5 +1,6 @@
 //! Label and field selectors, in both their forms: query text and `matchLabels`/`matchExpressions`.
 
+use dhow_types::ColdSort as _;
 use std::fmt;
 
 use crate::Tree;
@@ -131,7 +132,7 @@ impl fmt::Display for LabelSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts: Vec<(&str, String)> =
             self.requirements.iter().map(|requirement| (requirement.key.as_str(), requirement.to_string())).collect();
-        parts.sort_by_key(|(key, _)| *key);
+        parts.cold_sort_by_key(|(key, _)| *key);
         f.write_str(&parts.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(","))
     }
 }

@@ -65,11 +65,13 @@ fn is_label(text: &str) -> bool {
     inside && bytes.first().is_some_and(|&byte| is_lower(byte)) && bytes.last().is_some_and(|&byte| is_lower(byte))
 }
 
-fn is_subdomain(text: &str) -> bool {
+/// Checks the form of a DNS name, whatever its length.
+pub fn is_subdomain(text: &str) -> bool {
     text.split('.').all(is_label)
 }
 
-fn is_word(text: &str) -> bool {
+/// Checks the form of a label's value, or of its key after the prefix, whatever its length.
+pub fn is_word(text: &str) -> bool {
     let bytes = text.as_bytes();
     let inside = bytes.iter().all(|&byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     inside

@@ -46,7 +46,9 @@ impl<'a> PodRow<'a> {
         let health = match meta::text(pod, "status.phase") {
             "Succeeded" => "done",
             _ if reason.is_some() => "failing",
-            _ if !meta::is_deleting(pod) && condition(pod, "Ready").is_some_and(|it| it["status"] == "True") => "ok",
+            _ if !meta::is_deleting(pod) && meta::condition(pod, "Ready").is_some_and(|it| it["status"] == "True") => {
+                "ok"
+            }
             _ => "progressing",
         };
         Self {
@@ -92,17 +94,13 @@ pub(crate) fn statuses(pod: &Tree) -> impl Iterator<Item = &Tree> {
     meta::list(pod, "status.initContainerStatuses").iter().chain(meta::list(pod, "status.containerStatuses"))
 }
 
-pub(crate) fn condition<'a>(pod: &'a Tree, name: &str) -> Option<&'a Tree> {
-    meta::list(pod, "status.conditions").iter().find(|condition| condition["type"] == name)
-}
-
 /// Returns the word with which a Pod's status reports a failure. The diagnosis explains it.
 fn failure_reason(pod: &Tree) -> Option<&str> {
     let phase = meta::text(pod, "status.phase");
     if meta::is_deleting(pod) || phase == "Succeeded" {
         return None;
     }
-    let unschedulable = condition(pod, "PodScheduled").filter(|it| it["reason"] == "Unschedulable");
+    let unschedulable = meta::condition(pod, "PodScheduled").filter(|it| it["reason"] == "Unschedulable");
     let failed = (phase == "Failed").then(|| &pod["status"]);
     // Dhow sets this condition on a Pod that runs but fails its requests.
     let is_warning = |it: &&Tree| meta::text(it, "type") == "dhow.dev/RequestsFailing" && it["status"] == "True";

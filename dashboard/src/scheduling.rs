@@ -1,6 +1,5 @@
 //! Explains node by node where a Pod fits, with the scheduler's own rules, as `dhow scheduling` does.
 
-use crate::pod_row::condition;
 use crate::response::{Failure, pod_path, without_nulls};
 use crate::watch::take_list;
 use dhow_api::{Tree, meta};
@@ -34,7 +33,7 @@ pub(crate) async fn explain(client: &Client, query: &Query<'_>) -> Result<Tree, 
 
 /// Returns what the scheduler wrote into the Pod, for a caller who may not list a resource.
 fn from_status(pod: &Tree, resource: &str) -> Tree {
-    let summary = condition(pod, "PodScheduled").map(|condition| &condition["message"]);
+    let summary = meta::condition(pod, "PodScheduled").map(|condition| &condition["message"]);
     let notice = format!("The reasons for each node need the right to list {resource} in the whole cluster.");
     without_nulls(json!({"node": pod["spec"]["nodeName"], "summary": summary, "nodes": [], "notice": notice}))
 }

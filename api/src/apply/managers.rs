@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use dhow_types::Time;
+use dhow_types::{ColdSort as _, Time};
 use serde_json::{Map, json};
 
 use super::prune::prune;
@@ -213,7 +213,7 @@ fn set_entries(tree: &mut Tree, mut entries: Vec<Entry>) {
         meta::remove(tree, MANAGED_FIELDS);
         return;
     }
-    entries.sort_by(|a, b| {
+    entries.cold_sort_by(|a, b| {
         let key = |entry: &Entry| (!entry.applies, entry.time.clone(), entry.name.clone(), entry.subresource.clone());
         key(a).cmp(&key(b))
     });
@@ -314,7 +314,7 @@ fn merge_oldest(entries: &mut Vec<Entry>) {
         return;
     }
     let mut named: Vec<Entry> = entries.extract_if(.., |entry| is_named(entry)).collect();
-    named.sort_by(|a, b| (&a.time, &a.name).cmp(&(&b.time, &b.name)));
+    named.cold_sort_by(|a, b| (&a.time, &a.name).cmp(&(&b.time, &b.name)));
     let ancient = entries.extract_if(.., |entry| !entry.applies && entry.subresource.is_empty());
     let mut merged: BTreeMap<String, Entry> = ancient.map(|entry| (entry.api_version.clone(), entry)).collect();
     for entry in named {

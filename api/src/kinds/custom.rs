@@ -739,7 +739,7 @@ mod tests {
     fn versions_are_preferred_by_their_stability() {
         let mut versions =
             ["v1", "v10", "v2", "foo10", "v11beta2", "v10beta3", "v3beta1", "v12alpha1", "v11alpha2", "foo1", "v1beta"];
-        versions.sort_by_key(|version| Reverse(priority(version)));
+        versions.cold_sort_by_key(|version| Reverse(priority(version)));
         let preferred =
             ["v10", "v2", "v1", "v11beta2", "v10beta3", "v3beta1", "v12alpha1", "v11alpha2", "foo1", "foo10", "v1beta"];
         assert_eq!(versions, preferred);

@@ -116,7 +116,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
 }
 
 fn status(tree: &Tree) -> String {
-    let ready = meta::list(tree, "status.conditions").iter().find(|condition| meta::text(condition, "type") == "Ready");
+    let ready = meta::condition(tree, "Ready");
     let mut words = vec![match ready.map(|condition| meta::text(condition, "status")) {
         Some("True") => "Ready",
         Some(_) => "NotReady",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use dhow_types::ColdSort as _;
 use serde_json::json;
 
 use super::{Column, Kind, Rules, Subresource, common, plain, pod};
@@ -74,8 +75,8 @@ pub(super) static RESOURCE_QUOTA: Kind = Kind::BuiltIn(&Rules {
             let line = format!("{name}: {used}/{hard}");
             if name.starts_with("limits.") { limits.push(line) } else { requests.push(line) }
         }
-        requests.sort();
-        limits.sort();
+        requests.cold_sort();
+        limits.cold_sort();
         let age = crate::table::age(tree, now);
         vec![meta::name(tree).into(), requests.join(", ").into(), limits.join(", ").into(), age]
     },

@@ -1,6 +1,7 @@
 //! Tests of the OpenAPI documents.
 
 use super::*;
+use dhow_types::ColdSort as _;
 
 fn document(path: &str) -> Tree {
     serde_json::from_slice(&v3_document(Kinds::built_in(), path).unwrap()).unwrap()
@@ -39,7 +40,7 @@ fn each_group_has_a_document_whose_references_hold() {
         let mut ids = Vec::new();
         find(&document["paths"], "operationId", &mut ids);
         let count = ids.len();
-        ids.sort_by_key(|id| id.as_str());
+        ids.cold_sort_by_key(|id| id.as_str());
         ids.dedup();
         assert_eq!(ids.len(), count, "{path}: an operationId stands twice");
     }

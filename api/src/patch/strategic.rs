@@ -8,6 +8,7 @@
 //!
 //! Fields that are not in the table are merged as in a JSON merge patch.
 
+use dhow_types::ColdSort as _;
 use serde_json::Map;
 
 use crate::Tree;
@@ -303,8 +304,8 @@ fn in_order(merged: Vec<Tree>, wanted: &[Tree], server: &[Tree], merge_key: Opti
     let place = |list: &[Tree], entry: &Tree| list.iter().position(|other| same(other, entry, merge_key));
     let (mut named, mut others): (Vec<Tree>, Vec<Tree>) =
         merged.into_iter().partition(|entry| place(wanted, entry).is_some());
-    named.sort_by_cached_key(|entry| place(wanted, entry));
-    others.sort_by_cached_key(|entry| place(server, entry).unwrap_or(usize::MAX));
+    named.cold_sort_by_cached_key(|entry| place(wanted, entry));
+    others.cold_sort_by_cached_key(|entry| place(server, entry).unwrap_or(usize::MAX));
     let mut sorted = Vec::with_capacity(named.len() + others.len());
     let (mut named, mut others) = (named.into_iter().peekable(), others.into_iter().peekable());
     loop {

@@ -102,11 +102,7 @@ pub fn object_name(name: &str) -> String {
 
 /// Returns whether a name is valid as a label's value, or as the part of a label's key after the prefix.
 fn is_label(text: &str) -> bool {
-    let is_end = |c: char| c.is_ascii_alphanumeric();
-    text.len() <= NAME_BYTES_MAX
-        && text.starts_with(is_end)
-        && text.ends_with(is_end)
-        && text.chars().all(|c| is_end(c) || "_.-".contains(c))
+    text.len() <= NAME_BYTES_MAX && dhow_api::validate::is_word(text)
 }
 
 /// Reads a text file, or returns `None` if it does not exist.

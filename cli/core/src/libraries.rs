@@ -117,6 +117,7 @@ fn go(text: &str) -> Option<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dhow_types::ColdSort as _;
     use std::collections::BTreeSet;
 
     #[test]
@@ -151,7 +152,7 @@ mod tests {
         for (language, title) in LANGUAGES.iter().zip(["Rust", "JavaScript", "Python", "Go"]) {
             lines.push(format!("\n## {title}\n\n| Library | Version | Result | Note |\n|---|---|---|---|\n"));
             let (mut rows, mut seen) = (language.rows(), BTreeSet::new());
-            rows.sort_by_key(|row| row.status);
+            rows.cold_sort_by_key(|row| row.status);
             for Library { names, status, version, note } in rows {
                 assert!(names.iter().all(|name| seen.insert(normalize(name))), "{names:?} has two rows");
                 assert!((status == Status::Works || !note.is_empty()) && !note.contains(['\n', '|']), "{names:?}");

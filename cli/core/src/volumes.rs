@@ -132,9 +132,7 @@ fn copies(volume: &Tree, nodes: &[Tree]) -> Vec<(String, String)> {
 }
 
 fn is_ready(nodes: &[Tree], name: &str) -> bool {
-    let node = nodes.iter().filter(|node| meta::name(node) == name);
-    let mut conditions = node.flat_map(|node| meta::list(node, "status.conditions"));
-    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+    nodes.iter().any(|node| meta::name(node) == name && meta::is_ready(node))
 }
 
 fn list<'a>(nodes: impl Iterator<Item = &'a NodeName>) -> String {

@@ -8,6 +8,7 @@ pub use read::{YamlError, read};
 
 use crate::goform;
 use crate::sort::natural;
+use dhow_types::ColdSort as _;
 use serde_json::Value as Tree;
 
 /// Where a line is wide enough to be broken at the next blank.
@@ -52,7 +53,7 @@ fn fields(map: &Tree, order: Order, indent: usize, out: &mut String) {
     let mut fields: Vec<(&String, &Tree)> = map.as_object().into_iter().flatten().collect();
     if order == Order::Natural {
         // Go's YAML sorts about so; where its order contradicts itself, this one does not.
-        fields.sort_by_cached_key(|(key, _)| natural(key));
+        fields.cold_sort_by_cached_key(|(key, _)| natural(key));
     }
     for (index, (key, value)) in fields.into_iter().enumerate() {
         if index > 0 {

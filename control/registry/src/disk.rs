@@ -64,7 +64,7 @@ impl Digest {
     }
 
     pub(crate) fn from_hash(hash: Sha256) -> Self {
-        Self(hash.finalize().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}")))
+        Self(format!("sha256:{}", hex::encode(hash.finalize())))
     }
 
     pub(crate) fn as_str(&self) -> &str {
@@ -413,7 +413,7 @@ fn disk_space(dir: &Path) -> io::Result<DiskSpace> {
 pub(crate) fn new_upload_id() -> Result<String, Refusal> {
     let mut random = [0; 16];
     getrandom::fill(&mut random).map_err(|err| Refusal::internal(&err))?;
-    Ok(random.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(random))
 }
 
 /// A file that is removed if its request fails or is canceled.

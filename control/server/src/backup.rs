@@ -23,8 +23,8 @@ use crate::membership::status::BackupStatus;
 use dhow_api::{Tree, meta};
 use dhow_files::{Access, NewFile};
 use dhow_store::{Encryption, Snapshot};
-use dhow_types::Time;
 use dhow_types::clocks::SKEW_MAX_MS;
+use dhow_types::{ColdSort as _, Time};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use std::io;
@@ -143,7 +143,7 @@ impl Backups {
         let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let mut files: Vec<PathBuf> =
             entries.map(|entry| entry.path()).filter(|path| path.to_string_lossy().ends_with(SUFFIX)).collect();
-        files.sort();
+        files.cold_sort();
         files
     }
 

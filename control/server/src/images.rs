@@ -75,7 +75,7 @@ struct Record {
 impl Record {
     fn key_of(repository: &str, reference: &str) -> Key {
         let hash = Sha256::digest(format!("{repository}\n{reference}").as_bytes());
-        Key::new(IMAGES, "", hash.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+        Key::new(IMAGES, "", hex::encode(hash))
     }
 
     fn read(tree: &Tree) -> Record {
@@ -478,7 +478,7 @@ pub(crate) fn missing_in<'a>(
     let missing =
         records.filter(is_missing).map(|Record { repository, reference, .. }| format!("{repository}:{reference}"));
     let mut missing: Vec<String> = missing.collect();
-    missing.sort();
+    missing.cold_sort();
     missing
 }
 

@@ -29,6 +29,7 @@
 use crate::encryption::{HEAD_BYTES, Owner, SealError};
 use crate::error::OpenError;
 use dhow_consensus::{Entry, EntryKind, HardState, Members, Position};
+use dhow_types::ColdSort as _;
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
@@ -429,7 +430,7 @@ fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, OpenError> {
         let number = number.ok_or_else(|| damaged(&path, "its name is not a segment number"))?;
         found.push((number, path));
     }
-    found.sort();
+    found.cold_sort();
     for pair in found.windows(2) {
         if pair[1].0 != pair[0].0 + 1 {
             return Err(damaged(&pair[1].1, &format!("the segments between {} and this one are missing", pair[0].0)));

@@ -5,6 +5,7 @@ use crate::report::{Problem, Ref, Report, Severity, Totals, Unchecked, Verdict};
 use crate::snapshot::{Gap, Snapshot};
 use crate::text::{count, line};
 use dhow_api::Tree;
+use dhow_types::ColdSort as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Problems in a report. The rest are counted.
@@ -74,7 +75,7 @@ impl Findings {
 
     pub(crate) fn into_report(self, cluster: &Snapshot) -> Report {
         let mut problems: Vec<Problem> = self.problems.into_values().flatten().collect();
-        problems.sort_by_key(|problem| problem.severity);
+        problems.cold_sort_by_key(|problem| problem.severity);
         let entry = |(why, what): (String, BTreeSet<String>)| Unchecked { what: Vec::from_iter(what).join(", "), why };
         let mut unchecked: Vec<Unchecked> = self.gaps.into_iter().map(entry).collect();
         if problems.len() > PROBLEMS_MAX {

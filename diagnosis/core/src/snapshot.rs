@@ -5,7 +5,7 @@ use crate::page::Page;
 use crate::report::Ref;
 use dhow_api::{Tree, meta};
 use dhow_controllers::{Observed, ObservedPod};
-use dhow_types::Time;
+use dhow_types::{ColdSort as _, Time};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -70,7 +70,7 @@ impl Snapshot {
             trees.extend(page.trees);
         }
         if kind.name == "Event" {
-            trees.sort_by_cached_key(|event| Reverse(event_time(event)));
+            trees.cold_sort_by_cached_key(|event| Reverse(event_time(event)));
             for event in trees {
                 let about = Ref::from_reference(&event["involvedObject"]);
                 // The API accepts an event about another namespace, whose objects its author may not be able to read.

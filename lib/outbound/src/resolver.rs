@@ -5,6 +5,7 @@ use crate::exchange::{Answer, Family, Unanswered, ask, forward};
 use crate::settings::Settings;
 use bytes::Bytes;
 use dhow_tasks::Shares;
+use dhow_types::ColdSort as _;
 use futures_util::future::{BoxFuture, Either, select};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -196,7 +197,7 @@ impl Resolver {
                 let mut all = [one, other].concat();
                 let v6 = all.iter().copied().find(IpAddr::is_ipv6);
                 let v6_first = v6.is_some_and(has_route);
-                all.sort_by_key(|ip| ip.is_ipv6() != v6_first);
+                all.cold_sort_by_key(|ip| ip.is_ipv6() != v6_first);
                 Ok(all)
             }
             _ => Err(Unanswered),
@@ -233,7 +234,7 @@ impl Resolver {
         }
         let preferred = self.lock().preferred.filter(|(_, since)| since.elapsed() < PREFERRED);
         if let Some((preferred, _)) = preferred {
-            servers.sort_by_key(|server| *server != preferred);
+            servers.cold_sort_by_key(|server| *server != preferred);
         }
         servers
     }

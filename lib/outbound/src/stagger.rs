@@ -1,5 +1,6 @@
 //! Staggered concurrent attempts (RFC 8305, "Happy Eyeballs").
 
+use dhow_types::ColdSort as _;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::future::Future;
@@ -34,7 +35,7 @@ where
             }
         }
     }
-    errors.sort_by_key(|(at, _)| *at);
+    errors.cold_sort_by_key(|(at, _)| *at);
     Err(errors.into_iter().map(|(_, error)| error).collect())
 }
 

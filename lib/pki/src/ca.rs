@@ -304,7 +304,7 @@ pub fn certificate_sha256_hex(cert_pem: &str) -> Result<String, PkiError> {
 
 /// SHA-256 in lower-case hex.
 pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 fn params(subject: &Subject, sans: &[San], now: Time, valid_ms: u64) -> Result<CertificateParams, PkiError> {

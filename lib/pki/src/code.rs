@@ -36,7 +36,7 @@ impl Ca {
     /// Vouches for compiled code: a signature (ECDSA P-256), in hex.
     pub fn sign_code(&self, statement: &CodeStatement<'_>) -> Result<String, PkiError> {
         let signature = self.sign(statement.to_string().as_bytes())?;
-        Ok(signature.iter().map(|byte| format!("{byte:02x}")).collect())
+        Ok(hex::encode(signature))
     }
 }
 

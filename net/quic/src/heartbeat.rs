@@ -98,15 +98,17 @@ mod tests {
     #[tokio::test]
     async fn neither_end_of_a_quiet_link_sends_keep_alives() {
         let (_endpoints, [here, there]) = quiet_link().await;
-        // The first window also has the end of the handshake. Each is longer than the keep-alive of other links.
-        for _ in 0..3 {
-            let before = (here.received(), there.received());
-            tokio::time::sleep(Duration::from_secs(6)).await;
-            if (here.received(), there.received()) == before {
-                return assert!(!here.is_closed());
+        // The silence starts after the end of the handshake, and must outlast the keep-alive of other links.
+        let (started, received) = (tokio::time::Instant::now(), || (here.received(), there.received()));
+        let (mut count, mut silent_since) = (received(), started);
+        while silent_since.elapsed() < Duration::from_secs(6) {
+            assert!(silent_since - started < Duration::from_secs(12), "the link never fell silent");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            if count != received() {
+                (count, silent_since) = (received(), tokio::time::Instant::now());
             }
         }
-        panic!("the link never fell silent");
+        assert!(!here.is_closed());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::policy::Contact;
 use crate::stream::{Breaker, Ends, Stream};
 use crate::switch::{Connecting, NODE_PORTS, Resolving, Switch, connect_any};
 use dhow_mesh::{Backends, Conversations, LoadGuard, Proto, Route, Workload};
-use dhow_types::{IpPair, Time, Uid};
+use dhow_types::{ColdSort as _, IpPair, Time, Uid};
 use listener::{HostIncoming, Incoming, Listener, Queue};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use pod_dns::PodDns;
@@ -293,7 +293,7 @@ impl Pod {
         let sockets = self.sockets.lock();
         let mut found: Vec<SocketAddr> =
             sockets.tcp.find_port(port).filter(|(_, queue)| queue.is_some()).map(|(addr, _)| addr).collect();
-        found.sort_by_key(|addr| addr.ip().is_loopback());
+        found.cold_sort_by_key(|addr| addr.ip().is_loopback());
         let ip = found.first()?.ip();
         Some(SocketAddr::new(if ip.is_unspecified() { self.identity.ips.first } else { ip }, port))
     }

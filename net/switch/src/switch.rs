@@ -26,7 +26,7 @@ use dhow_mesh::{
     Records, Route, ServiceId, ServicePort, Tables, Update, Workload,
 };
 use dhow_outbound::Resolver;
-use dhow_types::{NodeName, Rng, Time, Uid};
+use dhow_types::{ColdSort as _, NodeName, Rng, Time, Uid};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -408,7 +408,7 @@ impl Switch {
         let tables = self.0.tables.read();
         let of = |proto| tables.node_ports(proto).map(move |number| NodePort { proto, number });
         let mut all: Vec<NodePort> = of(Proto::Tcp).chain(of(Proto::Udp)).collect();
-        all.sort();
+        all.cold_sort();
         all
     }
 

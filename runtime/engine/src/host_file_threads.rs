@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use dhow_types::ColdSort as _;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
 
@@ -46,7 +47,7 @@ impl FileThreadsByDirectory {
     /// Threads for a container that sees these directories. Fails, in words for the Pod's owner, if former ones are
     /// stuck there.
     pub(crate) fn open(&self, mut dirs: Vec<PathBuf>) -> Result<FileThreads, String> {
-        dirs.sort();
+        dirs.cold_sort();
         let mut all = self.all.lock();
         all.retain(|(_, threads)| threads.strong_count() > 0);
         let same = all.iter().filter(|(of, _)| *of == dirs).filter_map(|(_, threads)| threads.upgrade());

@@ -3,6 +3,7 @@
 //! Parameter and result types are derived from the program's imports; no WIT is needed at run time.
 
 pub(crate) mod serial;
+pub(crate) mod versions;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -115,11 +116,8 @@ impl HostInterface {
 
     /// Returns whether an import has this interface's name and a compatible version.
     pub fn serves(&self, import: &str) -> bool {
-        let parts = |name: &str| {
-            let (interface, version) = name.split_once('@').unwrap_or((name, ""));
-            (interface.to_owned(), compatible_line(version).to_owned())
-        };
-        parts(&self.name) == parts(import)
+        let [own, import] = [&self.name, import].map(|name| name.split_once('+').map_or(name, |(name, _build)| name));
+        own == import || versions::is_compatible(own, import)
     }
 
     /// Links the functions. `granted` returns the counted interfaces that the caller's container has requested.
@@ -158,17 +156,6 @@ impl fmt::Debug for HostInterface {
             .field("functions", &functions)
             .field("resource", &self.resource)
             .finish()
-    }
-}
-
-/// What two versions have in common if one serves for the other: `1` of `1.4.2`, `0.3` of `0.3.1`; all of a draft's.
-fn compatible_line(version: &str) -> &str {
-    let end_of = |dots: usize| version.match_indices('.').nth(dots).map_or(version.len(), |(at, _)| at);
-    match version {
-        draft if draft.contains('-') => draft,
-        unstable if unstable.starts_with("0.0.") => unstable,
-        young if young.starts_with("0.") => &young[..end_of(1)],
-        stable => &stable[..end_of(0)],
     }
 }
 

@@ -31,6 +31,8 @@
 //!   and the node's [`NodeMemory`]. Work on another task or thread uses [`sponsored`] or [`spawn_file_work`].
 //! * Open files are counted in the container's [`FileAccount`], and every file operation has a timeout.
 //! * Every change to the files of a claim passes its `dhow_volume::Volume`.
+//! * Release builds optimize this crate for speed. A function that links imports outside the path of an HTTP request is
+//!   `#[inline]`, so that Wasmtime's glue for them is compiled by its caller, `dhow-interfaces`, and for size.
 //! * Nothing here decides when a guest runs; the engine does.
 
 mod accounts;
@@ -66,6 +68,7 @@ pub use accounts::quota::{Quota, Quotas, SpaceNeeded};
 pub use cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};
 pub use cluster_api::{ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiKind, ApiPart, ApiSelection, ApiWatch, ClusterApi};
 pub use device::serial::SERIAL_RESOURCE_PREFIX;
+pub use device::versions::is_compatible;
 pub use device::{HostInterface, Value};
 pub use dial::route::Route;
 pub use dial::{DialError, Dialer, handshake};

@@ -134,28 +134,37 @@ pub fn add_interfaces_to_linker(linker: &mut Linker<Guest>, interfaces: &[HostIn
 
 /// Links every interface that a container of WASI 0.2 may import. The list is spelled out, so that an interface nobody thought of
 /// is a missing import and not a door to the host.
-pub fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
-    let l = linker;
-    io::error::add_to_linker::<Guest, Io>(l, |g| g.ctx().table)?;
-    io::poll::add_to_linker::<Guest, Io>(l, |g| g.ctx().table)?;
-    p2::streams::add_to_linker(l)?;
-    wasi::clocks::wall_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
-    wasi::clocks::monotonic_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
+#[inline]
+pub fn add_to_linker(l: &mut Linker<Guest>) -> wasmtime::Result<()> {
     wasi::filesystem::types::add_to_linker::<Guest, Filesystem>(l, Guest::guarded_files)?;
     wasi::filesystem::preopens::add_to_linker::<Guest, Directories>(l, Guest::preopens)?;
-    wasi::random::random::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
-    wasi::random::insecure::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
-    wasi::random::insecure_seed::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
     wasi::cli::exit::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
-    p2::environment::add_to_linker(l)?;
-    wasi::cli::stdin::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
-    wasi::cli::stdout::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
-    wasi::cli::stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_input::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_output::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_stdin::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_stdout::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
+    pod::add_to_linker(l)?;
+    kubernetes::add_to_linker(l)?;
+    dhow::serial::add_to_linker(l)?;
+    add_request_path(l)
+}
+
+/// Links the interfaces whose glue is optimized for speed.
+#[inline(never)]
+fn add_request_path(l: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    io::error::add_to_linker::<Guest, Io>(l, |g| g.ctx().table)?;
+    io::poll::add_to_linker::<Guest, Io>(l, |g| g.ctx().table)?;
+    p2::streams::add_to_linker(l)?;
+    wasi::clocks::wall_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
+    wasi::clocks::monotonic_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
+    wasi::random::random::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
+    wasi::random::insecure::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
+    wasi::random::insecure_seed::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
+    p2::environment::add_to_linker(l)?;
+    wasi::cli::stdin::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
+    wasi::cli::stdout::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
+    wasi::cli::stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     // These two hold no socket: the network handle is a token, and the error codes are plain values.
     wasi::sockets::instance_network::add_to_linker::<Guest, WasiSockets>(l, Guest::sockets)?;
     wasi::sockets::network::add_to_linker::<Guest, WasiSockets>(
@@ -168,8 +177,5 @@ pub fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     ours::udp_create_socket::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     ours::udp::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     ours::ip_name_lookup::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
-    pod::add_to_linker(l)?;
-    kubernetes::add_to_linker(l)?;
-    dhow::serial::add_to_linker(l)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(l)
 }

@@ -33,6 +33,7 @@ const PATH_BYTES_MAX: u32 = 4096;
 type Result<T> = std::result::Result<T, types::Error>;
 
 /// Links all functions of `wasi_snapshot_preview1`, and the extensions for this module.
+#[inline]
 pub fn add_to_linker(linker: &mut Linker<Guest>, module: &Module) -> wasmtime::Result<()> {
     wasi_snapshot_preview1::add_to_linker(linker, |guest| guest)?;
     sockets::add_to_linker(linker, module)?;

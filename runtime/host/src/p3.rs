@@ -81,24 +81,31 @@ pub(crate) const INTERFACES: [&str; 23] = [
 ];
 
 /// Links every interface of WASI 0.3 that a container may import, spelled out as those of 0.2 are.
+#[inline]
 pub fn add_to_linker(l: &mut Linker<Guest>) -> wasmtime::Result<()> {
-    wasi::clocks::monotonic_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
-    wasi::clocks::system_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
     wasi::filesystem::types::add_to_linker::<Guest, Filesystem>(l, Guest::guarded_files)?;
     wasi::filesystem::preopens::add_to_linker::<Guest, Directories>(l, Guest::preopens)?;
-    wasi::random::random::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
-    wasi::random::insecure::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
-    wasi::random::insecure_seed::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
     wasi::cli::exit::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
-    crate::p2::environment::add_p3_to_linker(l)?;
-    wasi::cli::stdin::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
-    wasi::cli::stdout::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
-    wasi::cli::stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_input::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_output::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_stdin::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_stdout::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     wasi::cli::terminal_stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
+    add_request_path(l)
+}
+
+/// Links the interfaces whose glue is optimized for speed.
+#[inline(never)]
+fn add_request_path(l: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    wasi::clocks::monotonic_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
+    wasi::clocks::system_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
+    wasi::random::random::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
+    wasi::random::insecure::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
+    wasi::random::insecure_seed::add_to_linker::<Guest, WasiRandom>(l, |g| g.ctx().ctx.random())?;
+    crate::p2::environment::add_p3_to_linker(l)?;
+    wasi::cli::stdin::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
+    wasi::cli::stdout::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
+    wasi::cli::stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     types::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     ip_name_lookup::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     wasmtime_wasi_http::p3::add_to_linker(l)

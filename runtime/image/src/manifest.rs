@@ -270,7 +270,7 @@ pub(crate) fn digest_of(bytes: &[u8]) -> String {
 
 /// The same of a hash that is there already.
 pub(crate) fn hex_of(hash: &[u8]) -> String {
-    hash.iter().fold(String::from("sha256:"), |text, byte| text + &format!("{byte:02x}"))
+    format!("sha256:{}", hex::encode(hash))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use dhow_types::ColdSort as _;
 use tar::{Builder, Header, HeaderMode};
 
 use crate::IMAGE_BYTES_MAX;
@@ -83,7 +84,7 @@ fn entries(dir: &Path) -> Result<Vec<PathBuf>, PackError> {
     let failed = |source| PackError::Io { path: dir.to_owned(), source };
     let found = fs::read_dir(dir).map_err(failed)?.map(|entry| entry.map(|entry| entry.path()));
     let mut found: Vec<PathBuf> = found.collect::<Result<_, _>>().map_err(failed)?;
-    found.sort();
+    found.cold_sort();
     Ok(found)
 }
 

@@ -1,14 +1,10 @@
 //! Interfaces beyond WASI that guests of other hosts import, each behind a cargo feature.
 
-#[cfg(feature = "blobstore")]
 pub(crate) mod blobstore;
-#[cfg(feature = "config")]
 pub(crate) mod config;
-#[cfg(feature = "keyvalue")]
 pub(crate) mod keyvalue;
-#[cfg(feature = "logging")]
 pub(crate) mod logging;
-#[cfg(feature = "otel")]
+#[cfg(feature = "services")]
 pub(crate) mod otel;
-#[cfg(feature = "tls")]
+#[cfg(feature = "services")]
 pub(crate) mod tls;

@@ -1,5 +1,6 @@
 //! Finds a program's event handlers and opens their sources. The engine runs the instances.
 
+use dhow_host::is_compatible;
 use dhow_host::{Guest, Notes, Template, Wasi};
 use dhow_runtime_contract::{SpinComponent, SpinTrigger};
 use dhow_tasks::BoxFuture;
@@ -8,18 +9,16 @@ use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{ComponentExportIndex, InstancePre};
 
 use crate::events::{Event, Export, Kind, Outcome, Source, cron};
-use crate::row::is_compatible;
-#[cfg(feature = "redis")]
+#[cfg(feature = "services")]
 use crate::services::redis::trigger;
 
 /// In order of preference within a kind.
 const EXPORTS: &[&[Export]] = &[
     cron::EXPORTS,
-    #[cfg(feature = "redis")]
+    #[cfg(feature = "services")]
     trigger::EXPORTS,
-    #[cfg(feature = "mqtt")]
     crate::services::mqtt::trigger::EXPORTS,
-    #[cfg(feature = "messaging")]
+    #[cfg(feature = "services")]
     crate::services::messaging::EXPORTS,
 ];
 
@@ -105,7 +104,7 @@ impl Handler {
 
 /// Opens all event sources of one program: its Spin triggers, or else its messaging subscriptions. The error says which
 /// one cannot run.
-#[cfg_attr(not(any(feature = "messaging", feature = "redis")), allow(unused_variables))]
+#[cfg_attr(not(feature = "services"), allow(unused_variables))]
 pub fn open_sources<'a>(
     handlers: Option<&'a Handlers>,
     template: &'a Template,
@@ -116,7 +115,7 @@ pub fn open_sources<'a>(
         let handler = |kind| handlers.and_then(|handlers| handlers.get(kind));
         let mut sources = Vec::new();
         let Some(SpinComponent { id, triggers, .. }) = spin else {
-            #[cfg(feature = "messaging")]
+            #[cfg(feature = "services")]
             if let Some(handler) = handler(Kind::Messaging) {
                 let source = crate::services::messaging::subscribe(template, log.clone()).await?;
                 sources.extend(source.map(|source| (handler, source)));
@@ -131,7 +130,7 @@ pub fn open_sources<'a>(
                     handler(Kind::Cron).ok_or_else(|| missing("cron", cron::FUNCTION))?,
                     cron::schedule(expression, log.clone()).map_err(|error| format!("component `{id}`: {error}"))?,
                 ),
-                #[cfg(feature = "redis")]
+                #[cfg(feature = "services")]
                 SpinTrigger::Redis { address, channel } => {
                     let handler = handler(Kind::Redis).ok_or_else(|| missing("Redis", "inbound-redis"))?;
                     let resolve = |text| template.resolve(text).map_err(|error| error.to_string());
@@ -139,17 +138,12 @@ pub fn open_sources<'a>(
                     let source = trigger::subscribe(template.services().clone(), settings, log.clone());
                     (handler, source.await.map_err(|error| format!("component `{id}`: {error}"))?)
                 }
-                #[cfg(feature = "mqtt")]
                 SpinTrigger::Mqtt(settings) => {
                     let handler = handler(Kind::Mqtt).ok_or_else(|| missing("Spin MQTT", "handle-message"))?;
                     let source = crate::services::mqtt::trigger::subscribe(template, id, settings, log.clone());
                     (handler, source.await.map_err(|error| format!("component `{id}`: {error}"))?)
                 }
-                #[cfg(not(feature = "mqtt"))]
-                SpinTrigger::Mqtt(_) => {
-                    return Err(format!("component `{id}` has an MQTT trigger, but this node was built without MQTT"));
-                }
-                #[cfg(not(feature = "redis"))]
+                #[cfg(not(feature = "services"))]
                 SpinTrigger::Redis { .. } => {
                     return Err(format!("component `{id}` has a Redis trigger, but this node was built without Redis"));
                 }

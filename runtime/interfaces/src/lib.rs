@@ -1,7 +1,7 @@
 //! Implements the optional imports of guests: the WASI drafts, and the services of Spin and wasmCloud.
 //!
 //! [`add_to_linker`] links them together with the imports of `dhow-host`. To add an interface, write its module, and give
-//! it an entry in `optional.rs` and `origins.rs`.
+//! it an entry in `optional.rs`. If it needs the Cargo feature `services`, list it in `origins.rs` too.
 //!
 //! A module imports only modules of lower layers; `xtask/tests/repository/modules.rs` checks that.
 //!
@@ -27,17 +27,15 @@
 //! * An interface creates its state on first use.
 //! * Release builds optimize this crate for size, so code that every `wasi:http` request runs belongs in `dhow-host`.
 
-#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
 mod calls;
 mod drafts;
-#[cfg_attr(not(all(feature = "messaging", feature = "redis")), allow(dead_code, unused_imports))]
+#[cfg_attr(not(feature = "services"), allow(dead_code, unused_imports))]
 mod events;
 mod handlers;
 mod optional;
 mod origins;
 mod row;
 mod services;
-#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
 mod stores;
 mod stubs;
 
@@ -47,7 +45,6 @@ pub use optional::{
     add_p1_to_linker, add_to_linker, is_known_import, is_p1_extension, optional_interfaces, required_wasi,
 };
 pub use origins::origin_of;
-pub use row::is_compatible;
 pub use services::spin_http::inbound::{SpinHandler, SpinHandlerPre};
 pub use services::spin_http::wagi::WagiCall;
 pub use stubs::{denied_name, instantiate_pre, is_stubbed_import};

@@ -1,46 +1,41 @@
-//! The table of interfaces beyond WASI. Each row has a module and a Cargo feature.
+//! The table of interfaces beyond WASI. Each row has a module.
 
-use dhow_host::{Guest, Wasi};
+use dhow_host::{Guest, Wasi, is_compatible};
 use wasmtime::component::Linker;
 
-use crate::row::{Row, is_compatible};
+use crate::row::Row;
 
 const ROWS: &[&[Row]] = &[
     crate::services::spin_http::ROWS,
-    #[cfg(feature = "variables")]
+    #[cfg(feature = "services")]
     crate::services::variables::ROWS,
-    #[cfg(feature = "config")]
     crate::drafts::config::ROWS,
-    #[cfg(feature = "logging")]
     crate::drafts::logging::ROWS,
-    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    #[cfg(feature = "services")]
     crate::services::sql::rdbms::ROWS,
-    #[cfg(feature = "mysql")]
+    #[cfg(feature = "services")]
     crate::services::mysql::ROWS,
-    #[cfg(feature = "postgres")]
+    #[cfg(feature = "services")]
     crate::services::postgres::ROWS,
-    #[cfg(feature = "keyvalue")]
     crate::drafts::keyvalue::ROWS,
-    #[cfg(feature = "blobstore")]
     crate::drafts::blobstore::ROWS,
     crate::events::cron::ROWS,
-    #[cfg(feature = "messaging")]
+    #[cfg(feature = "services")]
     crate::services::messaging::ROWS,
-    #[cfg(feature = "mqtt")]
     crate::services::mqtt::ROWS,
-    #[cfg(feature = "redis")]
+    #[cfg(feature = "services")]
     crate::services::redis::ROWS,
-    #[cfg(feature = "llm")]
+    #[cfg(feature = "services")]
     crate::services::llm::ROWS,
-    #[cfg(feature = "pbkdf2")]
+    #[cfg(feature = "services")]
     crate::services::pbkdf2::ROWS,
-    #[cfg(feature = "otel")]
+    #[cfg(feature = "services")]
     crate::drafts::otel::ROWS,
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "services")]
     crate::drafts::tls::ROWS,
-    #[cfg(feature = "secrets")]
+    #[cfg(feature = "services")]
     crate::services::secrets::ROWS,
-    #[cfg(feature = "sqlite")]
+    #[cfg(feature = "services")]
     crate::services::sqlite::ROWS,
 ];
 
@@ -76,7 +71,7 @@ fn add_rows(linker: &mut Linker<Guest>, wasi: Wasi) -> wasmtime::Result<()> {
 
 /// Links all imports of a preview 1 command.
 pub fn add_p1_to_linker(linker: &mut wasmtime::Linker<Guest>, module: &wasmtime::Module) -> wasmtime::Result<()> {
-    #[cfg(feature = "sqlite")]
+    #[cfg(feature = "services")]
     crate::services::sqlite::modules::add_to_linker(linker)?;
     dhow_host::add_p1_to_linker(linker, module)
 }
@@ -84,7 +79,7 @@ pub fn add_p1_to_linker(linker: &mut wasmtime::Linker<Guest>, module: &wasmtime:
 /// Whether this build offers an import such as `dhow_v1.stop_notice` to preview 1 commands.
 pub fn is_p1_extension(import: &str) -> bool {
     let Some((module, function)) = import.split_once('.') else { return false };
-    #[cfg(feature = "sqlite")]
+    #[cfg(feature = "services")]
     if module == dhow_host::DHOW_MODULE && crate::services::sqlite::modules::FUNCTIONS.contains(&function) {
         return true;
     }

@@ -1,29 +1,28 @@
 //! Explains imports that the host lacks: where each comes from, and what to use instead.
 
-use crate::row::is_compatible;
+use dhow_host::is_compatible;
 
-/// The Cargo feature that provides the imports that start with one of these prefixes, and whether this build has it.
-const FEATURES: &[(&str, bool, &[&str])] = &[
-    ("blobstore", cfg!(feature = "blobstore"), &["wasi:blobstore/", "wasmcloud:blobstore/"]),
-    ("config", cfg!(feature = "config"), &["wasi:config/"]),
-    (
-        "keyvalue",
-        cfg!(feature = "keyvalue"),
-        &["wasi:keyvalue/", "wasmcloud:keyvalue/", "fermyon:spin/key-value", "spin:key-value/"],
-    ),
-    ("llm", cfg!(feature = "llm"), &["fermyon:spin/llm"]),
-    ("logging", cfg!(feature = "logging"), &["wasi:logging/"]),
-    ("messaging", cfg!(feature = "messaging"), &["wasmcloud:messaging/"]),
-    ("mqtt", cfg!(feature = "mqtt"), &["fermyon:spin/mqtt", "spin:mqtt/", "spin:mqtt-trigger/"]),
-    ("mysql", cfg!(feature = "mysql"), &["fermyon:spin/mysql", "spin:mysql/"]),
-    ("otel", cfg!(feature = "otel"), &["wasi:otel/"]),
-    ("pbkdf2", cfg!(feature = "pbkdf2"), &["dhow:crypto/"]),
-    ("postgres", cfg!(feature = "postgres"), &["fermyon:spin/postgres", "spin:postgres/", "wasmcloud:postgres/"]),
-    ("redis", cfg!(feature = "redis"), &["fermyon:spin/redis", "spin:redis/"]),
-    ("secrets", cfg!(feature = "secrets"), &["wasmcloud:secrets/"]),
-    ("sqlite", cfg!(feature = "sqlite"), &["fermyon:spin/sqlite", "spin:sqlite/", "dhow_v1.sqlite_"]),
-    ("tls", cfg!(feature = "tls"), &["wasi:tls/"]),
-    ("variables", cfg!(feature = "variables"), &["fermyon:spin/variables", "fermyon:spin/config", "spin:variables/"]),
+/// The prefixes of the imports that need the Cargo feature `services`.
+const SERVICES: &[&str] = &[
+    "dhow:crypto/",
+    "dhow_v1.sqlite_",
+    "fermyon:spin/config",
+    "fermyon:spin/llm",
+    "fermyon:spin/mysql",
+    "fermyon:spin/postgres",
+    "fermyon:spin/redis",
+    "fermyon:spin/sqlite",
+    "fermyon:spin/variables",
+    "spin:mysql/",
+    "spin:postgres/",
+    "spin:redis/",
+    "spin:sqlite/",
+    "spin:variables/",
+    "wasi:otel/",
+    "wasi:tls/",
+    "wasmcloud:messaging/",
+    "wasmcloud:postgres/",
+    "wasmcloud:secrets/",
 ];
 
 /// The interfaces that Spin 4.1 links besides WASI itself. Its SDKs for Python and JavaScript import these whether they use them or not.
@@ -124,8 +123,8 @@ pub(crate) fn is_linked_by_spin(import: &str) -> bool {
 /// The origin of an import that the host lacks, and an alternative. `None` for an application's own name.
 pub fn origin_of(import: &str) -> Option<String> {
     let matches = |prefixes: &[&str]| prefixes.iter().any(|prefix| import.starts_with(prefix));
-    if let Some((feature, ..)) = FEATURES.iter().find(|(_, built, prefixes)| !built && matches(prefixes)) {
-        return Some(format!("this build of Dhow lacks the Cargo feature `{feature}`; use a node that has it"));
+    if !cfg!(feature = "services") && matches(SERVICES) {
+        return Some("this build of Dhow lacks the Cargo feature `services`; use a node that has it".to_owned());
     }
     let origin = if import.starts_with("wasi:") && import.contains("@0.2.0-rc-2023") {
         "from a release candidate of WASI 0.2, as in Spin 2.0 and 2.1; rebuild with a current SDK"
@@ -164,9 +163,11 @@ mod tests {
 
     #[test]
     fn a_feature_is_blamed_only_if_the_build_lacks_it() {
-        for (feature, built, prefixes) in FEATURES {
-            let origin = origin_of(&format!("{}x@9.0.0", prefixes[0])).unwrap();
-            assert_eq!(origin.contains(&format!("Cargo feature `{feature}`")), !built, "{origin}");
+        for (prefix, is_built) in
+            SERVICES.iter().map(|it| (*it, cfg!(feature = "services"))).chain([("spin:mqtt/", true)])
+        {
+            let origin = origin_of(&format!("{prefix}x@9.0.0")).unwrap();
+            assert_eq!(origin.contains("Cargo feature `services`"), !is_built, "{origin}");
         }
     }
 }

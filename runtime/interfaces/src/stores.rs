@@ -45,7 +45,6 @@ const UNFINISHED: &str = ".new.file";
 const UNFINISHED_PREFIX: &str = ".new.";
 /// Different buckets and databases that a container may have open, as many as Spin allows an instance. Each takes a
 /// file descriptor; beyond the limit, opening fails.
-#[cfg(feature = "keyvalue")]
 const OPEN_STORES_MAX: usize = 256;
 
 /// The bytes of a value or blob that are written at a time.
@@ -59,7 +58,6 @@ pub(crate) struct Stores {
     own: Option<PathBuf>,
     account: Arc<FileAccount>,
     /// The directories of open stores, by kind and name.
-    #[cfg_attr(not(feature = "keyvalue"), expect(dead_code, reason = "blob containers are not shared"))]
     open: Mutex<BTreeMap<(&'static str, String), Weak<Dir>>>,
 }
 
@@ -130,7 +128,6 @@ impl Stores {
     }
 }
 
-#[cfg(feature = "keyvalue")]
 impl Stores {
     /// The location of the store of this name: in the volume of that name, else in the default store.
     pub(crate) fn location(&self, name: &str) -> Option<StoreLocation> {
@@ -160,7 +157,6 @@ impl Stores {
     }
 }
 
-#[cfg(feature = "blobstore")]
 impl Stores {
     /// Waits until the copies of a replicated `default` volume have confirmed its changes.
     pub(crate) async fn confirm_default(&self) -> io::Result<()> {
@@ -210,7 +206,7 @@ impl StoreLocation {
     }
 }
 
-#[cfg(any(feature = "secrets", feature = "sqlite"))]
+#[cfg(feature = "services")]
 impl StoreLocation {
     /// Reads one of the volume's own files. Links are followed within the volume, as ConfigMaps and Secrets need.
     pub(crate) fn read_file(&self, name: &str, bytes_max: usize) -> io::Result<Vec<u8>> {
@@ -223,7 +219,7 @@ impl StoreLocation {
     }
 
     /// The names of the volume's own files, sorted.
-    #[cfg(feature = "sqlite")]
+    #[cfg(feature = "services")]
     pub(crate) fn file_names(&self) -> io::Result<Vec<String>> {
         let found = Found::open(&self.root, &self.below)?;
         let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
@@ -322,7 +318,6 @@ impl Dir {
     }
 
     /// The content of a file; fails if there is more of it than `bytes_max`.
-    #[cfg(any(test, feature = "keyvalue"))]
     pub(crate) fn read(&self, name: &str, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
         self.open(name)?.map(|file| read_at_most(file, bytes_max)).transpose()
     }
@@ -371,7 +366,6 @@ impl Dir {
     }
 
     /// Removes all values.
-    #[cfg(feature = "blobstore")]
     pub(crate) fn clear(&self, _: &Locked) -> io::Result<()> {
         let is_value = |file: &&String| decode(file).is_some() || name_file(file).is_some();
         self.file_names()?.iter().filter(is_value).try_for_each(|file| self.remove_value(file))
@@ -391,7 +385,6 @@ impl Dir {
         }
     }
 
-    #[cfg(feature = "blobstore")]
     /// Removes a directory below, with the files in it.
     pub(crate) fn remove_dir(&self, name: &str) -> io::Result<()> {
         if let Some(dir) = self.enter(name, false)? {
@@ -426,7 +419,6 @@ impl Dir {
         self.open_file(name_file)?.map(|file| read_at_most(file, NAME_BYTES_MAX)).transpose()
     }
 
-    #[cfg(feature = "blobstore")]
     /// When the directory last changed, in seconds since 1970.
     pub(crate) fn modified_s(&self) -> io::Result<u64> {
         Ok(u64::try_from(sys::fstat(&self.fd)?.st_mtime).unwrap_or_default())
@@ -489,7 +481,6 @@ impl Write for Bounded<'_> {
     }
 }
 
-#[cfg(feature = "blobstore")]
 /// When a file last changed, in seconds since 1970.
 pub(crate) fn modified_s(file: &File) -> io::Result<u64> {
     let modified = file.metadata()?.modified()?;

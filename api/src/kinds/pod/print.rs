@@ -50,19 +50,15 @@ fn gates(tree: &Tree) -> String {
     format!("{passed}/{}", gates.len())
 }
 
-fn condition<'a>(tree: &'a Tree, name: &str) -> Option<&'a Tree> {
-    meta::list(tree, "status.conditions").iter().find(|condition| meta::text(condition, "type") == name)
-}
-
 fn condition_is_true(tree: &Tree, name: &str) -> bool {
-    condition(tree, name).is_some_and(|condition| meta::text(condition, "status") == "True")
+    meta::condition(tree, name).is_some_and(|condition| meta::text(condition, "status") == "True")
 }
 
 fn summarize(tree: &Tree) -> Summary {
     let phase = meta::text(tree, "status.phase");
     let own_reason = meta::text(tree, "status.reason");
     let mut reason = if own_reason.is_empty() { phase } else { own_reason }.to_owned();
-    if condition(tree, "PodScheduled").is_some_and(|it| meta::text(it, "reason") == "SchedulingGated") {
+    if meta::condition(tree, "PodScheduled").is_some_and(|it| meta::text(it, "reason") == "SchedulingGated") {
         reason = "SchedulingGated".to_owned();
     }
     let mut summary = Summary {

@@ -398,5 +398,5 @@ fn without_unset(tree: Tree) -> Tree {
 
 pub(super) fn hash(tree: &Tree) -> String {
     let digest = Sha256::digest(crate::goform::json(tree));
-    digest[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest[..8])
 }

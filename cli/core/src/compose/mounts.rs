@@ -4,7 +4,7 @@ use super::convert::Context;
 use super::node::{Node, Report};
 use super::shared::SharedVolume;
 use super::{Entry, FILE_BYTES_MAX, Listing, Project, Reader, VOLUME_ANNOTATION, anonymous, object_name};
-use crate::run::extras::{claim_spec, is_dns_name};
+use crate::run::extras::claim_spec;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_types::ColdSort;
@@ -209,7 +209,7 @@ pub fn external_objects(project: &Project) -> Vec<(&'static str, String)> {
 /// Returns the name of a definition's object, and whether it exists already.
 fn identity(definition: &Node<'_>, key: &str) -> (String, bool) {
     let (name, is_external) = (given_name(definition, key), definition.get("external").flag().unwrap_or(false));
-    (if is_external && is_dns_name(&name) { name } else { object_name(&name) }, is_external)
+    (if is_external && dhow_api::validate::is_subdomain(&name) { name } else { object_name(&name) }, is_external)
 }
 
 fn given_name(definition: &Node<'_>, key: &str) -> String {

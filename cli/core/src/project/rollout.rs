@@ -35,9 +35,7 @@ pub fn has_images_of(workload: &Tree, pod: &Tree) -> bool {
 
 /// Checks that a Pod is ready and not terminating.
 pub fn is_serving(pod: &Tree) -> bool {
-    let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    pod["metadata"]["deletionTimestamp"].is_null()
-        && conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+    pod["metadata"]["deletionTimestamp"].is_null() && dhow_api::meta::is_ready(pod)
 }
 
 /// The statuses of a Pod's init containers and containers.

@@ -55,7 +55,7 @@ impl Mount {
     }
 
     fn new(name: &str, path: Option<&str>, is_read_only: bool) -> Result<Self, String> {
-        if !is_dns_name(name) {
+        if !dhow_api::validate::is_subdomain(name) {
             return Err(format!("`{name}` is not a valid name: use lowercase letters, digits, `-` and `.`"));
         }
         if let Some(path) = path.filter(|path| !path.starts_with('/') || path.contains(':')) {
@@ -194,13 +194,9 @@ pub fn parse_memory(text: &str) -> Result<String, &'static str> {
 /// Parses the host of an Ingress rule.
 pub fn parse_host(text: &str) -> Result<String, &'static str> {
     let host = text.to_ascii_lowercase();
-    let is_valid = is_dns_name(host.strip_prefix("*.").unwrap_or(&host)) && host.parse::<std::net::IpAddr>().is_err();
+    let is_valid = dhow_api::validate::is_subdomain(host.strip_prefix("*.").unwrap_or(&host))
+        && host.parse::<std::net::IpAddr>().is_err();
     is_valid.then_some(host).ok_or("expected a host name without a scheme, port or path, as in `shop.example.com`")
-}
-
-pub(crate) fn is_dns_name(text: &str) -> bool {
-    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    text.split('.').all(|label| !label.is_empty() && label.trim_matches('-') == label && label.chars().all(is_allowed))
 }
 
 /// Returns whether `tree` has every field and list entry of `part`. A stored object omits `false`.

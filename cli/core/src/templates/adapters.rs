@@ -5,6 +5,7 @@
 use super::File;
 use super::catalog::{Adapter, Template, templates};
 use crate::project::recipe::Read;
+use dhow_types::ColdSort as _;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,7 +92,7 @@ pub fn plan(read: Read<'_>) -> Result<Option<Plan>, LockError> {
 /// Returns the files of a template's adapters, and their lock.
 pub(super) fn files(template: &Template) -> Vec<File> {
     let mut adapters: Vec<_> = template.adapters.iter().map(|it| (it.name, files_of(template, it))).collect();
-    adapters.sort_by_key(|(name, _)| *name);
+    adapters.cold_sort_by_key(|(name, _)| *name);
     let lock = (!adapters.is_empty()).then(|| File { path: LOCK, text: lock(&adapters) });
     adapters.into_iter().flat_map(|(_, files)| files).chain(lock).collect()
 }

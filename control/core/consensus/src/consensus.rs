@@ -13,7 +13,7 @@ use crate::proposals::{FailedProposals, Inbox, Incarnation, Proposals, ProposedE
 use crate::reads::{ReadOrigin, Reads};
 use crate::tail::{EntryKind, HardState, Position, Tail, from_engine};
 use bytes::Bytes;
-use dhow_types::{Machine, Rng, Time};
+use dhow_types::{ColdSort as _, Machine, Rng, Time};
 use raft::eraftpb::{self, MessageType};
 use raft::{RawNode, SnapshotStatus, StateRole};
 use std::collections::{BTreeMap, VecDeque};
@@ -209,7 +209,7 @@ impl Consensus {
                 active: self.is_active(*id),
             })
             .collect();
-        all.sort_by_key(|progress| progress.member);
+        all.cold_sort_by_key(|progress| progress.member);
         all
     }
 

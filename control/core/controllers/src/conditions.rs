@@ -1,5 +1,6 @@
 //! Entries of `status.conditions`.
 
+pub(crate) use dhow_api::meta::condition;
 use dhow_api::{Tree, meta};
 
 /// Replaces or adds the condition with the same `type`.
@@ -13,11 +14,6 @@ pub(crate) fn set_condition(tree: &mut Tree, condition: Tree) {
         Some(entry) => *entry = condition,
         None => list.push(condition),
     }
-}
-
-/// The condition with this `type`.
-pub(crate) fn condition<'a>(tree: &'a Tree, kind: &str) -> Option<&'a Tree> {
-    meta::list(tree, "status.conditions").iter().find(|condition| meta::text(condition, "type") == kind)
 }
 
 /// Removes the condition with this `type`.

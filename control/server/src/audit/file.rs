@@ -1,7 +1,7 @@
 //! The audit log's file. A full file is renamed with a timestamp, and the oldest rotated files are deleted.
 
 use super::AuditConfig;
-use dhow_types::Time;
+use dhow_types::{ColdSort as _, Time};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -77,7 +77,7 @@ impl LogFile {
                 former.push((time, entry.path()));
             }
         }
-        former.sort();
+        former.cold_sort();
         let too_many = if *files_max == 0 { 0 } else { former.len().saturating_sub(*files_max) };
         let is_old = |time: Time| *days_max > 0 && now.ms_since(time) > u64::from(*days_max) * DAY_MS;
         for (_, path) in

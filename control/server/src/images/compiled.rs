@@ -18,6 +18,7 @@ use dhow_gate::{Query, User};
 use dhow_pki::CodeStatement;
 use dhow_registry::Registry;
 use dhow_tasks::Shares;
+use dhow_types::ColdSort as _;
 use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue};
 use http::{Method, Request};
 use http_body_util::BodyExt;
@@ -221,7 +222,7 @@ impl Compiled {
                 all.push((meta.modified()?, meta.len(), entry.path()));
             }
         }
-        all.sort();
+        all.cold_sort();
         let mut bytes: u64 =
             fs::metadata(self.dir.join(newest))?.len() + all.iter().map(|(_, len, _)| len).sum::<u64>();
         let excess = (all.len() + 1).saturating_sub(CODE_FILES_MAX);
@@ -460,5 +461,5 @@ fn hex(digest: &str) -> &str {
 }
 
 fn in_hex(hash: Sha256) -> String {
-    hash.finalize().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+    format!("sha256:{}", hex::encode(hash.finalize()))
 }

@@ -18,6 +18,7 @@ use dhow_logs::{
 };
 use dhow_state::Key;
 use dhow_tasks::boxed;
+use dhow_types::ColdSort as _;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -136,7 +137,7 @@ pub(crate) async fn search(
         let merged = response.and_then(|page| merge(&mut newest, &node, page, &search.query, &access, is_own));
         warnings.extend(merged.err().map(|fault| warning(node, fault)));
     }
-    warnings.sort();
+    warnings.cold_sort();
     let NodePage { mut lines, cut, .. } = newest.finish();
     let view = streams.store.view();
     for line in &mut lines {

@@ -5,6 +5,7 @@ use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::{KIND, agents};
 use dhow_fleet::{Failure, Phase, Progress, REQUEST_ANNOTATION, Report, Request, Unable, Version, predates_reports};
+use dhow_types::ColdSort as _;
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
@@ -50,7 +51,7 @@ pub(crate) struct WantedVersions(Vec<(LabelSelector, Option<Version>)>);
 impl WantedVersions {
     pub(crate) fn of(cluster: &Snapshot) -> Self {
         let mut updates: Vec<&Tree> = cluster.all(KIND).collect();
-        updates.sort_by_key(|update| meta::creation_timestamp(update));
+        updates.cold_sort_by_key(|update| meta::creation_timestamp(update));
         let wish = |update: &Tree| (agents::node_selector(update), meta::text(update, "spec.version").parse().ok());
         Self(updates.into_iter().map(wish).collect())
     }

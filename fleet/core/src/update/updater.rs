@@ -42,7 +42,6 @@ pub struct Contact {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "inputs are rare, and are not stored")]
 pub enum In {
     /// The watch has delivered the Node. A saved Node does not count.
     Asked(Asked),

@@ -4,6 +4,7 @@ use crate::names::{Answer, host_address};
 use crate::tables::Tables;
 use crate::update::SliceEndpoint;
 use dhow_net_types::{Proto, ServiceId};
+use dhow_types::ColdSort as _;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -170,7 +171,7 @@ impl Tables {
         let at = at.filter(|(_, endpoint)| endpoint.ready && endpoint.addresses.contains(&ip));
         let mut names: Vec<_> =
             at.map(|(slice, endpoint)| format!("{}.{}", label(endpoint, ip), self.host(&slice.service))).collect();
-        names.sort();
+        names.cold_sort();
         names.dedup();
         names
     }

@@ -14,7 +14,7 @@ use crate::update::{NodeSpec, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec
 use crate::workload::Workload;
 use dhow_net_types::claims::{Claim, Claims, Usage};
 use dhow_net_types::{Cidr, OuterServices, Proto, ServiceId};
-use dhow_types::{CLUSTER_DOMAIN, NodeName};
+use dhow_types::{CLUSTER_DOMAIN, ColdSort as _, NodeName};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -373,7 +373,7 @@ impl Tables {
             .filter(|(endpoint, ip)| hostname.is_none_or(|hostname| label(endpoint, *ip) == hostname))
             .map(|(_, ip)| ip)
             .collect();
-        ips.sort();
+        ips.cold_sort();
         ips.dedup();
         ips
     }

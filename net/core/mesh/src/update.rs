@@ -6,7 +6,7 @@ use dhow_net_types::{
     Cidr, HostPorts, INGRESS_PORTS, LOAD_BALANCER_CLASS, OUTER_SERVICES, OuterServices, OuterServicesError,
     PROXY_NAME_LABEL, Proto, ServiceId, TrafficPolicy,
 };
-use dhow_types::NodeName;
+use dhow_types::{ColdSort as _, NodeName};
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Deref;
@@ -214,7 +214,7 @@ impl Update {
             "" | "None" => {}
             ip => addresses.push(ip.parse().map_err(|_| object.fault("spec.clusterIP"))?),
         }
-        addresses.sort();
+        addresses.cold_sort();
         addresses.dedup();
         let ports = array(spec, "ports").filter_map(|port| service_port(&object, port)).collect::<Result<_, _>>()?;
         let traffic = TrafficPolicy::read(tree).0;
@@ -278,7 +278,7 @@ impl Update {
         }
         let extra = tree.pointer("/metadata/annotations").map(|all| text(all, dhow_net_types::EXTRA_POD_RANGES));
         pod_cidrs.extend(dhow_net_types::extra_ranges(extra).filter_map(|range| range.parse::<Cidr>().ok()));
-        pod_cidrs.sort();
+        pod_cidrs.cold_sort();
         pod_cidrs.dedup();
         let published = tree.pointer("/metadata/annotations").map_or("", |all| text(all, QUIC_ADDRESS));
         let quic_addr = match published {

@@ -3,6 +3,7 @@
 use crate::frontend::Place;
 use crate::owners::Usage;
 use crate::{Canary, Claim, Draft, Frontend, Host, Listener, ObjectName, Owners, Rule, Table, Upstream};
+use dhow_types::ColdSort as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -77,8 +78,8 @@ impl Builder {
                 rule.policy.refusal.is_none() && rule.policy.client_check.is_none(),
             )
         };
-        drafts.sort_by_cached_key(|(_, draft)| age(draft));
-        streams.sort_by_cached_key(|(_, draft)| age(draft));
+        drafts.cold_sort_by_cached_key(|(_, draft)| age(draft));
+        streams.cold_sort_by_cached_key(|(_, draft)| age(draft));
         let mut table = Table { listeners, ..Table::default() };
         let mut places: BTreeMap<Upstream, usize> = BTreeMap::new();
         let mut place = |upstream: Upstream| {

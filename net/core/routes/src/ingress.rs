@@ -14,7 +14,7 @@ use crate::{
 use crate::{ClientCheck, Source, UpstreamTls};
 use dhow_api::{Tree, meta};
 use dhow_net_types::ServiceId;
-use dhow_types::Time;
+use dhow_types::{ColdSort as _, Time};
 use http::StatusCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -406,7 +406,7 @@ impl Ingress {
             backends.chain(rule.canaries.iter().map(|canary| &canary.backend.upstream))
         });
         let mut named: Vec<&Upstream> = named.collect();
-        named.sort();
+        named.cold_sort();
         named.dedup();
         named
     }

@@ -39,7 +39,7 @@ impl Claimant {
         };
         // The latest time of a host counts, so a host name that contains separators cannot backdate another.
         let mut since: Vec<(String, Time)> = items(HOSTS_SINCE).filter_map(entry).collect();
-        since.sort();
+        since.cold_sort();
         let shared_with = items(SHARE_HOSTS_WITH).filter(|name| !name.is_empty()).take(SHARED_MAX);
         Self {
             name: ObjectName::new(meta::namespace(tree), meta::name(tree)),

@@ -7,6 +7,7 @@ use crate::{
     ClientCheck, Conditions, Frontend, Host, HostSet, MeshCall, MeshScope, ObjectName, Owners, Path, Policy, Refusal,
     Rule, Target, Upstream,
 };
+use dhow_types::ColdSort as _;
 use http::{HeaderMap, Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
@@ -161,7 +162,7 @@ impl Listener {
         let is_strict = owner.is_some_and(|owner| owner.is_strict);
         let mut fitting: Vec<_> = fitting.filter(|one| !(is_strict && is_foreign(one))).collect();
         // `Exact` sorts before `Suffix`, and that before `Any`.
-        fitting.sort_by_key(|one| {
+        fitting.cold_sort_by_key(|one| {
             let is_foreign = is_foreign(one);
             (is_foreign, is_foreign && !matches!(one.host, Host::Suffix(_)), &one.host)
         });

@@ -12,7 +12,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use dhow_api::quantity::Quantity;
-use dhow_types::{Time, Uid};
+use dhow_types::{ColdSort as _, Time, Uid};
 
 use crate::k8s::{Container, Pod};
 use crate::spec;
@@ -449,7 +449,7 @@ fn over_pod_limit(seen: &PodUse) -> Option<String> {
 fn victim(signal: Signal, pods: &[PodUse], lacking: u64) -> Option<&PodUse> {
     let may_leave = |seen: &&PodUse| seen.priority() < CRITICAL_PRIORITY && seen.used(signal) > 0;
     let mut ranked: Vec<&PodUse> = pods.iter().filter(may_leave).collect();
-    ranked.sort_by_cached_key(|seen| {
+    ranked.cold_sort_by_cached_key(|seen| {
         let requested: u64 = match spec::pod_request(&seen.pod, signal.resource()) {
             Some(whole) => u64::try_from(whole.value()).unwrap_or(0),
             None => containers(&seen.pod).map(|c| request(&seen.pod, c, signal.resource())).sum(),

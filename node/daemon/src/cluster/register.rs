@@ -130,9 +130,7 @@ pub(crate) enum StoredNodeState {
 impl StoredNodeState {
     /// What a Node object says.
     pub(crate) fn of(node: &Tree) -> Self {
-        let conditions = node.pointer("/status/conditions").and_then(Tree::as_array).into_iter().flatten();
-        let ready = conditions.filter(|c| c["type"] == "Ready").any(|c| c["status"] == "True");
-        if ready { StoredNodeState::Ready } else { StoredNodeState::NotReady }
+        if dhow_api::meta::is_ready(node) { StoredNodeState::Ready } else { StoredNodeState::NotReady }
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dhow_host::is_compatible;
 use dhow_host::released_name;
-use dhow_interfaces::is_compatible;
 use dhow_runtime_contract::bundle::{Link, Part, SECTION};
 use wasmparser::{Chunk, Encoding, Parser, Payload};
 

@@ -1,6 +1,7 @@
 //! Describes a program without running it: imports, exports, producers, and what its Pod must provide.
 
 use dhow_runtime_contract::EntryPoint;
+use dhow_types::ColdSort as _;
 use serde::Serialize;
 use wasmparser::{Encoding, KnownCustom, Parser, Payload};
 
@@ -62,7 +63,7 @@ pub fn describe(wasm: &[u8]) -> Result<Description, LoadError> {
         let Ok(payload) = payload else { break };
         description.note(&payload);
     }
-    description.producers.sort();
+    description.producers.cold_sort();
     description.producers.dedup();
     Ok(description)
 }

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_types::ColdSort as _;
 use tokio::runtime::RuntimeMetrics;
 
 use crate::cpu::lane::Lane;
@@ -61,7 +62,7 @@ impl Part {
 /// wants more than it gets as much as the others by weight (max-min fairness).
 fn due(parts: &[Part]) -> Vec<u64> {
     let mut order: Vec<usize> = (0..parts.len()).collect();
-    order.sort_by_key(|&at| u128::from(parts[at].wants_m()) * 1_000_000 / u128::from(parts[at].weight));
+    order.cold_sort_by_key(|&at| u128::from(parts[at].wants_m()) * 1_000_000 / u128::from(parts[at].weight));
     let mut left: u64 = parts.iter().map(|part| part.used_m).sum();
     let mut weights: u64 = parts.iter().map(|part| part.weight).sum();
     let mut due = vec![0; parts.len()];

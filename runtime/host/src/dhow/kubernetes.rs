@@ -61,6 +61,7 @@ impl HasData for Kubernetes {
 }
 
 /// Links the interface.
+#[inline]
 pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     client::add_to_linker::<Guest, Kubernetes>(linker, |guest| guest)
 }

@@ -50,6 +50,7 @@ impl HasData for Pod {
 }
 
 /// Links the interfaces.
+#[inline]
 pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     files::add_to_linker::<Guest, Pod>(linker, |guest| guest)?;
     identity::add_to_linker::<Guest, Pod>(linker, |guest| guest)?;

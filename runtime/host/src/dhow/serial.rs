@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_types::ColdSort as _;
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 use rustix::io::Errno;
 use rustix::termios::{self, ControlModes, InputModes, OptionalActions, QueueSelector, Termios};
@@ -199,6 +200,7 @@ fn deadline(timeout_ms: u32) -> Instant {
 }
 
 /// Links the interface.
+#[inline]
 pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     ports::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)
 }
@@ -212,7 +214,7 @@ impl Guest {
 impl ports::Host for Guest {
     fn names(&mut self) -> wasmtime::Result<Vec<String>> {
         let mut names: Vec<String> = self.serial_devices().map(|device| device.name.clone()).collect();
-        names.sort();
+        names.cold_sort();
         Ok(names)
     }
 

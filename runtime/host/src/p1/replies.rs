@@ -28,6 +28,7 @@ enum Reply {
     Ready(Bytes),
 }
 
+#[inline]
 pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     linker.func_wrap(DHOW_MODULE, STOP_NOTICE, |mut caller: Caller<'_, Guest>| {
         let notice = caller.data().stop.clone();

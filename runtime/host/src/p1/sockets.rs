@@ -51,6 +51,7 @@ const SO_RCVBUF: u32 = 6;
 const SO_KEEPALIVE: u32 = 7;
 const SO_ACCEPTCONN: u32 = 13;
 
+#[inline]
 pub(super) fn add_to_linker(linker: &mut Linker<Guest>, module: &Module) -> wasmtime::Result<()> {
     linker.allow_shadowing(true);
     for import in module.imports().filter(|import| import.module() == MODULE) {

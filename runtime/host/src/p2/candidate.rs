@@ -40,6 +40,7 @@ mod permissions {
 }
 
 /// Returns the linker for a component with these imports, or `None` if none of them is of the candidate.
+#[inline]
 pub fn linker_for_candidate<'a>(
     linker: &Linker<Guest>,
     imports: impl Iterator<Item = &'a str>,
@@ -52,6 +53,7 @@ pub fn linker_for_candidate<'a>(
     Ok(own)
 }
 
+#[inline]
 fn restore(linker: &mut Linker<Guest>, interface: &str) -> wasmtime::Result<()> {
     let mut l = linker.instance(&format!("{interface}@{RELEASE}"))?;
     match interface {

@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 
 use super::*;
+use dhow_types::ColdSort as _;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
@@ -159,7 +160,7 @@ fn written(dir: &Path, number: usize, entries: &[&str]) -> PathBuf {
 /// What lies in a directory, in the same form, links not followed.
 fn listed(root: &Path, below: &str, found: &mut Vec<String>) {
     let mut entries: Vec<_> = fs::read_dir(root.join(below)).unwrap().map(Result::unwrap).collect();
-    entries.sort_by_key(fs::DirEntry::file_name);
+    entries.cold_sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         let path = format!("{below}{}", entry.file_name().to_str().unwrap());
         let meta = entry.metadata().unwrap();

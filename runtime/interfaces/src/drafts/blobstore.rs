@@ -7,7 +7,7 @@
 mod backend;
 mod body;
 mod container;
-#[cfg(feature = "s3")]
+#[cfg(feature = "services")]
 mod s3;
 mod wasmcloud;
 
@@ -18,7 +18,7 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::{Linker, LinkerInstance, Resource, ResourceType};
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
 
-#[cfg(feature = "s3")]
+#[cfg(feature = "services")]
 use crate::calls::bytes_of;
 use crate::calls::dropped;
 use crate::row::Row;
@@ -68,7 +68,7 @@ impl Names {
     fn new(names: Vec<String>, container: &Container, mut charge: Charge) -> Result<Self> {
         let bytes = match container {
             Container::Volume(_) => names.iter().map(String::len).filter(|len| *len > ENCODED_BYTES_MAX).sum(),
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Container::S3(_) => bytes_of(&names),
         };
         if !charge.resize(bytes) {

@@ -7,7 +7,7 @@
 
 mod bucket;
 mod listing;
-#[cfg(feature = "redis")]
+#[cfg(feature = "services")]
 mod redis;
 mod shared;
 mod spin;
@@ -133,9 +133,9 @@ fn open(guest: &Guest, name: String) -> impl Future<Output = Result<Handle, Erro
     let granted = guest.services.dialer.grants.allows(Grant::Store, &name);
     let (stores, shared) = (Stores::of(guest), Shared::of(guest));
     let external = Setting::find(&guest.environment.variables, URL_VARIABLE, &stores, &name).map(|setting| {
-        #[cfg(feature = "redis")]
+        #[cfg(feature = "services")]
         return redis::RedisBucket::new(guest.services.clone(), &setting, &name).map(Bucket::Redis);
-        #[cfg(not(feature = "redis"))]
+        #[cfg(not(feature = "services"))]
         Err(Error::Other(setting.unsupported()))
     });
     async move {

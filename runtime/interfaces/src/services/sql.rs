@@ -52,10 +52,8 @@ pub(crate) enum Error {
     /// Programs for Spin look for the words "query result exceeds limit".
     #[error("the statement or query result exceeds limit of {BYTES_MAX} bytes")]
     TooLarge,
-    #[cfg(feature = "mysql")]
     #[error("{0}")]
     Other(String),
-    #[cfg(feature = "postgres")]
     #[error("{0}")]
     Postgres(Box<crate::services::postgres::ServerError>),
 }

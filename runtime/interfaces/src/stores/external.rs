@@ -4,7 +4,7 @@ use crate::stores::Stores;
 
 /// The server of a store.
 #[derive(Debug, PartialEq)]
-#[cfg_attr(not(any(feature = "redis", feature = "s3")), allow(dead_code))]
+#[cfg_attr(not(feature = "services"), allow(dead_code))]
 pub(crate) struct Setting<'a> {
     /// The variable that names it.
     pub(crate) variable: &'a str,
@@ -31,7 +31,7 @@ impl<'a> Setting<'a> {
     }
 
     /// The error of an agent that was built without the server's client.
-    #[cfg(not(all(feature = "redis", feature = "s3")))]
+    #[cfg(not(feature = "services"))]
     pub(crate) fn unsupported(&self) -> String {
         format!("`{}` is set, but this node's agent was built without the feature `services`", self.variable)
     }

@@ -126,7 +126,6 @@ fn a_store_on_a_volume_in_memory_can_be_full() {
 }
 
 #[test]
-#[cfg(feature = "keyvalue")]
 fn handles_of_a_store_share_its_directory_and_open_stores_are_limited() {
     let root = tempfile::tempdir().unwrap();
     let stores = Stores::new([], Some(root.path().to_owned()), Arc::default());

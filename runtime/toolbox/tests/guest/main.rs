@@ -9,6 +9,7 @@
     clippy::mod_module_files
 )]
 
+#[allow(clippy::disallowed_methods, reason = "the guest is not part of the binary's machine code")]
 #[path = "../../guest/src/applets/mod.rs"]
 pub mod applets;
 #[path = "../../guest/src/files.rs"]

@@ -4,6 +4,7 @@ use super::Row;
 use crate::budget::Budget;
 use crate::value::{List, Value, compare, equal};
 use crate::{Error, failed, no_overload};
+use dhow_types::ColdSort as _;
 use std::cmp::Ordering;
 
 pub(super) const ROWS: &[Row] = &[
@@ -209,7 +210,7 @@ fn sort<'a>(value: &Value<'a>, keys: &Value<'a>, budget: &mut Budget) -> Result<
     budget.work(items.len())?;
     let mut pairs: Vec<(Value<'a>, Value<'a>)> = keys.into_iter().zip(items).collect();
     let mut wrong = None;
-    pairs.sort_by(|(left, _), (right, _)| {
+    pairs.cold_sort_by(|(left, _), (right, _)| {
         compare(left, right).unwrap_or_else(|error| {
             wrong = Some(error);
             Ordering::Equal

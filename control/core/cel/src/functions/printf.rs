@@ -5,6 +5,7 @@ use crate::budget::Budget;
 use crate::types::Type;
 use crate::value::{List, Value};
 use crate::{Error, failed};
+use dhow_types::ColdSort as _;
 
 /// More decimals are refused.
 const PRECISION_MAX: usize = 1000;
@@ -114,7 +115,7 @@ impl Clause {
                     _ => &[],
                 };
                 budget.text(bytes.len() * 2)?;
-                let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+                let hex = hex::encode(bytes);
                 if self.letter == 'X' { hex.to_ascii_uppercase() } else { hex }
             }
             _ => {
@@ -222,7 +223,7 @@ fn show(value: &Value<'_>, nested: Nested, budget: &mut Budget, out: &mut String
                 }
                 entries.push((shown, text));
             }
-            entries.sort();
+            entries.cold_sort();
             let entries: Vec<String> = entries.into_iter().map(|(key, value)| format!("{key}:{value}")).collect();
             out.push_str(&format!("{{{}}}", entries.join(", ")));
         }

@@ -189,7 +189,7 @@ fn remaining(content: &[Remaining<'_>]) -> Says {
         format!("{}.{} has {} resource instances", group.kind.plural(), group.kind.group(), group.objects.len())
     };
     let mut all: Vec<String> = content.iter().map(one).collect();
-    all.sort();
+    all.cold_sort();
     Says::Yes("SomeResourcesRemain", format!("Some resources are remaining: {}", all.join(", ")))
 }
 

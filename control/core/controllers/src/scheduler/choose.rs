@@ -9,6 +9,7 @@ use super::volumes::{self, Choice, VolumeNeeds};
 use super::{Scheduler, copies, score};
 use crate::cache::Cache;
 use crate::views::Pod;
+use dhow_types::ColdSort as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -101,7 +102,7 @@ impl Scheduler {
         }
         if fitting.is_empty() {
             let mut counted: Vec<String> = reasons.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
-            counted.sort();
+            counted.cold_sort();
             let why = format!("0/{nodes} nodes are available: {}.", counted.join(", "));
             return Err(FitError { why, nodes, freeable });
         }

@@ -10,6 +10,7 @@ use crate::events::Note;
 use crate::plan::disrupt;
 use crate::views::{Budget, Pod};
 use dhow_state::Key;
+use dhow_types::ColdSort as _;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -143,7 +144,7 @@ impl Search<'_> {
         }
         // Each is let off if the pod fits all the same: first those that a budget protects, then by priority and age.
         let protected = self.breaches(&lower);
-        lower.sort_by_key(|other| (!protected.contains(other.uid()), Reverse(other.priority), other.created));
+        lower.cold_sort_by_key(|other| (!protected.contains(other.uid()), Reverse(other.priority), other.created));
         let mut victims = Vec::new();
         for other in lower {
             taken.add(other);

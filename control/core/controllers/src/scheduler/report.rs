@@ -8,6 +8,7 @@ use crate::events::Note;
 use crate::io::Write;
 use crate::views::Pod;
 use dhow_api::meta;
+use dhow_types::ColdSort as _;
 use serde_json::json;
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ impl Scheduler {
             ];
             let counted = counts.into_iter().filter(|(count, _)| *count > 0);
             let mut counted: Vec<String> = counted.map(|(count, words)| format!("{count} {words}")).collect();
-            counted.sort();
+            counted.cold_sort();
             format!("0/{nodes} nodes are available: {}.", counted.join(", "))
         };
         format!("{why} preemption: {rest}")

@@ -15,7 +15,7 @@ use crate::io::Write;
 use crate::views::{Claim, Class, Node, Pod, SELECTED_NODE, Term, Volume, bound_volume};
 use dhow_api::meta;
 use dhow_state::Key;
-use dhow_types::{NodeName, Revision, Time};
+use dhow_types::{ColdSort as _, NodeName, Revision, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -198,7 +198,7 @@ fn wanting(cache: &Cache, binding: &Binding, claim: &Claim) -> Result<UnboundCla
             Some(_) => {}
         }
     }
-    free.sort_by_key(|(bytes, name, _)| (*bytes, *name));
+    free.cold_sort_by_key(|(bytes, name, _)| (*bytes, *name));
     let made = (class.provisioner != NOBODY).then(|| VolumeToProvision {
         name: claim.volume_to_make(),
         bytes: claim.wanted.bytes,

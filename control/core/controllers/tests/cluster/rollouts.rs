@@ -3,6 +3,7 @@
 use crate::world::{World, condition, deployment, numbers, reason, serves};
 use dhow_api::{Tree, meta};
 use dhow_state::State;
+use dhow_types::ColdSort as _;
 use serde_json::json;
 
 pub(crate) fn rolling(surge: Tree, unavailable: Tree) -> Tree {
@@ -189,7 +190,7 @@ fn scaling_in_the_middle_of_a_rollout_keeps_the_proportion() {
     world.settle();
     let sizes = |world: &World| -> Vec<i64> {
         let mut sets = world.list("replicasets.apps");
-        sets.sort_by_key(|set| meta::annotation(set, "deployment.kubernetes.io/revision").unwrap().to_owned());
+        sets.cold_sort_by_key(|set| meta::annotation(set, "deployment.kubernetes.io/revision").unwrap().to_owned());
         sets.iter().map(|set| meta::int(set, "spec.replicas").unwrap()).collect()
     };
     assert_eq!(sizes(&world), [8, 5]);

@@ -3,6 +3,7 @@
 use crate::world::{World, deployment, pod};
 use dhow_api::{Tree, meta};
 use dhow_controllers::Propagation;
+use dhow_types::ColdSort as _;
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -171,7 +172,7 @@ fn contents(world: &World) -> Vec<(String, Tree, Tree)> {
         (meta::text(&slice, "addressType").to_owned(), slice["ports"].clone(), slice["endpoints"].clone())
     };
     let mut all: Vec<(String, Tree, Tree)> = slices(world).into_iter().map(part).collect();
-    all.sort_by_key(|(kind, ports, _)| (kind.clone(), ports.to_string()));
+    all.cold_sort_by_key(|(kind, ports, _)| (kind.clone(), ports.to_string()));
     all
 }
 

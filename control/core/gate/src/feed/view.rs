@@ -7,7 +7,7 @@ use dhow_api::feed::{Line, SCOPES, SHARES};
 use dhow_api::selector::LabelSelector;
 use dhow_net_types::INGRESS_RESTRICTED_NAMESPACE;
 use dhow_state::Key;
-use dhow_types::Time;
+use dhow_types::{ColdSort as _, Time};
 use serde_json::json;
 
 use super::hosts::Dependencies;
@@ -111,7 +111,7 @@ impl Catalog {
         lines.retain(|line| line.id != own.peer.id);
         lines.push(own.own.clone());
         // Most are in order already, which this sort is fast for.
-        lines.sort_by_key(|line| line.id);
+        lines.cold_sort_by_key(|line| line.id);
         lines.dedup_by_key(|line| line.id);
         Some(lines)
     }
@@ -171,7 +171,7 @@ impl Catalog {
             }
         }
         lines.extend(self.peer_namespaces(&policies));
-        lines.sort_by_key(|line| line.id);
+        lines.cold_sort_by_key(|line| line.id);
         Some(view)
     }
 

@@ -6,7 +6,7 @@ use crate::backends::Backends;
 use crate::update::ServiceSpec;
 use dhow_net_types::claims::{Claim, Claims, Usage};
 use dhow_net_types::{Frontend, Proto, ServiceId};
-use dhow_types::NodeName;
+use dhow_types::{ColdSort as _, NodeName};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ impl Tables {
             Some(SocketAddr::new(ip, claim.at.port))
         };
         let mut fronts: Vec<SocketAddr> = forwarded.filter_map(front).collect();
-        fronts.sort();
+        fronts.cold_sort();
         fronts
     }
 

@@ -5,7 +5,7 @@ use super::{Gateways, ParentKind};
 use crate::{Frontend, Kind, ObjectName, Problem};
 use dhow_api::{Tree, meta};
 use dhow_net_types::claims::{Claim, Claims, Holder, HolderKind, Usage};
-use dhow_types::Time;
+use dhow_types::{ColdSort as _, Time};
 use std::sync::Arc;
 
 /// Written by admission on a ListenerSet: `never` while its Gateway does not allow it, and afterwards the time from which
@@ -72,7 +72,7 @@ impl Gateways {
         let sets = self.gateways.values().filter(|one| one.kind == ParentKind::ListenerSet);
         let mut sets: Vec<_> =
             sets.filter(|set| self.allowing_gateway(set).is_some() != set.attached.is_some()).collect();
-        sets.sort_by_key(|set| set.created);
+        sets.cold_sort_by_key(|set| set.created);
         sets.into_iter().map(|set| &set.name).collect()
     }
 

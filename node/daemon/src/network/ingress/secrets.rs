@@ -248,7 +248,7 @@ impl Fault {
         let Fault { owner: Owner { api_version, kind, name, uid }, reason, message } = self;
         // One for each hour that it lasts.
         let text = format!("{kind} {name} {uid} {reason} {message} {}", at.as_ms() / 3_600_000);
-        let mark: String = Sha256::digest(text).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let mark = hex::encode(&Sha256::digest(text)[..8]);
         let at = at.to_rfc3339();
         json!({
             "apiVersion": "v1",

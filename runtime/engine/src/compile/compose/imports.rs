@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use dhow_host::is_compatible;
 use dhow_host::released_name;
-use dhow_interfaces::is_compatible;
 use wasm_encoder::{
     Alias, ComponentBuilder, ComponentExportKind, ComponentOuterAliasKind, ComponentTypeRef, ComponentValType,
     InstanceType, TypeBounds,

@@ -45,6 +45,7 @@ type Headers = Resource<Fields>;
 type RequestParts = (Method, Option<String>, Option<Scheme>, Option<String>, Headers);
 type Answer = Result<Resource<OutgoingResponse>, Error>;
 
+#[inline]
 pub(super) fn link_types(l: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     link_fields(l)?;
     l.func_wrap("[constructor]outgoing-request", new_request)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use dhow_host::{Environment, Guest};
 
 use super::container::{ContainerMetadata, Error, ObjectId, ObjectMetadata, Part, Result, VolumeContainer};
-#[cfg(feature = "s3")]
+#[cfg(feature = "services")]
 use super::s3::{Network, S3Container};
 use crate::stores::external::Setting;
 use crate::stores::{Stores, blocking};
@@ -18,7 +18,7 @@ const URL_VARIABLE: &str = "DHOW_BLOBSTORE_URL";
 pub(super) struct Backends {
     stores: Arc<Stores>,
     environment: Arc<Environment>,
-    #[cfg(feature = "s3")]
+    #[cfg(feature = "services")]
     network: Arc<Network>,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Backends {
 #[derive(Clone)]
 pub(super) enum Container {
     Volume(VolumeContainer),
-    #[cfg(feature = "s3")]
+    #[cfg(feature = "services")]
     S3(Arc<S3Container>),
 }
 
@@ -35,7 +35,7 @@ impl Backends {
         Self {
             stores: Stores::of(guest),
             environment: guest.environment.clone(),
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             network: Network::of(guest),
         }
     }
@@ -49,7 +49,7 @@ impl Backends {
 
     pub(super) async fn existing(&self, name: String) -> Result<Container> {
         match self.external(&name)? {
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Some(Container::S3(s3)) if s3.exists().await? => Ok(Container::S3(s3)),
             Some(_) => Err(Error::NoSuchContainer(name)),
             None => self.on_volume(name, VolumeContainer::existing).await.map(Container::Volume),
@@ -58,7 +58,7 @@ impl Backends {
 
     pub(super) async fn create(&self, name: String) -> Result<Container> {
         match self.external(&name)? {
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Some(Container::S3(s3)) => s3.create().await.map(|()| Container::S3(s3)),
             _ => self.change(name, VolumeContainer::create).await.map(Container::Volume),
         }
@@ -66,7 +66,7 @@ impl Backends {
 
     pub(super) async fn delete(&self, name: String) -> Result<()> {
         match self.external(&name)? {
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Some(Container::S3(s3)) => s3.delete().await,
             _ => self.change(name, VolumeContainer::delete).await,
         }
@@ -90,7 +90,7 @@ impl Backends {
     /// The URL of an object that is in S3.
     fn url(&self, id: &ObjectId) -> Result<Option<String>> {
         Ok(match self.external(&id.container)? {
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Some(Container::S3(s3)) => Some(s3.url(&id.object)),
             _ => None,
         })
@@ -100,10 +100,10 @@ impl Backends {
     fn external(&self, name: &str) -> Result<Option<Container>> {
         let variables = &self.environment.variables;
         let Some(setting) = Setting::find(variables, URL_VARIABLE, &self.stores, name) else { return Ok(None) };
-        #[cfg(feature = "s3")]
+        #[cfg(feature = "services")]
         return S3Container::new(&setting, name, variables, self.network.clone(), self.stores.clone())
             .map(|s3| Some(Container::S3(Arc::new(s3))));
-        #[cfg(not(feature = "s3"))]
+        #[cfg(not(feature = "services"))]
         Err(io::Error::other(setting.unsupported()).into())
     }
 
@@ -128,7 +128,7 @@ impl Container {
     pub(super) fn name(&self) -> &str {
         match self {
             Self::Volume(volume) => &volume.name,
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Self::S3(s3) => &s3.name,
         }
     }
@@ -137,7 +137,7 @@ impl Container {
     pub(super) fn check_writable(&self) -> Result<()> {
         match self {
             Self::Volume(volume) => volume.writable().map(drop),
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Self::S3(_) => Ok(()),
         }
     }
@@ -145,7 +145,7 @@ impl Container {
     pub(super) async fn metadata(&self) -> Result<ContainerMetadata> {
         match self {
             Self::Volume(volume) => read(volume, VolumeContainer::metadata).await,
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Self::S3(s3) => s3.metadata().await,
         }
     }
@@ -153,7 +153,7 @@ impl Container {
     pub(super) async fn names(&self) -> Result<Vec<String>> {
         match self {
             Self::Volume(volume) => read(volume, VolumeContainer::names).await,
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Self::S3(s3) => s3.names().await,
         }
     }
@@ -168,7 +168,7 @@ impl Container {
     pub(super) async fn info(&self, name: String) -> Result<ObjectMetadata> {
         match self {
             Self::Volume(volume) => read(volume, move |volume| volume.info(&name)).await,
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Self::S3(s3) => s3.info(name).await,
         }
     }
@@ -177,7 +177,7 @@ impl Container {
     pub(super) async fn part(&self, name: String, begin: u64, end: u64) -> Result<Part> {
         match self {
             Self::Volume(volume) => read(volume, move |volume| volume.part(&name, begin, end)).await,
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Self::S3(s3) => s3.part(name, begin..end.saturating_add(1)).await,
         }
     }
@@ -188,7 +188,7 @@ impl Container {
         match (self, content) {
             (Self::Volume(volume), Some(file)) => volume.write(name, file).await,
             (Self::Volume(volume), None) => volume.write(name, io::empty()).await,
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             (Self::S3(s3), content) => s3.write(&name, content).await,
         }
     }
@@ -196,7 +196,7 @@ impl Container {
     pub(super) async fn remove(&self, names: Vec<String>) -> Result<()> {
         match self {
             Self::Volume(volume) => volume.remove(names).await,
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Self::S3(s3) => s3.remove(names).await,
         }
     }
@@ -204,7 +204,7 @@ impl Container {
     pub(super) async fn clear(&self) -> Result<()> {
         match self {
             Self::Volume(volume) => volume.clear().await,
-            #[cfg(feature = "s3")]
+            #[cfg(feature = "services")]
             Self::S3(s3) => s3.clear().await,
         }
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use dhow_host::Entry;
 use sha2::{Digest, Sha256};
 
-#[cfg(feature = "redis")]
+#[cfg(feature = "services")]
 use super::redis::RedisBucket;
 use super::shared::{Shared, SharedBucket};
 use super::{Error, Next};
@@ -24,7 +24,7 @@ const VALUE_BYTES_MAX: usize = 32 << 20;
 pub(super) enum Bucket {
     Local(LocalBucket),
     Shared(SharedBucket),
-    #[cfg(feature = "redis")]
+    #[cfg(feature = "services")]
     Redis(RedisBucket),
 }
 
@@ -68,7 +68,7 @@ impl Bucket {
         match self {
             Self::Local(bucket) => bucket.read(move |dir| dir.map_or(Ok(None), |dir| entry(dir, &key))).await,
             Self::Shared(bucket) => bucket.entry(&key).await,
-            #[cfg(feature = "redis")]
+            #[cfg(feature = "services")]
             Self::Redis(bucket) => bucket.entry(&key).await,
         }
     }
@@ -99,7 +99,7 @@ impl Bucket {
                 }
                 Ok(found.pairs)
             }
-            #[cfg(feature = "redis")]
+            #[cfg(feature = "services")]
             Self::Redis(bucket) => {
                 let (values, mut found) = (bucket.values(&keys).await?, Found::default());
                 keys.into_iter().zip(values).try_for_each(|(key, value)| found.add(key, value))?;
@@ -114,7 +114,7 @@ impl Bucket {
                 bucket.read(move |dir| dir.map_or(Ok(false), |dir| Ok(dir.open(&key)?.is_some()))).await
             }
             Self::Shared(bucket) => Ok(bucket.entry(&key).await?.is_some()),
-            #[cfg(feature = "redis")]
+            #[cfg(feature = "services")]
             Self::Redis(bucket) => bucket.exists(&key).await,
         }
     }
@@ -124,7 +124,7 @@ impl Bucket {
         match self {
             Self::Local(bucket) => bucket.read(|dir| dir.map_or(Ok(Vec::new()), Dir::names)).await,
             Self::Shared(bucket) => bucket.keys().await,
-            #[cfg(feature = "redis")]
+            #[cfg(feature = "services")]
             Self::Redis(bucket) => bucket.keys().await,
         }
     }
@@ -141,7 +141,7 @@ impl Bucket {
                 let changes: Vec<_> = pairs.into_iter().map(|(key, value)| (key, Some(value.into()))).collect();
                 bucket.change(&changes).await
             }
-            #[cfg(feature = "redis")]
+            #[cfg(feature = "services")]
             Self::Redis(bucket) => {
                 pairs.iter().try_for_each(|(_, value)| check_size(value))?;
                 bucket.set_many(pairs).await
@@ -160,7 +160,7 @@ impl Bucket {
                 let changes: Vec<_> = keys.into_iter().map(|key| (key, None)).collect();
                 bucket.change(&changes).await
             }
-            #[cfg(feature = "redis")]
+            #[cfg(feature = "services")]
             Self::Redis(bucket) => bucket.delete_many(&keys).await,
         }
     }
@@ -184,7 +184,7 @@ impl Bucket {
                 bucket.change(update).await
             }
             Self::Shared(bucket) => bucket.update(&key, bytes, next).await,
-            #[cfg(feature = "redis")]
+            #[cfg(feature = "services")]
             Self::Redis(bucket) => {
                 let checked = |current| {
                     let (value, result) = next(current)?;
@@ -206,7 +206,7 @@ impl Bucket {
         T: FromStr + ToString + Send + 'static,
     {
         // Redis adds by itself, so writers of one counter do not conflict.
-        #[cfg(feature = "redis")]
+        #[cfg(feature = "services")]
         if let Self::Redis(bucket) = self {
             let out_of_range = || Error::Other(format!("`{key}` is out of range"));
             let delta = "0".parse().ok().and_then(add).ok_or_else(out_of_range)?.to_string();

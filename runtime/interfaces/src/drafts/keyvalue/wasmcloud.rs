@@ -166,7 +166,7 @@ fn link_types(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
 }
 
 async fn set(bucket: Bucket, key: String, value: Vec<u8>, options: Option<SetOptions>) -> Result<(), Error> {
-    #[cfg(feature = "redis")]
+    #[cfg(feature = "services")]
     if let (Bucket::Redis(redis), Some(SetOptions { ttl_ms: Some(ttl_ms), if_not_exists })) = (&bucket, &options) {
         super::bucket::check_size(&value)?;
         let is_written = redis.set_expiring(&key, &value, *ttl_ms, *if_not_exists).await?;

@@ -33,7 +33,6 @@ macro_rules! values {
     };
 }
 
-#[cfg(feature = "postgres")]
 pub(crate) use {cases, values};
 
 values! {
@@ -93,7 +92,6 @@ impl From<Error> for Failure {
             Error::Connection(text) => Self::Connection(text),
             Error::Parameter(text) => Self::Parameter(text),
             Error::Conversion(text) => Self::Conversion(text),
-            #[cfg(feature = "mysql")]
             Error::Other(text) => Self::Other(text),
             error => Self::Query(error.to_string()),
         }
@@ -106,7 +104,6 @@ impl From<Error> for LegacyFailure {
             Error::Connection(text) => Self::Connection(text),
             Error::Parameter(text) => Self::Parameter(text),
             Error::Conversion(text) => Self::Conversion(text),
-            #[cfg(feature = "mysql")]
             Error::Other(text) => Self::Other(text),
             error => Self::Query(error.to_string()),
         }

@@ -88,13 +88,11 @@ impl<B: Backend> Session<B> {
     }
 
     /// The time limit of a statement.
-    #[cfg(feature = "postgres")]
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout
     }
 
     /// Applies `test` to the connection. Returns `None` while a statement runs, and `false` if it is closed.
-    #[cfg(feature = "postgres")]
     pub(crate) fn is(&self, test: impl FnOnce(&B) -> bool) -> Option<bool> {
         let session = self.connection.try_lock().ok()?;
         Some(matches!(&*session, Some(CheckedOut(Some((connection, _)))) if test(connection)))

@@ -46,7 +46,6 @@ impl Wire {
     }
 
     /// Gives up the stream for a TLS handshake. Buffered plaintext is discarded.
-    #[cfg(feature = "mysql")]
     pub(crate) fn into_stream(self) -> Box<dyn Duplex> {
         self.stream.into_inner()
     }

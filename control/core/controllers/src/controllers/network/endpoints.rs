@@ -8,6 +8,7 @@ use crate::plan::{Controller, Ctx, Plan, delete};
 use crate::views::{Service, resource};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
+use dhow_types::ColdSort as _;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -107,7 +108,7 @@ fn subsets(cache: &Cache, service: &Service) -> (Vec<Tree>, usize) {
     let mut pods = backends(cache, service, service.families[0]);
     pods.retain(|Backend { pod, .. }| !pod.deleting() || service.publish_not_ready);
     // Under the limit, those that serve come first.
-    pods.sort_by_key(|Backend { pod, .. }| !pod.ready());
+    pods.cold_sort_by_key(|Backend { pod, .. }| !pod.ready());
     for Backend { pod, ip, ports } in pods {
         size += 1;
         if size > ADDRESSES_MAX {
@@ -129,7 +130,7 @@ fn subsets(cache: &Cache, service: &Service) -> (Vec<Tree>, usize) {
         let mut tree = json!({});
         for (field, addresses) in [("addresses", &mut subset.ready), ("notReadyAddresses", &mut subset.not_ready)] {
             if !addresses.is_empty() {
-                addresses.sort_by(|a, b| meta::text(a, "ip").cmp(meta::text(b, "ip")));
+                addresses.cold_sort_by(|a, b| meta::text(a, "ip").cmp(meta::text(b, "ip")));
                 tree[field] = std::mem::take(addresses).into();
             }
         }

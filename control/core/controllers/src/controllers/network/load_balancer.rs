@@ -14,6 +14,7 @@ use dhow_api::{Tree, meta};
 use dhow_net_types::claims::Usage;
 use dhow_net_types::{LOAD_BALANCER_CLASS, Proto};
 use dhow_state::{Key, Object};
+use dhow_types::ColdSort as _;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -75,7 +76,7 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
         }
     }
     // The older one gets the last address of the pool.
-    services.sort_by_cached_key(|service| {
+    services.cold_sort_by_cached_key(|service| {
         (meta::text(&service.tree, "metadata.creationTimestamp").to_owned(), service.view.object.key.clone())
     });
     let used = services.iter().flat_map(|service| own(&service.tree)).chain(kept);

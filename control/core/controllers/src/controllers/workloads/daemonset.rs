@@ -24,6 +24,7 @@ use dhow_api::selector::LabelSelector;
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
+use dhow_types::ColdSort as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use waves::Waves;
@@ -160,7 +161,7 @@ impl<'a> Round<'a> {
             let name = &*node.object.key.name;
             let (requests, mut pods): (Vec<&Arc<Pod>>, Vec<&Arc<Pod>>) =
                 by_node.remove(name).unwrap_or_default().into_iter().partition(|pod| prefetch::is_request(pod));
-            pods.sort_by_key(|pod| (pod.node.is_none(), pod.created, pod.object.key.name.clone()));
+            pods.cold_sort_by_key(|pod| (pod.node.is_none(), pod.created, pod.object.key.name.clone()));
             let is_offline = node.ready == Some(ConditionStatus::Unknown) || ctx.cache.is_offline_at_site(node);
             let fit = placement.fit(node);
             spots.push(Spot {

@@ -153,7 +153,7 @@ fn check(tree: &mut Tree) -> Result<(), String> {
 /// until the SpinApp changes, so that `kubectl rollout restart` and mutating webhooks work.
 fn write(app: &Arc<Object>, mut wanted: Tree, current: Option<&Tree>) -> Option<Planned> {
     let replicas = meta::remove(&mut wanted, "spec.replicas");
-    let hash: String = Sha256::digest(wanted.to_string()).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(&Sha256::digest(wanted.to_string())[..8]);
     let applied = meta::annotations(&wanted).fold(hash, |applied, (name, _)| applied + "," + name);
     meta::set_annotation(&mut wanted, APPLIED, &applied);
     let mut tree = current.unwrap_or(&wanted).clone();

@@ -9,7 +9,7 @@ use dhow_api::quota::{self, Usage};
 use dhow_api::status::{ApiError, Cause};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
-use dhow_types::Rng;
+use dhow_types::{ColdSort as _, Rng};
 
 const LIMITS: &str = "limitranges";
 /// Tells what a pod got from here.
@@ -56,7 +56,7 @@ fn fill_one(container: &mut Tree, field: &str, defaults: Option<&serde_json::Map
     let missing = defaults.into_iter().flatten().filter(|(name, _)| !amounts.contains_key(*name));
     let missing: Vec<(String, Tree)> = missing.map(|(name, value)| (name.clone(), value.clone())).collect();
     let mut names: Vec<String> = missing.iter().map(|(name, _)| name.clone()).collect();
-    names.sort();
+    names.cold_sort();
     if !missing.is_empty() {
         amounts.extend(missing);
         meta::set(container, &path, amounts);

@@ -170,7 +170,7 @@ impl CertificateOrder {
 
 fn certificate_hash(secret: &Tree) -> String {
     let text = secret["data"]["tls.crt"].as_str().unwrap_or_default();
-    Sha256::digest(text).iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&Sha256::digest(text)[..16])
 }
 
 /// What a Secret says of the certificate in it.

@@ -6,6 +6,7 @@ use crate::views::{Goal, Identifier, Metric, Source};
 use dhow_api::kinds::HTTP_METRICS;
 use dhow_api::quantity::Quantity;
 use dhow_api::{Tree, meta};
+use dhow_types::ColdSort as _;
 use serde_json::json;
 
 /// The result of one metric.
@@ -189,7 +190,7 @@ fn selector_words(selector: Option<&Tree>) -> String {
     let Some(selector) = selector else { return "nil".to_owned() };
     let mut labels: Vec<String> =
         meta::texts(selector, "matchLabels").map(|(key, value)| format!("{key}: {value},")).collect();
-    labels.sort();
+    labels.cold_sort();
     let expression = |expression: &Tree| {
         let values: Vec<&str> = meta::list(expression, "values").iter().filter_map(Tree::as_str).collect();
         let (key, operator) = (meta::text(expression, "key"), meta::text(expression, "operator"));

@@ -155,7 +155,7 @@ impl<'a> Round<'a> {
         let names = self.ctx.cache.all::<Node>("").map(|node| node.object.key.name.to_string());
         let mut loads: Vec<(Reverse<i64>, String)> =
             names.map(|name| (Reverse(simulation.load(&name).into_iter().sum()), name)).collect();
-        loads.sort();
+        loads.cold_sort();
         Row::new(loads.into_iter().map(|(_, name)| name).collect())
     }
 }

@@ -10,6 +10,7 @@ use crate::io::Write;
 use crate::plan::{Plan, Planned, without_finalizer};
 use crate::views::{Phase, Pod, TRACKING_FINALIZER};
 use dhow_api::{Tree, meta};
+use dhow_types::ColdSort as _;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -85,7 +86,7 @@ fn split(listed: &BTreeSet<String>, tracked: &BTreeSet<&str>) -> (Vec<String>, i
 fn enter<'a>(round: &Round<'a>, verdict: Option<&Verdict>, mut ledger: Ledger<'a>) -> Ledger<'a> {
     let mut pods: Vec<&Arc<Pod>> = round.pods.iter().copied().filter(|pod| pod.is_tracked).collect();
     if round.job.indexed {
-        pods.sort_by_key(|pod| index_of(pod));
+        pods.cold_sort_by_key(|pod| index_of(pod));
     }
     for pod in pods {
         if ledger.successes.len() + ledger.failures.len() + ledger.indexes >= UNCOUNTED_MAX {

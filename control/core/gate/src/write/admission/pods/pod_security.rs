@@ -8,6 +8,7 @@ use dhow_api::field::{Fault, Faults, Path};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
+use dhow_types::ColdSort as _;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -223,7 +224,7 @@ fn existing_pods(attributes: &Attributes<'_>, namespace: &str, wanted: Wanted) -
         count => format!("{name} (and {} other pods): {reasons}", count - 1),
     };
     let mut lines: Vec<String> = found.into_iter().map(line).collect();
-    lines.sort();
+    lines.cold_sort();
     warnings.extend(lines);
     warnings
 }
