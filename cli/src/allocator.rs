@@ -7,7 +7,7 @@ use mimalloc::MiMalloc;
 /// `mi_malloc` aligns a block for any C type of its size, up to this.
 const NATURAL_ALIGN_MAX: usize = 16;
 
-/// Saves about half of the time that [`dhow_node::Allocator`] adds to an allocation.
+/// Saves about half of the time that [`dhow_heap::Allocator`] adds to an allocation.
 pub(crate) struct Mimalloc;
 
 // SAFETY: all blocks are mimalloc's, and have the requested size and alignment.

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The programs that contain a node. Code that nodes share with control nodes or clients belongs outside `node/`.
-const NODE_PROGRAMS: [&str; 4] = ["dhow", "dhow-benches", "dhow-sim-tests", "greenhouse"];
+const NODE_PROGRAMS: [&str; 5] = ["dhow", "dhow-benches", "dhow-commands", "dhow-sim-tests", "greenhouse"];
 
 /// A workspace member.
 struct Member {

@@ -12,6 +12,7 @@ use dhow_cli_core::project::ignore::Rules;
 use dhow_cli_core::project::objects::name_from;
 use dhow_cli_core::project::recipe::{MARKERS, PROJECT_FILES, Profile, Recipe, SETTINGS};
 use dhow_cli_core::run::Application;
+use dhow_types::ColdSort as _;
 use serde_json::Value as Tree;
 use std::path::{Path, PathBuf};
 
@@ -151,7 +152,7 @@ fn search(at: &Path, rules: Rules, profile: Profile, depth: usize, found: &mut V
         let entries = std::fs::read_dir(at).into_iter().flatten().flatten();
         let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
         let mut folders: Vec<PathBuf> = visible.map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
-        folders.sort();
+        folders.cold_sort();
         for folder in folders.iter().filter(|folder| !rules.ignores(folder, true)) {
             search(folder, rules.clone(), profile, depth - 1, found)?;
         }

@@ -8,6 +8,7 @@ pub(crate) use dhow_cli_core::words::{checked_name, targets};
 use dhow_cli_core::{selector, yaml};
 pub(crate) use dhow_client::escape;
 use dhow_client::{Client, Kubeconfig, Overrides, resource_path};
+use dhow_types::ColdSort as _;
 use serde_json::Value as Tree;
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -289,7 +290,7 @@ fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
         found.push(entry.with_context(|| format!("reading the directory `{}`", path.display()))?.path());
     }
     found.retain(|file| is_manifest(file));
-    found.sort();
+    found.cold_sort();
     if found.is_empty() {
         bail!("the directory `{}` contains no .yaml, .yml or .json file", path.display());
     }

@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn the_reference_in_docs_is_that_of_this_program() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/cli.md");
         let written = std::fs::read_to_string(path).unwrap_or_default();
         let fresh = markdown(&mut command::complete(Cli::command()));
         let differing = fresh.lines().zip(written.lines()).find(|(fresh, written)| fresh != written);

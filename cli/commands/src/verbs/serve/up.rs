@@ -219,9 +219,9 @@ async fn all_ready(client: &Client, names: &BTreeSet<String>) {
         match watcher.next().await {
             Event::Restarted(nodes) => {
                 let list = serde_json::json!({ "items": nodes });
-                ready = items(&list).iter().filter(|node| is_ready(node)).map(name).collect();
+                ready = items(&list).iter().filter(|node| dhow_api::meta::is_ready(node)).map(name).collect();
             }
-            Event::Applied(node) if is_ready(&node) => {
+            Event::Applied(node) if dhow_api::meta::is_ready(&node) => {
                 ready.insert(name(&node));
             }
             Event::Applied(node) | Event::Deleted(node) => {
@@ -233,9 +233,4 @@ async fn all_ready(client: &Client, names: &BTreeSet<String>) {
 
 fn name(node: &Tree) -> String {
     crate::kube::name_of(node).to_owned()
-}
-
-fn is_ready(node: &Tree) -> bool {
-    let conditions = node["status"]["conditions"].as_array();
-    conditions.into_iter().flatten().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
 }

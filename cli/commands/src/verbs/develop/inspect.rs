@@ -306,7 +306,7 @@ mod tests {
                 ["dhow:kubernetes/client@0.1.0", "serviceAccountName: an account whose roles"],
             ),
         ] {
-            let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../samples");
+            let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../../samples");
             let wasm = std::fs::read(format!("{samples}/{sample}.wasm")).unwrap();
             let text = page(sample, &dhow_engine::describe(&wasm).unwrap(), &Found::default());
             for part in parts {

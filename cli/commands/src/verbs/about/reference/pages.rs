@@ -5,7 +5,7 @@ use clap::CommandFactory as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// The pages that people read, each with its text.
 fn pages() -> Vec<(PathBuf, String)> {

@@ -16,6 +16,7 @@ use dhow_cli_core::run::{Application, RunOptions, StartupState};
 use dhow_client::{ClientError, Event, PatchType, resource_path};
 use dhow_image::{Reference, SpinApp};
 use dhow_runtime_contract::{EntryPoint, HTTP_PORT_DEFAULT};
+use dhow_types::ColdSort as _;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -313,7 +314,7 @@ fn parse_addresses<'a>(session: &Session, addresses: impl Iterator<Item = &'a se
         let host = server.as_ref().and_then(|uri| uri.host()).unwrap_or_default();
         found.extend(host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>());
     }
-    found.sort();
+    found.cold_sort();
     found.dedup();
     found
 }

@@ -1,0 +1,169 @@
+//! The commands of the `dhow` binary, which run a cluster in one process or as separate processes, and are its client.
+//!
+//! Each subcommand is one file under `verbs/`. This file sets up logging and prints errors; `command` adjusts the
+//! command line that clap derives. Without the `control` feature the binary is only an agent; without `compiler` it
+//! cannot compile programs.
+
+#[cfg(feature = "control")]
+mod cluster;
+mod command;
+mod escape;
+mod flags;
+#[cfg(feature = "control")]
+mod hardening;
+#[cfg(feature = "control")]
+mod kube;
+#[cfg(feature = "control")]
+mod kubeconfig;
+#[cfg(feature = "control")]
+mod listing;
+#[cfg_attr(not(feature = "control"), allow(dead_code, reason = "an agent prints little"))]
+mod output;
+#[cfg_attr(not(feature = "control"), allow(dead_code, reason = "an agent has no kubeconfig"))]
+mod paths;
+#[cfg(feature = "control")]
+mod print;
+#[cfg(feature = "control")]
+mod project;
+#[cfg(feature = "control")]
+mod scaffold;
+#[cfg(feature = "control")]
+mod selection;
+#[cfg(feature = "control")]
+mod session;
+mod signals;
+#[cfg(feature = "control")]
+mod terminal;
+mod verbs;
+#[cfg(feature = "control")]
+mod waiting;
+
+use clap::{FromArgMatches as _, Parser, Subcommand};
+use std::process::ExitCode;
+use tracing_subscriber::Layer as _;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+
+/// Kubernetes for WebAssembly, in one binary.
+#[derive(Parser)]
+#[command(name = "dhow", version = dhow_metrics::process::version(), about, max_term_width = 100)]
+struct Cli {
+    #[cfg(feature = "control")]
+    #[command(flatten)]
+    global: kube::Global,
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Subcommand)]
+#[cfg_attr(
+    feature = "control",
+    expect(clippy::large_enum_variant, reason = "there is only one value, and clap needs it unboxed")
+)]
+enum Verb {
+    #[cfg(feature = "control")]
+    #[command(flatten)]
+    Cluster(cluster::Verb),
+    /// Run a node agent that joins a control node
+    Agent(verbs::serve::agent::Args),
+}
+
+/// Runs the command that the process's arguments name. `commit` is the commit that the binary was built from.
+pub fn main(commit: Option<&'static str>) -> ExitCode {
+    let code = run(commit);
+    if code == ExitCode::SUCCESS && output::is_lost() { ExitCode::FAILURE } else { code }
+}
+
+fn run(commit: Option<&'static str>) -> ExitCode {
+    // Before there are threads or files: this process is to have nothing but its one program. It is no verb of the command
+    // line, so that neither help nor suggestions name it.
+    #[cfg(feature = "compiler")]
+    if std::env::args_os().nth(1).is_some_and(|word| word == verbs::serve::compile_worker::VERB) {
+        let args = verbs::serve::compile_worker::Args::parse_from(std::env::args_os().skip(1));
+        return ExitCode::from(verbs::serve::compile_worker::run(&args));
+    }
+    if std::env::args_os().nth(1).is_some_and(|word| word == dhow_engine::CodeNeeds::VERB) {
+        output::document(&dhow_engine::CodeNeeds::own_json());
+        return ExitCode::SUCCESS;
+    }
+    #[cfg(feature = "control")]
+    if std::env::args_os().nth(1).is_some_and(|word| word == verbs::about::reference::VERB) {
+        let done =
+            verbs::about::reference::run(&verbs::about::reference::Args::parse_from(std::env::args_os().skip(1)));
+        return done.map_or_else(|err| failed(&err), |()| ExitCode::SUCCESS);
+    }
+    let parsed = command::complete(<Cli as clap::CommandFactory>::command()).try_get_matches();
+    let parsed = parsed.and_then(|matches| Cli::from_arg_matches(&matches));
+    let cli = match parsed {
+        Ok(cli) => cli,
+        Err(err) if err.use_stderr() => command::with_advice(err).exit(),
+        // clap would ignore an error while it prints the help or the version.
+        Err(help) => {
+            output::record(help.print());
+            return ExitCode::SUCCESS;
+        }
+    };
+    init_logging();
+    if let Some(commit) = commit {
+        dhow_metrics::process::set_commit(commit);
+    }
+    // Before the runtime exists, because a starter needs only one thread.
+    let other_role = match &cli.verb {
+        #[cfg(feature = "control")]
+        Verb::Cluster(_) => None,
+        Verb::Agent(args) => args.run_other_role().transpose(),
+    };
+    if let Some(ended) = other_role {
+        return ended.map_or_else(|err| failed(&err), ExitCode::from);
+    }
+    // A node holds a log file per container: the usual soft limit of 1,024 files would be its capacity.
+    if let Err(err) = rlimit::increase_nofile_limit(u64::MAX) {
+        tracing::warn!(%err, "raising the open file limit failed");
+    }
+    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(err) => {
+            output::error(&anyhow::Error::new(err).context("starting the I/O runtime"));
+            return ExitCode::FAILURE;
+        }
+    };
+    match runtime.block_on(dispatch(cli)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(err) => failed(&err),
+    }
+}
+
+/// Says what went wrong; who ran a command elsewhere ends as that command did.
+fn failed(err: &anyhow::Error) -> ExitCode {
+    #[cfg(feature = "control")]
+    if let Some(session::Terminated(code)) = err.downcast_ref() {
+        if !output::has_failed() {
+            output::note(err.to_string());
+        }
+        // What is greater than a byte is not zero, and must not look like it.
+        return ExitCode::from(u8::try_from(*code).unwrap_or(u8::MAX));
+    }
+    #[cfg(feature = "control")]
+    if let Some(verbs::admin::status::Unhealthy(code)) = err.downcast_ref() {
+        return ExitCode::from(*code);
+    }
+    output::error(err);
+    ExitCode::FAILURE
+}
+
+async fn dispatch(cli: Cli) -> anyhow::Result<()> {
+    match cli.verb {
+        #[cfg(feature = "control")]
+        Verb::Cluster(verb) => cluster::dispatch(verb, &cli.global).await,
+        Verb::Agent(args) => verbs::serve::agent::run(args).await,
+    }
+}
+
+/// Logs go to standard error; `DHOW_LOG` filters them as `RUST_LOG` does elsewhere, by level and module.
+fn init_logging() {
+    let wanted = std::env::var(paths::LOG_ENV).ok().and_then(|text| text.parse().ok());
+    let filter: Targets = wanted.unwrap_or_else(|| Targets::new().with_default(LevelFilter::WARN));
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    tracing_subscriber::registry().with(lines.with_filter(filter)).init();
+}
