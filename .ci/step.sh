@@ -24,13 +24,21 @@ lock() {
 # The lines that `step` has printed, for a summary.
 timings=()
 
-# step NAME COMMAND...: runs a command and prints how long it took. Returns its status.
+# Prints the user and system time, in seconds, of this shell's children that have ended, with their descendants.
+processor_seconds() {
+    local fields
+    read -ra fields < <(sed 's/.*) //' "/proc/${shell_pid:-$$}/stat")
+    echo $(((fields[13] + fields[14]) / $(getconf CLK_TCK)))
+}
+
+# step NAME COMMAND...: runs a command and prints its elapsed and processor time. Returns its status.
 step() {
-    local name=$1 started=$SECONDS status=0
+    local name=$1 started=$SECONDS status=0 shell_pid=$BASHPID used
+    used=$(processor_seconds)
     shift
     echo "==> $name"
     "$@" 9<&- || status=$?
-    timings+=("$(printf '%5d s  %s' $((SECONDS - started)) "$name")")
+    timings+=("$(printf '%5d s %5d s of processors  %s' $((SECONDS - started)) $(($(processor_seconds) - used)) "$name")")
     if ((status != 0)); then
         timings[-1]+=": FAILED with status $status"
     fi

@@ -15,6 +15,8 @@ struct Args {
 enum Task {
     /// Runs the tests. Without arguments, it first installs all tools that they need.
     Test(xtask::test::Options),
+    #[command(hide = true)]
+    Timed(xtask::test::timed::Options),
     /// Generates the table of Kubernetes types (`api/schema/table.txt`) from the sources of two dependencies.
     Schema {
         /// Writes nothing; fails if the committed table differs.
@@ -57,6 +59,10 @@ enum Task {
 fn main() -> ExitCode {
     let outcome = match Args::parse().task {
         Task::Test(options) => xtask::test::run(&options, say),
+        Task::Timed(options) => match xtask::test::timed::run(&options) {
+            Ok(code) => return code,
+            Err(error) => Err(error),
+        },
         Task::Schema { check: true } => xtask::schema::check(),
         Task::Schema { check: false } => xtask::schema::write(),
         Task::Samples { record: false } => xtask::samples::check(),

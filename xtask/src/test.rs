@@ -1,6 +1,7 @@
 //! Installs the tools that the tests need, and runs the tests with cargo-nextest.
 
 mod report;
+pub mod timed;
 
 use crate::cargo::{self, check};
 use anyhow::{Context as _, ensure};
@@ -28,7 +29,7 @@ pub struct Options {
     args: Vec<String>,
 }
 
-/// Runs the selected tests, then prints the slowest and the skipped ones.
+/// Runs the selected tests, then prints the processor time of each program, the slowest tests and the skipped ones.
 pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     let root = cargo::root()?;
     let is_whole_suite = !options.quick && options.args.is_empty();
@@ -41,7 +42,10 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     }
 
     let profile = if options.quick { "quick" } else { "default" };
-    let junit = root.join("target/nextest").join(profile).join("junit.xml");
+    let reports = root.join("target/nextest").join(profile);
+    let (junit, times) = (reports.join("junit.xml"), reports.join("processor-time.tsv"));
+    fs::create_dir_all(&reports).context("creating the directory of the reports")?;
+    fs::write(&times, "").context("emptying the times of the previous run")?;
     if junit.exists() {
         fs::remove_file(&junit).context("removing the report of the previous run")?;
     }
@@ -50,7 +54,9 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     fs::set_permissions(scratch.path(), Permissions::from_mode(0o755))?;
     let tools = std::env::var_os("GUEST_TOOLS").map_or_else(|| root.join("target/guest-tools"), Into::into);
     let mut nextest = cargo::command(tools.join("bin/cargo-nextest"))?;
-    nextest.args(["nextest", "run", "--locked", "--profile", profile]).args(selection(options));
+    nextest
+        .args(["nextest", "run", "--locked", "--profile", profile, "--config", &timed::cargo_config(&times)?])
+        .args(selection(options));
     nextest.env(REQUIRE_TOOLS, if requires_tools { "1" } else { "0" }).env("TMPDIR", scratch.path());
     if std::env::var_os(THREADS).is_none() {
         nextest.env(THREADS, (THREADS_PER_CORE * std::thread::available_parallelism()?.get()).to_string());
@@ -61,6 +67,8 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
         passed = cargo::cargo()?.args(["test", "--workspace", "--locked", "--doc", "--quiet"]).status()?.success();
     }
     if junit.exists() {
+        say(&report::processor_times(&fs::read_to_string(&times)?)
+            .with_context(|| format!("reading `{}`", times.display()))?);
         say(&report::summary(&fs::read_to_string(&junit)?).with_context(|| format!("reading `{}`", junit.display()))?);
     }
     ensure!(passed, "the tests failed");

@@ -1,5 +1,6 @@
 //! Checks that generated files and documents agree with the code.
 
+mod ci;
 mod data_level;
 mod docs;
 mod features;

@@ -1,0 +1,61 @@
+//! Tests the scripts by which CI reuses crates and reports the size, on small repositories.
+#![allow(clippy::unwrap_used, reason = "the helpers belong to the tests")]
+
+use dhow_testing::{CommandExt as _, require_programs};
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Command;
+use std::time::SystemTime;
+
+fn run(dir: &Path, script: &str) -> String {
+    Command::new("bash").current_dir(dir).args(["-ec", script]).try_run().unwrap()
+}
+
+/// Creates a repository with this project's `.ci`, and adds the files that `script` writes.
+fn repository(dir: &Path, script: &str) {
+    fs::create_dir(dir).unwrap();
+    run(dir, &format!("git init -q; cp -r '{}/../.ci' .; {script}; git add -A", env!("CARGO_MANIFEST_DIR")));
+}
+
+#[test]
+fn the_cached_checkout_follows_the_content_of_any_clone() {
+    if let Err(missing) = require_programs(&["git"]) {
+        return missing.skip();
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let [first, second, copy] = ["first", "second", "copy"].map(|name| dir.path().join(name));
+    repository(&first, "for name in same changed removed damaged deleted; do echo 1 >$name; done");
+    run(&first, ".ci/checkout ../copy; cd ../copy; touch -d @0 *; git update-index -q --refresh");
+    run(&copy, "echo 2 >damaged; echo 1 >stray; mkdir target; echo 1 >target/kept");
+
+    // A clone whose files are older than the last build, which Cargo would take for unchanged.
+    repository(&second, "for name in same changed damaged deleted; do echo 1 >$name; done; echo secret >.gitignore");
+    run(
+        &second,
+        "echo 2 >changed; rm deleted; echo 1 >uncommitted; echo 1 >secret; touch -d @0 *; .ci/checkout ../copy",
+    );
+    assert_eq!(run(&copy, "grep -r . *"), "changed:2\ndamaged:1\nsame:1\ntarget/kept:1\nuncommitted:1\n");
+    let is_old =
+        |name| File::open(copy.join(name)).unwrap().metadata().unwrap().modified().unwrap() == SystemTime::UNIX_EPOCH;
+    assert_eq!(["same", "changed", "damaged"].map(is_old), [true, false, false]);
+}
+
+#[test]
+fn the_size_separates_the_product_from_tests_and_tools() {
+    if let Err(missing) = require_programs(&["git"]) {
+        return missing.skip();
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("project");
+    repository(
+        &root,
+        r#"mkdir -p api/src api/tests xtask docs/reference bin
+        printf '#[cfg(test)]\nmod tests;\nfn a() {}\n#[cfg(test)]\nmod inline {\n}\n' >api/src/lib.rs
+        seq 10 | tee api/src/tests.rs api/tests/main.rs xtask/main.rs docs/reference/cli.md >docs/upgrade.md
+        printf '#!/bin/sh\ncat "$3"\n' >bin/nm; chmod +x bin/nm
+        printf '0 t wasmtime::runtime::component::linker::LinkerInstance<T>::func_wrap%s\n' '' _async ::closure >symbols"#,
+    );
+    let table = run(&root, "PATH=$PWD/bin:$PATH .ci/size symbols 100");
+    let now: Vec<&str> = table.lines().filter_map(|row| row.split_whitespace().nth_back(1)).collect();
+    assert_eq!(now, ["now", "4", "22", "10", "2", "2"], "{table}");
+}
