@@ -132,8 +132,8 @@ fn check_later_release(cluster: &Cluster, release: &str) {
 
     if release == "cae00e0" {
         for port in [30101, 30102] {
-            let rows = http_get((cluster.address(), port).into(), "/rows");
-            assert_eq!(Vec::from_iter(rows.split_whitespace()), ["1", "2", "3"], "port {port}");
+            // The body has one chunk.
+            assert_eq!(http_get((cluster.address(), port).into(), "/rows").split("\r\n").nth(1), Some("1 2 3"), "{port}");
         }
         cluster.dhow(&["rollout", "status", "daemonset/till"]);
     }
@@ -176,7 +176,9 @@ fn every_released_flag_is_still_accepted() {
     let read = |release| std::fs::read_to_string(fixture(&format!("{release}/flags.txt"))).unwrap();
     let flags = read("3ec4ece") + &LATER_RELEASES.map(read).concat();
     let mut helps = std::collections::HashMap::new();
-    for (command, flag) in flags.lines().map(|line| line.rsplit_once(' ').unwrap()) {
+    // The list of 0.4 has this flag of `dhow server` only because the help of `dhow agent` mentions it.
+    let defined = flags.lines().filter(|line| *line != "agent --agent-token-file");
+    for (command, flag) in defined.map(|line| line.rsplit_once(' ').unwrap()) {
         let help = helps.entry(command).or_insert_with(|| {
             let mut dhow = launcher().command();
             crate::harness::text(&dhow.args(command.split_whitespace()).arg("--help").output().unwrap().stdout)
