@@ -192,7 +192,6 @@ ROWS: list[tuple[str, Callable[[Client], object], object]] = [
     ("exception", lambda c: (c.get("error").status, c.get("request").status), (500, 200)),
     ("exception in a stream", is_broken, True),
     ("client leaves", leave, 200),
-    ("many requests", own_answers, True),
     # Outgoing requests
     ("fetch target", lambda c: seen(c.fetch("/a%20b?c=%26"), "method", "target"), ["GET", "/a%20b?c=%26"]),
     (
@@ -235,9 +234,6 @@ ROWS: list[tuple[str, Callable[[Client], object], object]] = [
         ["13:00", "14:00"],
     ),
     ("sleep", lambda c: c.get("sleep", ms=50)["elapsed_ms"] >= 45, True),
-    ("random numbers", lambda c: distinct(c, "plain"), 12),
-    ("secure random numbers", lambda c: distinct(c, "secure"), 12),
-    ("uuid", lambda c: distinct(c, "uuid"), 12),
     ("settings", lambda c: c.get("settings").pick("value", "missing"), ["a b=ü", None]),
     ("settings at startup", lambda c: c.get("settings/startup")["value"], "production"),
     ("unicode", lambda c: c.get("text", value="żó я1!").pick("upper", "letters"), ["ŻÓ Я1!", 3]),
@@ -253,4 +249,9 @@ ROWS: list[tuple[str, Callable[[Client], object], object]] = [
     ("postgres", lambda c: c.post("postgres", TEXT.encode()).pick("text", "rolled_back", "tls"), [TEXT, True, True]),
     ("sqlite", lambda c: c.post("sqlite", TEXT.encode()).pick("text", "rolled_back"), [TEXT, True]),
     ("libraries", failed_libraries, []),
+    # Concurrent requests come last: they leave idle instances, which hold memory that a large body may need.
+    ("many requests", own_answers, True),
+    ("random numbers", lambda c: distinct(c, "plain"), 12),
+    ("secure random numbers", lambda c: distinct(c, "secure"), 12),
+    ("uuid", lambda c: distinct(c, "uuid"), 12),
 ]
