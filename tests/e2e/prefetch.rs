@@ -39,7 +39,8 @@ fn a_device_joins_its_site_and_keeps_its_pod_until_it_has_the_new_image() {
     assert!(server.dhow(&["token", "list"]).contains("dhow.dev/site=shop,role=till"));
     // Released control nodes accept a token only with this key.
     assert!(!server.dhow(&["get", "secrets", "-n", "kube-system", "-o", "json"]).contains("usage-bootstrap"));
-    let agent = server.agent_with(token.trim(), &data, "device");
+    // With this flag, it gets no code that other tests have compiled.
+    let agent = server.agent_with(token.trim(), &data, "device").flag("--compile", "here");
     let _agent = agent.flag("--node-ip", own_address(&data).to_string()).start().unwrap();
     until(&["get", "nodes", "-l", "dhow.dev/site=shop,role=till", "-o", "jsonpath={.items[*].spec.taints}"], "edge");
 
