@@ -133,7 +133,11 @@ fn check_later_release(cluster: &Cluster, release: &str) {
     if release == "cae00e0" {
         for port in [30101, 30102] {
             // The body has one chunk.
-            assert_eq!(http_get((cluster.address(), port).into(), "/rows").split("\r\n").nth(1), Some("1 2 3"), "{port}");
+            assert_eq!(
+                http_get((cluster.address(), port).into(), "/rows").split("\r\n").nth(1),
+                Some("1 2 3"),
+                "{port}"
+            );
         }
         cluster.dhow(&["rollout", "status", "daemonset/till"]);
     }

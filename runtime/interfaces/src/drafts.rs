@@ -1,4 +1,4 @@
-//! Interfaces beyond WASI that guests of other hosts import, each behind a cargo feature.
+//! Interfaces beyond WASI that guests of other hosts import.
 
 pub(crate) mod blobstore;
 pub(crate) mod config;

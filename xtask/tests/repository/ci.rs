@@ -26,15 +26,18 @@ fn the_cached_checkout_follows_the_content_of_any_clone() {
     let [first, second, copy] = ["first", "second", "copy"].map(|name| dir.path().join(name));
     repository(&first, "for name in same changed removed damaged deleted; do echo 1 >$name; done");
     run(&first, ".ci/checkout ../copy; cd ../copy; touch -d @0 *; git update-index -q --refresh");
-    run(&copy, "echo 2 >damaged; echo 1 >stray; mkdir target; echo 1 >target/kept");
+    run(&copy, "echo 2 >damaged; echo 1 >stray; mkdir target; echo 1 >target/kept; : >.git/index.lock");
 
     // A clone whose files are older than the last build, which Cargo would take for unchanged.
-    repository(&second, "for name in same changed damaged deleted; do echo 1 >$name; done; echo secret >.gitignore");
+    repository(
+        &second,
+        "for name in same changed damaged deleted folder; do echo 1 >$name; done; echo secret >.gitignore",
+    );
     run(
         &second,
-        "echo 2 >changed; rm deleted; echo 1 >uncommitted; echo 1 >secret; touch -d @0 *; .ci/checkout ../copy",
+        "echo 2 >changed; rm deleted folder; mkdir folder; echo 1 >folder/new; echo 1 >uncommitted; echo 1 >secret; touch -d @0 *; .ci/checkout ../copy",
     );
-    assert_eq!(run(&copy, "grep -r . *"), "changed:2\ndamaged:1\nsame:1\ntarget/kept:1\nuncommitted:1\n");
+    assert_eq!(run(&copy, "grep -r . *"), "changed:2\ndamaged:1\nfolder/new:1\nsame:1\ntarget/kept:1\nuncommitted:1\n");
     let is_old =
         |name| File::open(copy.join(name)).unwrap().metadata().unwrap().modified().unwrap() == SystemTime::UNIX_EPOCH;
     assert_eq!(["same", "changed", "damaged"].map(is_old), [true, false, false]);
