@@ -14,7 +14,7 @@ const REQUIRE_TOOLS: &str = "DHOW_REQUIRE_TOOLS";
 
 const THREADS: &str = "NEXTEST_TEST_THREADS";
 /// Lets waiting tests share a core; see `.config/nextest.toml`.
-const THREADS_PER_CORE: usize = 5;
+const THREADS_PER_CORE: usize = 4;
 
 /// The test programs that `--quick` builds. The profile `quick` in `.config/nextest.toml` selects among their tests.
 const QUICK_TARGETS: [&str; 4] = ["--lib", "--test=cel", "--test=cluster", "--test=kinds"];
