@@ -41,6 +41,9 @@ fn the_cached_checkout_follows_the_content_of_any_clone() {
     let is_old =
         |name| File::open(copy.join(name)).unwrap().metadata().unwrap().modified().unwrap() == SystemTime::UNIX_EPOCH;
     assert_eq!(["same", "changed", "damaged"].map(is_old), [true, false, false]);
+
+    assert!(run(&second, "! .ci/checkout ../first 2>&1").contains("is not a checkout of CI"));
+    assert_eq!(run(&first, "cat removed"), "1\n");
 }
 
 #[test]
