@@ -5,7 +5,7 @@ use crate::output;
 use crate::verbs::objects::apply::{self, DryRun};
 use anyhow::{Context as _, anyhow, bail};
 use dhow_cli_core::project::objects::{self, Images};
-use dhow_cli_core::project::rollout::{has_images_of, is_complete, is_workload};
+use dhow_cli_core::project::rollout::{has_images_of, is_complete, is_serving, is_workload};
 use dhow_cli_core::selector;
 use dhow_client::{Event, resource_path};
 use dhow_diagnosis::{container_failure, creation_failure};
@@ -17,6 +17,9 @@ use std::time::Duration;
 /// The time that the kinds of a new CustomResourceDefinition may take to appear, and the interval of the checks.
 const NEW_KIND_TIMEOUT: Duration = Duration::from_secs(5);
 const NEW_KIND_RETRY: Duration = Duration::from_millis(20);
+
+/// The interval at which terminating Pods are checked.
+const STOP_RETRY: Duration = Duration::from_millis(10);
 
 /// The place of an object in the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,6 +136,18 @@ impl<'a> Rollout<'a> {
             completed = try_join_all(completions) => completed.map(drop),
             failure = self.failure() => Err(failure),
         }
+    }
+
+    /// Waits until the nodes have stopped the terminating Pods. A rollout is complete before that, while a node may
+    /// still send them requests.
+    pub(crate) async fn wait_for_stops(&self) -> anyhow::Result<()> {
+        let is_stopping = |pod: &Tree| dhow_api::meta::is_ready(pod) && !is_serving(pod);
+        for workload in &self.workloads {
+            while items(&self.session.client.get(&workload.pods).await?).iter().any(is_stopping) {
+                tokio::time::sleep(STOP_RETRY).await;
+            }
+        }
+        Ok(())
     }
 
     /// Resolves when a Pod of the new version fails.

@@ -16,7 +16,7 @@ use crate::{output, paths, signals};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::project::changes::LoopGuard;
 use dhow_cli_core::project::development::Development;
-use dhow_cli_core::project::endpoint::{self, Endpoint};
+use dhow_cli_core::project::endpoint::{self, Endpoint, Kind};
 use dhow_cli_core::project::host_ports::{self, HostPort};
 use dhow_cli_core::project::objects::Images;
 use dhow_cli_core::project::recipe::Profile;
@@ -37,6 +37,9 @@ use stream::Stream;
 
 /// The longest time for which requests wait for a new version. Then they go to any version that is ready.
 const HOLD_MAX: Duration = Duration::from_secs(30);
+
+/// The longest wait for the previous version to stop. A Pod that takes longer has left the routes long before.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The interval at which a running build is compared with the project files.
 const RECIPE_CHECK: Duration = Duration::from_millis(500);
@@ -244,7 +247,8 @@ impl Loop<'_> {
         rollout.unblock_stateful_sets().await?;
         let mut finished = pin!(async {
             rollout.wait().await?;
-            if let Some(endpoint) = &endpoint {
+            if let Some(endpoint @ Endpoint { kind: Kind::Ingress(_), .. }) = &endpoint {
+                tokio::time::timeout(STOP_WAIT_MAX, rollout.wait_for_stops()).await.unwrap_or(Ok(()))?;
                 self.proxy.wait_until_reachable(endpoint).await?;
             }
             anyhow::Ok(())

@@ -106,13 +106,12 @@ impl Proxy {
     /// Waits until an Ingress has an address.
     pub(super) async fn wait_until_reachable(&self, endpoint: &Endpoint) -> anyhow::Result<()> {
         let deadline = tokio::time::Instant::now() + REACHABLE_TIMEOUT;
-        while let Kind::Ingress(_) = endpoint.kind {
+        loop {
             match self.shared.connect(endpoint).await {
                 Err(_) if tokio::time::Instant::now() < deadline => sleep(RETRY).await,
                 connected => return connected.map(drop),
             }
         }
-        Ok(())
     }
 
     pub(super) fn address(&self, endpoint: &Endpoint) -> String {
