@@ -1,10 +1,10 @@
 //! Tests operators written with third-party frameworks. Each reconciles the same custom resource with the permissions
 //! of its ServiceAccount. `.ci/install` builds them.
 
-use crate::harness::{self, Cluster, DHOW, eventually, tools};
+use crate::harness::{self, Cluster, DHOW, eventually};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use dhow_testing::{Lines, Process, skip};
+use dhow_testing::{Lines, Process, skip, tools};
 use serde_json::Value as Tree;
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -1,5 +1,6 @@
 //! Starts the built `dhow` as a child process, runs commands against it, and locates the tools that tests need.
 
+pub use dhow_testing::tool;
 use dhow_testing::{ChildExt as _, CommandExt as _, Dhow, Node, ON_FULL_DISKS, SharedCode, require_programs, skip};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -37,17 +38,6 @@ pub fn reserve_processors() -> RwLockReadGuard<'static, ()> {
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
-}
-
-/// Returns the directory of the tools that `.ci/install` has installed.
-pub fn tools() -> PathBuf {
-    std::env::var_os("GUEST_TOOLS").map_or_else(|| root().join("target/guest-tools"), Into::into)
-}
-
-/// Returns the path of a tool that `.ci/install` has installed, or else its name, to be found on `PATH`.
-pub fn tool(name: &str) -> String {
-    let installed = tools().join("bin").join(name);
-    if installed.exists() { installed.display().to_string() } else { name.to_owned() }
 }
 
 /// Checks that all of these programs are on `PATH`, and reports the test as skipped if one is not.

@@ -191,7 +191,7 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     if !has_programs(&["curl", "ss", "mosquitto", "mosquitto_pub"]) || !is_supported() {
         return;
     }
-    let faketime = match xtask::chaos::check_requirements() {
+    let faketime = match dhow_testing::find_faketime() {
         Ok(faketime) => faketime,
         Err(missing) => return skip(missing),
     };

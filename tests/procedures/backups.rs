@@ -3,7 +3,7 @@
 use crate::harness::eventually;
 use crate::machine::Machine;
 use crate::relay::{Fault, Relay};
-use crate::seaweed::{ACCESS_KEY, SECRET_KEY, Seaweed};
+use dhow_testing::Seaweed;
 
 /// More than one part of an upload.
 const LARGE_IMAGE_BYTES: usize = 9 << 20;
@@ -15,7 +15,7 @@ fn a_lost_cluster_is_restored_from_s3() {
     let relay = Relay::start(&s3);
     let mut a = Machine::server(dir.path(), "a", &["--backups-kept", "2"]);
     a.options.extend(["--backup-s3-url".to_owned(), format!("{}/prod", relay.url())]);
-    a.env = vec![("AWS_ACCESS_KEY_ID", ACCESS_KEY.into()), ("AWS_SECRET_ACCESS_KEY", "wrong".into())];
+    a.env = vec![("AWS_ACCESS_KEY_ID", Seaweed::ACCESS_KEY.into()), ("AWS_SECRET_ACCESS_KEY", "wrong".into())];
     a.start();
     let status = a.shows(&["status"], "control node a: uploading a backup failed");
     assert!(status.contains("SignatureDoesNotMatch") && status.contains("last backup: never"), "{status}");
@@ -32,7 +32,7 @@ fn a_lost_cluster_is_restored_from_s3() {
         eventually(|| s3.curl(key, &["--request", "PUT", "--data-binary", "x"]));
     }
 
-    a.env[1].1 = SECRET_KEY.into();
+    a.env[1].1 = Seaweed::SECRET_KEY.into();
     let (before, read_back) = (s3.keys(), "GET /backups/prod/");
     let mut start = |faults: &[_], awaited: &str| {
         relay.spoil(faults, || {

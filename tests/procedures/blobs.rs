@@ -2,9 +2,9 @@
 
 use crate::harness::{Cluster, eventually};
 use crate::relay::{Fault, Relay};
-use crate::seaweed::{ACCESS_KEY, SECRET_KEY, Seaweed};
 use bytes::Bytes;
 use dhow_s3::Bucket;
+use dhow_testing::Seaweed;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 
@@ -22,7 +22,7 @@ fn programs_keep_their_blobs_in_s3() {
     }
     let apply =
         |object: serde_json::Value| cluster.dhow(&["apply", "-f", &cluster.manifest("o.json", &object.to_string())]);
-    let keys = json!({"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY});
+    let keys = json!({"AWS_ACCESS_KEY_ID": Seaweed::ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": Seaweed::SECRET_KEY});
     apply(json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s3"}, "stringData": keys}));
     let mut pods = (0..).map(|number| format!("pod-{number}"));
     let mut run = |guest: &str, args: &[&str], variables: &[(&str, &str)]| {
@@ -77,8 +77,8 @@ fn programs_keep_their_blobs_in_s3() {
 /// Transfers objects of several parts, and lists more than a page of keys.
 async fn check_client(s3: &Seaweed) {
     let env = |name: &str| match name {
-        "AWS_ACCESS_KEY_ID" => Some(ACCESS_KEY.to_owned()),
-        "AWS_SECRET_ACCESS_KEY" => Some(SECRET_KEY.to_owned()),
+        "AWS_ACCESS_KEY_ID" => Some(Seaweed::ACCESS_KEY.to_owned()),
+        "AWS_SECRET_ACCESS_KEY" => Some(Seaweed::SECRET_KEY.to_owned()),
         _ => None,
     };
     let bucket = Bucket::new(&format!("{}/client", s3.url()), env).unwrap();

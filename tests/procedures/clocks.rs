@@ -2,7 +2,6 @@
 
 use crate::harness::eventually;
 use crate::machine::{Machine, form, runtime, three};
-use dhow_testing::skip;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -12,14 +11,7 @@ const DAY_S: i64 = 86_400;
 /// Returns the thread-safe build of libfaketime, or reports the test as skipped.
 #[track_caller]
 fn find_faketime() -> Option<PathBuf> {
-    let multiarch = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
-    let dirs = [multiarch.as_str(), "/usr/lib64", "/usr/lib", "/usr/local/lib"];
-    let found =
-        dirs.into_iter().map(|dir| Path::new(dir).join("faketime/libfaketimeMT.so.1")).find(|file| file.exists());
-    if found.is_none() {
-        skip("libfaketime is not installed");
-    }
-    found
+    dhow_testing::find_faketime().map_err(dhow_testing::Missing::skip).ok()
 }
 
 /// Gives a machine its own clock, from its next start on.

@@ -12,5 +12,4 @@ mod machine;
 mod members;
 mod recovery;
 mod relay;
-mod seaweed;
 mod volumes;

@@ -1,6 +1,6 @@
 //! A relay on loopback that spoils chosen requests to a test's S3 server.
 
-use crate::seaweed::Seaweed;
+use dhow_testing::Seaweed;
 use std::collections::VecDeque;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};

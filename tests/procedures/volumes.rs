@@ -2,8 +2,7 @@
 
 use crate::harness::{eventually, shared_code};
 use crate::machine::{Machine, runtime};
-use crate::seaweed::{ACCESS_KEY, SECRET_KEY, Seaweed};
-use dhow_testing::SharedCode;
+use dhow_testing::{Seaweed, SharedCode};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use std::fs;
@@ -147,7 +146,8 @@ fn a_running_container_can_use_an_expansion() {
 fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     let dir = tempfile::tempdir().unwrap();
     let Some(s3) = Seaweed::start(&dir.path().join("s3")) else { return };
-    let credentials = vec![("AWS_ACCESS_KEY_ID", ACCESS_KEY.into()), ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.into())];
+    let credentials =
+        vec![("AWS_ACCESS_KEY_ID", Seaweed::ACCESS_KEY.into()), ("AWS_SECRET_ACCESS_KEY", Seaweed::SECRET_KEY.into())];
     let mut old = Machine::server(dir.path(), "old", &[]).started();
     old.env.clone_from(&credentials);
     let [mut n1, mut n2] = ["n1", "n2"].map(|name| agent(&old, name));

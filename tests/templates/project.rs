@@ -1,7 +1,7 @@
 //! A project from `dhow new`, in a cluster that concurrent tests of one process share.
 
-use crate::harness::{Cluster, DHOW, eventually, has_programs, own_address, text, tools};
-use dhow_testing::{CommandExt as _, skip};
+use crate::harness::{Cluster, DHOW, eventually, has_programs, own_address, text};
+use dhow_testing::{CommandExt as _, skip, tools};
 use parking_lot::Mutex;
 use serde_json::Value as Json;
 use std::net::{SocketAddr, TcpListener};

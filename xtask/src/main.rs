@@ -46,8 +46,10 @@ enum Task {
     Conformance(xtask::conformance::Options),
     /// Runs the Gateway API conformance tests and compares the results with the recorded ones.
     GatewayConformance(xtask::gateway::Options),
-    /// Runs a cluster in network namespaces under random faults, and checks that it loses no write and recovers.
-    Chaos(xtask::chaos::Options),
+    /// Runs a chain of shops under faults and an operator's actions, and judges it by what its users get.
+    Trial(xtask::trial::Options),
+    /// Runs a preset of the trial: faults of the cloud, of a replicated volume or of one shop.
+    Chaos(xtask::trial::ChaosOptions),
     /// Builds Dhow, starts a cluster, deploys a sample and prints its response.
     Demo {
         /// Stops the cluster after the response.
@@ -72,7 +74,8 @@ fn main() -> ExitCode {
         Task::Dist(options) => xtask::dist::run(&options, say),
         Task::Conformance(options) => xtask::conformance::run(&options, say),
         Task::GatewayConformance(options) => xtask::gateway::run(&options, say),
-        Task::Chaos(options) => xtask::chaos::run(&options, say),
+        Task::Trial(options) => xtask::trial::run(&options, say),
+        Task::Chaos(options) => xtask::trial::chaos(&options, say),
         Task::Demo { once } => xtask::demo::run(once, say),
     };
     match outcome {

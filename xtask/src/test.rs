@@ -52,8 +52,7 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     // Killed tests and static fixtures leave their files behind. Database servers run as another user.
     let scratch = tempfile::tempdir().context("creating a temporary directory")?;
     fs::set_permissions(scratch.path(), Permissions::from_mode(0o755))?;
-    let tools = std::env::var_os("GUEST_TOOLS").map_or_else(|| root.join("target/guest-tools"), Into::into);
-    let mut nextest = cargo::command(tools.join("bin/cargo-nextest"))?;
+    let mut nextest = cargo::command(dhow_testing::tools().join("bin/cargo-nextest"))?;
     nextest
         .args(["nextest", "run", "--locked", "--profile", profile, "--config", &timed::cargo_config(&times)?])
         .args(selection(options));

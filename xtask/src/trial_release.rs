@@ -68,11 +68,16 @@ impl Build {
         self.with_content(dir, script.as_bytes())
     }
 
+    /// Returns the same build under another path.
+    pub fn at(&self, path: PathBuf) -> Self {
+        Self { path, ..self.clone() }
+    }
+
     /// Writes a file into `dir` that claims to be this build.
     pub fn with_content(&self, dir: &Path, content: &[u8]) -> anyhow::Result<Self> {
         let path = dir.join(format!("substitute-{}", self.version));
         fs::write(&path, content)?;
-        Ok(Self { path, ..self.clone() })
+        Ok(self.at(path))
     }
 }
 
@@ -100,10 +105,10 @@ impl Signer {
         self.0.join("public.pem")
     }
 
-    /// Packs and signs a build. `xz_level` is from 0 to 7.
+    /// Packs and signs a build, with the units of this checkout. `xz_level` is from 0 to 7.
     pub fn release(&self, build: &Build, xz_level: u8) -> anyhow::Result<Release> {
-        const SCRIPT: &str = r#"ln -sf "$2" "$0/dhow"
-            tar -chf "$0.tar.xz" -I "xz -T1 --check=crc32 -$1" "$0/dhow"
+        const SCRIPT: &str = r#"ln -sf "$2" "$0/dhow"; ln -sfn "$3" "$0/systemd"
+            tar -chf "$0.tar.xz" -I "xz -T1 --check=crc32 -$1" "$0/dhow" "$0/systemd"
             sha256sum "$0.tar.xz" >SHA256SUMS
             openssl dgst -sha256 -sign ../private.pem -out SHA256SUMS.sig SHA256SUMS"#;
         let name = format!("{}-{}-{ARCH}-linux", if build.is_small { "dhow-agent" } else { "dhow" }, build.version);
@@ -112,7 +117,8 @@ impl Signer {
         run(Command::new("sh")
             .current_dir(&folder)
             .args(["-ec", SCRIPT, &name, &xz_level.to_string()])
-            .arg(&build.path))?;
+            .arg(&build.path)
+            .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/systemd")))?;
         let archive_bytes = fs::metadata(folder.join(format!("{name}.tar.xz")))?.len();
         Ok(Release { folder: folder.display().to_string(), archive_bytes })
     }

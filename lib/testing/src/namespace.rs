@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io::{self, BufRead as _, BufReader};
+use std::os::fd::AsRawFd as _;
 use std::process::{Command, Stdio};
 
 use crate::process::with_context;
@@ -70,6 +71,23 @@ impl Namespace {
     /// Returns the ID of a process in the namespace.
     pub fn pid(&self) -> u32 {
         self.holder.id()
+    }
+
+    pub(crate) fn has_mounts(&self) -> bool {
+        self.kinds.contains(&"--mount")
+    }
+
+    /// Runs `work` on a thread in this network, where its sockets and child processes stay. A panic becomes an error.
+    pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+        let network = std::fs::File::open(format!("/proc/{}/ns/net", self.pid()))?;
+        // SAFETY: setns(2) takes an open descriptor, and moves only the calling thread.
+        let entered = || match unsafe { libc::setns(network.as_raw_fd(), libc::CLONE_NEWNET) } {
+            0 => Ok(work()),
+            _ => Err(io::Error::last_os_error()),
+        };
+        std::thread::scope(|scope| scope.spawn(entered).join()).unwrap_or_else(|panic| {
+            Err(io::Error::other(panic.downcast_ref::<String>().map_or("a thread panicked", String::as_str)))
+        })
     }
 
     /// Returns a command that runs in the namespace, and at most as long as the thread that spawns it.

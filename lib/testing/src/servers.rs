@@ -1,7 +1,8 @@
-//! Real database servers and brokers, each on a free loopback port and in a temporary directory.
+//! Real database servers, brokers and proxies, each on a free loopback port and in a temporary directory.
 //!
 //! PostgreSQL and MariaDB have the user `dhow` with the password `secret`, and the database `postgres` or `dhow`. The
-//! brokers accept anonymous clients.
+//! brokers accept anonymous clients. To run a server in a network of a test, start it with
+//! [`Namespace::enter`](crate::Namespace::enter), and add its addresses to the configuration.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -11,14 +12,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::{ChildExt, CommandExt, skip, wait_until};
+use crate::{ChildExt, CommandExt, Missing, wait_until};
 
 /// The user and group of the servers when the tests run as root, which PostgreSQL refuses to be.
 const NOBODY: u32 = 65_534;
 /// Another process can take a free port before the server binds it.
 const START_ATTEMPTS_MAX: usize = 3;
 /// Runs a server, and sends it the signal `$0` when standard input ends. That also happens when the test process dies.
-const SUPERVISOR: &str = r#"exec 3<&0; (read -r _ <&3; kill -s "$0" $$) & exec "$@" </dev/null 3<&-"#;
+pub(crate) const SUPERVISOR: &str = r#"exec 3<&0; (read -r _ <&3; kill -s "$0" $$) & exec "$@" </dev/null 3<&-"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerKind {
@@ -27,6 +28,10 @@ pub enum ServerKind {
     Redis,
     Mosquitto,
     Nats,
+    /// Its port has only statistics.
+    HaProxy,
+    /// It refuses everything that the configuration does not allow.
+    Squid,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,9 +62,12 @@ impl Server {
 
     #[track_caller]
     pub fn start_with(kind: ServerKind, options: ServerOptions) -> Option<Server> {
-        let Some(program) = find(kind.program()) else {
-            skip(format_args!("`{}` is not installed", kind.program()));
-            return None;
+        let program = match kind.find() {
+            Ok(program) => program,
+            Err(missing) => {
+                missing.skip();
+                return None;
+            }
         };
         let mut server = Server { kind, options, program, dir: create_dir(), port: 0, process: None };
         if let Some(name) = options.tls_name {
@@ -119,14 +127,21 @@ impl Server {
             // It saves its sessions when it exits.
             ServerKind::Mosquitto => ("TERM", "-c ", " running"),
             ServerKind::Nats => ("KILL", "-c ", "Server is ready"),
+            ServerKind::HaProxy => ("TERM", "-W -db -f ", "Loading success"),
+            // It removes its shared memory when it exits.
+            ServerKind::Squid => ("TERM", "-N -d1 -f ", "Accepting HTTP Socket connections"),
         };
         let log = File::create(self.dir.join("log")).expect("the directory is writable");
         let mut command = self.command("sh");
         command.args(["-c", SUPERVISOR, signal]).arg(&self.program);
         match flag.strip_suffix(' ') {
-            Some(flag) => command.arg(flag).arg(format!("{dir}/config")),
+            Some(flags) => command.args(flags.split(' ')).arg(format!("{dir}/config")),
             None => command.arg(format!("{flag}{dir}/config")),
         };
+        if self.kind == ServerKind::Squid {
+            // Its shared memory has this name.
+            command.args(["-n", &format!("dhow{}x{}", std::process::id(), self.port)]);
+        }
         command.stdin(Stdio::piped()).stdout(log.try_clone().expect("a file can be duplicated")).stderr(log);
         let mut process = command.spawn().expect("`sh` is installed");
         let mut has_exited = false;
@@ -154,6 +169,10 @@ impl Server {
                 write("password", "secret");
                 let program = fs::canonicalize(&self.program).expect("the program exists").with_file_name("initdb");
                 self.run(program, "-D data -U dhow --pwfile password -A scram-sha-256 -E UTF8 --no-locale --no-sync");
+                write(
+                    "data/pg_hba.conf",
+                    "host all all samenet scram-sha-256\nhost all all 127.0.0.1/32 scram-sha-256\n",
+                );
             }
             ServerKind::MariaDb => {
                 let user = "CREATE USER IF NOT EXISTS dhow IDENTIFIED BY 'secret';\nGRANT ALL ON *.* TO dhow WITH GRANT OPTION;";
@@ -162,7 +181,7 @@ impl Server {
                     "--skip-test-db --skip-name-resolve --innodb-log-file-size=4M --innodb-flush-method=nosync";
                 self.run("mariadb-install-db", &format!("--no-defaults --datadir=./data {options}"));
             }
-            ServerKind::Redis | ServerKind::Mosquitto | ServerKind::Nats => {}
+            _ => {}
         }
     }
 
@@ -191,6 +210,11 @@ impl Drop for Server {
 }
 
 impl ServerKind {
+    /// Returns the path of the server's program.
+    pub fn find(self) -> Result<PathBuf, Missing> {
+        find(self.program()).ok_or_else(|| Missing::Tool(self.program().to_owned()))
+    }
+
     fn program(self) -> &'static str {
         match self {
             ServerKind::Postgres => "postgres",
@@ -198,6 +222,8 @@ impl ServerKind {
             ServerKind::Redis => "redis-server",
             ServerKind::Mosquitto => "mosquitto",
             ServerKind::Nats => "nats-server",
+            ServerKind::HaProxy => "haproxy",
+            ServerKind::Squid => "squid",
         }
     }
 
@@ -231,6 +257,21 @@ impl ServerKind {
             ServerKind::Nats => {
                 (format!("listen: 127.0.0.1:{port}"), format!("tls {{ cert_file: \"{cert}\", key_file: \"{key}\" }}"))
             }
+            ServerKind::HaProxy => (
+                format!(
+                    "global\nmaxconn 1000\ndefaults\ntimeout connect 2s\ntimeout client 10m\ntimeout server 10m\n\
+                     listen statistics\nbind 127.0.0.1:{port}\nmode http\nstats uri /"
+                ),
+                String::new(),
+            ),
+            ServerKind::Squid => (
+                format!(
+                    "http_port 127.0.0.1:{port}\nvisible_hostname proxy\npid_filename none\naccess_log none\n\
+                     cache_log /dev/null\ncache_mem 0\npinger_enable off\ndns_nameservers 127.0.0.1\n\
+                     max_filedescriptors 1024\nshutdown_lifetime 0 seconds"
+                ),
+                String::new(),
+            ),
         };
         if has_tls { format!("{plain}\n{tls}") } else { plain }
     }

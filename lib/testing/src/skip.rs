@@ -19,6 +19,10 @@ pub enum Capability {
     Ipv6,
     /// A kernel with nftables.
     Nftables,
+    /// Loop devices, with ext4 and XFS.
+    DiskImages,
+    /// A writable hierarchy of version 2.
+    Cgroups,
     /// A writable file system in memory, such as `/dev/shm`.
     Tmpfs,
     /// The `PAGEMAP_SCAN` request of Linux 6.7.
@@ -51,6 +55,8 @@ impl Display for Missing {
             Missing::Capability(Capability::Namespaces) => "this machine does not allow creating namespaces",
             Missing::Capability(Capability::Ipv6) => "this machine has no IPv6",
             Missing::Capability(Capability::Nftables) => "this kernel does not support nftables or bridges",
+            Missing::Capability(Capability::DiskImages) => "this machine cannot mount images of ext4 and XFS",
+            Missing::Capability(Capability::Cgroups) => "this machine does not allow creating version 2 cgroups",
             Missing::Capability(Capability::Tmpfs) => "this machine has no writable tmpfs",
             Missing::Capability(Capability::PagemapScan) => "this kernel does not support PAGEMAP_SCAN",
         })

@@ -54,7 +54,7 @@
 //!
 //! Modeled, with copies of the production constants: the store's driver, a member's health and clock monitors, its
 //! handling of watches, status writes and renewals, and an agent's failover, watch, heartbeat and Pod loop. The
-//! simulation tests the design of these parts; their code is tested in their own crates and in `tests/chaos`.
+//! simulation tests the design of these parts; their code is tested in their own crates and in `tests/trial`.
 //! A certificate is only a validity interval, and a heartbeat is only a barrier.
 //!
 //! Absent from runs with agents: TLS, the members' own certificates, CA rotation, faults of the links between agents

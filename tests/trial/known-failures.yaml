@@ -1,0 +1,154 @@
+# Faults of Dhow that the trial finds, and that an open issue will fix. Remove an entry together with its fault.
+#
+# A violation that matches a pattern is reported, but does not fail a run. `cargo xtask trial --known [NAME]` plays the
+# replay, and fails unless a violation matches the first pattern. In a pattern, `a|b` stands for either word.
+#   broken: words of the violation's rule and subject
+#   saying: a part of its text
+#   after:  for each item, an event with these words since the last check
+#   since:  the same, at any earlier time of the run
+
+- name: commit-undone
+  issue: 81
+  fault: A power cut undoes a confirmed SQLite commit on a `local` claim.
+  patterns:
+    - {broken: kept lost sales|readings, after: [power-cut|flip|empty]}
+  replay: |
+    shops 1
+    +0s lull shop-a for 60s
+    +10s power-cut till-a1 for 1s
+    +10s power-cut till-a1 for 1s
+    +10s power-cut till-a1 for 1s
+    +10s power-cut till-a1 for 1s
+    +10s power-cut till-a1 for 1s
+
+- name: good-backup-unrestorable
+  issue: 81
+  fault: One damaged image makes a backup that is reported as good unrestorable.
+  patterns:
+    - {broken: kept backup, saying: is damaged, since: [flip server/registry/blobs]}
+  replay: |
+    shops 0
+    +0s flip control-1 server/registry/blobs 1 for 1s
+    +5s flip control-2 server/registry/blobs 1 for 1s
+    +5s flip control-3 server/registry/blobs 1 for 1s
+    +0s check
+    +0s backup
+
+- name: replicated-claim-closed-offline
+  issue: 81
+  fault: After a power cut, a Site's replicated claim stays closed until a control node returns.
+  patterns:
+    - {broken: serving replicated-sales, after: [uplink, power-cut|flip|empty]}
+  replay: |
+    shops 1
+    +0s uplink shop-a down for 90s
+    +5s power-cut shop-a for 3s
+
+- name: failing-requests-unreported
+  issue: 82
+  fault: The status has no error while a program answers every request with 500.
+  patterns:
+    - {broken: honest orders|readings, after: [web-password|database]}
+    - {broken: honest sales|replicated-sales, after: [checkout-errors]}
+  replay: |
+    shops 0
+    +0s configure web-password for 150s
+
+- name: full-claim-unreported
+  issue: 82
+  fault: The status has no error while a full claim refuses every write.
+  patterns:
+    - {broken: honest replicated-sales, after: [full-claim]}
+  replay: |
+    shops 1
+    +0s full-claim shop-a for 145s
+
+- name: deleted-series-stay
+  issue: 82
+  fault: The metric series of deleted workloads stay.
+  patterns:
+    - {broken: steady series, after: [previews]}
+  replay: |
+    shops 0
+    +0s previews 20
+
+- name: late-agent-takes-fleet
+  issue: 83
+  fault: An agent that loses its link after its wave reaches every shop, and cannot be taken back.
+  patterns:
+    - {broken: contained agents, after: [update-agents late]}
+    - {broken: contained visit, after: [update-agents late]}
+    - {broken: serving|honest management|readings, after: [update-agents late]}
+  replay: |
+    +0s update-agents late for 400s
+
+- name: config-skips-waves
+  issue: 83
+  fault: A bad ConfigMap reaches shops that no wave has reached.
+  patterns:
+    - {broken: contained checkout, after: [configure checkout-crash]}
+  replay: |
+    shops 2
+    +0s configure checkout-crash for 130s
+    +20s night till-b1 for 3s
+
+- name: failing-release-takes-fleet
+  issue: 83
+  fault: A release whose Pods are ready, but whose requests all fail, passes every wave.
+  patterns:
+    - {broken: contained checkout, after: [checkout-errors]}
+  replay: |
+    shops 2
+    +0s release checkout-errors for 90s
+
+- name: messages-to-wrong-handler
+  issue: 84
+  fault: After a new MQTT trigger, messages go to the wrong component.
+  patterns:
+    - {broken: kept misplaced|lost readings, since: [gateway-new-trigger]}
+  replay: |
+    shops 1
+    +0s release gateway-new-trigger
+
+- name: evicted-for-good
+  issue: 84
+  fault: A device evicts a Pod when its disk is nearly full, and does not start it again while it is offline.
+  patterns:
+    - {broken: serving|honest gateway|sales|replicated-sales|readings|cronjob, after: [low-disk till-a1|till-a2|till-b1|till-b2|till-c1|till-c2]}
+  replay: |
+    shops 1
+    +20s uplink shop-a down for 180s
+    +5s low-disk till-a1 for 35s
+
+- name: cron-trigger-stops
+  issue: 84
+  fault: A cron trigger stops when the clock is set back.
+  patterns:
+    - {broken: serving|honest readings, after: [clock]}
+  replay: |
+    shops 1
+    +0s clock till-a1 +2h for 10s
+
+- name: removed-control-node-founds-cluster
+  issue: 85
+  fault: Under systemd, a removed control node restarts and founds an empty cluster at its old address.
+  patterns:
+    - {broken: serving api|management|new-pods, after: [replace control-1]}
+  replay: |
+    shops 0
+    systemd
+    +0s replace control-1 for 100s
+
+- name: link-stays-with-lost-control-node
+  issue: 88
+  fault: Behind a load balancer, a device keeps its only link to a control node that is out of service.
+  patterns:
+    - broken: serving|honest management|readings
+      after: [partition|full-disk|clock control-1|control-2|control-3]
+  replay: |
+    shops 1
+    +0s partition control-1 servers both for 70s
+    +0s check
+    +0s partition control-2 servers both for 70s
+    +0s check
+    +0s partition control-3 servers both for 70s

@@ -1,0 +1,421 @@
+//! The events of a trial, and their text: `+DELAY ACTION [for DURATION | until served]` on each line.
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use clap::{Parser, ValueEnum};
+use std::path::{Component, Path};
+use std::time::Duration;
+
+use super::host::{Host, SHOPS, Shop, Target};
+
+/// Longer runs could fill the claims without a fault.
+pub(super) const MINUTES_MAX: u64 = 120;
+
+/// Each update takes the next major version, which must stay one digit long.
+pub(super) const AGENT_UPDATES_MAX: usize = 9;
+
+/// A list of events, with the deployment that it needs.
+#[derive(Clone, Debug)]
+pub(super) struct Script {
+    pub(super) shops: &'static [Shop],
+    pub(super) has_systemd: bool,
+    pub(super) events: Vec<Event>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Event {
+    /// The time since the previous event began, or since the previous check ended.
+    pub(super) delay: Duration,
+    pub(super) action: Action,
+    pub(super) length: Length,
+    /// The line without its delay.
+    pub(super) text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Length {
+    Fixed(Duration),
+    /// Until each client that should survive the event has been served.
+    UntilServed,
+}
+
+/// The events of a list. A TARGET is a machine, a shop, `shops` or `all`.
+#[derive(Clone, Debug, PartialEq, Eq, Parser)]
+#[command(name = "", no_binary_name = true, disable_help_flag = true, disable_help_subcommand = true)]
+#[command(subcommand_value_name = "EVENT", help_template = "{about}\n\n{subcommands}")]
+pub enum Action {
+    /// TARGET: loses its power, and with it all unsynced writes
+    PowerCut { target: Target },
+    /// TARGET: is shut down in order
+    Night { target: Target },
+    /// TARGET: its service gets SIGKILL
+    Kill { target: Target },
+    /// TARGET: its service gets SIGSTOP
+    Stop { target: Target },
+    /// HOST servers|everybody both|inbound|outbound: a machine of the cloud loses these packets
+    Partition { host: Host, peers: Peers, direction: Direction },
+    /// HOST tcp|udp: a machine of the cloud loses all packets of one protocol
+    Block { host: Host, protocol: Protocol },
+    /// SHOP down|lossy|slow|flapping|portal|no-udp|modem: a fault of the shop's uplinks
+    Uplink { shop: Shop, fault: UplinkFault },
+    /// TARGET: its disk is kept full
+    FullDisk { target: Target },
+    /// TARGET: its disk is kept just over 95 % full
+    LowDisk { target: Target },
+    /// WORKER slow|hung|hung-syncs|failing-writes|failing-syncs: a fault of the disk with its volumes
+    Disk { host: Host, fault: DiskFault },
+    /// TARGET +2h|-3d|1970: its clock steps, and steps back at the end
+    Clock {
+        target: Target,
+        #[arg(allow_hyphen_values = true, value_parser = parse_step)]
+        step: ClockStep,
+    },
+    /// TARGET PATH NUMBER: a power cut, and a flipped bit in a file below this path of the data directory
+    Flip { target: Target, path: String, number: u64 },
+    /// TARGET PATH: a power cut, after which this file of the data directory is empty
+    Empty { target: Target, path: String },
+    /// SHOP: its broker is stopped
+    Broker { shop: Shop },
+    /// PostgreSQL crashes
+    Database,
+    /// SHOP: a file fills its replicated claim
+    FullClaim { shop: Shop },
+    /// SHOP: only local sales go on, so no other write syncs the first device's disk
+    Lull { shop: Shop },
+    /// checkout|checkout-crash|checkout-errors|gateway|gateway-new-trigger: a bad one is rolled back at the end
+    Release { release: Release },
+    /// checkout|checkout-crash|web|web-password: a change of settings; a bad one is rolled back at the end
+    Configure { change: Change },
+    /// good|exits|hangs|late: a new version of the devices' agents; a bad one is undone at the end
+    UpdateAgents { version: AgentVersion },
+    /// All machines go from the binary of --from to the tested one
+    Upgrade,
+    /// A backup with volumes to S3, and a rehearsal of its restore
+    Backup,
+    /// All control nodes are lost, and restored from a new backup
+    Restore,
+    /// HOST: a new machine takes the place of a device or a control node
+    Replace { host: Host },
+    /// ca|token|encryption: a rotation of this key
+    Rotate { key: Key },
+    /// COUNT: the second team creates and deletes this many namespaces
+    Previews {
+        #[arg(value_parser = clap::value_parser!(u32).range(1..=5000))]
+        count: u32,
+    },
+    /// NAME primary|copy NUMBER: a scenario for the workers' replicated volume, with checks of its own
+    Scenario { scenario: Scenario, role: Role, number: u64 },
+    /// Waits until all events have ended and service has returned, and looks for every confirmed write
+    Check,
+    /// A check, and then the five minutes after which no error may be reported
+    Quiet,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Peers {
+    Servers,
+    Everybody,
+}
+
+/// The packets that a partition drops, as seen from the faulty host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Direction {
+    Both,
+    Inbound,
+    Outbound,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Protocol {
+    Tcp,
+    Udp,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum UplinkFault {
+    Down,
+    Lossy,
+    Slow,
+    Flapping,
+    /// A server that speaks no TLS answers in place of the control nodes.
+    Portal,
+    NoUdp,
+    /// The router's uplink and its routes disappear, and the modem remains.
+    Modem,
+}
+
+/// Reads are not affected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum DiskFault {
+    Slow,
+    Hung,
+    HungSyncs,
+    FailingWrites,
+    FailingSyncs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClockStep {
+    Seconds(i64),
+    To1970,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Release {
+    Checkout,
+    CheckoutCrash,
+    /// Passes its probes, and fails every sale.
+    CheckoutErrors,
+    Gateway,
+    GatewayNewTrigger,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Change {
+    Checkout,
+    CheckoutCrash,
+    Web,
+    WebPassword,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum AgentVersion {
+    Good,
+    Exits,
+    Hangs,
+    /// Loses its link some time after each start.
+    Late,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Key {
+    Ca,
+    Token,
+    Encryption,
+}
+
+/// A fault of a node of the replicated volume, or an operator's action on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Scenario {
+    Kill,
+    Stop,
+    CutOff,
+    NoInbound,
+    NoOutbound,
+    NoTcp,
+    NoUdp,
+    FullDisk,
+    SlowDisk,
+    HungDisk,
+    HungSyncs,
+    FailingWrites,
+    FailingSyncs,
+    Flurry,
+    Rollback,
+    LateMount,
+    Restore,
+    RestorePending,
+    DeleteNode,
+    DeleteLastCopy,
+    RemoveNode,
+    RemoveLastCopy,
+    Drain,
+    DrainLastCopy,
+    Promote,
+}
+
+/// The node at which a scenario is aimed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Role {
+    Primary,
+    Copy,
+}
+
+impl Script {
+    /// Reads a list. Before its events, `shops N` can leave out shops, and `systemd` acts like `--systemd`.
+    pub(super) fn parse(text: &str) -> anyhow::Result<Self> {
+        let mut script = Self { shops: &SHOPS, has_systemd: false, events: Vec::new() };
+        for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+            let line = line.split('#').next().unwrap_or_default().trim();
+            script.add(line).with_context(|| format!("line {}, `{line}`", index + 1))?;
+        }
+        Ok(script)
+    }
+
+    fn add(&mut self, line: &str) -> anyhow::Result<()> {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [] => {}
+            ["systemd"] | ["shops", _] if !self.events.is_empty() => bail!("it must come before the first event"),
+            ["systemd"] => self.has_systemd = true,
+            ["shops", count] => {
+                self.shops = count.parse().ok().and_then(|count| SHOPS.get(..count)).context("the limit is 3 shops")?;
+            }
+            _ => {
+                let event = Event::parse(line)?;
+                event.action.check(self.shops)?;
+                self.events.push(event);
+                let updates = self.events.iter().filter(|event| matches!(event.action, Action::UpdateAgents { .. }));
+                ensure!(updates.count() <= AGENT_UPDATES_MAX, "the limit is {AGENT_UPDATES_MAX} updates of agents");
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn has(&self, is_wanted: impl Fn(&Action) -> bool) -> bool {
+        self.events.iter().any(|event| is_wanted(&event.action))
+    }
+}
+
+impl Event {
+    pub(super) fn parse(line: &str) -> anyhow::Result<Self> {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let delay = words.first().and_then(|word| word.strip_prefix('+'));
+        let delay = parse_duration(delay.context("an event starts with its delay, such as `+5s`")?)?;
+        let (action, length) = match &words[1..] {
+            [action @ .., "for", time] => (action, Some(Length::Fixed(parse_duration(time)?))),
+            [action @ .., "until", "served"] => (action, Some(Length::UntilServed)),
+            action => (action, None),
+        };
+        let action = Action::try_parse_from(action).map_err(|error| {
+            let text = error.to_string();
+            let reason: Vec<&str> = text.lines().take_while(|line| !line.is_empty()).map(str::trim).collect();
+            anyhow!("{}; `cargo xtask trial --help` lists the events", reason.join(" ").trim_start_matches("error: "))
+        })?;
+        ensure!(length.is_some() || !action.lasts(), "it needs a length: `for DURATION` or `until served`");
+        ensure!(length.is_none() || action.lasts(), "it takes no length");
+        let length = length.unwrap_or(Length::Fixed(Duration::ZERO));
+        let is_short = |time: Duration| time <= Duration::from_secs(MINUTES_MAX * 60);
+        ensure!(is_short(delay) && length.fixed().is_none_or(is_short), "the limit is {MINUTES_MAX} minutes");
+        Ok(Self { delay, action, length, text: words[1..].join(" ") })
+    }
+
+    pub(super) fn line(&self) -> String {
+        format!("+{}s {}", self.delay.as_secs(), self.text)
+    }
+}
+
+impl Length {
+    pub(super) fn fixed(self) -> Option<Duration> {
+        if let Length::Fixed(time) = self { Some(time) } else { None }
+    }
+}
+
+impl Action {
+    /// Returns true for the actions of a person, who does one thing at a time.
+    pub(super) fn is_operation(&self) -> bool {
+        use Action::*;
+        matches!(self, Release { .. } | Configure { .. } | UpdateAgents { .. } | Upgrade | Backup | Restore)
+            || matches!(self, Replace { .. } | Rotate { .. } | Previews { .. } | Scenario { .. })
+    }
+
+    /// Returns true for a bad version that goes out in waves.
+    pub(super) fn is_bad_rollout(&self) -> bool {
+        match self {
+            Action::Release { release } => matches!(release, Release::CheckoutCrash | Release::CheckoutErrors),
+            Action::Configure { change } => *change == Change::CheckoutCrash,
+            Action::UpdateAgents { version } => *version != AgentVersion::Good,
+            _ => false,
+        }
+    }
+
+    /// Returns true if the workers need a disk of their own for volumes.
+    pub(super) fn needs_volume_disks(&self) -> bool {
+        matches!(self, Action::Disk { .. } | Action::Scenario { .. })
+    }
+
+    pub(super) fn needs_s3(&self) -> bool {
+        matches!(self, Action::Backup | Action::Restore | Action::Replace { host: Host::Device(..) })
+    }
+
+    fn lasts(&self) -> bool {
+        match self {
+            Action::Check | Action::Quiet => false,
+            Action::Replace { .. } | Action::Scenario { .. } | Action::Configure { change: Change::WebPassword } => {
+                true
+            }
+            _ => !self.is_operation() || self.is_bad_rollout(),
+        }
+    }
+
+    /// Refuses an action that is impossible with these shops.
+    fn check(&self, shops: &[Shop]) -> anyhow::Result<()> {
+        use Action::*;
+        let target = match self {
+            Partition { host, .. } | Block { host, .. } if host.shop().is_some() => bail!("use `uplink` for a device"),
+            Disk { host: Host::Server(_) | Host::Device(..), .. } => bail!("only a worker has this disk"),
+            Replace { host: Host::Worker(_) } => bail!("only a device or a control node can be replaced"),
+            Uplink { shop, fault: UplinkFault::Modem } if shop.has_proxy() => bail!("{shop} has no modem"),
+            Flip { path, .. } | Empty { path, .. }
+                if !Path::new(path).components().all(|part| matches!(part, Component::Normal(_))) =>
+            {
+                bail!("the path must be relative to the data directory, and stay in it")
+            }
+            PowerCut { target } | Night { target } | Kill { target } | Stop { target } | FullDisk { target } => *target,
+            LowDisk { target } | Clock { target, .. } | Flip { target, .. } | Empty { target, .. } => *target,
+            Uplink { shop, .. } | Broker { shop } | FullClaim { shop } | Lull { shop } => Target::Shop(*shop),
+            Replace { host } => Target::Host(*host),
+            Release { .. } | UpdateAgents { .. } => Target::Shops,
+            Configure { change: Change::Checkout | Change::CheckoutCrash } => Target::Shops,
+            _ => Target::All,
+        };
+        ensure!(Host::all(shops).any(|host| target.includes(host)), "it needs more than `shops {}`", shops.len());
+        Ok(())
+    }
+}
+
+fn parse_duration(text: &str) -> anyhow::Result<Duration> {
+    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
+    let seconds =
+        units.iter().find_map(|(unit, size)| Some(u64::from(text.strip_suffix(*unit)?.parse::<u32>().ok()?) * size));
+    seconds.map(Duration::from_secs).with_context(|| format!("`{text}` is not a duration, such as 30s, 5m, 2h or 3d"))
+}
+
+fn parse_step(text: &str) -> anyhow::Result<ClockStep> {
+    let seconds = |text| parse_duration(text).map(|time| time.as_secs().cast_signed());
+    match (text.strip_prefix('+'), text.strip_prefix('-')) {
+        (Some(time), _) => Ok(ClockStep::Seconds(seconds(time)?)),
+        (_, Some(time)) => Ok(ClockStep::Seconds(-seconds(time)?)),
+        _ if text == "1970" => Ok(ClockStep::To1970),
+        _ => bail!("a step starts with + or -, or is 1970"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_is_read_as_people_save_it() {
+        let text = "\u{feff}shops 1\r\nsystemd\r\n\r\n# late\r\n+1m\tclock  till-a2 -3d for 90s # back\r\n+0s check";
+        let script = Script::parse(text).unwrap();
+        assert_eq!((script.shops.len(), script.has_systemd), (1, true));
+        let lines: Vec<String> = script.events.iter().map(Event::line).collect();
+        assert_eq!(lines, ["+60s clock till-a2 -3d for 90s", "+0s check"]);
+        let target = Target::Host(SHOPS[0].devices()[1]);
+        assert_eq!(script.events[0].action, Action::Clock { target, step: ClockStep::Seconds(-259_200) });
+    }
+
+    #[test]
+    fn a_bad_line_is_named_with_its_remedy() {
+        for (text, expected) in [
+            ("power-cut all for 1s", "line 1, `power-cut all for 1s`: an event starts with its delay"),
+            ("\n+1s power-cut all", "line 2, `+1s power-cut all`: it needs a length"),
+            ("+1s backup for 1s", "it takes no length"),
+            ("+1s", "lists the events"),
+            ("+1s explode all for 1s", "unrecognized subcommand 'explode'"),
+            ("+1s kill till-d1 for 1s", "the machines are"),
+            ("+1s uplink shop-a wet for 1s", "possible values: down"),
+            ("+1 check", "`1` is not a duration"),
+            ("+3h check", "the limit is 120 minutes"),
+            ("+1s flip all ../x 1 for 1s", "stay in it"),
+            ("+1s empty all /etc/passwd for 1s", "stay in it"),
+            ("+1s uplink shop-c modem for 1s", "no modem"),
+            ("shops 1\n+1s night shop-b for 1s", "more than `shops 1`"),
+            ("shops 4", "the limit is 3 shops"),
+            ("+1s check\nshops 1", "before the first event"),
+            (&"+1s update-agents good\n".repeat(10), "line 10"),
+        ] {
+            let error = format!("{:#}", Script::parse(text).unwrap_err());
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+}

@@ -1,0 +1,120 @@
+use super::super::event::Script;
+use super::super::host::SHOPS;
+use super::*;
+
+/// A client, and the seconds in which it fails.
+type Failure = (&'static str, std::ops::Range<u64>);
+
+/// Plays events for 15 minutes, with an attempt of each client in each second, and returns the violations.
+fn judge(events: &str, failures: &[Failure], errors: &[&str]) -> String {
+    let (mut judge, mut begin, mut ends) = (Judge::new(&SHOPS), 0, Vec::new());
+    let events = Script::parse(&events.replace("; ", "\n")).unwrap().events;
+    let begins: Vec<u64> = events
+        .iter()
+        .map(|event| {
+            begin += event.delay.as_secs();
+            begin
+        })
+        .collect();
+    let errors: Vec<String> = errors.iter().map(|error| (*error).to_owned()).collect();
+    let clients: Vec<(Client, String)> = Client::all(&SHOPS).into_iter().map(|it| (it, it.to_string())).collect();
+    judge.start(Duration::ZERO);
+    for second in 0..900 {
+        let now = Duration::from_secs(second);
+        for (event, _) in events.iter().zip(&begins).filter(|(_, begin)| **begin == second) {
+            ends.push((now + event.length.fixed().unwrap(), judge.begin(now, event.action.clone())));
+        }
+        ends.iter().filter(|(end, _)| *end == now).for_each(|(_, id)| judge.end(now, *id));
+        for (client, name) in &clients {
+            let fails = failures.iter().any(|(failing, time)| failing == name && time.contains(&second));
+            judge.attempt(*client, Period { begin: now, end: now }, if fails { Err(String::new()) } else { Ok(()) });
+        }
+        if judge.wants_status(now) {
+            judge.status(now, Some(&errors));
+        }
+    }
+    judge.violations.iter().map(|it| format!("{} {}", it.rule, it.subject)).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn service_must_last_or_return_in_time() {
+    let offline_cut = "+0s uplink shop-a down for 200s; +10s power-cut till-a1 for 10s";
+    let two_servers = "+0s kill control-1 for 100s; +0s stop control-2 for 100s";
+    for (events, client, time, passes) in [
+        ("", "sales till-a1", 5..6, false),
+        ("", "orders", 5..7, true),
+        ("", "orders", 5..8, false),
+        ("+0s uplink shop-a down for 100s", "sales till-a1", 5..6, false),
+        ("+0s uplink shop-a down for 100s", "readings shop-a", 0..210, true),
+        ("+0s uplink shop-a down for 100s", "readings shop-b", 5..6, false),
+        ("+0s uplink shop-a modem for 100s", "readings shop-a", 0..50, true),
+        ("+0s uplink shop-a modem for 100s", "readings shop-a", 0..70, false),
+        (offline_cut, "replicated-sales shop-a", 10..80, true),
+        (offline_cut, "replicated-sales shop-a", 10..90, false),
+        (offline_cut, "sales till-a2", 10..11, false),
+        ("+0s kill control-1 for 100s", "api", 0..40, true),
+        ("+0s kill control-1 for 100s", "api", 0..60, false),
+        ("+0s kill control-1 for 100s", "new-pods worker-1", 5..6, false),
+        (two_servers, "api", 0..110, true),
+        (two_servers, "orders", 0..10, false),
+        ("+0s kill worker-1 for 200s", "orders", 0..80, true),
+        ("+0s kill worker-1 for 200s", "orders", 0..100, false),
+        ("+0s clock till-a1 +2h for 10s", "sales till-a1", 5..6, false),
+        ("+0s full-disk worker-1 for 10s", "new-pods worker-1", 300..390, true),
+    ] {
+        let expected = if passes { String::new() } else { format!("serving {client}") };
+        assert_eq!(judge(events, &[(client, time.clone())], &[]), expected, "{events}: {client} {time:?}");
+    }
+}
+
+#[test]
+fn a_bad_version_may_stop_only_the_shops_of_its_waves() {
+    let (a, b) = (("sales till-a1", 0..100), ("sales till-b1", 20..100));
+    let bad = "+0s configure checkout-crash for 100s";
+    let dark = |shops: usize| {
+        ["management till-a1", "management till-b1", "management till-c2"].map(|it| (it, 0..100))[..shops].to_vec()
+    };
+    for (events, failures, expected) in [
+        (bad, vec![a.clone(), ("sales till-a2", 0..100)], ""),
+        (bad, vec![a.clone(), ("sales till-b1", 20..30)], ""),
+        (bad, vec![a.clone(), b.clone()], "contained checkout"),
+        (&format!("{bad}; +20s night shop-b for 50s"), vec![a, b], ""),
+        ("+0s update-agents exits for 100s", dark(2), "contained agents"),
+        ("+0s update-agents late for 100s", dark(2), ""),
+        ("+0s update-agents late for 100s", dark(3), "contained agents"),
+    ] {
+        assert_eq!(judge(events, &failures, &[]), expected, "{events}: {failures:?}");
+    }
+}
+
+#[test]
+fn the_status_names_a_long_failure_and_is_quiet_afterward() {
+    let outage = "+0s database for 800s";
+    for (events, client, time, error, expected) in [
+        (outage, "orders", 0..115, None, ""),
+        (outage, "orders", 0..130, None, "honest orders"),
+        (outage, "orders", 0..130, Some("Deployment default/web: its requests fail"), ""),
+        (outage, "orders", 0..130, Some("Deployment default/webhook: its requests fail"), "honest orders"),
+        ("+0s night shop-a for 800s", "sales till-a1", 0..800, None, ""),
+        ("+0s full-claim shop-a for 800s", "replicated-sales shop-a", 0..130, Some("Node till-a2"), ""),
+        (
+            "+0s full-claim shop-a for 800s",
+            "replicated-sales shop-a",
+            0..130,
+            Some("book-b"),
+            "honest replicated-sales shop-a",
+        ),
+        ("+0s database for 500s", "orders", 0..1, Some("Job default/tick: it failed"), "honest alarm"),
+    ] {
+        assert_eq!(
+            judge(events, &[(client, time.clone())], error.as_slice()),
+            expected,
+            "{events}: {time:?} {error:?}"
+        );
+    }
+}
+
+#[test]
+fn only_growth_beyond_the_allowance_counts() {
+    assert_eq!(growth([1 << 30, 100, 0, 100], [0, 116, 1 << 20, 161]), [("series", 61)]);
+}

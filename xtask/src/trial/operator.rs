@@ -1,0 +1,234 @@
+//! The operator, who uses only the commands of the guides: installs the deployment, and changes and repairs it.
+
+mod backups;
+mod previews;
+mod rollouts;
+
+use anyhow::{Context as _, bail};
+use dhow_testing::Seaweed;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+pub(super) use backups::Backup;
+
+use super::api::Printed;
+use super::clients::TOPICS;
+use super::event::{Action, AgentVersion, Event, Key, Length};
+use super::expectation::{Client, RECOVERY};
+use super::host::{Host, SERVERS, Target, WORKERS};
+use super::run::Trial;
+use super::testbed::Testbed;
+use super::volumes;
+use crate::cargo;
+use crate::trial_release::Build;
+
+/// The time for which a failing command is repeated after the last fault has ended.
+const PATIENCE: Duration = Duration::from_secs(180);
+const RETRY: Duration = Duration::from_secs(1);
+
+/// What the operator remembers.
+pub(super) struct Operator {
+    /// Makes the names of versions, backups and namespaces unique.
+    serial: u32,
+    /// The version that the tills should run.
+    checkout: u32,
+    topics: Vec<&'static str>,
+    /// The version that the devices' agents should run, and the latest one that was built.
+    agents: String,
+    latest: Build,
+    s3: Option<Seaweed>,
+}
+
+impl Operator {
+    pub(super) fn new(testbed: &Testbed) -> Self {
+        let (agents, latest) = (testbed.releases.first.version.clone(), testbed.releases.tested.clone());
+        Self { serial: 0, checkout: 0, topics: TOPICS.to_vec(), agents, latest, s3: None }
+    }
+
+    fn next_serial(&mut self) -> u32 {
+        self.serial += 1;
+        self.serial
+    }
+}
+
+impl Trial<'_> {
+    pub(super) fn install(&self) -> anyhow::Result<()> {
+        let testbed = &self.testbed;
+        if testbed.has_systemd {
+            testbed.releases.pack(&testbed.releases.first)?;
+        }
+        testbed.start_control_plane(None)?;
+        std::os::unix::fs::symlink(cargo::root()?.join("tests/trial/chart"), testbed.dir.join("chart"))?;
+        std::fs::copy(cargo::root()?.join("tests/guests/tool.wasm"), testbed.dir.join("tool.wasm"))?;
+        self.insist(|| testbed.push_program(0))?;
+        self.command("dhow push tool.wasm tool:0")?;
+        let letters: Vec<String> = testbed.shops.iter().map(|shop| shop.0.to_string()).collect();
+        let in_shops = format!("--namespace shops --create-namespace --set shops={{{}}}", letters.join(","));
+        if !letters.is_empty() {
+            self.insist(|| testbed.push_gateway(0, &TOPICS))?;
+            // Tokens need the Sites.
+            self.command(&format!("helm upgrade --install shops chart {in_shops}"))?;
+        }
+        std::thread::scope(|scope| {
+            let agents = testbed.hosts().filter(|host| !host.is_server());
+            let joins: Vec<_> = agents.map(|host| scope.spawn(move || self.join(host))).collect();
+            joins.into_iter().try_for_each(|join| join.join().expect("a join does not panic"))
+        })?;
+        self.command("helm upgrade --install web chart")?;
+        self.command("helm upgrade --install cloud chart")?;
+        if !letters.is_empty() {
+            self.command(&format!("helm upgrade --install checkout chart {in_shops}"))?;
+            self.command(&format!("helm upgrade --install gateway chart {in_shops} --set image=gateway:0"))?;
+        }
+        Ok(())
+    }
+
+    /// Devices know only the load balancer. Each worker starts with another control node.
+    pub(super) fn join(&self, host: Host) -> anyhow::Result<()> {
+        let through = if let Host::Worker(number) = host { Some(Host::Server(number)) } else { None };
+        self.insist(|| self.testbed.join(host, through))
+    }
+
+    pub(super) fn operate(&self, operator: &mut Operator, event: &Event) -> anyhow::Result<()> {
+        match event.action {
+            Action::Release { release } => self.release(operator, release, event.length),
+            Action::Configure { change } => self.configure(operator, change, event.length),
+            Action::UpdateAgents { version } => self.update_agents(operator, version, event.length),
+            Action::Upgrade => self.upgrade(operator),
+            Action::Backup => self.back_up(operator).map(drop),
+            Action::Restore => self.insist_on_backup(operator).and_then(|backup| self.restore(&backup)),
+            Action::Replace { host } if host.is_server() => self.replace_server(host, event.length),
+            Action::Replace { host } => self.replace_device(operator, host, event.length),
+            Action::Rotate { key } => self.rotate(key),
+            Action::Previews { count } => self.previews(operator, count),
+            Action::Scenario { scenario, role, number } => volumes::play(
+                self,
+                volumes::Step { scenario, role, number, hold: event.length.fixed().unwrap_or_default() },
+            ),
+            _ => bail!("it is not an operation"),
+        }
+    }
+
+    /// Follows "Remove a control node", and then "Grow to three control nodes" with a new machine.
+    fn replace_server(&self, server: Host, length: Length) -> anyhow::Result<()> {
+        let machine = self.testbed.machine(server);
+        let build = machine.service()?.build;
+        self.insist(|| self.testbed.check_members())?;
+        self.command(&format!("dhow member remove {server}"))?;
+        // The guide says that it stops. Only a real supervisor starts it again.
+        self.sleep(Duration::from_secs(5))?;
+        if !self.testbed.has_systemd {
+            machine.stop(libc::SIGTERM)?;
+        }
+        self.insist(|| machine.remove(""))?;
+        self.hold(length, self.journal.now())?;
+        machine.cut_power().and_then(|()| machine.replace()).and_then(|()| machine.power_on())?;
+        self.insist(|| self.testbed.join_server(server, &build))?;
+        self.insist(|| self.testbed.check_members())
+    }
+
+    /// Follows "Rotate keys". Every node must have seen a new CA before the old one goes.
+    fn rotate(&self, key: Key) -> anyhow::Result<()> {
+        let command = match key {
+            Key::Encryption => return self.command("dhow encryption rotate").map(drop),
+            Key::Token => "dhow certificate rotate-token-key",
+            Key::Ca => "dhow certificate rotate-ca",
+        };
+        self.command(command)?;
+        self.wait_for_calm()?;
+        let renew =
+            || self.insist(|| self.testbed.copy_credentials(SERVERS[0]).and_then(|()| self.testbed.check_members()));
+        self.insist(|| renew().and_then(|()| self.testbed.api.run(&format!("{command} --finish"))))?;
+        renew()
+    }
+
+    /// Does what a person on site would: restarts the machines of these clients, and removes the updates of a device
+    /// that cannot be reached.
+    pub(super) fn visit(&self, clients: &[Client]) -> anyhow::Result<()> {
+        let mut targets: Vec<Target> =
+            clients.iter().map(|client| client.shop().map_or(Target::All, Target::Shop)).collect();
+        targets.dedup();
+        self.dump(&format!("visit-{}", self.rounds.lock().len()));
+        self.journal.note("a person visits the machines that still fail");
+        let hosts: Vec<Host> =
+            self.testbed.hosts().filter(|host| targets.iter().any(|it| it.includes(*host))).collect();
+        let night = Action::Night { target: Target::All };
+        self.during(&night, || {
+            for host in hosts {
+                let machine = self.testbed.machine(host);
+                machine.shut_down()?;
+                if clients.contains(&Client::Management(host)) {
+                    machine.remove("updates")?;
+                }
+                machine.power_on()?;
+            }
+            // A device without its updates fetches the wanted version again.
+            if clients.iter().any(|client| matches!(client, Client::Management(_))) {
+                let _returned = self.wait_for_agents(&self.operator.lock().agents, RECOVERY);
+            }
+            Ok(())
+        })
+    }
+
+    /// Waits until no fault lasts and all clients are served, or should be.
+    fn wait_for_calm(&self) -> anyhow::Result<()> {
+        while self.has_faults() {
+            self.sleep(RETRY)?;
+        }
+        self.wait_for_service(self.journal.now(), Some(RECOVERY)).map(drop)
+    }
+
+    /// Runs a command line until it succeeds.
+    pub(super) fn command(&self, line: &str) -> anyhow::Result<Printed> {
+        self.journal.record(&format!("  $ {line}"));
+        self.insist(|| self.testbed.api.run(line))
+    }
+
+    fn insist<T>(&self, attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+        self.insist_for(PATIENCE, attempt)
+    }
+
+    /// Repeats an attempt until it succeeds, or has failed for this long without a fault.
+    fn insist_for<T>(&self, patience: Duration, mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let (mut since, mut noted) = (Instant::now(), String::new());
+        loop {
+            let error = match attempt() {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            if self.has_faults() {
+                since = Instant::now();
+            } else if since.elapsed() >= patience {
+                return Err(error).with_context(|| format!("for {} s without a fault", patience.as_secs()));
+            }
+            if std::mem::replace(&mut noted, format!("{error:#}")) != noted {
+                self.journal.record(&format!("  again after: {noted}"));
+            }
+            self.sleep(RETRY)?;
+        }
+    }
+
+    fn has_faults(&self) -> bool {
+        self.faults.load(Ordering::Relaxed) > 0
+    }
+
+    /// Follows "Upgrade several machines": one machine of the cloud at a time, and then the devices in waves.
+    fn upgrade(&self, operator: &mut Operator) -> anyhow::Result<()> {
+        let (releases, testbed) = (&self.testbed.releases, &self.testbed);
+        releases.pack(&releases.tested)?;
+        for host in SERVERS.into_iter().chain(WORKERS) {
+            let mut service = testbed.machine(host).service()?;
+            service.build = releases.tested.clone();
+            self.during(&Action::Night { target: Target::Host(host) }, || {
+                self.insist(|| testbed.machine(host).install(service.clone()))?;
+                self.insist(|| testbed.check_members())
+            })?;
+            self.wait_for_calm()?;
+        }
+        if testbed.shops.is_empty() {
+            return Ok(());
+        }
+        let update = Action::UpdateAgents { version: AgentVersion::Good };
+        self.during(&update, || self.roll_out_agents(operator, &releases.tested.version))
+    }
+}
