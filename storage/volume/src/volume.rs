@@ -375,19 +375,17 @@ impl Volume {
     /// Sets whether the database in the directory `dir` may show a commit that is not confirmed. The mark outlives a writer
     /// that fails or is cancelled.
     pub fn set_in_doubt(&self, dir: FileId, is_in_doubt: bool) {
-        if self.is_replicated {
-            let in_doubt = &mut self.state.lock().in_doubt;
-            if is_in_doubt {
-                in_doubt.insert(dir)
-            } else {
-                in_doubt.remove(&dir)
-            };
-        }
+        let in_doubt = &mut self.state.lock().in_doubt;
+        if is_in_doubt {
+            in_doubt.insert(dir)
+        } else {
+            in_doubt.remove(&dir)
+        };
     }
 
     /// Returns the mark of [`set_in_doubt`](Self::set_in_doubt).
     pub fn is_in_doubt(&self, dir: FileId) -> bool {
-        self.is_replicated && self.state.lock().in_doubt.contains(&dir)
+        self.state.lock().in_doubt.contains(&dir)
     }
 
     fn wait_blocking(&self, is_done: impl Fn(&State) -> bool) -> io::Result<()> {

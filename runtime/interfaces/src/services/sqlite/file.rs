@@ -97,18 +97,15 @@ impl Context {
         receiver.try_recv().unwrap_or_else(|_| Err(closed()))
     }
 
-    /// Ends a transaction that has written. On a replicated volume, it waits here for the copies, and not in each of its
-    /// syncs: a copy always has a prefix of the changes, which is all that the earlier syncs are for.
+    /// Ends a transaction that has written, in the same way on every volume. It waits here for any copies, and not in each
+    /// of its syncs: a copy always has a prefix of the changes, which is all that the earlier syncs are for.
     pub(super) fn commit(&self) -> io::Result<()> {
-        let Directory { dir, has_synced, has_removed_journal, .. } = &self.directory;
-        let (has_synced, has_removed_journal) = (has_synced.take(), has_removed_journal.take());
-        if !has_synced || !dir.volume.is_replicated() {
-            return Ok(());
-        }
-        self.confirm(has_removed_journal)
+        let Directory { has_synced, has_removed_journal, .. } = &self.directory;
+        let has_removed_journal = has_removed_journal.take();
+        if has_synced.take() { self.confirm(has_removed_journal) } else { Ok(()) }
     }
 
-    /// Waits for the copies to have all changes so far. The caller's lock keeps other writers out meanwhile.
+    /// Waits for the disk and any copies to have all changes so far. The caller's lock keeps other writers out meanwhile.
     fn confirm(&self, has_removed_journal: bool) -> io::Result<()> {
         let Directory { dir, id, .. } = &self.directory;
         let (volume, seq) = (dir.volume.clone(), dir.volume.request_sync());
@@ -122,7 +119,7 @@ impl Context {
     }
 
     /// Confirms an earlier commit before a transaction with this new lock sees it. Otherwise a retry that finds its row and
-    /// changes nothing would report success for data that a failover loses.
+    /// changes nothing would report success for data that a power cut or a failover loses.
     ///
     /// An earlier process may have left such a commit too. Only writers wait for that, so that a volume with too few copies
     /// stays readable after a failover.
