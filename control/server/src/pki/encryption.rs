@@ -36,7 +36,7 @@ pub(crate) struct StoreKeys {
 }
 
 impl StoreKeys {
-    /// Those of a data directory; made if there are none. With a place `apart` they lie there and nowhere else.
+    /// Those of a data directory; made if there are none. A file `apart` that does not exist gets a copy of them.
     pub(crate) fn open(data_dir: &Path, apart: Option<&Path>) -> Result<StoreKeys, ServerError> {
         let usual = data_dir.join(FILE);
         let path = apart.map_or_else(|| usual.clone(), Path::to_owned);
@@ -49,11 +49,35 @@ impl StoreKeys {
             }
             write(&path, &keys, &[])?;
         }
-        if apart.is_some() && usual.exists() {
-            std::fs::remove_file(&usual).map_err(|source| ServerError::Io { path: usual, source })?;
-        }
         let encryption = encryption_of(keys, &path, apart.is_some())?;
         Ok(StoreKeys { path, encryption, is_apart: apart.is_some(), is_new })
+    }
+
+    /// Removes the data directory's own file, once the store has opened with a separate one that has all of its keys.
+    pub(crate) fn remove_usual(&self, data_dir: &Path) -> Result<(), ServerError> {
+        let usual = data_dir.join(FILE);
+        let is_another_file =
+            usual.canonicalize().is_ok_and(|usual| self.path.canonicalize().is_ok_and(|own| own != usual));
+        if !is_another_file {
+            return Ok(());
+        }
+        let kept = [read(&self.path)?, retired(&self.path)?].concat();
+        if read(&usual).is_ok_and(|keys| keys.iter().all(|key| kept.contains(key))) {
+            return std::fs::remove_file(&usual).map_err(|source| ServerError::Io { path: usual, source });
+        }
+        tracing::warn!(file = %usual.display(), "this file has an unused key that --encryption-key-file lacks: move it away");
+        Ok(())
+    }
+
+    /// Explains a store that does not open with a separate file, if the data directory still has keys of its own.
+    pub(crate) fn mismatch(&self, data_dir: &Path) -> Option<ServerError> {
+        let usual = data_dir.join(FILE);
+        let why = format!(
+            "it lacks the key that the store is encrypted with. To move that key out of `{}`, name a file that does \
+             not exist yet, or copy it over this one. To change the key, run `dhow encryption rotate`",
+            usual.display()
+        );
+        (self.is_apart && !self.is_new && usual.exists()).then(|| ServerError::Setting { path: self.path.clone(), why })
     }
 
     /// The encryption of a data directory, if it has keys. Changes no file.
@@ -171,6 +195,15 @@ mod tests {
         let apart = dir.path().join("elsewhere/key");
         let moved = StoreKeys::open(dir.path(), Some(&apart)).unwrap();
         assert_eq!(moved.encryption.key(), second);
+        assert!(dir.path().join(FILE).exists());
+        let (foreign, link) = (dir.path().join("foreign"), dir.path().join("link"));
+        write(&foreign, &[random().unwrap()], &[]).unwrap();
+        std::os::unix::fs::symlink(dir.path().join(FILE), &link).unwrap();
+        for no_copy in [foreign, link, dir.path().join(FILE)] {
+            StoreKeys::open(dir.path(), Some(&no_copy)).unwrap().remove_usual(dir.path()).unwrap();
+            assert!(dir.path().join(FILE).exists(), "{}", no_copy.display());
+        }
+        moved.remove_usual(dir.path()).unwrap();
         assert!(!dir.path().join(FILE).exists());
         for (text, want) in [
             ("", "it contains no key"),

@@ -668,13 +668,18 @@ async fn open_store(
     let opening = dhow_tasks::spawn_blocking(move || Replica::open_on(thread, store, peers)).await;
     let opened = opening.map_err(|error| ServerError::Refused(format!("opening the store: {error}")))?;
     match opened {
-        Ok(replica) => Ok((replica, links, keys)),
-        Err(error) => {
-            if keys.is_new && matches!(error, OpenError::NoKey { .. }) {
+        Ok(replica) => {
+            keys.remove_usual(dir)?;
+            Ok((replica, links, keys))
+        }
+        Err(error @ OpenError::NoKey { .. }) => {
+            let error = keys.mismatch(dir).unwrap_or_else(|| error.into());
+            if keys.is_new {
                 keys.discard();
             }
-            Err(error.into())
+            Err(error)
         }
+        Err(error) => Err(error.into()),
     }
 }
 
