@@ -100,6 +100,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["storageclasses.storage.k8s.io"], admit: replication::admit_class, ..NOTHING },
     Plugin { resources: &["storageclasses.storage.k8s.io"], admit: placement::admit_class, ..NOTHING },
     Plugin { resources: &[replication::VOLUMES], admit: replication::admit_volume, ..NOTHING },
+    Plugin { resources: &[replication::VOLUMES], admit: storage::keep_protection, ..NOTHING },
     Plugin { resources: &["ingresses.networking.k8s.io"], default: classes::set_ingress_class, ..NOTHING },
     Plugin { resources: &[ports::RESOURCES[2]], default: ports::attach, ..NOTHING },
     Plugin {

@@ -88,3 +88,25 @@ fn a_bound_claim_may_get_other_attributes_but_not_lose_them() {
          is forbidden when status.currentVolumeAttributesClassName is not nil"
     );
 }
+
+#[test]
+fn a_volume_keeps_its_protection_while_that_would_erase_the_data_of_a_claim() {
+    let (protection, data) = ("kubernetes.io/pv-protection", "dhow.dev/local-volume");
+    for (has_claim, remaining, is_refused) in
+        [(true, json!([data]), true), (true, json!([]), false), (false, json!([data]), false)]
+    {
+        let mut cluster = Cluster::new();
+        let claim = json!({"kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": {
+            "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+        let claim = cluster.create("persistentvolumeclaims", claim).unwrap();
+        let uid = if has_claim { meta::uid(&claim) } else { "that-of-an-earlier-claim" };
+        let volume = json!({"kind": "PersistentVolume", "metadata": {"name": "v", "finalizers": [protection, data]}, "spec": {
+            "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/v"},
+            "claimRef": {"namespace": "default", "name": "data", "uid": uid}}});
+        cluster.create("persistentvolumes", volume).unwrap();
+        cluster.delete("persistentvolumes", "v", &DeleteOptions::default()).unwrap();
+        let patched = cluster.merge("persistentvolumes", "v", json!({"metadata": {"finalizers": remaining}}));
+        assert_eq!(patched.is_err(), is_refused, "{has_claim} {remaining}");
+        assert!(!is_refused || refusal(patched).contains("erases the data of the claim default/data"));
+    }
+}

@@ -1,4 +1,5 @@
-//! Admission of PersistentVolumeClaims: sets the default StorageClass and checks that the class allows expansion.
+//! Admission of PersistentVolumeClaims: sets the default StorageClass, checks that the class allows expansion, and keeps
+//! their volumes protected.
 
 use crate::write::admission::Attributes;
 use dhow_api::kinds;
@@ -44,4 +45,25 @@ pub(crate) fn check_growth(attributes: &Attributes<'_>, new: &Tree) -> Result<Ve
     let why = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must \
                support resize";
     Err(ApiError::refused(&attributes.kind.resource(), meta::name(new), why))
+}
+
+/// Refuses to leave a volume without its protection while its claim exists. Nodes take that state as the order to erase
+/// the data. Without both finalizers, only the object goes.
+pub(crate) fn keep_protection(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
+    const PROTECTION: &str = "kubernetes.io/pv-protection";
+    let has = |volume: &Tree, finalizer: &str| meta::finalizers(volume).contains(&finalizer);
+    let Some(old) = attributes.old.filter(|old| has(old, PROTECTION) && !has(new, PROTECTION)) else {
+        return Ok(Vec::new());
+    };
+    let [namespace, name, uid] =
+        ["namespace", "name", "uid"].map(|field| meta::text(old, &format!("spec.claimRef.{field}")));
+    let claim = attributes.ctx.view.get(&Key::new("persistentvolumeclaims", namespace, name));
+    if has(new, "dhow.dev/local-volume") && claim.is_some_and(|claim| meta::uid(&claim.tree()) == uid) {
+        let why = format!(
+            "without the finalizer {PROTECTION}, deleting the volume erases the data of the claim {namespace}/{name}. \
+             A terminating volume keeps working; to keep its data after the claim too, set its reclaim policy to Retain"
+        );
+        return Err(ApiError::refused("persistentvolumes", meta::name(new), &why));
+    }
+    Ok(Vec::new())
 }
