@@ -1,7 +1,7 @@
-//! Tests the restore from an S3 bucket, and backups across a rotation of the encryption key.
+//! Tests the restore from an S3 bucket, backups across a change of the encryption key, and damaged backups.
 
 use crate::harness::eventually;
-use crate::machine::Machine;
+use crate::machine::{Machine, form, three};
 use crate::relay::{Fault, Relay};
 use dhow_testing::Seaweed;
 
@@ -99,6 +99,69 @@ fn backups_survive_rotations_of_a_separate_key_file() {
     a.dhow(&[&["recover", "--data-dir", a.dir()][..], &with_key].concat());
     a.start();
     a.has("kept");
+}
+
+#[test]
+fn a_key_file_that_lacks_the_key_is_refused_and_a_new_one_takes_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut a = Machine::server(dir.path(), "a", &[]).started();
+    a.write("kept");
+    let [foreign, new] = ["foreign", "new"].map(|name| dir.path().join(name).display().to_string());
+    let usual = format!("{}/server/pki/encryption.key", a.dir());
+    std::fs::write(&foreign, format!("{}=\n", "A".repeat(43))).unwrap();
+    a.set_options(&["--encryption-key-file", &foreign]);
+    let error = a.start_and_fail();
+    assert!(error.contains("it lacks the key that the store is encrypted with"), "{error}");
+    for (file, stays) in [(&usual, true), (&new, false)] {
+        a.set_options(&["--encryption-key-file", file]);
+        a.start();
+        a.has("kept");
+        assert_eq!(std::fs::exists(&usual).unwrap(), stays, "{file}");
+    }
+}
+
+#[test]
+fn a_damaged_image_is_repaired_or_costs_only_itself() {
+    let dir = tempfile::tempdir().unwrap();
+    let members = form(three(dir.path()));
+    let [a, ..] = &members;
+    a.push_image(1 << 20);
+    a.write("kept");
+    let flip = |file: &std::path::Path| {
+        let mut bytes = std::fs::read(file).unwrap();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        std::fs::write(file, bytes).unwrap();
+    };
+    let layers = members.each_ref().map(|member| {
+        eventually(|| {
+            let mut blobs = std::fs::read_dir(format!("{}/server/registry/blobs", member.dir())).unwrap().flatten();
+            blobs
+                .find(|blob| blob.metadata().unwrap().len() > 1 << 20)
+                .map(|blob| blob.path())
+                .ok_or("no layer".to_owned())
+        })
+    });
+    let [repaired, lacking] = ["repaired", "lacking"].map(|name| dir.path().join(name).display().to_string());
+    // The other members may not have the whole image yet.
+    eventually(|| {
+        layers[0].exists().then(|| flip(&layers[0]));
+        a.dhow(&["backup", &repaired]);
+        Some(a.dhow(&["backup", "verify", &repaired]))
+            .filter(|it| it.contains(" 1 images"))
+            .ok_or("no image".to_owned())
+    });
+    layers.iter().for_each(|layer| flip(layer));
+    a.dhow(&["backup", &lacking]);
+    assert!(a.dhow(&["backup", "verify", &lacking]).contains(" 0 images"));
+
+    // Most of the file is the image.
+    flip(repaired.as_ref());
+    assert!(a.try_dhow(&["backup", "verify", &repaired]).unwrap_err().contains("damaged"));
+    let restored = Machine::server(dir.path(), "restored", &[]);
+    let error = restored.try_dhow(&["restore", &repaired, "--data-dir", restored.dir()]).unwrap_err();
+    assert!(error.contains("can be started, but lacks") && error.contains("push them again"), "{error}");
+    restored.started().has("kept");
 }
 
 #[test]

@@ -2,38 +2,107 @@
 
 use crate::disk::{Digest, Disk};
 use crate::route::{self, Reference};
+use crate::sweep::{digest_of, names_in, present};
 use crate::{PIECE_BYTES, Registry};
 use dhow_files::{Access, NewFile};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, fs};
 
 /// The files that hold the images. They stay for as long as this value lives.
 pub struct Archive {
     disk: Arc<Disk>,
     files: Vec<String>,
+    /// The images that it leaves out because a blob of theirs is damaged or missing.
+    pub broken: Vec<BrokenImage>,
+}
+
+pub struct BrokenImage {
+    pub repository: String,
+    /// A tag, or a digest if no tag names the manifest.
+    pub reference: String,
+}
+
+impl fmt::Display for BrokenImage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}{}", self.repository, if self.reference.contains(':') { '@' } else { ':' }, self.reference)
+    }
 }
 
 impl Registry {
-    /// All images that a tag names, and the manifests with a digest in `used`. Blocks.
+    /// All intact images that a tag names, and the manifests with a digest in `used`. Reads every blob. Blocks.
     pub fn archive(&self, used: &BTreeSet<String>) -> io::Result<Archive> {
         *self.disk.lock() += 1;
-        let mut archive = Archive { disk: self.disk.clone(), files: Vec::new() };
-        let mut blobs = BTreeSet::new();
+        let mut archive = Archive { disk: self.disk.clone(), files: Vec::new(), broken: Vec::new() };
+        let mut intact = BTreeSet::new();
         for name in self.disk.repositories()? {
             let needed = self.disk.needed(&name, used, None)?;
-            let tags = crate::sweep::names_in(&self.disk.tags_dir(&name))?;
-            archive.files.extend(tags.iter().map(|tag| format!("repositories/{name}/_tags/{tag}")));
-            archive.files.extend(needed.manifests.iter().map(|hex| format!("repositories/{name}/_manifests/{hex}")));
-            blobs.extend(needed.blobs);
+            for hex in needed.blobs {
+                if !intact.contains(&hex) && self.disk.is_intact(&hex)? {
+                    intact.insert(hex);
+                }
+            }
+            // A manifest of an index may never have been pushed.
+            let mut manifests = needed.manifests;
+            manifests.retain(|hex| self.disk.manifests_dir(&name).join(hex).exists());
+            let mut broken = self.disk.broken_manifests(&manifests, &intact)?;
+            let mut named = BTreeSet::new();
+            for tag in names_in(&self.disk.tags_dir(&name))? {
+                // It may have been removed meanwhile.
+                let Some(digest) = present(fs::read(self.disk.tags_dir(&name).join(&tag)))? else { continue };
+                let hex = String::from_utf8_lossy(&digest).replace("sha256:", "");
+                if manifests.contains(&hex) && !broken.contains(&hex) {
+                    archive.files.push(format!("repositories/{name}/_tags/{tag}"));
+                } else {
+                    archive.broken.push(BrokenImage { repository: name.clone(), reference: tag });
+                    named.insert(hex);
+                }
+            }
+            archive
+                .files
+                .extend(manifests.difference(&broken).map(|hex| format!("repositories/{name}/_manifests/{hex}")));
+            broken.retain(|hex| !named.contains(hex));
+            let by_digest = |hex| BrokenImage { repository: name.clone(), reference: format!("sha256:{hex}") };
+            archive.broken.extend(broken.iter().map(by_digest));
         }
-        archive.files.extend(blobs.iter().map(|hex| format!("blobs/{hex}")));
-        // A manifest of an index may never have been pushed.
-        archive.files.retain(|file| self.disk.root.join(file).exists());
+        archive.files.extend(intact.iter().map(|hex| format!("blobs/{hex}")));
         Ok(archive)
+    }
+}
+
+impl Disk {
+    /// A blob that cannot be read because of a bad sector is not intact either.
+    fn is_intact(&self, hex: &str) -> io::Result<bool> {
+        let Ok(digest) = format!("sha256:{hex}").parse::<Digest>() else { return Ok(false) };
+        let Some(file) = present(fs::File::open(self.blob_path(&digest)))? else { return Ok(false) };
+        Ok(verify(&format!("blobs/{hex}"), file).is_ok())
+    }
+
+    /// Returns those of the manifests that lack a blob, and the indexes that list such a manifest.
+    fn broken_manifests(
+        &self,
+        manifests: &BTreeSet<String>,
+        intact: &BTreeSet<String>,
+    ) -> io::Result<BTreeSet<String>> {
+        let (mut broken, mut entries) = (BTreeSet::new(), Vec::new());
+        for hex in manifests {
+            let bytes = if intact.contains(hex) { fs::read(self.root.join("blobs").join(hex))? } else { Vec::new() };
+            let tree: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+            let list = |name: &str| tree[name].as_array().into_iter().flatten();
+            if bytes.is_empty()
+                || list("layers").chain([&tree["config"]]).filter_map(digest_of).any(|it| !intact.contains(&it))
+            {
+                broken.insert(hex.clone());
+            }
+            entries.extend(list("manifests").filter_map(digest_of).map(|entry| (hex, entry)));
+        }
+        while let Some(at) = entries.iter().position(|(_, entry)| broken.contains(entry)) {
+            broken.insert(entries.swap_remove(at).0.clone());
+        }
+        Ok(broken)
     }
 }
 
@@ -93,7 +162,7 @@ fn copy_checked<W: Write>(name: &str, mut content: impl Read, create: impl FnOnc
         file.write_all(&piece[..read])?;
     }
     if blob.is_some_and(|digest| digest != Digest::from_hash(hash)) {
-        return Err(invalid(format!("`{name}` is damaged: use another copy of the backup")));
+        return Err(invalid(format!("`{name}` is damaged")));
     }
     Ok(file)
 }

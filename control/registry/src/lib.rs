@@ -19,7 +19,7 @@ mod sweep;
 mod uploads;
 mod usage;
 
-pub use archive::{Archive, unpack, verify};
+pub use archive::{Archive, BrokenImage, unpack, verify};
 pub use referrers::OCI_SUBJECT;
 pub use route::namespace_in;
 pub use sweep::{Keep, Swept};

@@ -259,6 +259,28 @@ async fn an_archive_brings_the_images_to_another_registry() {
 }
 
 #[tokio::test]
+async fn an_archive_leaves_out_only_the_images_that_a_damaged_file_belongs_to() {
+    let damages: [fn(&Path); 3] = [
+        |file| fs::write(file, [&b"X"[..], &fs::read(file).unwrap()[1..]].concat()).unwrap(),
+        |file| fs::write(file, "").unwrap(),
+        |file| fs::remove_file(file).unwrap(),
+    ];
+    for (damage, is_manifest) in damages.into_iter().flat_map(|damage| [(damage, false), (damage, true)]) {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = Registry::open(dir.path()).unwrap();
+        push_image(&registry, "a", "good", b"good").await;
+        let manifest = push_image(&registry, "a", "bad", b"bad").await;
+        let digest = if is_manifest { manifest.parse().unwrap() } else { Digest::of(b"bad") };
+        damage(&dir.path().join("blobs").join(digest.hex()));
+        let archive = registry.archive(&BTreeSet::new()).unwrap();
+        assert_eq!(archive.broken.iter().map(ToString::to_string).collect::<Vec<_>>(), ["a:bad"]);
+        let tags: Vec<&str> = archive.files().map(|(name, _)| name).filter(|name| name.contains("_tags")).collect();
+        assert_eq!(tags, ["repositories/a/_tags/good"]);
+        archive.files().for_each(|(name, path)| verify(name, fs::File::open(path).unwrap()).unwrap());
+    }
+}
+
+#[tokio::test]
 async fn lists_come_in_pages() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(dir.path()).unwrap();

@@ -23,7 +23,7 @@ use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_client::Client;
 use dhow_gate::User;
-use dhow_registry::{Archive, OCI_SUBJECT, Registry, RegistryBody};
+use dhow_registry::{Archive, BrokenImage, OCI_SUBJECT, Registry, RegistryBody};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Filter, From, WatchItem};
 use dhow_types::{Backoff, Chain, ColdSort};
@@ -445,8 +445,8 @@ fn tell_missing(todo: &BTreeMap<Key, (Record, bool)>, told: &mut BTreeSet<Key>) 
     }
 }
 
-/// The files of all images, for a backup, and the names of images that no control node has. What this member lacks is
-/// fetched first.
+/// The files of all images, for a backup, and the names of images that no control node has. What this member lacks or
+/// has damaged is fetched first.
 pub(crate) async fn archive(images: &Images) -> Result<(Archive, Vec<String>), ApiError> {
     let mut missing = Vec::new();
     for record in list::tagged(images) {
@@ -456,10 +456,37 @@ pub(crate) async fn archive(images: &Images) -> Result<(Archive, Vec<String>), A
             missing.push(name);
         }
     }
+    let mut archive = intact_files(images).await?;
+    if !archive.broken.is_empty() {
+        for BrokenImage { repository, reference } in std::mem::take(&mut archive.broken) {
+            // Another member's tag may be out of date.
+            let mut records = list::tagged(images).into_iter();
+            let record = records.find(|record| record.repository == repository && record.reference == reference);
+            let digest = record.map_or_else(|| reference.clone(), |record| record.digest);
+            for client in others(images) {
+                // It replaces each blob that fails its check.
+                if copy_manifest(images, &client, &repository, &digest, &reference, DEPTH_MAX).await.is_ok() {
+                    warn!(repository, reference, from = client.server(), "repaired a damaged image");
+                    break;
+                }
+            }
+        }
+        archive = intact_files(images).await?;
+    }
+    for name in
+        archive.broken.iter().map(ToString::to_string).filter(|name| !missing.contains(name)).collect::<Vec<_>>()
+    {
+        warn!(image = name, "an image is damaged, and missing from a backup: push it again");
+        missing.push(name);
+    }
+    Ok((archive, missing))
+}
+
+async fn intact_files(images: &Images) -> Result<Archive, ApiError> {
     let (registry, objects) = (images.registry.clone(), sweep::objects(images));
     let archive = dhow_tasks::spawn_blocking(move || registry.archive(&sweep::digests_in(&objects))).await;
     let archive = archive.map_err(|error| ApiError::internal(error.to_string()))?;
-    Ok((archive.map_err(|error| ApiError::internal(format!("reading the registry's files: {error}")))?, missing))
+    archive.map_err(|error| ApiError::internal(format!("reading the registry's files: {error}")))
 }
 
 /// The digests that the objects of a state name.

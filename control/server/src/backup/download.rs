@@ -64,7 +64,7 @@ pub(crate) async fn download(
     let pieces = stream(snapshot, images, file::Volumes { archives: archives.collect(), may_skip });
     let download = Download { pieces, bytes: 0, is_incomplete, backups: Some(backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
-    warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has it")));
+    warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has an intact copy")));
     response::warn(&mut answer, &warnings);
     if query.non_empty("volumes").is_some() {
         // An earlier release ignores the parameter.

@@ -199,7 +199,7 @@ impl<R: Read> Backup<R> {
         input.by_ref().take(16).read_to_end(&mut head)?;
         match head.strip_prefix(MAGIC).and_then(|rest| rest.first_chunk().copied()).map(u32::from_le_bytes) {
             Some(format @ (PARTS | WITH_VOLUMES)) => {
-                let part = Part { input, left: 0, crc: 0, ended: true };
+                let part = Part { input, left: 0, crc: 0, state: State::Ended };
                 Ok(Backup::Parts(Parts { part, has_volumes: format == WITH_VOLUMES }))
             }
             Some(format) if format > WITH_VOLUMES => Err(io::Error::other(format!(
@@ -220,6 +220,11 @@ impl<R: Read> VolumeReader<R> {
             Backup::Parts(parts) if parts.has_volumes => Some(Self(parts)),
             _ => None,
         })
+    }
+
+    /// Returns true after a damaged part, if the parts after it can still be read.
+    pub fn can_go_on(&self) -> bool {
+        self.0.can_go_on()
     }
 
     /// Returns the next entry. If it has the name of the one before, that archive is unfinished, and this says why.
@@ -267,7 +272,11 @@ impl<R: Read> Parts<R> {
     /// The next part's name and content; `None` at the end of the backup. Verifies the rest of the previous part.
     pub(crate) fn next(&mut self) -> io::Result<Option<(String, &mut Part<R>)>> {
         let part = &mut self.part;
-        io::copy(part, &mut io::sink())?;
+        // A mismatch is reported once.
+        if part.state != State::Mismatch {
+            io::copy(part, &mut io::sink())?;
+        }
+        part.state = State::Ended;
         let length = read_u32(&mut part.input)?;
         if length == 0 {
             return Ok(None);
@@ -278,8 +287,12 @@ impl<R: Read> Parts<R> {
         let mut name = vec![0; length as usize];
         part.input.read_exact(&mut name).map_err(cut)?;
         let name = String::from_utf8(name).map_err(|_| damaged("a part name is not valid UTF-8"))?;
-        (part.crc, part.ended) = (0, false);
+        (part.crc, part.state) = (0, State::Open);
         Ok(Some((name, part)))
+    }
+
+    pub(crate) fn can_go_on(&self) -> bool {
+        self.part.state == State::Mismatch
     }
 }
 
@@ -289,23 +302,29 @@ pub(crate) struct Part<R> {
     /// What is left of the present piece.
     left: usize,
     crc: u32,
-    ended: bool,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    Open,
+    Ended,
+    /// It has ended with a wrong checksum.
+    Mismatch,
 }
 
 impl<R: Read> Read for Part<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.ended || buffer.is_empty() {
-            return Ok(0);
-        }
-        if self.left == 0 {
+        if self.state == State::Open && self.left == 0 && !buffer.is_empty() {
             self.left = read_u32(&mut self.input)? as usize;
-        }
-        if self.left == 0 {
-            if read_u32(&mut self.input)? != self.crc {
-                return Err(damaged("a part does not match its checksum"));
+            if self.left == 0 {
+                self.state = if read_u32(&mut self.input)? == self.crc { State::Ended } else { State::Mismatch };
             }
-            self.ended = true;
-            return Ok(0);
+        }
+        match self.state {
+            State::Mismatch => return Err(damaged("a part does not match its checksum")),
+            State::Open if !buffer.is_empty() => {}
+            _ => return Ok(0),
         }
         let wanted = buffer.len().min(self.left);
         let read = self.input.read(&mut buffer[..wanted])?;

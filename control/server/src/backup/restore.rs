@@ -9,9 +9,11 @@ use crate::membership::member::FOUNDER;
 use crate::membership::ranges::Ranges;
 use crate::pki::StoreKeys;
 use dhow_controllers::VolumeData;
+use dhow_registry::Registry;
 use dhow_state::Object;
 use dhow_store::{Encryption, SnapshotError};
 use dhow_types::Revision;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -33,6 +35,8 @@ pub struct Restored {
     pub volumes: usize,
     /// The volumes that could not be read when the backup was made.
     pub skipped_volumes: Vec<VolumeName>,
+    /// The damaged parts that were left out.
+    pub damage: Vec<String>,
     ranges: Ranges,
 }
 
@@ -54,7 +58,7 @@ impl Restored {
 
 /// Writes the data directory of a control node that begins with what the backup holds, as a cluster of its own: its
 /// CA, so that nodes and users go on trusting it, its objects and its images. The directory may be there if it is
-/// empty. If the backup is not whole, nothing is left of it. `key_file` names the keys if they are kept apart, from the
+/// empty. If the backup's state is damaged, nothing is left of it. `key_file` names the keys if they are kept apart, from the
 /// backup and from now on. Blocks.
 pub fn restore(backup: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<Restored, ServerError> {
     let failed = |source| ServerError::Io { path: backup.to_owned(), source };
@@ -131,8 +135,12 @@ fn sync_all(dir: &Path) -> io::Result<()> {
 const STORE: &str = "store";
 
 fn unpack(backup: &mut dyn Read, data_dir: &Path, encryption: Encryption) -> Result<Restored, SnapshotError> {
-    let (mut state, Contents { images, missing_images, volumes, .. }) =
+    let (mut state, Contents { images, mut missing_images, volumes, damage, .. }) =
         verify::read(backup, Some(encryption.clone()), Some(&data_dir.join("registry")))?;
+    if !damage.is_empty() {
+        let archive = Registry::open(data_dir.join("registry")).and_then(|it| it.archive(&BTreeSet::new()));
+        missing_images.extend(archive.map_err(SnapshotError::Read)?.broken.iter().map(ToString::to_string));
+    }
     let skipped_volumes: Vec<_> = volumes.lacking.into_iter().map(|(name, _)| name).chain(volumes.deleted).collect();
     let resource = volume_kind().resource();
     for volume in state.objects.iter_mut().filter(|object| *object.key.resource == *resource) {
@@ -144,7 +152,7 @@ fn unpack(backup: &mut dyn Read, data_dir: &Path, encryption: Encryption) -> Res
     let dhow_store::Restored { objects, snapshot, revision } =
         state.restore(&data_dir.join(STORE), FOUNDER, Some(encryption))?;
     let volumes = volumes.restorable.len();
-    Ok(Restored { objects, snapshot, revision, images, missing_images, volumes, skipped_volumes, ranges })
+    Ok(Restored { objects, snapshot, revision, images, missing_images, volumes, skipped_volumes, damage, ranges })
 }
 
 /// Keeps nodes from creating an empty directory for a skipped volume, whose node may have failed before it reported its

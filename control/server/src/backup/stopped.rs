@@ -83,15 +83,12 @@ impl StoppedNode {
         images::missing_in(|file| self.dir.join("registry").join(file).exists(), &records)
     }
 
-    /// Writes a backup. Blocks.
-    pub fn back_up(&self, mut out: &mut dyn Write, with_images: bool) -> std::io::Result<()> {
+    /// Writes a backup, and returns the images that it leaves out because they are damaged. Blocks.
+    pub fn back_up(&self, mut out: &mut dyn Write, with_images: bool) -> std::io::Result<Vec<String>> {
         let archive = || Registry::open(self.dir.join("registry"))?.archive(&images::digests_of(self.store.state()));
-        file::write(
-            &mut out,
-            self.store.snapshot(),
-            with_images.then(archive).transpose()?.as_ref(),
-            file::Volumes::default(),
-        )
+        let archive = with_images.then(archive).transpose()?;
+        file::write(&mut out, self.store.snapshot(), archive.as_ref(), file::Volumes::default())?;
+        Ok(archive.iter().flat_map(|archive| &archive.broken).map(ToString::to_string).collect())
     }
 
     /// Makes this control node the only member of its cluster, from its next start on. Deletes nothing. Blocks.

@@ -1,4 +1,4 @@
-//! Reads and checks a whole backup. Restores and verifications share this code, so they accept the same backups.
+//! Reads and checks a whole backup. Restores and verifications share this code, so a verified backup restores whole.
 
 use crate::backup::file::{Backup, REGISTRY, STATE, VolumeName, VolumePart, VolumeReader};
 use crate::error::ServerError;
@@ -21,6 +21,8 @@ pub struct Contents {
     /// The images, as `NAME:TAG`, that the cluster had and the backup does not.
     pub missing_images: Vec<String>,
     pub volumes: VolumeList,
+    /// The parts that a restore has left out, each with its damage.
+    pub(super) damage: Vec<String>,
 }
 
 /// The volumes of a backup.
@@ -43,29 +45,52 @@ pub(super) fn verify_with(input: &mut dyn Read, encryption: Option<Encryption>) 
     read(input, encryption, None).map(|(_, contents)| contents).map_err(ServerError::Verify)
 }
 
-/// Checks a backup and returns its state. Unpacks its images if `registry` names a directory for them.
+/// Checks a backup and returns its state. If `registry` names a directory, it unpacks the images there, and
+/// damage after the state costs only the parts that it has hit.
 pub(super) fn read(
     input: &mut dyn Read,
     encryption: Option<Encryption>,
     registry: Option<&Path>,
 ) -> Result<(Verified, Contents), SnapshotError> {
     let (mut state, mut tags, mut volumes) = (None, BTreeSet::new(), VolumeList::default());
+    let mut damage = Vec::new();
+    let mut salvage = |has_state: bool, what: &str, error: io::Error| {
+        if !has_state || registry.is_none() || error.kind() != io::ErrorKind::InvalidData {
+            return Err(SnapshotError::Read(error));
+        }
+        damage.push(format!("{what}: {error}"));
+        Ok(())
+    };
     match Backup::open(input).map_err(SnapshotError::Read)? {
         Backup::Snapshot(snapshot) => state = Some(Verified::read(snapshot, encryption)?),
         Backup::Parts(mut parts) => {
-            while let Some((name, part)) = parts.next().map_err(SnapshotError::Read)? {
+            let mut last = STATE.to_owned();
+            loop {
+                let (name, part) = match parts.next() {
+                    Ok(Some(next)) => next,
+                    Ok(None) => break,
+                    Err(error) => {
+                        let goes_on = parts.can_go_on();
+                        let what = if goes_on { format!("`{last}`") } else { format!("everything after `{last}`") };
+                        salvage(state.is_some(), &what, error)?;
+                        if goes_on { continue } else { break }
+                    }
+                };
+                last.clone_from(&name);
                 if name == STATE && state.is_none() {
                     state = Some(Verified::read(part, encryption.clone())?);
                     continue;
                 }
                 let file = name.strip_prefix(REGISTRY);
-                tags.extend(file.filter(|file| file.contains("/_tags/")).map(str::to_owned));
                 let checked = match (file, registry) {
                     (Some(file), Some(registry)) => dhow_registry::unpack(registry, file, part),
                     (Some(file), None) => dhow_registry::verify(file, part),
                     (None, _) => VolumePart::of(&name, part).and_then(|(name, part)| volumes.add(name, part)),
                 };
-                checked.map_err(SnapshotError::Read)?;
+                match checked {
+                    Ok(()) => tags.extend(file.filter(|file| file.contains("/_tags/")).map(str::to_owned)),
+                    Err(error) => salvage(state.is_some(), &format!("`{name}`"), error)?,
+                }
             }
         }
     }
@@ -73,7 +98,7 @@ pub(super) fn read(
     let records: Vec<_> = state.objects.iter().filter(|it| &*it.key.resource == IMAGES).map(|it| it.tree()).collect();
     let missing_images = images::missing_in(|file| tags.contains(file), &records);
     let (objects, revision) = (state.objects.len(), state.revision);
-    Ok((state, Contents { objects, revision, images: tags.len(), missing_images, volumes }))
+    Ok((state, Contents { objects, revision, images: tags.len(), missing_images, volumes, damage }))
 }
 
 impl VolumeList {

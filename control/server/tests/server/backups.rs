@@ -74,11 +74,16 @@ async fn images_come_back_with_a_backup_unless_they_were_left_out() {
         let path = format!("/dhow/v1/backup{query}");
         let backup = client.request(Method::GET, &path, "*/*", None).await.unwrap().body;
         let (file, data) = (dir.path().join("backup"), dir.path().join(format!("data{status}")));
-        // One that is cut anywhere is refused, and nothing is left of it.
+        // One whose state is cut is refused, and nothing is left of it. A later cut is named.
         for end in [3, 15, backup.len() / 2, backup.len() - 1] {
             std::fs::write(&file, &backup[..end]).unwrap();
-            dhow_server::restore(&file, &data, None).unwrap_err();
-            assert!(!data.exists(), "cut at {end}");
+            let restored = dhow_server::restore(&file, &data, None);
+            if restored_images > 0 && end == backup.len() - 1 {
+                assert!(restored.unwrap().damage[0].contains("it is truncated"));
+                std::fs::remove_dir_all(&data).unwrap();
+            } else {
+                assert!(restored.is_err() && !data.exists(), "cut at {end}");
+            }
         }
         std::fs::write(&file, &backup).unwrap();
         let restored = dhow_server::restore(&file, &data, None).unwrap();

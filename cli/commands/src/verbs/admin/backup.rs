@@ -244,7 +244,9 @@ fn back_up_stopped(args: &Args, data_dir: &Path) -> anyhow::Result<()> {
     let (node, path) = (super::recover::open(data_dir, args.encryption_key_file.as_deref())?, &args.file);
     let write = || {
         let mut file = output::Target::open(path)?;
-        node.back_up(&mut file, !args.no_images)?;
+        for image in node.back_up(&mut file, !args.no_images)? {
+            output::note(format!("warning: image {image} is missing, because it is damaged"));
+        }
         file.commit()
     };
     if tokio::task::block_in_place(write).with_context(|| format!("writing `{}`", path.display()))? {

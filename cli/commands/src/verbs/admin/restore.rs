@@ -64,6 +64,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             file.display()
         ));
     }
+    let damage = restored.damage.join("; ");
+    anyhow::ensure!(damage.is_empty(), "`{dir}` can be started, but lacks these parts of the backup: {damage}");
     Ok(())
 }
 
@@ -71,7 +73,9 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 fn check_empty(data_dir: &Path) -> anyhow::Result<()> {
     // An attempt that was cut short is begun anew.
     let half = dhow_server::unfinished(&crate::verbs::serve::server::state_dir(data_dir));
-    match std::fs::read_dir(data_dir).map(|entries| entries.flatten().all(|entry| entry.path() == half)) {
+    // A new ext4 file system has `lost+found`.
+    let is_harmless = |entry: std::fs::DirEntry| entry.path() == half || entry.file_name() == "lost+found";
+    match std::fs::read_dir(data_dir).map(|entries| entries.flatten().all(is_harmless)) {
         Ok(true) => Ok(()),
         Ok(false) => bail!("`{}` is not empty: specify a new directory, or move its contents", data_dir.display()),
         Err(err) if err.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -89,6 +93,7 @@ mod tests {
         check_empty(dir.path()).unwrap();
         check_empty(&dir.path().join("new")).unwrap();
         std::fs::create_dir(dir.path().join("server.restoring")).unwrap();
+        std::fs::create_dir(dir.path().join("lost+found")).unwrap();
         check_empty(dir.path()).unwrap();
         std::fs::create_dir(dir.path().join("agent")).unwrap();
         let err = check_empty(dir.path()).unwrap_err().to_string();

@@ -32,7 +32,14 @@ pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::R
     let backup = block_in_place(|| VolumeReader::open(input))?;
     let mut backup = backup.context("the backup has no volumes: only `dhow backup --volumes` includes them")?;
     let (mut unseen, mut failures, mut failed) = (args.claims.clone(), 0, None::<(VolumeName, anyhow::Error)>);
+    let mut damage = None;
     loop {
+        match damage.take() {
+            // The damaged part was not one of the selected volumes, or its failure has been counted.
+            Some(error) if backup.can_go_on() => output::note(format!("warning: {error}")),
+            Some(error) => return Err(anyhow::Error::from(error)),
+            None => {}
+        }
         let next = block_in_place(|| backup.next_volume());
         // The entry after an unfinished archive has the real reason.
         if let Some((name, error)) = failed.take()
@@ -41,7 +48,14 @@ pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::R
             failures += 1;
             output::note(format!("{name}: not restored: {error:#}"));
         }
-        let Some((name, part)) = next? else { break };
+        let (name, part) = match next {
+            Ok(Some(next)) => next,
+            Ok(None) => break,
+            Err(error) => {
+                damage = Some(error);
+                continue;
+            }
+        };
         let claim = format!("{}/{}", name.namespace, name.claim);
         unseen.retain(|wanted| *wanted != claim);
         if args.claims.is_empty() || args.claims.contains(&claim) {

@@ -27,6 +27,11 @@ pub(super) async fn run(from: &Path, number: u64, data_dir: &Path, config: &Conf
     if number_of(&new) != number {
         let key_file = config.encryption_key_file.as_deref();
         let restored = unpack(from, data_dir, &new, key_file).await.context("restoring `restore.from`")?;
+        // Nobody is there to accept a loss before it replaces the cluster.
+        if !restored.damage.is_empty() {
+            fs::remove_dir_all(&new)?;
+            anyhow::bail!("`restore.from` is damaged, so nothing was replaced: {}", restored.damage.join("; "));
+        }
         if let Err(error) = restored.check_ranges(config.service_cidr.as_deref(), config.cluster_cidr.as_deref()) {
             fs::remove_dir_all(&new)?;
             anyhow::bail!(
