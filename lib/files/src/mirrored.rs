@@ -1,6 +1,7 @@
-//! Small files that survive being emptied, truncated or removed, because `NAME.copy` has their content with a checksum.
+//! Small files that survive being emptied, truncated, removed or hit by a flipped bit, because `NAME.copy` has their content with a checksum.
 //!
-//! The file itself stays plain, so that earlier releases can read and replace it. A replaced file wins over its copy.
+//! The file itself stays plain, so that earlier releases can read and replace it. A replaced file wins over its copy,
+//! unless it differs in only one bit.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,13 +32,13 @@ pub fn read(path: &Path, access: Access, is_valid: fn(&[u8]) -> bool) -> io::Res
     let has_no_copy = encoded.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
     let encoded = encoded.unwrap_or_default();
     let copy = encoded.get(HEAD_BYTES..).filter(|copy| encode(copy) == encoded && is_valid(copy));
-    let is_truncated = |bytes: &[u8]| copy.is_some_and(|copy| copy.len() > bytes.len() && copy.starts_with(bytes));
+    let is_damaged = |bytes: &[u8]| copy.is_some_and(|copy| is_damaged_form(bytes, copy));
     let repair = |path: &Path, bytes: &[u8]| {
         let error = crate::write(path, bytes, access).err().map(tracing::field::display);
         tracing::warn!(path = %path.display(), error, "rewriting a missing, damaged or outdated file from its mirror");
     };
     match (std::fs::read(path), copy) {
-        (Ok(bytes), _) if is_valid(&bytes) && !is_truncated(&bytes) => {
+        (Ok(bytes), _) if is_valid(&bytes) && !is_damaged(&bytes) => {
             if has_no_copy {
                 // Not a sign of damage: earlier releases wrote no copies.
                 match crate::write(&copy_path, &encode(&bytes), access) {
@@ -72,6 +73,12 @@ pub fn remove(path: &Path) -> io::Result<()> {
     [copy_of(path), path.to_owned()].iter().filter(|path| path.exists()).try_for_each(std::fs::remove_file)
 }
 
+/// Returns true if `bytes` is `whole` without its end, or with one flipped bit.
+fn is_damaged_form(bytes: &[u8], whole: &[u8]) -> bool {
+    let flipped: u32 = bytes.iter().zip(whole).map(|(one, other)| (one ^ other).count_ones()).sum();
+    if bytes.len() == whole.len() { flipped == 1 } else { bytes.len() < whole.len() && flipped == 0 }
+}
+
 fn copy_of(path: &Path) -> PathBuf {
     let mut copy = path.as_os_str().to_owned();
     copy.push(".copy");
@@ -94,7 +101,9 @@ mod tests {
         write(&path, b"till-12", Access::Public).unwrap();
         for damaged in [path.clone(), copy_of(&path)] {
             let whole = fs::read(&damaged).unwrap();
-            for content in [None, Some(&whole[..0]), Some(&whole[..whole.len() - 1]), Some(&[0; 7][..])] {
+            let (last, cut) = whole.split_last().unwrap();
+            let flipped = [cut, &[last ^ 1]].concat();
+            for content in [None, Some(&whole[..0]), Some(cut), Some(&flipped), Some(&[0; 7][..])] {
                 content.map_or_else(|| fs::remove_file(&damaged), |bytes| fs::write(&damaged, bytes)).unwrap();
                 assert_eq!(read_text(&path).unwrap(), "till-12", "{damaged:?} {content:?}");
                 assert_eq!(fs::read(&damaged).unwrap(), whole);
