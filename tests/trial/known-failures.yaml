@@ -1,44 +1,18 @@
 # Faults of Dhow that the trial finds, and that an open issue will fix. Remove an entry together with its fault.
 #
 # A violation that matches a pattern is reported, but does not fail a run. `cargo xtask trial --known [NAME]` plays the
-# replay, and fails unless a violation matches the first pattern. In a pattern, `a|b` stands for either word.
+# replay, and fails unless a violation matches the first pattern. In a pattern, `a|b` stands for either word,
+# and `ITS` for a target that includes the violation's machine, or one of its shop.
 #   broken: words of the violation's rule and subject
 #   saying: a part of its text
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
 
-- name: commit-undone
-  issue: 81
-  fault: A power cut undoes a confirmed SQLite commit on a `local` claim.
-  patterns:
-    - {broken: kept lost sales|readings, after: [power-cut|flip|empty]}
-  replay: |
-    shops 1
-    +0s lull shop-a for 60s
-    +10s power-cut till-a1 for 1s
-    +10s power-cut till-a1 for 1s
-    +10s power-cut till-a1 for 1s
-    +10s power-cut till-a1 for 1s
-    +10s power-cut till-a1 for 1s
-
-- name: good-backup-unrestorable
-  issue: 81
-  fault: One damaged image makes a backup that is reported as good unrestorable.
-  patterns:
-    - {broken: kept backup, saying: is damaged, since: [flip server/registry/blobs]}
-  replay: |
-    shops 0
-    +0s flip control-1 server/registry/blobs 1 for 1s
-    +5s flip control-2 server/registry/blobs 1 for 1s
-    +5s flip control-3 server/registry/blobs 1 for 1s
-    +0s check
-    +0s backup
-
 - name: replicated-claim-closed-offline
   issue: 81
   fault: After a power cut, a Site's replicated claim stays closed until a control node returns.
   patterns:
-    - {broken: serving replicated-sales, after: [uplink, power-cut|flip|empty]}
+    - {broken: serving replicated-sales, after: [uplink ITS, power-cut|flip|empty ITS]}
   replay: |
     shops 1
     +0s uplink shop-a down for 90s
@@ -58,7 +32,7 @@
   issue: 82
   fault: The status has no error while a full claim refuses every write.
   patterns:
-    - {broken: honest replicated-sales, after: [full-claim]}
+    - {broken: honest replicated-sales, after: [full-claim ITS]}
   replay: |
     shops 1
     +0s full-claim shop-a for 145s
@@ -105,7 +79,8 @@
   issue: 84
   fault: After a new MQTT trigger, messages go to the wrong component.
   patterns:
-    - {broken: kept misplaced|lost readings, since: [gateway-new-trigger]}
+    - {broken: kept misplaced readings, since: [gateway-new-trigger]}
+    - {broken: kept lost readings, after: [gateway-new-trigger]}
   replay: |
     shops 1
     +0s release gateway-new-trigger
@@ -114,7 +89,7 @@
   issue: 84
   fault: A device evicts a Pod when its disk is nearly full, and does not start it again while it is offline.
   patterns:
-    - {broken: serving|honest gateway|sales|replicated-sales|readings|cronjob, after: [low-disk till-a1|till-a2|till-b1|till-b2|till-c1|till-c2]}
+    - {broken: serving|honest gateway|sales|replicated-sales|readings|cronjob, after: [low-disk ITS]}
   replay: |
     shops 1
     +20s uplink shop-a down for 180s
@@ -124,7 +99,7 @@
   issue: 84
   fault: A cron trigger stops when the clock is set back.
   patterns:
-    - {broken: serving|honest readings, after: [clock]}
+    - {broken: serving|honest readings, after: [clock ITS]}
   replay: |
     shops 1
     +0s clock till-a1 +2h for 10s

@@ -193,8 +193,10 @@ impl Program {
             );
         }
         let upgrades = script.events.iter().filter(|event| event.action == Action::Upgrade).count();
-        let expected = usize::from(conditions.from.is_some());
-        ensure!(upgrades == expected, "`--from` and one event `upgrade` need each other, but the list has {upgrades}");
+        ensure!(
+            upgrades <= usize::from(conditions.from.is_some()),
+            "`upgrade` needs `--from`, and can happen only once"
+        );
         Ok(())
     }
 }
@@ -232,7 +234,9 @@ fn play(mut program: Program, conditions: &Conditions, say: Say) -> anyhow::Resu
     let title = program.title.clone();
     // The verdict does not depend on the file.
     let outcome = trial.play(program.events().inspect(|event| drop(writeln!(played, "{}", event.line()))));
-    Ok(Report::new(title, trial, outcome, conditions.keep))
+    let from = from.map(|from| format!(" --from {}", from.display())).unwrap_or_default();
+    let replay = format!("--replay {}/played.events --binary {}{from}", dir.display(), binary.display());
+    Ok(Report::new(title, replay, trial, outcome, conditions.keep))
 }
 
 /// A statically linked program ignores `LD_PRELOAD`. Only the dynamic loader reacts to this variable.

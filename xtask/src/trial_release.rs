@@ -38,6 +38,7 @@ impl Build {
     pub fn of(path: &Path) -> anyhow::Result<Self> {
         let path = std::path::absolute(path)?;
         let line = run(Command::new(&path).arg("--version"))?;
+        ensure!(line.starts_with("dhow "), "`--version` prints `{}`", line.lines().next().unwrap_or_default());
         let version = line.split([' ', '+', '\n']).nth(1).context("`--version` prints no version")?.to_owned();
         let is_small = run(Command::new(&path).args(["server", "--help"])).is_err();
         Ok(Self { path, version, is_small })

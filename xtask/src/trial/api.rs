@@ -89,7 +89,12 @@ impl Api {
         let what = || format!("{method} {path} at {}", self.address);
         let text = output(&mut curl, &body.map(Value::to_string).unwrap_or_default()).with_context(what)?;
         let (body, status) = text.rsplit_once('\n').context("`curl` prints the status last")?;
-        ensure!(status.starts_with('2'), "{}: status {status}: {:.300}", what(), body.trim());
+        ensure!(
+            status.starts_with('2'),
+            "{}: status {status}: {:.300}",
+            what(),
+            body.split_whitespace().collect::<Vec<_>>().join(" ")
+        );
         Ok(body.to_owned())
     }
 

@@ -97,6 +97,18 @@ impl Trial<'_> {
         }])
     }
 
+    /// Checks that all control nodes vote, and that each one reaches every node. HAProxy would hide one that does not.
+    pub(super) fn check_control_nodes(&self) -> anyhow::Result<()> {
+        for (server, node) in
+            SERVERS.into_iter().flat_map(|server| self.testbed.hosts().map(move |node| (server, node)))
+        {
+            if !node.is_server() {
+                self.testbed.api.at(server).text("GET", &format!("{NODES}/{node}/proxy/healthz"), None)?;
+            }
+        }
+        self.testbed.check_members()
+    }
+
     pub(super) fn call_web(&self, host: &str, path: &str, body: &str) -> anyhow::Result<String> {
         call(&self.testbed.network.hub, &format!("{HUB}:80/{path}"), host, body)
     }

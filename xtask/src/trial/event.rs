@@ -104,6 +104,8 @@ pub enum Action {
     },
     /// NAME primary|copy NUMBER: a scenario for the workers' replicated volume, with checks of its own
     Scenario { scenario: Scenario, role: Role, number: u64 },
+    /// A confirmed order is deleted from PostgreSQL, which the next check must report
+    PlantLoss,
     /// Waits until all events have ended and service has returned, and looks for every confirmed write
     Check,
     /// A check, and then the five minutes after which no error may be reported
@@ -247,7 +249,8 @@ impl Script {
             ["systemd"] | ["shops", _] if !self.events.is_empty() => bail!("it must come before the first event"),
             ["systemd"] => self.has_systemd = true,
             ["shops", count] => {
-                self.shops = count.parse().ok().and_then(|count| SHOPS.get(..count)).context("the limit is 3 shops")?;
+                self.shops =
+                    count.parse().ok().and_then(|count| SHOPS.get(..count)).context("the number of shops is 0 to 3")?;
             }
             _ => {
                 let event = Event::parse(line)?;
@@ -307,8 +310,17 @@ impl Action {
             || matches!(self, Replace { .. } | Rotate { .. } | Previews { .. } | Scenario { .. })
     }
 
-    /// Returns true for a bad version that goes out in waves.
-    pub(super) fn is_bad_rollout(&self) -> bool {
+    /// Returns true for a version that goes out in waves.
+    pub(super) fn is_rollout(&self) -> bool {
+        self.is_bad_rollout()
+            || matches!(
+                self,
+                Action::Release { release: Release::Checkout } | Action::Configure { change: Change::Checkout }
+            )
+            || matches!(self, Action::UpdateAgents { .. })
+    }
+
+    fn is_bad_rollout(&self) -> bool {
         match self {
             Action::Release { release } => matches!(release, Release::CheckoutCrash | Release::CheckoutErrors),
             Action::Configure { change } => *change == Change::CheckoutCrash,
@@ -328,7 +340,7 @@ impl Action {
 
     fn lasts(&self) -> bool {
         match self {
-            Action::Check | Action::Quiet => false,
+            Action::Check | Action::Quiet | Action::PlantLoss => false,
             Action::Replace { .. } | Action::Scenario { .. } | Action::Configure { change: Change::WebPassword } => {
                 true
             }
@@ -410,7 +422,7 @@ mod tests {
             ("+1s empty all /etc/passwd for 1s", "stay in it"),
             ("+1s uplink shop-c modem for 1s", "no modem"),
             ("shops 1\n+1s night shop-b for 1s", "more than `shops 1`"),
-            ("shops 4", "the limit is 3 shops"),
+            ("shops 4", "the number of shops is 0 to 3"),
             ("+1s check\nshops 1", "before the first event"),
             (&"+1s update-agents good\n".repeat(10), "line 10"),
         ] {

@@ -48,6 +48,8 @@ pub(super) enum Client {
 enum Part {
     Machine(Host),
     Uplink(Host),
+    /// An uplink that answers within a few seconds.
+    QuickUplink(Host),
     Clock(Host),
     Broker(Shop),
     Claim(Shop),
@@ -114,8 +116,9 @@ impl Client {
         if matches!(self, Client::Orders | Client::Ledger(_) | Client::Api | Client::Management(_)) { 2 } else { 0 }
     }
 
-    /// Returns the names of its workloads and machines, of which an honest error has one.
-    pub(super) fn names(self) -> Vec<String> {
+    /// Returns the names of which an honest error has one: its workloads, its own machine, and the others that it needs
+    /// and that an event has hit.
+    pub(super) fn names(self, is_hit: impl Fn(Host) -> bool) -> Vec<String> {
         let workloads = match self {
             Client::Sales(device) => format!("checkout ledger {}", device.to_string().replace("till", "ledger")),
             Client::ReplicatedSales(Shop(letter)) => format!("checkout book book-{letter}"),
@@ -129,8 +132,8 @@ impl Client {
         };
         let machines = self.needs().into_iter().flat_map(|part| match part {
             Part::Machine(host) => vec![host],
-            Part::ControlPlane => SERVERS.to_vec(),
-            Part::Workers => WORKERS.to_vec(),
+            Part::ControlPlane => SERVERS.into_iter().filter(|host| is_hit(*host)).collect(),
+            Part::Workers => WORKERS.into_iter().filter(|host| is_hit(*host)).collect(),
             _ => Vec::new(),
         });
         workloads.split_whitespace().map(str::to_owned).chain(machines.map(|host| host.to_string())).collect()
@@ -157,10 +160,15 @@ impl Client {
         }
     }
 
-    /// Returns true if the cluster cannot see this client's shop, or must take it for closed.
+    /// Returns true if the cluster cannot see a device of this client, or must take it for switched off.
     pub(super) fn is_out_of_sight(self, span: &Span) -> bool {
-        let is_dark = |device| span.action.breaks(Part::Uplink(device)) || span.action.switches_off(device);
-        self.shop().is_some_and(|shop| shop.devices().into_iter().any(is_dark))
+        self.needs().into_iter().any(|part| match part {
+            Part::Machine(device @ Host::Device(..)) => {
+                span.action.switches_off(device)
+                    || [Part::Uplink, Part::QuickUplink].iter().any(|it| span.action.breaks(it(device)))
+            }
+            _ => false,
+        })
     }
 
     fn needs(self) -> Vec<Part> {
@@ -175,7 +183,7 @@ impl Client {
             }
             Client::CronJob(Some(shop)) => vec![Machine(shop.devices()[1]), Clock(shop.devices()[1])],
             Client::CronJob(None) => vec![ControlPlane, Workers],
-            Client::Management(device) => vec![Machine(device), Uplink(device), ControlPlane],
+            Client::Management(device) => vec![Machine(device), Uplink(device), QuickUplink(device), ControlPlane],
             Client::Orders => vec![Workers, Web, Database],
             Client::Ledger(worker) => vec![Machine(worker), Workers],
             Client::Api => vec![ControlPlane],
@@ -185,6 +193,13 @@ impl Client {
 }
 
 impl Span {
+    /// Returns true if it is a reason for this machine to misbehave now.
+    pub(super) fn disturbs(&self, host: Host, now: Duration) -> bool {
+        self.cleared.is_none()
+            && self.end.is_none_or(|end| now <= end + RECOVERY)
+            && self.action.breaks(Part::Machine(host))
+    }
+
     /// Returns true if a worker's disk was full, which has effects long after service has returned.
     pub(super) fn is_pressure(&self) -> bool {
         matches!(self.action, Action::FullDisk { target } | Action::LowDisk { target } if WORKERS.into_iter().any(|worker| target.includes(worker)))
@@ -221,11 +236,6 @@ impl Part {
 }
 
 impl Action {
-    /// Returns true if this action is a reason for the machine's service to exit.
-    pub(super) fn disturbs(&self, host: Host) -> bool {
-        self.breaks(Part::Machine(host))
-    }
-
     fn switches_off(&self, host: Host) -> bool {
         use Action::*;
         match self {
@@ -247,6 +257,9 @@ impl Action {
             (Action::Clock { target, .. }, Part::Machine(host)) => target.includes(host) && host.shop().is_none(),
             (Action::Clock { target, .. }, Part::Uplink(host) | Part::Clock(host)) => target.includes(host),
             (Action::Uplink { fault: UplinkFault::NoUdp | UplinkFault::Modem, .. }, _) => false,
+            (Action::Uplink { shop, fault: UplinkFault::Slow | UplinkFault::Lossy }, _) => {
+                matches!(part, Part::QuickUplink(device) if device.shop() == Some(*shop))
+            }
             (Action::Uplink { shop, .. }, Part::Uplink(device)) => device.shop() == Some(*shop),
             (Action::Broker { shop } | Action::Lull { shop }, _) => part == Part::Broker(*shop),
             (Action::FullClaim { shop }, _) => part == Part::Claim(*shop),

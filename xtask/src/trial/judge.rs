@@ -15,7 +15,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 /// The time for which all clients must have been served before a check passes.
 const STABLE: Duration = Duration::from_secs(5);
 
-/// A shop that fails for this long has been hit by a bad release, and has not only restarted.
+/// A shop that fails for this long has been hit by a rollout, and has not only restarted.
 const HIT: Duration = Duration::from_secs(30);
 
 /// The time after which a failure must be reported, and the time after which none may be.
@@ -29,9 +29,10 @@ pub(super) const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const LATE_PAUSE: Duration = Duration::from_secs(80);
 pub(super) const LATE_FAILURE: Duration = Duration::from_secs(130);
 
-/// The measures of a machine's footprint, with the growth that deleted namespaces may leave behind.
+/// The measures of a machine's footprint, with the growth that deleted namespaces may leave behind. A control
+/// node's bounded caches alone can take 30 MiB more.
 pub(super) const FOOTPRINT: [(&str, u64); 4] =
-    [("memory", 24 << 20), ("files", 16), ("disk", 96 << 20), ("series", 60)];
+    [("memory", 64 << 20), ("files", 16), ("disk", 96 << 20), ("series", 60)];
 
 /// The values of [`FOOTPRINT`].
 pub(super) type Footprint = [u64; 4];
@@ -61,7 +62,7 @@ pub(super) struct Judge {
     spans: Vec<Span>,
     has_started: bool,
     clients: BTreeMap<Client, Record>,
-    /// The shops that each bad rollout has hit.
+    /// The shops that each rollout has hit.
     hit: BTreeMap<usize, BTreeSet<Shop>>,
     /// The last time at which an event lasted or an attempt failed.
     last_trouble: Duration,
@@ -77,7 +78,7 @@ struct Record {
     /// The starts of the first and the last attempt of the current series of successes.
     served: Option<(Duration, Duration)>,
     /// The start of the current series of failures, of the part that the cluster could see, and of the part that only
-    /// a bad rollout explains.
+    /// a rollout explains.
     failing_since: Option<Duration>,
     visible_since: Option<Duration>,
     hit_since: Option<Duration>,
@@ -129,7 +130,9 @@ impl Judge {
         self.last_trouble = period.end;
         let extend = |since: Option<Duration>, holds: bool| holds.then(|| since.unwrap_or(period.begin));
         let mut overlapping = self.spans.iter().filter(|span| span.end.is_none_or(|end| period.begin <= end));
-        record.visible_since = extend(record.visible_since, !overlapping.any(|span| client.is_out_of_sight(span)));
+        // A Pod that does not start is deleted, so there is nothing lasting to report.
+        let is_visible = !matches!(client, Client::NewPods(_)) && !overlapping.any(|span| client.is_out_of_sight(span));
+        record.visible_since = extend(record.visible_since, is_visible);
         record.failing_since = extend(record.failing_since, true);
         (record.served, record.last_error) = (None, error.clone());
         if !self.has_started {
@@ -137,7 +140,7 @@ impl Judge {
         }
 
         let is_excused = client.excuse(self.spans.iter(), period) != Excuse::None;
-        let others = self.spans.iter().filter(|span| !span.action.is_bad_rollout());
+        let others = self.spans.iter().filter(|span| !span.action.is_rollout());
         record.hit_since = extend(record.hit_since, is_excused && client.excuse(others, period) == Excuse::None);
         let is_hit = record.hit_since.is_some_and(|since| since + HIT <= period.end);
         record.unexcused.retain(|time| period.end < *time + WINDOW);
@@ -155,9 +158,9 @@ impl Judge {
         }
     }
 
-    /// A rollout has waves of one shop, and may begin them until its defect shows.
+    /// A rollout has waves of one shop, and may begin them until a defect shows.
     fn count_hit(&mut self, shop: Shop) {
-        let Some((id, span)) = self.spans.iter().enumerate().rfind(|(_, span)| span.action.is_bad_rollout()) else {
+        let Some((id, span)) = self.spans.iter().enumerate().rfind(|(_, span)| span.action.is_rollout()) else {
             return;
         };
         let (subject, allowed) = match span.action {
@@ -171,17 +174,13 @@ impl Judge {
         shops.insert(shop);
         if shops.len() > allowed {
             let names = shops.iter().map(Shop::to_string).collect::<Vec<_>>().join(", ");
-            self.report(
-                Rule::Contained,
-                subject,
-                format!("the bad version stopped {names}; its waves allow {allowed}"),
-            );
+            self.report(Rule::Contained, subject, format!("the rollout stopped {names}; its waves allow {allowed}"));
         }
     }
 
     /// A service has exited by itself.
-    pub(super) fn exit(&mut self, host: Host, detail: String) {
-        if !self.spans.iter().any(|span| span.cleared.is_none() && span.action.disturbs(host)) {
+    pub(super) fn exit(&mut self, now: Duration, host: Host, detail: String) {
+        if !self.spans.iter().any(|span| span.disturbs(host, now)) {
             self.report(Rule::Serving, format!("exit {host}"), detail);
         }
     }
@@ -237,17 +236,18 @@ impl Judge {
     /// answer is forgiven, because the situation can change while it is read.
     pub(super) fn status(&mut self, now: Duration, errors: Option<&[String]>) {
         let mut wrong = BTreeMap::new();
+        let may_fail = Client::Api.excuse(self.spans.iter(), Period { begin: now, end: now }) != Excuse::None;
         for (client, record) in self.overdue(now) {
-            let names = client.names();
+            let names = client.names(|host| self.spans.iter().any(|span| span.disturbs(host, now)));
             let is_named = |error: &String| {
                 error
                     .split(|it: char| !it.is_alphanumeric() && it != '-')
                     .any(|word| names.iter().any(|name| name == word))
             };
-            // A command that fails gives no false comfort.
-            if errors.is_some_and(|errors| !errors.iter().any(is_named)) {
-                let (count, error) = (errors.map_or(0, <[_]>::len), &record.last_error);
-                let detail = format!("it has failed for two minutes, and none of the {count} errors names it: {error}");
+            if errors.map_or(!may_fail, |errors| !errors.iter().any(is_named)) {
+                let answer = errors
+                    .map_or("`dhow status` fails".to_owned(), |all| format!("none of {} errors names it", all.len()));
+                let detail = format!("it has failed for two minutes, and {answer}: {}", record.last_error);
                 wrong.insert(client.to_string(), detail);
             }
         }

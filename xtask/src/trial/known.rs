@@ -3,6 +3,7 @@
 use anyhow::Context as _;
 use serde::Deserialize;
 
+use super::host::{Host, SHOPS, Target};
 use super::judge::Violation;
 
 pub(super) const FILE: &str = "tests/trial/known-failures.yaml";
@@ -46,18 +47,25 @@ impl Pattern {
     pub(super) fn matches(&self, violation: &Violation, rounds: &[Vec<String>]) -> bool {
         let so_far = &rounds[..rounds.len().min(violation.round + 1)];
         let this = so_far.get(violation.round..).unwrap_or_default();
-        let occurs =
-            |words: &String, rounds: &[Vec<String>]| rounds.iter().flatten().any(|event| has_words(event, words));
-        has_words(&format!("{} {}", violation.rule, violation.subject), &self.broken)
+        let occurs = |words: &String, rounds: &[Vec<String>]| {
+            rounds.iter().flatten().any(|event| has_words(event, words, &violation.subject))
+        };
+        has_words(&format!("{} {}", violation.rule, violation.subject), &self.broken, "")
             && violation.detail.contains(&self.saying)
             && self.after.iter().all(|words| occurs(words, this))
             && self.since.iter().all(|words| occurs(words, so_far))
     }
 }
 
-/// `a|b` stands for either word.
-fn has_words(text: &str, words: &str) -> bool {
-    words.split_whitespace().all(|choices| text.split(' ').any(|word| choices.split('|').any(|choice| choice == word)))
+/// `a|b` stands for either word, and `ITS` for a target that includes a machine of the subject.
+fn has_words(text: &str, words: &str, subject: &str) -> bool {
+    let own = subject.rsplit(' ').next().and_then(|word| word.parse::<Target>().ok());
+    let overlaps = |word: &str| {
+        let both = own.zip(word.parse::<Target>().ok());
+        both.is_some_and(|(own, other)| Host::all(&SHOPS).any(|host| own.includes(host) && other.includes(host)))
+    };
+    let has = |choice: &str| text.split(' ').any(|word| word == choice || (choice == "ITS" && overlaps(word)));
+    words.split_whitespace().all(|choices| choices.split('|').any(has))
 }
 
 #[cfg(test)]
@@ -73,6 +81,8 @@ mod tests {
             Violation { rule: Rule::Kept, subject: "sales till-a1".into(), detail: "1 is gone".into(), round: 1 };
         for (pattern, matches) in [
             ("{broken: kept sales|readings, after: [uplink down], since: [flip], saying: is gone}", true),
+            ("{broken: kept, after: [uplink ITS]}", true),
+            ("{broken: kept, since: [flip ITS]}", false),
             ("{broken: serving sales}", false),
             ("{broken: kept replicated-sales}", false),
             ("{broken: kept sales, saying: corrupt}", false),
@@ -92,7 +102,7 @@ mod tests {
         for failure in parse(&std::fs::read_to_string(crate::cargo::root().unwrap().join(FILE)).unwrap()).unwrap() {
             let events = Script::parse(&failure.replay).unwrap().events;
             for words in failure.patterns[0].after.iter().chain(&failure.patterns[0].since) {
-                assert!(events.iter().any(|event| has_words(&event.text, words)), "{}: {words}", failure.name);
+                assert!(events.iter().any(|event| has_words(&event.text, words, "all")), "{}: {words}", failure.name);
             }
         }
     }

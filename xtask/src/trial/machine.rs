@@ -66,6 +66,8 @@ struct State {
     /// The service without systemd, with the control of its volumes' disk.
     process: Option<(ProcessTree, Option<FailingDisk>)>,
     systemd: Option<Systemd>,
+    /// The main process of the unit, until the trial ends it.
+    main: Option<u32>,
     /// The number of events that keep the power off, and the service stopped.
     unpowered: usize,
     stopped: usize,
@@ -228,6 +230,16 @@ impl Machine {
             (state.process, state.exited) = (None, Some(Instant::now()));
             return Ok(Some(format!("{status}: {}", self.log().lines().last().unwrap_or_default())));
         }
+        if state.main.take_if(|id| !is_service(*id)).is_some() {
+            return Ok(Some(format!("under systemd: {}", self.log().lines().last().unwrap_or_default())));
+        }
+        if state.main.is_none()
+            && state.service.is_some()
+            && let Some(systemd) = &state.systemd
+        {
+            state.main =
+                systemd.tree.members().into_iter().find(|id| is_service(*id) && !parent(*id).is_some_and(is_service));
+        }
         if state.exited.take_if(|time| time.elapsed() >= RESTART_DELAY).is_some() {
             self.start_service(&mut state)?;
         }
@@ -250,7 +262,7 @@ impl Machine {
             return Ok(());
         }
         stop(&mut state).with_context(|| format!("switching {} off", self.host))?;
-        (state.process, state.systemd) = (None, None);
+        (state.process, state.systemd, state.main) = (None, None, None);
         Ok(self.disks().try_for_each(|disk| disk.unmount().and_then(|()| disk.mount()))?)
     }
 
@@ -283,6 +295,7 @@ impl Machine {
     }
 
     fn end_service(&self, state: &mut State, signal: i32) -> anyhow::Result<()> {
+        state.main = None;
         state
             .tree()
             .inspect(|tree| tree.signal(if signal == libc::SIGKILL { signal } else { libc::SIGCONT }, is_service));
@@ -397,6 +410,11 @@ impl State {
 
 fn is_service(process: u32) -> bool {
     read_words(process, "cmdline").iter().any(|word| word == "--data-dir")
+}
+
+fn parent(process: u32) -> Option<u32> {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse().ok())
 }
 
 fn read_words(process: u32, file: &str) -> Vec<String> {

@@ -91,6 +91,7 @@ impl Network {
         if fault == UplinkFault::Portal {
             chains += &format!(
                 "chain portal {{ type nat hook prerouting priority dstnat - 1; tcp dport 6443 dnat to {ROUTER}:1883; }}
+                 chain own {{ type nat hook output priority -100; tcp dport 6443 dnat to {ROUTER}:1883; }}
                  chain through {{ type filter hook forward priority filter; oifname wan ip protocol tcp reject with tcp reset; }}"
             );
         }

@@ -95,7 +95,7 @@ impl Trial<'_> {
             Action::Configure { change } => self.configure(operator, change, event.length),
             Action::UpdateAgents { version } => self.update_agents(operator, version, event.length),
             Action::Upgrade => self.upgrade(operator),
-            Action::Backup => self.back_up(operator).map(drop),
+            Action::Backup => self.insist(|| self.back_up(operator)).map(drop),
             Action::Restore => self.insist_on_backup(operator).and_then(|backup| self.restore(&backup)),
             Action::Replace { host } if host.is_server() => self.replace_server(host, event.length),
             Action::Replace { host } => self.replace_device(operator, host, event.length),
@@ -164,10 +164,24 @@ impl Trial<'_> {
             }
             // A device without its updates fetches the wanted version again.
             if clients.iter().any(|client| matches!(client, Client::Management(_))) {
-                let _returned = self.wait_for_agents(&self.operator.lock().agents, RECOVERY);
+                let _returned = self.wait_for_agents(&self.operator.lock().agents, RECOVERY / 2);
             }
             Ok(())
         })
+    }
+
+    /// Follows "Remove or replace a node" for the devices that a visit has not brought back. They keep their volumes.
+    pub(super) fn rejoin(&self, clients: &[Client]) -> anyhow::Result<()> {
+        for client in clients {
+            let Client::Management(device) = *client else { continue };
+            self.journal.note(&format!("a person lets {device} join again"));
+            self.during(&Action::Night { target: Target::Shops }, || {
+                let machine = self.testbed.machine(device);
+                machine.stop(libc::SIGKILL).and_then(|()| machine.remove("identity"))?;
+                self.command(&format!("dhow node remove {device}")).and_then(|_| self.join(device))
+            })?;
+        }
+        Ok(())
     }
 
     /// Waits until no fault lasts and all clients are served, or should be.

@@ -29,8 +29,8 @@ listen web
 
 const POSTGRES: &str = "listen_addresses = '*'\nport = 5432";
 const MOSQUITTO: &str = "listener 1883 192.168.1.1\nmax_queued_messages 0\npersistence true";
-const SQUID: &str =
-    "http_port 192.168.1.1:3128\nacl api port 6443\nhttp_access allow CONNECT api\nhttp_access deny all";
+const SQUID: &str = "http_port 192.168.1.1:3128\nacl api port 6443\nacl balancer dst 198.51.100.1\n\
+    http_access allow CONNECT api balancer\nhttp_access deny all";
 
 /// A server that overlapping events can stop.
 pub(super) struct Peer {

@@ -278,9 +278,12 @@ mod tests {
             Script::parse(&text).unwrap();
             all += &plan.rounds.concat().join("\n");
         }
-        // Scenarios inject the first two, and a long run ends with the third.
+        // Scenarios inject the first two, a long run ends with the third, and the last one tests the judge.
         for event in Action::command().get_subcommands().map(clap::Command::get_name) {
-            assert!(all.contains(&format!("s {event}")) || ["block", "disk", "quiet"].contains(&event), "{event}");
+            assert!(
+                all.contains(&format!("s {event}")) || ["block", "disk", "quiet", "plant-loss"].contains(&event),
+                "{event}"
+            );
         }
     }
 

@@ -11,6 +11,8 @@ use super::writes::Writes;
 
 pub(super) struct Report {
     title: String,
+    /// The options that repeat its events.
+    replay: String,
     figures: String,
     violations: Vec<Violation>,
     /// The texts of the events between each two checks.
@@ -23,7 +25,13 @@ pub(super) struct Report {
 
 impl Report {
     /// Ends the deployment.
-    pub(super) fn new(title: String, trial: Trial, outcome: anyhow::Result<()>, keeps_logs: bool) -> Self {
+    pub(super) fn new(
+        title: String,
+        replay: String,
+        trial: Trial,
+        outcome: anyhow::Result<()>,
+        keeps_logs: bool,
+    ) -> Self {
         let (violations, wrong_status) = {
             let judge = trial.judge.lock();
             (judge.violations.clone(), judge.wrong_status)
@@ -40,15 +48,23 @@ impl Report {
             trial.lost.lock(),
             wrong_status.as_secs_f32() / 60.0,
         );
-        Self { title, figures, violations, rounds, error: outcome.err(), dir: trial.testbed.dir.clone(), keeps_logs }
+        Self {
+            title,
+            replay,
+            figures,
+            violations,
+            rounds,
+            error: outcome.err(),
+            dir: trial.testbed.dir.clone(),
+            keeps_logs,
+        }
     }
 
     /// Fails unless every violation is a known failure and `expected` is among them. Only then are the logs removed.
     pub(super) fn verdict(self, known: &[KnownFailure], expected: Option<&KnownFailure>) -> anyhow::Result<String> {
         let (has_passed, mut text) = self.describe(known, expected);
         if !has_passed || self.keeps_logs {
-            let dir = self.dir.display();
-            write!(text, "\nthe logs are in {dir}; to repeat the events, pass --replay {dir}/played.events")?;
+            write!(text, "\nthe logs are in {}; to repeat the events, pass {}", self.dir.display(), self.replay)?;
         } else {
             std::fs::remove_dir_all(&self.dir).with_context(|| format!("removing `{}`", self.dir.display()))?;
         }
@@ -113,6 +129,7 @@ mod tests {
             let violation = Violation { rule: Rule::Kept, subject: "sales".into(), detail: "gone".into(), round: 0 };
             let report = Report {
                 title: "seed 1".into(),
+                replay: String::new(),
                 figures: "figures".into(),
                 violations: is_broken.then_some(violation).into_iter().collect(),
                 rounds: vec![vec![event.into()]],

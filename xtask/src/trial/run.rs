@@ -205,8 +205,12 @@ impl<'a> Trial<'a> {
         if !unserved.is_empty() {
             self.report_unserved(&unserved);
             self.visit(&unserved)?;
+            self.rejoin(&self.wait_for_service(self.journal.now(), Some(RECOVERY / 2))?)?;
             let unserved = self.wait_for_service(self.journal.now(), Some(RECOVERY))?;
             ensure!(unserved.is_empty(), "even a visit has not helped: {}", self.describe(&unserved));
+        }
+        if let Err(error) = poll(RECOVERY / 2, || self.check_control_nodes()) {
+            self.judge.lock().report(Rule::Serving, "control-nodes", format!("{error:#}"));
         }
         self.judge.lock().clear(self.journal.now());
         let now = Instant::now();
@@ -294,7 +298,7 @@ impl<'a> Trial<'a> {
             self.testbed.machine(host).tend(has_late_version).with_context(|| format!("tending {host}"))?
         {
             self.journal.record(&format!("  {host} has exited: {exit}"));
-            self.judge.lock().exit(host, exit);
+            self.judge.lock().exit(self.journal.now(), host, exit);
         }
         Ok(())
     }

@@ -177,6 +177,13 @@ impl Testbed {
             }
             Action::Broker { shop } => stop(&self.brokers[&shop]),
             Action::Database => stop(&self.database),
+            Action::PlantLoss => {
+                let first = "SELECT line FROM records WHERE line LIKE 'order %' ORDER BY at LIMIT 1";
+                details.push(
+                    self.database.query(&format!("DELETE FROM records WHERE line = ({first})"))?.trim().to_owned(),
+                );
+                Box::new(|| Ok(()))
+            }
             Action::Lull { .. } => Box::new(|| Ok(())),
             _ => bail!("{action:?} is not a fault of the testbed"),
         };

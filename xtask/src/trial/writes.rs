@@ -76,6 +76,14 @@ impl Writes {
         self.0.lock().confirmed.values().any(|(started, _)| *started > time)
     }
 
+    /// Returns the lines that were confirmed last before a time, the latest first.
+    pub(super) fn latest(&self, before: Instant, count: usize) -> Vec<String> {
+        let history = self.0.lock();
+        let by_time: BTreeMap<Instant, &String> =
+            history.confirmed.iter().map(|(line, (_, ended))| (*ended, line)).collect();
+        by_time.range(..before).rev().take(count).map(|(_, line)| (*line).clone()).collect()
+    }
+
     /// Returns the number of writes that were ever confirmed.
     pub(super) fn count(&self) -> usize {
         self.0.lock().count

@@ -1,5 +1,5 @@
 use super::super::event::Script;
-use super::super::host::SHOPS;
+use super::super::host::{SHOPS, Target};
 use super::*;
 
 /// A client, and the seconds in which it fails.
@@ -22,7 +22,10 @@ fn judge(events: &str, failures: &[Failure], errors: &[&str]) -> String {
     for second in 0..900 {
         let now = Duration::from_secs(second);
         for (event, _) in events.iter().zip(&begins).filter(|(_, begin)| **begin == second) {
-            ends.push((now + event.length.fixed().unwrap(), judge.begin(now, event.action.clone())));
+            // A good rollout lasts as long as the operator waits for it.
+            let length =
+                Some(event.length.fixed().unwrap()).filter(|it| !it.is_zero()).unwrap_or(Duration::from_secs(100));
+            ends.push((now + length, judge.begin(now, event.action.clone())));
         }
         ends.iter().filter(|(end, _)| *end == now).for_each(|(_, id)| judge.end(now, *id));
         for (client, name) in &clients {
@@ -30,7 +33,7 @@ fn judge(events: &str, failures: &[Failure], errors: &[&str]) -> String {
             judge.attempt(*client, Period { begin: now, end: now }, if fails { Err(String::new()) } else { Ok(()) });
         }
         if judge.wants_status(now) {
-            judge.status(now, Some(&errors));
+            judge.status(now, (errors != ["fails"]).then_some(&errors));
         }
     }
     judge.violations.iter().map(|it| format!("{} {}", it.rule, it.subject)).collect::<Vec<_>>().join(", ")
@@ -47,6 +50,8 @@ fn service_must_last_or_return_in_time() {
         ("+0s uplink shop-a down for 100s", "sales till-a1", 5..6, false),
         ("+0s uplink shop-a down for 100s", "readings shop-a", 0..210, true),
         ("+0s uplink shop-a down for 100s", "readings shop-b", 5..6, false),
+        ("+0s uplink shop-a slow for 100s", "readings shop-a", 0..70, false),
+        ("+0s uplink shop-a slow for 100s", "management till-a1", 0..100, true),
         ("+0s uplink shop-a modem for 100s", "readings shop-a", 0..50, true),
         ("+0s uplink shop-a modem for 100s", "readings shop-a", 0..70, false),
         (offline_cut, "replicated-sales shop-a", 10..80, true),
@@ -79,6 +84,7 @@ fn a_bad_version_may_stop_only_the_shops_of_its_waves() {
         (bad, vec![a.clone(), ("sales till-b1", 20..30)], ""),
         (bad, vec![a.clone(), b.clone()], "contained checkout"),
         (&format!("{bad}; +20s night shop-b for 50s"), vec![a, b], ""),
+        ("+0s update-agents good", dark(2), "contained agents"),
         ("+0s update-agents exits for 100s", dark(2), "contained agents"),
         ("+0s update-agents late for 100s", dark(2), ""),
         ("+0s update-agents late for 100s", dark(3), "contained agents"),
@@ -91,6 +97,16 @@ fn a_bad_version_may_stop_only_the_shops_of_its_waves() {
 fn the_status_names_a_long_failure_and_is_quiet_afterward() {
     let outage = "+0s database for 800s";
     for (events, client, time, error, expected) in [
+        (outage, "orders", 0..130, Some("Node worker-3: its clock is wrong"), "honest orders"),
+        (outage, "orders", 0..130, Some("fails"), "honest orders"),
+        ("+0s power-cut all for 800s", "orders", 0..800, Some("fails"), ""),
+        (
+            "+0s night till-a2 for 800s; +0s full-disk till-a1 for 800s",
+            "sales till-a1",
+            0..130,
+            None,
+            "honest sales till-a1",
+        ),
         (outage, "orders", 0..115, None, ""),
         (outage, "orders", 0..130, None, "honest orders"),
         (outage, "orders", 0..130, Some("Deployment default/web: its requests fail"), ""),
@@ -117,4 +133,31 @@ fn the_status_names_a_long_failure_and_is_quiet_afterward() {
 #[test]
 fn only_growth_beyond_the_allowance_counts() {
     assert_eq!(growth([1 << 30, 100, 0, 100], [0, 116, 1 << 20, 161]), [("series", 61)]);
+}
+
+#[test]
+fn a_check_awaits_every_client_and_then_ends_the_excuses() {
+    let (mut judge, at, worker) = (Judge::new(&[]), Duration::from_secs, Host::Worker(1));
+    let attempt = |judge: &mut Judge, client, second, outcome: Result<(), &str>| {
+        judge.attempt(client, Period { begin: at(second), end: at(second) }, outcome.map_err(str::to_owned));
+    };
+    judge.start(at(0));
+    let kill = judge.begin(at(0), Action::Kill { target: Target::Host(worker) });
+    judge.exit(at(1), worker, String::new());
+    judge.end(at(10), kill);
+    for client in Client::all(&[]) {
+        attempt(&mut judge, client, if client == Client::Api { 9 } else { 11 }, Ok(()));
+    }
+    attempt(&mut judge, Client::NewPods(worker), 12, Err("refused"));
+    assert_eq!(judge.unserved(at(20), at(10)), [Client::Api, Client::NewPods(worker)]);
+    assert!(
+        !judge.has_given_up(at(100), at(10), &[Client::Api]) && judge.has_given_up(at(170), at(10), &[Client::Api])
+    );
+    assert!(judge.violations.is_empty());
+
+    judge.clear(at(20));
+    attempt(&mut judge, Client::NewPods(worker), 21, Err("refused"));
+    judge.exit(at(22), worker, String::new());
+    let subjects: Vec<&str> = judge.violations.iter().map(|violation| violation.subject.as_str()).collect();
+    assert_eq!(subjects, ["new-pods worker-1", "exit worker-1"]);
 }

@@ -28,13 +28,17 @@ impl Trial<'_> {
             operator.s3 = self.testbed.network.hub.enter(|| Seaweed::start(&self.testbed.dir.join("s3")))?;
         }
         let serial = operator.next_serial();
-        let location = format!("{}/{serial}.dhow-backup", operator.s3.as_ref().context("there is no S3 server")?.url());
-        let backup = Backup { location, begun: Instant::now() };
-        if let Err(error) = self.testbed.api.run(&format!("dhow backup {} --volumes", backup.location)) {
-            self.journal.note(&format!("  the backup is reported as failed: {error:#}"));
-            return Ok(None);
+        let (s3, key) = (operator.s3.as_ref().context("there is no S3 server")?, format!("{serial}.dhow-backup"));
+        let backup = Backup { location: format!("{}/{key}", s3.url()), begun: Instant::now() };
+        let made = self.testbed.api.run(&format!("dhow backup {} --volumes", backup.location));
+        if made.is_err() {
+            // An incomplete backup would stay, and the next attempt follows soon.
+            let _removed = self.testbed.network.hub.enter(|| s3.curl(&key, &["--request", "DELETE"]));
         }
-        let rehearsed = self.rehearse(&backup);
+        made?;
+        let content = self.testbed.network.hub.enter(|| s3.curl(&key, &[]))?.map_err(anyhow::Error::msg);
+        let rehearsed =
+            content.and_then(|content| self.find_rows(&backup, &content)).and_then(|()| self.rehearse(&backup));
         let _removed = std::fs::remove_dir_all(self.testbed.dir.join("rehearsal"));
         if let Err(error) = &rehearsed {
             self.judge.lock().report(Rule::Kept, "backup", format!("it was reported as good, but: {error:#}"));
@@ -44,6 +48,22 @@ impl Trial<'_> {
 
     pub(super) fn insist_on_backup(&self, operator: &mut Operator) -> anyhow::Result<Backup> {
         self.insist(|| self.back_up(operator)?.context("no backup is good"))
+    }
+
+    /// Looks for each ledger's last rows, which a backup holds as plain text. One of them may lie across two pieces.
+    fn find_rows(&self, backup: &Backup, content: &str) -> anyhow::Result<()> {
+        let ledgers = self
+            .writes
+            .iter()
+            .filter(|(it, _)| matches!(it, Store::Sales(_) | Store::ReplicatedSales(_) | Store::Ledger));
+        for (store, writes) in ledgers {
+            let rows = writes.latest(backup.begun, 3);
+            ensure!(
+                rows.is_empty() || rows.iter().any(|row| content.contains(row)),
+                "it lacks the last rows of `{store}`"
+            );
+        }
+        Ok(())
     }
 
     /// Follows "Rehearse a restore", and looks for the confirmed objects.
