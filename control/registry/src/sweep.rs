@@ -113,8 +113,8 @@ impl Disk {
     ) -> io::Result<ReferencedContent> {
         let mut roots = Vec::new();
         for tag in names_in(&self.tags_dir(name))? {
-            let digest = present(fs::read_to_string(self.tags_dir(name).join(tag)))?.unwrap_or_default();
-            roots.extend(digest.strip_prefix("sha256:").map(str::to_owned));
+            let digest = present(fs::read(self.tags_dir(name).join(tag)))?.unwrap_or_default();
+            roots.extend(String::from_utf8_lossy(&digest).strip_prefix("sha256:").map(str::to_owned));
         }
         for hex in names_in(&self.manifests_dir(name))? {
             let touched = present(fs::metadata(self.manifests_dir(name).join(&hex)))?;

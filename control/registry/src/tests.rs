@@ -261,7 +261,7 @@ async fn an_archive_brings_the_images_to_another_registry() {
 #[tokio::test]
 async fn an_archive_leaves_out_only_the_images_that_a_damaged_file_belongs_to() {
     let damages: [fn(&Path); 3] = [
-        |file| fs::write(file, [&b"X"[..], &fs::read(file).unwrap()[1..]].concat()).unwrap(),
+        |file| fs::write(file, [&b"\xff"[..], &fs::read(file).unwrap()[1..]].concat()).unwrap(),
         |file| fs::write(file, "").unwrap(),
         |file| fs::remove_file(file).unwrap(),
     ];
@@ -277,6 +277,8 @@ async fn an_archive_leaves_out_only_the_images_that_a_damaged_file_belongs_to() 
         let tags: Vec<&str> = archive.files().map(|(name, _)| name).filter(|name| name.contains("_tags")).collect();
         assert_eq!(tags, ["repositories/a/_tags/good"]);
         archive.files().for_each(|(name, path)| verify(name, fs::File::open(path).unwrap()).unwrap());
+        damages[0](&dir.path().join("repositories/a/_tags/good"));
+        assert!(registry.archive(&BTreeSet::new()).unwrap().broken.iter().any(|image| image.reference == "good"));
     }
 }
 

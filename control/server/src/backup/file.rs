@@ -279,7 +279,11 @@ impl<R: Read> Parts<R> {
         part.state = State::Ended;
         let length = read_u32(&mut part.input)?;
         if length == 0 {
-            return Ok(None);
+            // A zeroed sector looks like the end marker.
+            return match io::copy(&mut part.input.by_ref().take(1), &mut io::sink())? {
+                0 => Ok(None),
+                _ => Err(damaged("data follows its end marker")),
+            };
         }
         if length > NAME_BYTES_MAX {
             return Err(damaged("a part name has an invalid length"));

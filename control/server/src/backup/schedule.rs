@@ -85,7 +85,7 @@ async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &Vo
     // A node that is down must not prevent the backup of everything else.
     let found = if backups.config.volumes { find_patiently(access).await } else { Found::default() };
     let (at, snapshot) = (now(), images.store.replica.snapshot().await);
-    let (archive, _missing) = images::archive(images).await.map_err(|error| error.message)?;
+    let (archive, missing) = images::archive(images).await.map_err(|error| error.message)?;
     let folder = bucket.folder(&folder(&images.membership)?).map_err(|error| error.to_string())?;
     let volumes = file::Volumes { archives: access.archives(found), may_skip: true };
     let (name, mut pieces, mut crc) = (file_name(at), download::stream(snapshot, Some(archive), volumes), 0);
@@ -94,6 +94,9 @@ async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &Vo
     let bytes = folder.upload(&name, content).await.map_err(|error| error.to_string())?;
     let url = format!("{}/{name}", folder.url());
     let mut problems = Vec::new();
+    if !missing.is_empty() {
+        problems.push(format!("the last uploaded backup lacks images, so push them again: {}", missing.join(", ")));
+    }
     match s3::verify(&folder, &name, crc, images.membership.store_keys.encryption.clone()).await {
         Ok(volumes) => {
             info!(url, bytes, "uploaded a backup");

@@ -169,6 +169,21 @@ mod tests {
             assert_eq!(found.restorable, [name("a"), name("z")]);
             assert_eq!(found.lacking, Vec::from_iter(want.map(|why| (name("bad"), why.to_owned()))));
             assert_eq!(found.deleted.is_empty(), want.is_some());
+            // Zeros never pass for the end of the backup, not even for a reader that skips damaged parts.
+            for at in backup.len() - 2 * archive.len()..backup.len() - 64 {
+                let mut zeroed = backup.clone();
+                zeroed[at..at + 32].fill(0);
+                let (mut reader, mut last) = (VolumeReader::open(&zeroed[..]).unwrap().unwrap(), None);
+                let has_ended = loop {
+                    match reader.next_volume().map(|next| next.map(|(name, _)| name)) {
+                        Ok(None) => break true,
+                        Ok(name) => last = name,
+                        Err(_) if reader.can_go_on() => {}
+                        Err(_) => break false,
+                    }
+                };
+                assert!(!has_ended || last == Some(name("z")), "zeros at {at}");
+            }
             *backup.iter_mut().nth_back(500).unwrap() ^= 1;
             verify(&mut &backup[..], None).unwrap_err();
         }
