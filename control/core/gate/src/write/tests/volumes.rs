@@ -92,12 +92,18 @@ fn a_bound_claim_may_get_other_attributes_but_not_lose_them() {
 #[test]
 fn a_volume_keeps_its_protection_while_that_would_erase_the_data_of_a_claim() {
     let (protection, data) = ("kubernetes.io/pv-protection", "dhow.dev/local-volume");
-    for (has_claim, remaining, is_refused) in
-        [(true, json!([data]), true), (true, json!([]), false), (false, json!([data]), false)]
-    {
+    let leave = |finalizers: &[&str]| json!({"metadata": {"finalizers": finalizers}});
+    for (has_claim, claimed, patch, is_refused) in [
+        (true, "v", leave(&[data]), true),
+        (true, "v", json!({"spec": {"claimRef": null}}), true),
+        (true, "v", json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}), false),
+        (true, "v", leave(&[]), false),
+        (true, "another", leave(&[data]), false),
+        (false, "v", leave(&[data]), false),
+    ] {
         let mut cluster = Cluster::new();
         let claim = json!({"kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": {
-            "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+            "volumeName": claimed, "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
         let claim = cluster.create("persistentvolumeclaims", claim).unwrap();
         let uid = if has_claim { meta::uid(&claim) } else { "that-of-an-earlier-claim" };
         let volume = json!({"kind": "PersistentVolume", "metadata": {"name": "v", "finalizers": [protection, data]}, "spec": {
@@ -105,8 +111,8 @@ fn a_volume_keeps_its_protection_while_that_would_erase_the_data_of_a_claim() {
             "claimRef": {"namespace": "default", "name": "data", "uid": uid}}});
         cluster.create("persistentvolumes", volume).unwrap();
         cluster.delete("persistentvolumes", "v", &DeleteOptions::default()).unwrap();
-        let patched = cluster.merge("persistentvolumes", "v", json!({"metadata": {"finalizers": remaining}}));
-        assert_eq!(patched.is_err(), is_refused, "{has_claim} {remaining}");
+        let patched = cluster.merge("persistentvolumes", "v", patch.clone());
+        assert_eq!(patched.is_err(), is_refused, "{has_claim} {claimed} {patch}");
         assert!(!is_refused || refusal(patched).contains("erases the data of the claim default/data"));
     }
 }

@@ -52,16 +52,23 @@ pub(crate) fn check_growth(attributes: &Attributes<'_>, new: &Tree) -> Result<Ve
 pub(crate) fn keep_protection(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
     const PROTECTION: &str = "kubernetes.io/pv-protection";
     let has = |volume: &Tree, finalizer: &str| meta::finalizers(volume).contains(&finalizer);
-    let Some(old) = attributes.old.filter(|old| has(old, PROTECTION) && !has(new, PROTECTION)) else {
+    // The controller removes the finalizer from a terminating volume that is no longer bound.
+    let is_unbound = |old: &Tree| {
+        meta::is_deleting(new) && meta::text(old, "spec.claimRef.uid") != meta::text(new, "spec.claimRef.uid")
+    };
+    let Some(old) = attributes.old.filter(|old| has(old, PROTECTION) && (!has(new, PROTECTION) || is_unbound(old)))
+    else {
         return Ok(Vec::new());
     };
     let [namespace, name, uid] =
         ["namespace", "name", "uid"].map(|field| meta::text(old, &format!("spec.claimRef.{field}")));
     let claim = attributes.ctx.view.get(&Key::new("persistentvolumeclaims", namespace, name));
-    if has(new, "dhow.dev/local-volume") && claim.is_some_and(|claim| meta::uid(&claim.tree()) == uid) {
+    let uses_it = |claim: &Tree| meta::uid(claim) == uid && meta::text(claim, "spec.volumeName") == meta::name(new);
+    if has(new, "dhow.dev/local-volume") && claim.is_some_and(|claim| uses_it(&claim.tree())) {
         let why = format!(
-            "without the finalizer {PROTECTION}, deleting the volume erases the data of the claim {namespace}/{name}. \
-             A terminating volume keeps working; to keep its data after the claim too, set its reclaim policy to Retain"
+            "without its claimRef and the finalizer {PROTECTION}, deleting the volume erases the data of the claim \
+             {namespace}/{name}. A terminating volume keeps working; to keep its data after the claim too, set its \
+             reclaim policy to Retain"
         );
         return Err(ApiError::refused("persistentvolumes", meta::name(new), &why));
     }
