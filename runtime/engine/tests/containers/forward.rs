@@ -46,7 +46,8 @@ impl Net {
         self.switch.apply(Update::service(&json!({"metadata": meta, "spec": spec})).unwrap());
 
         let (endpoint, host_port) = (SocketAddr::new(pod.ip(), port), Arc::new(AtomicU16::new(host_port)));
-        let listener = pod.listen(endpoint, 128).unwrap();
+        // A guest can open hundreds of connections before this task runs, and a full backlog refuses them.
+        let listener = pod.listen(endpoint, 4096).unwrap();
         let connections = Arc::new(AtomicUsize::new(0));
         let (count, target, mut task) = (connections.clone(), host_port.clone(), JoinSet::new());
         task.spawn(async move {
