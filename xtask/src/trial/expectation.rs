@@ -1,4 +1,4 @@
-//! What each client may expect during and after an event.
+//! The permitted downtime of each client during and after an event.
 //!
 //! A client needs some parts of the deployment, and an event breaks some. Nothing here depends on what Dhow reports.
 

@@ -66,7 +66,7 @@ pub(super) struct Judge {
     hit: BTreeMap<usize, BTreeSet<Shop>>,
     /// The last time at which an event lasted or an attempt failed.
     last_trouble: Duration,
-    /// What was wrong with the previous status.
+    /// The mismatches found in the previous status.
     doubts: BTreeSet<String>,
     round: usize,
     pub(super) violations: Vec<Violation>,

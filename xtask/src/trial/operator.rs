@@ -26,7 +26,7 @@ use crate::trial_release::Build;
 const PATIENCE: Duration = Duration::from_secs(180);
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What the operator remembers.
+/// The state that the operator keeps between actions.
 pub(super) struct Operator {
     /// Makes the names of versions, backups and namespaces unique.
     serial: u32,

@@ -59,7 +59,7 @@ const SHOP_FAULTS: [(usize, &str); 17] = [
     (2, "{soon} broker {shop} for {short}"),
 ];
 
-/// What the operator does while faults happen.
+/// The operator's actions during faults, with their weights.
 const OPERATIONS: [(usize, &str); 15] = [
     (2, "0s release checkout"),
     (1, "0s release checkout-crash for 60s"),

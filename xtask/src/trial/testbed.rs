@@ -21,7 +21,7 @@ const BALLAST_WRITES: usize = 12;
 const BALLAST_BYTES: usize = 900_000;
 const BALLAST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What a testbed is made of.
+/// The configuration of a testbed.
 pub struct Config<'a> {
     /// An empty directory for the logs and the disks.
     pub dir: &'a Path,
@@ -51,7 +51,7 @@ pub struct Testbed {
 #[must_use]
 pub struct Fault<'a> {
     heal: Box<dyn FnOnce() -> anyhow::Result<()> + 'a>,
-    /// What the seed or the state of the machine has chosen.
+    /// The choices that depended on the seed or on the state of the machine.
     pub(super) details: Vec<String>,
 }
 

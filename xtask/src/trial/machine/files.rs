@@ -1,4 +1,4 @@
-//! What an operator or an accident does to the files of a machine.
+//! Changes and damage to the files of a machine.
 
 use anyhow::{Context as _, ensure};
 use dhow_testing::output;
