@@ -9,6 +9,7 @@ mod address_space;
 mod api;
 mod apps;
 mod cluster;
+mod commits;
 mod control;
 mod dashboard;
 mod flash;
@@ -49,7 +50,7 @@ struct Args {
     what: What,
     /// Number of single-Pod Deployments for `latency` [default: 100], of rounds per case for `outage` [default: 3], of
     /// starts for `offline` [default: 5], of saves for `reload` [default: 20], or of rounds for `network`, `apps`,
-    /// `update` and `dormant` [default: 5]
+    /// `update` and `dormant` [default: 5], or of `power-cuts` [default: 500]
     #[arg(long)]
     rounds: Option<usize>,
     /// For `links` and `services`: runs only these cases and paths, such as `kept,same,other`
@@ -90,7 +91,8 @@ struct Args {
     /// For `api`: divides the object counts by this, for a quick trial
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     divisor: u32,
-    /// For `update`: the agent that is installed on the device [default: `dhow` beside this program]
+    /// For `update`: the agent that is installed on the device [default: `dhow` beside this program]. For `commits`: another
+    /// binary to compare with
     #[arg(long, value_name = "FILE")]
     agent_binary: Option<PathBuf>,
     /// For `update`: a later version of the same variant [default: a copy with another version string]
@@ -193,6 +195,10 @@ enum What {
     Status,
     /// Replicated volumes beside `local`: SQLite commits and reads, failover, and the bytes copied after a restart
     Volumes,
+    /// SQLite's commits: their rate, and the bytes written to the device for each
+    Commits,
+    /// Confirmed commits that are lost in power cuts, on ext4 and XFS
+    PowerCuts,
     /// Memory of the agent without a compiler, with ten HTTP Pods in a cgroup of 64 MB
     SmallAgent,
     /// Commands on an agent with 512 GiB of address space
@@ -313,6 +319,12 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Volumes) {
         volumes::measure(args.seconds).await?;
+    }
+    if wants(What::Commits) {
+        commits::measure(args.seconds, args.agent_binary.clone())?;
+    }
+    if wants(What::PowerCuts) {
+        commits::cut_power(args.rounds.unwrap_or(500))?;
     }
     if wants(What::Traffic) {
         let members = args.members.unwrap_or(3);

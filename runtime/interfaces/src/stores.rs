@@ -284,8 +284,25 @@ impl Dir {
 
     /// Takes room in a volume that may be full.
     pub(crate) fn take(&self, need: SpaceNeeded) -> io::Result<()> {
-        let full = self.quota.as_ref().is_some_and(|quota| !quota.take_counted(need));
+        self.take_beyond(need, 0)
+    }
+
+    /// Takes room up to `excess` bytes beyond the volume's size.
+    pub(crate) fn take_beyond(&self, need: SpaceNeeded, excess: u64) -> io::Result<()> {
+        let full = self.quota.as_ref().is_some_and(|quota| !quota.take_beyond(need, excess));
         if full { Err(Errno::NOSPC.into()) } else { Ok(()) }
+    }
+
+    /// Returns the volume's size, if it is enforced.
+    #[cfg(feature = "services")]
+    pub(crate) fn limit(&self) -> Option<u64> {
+        self.quota.as_ref().map(|quota| quota.max())
+    }
+
+    /// Tells whether the directory is in a claim, which only this process uses.
+    #[cfg(feature = "services")]
+    pub(crate) fn is_in_claim(&self) -> bool {
+        !Arc::ptr_eq(&self.volume, &Volume::unmanaged())
     }
 
     /// The right to change the directory; `None` while somebody else does.

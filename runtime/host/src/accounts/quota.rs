@@ -9,7 +9,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -39,7 +39,7 @@ impl Quotas {
             quotas.reserve(room);
         }
         let quota = quotas.get(&dir).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let quota = Arc::new(Quota { dir: dir.clone(), ..Quota::default() });
+            let quota = Arc::new(Quota { dir: dir.clone(), room: UNCOUNTED.into(), ..Quota::default() });
             quotas.insert(dir, Arc::downgrade(&quota));
             quota
         });
@@ -77,14 +77,17 @@ impl SpaceNeeded {
     }
 }
 
+/// The value of [`Quota::room`] until it is counted.
+const UNCOUNTED: i64 = i64::MIN;
+
 /// The room of one volume.
 #[derive(Debug, Default)]
 pub struct Quota {
     dir: PathBuf,
     /// How much it may hold, as the container knows it that was started last.
     max: AtomicU64,
-    /// What was free when it was counted last, without all that was taken since. Nobody has counted at first.
-    room: AtomicU64,
+    /// What was free when it was counted last, without all that was taken since. Negative beyond the size.
+    room: AtomicI64,
     /// What each container has open: a file that was removed takes its room until it is closed.
     open: Mutex<Vec<Weak<Mutex<Open>>>>,
     /// Held by the thread that counts.
@@ -99,7 +102,7 @@ impl Quota {
         all.retain(|open| open.strong_count() > 0);
         all.push(Arc::downgrade(open));
         if self.max.swap(max, Ordering::Relaxed) != max {
-            self.room.store(0, Ordering::Relaxed);
+            self.room.store(UNCOUNTED, Ordering::Relaxed);
         }
     }
 
@@ -124,30 +127,46 @@ impl Quota {
 
     /// The same. Blocks while it counts, which takes as long as there are files.
     pub fn take_counted(&self, need: SpaceNeeded) -> bool {
-        self.take_known(need) || {
+        self.take_beyond(need, 0)
+    }
+
+    /// Returns the volume's size.
+    pub fn max(&self) -> u64 {
+        self.max.load(Ordering::Relaxed)
+    }
+
+    /// The same as [`take_counted`](Self::take_counted), up to `excess` bytes beyond the volume's size.
+    pub fn take_beyond(&self, need: SpaceNeeded, excess: u64) -> bool {
+        self.take_within(need, excess) || {
             let _counting = self.counting.lock();
             // Somebody else may have counted meanwhile.
-            self.take_known(need) || {
+            self.take_within(need, excess) || {
                 // Nobody takes any while it is counted: what is not yet written would be free for all.
-                self.room.store(0, Ordering::Relaxed);
+                self.room.store(UNCOUNTED, Ordering::Relaxed);
                 let held = self.count().unwrap_or_else(|error| {
                     tracing::debug!(%error, "measuring a volume failed; treating it as full");
                     u64::MAX
                 });
-                self.room.store(self.max.load(Ordering::Relaxed).saturating_sub(held), Ordering::Relaxed);
-                self.take_known(need)
+                let max = i64::try_from(self.max()).unwrap_or(i64::MAX);
+                self.room.store(max.saturating_sub_unsigned(held), Ordering::Relaxed);
+                self.take_within(need, excess)
             }
         }
     }
 
     /// Takes room that is known to be there.
     fn take_known(&self, need: SpaceNeeded) -> bool {
+        self.take_within(need, 0)
+    }
+
+    fn take_within(&self, need: SpaceNeeded, excess: u64) -> bool {
         let bytes = match need {
             SpaceNeeded::Bytes(bytes) => (bytes as u64).next_multiple_of(PAGE_BYTES),
             SpaceNeeded::Name => NAME_BYTES,
             SpaceNeeded::Directory | SpaceNeeded::Link => NAME_BYTES + PAGE_BYTES,
         };
-        let left = |room: u64| room.checked_sub(bytes);
+        let fits = |left: &i64| bytes == 0 || left.saturating_add_unsigned(excess) >= 0;
+        let left = |room: i64| room.checked_sub_unsigned(bytes).filter(fits);
         self.room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
     }
 

@@ -7,6 +7,7 @@
 //! * `threads` runs expensive statements, parts of which cannot be interrupted.
 //! * `heap` counts and limits its memory.
 //! * `vfs` gives it two files in one directory, follows no links and maps nothing.
+//! * `wal` keeps the write-ahead log's shared memory out of the guest's reach.
 //! * `rules` denies the statements that reach beyond the database.
 //! * `functions` bounds the built-in functions that cannot be interrupted.
 
@@ -21,6 +22,7 @@ mod session;
 mod task;
 mod threads;
 mod vfs;
+mod wal;
 
 use std::sync::Arc;
 

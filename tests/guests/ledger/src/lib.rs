@@ -2,6 +2,7 @@
 //!
 //! - `/append/N` commits row N, and `/rows` lists all rows. `/check` returns the result of `PRAGMA integrity_check`.
 //! - `/fill/MIB` adds that much filler.
+//! - `/readings/N` commits N rows of 50 bytes one by one, and `/relaxed/N` does so with `synchronous = NORMAL`.
 //! - `/commits/MS` and `/reads/MS` repeat one statement for that time, and return the rate per second.
 
 extern crate spin5 as spin_sdk;
@@ -49,6 +50,10 @@ fn run(verb: &str, number: u32) -> Result<String, Error> {
         "check" => text("PRAGMA integrity_check", &[]),
         "fill" => {
             (0..number).try_fold(String::new(), |_, _| text("INSERT INTO filler VALUES (randomblob(1048576))", &[]))
+        }
+        "readings" | "relaxed" => {
+            text(if verb == "relaxed" { "PRAGMA synchronous = NORMAL" } else { "SELECT 1" }, &[])?;
+            (0..number).try_fold(String::new(), |_, _| text("INSERT INTO filler VALUES (randomblob(50))", &[]))
         }
         "commits" => rate("INSERT OR REPLACE INTO rows VALUES (? % 1000, randomblob(100))"),
         "reads" => rate("SELECT data FROM rows WHERE id = ? % 100"),

@@ -13,31 +13,31 @@ use crate::rig::{Net, Rig, load, memory_limit, output, start, until};
 const ENDLESS: &str = "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r";
 
 /// A container that runs these statements on the database of its volume `data`.
-fn statements(root: &Path, statements: &[&str]) -> ContainerSpec {
+pub(super) fn statements(root: &Path, statements: &[&str]) -> ContainerSpec {
     with(root, "data", false, &[&["x", "sql", "data"], statements].concat())
 }
 
-async fn sql(root: &Path, all: &[&str]) -> Vec<String> {
+pub(super) async fn sql(root: &Path, all: &[&str]) -> Vec<String> {
     lines("spin_stores", statements(root, all)).await
 }
 
-fn file(root: &Path, name: &str) -> PathBuf {
+pub(super) fn file(root: &Path, name: &str) -> PathBuf {
     root.join("data/.dhow/sqlite").join(name)
 }
 
-fn with_timeout(spec: ContainerSpec, timeout: &str) -> ContainerSpec {
+pub(super) fn with_timeout(spec: ContainerSpec, timeout: &str) -> ContainerSpec {
     ContainerSpec { env: [("DHOW_SQLITE_TIMEOUT".to_owned(), timeout.to_owned())].into(), ..spec }
 }
 
 /// Starts a container and waits until it has printed this many lines.
-async fn started(spec: ContainerSpec, count: usize) -> Container {
+pub(super) async fn started(spec: ContainerSpec, count: usize) -> Container {
     let container = start(&load("spin_stores").await, spec, Net::new().pod(3));
     until(|| output(&container).lines().count() >= count).await;
     container
 }
 
 /// Runs each statement on one connection, and checks that its line contains the text.
-async fn check(spec: impl FnOnce(&[&str]) -> ContainerSpec, cases: &[(&str, &str)]) {
+pub(super) async fn check(spec: impl FnOnce(&[&str]) -> ContainerSpec, cases: &[(&str, &str)]) {
     let all: Vec<&str> = cases.iter().map(|(statement, _)| *statement).collect();
     let output = lines("spin_stores", spec(&all)).await;
     let printing = cases.iter().filter(|(statement, _)| *statement != ".reopen");
@@ -48,7 +48,7 @@ async fn check(spec: impl FnOnce(&[&str]) -> ContainerSpec, cases: &[(&str, &str
 }
 
 /// Inserts rows of 1,000 bytes into `t`.
-fn fill(rows: u32) -> String {
+pub(super) fn fill(rows: u32) -> String {
     format!(
         "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r LIMIT {rows}) INSERT INTO t SELECT randomblob(1000) FROM r"
     )

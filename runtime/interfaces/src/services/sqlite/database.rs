@@ -11,8 +11,9 @@ use rusqlite::ffi::{self, SQLITE_OK, sqlite3, sqlite3_stmt};
 
 use super::file::DATABASE;
 use super::heap::EXPENSIVE_BYTES;
+use super::rules::Pragma;
 use super::task::{Context, current};
-use super::{Error, QueryResult, RowResult, Value, functions, rules, vfs};
+use super::{Error, QueryResult, RowResult, Value, functions, rules, vfs, wal};
 
 /// The largest result, as in Spin. Beyond it, the statement fails.
 const RESULT_BYTES_MAX: usize = 128 << 20;
@@ -170,6 +171,7 @@ impl Database {
         // SAFETY: the connection is open, and the callbacks use no user data.
         let defended = unsafe {
             ffi::sqlite3_progress_handler(db, PROGRESS_INTERVAL, Some(progress), null_mut());
+            ffi::sqlite3_wal_autocheckpoint(db, wal::checkpoint_pages(&self.context.directory.dir) as c_int);
             // The statement's own deadline ends the wait.
             ffi::sqlite3_busy_timeout(db, c_int::MAX);
             ffi::sqlite3_db_config(db, ffi::SQLITE_DBCONFIG_DEFENSIVE, 1, null_mut::<c_int>())
@@ -188,10 +190,25 @@ impl Database {
         let sql = CString::new(sql).map_err(|_| Error::Io("the SQL contains a NUL character".to_owned()))?;
         // SAFETY: the connection is open.
         let code = unsafe { ffi::sqlite3_exec(self.raw.db, sql.as_ptr(), None, null_mut(), null_mut()) };
+        self.context.rules.pragma.take();
         check(code).map_err(|code| self.error(code))
     }
 
     pub(super) fn execute(&mut self, sql: &str, values: &[Value]) -> Result<Rows, Error> {
+        let rows = self.run(sql, values);
+        match self.context.rules.pragma.take() {
+            None => rows,
+            Some(Pragma::JournalMode) => rows.and_then(|_| self.run("SELECT 'wal' AS journal_mode", &[])),
+            Some(Pragma::Synchronous) => {
+                let level = self.run("PRAGMA main.synchronous", &[])?.result.rows.pop();
+                let is_off = level.is_some_and(|row| matches!(row.values[..], [Value::Integer(0)]));
+                self.context.directory.syncs.set(!is_off);
+                rows
+            }
+        }
+    }
+
+    fn run(&mut self, sql: &str, values: &[Value]) -> Result<Rows, Error> {
         if sql.len() > STATEMENT_BYTES_MAX {
             return Err(Error::Io(format!("a statement may be at most {STATEMENT_BYTES_MAX} bytes: use parameters")));
         }
@@ -336,7 +353,7 @@ impl Database {
         match (code & 0xff, self.context.take_reason()) {
             (ffi::SQLITE_FULL, _) => Error::DatabaseFull,
             (_, Some(reason)) => Error::Io(format!("{message}: {reason}")),
-            // The file system has no shared memory, which is what SQLite misses in that case.
+            // Outside a claim there is no shared memory, which is what SQLite misses in that case.
             (ffi::SQLITE_CANTOPEN, None) => {
                 Error::Io(format!("{message}: if it is in WAL mode, convert it with `PRAGMA journal_mode = DELETE`"))
             }

@@ -7,23 +7,26 @@ use std::cell::{Cell, RefCell};
 use std::ffi::{CStr, OsStr, c_int};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
+use std::ops::Range as Slots;
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 
 use dhow_host::{FileAccount, SpaceNeeded};
-use dhow_volume::{FileId, Flush, Offset, PAGE_BYTES, pages_of};
+use dhow_volume::{FileId, Flush, Offset, PAGE_BYTES, Seq, pages_of};
 use rusqlite::ffi::{SQLITE_LOCK_NONE, SQLITE_LOCK_PENDING, SQLITE_LOCK_RESERVED, SQLITE_LOCK_SHARED};
 use rustix::fs::{self as sys, AtFlags, OFlags, SeekFrom};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use tokio::sync::oneshot;
 
 use super::task::Context;
+use super::wal::{self, Locks, Log};
 use crate::stores::{Dir, blocking};
 
 pub(super) const DATABASE: &CStr = c"main.db";
 pub(super) const JOURNAL: &CStr = c"main.db-journal";
+pub(super) const WAL: &CStr = c"main.db-wal";
 
 /// Btrfs, ext4, F2FS, overlayfs, tmpfs, XFS and ZFS. On other file systems even `fstat` may wait for a server.
 const LOCAL_FILE_SYSTEMS: [u32; 7] =
@@ -38,7 +41,7 @@ const SHARED: Range = (0x4000_0002, 510);
 /// The directory of a database.
 #[derive(Clone)]
 pub(super) struct Directory {
-    dir: Arc<Dir>,
+    pub(super) dir: Arc<Dir>,
     id: FileId,
     account: Arc<FileAccount>,
     is_local: bool,
@@ -49,14 +52,24 @@ pub(super) struct Directory {
     has_synced: Cell<bool>,
     /// The journal was removed, and the directory has not been synced since.
     has_removed_journal: Cell<bool>,
+    /// Cleared by `PRAGMA synchronous = OFF`.
+    pub(super) syncs: Cell<bool>,
+    /// The connection's locks in WAL mode.
+    locks: RefCell<Option<Arc<Locks>>>,
+    /// Present in a claim. It is dropped after `main`, whose lock would keep it from being applied.
+    pub(super) log: Option<Arc<Log>>,
 }
 
 impl Directory {
     /// This may block.
     pub(super) fn new(dir: Arc<Dir>, account: Arc<FileAccount>, read_only: bool) -> io::Result<Self> {
         let is_local = LOCAL_FILE_SYSTEMS.contains(&(sys::fstatfs(dir.as_fd())?.f_type as u32));
+        let id = FileId(sys::fstat(dir.as_fd())?.st_ino);
         Ok(Self {
-            id: FileId(sys::fstat(dir.as_fd())?.st_ino),
+            id,
+            log: dir.is_in_claim().then(|| Log::open(&dir, id)),
+            syncs: Cell::new(true),
+            locks: RefCell::default(),
             dir,
             account,
             is_local,
@@ -66,9 +79,14 @@ impl Directory {
             has_removed_journal: Cell::new(false),
         })
     }
+
+    /// Tells whether the database is in WAL mode.
+    pub(super) fn is_logged(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| log.is_active())
+    }
 }
 
-fn path(name: &CStr) -> &OsStr {
+pub(super) fn path(name: &CStr) -> &OsStr {
     OsStr::from_bytes(name.to_bytes())
 }
 
@@ -78,13 +96,17 @@ fn closed() -> io::Error {
 
 impl Context {
     /// Runs an operation that may wait for the disk on another thread.
-    fn slow<T: Send + 'static>(&self, work: impl FnOnce(&Dir) -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    pub(super) fn slow<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Dir) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let (dir, main) = (self.directory.dir.clone(), self.directory.main.borrow().clone());
+        let locks = self.directory.locks.borrow().clone();
         let (sender, mut receiver) = oneshot::channel();
         self.wait(blocking(move || {
             let result = work(&dir);
             // If the connection was dropped meanwhile, its locks have been held until now.
-            drop(main);
+            drop((main, locks));
             sender.send(result).ok();
         }));
         receiver.try_recv().ok().filter(|_| !self.is_abandoned()).unwrap_or_else(|| Err(closed()))
@@ -108,14 +130,20 @@ impl Context {
     /// Waits for the disk and any copies to have all changes so far. The caller's lock keeps other writers out meanwhile.
     fn confirm(&self, has_removed_journal: bool) -> io::Result<()> {
         let Directory { dir, id, .. } = &self.directory;
-        let (volume, seq) = (dir.volume.clone(), dir.volume.request_sync());
+        let seq = dir.volume.request_sync();
         if has_removed_journal {
             // A journal that came back after a power cut would undo the confirmed transaction.
             self.slow(Dir::sync)?;
         }
-        self.wait_for(async move { volume.confirmed(seq).await })?;
+        self.confirmed(seq)?;
         dir.volume.set_in_doubt(*id, false);
         Ok(())
+    }
+
+    /// Waits for any copies to have the changes up to `seq`.
+    pub(super) fn confirmed(&self, seq: Seq) -> io::Result<()> {
+        let volume = self.directory.dir.volume.clone();
+        self.wait_for(async move { volume.confirmed(seq).await })
     }
 
     /// Confirms an earlier commit before a transaction with this new lock sees it. Otherwise a retry that finds its row and
@@ -143,12 +171,68 @@ impl Context {
         if self.has_own_thread() { self.quick(work) } else { self.slow(work) }
     }
 
+    /// Runs a write of `len` bytes, once the volume's copies have room for it.
+    pub(super) fn write(
+        &self,
+        len: usize,
+        work: impl FnOnce(&Dir) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        if self.directory.read_only {
+            return Err(Errno::ROFS.into());
+        }
+        // A commit or a rollback can write a whole database without reporting progress.
+        self.checkpoint();
+        if !self.directory.dir.volume.has_room() {
+            let volume = self.directory.dir.volume.clone();
+            self.wait_for(async move { volume.room().await })?;
+        }
+        self.transfer(work)?;
+        self.directory.account.count_written(len);
+        Ok(())
+    }
+
+    /// Tells whether SQLite is to see a file. Seeing a WAL file makes it use that mode.
     pub(super) fn exists(&self, name: &'static CStr) -> io::Result<bool> {
-        self.quick(move |dir| match sys::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW) {
+        if name == WAL {
+            return match self.directory.log.clone() {
+                Some(log) if !log.is_active() => self.slow(move |_| log.activate()),
+                log => Ok(log.is_some()),
+            };
+        }
+        let exists = self.quick(move |dir| match sys::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(stat) => Ok(stat.st_size > 0),
             Err(Errno::NOENT) => Ok(false),
             Err(error) => Err(error.into()),
-        })
+        })?;
+        Ok(exists && !(name == JOURNAL && self.directory.is_logged()))
+    }
+
+    /// Returns the connection's locks in WAL mode.
+    pub(super) fn wal_locks(&self) -> io::Result<Arc<Locks>> {
+        let log = self.directory.log.as_ref().filter(|_| !self.is_abandoned()).ok_or_else(closed)?;
+        Ok(self.directory.locks.borrow_mut().get_or_insert_with(|| Arc::new(Locks::new(log.clone()))).clone())
+    }
+
+    /// Takes locks of WAL mode. Returns `false` if another connection is in the way.
+    pub(super) fn lock_wal(&self, slots: Slots<usize>, is_exclusive: bool) -> io::Result<bool> {
+        let locks = self.wal_locks()?;
+        let is_taken = locks.take(slots.clone(), is_exclusive)?;
+        if is_taken && locks.is_for_writing(&slots) {
+            self.resolve_doubt(SQLITE_LOCK_RESERVED).inspect_err(|_| locks.release(slots))?;
+        }
+        Ok(is_taken)
+    }
+
+    pub(super) fn unlock_wal(&self, slots: Slots<usize>) -> io::Result<()> {
+        let log = self.directory.log.as_ref().filter(|_| self.wal_locks().is_ok_and(|it| it.is_for_writing(&slots)));
+        let trimmed = log.map_or(Ok(()), |log| log.trim(self));
+        self.wal_locks()?.release(slots);
+        trimmed
+    }
+
+    /// Returns the open database file.
+    pub(super) fn main(&self) -> io::Result<Arc<File>> {
+        self.directory.main.borrow().clone().ok_or_else(closed)
     }
 
     pub(super) fn remove_journal(&self, sync: bool) -> io::Result<()> {
@@ -164,7 +248,7 @@ impl Context {
 
     /// Whether the open database file is still the one that has its name.
     pub(super) fn is_current(&self) -> io::Result<bool> {
-        let main = self.directory.main.borrow().clone().ok_or_else(closed)?;
+        let main = self.main()?;
         self.quick(move |dir| {
             Ok(sys::statat(dir, DATABASE, AtFlags::SYMLINK_NOFOLLOW)?.st_ino == main.metadata()?.ino())
         })
@@ -189,23 +273,21 @@ impl OpenFile {
         }
         let permit = context.directory.account.room().ok_or(Errno::MFILE)?;
         let is_new = flags.contains(OFlags::CREATE);
-        // Without `NONBLOCK`, opening a named pipe would wait forever.
-        let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file = Arc::new(context.slow(move |dir| {
-            let open = |flags| dir.volume.open(dir, path(name), flags);
-            let file = match open(flags - OFlags::CREATE) {
-                Err(error) if is_new && error.kind() == io::ErrorKind::NotFound => {
-                    dir.take(SpaceNeeded::Name).and_then(|()| open(flags))?
-                }
-                opened => opened?,
-            };
-            if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("it is not a regular file")) }
+        let file = Arc::new(context.slow(move |dir| match open_regular(dir, name, flags - OFlags::CREATE) {
+            Err(error) if is_new && error.kind() == io::ErrorKind::NotFound => {
+                dir.take(SpaceNeeded::Name).and_then(|()| open_regular(dir, name, flags))
+            }
+            opened => opened,
         })?);
         permit.hold(&file);
         if name == DATABASE {
             context.directory.main.replace(Some(file.clone()));
         }
-        Ok(Self { file, lock: SQLITE_LOCK_NONE, is_new, has_nowait: Cell::new(true) })
+        Ok(Self { is_new, ..Self::of(file) })
+    }
+
+    pub(super) fn of(file: Arc<File>) -> Self {
+        Self { file, lock: SQLITE_LOCK_NONE, is_new: false, has_nowait: Cell::new(true) }
     }
 
     /// Returns how many bytes there were.
@@ -244,15 +326,9 @@ impl OpenFile {
 
     pub(super) fn write(&self, context: &Context, bytes: &[u8], offset: u64) -> io::Result<()> {
         let (file, copy) = (self.file.clone(), bytes.to_vec());
-        // A commit or a rollback can write a whole database without reporting progress.
-        context.checkpoint();
-        if !context.directory.dir.volume.has_room() {
-            let volume = context.directory.dir.volume.clone();
-            context.wait_for(async move { volume.room().await })?;
-        }
-        context.transfer(move |dir| write_within_quota(dir, &file, &copy, offset))?;
-        context.directory.account.count_written(bytes.len());
-        Ok(())
+        // A checkpoint writes pages that have got their space at their commit, while the log still takes its own.
+        let excess = if context.directory.is_logged() { 2 * wal::overdraft(&context.directory.dir) } else { 0 };
+        context.write(bytes.len(), move |dir| write_within_quota(dir, &file, &copy, offset, excess))
     }
 
     pub(super) fn truncate(&self, context: &Context, len: u64) -> io::Result<()> {
@@ -262,8 +338,10 @@ impl OpenFile {
 
     pub(super) fn sync(&mut self, context: &Context) -> io::Result<()> {
         let (file, is_new) = (self.file.clone(), std::mem::take(&mut self.is_new));
-        context.directory.has_synced.set(true);
-        context.directory.dir.volume.set_in_doubt(context.directory.id, true);
+        if !context.directory.is_logged() {
+            context.directory.has_synced.set(true);
+            context.directory.dir.volume.set_in_doubt(context.directory.id, true);
+        }
         context.slow(move |dir| {
             dir.volume.sync_local(&file, Flush::Data)?;
             if is_new { dir.volume.sync_local(dir, Flush::All) } else { Ok(()) }
@@ -306,15 +384,23 @@ impl OpenFile {
     }
 }
 
-/// Takes room for the pages that a write adds. Overwriting needs none, so a rollback works on a full volume.
-fn write_within_quota(dir: &Dir, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+/// Opens a regular file without following a link.
+pub(super) fn open_regular(dir: &Dir, name: &CStr, flags: OFlags) -> io::Result<File> {
+    // Without `NONBLOCK`, opening a named pipe would wait forever.
+    let file = dir.volume.open(dir, path(name), flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC)?;
+    if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("it is not a regular file")) }
+}
+
+/// Takes room for the pages that a write adds, up to `excess` beyond the volume's size. Overwriting needs none, so a
+/// rollback works on a full volume.
+pub(super) fn write_within_quota(dir: &Dir, file: &File, bytes: &[u8], offset: u64, excess: u64) -> io::Result<()> {
     let (meta, mut added) = (file.metadata()?, pages_of(offset, bytes.len()));
     // Blocks include the file system's index, so they do not tell whether a page beyond the end is allocated.
     let has_holes = meta.blocks() * 512 < meta.len();
     if !has_holes {
         added.start = added.start.max(meta.len().div_ceil(PAGE_BYTES));
     }
-    if let Err(full) = dir.take(SpaceNeeded::Bytes(added.clone().count() * PAGE_BYTES as usize)) {
+    if let Err(full) = dir.take_beyond(SpaceNeeded::Bytes(added.clone().count() * PAGE_BYTES as usize), excess) {
         // A rollback also restores pages that are still holes.
         if read_up_to(file, bytes.len(), offset)? == bytes {
             return Ok(());
@@ -353,6 +439,17 @@ fn raise(file: &File, held: c_int, wanted: c_int) -> io::Result<c_int> {
         _ if !try_lock(file, libc::F_WRLCK, SHARED)? => SQLITE_LOCK_PENDING,
         _ => wanted,
     })
+}
+
+/// Takes a shared lock, unless another process is writing.
+pub(super) fn share(file: &File) -> io::Result<()> {
+    let is_shared = is_free(file, libc::F_WRLCK, RESERVED)? && try_lock(file, libc::F_RDLCK, SHARED)?;
+    if is_shared { Ok(()) } else { Err(io::Error::other("database is locked")) }
+}
+
+/// Takes an exclusive lock, if no connection holds any.
+pub(super) fn try_exclude(file: &File) -> io::Result<bool> {
+    try_lock(file, libc::F_WRLCK, (PENDING.0, PENDING.1 + RESERVED.1 + SHARED.1))
 }
 
 fn lower(file: &File, level: c_int) -> io::Result<()> {

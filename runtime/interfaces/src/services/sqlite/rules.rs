@@ -29,6 +29,15 @@ pub(super) struct Rules {
     pub(super) customized: Cell<bool>,
     /// A migration runs, in a transaction that its file must not end.
     pub(super) migrating: Cell<bool>,
+    /// The statement sets a pragma that the connection has to follow up.
+    pub(super) pragma: Cell<Option<Pragma>>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Pragma {
+    /// It was skipped, because all connections to a database in a claim use WAL mode.
+    JournalMode,
+    Synchronous,
 }
 
 #[derive(Debug, PartialEq)]
@@ -94,6 +103,15 @@ pub(super) unsafe extern "C" fn authorize(
     let text = |text: *const c_char| (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_string_lossy());
     let [first, second, database] = [first, second, database].map(text);
     let action = Action { code, first: first.as_deref(), second: second.as_deref(), database: database.as_deref() };
+    if code == ffi::SQLITE_PRAGMA && action.second.is_some() {
+        let is = |text: Option<&str>, name| text.is_none_or(|text| text.eq_ignore_ascii_case(name));
+        if is(action.first, "journal_mode") && is(action.database, "main") && context.directory.log.is_some() {
+            context.rules.pragma.set(Some(Pragma::JournalMode));
+            return ffi::SQLITE_IGNORE;
+        } else if is(action.first, "synchronous") {
+            context.rules.pragma.set(Some(Pragma::Synchronous));
+        }
+    }
     match judge(action, context.rules.migrating.get()) {
         Verdict::Allow => ffi::SQLITE_OK,
         Verdict::Customize => {

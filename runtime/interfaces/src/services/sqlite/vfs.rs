@@ -1,33 +1,34 @@
 //! Registers the allocator and the file system with SQLite, and translates its calls to [`OpenFile`].
 //!
-//! The file system has two names, the database and its rollback journal. It has no shared memory, so SQLite does not
-//! offer write-ahead logging, whose index a guest could change or truncate while it is mapped.
+//! The file system has three names: the database, its rollback journal, and in a claim its [write-ahead log](super::wal).
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::io;
 use std::ptr::{null, null_mut};
 use std::sync::LazyLock;
+use std::sync::atomic::{Ordering, fence};
 use std::time::Duration;
 
 use rusqlite::ffi::{self, SQLITE_OK, sqlite3_file, sqlite3_vfs};
 use rustix::fs::OFlags;
 
-use super::file::{DATABASE, JOURNAL, OpenFile};
+use super::file::{DATABASE, JOURNAL, OpenFile, WAL};
 use super::task::{Context, current};
+use super::wal::LogFile;
 use super::{Error, heap};
 
 pub(super) const NAME: &CStr = c"dhow";
 
 /// The structure that SQLite allocates for an open file.
 #[repr(C)]
-struct Slot {
+struct Slot<F> {
     methods: *const ffi::sqlite3_io_methods,
-    file: OpenFile,
+    file: F,
 }
 
 static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
     iVersion: 1,
-    xClose: Some(close),
+    xClose: Some(close::<OpenFile>),
     xRead: Some(read),
     xWrite: Some(write),
     xTruncate: Some(truncate),
@@ -47,6 +48,29 @@ static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
     xUnfetch: None,
 };
 
+/// For a database in a claim. SQLite offers WAL mode only with shared memory.
+static METHODS_WITH_INDEX: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
+    iVersion: 2,
+    xShmMap: Some(map_index),
+    xShmLock: Some(lock_index),
+    xShmBarrier: Some(barrier),
+    xShmUnmap: Some(unmap_index),
+    ..METHODS
+};
+
+static LOG_METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
+    xClose: Some(close::<LogFile>),
+    xRead: Some(read_log),
+    xWrite: Some(write_log),
+    xTruncate: Some(truncate_log),
+    xSync: Some(sync_log),
+    xFileSize: Some(log_size),
+    xLock: None,
+    xUnlock: None,
+    xCheckReservedLock: None,
+    ..METHODS
+};
+
 /// Sets SQLite up, once for the process.
 pub(super) fn initialize() -> Result<(), Error> {
     static READY: LazyLock<bool> = LazyLock::new(|| {
@@ -62,7 +86,7 @@ pub(super) fn initialize() -> Result<(), Error> {
             let Some(default) = ffi::sqlite3_vfs_find(null()).as_ref().filter(|_| configured) else { return false };
             let vfs = sqlite3_vfs {
                 iVersion: 2,
-                szOsFile: size_of::<Slot>() as c_int,
+                szOsFile: size_of::<Slot<OpenFile>>().max(size_of::<Slot<LogFile>>()) as c_int,
                 pNext: null_mut(),
                 zName: NAME.as_ptr(),
                 xOpen: Some(open),
@@ -89,16 +113,21 @@ fn call(failure: c_int, work: impl FnOnce(&Context) -> io::Result<c_int>) -> c_i
     })
 }
 
-/// One of the two names, unless SQLite asks for another, such as one that it read from a crafted journal.
+/// One of the three names, unless SQLite asks for another, such as one that it read from a crafted journal.
 unsafe fn known(name: *const c_char) -> Option<&'static CStr> {
     // SAFETY: SQLite passes a C string or null.
     let name = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) })?;
-    [DATABASE, JOURNAL].into_iter().find(|known| *known == name)
+    [DATABASE, JOURNAL, WAL].into_iter().find(|known| *known == name)
 }
 
 unsafe fn file<'a>(slot: *mut sqlite3_file) -> &'a mut OpenFile {
     // SAFETY: SQLite calls `METHODS` only with a slot that `open` has filled.
-    unsafe { &mut (*slot.cast::<Slot>()).file }
+    unsafe { &mut (*slot.cast::<Slot<OpenFile>>()).file }
+}
+
+unsafe fn log<'a>(slot: *mut sqlite3_file) -> &'a mut LogFile {
+    // SAFETY: the same for `LOG_METHODS`.
+    unsafe { &mut (*slot.cast::<Slot<LogFile>>()).file }
 }
 
 unsafe extern "C" fn open(
@@ -113,21 +142,26 @@ unsafe extern "C" fn open(
         (*slot).pMethods = null();
         call(ffi::SQLITE_CANTOPEN, |context| {
             let kind = |kind| flags & kind != 0;
-            let name = match known(name) {
-                Some(name)
-                    if kind(if name == DATABASE {
-                        ffi::SQLITE_OPEN_MAIN_DB
-                    } else {
-                        ffi::SQLITE_OPEN_MAIN_JOURNAL
-                    }) =>
-                {
-                    name
-                }
-                _ => return Err(io::Error::other("only the database and its rollback journal can be opened")),
-            };
             let mut how = if kind(ffi::SQLITE_OPEN_READWRITE) { OFlags::RDWR } else { OFlags::RDONLY };
             how.set(OFlags::CREATE, kind(ffi::SQLITE_OPEN_CREATE));
-            slot.cast::<Slot>().write(Slot { methods: &METHODS, file: OpenFile::open(context, name, how)? });
+            let open = |methods: &'static ffi::sqlite3_io_methods, name| {
+                OpenFile::open(context, name, how)
+                    .map(|file| slot.cast::<Slot<OpenFile>>().write(Slot { methods, file }))
+            };
+            match known(name) {
+                Some(name) if name == DATABASE && kind(ffi::SQLITE_OPEN_MAIN_DB) => {
+                    open(if context.directory.log.is_some() { &METHODS_WITH_INDEX } else { &METHODS }, name)?;
+                }
+                Some(name)
+                    if name == JOURNAL && kind(ffi::SQLITE_OPEN_MAIN_JOURNAL) && !context.directory.is_logged() =>
+                {
+                    open(&METHODS, name)?;
+                }
+                Some(name) if name == WAL && kind(ffi::SQLITE_OPEN_WAL) => {
+                    slot.cast::<Slot<LogFile>>().write(Slot { methods: &LOG_METHODS, file: LogFile::open(context)? });
+                }
+                _ => return Err(io::Error::other("only the database and its journal can be opened")),
+            }
             if let Some(opened_with) = opened_with.as_mut() {
                 *opened_with = flags;
             }
@@ -168,20 +202,26 @@ extern "C" fn sleep(_: *mut sqlite3_vfs, micros: c_int) -> c_int {
     micros
 }
 
-unsafe extern "C" fn close(slot: *mut sqlite3_file) -> c_int {
-    // SAFETY: SQLite closes a file once.
-    unsafe { std::ptr::drop_in_place(file(slot)) };
+unsafe extern "C" fn close<F>(slot: *mut sqlite3_file) -> c_int {
+    // SAFETY: SQLite closes a file once, with the methods of its type.
+    unsafe { std::ptr::drop_in_place(slot.cast::<Slot<F>>()) };
     SQLITE_OK
 }
 
-unsafe extern "C" fn read(slot: *mut sqlite3_file, buffer: *mut c_void, len: c_int, offset: i64) -> c_int {
+/// Has `read` fill a buffer of `len` bytes, and return how many there were.
+unsafe fn fill(buffer: *mut c_void, len: c_int, read: impl FnOnce(&Context, &mut [u8]) -> io::Result<usize>) -> c_int {
     // SAFETY: the buffer has `len` bytes. SQLite expects zeros where a read is short.
     call(ffi::SQLITE_IOERR_READ, |context| unsafe {
         buffer.cast::<u8>().write_bytes(0, len as usize);
         let buffer = std::slice::from_raw_parts_mut(buffer.cast(), len as usize);
-        let is_whole = file(slot).read(context, buffer, offset as u64)? == buffer.len();
+        let is_whole = read(context, buffer)? == buffer.len();
         Ok(if is_whole { SQLITE_OK } else { ffi::SQLITE_IOERR_SHORT_READ })
     })
+}
+
+unsafe extern "C" fn read(slot: *mut sqlite3_file, buffer: *mut c_void, len: c_int, offset: i64) -> c_int {
+    // SAFETY: see `fill` and `file`.
+    unsafe { fill(buffer, len, |context, buffer| file(slot).read(context, buffer, offset as u64)) }
 }
 
 unsafe extern "C" fn write(slot: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
@@ -211,9 +251,14 @@ unsafe extern "C" fn file_size(slot: *mut sqlite3_file, len: *mut i64) -> c_int 
 }
 
 unsafe extern "C" fn lock(slot: *mut sqlite3_file, level: c_int) -> c_int {
+    // SAFETY: see `file`.
+    try_lock(|context| unsafe { file(slot) }.lock(context, level))
+}
+
+/// Has `take` try to take a lock.
+fn try_lock(take: impl FnOnce(&Context) -> io::Result<bool>) -> c_int {
     call(ffi::SQLITE_IOERR_LOCK, |context| {
-        // SAFETY: see `file`.
-        Ok(if unsafe { file(slot) }.lock(context, level)? {
+        Ok(if take(context)? {
             SQLITE_OK
         } else if context.checkpoint() {
             ffi::SQLITE_BUSY
@@ -250,4 +295,65 @@ extern "C" fn file_control(_: *mut sqlite3_file, operation: c_int, _: *mut c_voi
 
 extern "C" fn device_characteristics(_: *mut sqlite3_file) -> c_int {
     ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE
+}
+
+unsafe extern "C" fn map_index(
+    _: *mut sqlite3_file,
+    region: c_int,
+    bytes: c_int,
+    creates: c_int,
+    address: *mut *mut c_void,
+) -> c_int {
+    // SAFETY: SQLite passes a place for the result.
+    call(ffi::SQLITE_IOERR_SHMMAP, |context| unsafe {
+        *address = null_mut();
+        *address = context.wal_locks()?.map(region as usize, bytes as usize, creates != 0)?;
+        Ok(SQLITE_OK)
+    })
+}
+
+extern "C" fn lock_index(_: *mut sqlite3_file, first: c_int, count: c_int, flags: c_int) -> c_int {
+    let slots = first as usize..(first + count) as usize;
+    if flags & ffi::SQLITE_SHM_UNLOCK != 0 {
+        return call(ffi::SQLITE_IOERR_SHMLOCK, |context| context.unlock_wal(slots).map(|()| SQLITE_OK));
+    }
+    try_lock(|context| context.lock_wal(slots, flags & ffi::SQLITE_SHM_EXCLUSIVE != 0))
+}
+
+extern "C" fn barrier(_: *mut sqlite3_file) {
+    fence(Ordering::SeqCst);
+}
+
+/// The memory and the locks go with the connection's context.
+extern "C" fn unmap_index(_: *mut sqlite3_file, _: c_int) -> c_int {
+    SQLITE_OK
+}
+
+unsafe extern "C" fn read_log(slot: *mut sqlite3_file, buffer: *mut c_void, len: c_int, offset: i64) -> c_int {
+    // SAFETY: see `fill` and `log`.
+    unsafe { fill(buffer, len, |context, buffer| log(slot).read(context, buffer, offset as u64)) }
+}
+
+unsafe extern "C" fn write_log(slot: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
+    // SAFETY: the buffer has `len` bytes.
+    call(ffi::SQLITE_IOERR_WRITE, |context| unsafe {
+        let bytes = std::slice::from_raw_parts(bytes.cast(), len as usize);
+        log(slot).write(context, bytes, offset as u64).map(|()| SQLITE_OK)
+    })
+}
+
+unsafe extern "C" fn truncate_log(slot: *mut sqlite3_file, len: i64) -> c_int {
+    // SAFETY: see `log`.
+    call(ffi::SQLITE_IOERR_TRUNCATE, |context| unsafe { log(slot) }.truncate(context, len as u64).map(|()| SQLITE_OK))
+}
+
+unsafe extern "C" fn sync_log(slot: *mut sqlite3_file, _: c_int) -> c_int {
+    // SAFETY: see `log`.
+    call(ffi::SQLITE_IOERR_FSYNC, |context| unsafe { log(slot) }.sync(context).map(|()| SQLITE_OK))
+}
+
+unsafe extern "C" fn log_size(slot: *mut sqlite3_file, len: *mut i64) -> c_int {
+    // SAFETY: SQLite passes a place for the result.
+    unsafe { *len = log(slot).len() as i64 };
+    SQLITE_OK
 }
