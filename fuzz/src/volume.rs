@@ -49,8 +49,8 @@ pub fn run(mut input: &[u8]) -> Outcome {
         // The frames may have made a file unreadable.
         Err(CopyError::Io(error)) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
         cloned => {
-            // A page that several writes have filled with zeros is a hole in the clone.
-            assert!(cloned.expect("the directory is within the limits") <= bytes);
+            let manifest = cloned.expect("the directory is within the limits");
+            dhow_volume::verify_dir(&root.path().join("clone"), &manifest).expect("the clone matches its checksums");
             let [original, clone] = [plain, root.path().join("clone")].map(|dir| {
                 dhow_files::walk(&dir).flatten().filter(|meta| meta.is_file()).map(|meta| meta.len()).sum::<u64>()
             });

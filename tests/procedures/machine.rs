@@ -134,6 +134,13 @@ impl Machine {
         self.log()
     }
 
+    /// Starts the process again whenever it has ended, as a supervisor does.
+    pub fn supervise(&mut self) {
+        if self.process.as_mut().is_none_or(|process| process.try_wait().unwrap().is_some()) {
+            self.spawn();
+        }
+    }
+
     pub fn kill(&mut self) {
         self.process = None;
     }
@@ -191,15 +198,17 @@ impl Machine {
     /// Waits until exactly these control nodes vote, at their current addresses, and nothing is wrong.
     #[track_caller]
     pub fn is_healthy_with(&self, members: &[&Machine]) {
-        eventually(|| {
-            let status = self.try_dhow(&["status"])?;
-            let rows: Vec<&str> = status.lines().filter(|line| line.contains(" lag ")).collect();
-            let votes = |member: &&Machine| {
-                rows.iter().any(|row| row.contains(&format!("{} ", member.url())) && !row.contains("learner"))
-            };
-            let is_healthy = rows.len() == members.len() && members.iter().all(votes);
-            if is_healthy && status.contains("problems: none") { Ok(()) } else { Err(status.clone()) }
-        });
+        eventually(|| self.check_health(members));
+    }
+
+    pub fn check_health(&self, members: &[&Machine]) -> Result<(), String> {
+        let status = self.try_dhow(&["status"])?;
+        let rows: Vec<&str> = status.lines().filter(|line| line.contains(" lag ")).collect();
+        let votes = |member: &&Machine| {
+            rows.iter().any(|row| row.contains(&format!("{} ", member.url())) && !row.contains("learner"))
+        };
+        let is_healthy = rows.len() == members.len() && members.iter().all(votes);
+        if is_healthy && status.contains("problems: none") { Ok(()) } else { Err(status) }
     }
 
     #[track_caller]

@@ -5,6 +5,7 @@ mod addresses;
 mod backups;
 mod blobs;
 mod clocks;
+mod damage;
 #[allow(dead_code, reason = "the end-to-end tests use the rest")]
 #[path = "../e2e/harness.rs"]
 mod harness;

@@ -128,6 +128,51 @@ fn snapshots_and_clones_of_volumes_in_use_are_of_one_instant() {
 }
 
 #[test]
+fn damaged_volumes_and_snapshots_are_refused_and_restored_in_place() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Machine::server(dir.path(), "a", &[]).started();
+    let [n1, _n2] = ["n1", "n2"].map(|name| agent(&server, name));
+    let file = dir.path().join("backup").display().to_string();
+    for class in ["local", "replicated"] {
+        server.apply(&claim(class, class, Value::Null));
+        run(&server, (class, "n1"), "echo monday > /v/day");
+    }
+    server.dhow(&["backup", &file, "--volumes"]);
+    for class in ["local", "replicated"] {
+        start(&server, "user", (class, "n1"), "echo friday > /v/day; echo started; sleep 3600");
+        server.shows(&["logs", "user"], "started");
+        let name = format!("default/{class}");
+        let replace = || server.try_dhow(&["restore", &file, "--volumes", "--claim", &name, "--replace"]);
+        assert!(replace().unwrap_err().contains("a Pod still uses"));
+        server.dhow(&["delete", "pod", "user"]);
+        assert!(eventually(replace).contains("restored on node n1"));
+        assert_eq!(run(&server, (class, "n1"), "cat /v/day"), "monday\n");
+    }
+    let aside = fs::read_dir(n1.data.join("volumes/.replication/set-aside")).unwrap();
+    assert_eq!(aside.map(|it| fs::read(it.unwrap().path().join("day")).unwrap()).collect::<Vec<_>>(), [b"friday\n"; 2]);
+
+    server.apply(&json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot",
+        "metadata": {"name": "s"}, "spec": {"source": {"persistentVolumeClaimName": "local"}}}));
+    server.shows(&["get", "vs", "s", "-o", "jsonpath={.status.readyToUse}"], "true");
+    let snapshot = fs::read_dir(n1.data.join("snapshots")).unwrap().next().unwrap().unwrap().path();
+    fs::write(snapshot.join("day"), "mon").unwrap();
+    server.apply(&claim("restored", "local", from_snapshot("s")));
+    start(&server, "restored", ("restored", "n1"), "true");
+    server.shows(&["describe", "pvc", "restored"], "the file \"day\" was damaged");
+
+    // A directory that is copied back is served only once the administrator says that it is complete.
+    let volume = server.dhow(&["get", "pvc", "local", "-o", "jsonpath={.spec.volumeName}"]);
+    let data = n1.data.join("volumes").join(volume.trim());
+    fs::remove_dir_all(&data).unwrap();
+    fs::create_dir(&data).unwrap();
+    start(&server, "waiting", ("local", "n1"), "cat /v/day");
+    server.shows(&["describe", "pod", "waiting"], "was replaced");
+    fs::write(data.join("day"), "copied\n").unwrap();
+    fs::remove_file(n1.data.join("volumes/.identities").join(volume.trim())).unwrap();
+    assert_eq!(finish(&server, "waiting"), "copied\n");
+}
+
+#[test]
 fn a_running_container_can_use_an_expansion() {
     let dir = tempfile::tempdir().unwrap();
     let server = Machine::server(dir.path(), "a", &[]).started();

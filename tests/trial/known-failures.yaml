@@ -8,16 +8,6 @@
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
 
-- name: replicated-claim-closed-offline
-  issue: 81
-  fault: After a power cut, a Site's replicated claim stays closed until a control node returns.
-  patterns:
-    - {broken: serving replicated-sales, after: [uplink ITS, power-cut|flip|empty ITS]}
-  replay: |
-    shops 1
-    +0s uplink shop-a down for 90s
-    +5s power-cut shop-a for 3s
-
 - name: failing-requests-unreported
   issue: 82
   fault: The status has no error while a program answers every request with 500.

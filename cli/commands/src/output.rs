@@ -8,6 +8,7 @@
 use crate::escape;
 use dhow_client::{CertificateProblem, ClientError};
 use dhow_files::{Access, NewFile};
+use sha2::{Digest as _, Sha256};
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -83,20 +84,20 @@ pub(crate) async fn unless_failed<T>(work: impl Future<Output = T>) -> Option<T>
 /// What a user names for what comes. A file that is there stays until the new one is whole; a link is followed; a pipe or a
 /// device is written to. Only its owner may read a new file.
 pub(crate) enum Target {
-    File(NewFile),
+    /// With the digest of what was written.
+    File(NewFile, Sha256),
     Other(File),
 }
 
 impl Target {
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         match std::fs::metadata(path) {
-            Ok(there) if there.is_file() => {
-                NewFile::create(&std::fs::canonicalize(path)?, Access::Private).map(Self::File)
-            }
+            Ok(there) if there.is_file() => NewFile::create(&std::fs::canonicalize(path)?, Access::Private)
+                .map(|file| Self::File(file, Sha256::new())),
             // By its own path: that of a pipe of the shell leads nowhere.
             Ok(_) => File::options().write(true).open(path).map(Self::Other),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                NewFile::create(path, Access::Private).map(Self::File)
+                NewFile::create(path, Access::Private).map(|file| Self::File(file, Sha256::new()))
             }
             Err(error) => Err(error),
         }
@@ -105,7 +106,9 @@ impl Target {
     /// All has come. Gives whether it is kept in a file: what is none had it at once, and may be where words go, too.
     pub(crate) fn commit(self) -> io::Result<bool> {
         match self {
-            Self::File(file) => file.commit().map(|()| true),
+            Self::File(file, hash) => {
+                file.commit_verified(|stored| dhow_files::require_digest(stored, &hash.finalize())).map(|()| true)
+            }
             Self::Other(_) => Ok(false),
         }
     }
@@ -114,14 +117,14 @@ impl Target {
 impl io::Write for Target {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Self::File(file) => file.write(bytes),
+            Self::File(file, hash) => file.write(bytes).inspect(|written| hash.update(&bytes[..*written])),
             Self::Other(file) => file.write(bytes),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         match self {
-            Self::File(file) => file.flush(),
+            Self::File(file, _) => file.flush(),
             Self::Other(file) => file.flush(),
         }
     }

@@ -24,7 +24,10 @@ pub fn rows(volumes: &[Tree], nodes: &[Tree], namespace: Option<&str>) -> Vec<Ve
         aside::parse(meta::annotation(node, aside::ANNOTATION)).into_iter().map(move |copy| {
             let volume = volumes.iter().find(|volume| meta::text(volume, "spec.csi.volumeHandle") == copy.volume);
             let since = copy.since.map(|at| format!(" since {}", Time::from_secs(at).to_rfc3339())).unwrap_or_default();
-            (volume.unwrap_or(&Tree::Null), (meta::name(node).to_owned(), format!("set aside as {}{since}", copy.name)))
+            let size = copy.bytes.map(|bytes| format!(", {}", crate::members::bytes(bytes))).unwrap_or_default();
+            let written = copy.modified.map(|at| format!(", last written {}", Time::from_secs(at).to_rfc3339()));
+            let state = format!("set aside as {}{since}{size}{}", copy.name, written.unwrap_or_default());
+            (volume.unwrap_or(&Tree::Null), (meta::name(node).to_owned(), state))
         })
     });
     let mut rows = Vec::new();
@@ -177,14 +180,17 @@ mod tests {
     fn copies_that_are_set_aside_and_volumes_without_a_claim_have_rows() {
         let (mut retained, mut nodes) = (volume(&json!({})), ready(&["a", "b", "c"]));
         retained["spec"] = json!({"csi": {"volumeHandle": "h"}});
-        let listed = json!([{"name": "h.60", "volume": "h", "since": 60}, {"name": "x", "volume": "x"}, {"name": "$(y)", "volume": "h"}]);
+        let listed = json!([{"name": "h.60", "volume": "h", "since": 60}, {"name": "x", "volume": "x", "bytes": 12, "modified": 1}, {"name": "$(y)", "volume": "h"}]);
         meta::set_annotation(&mut nodes[1], aside::ANNOTATION, &listed.to_string());
         let lines: Vec<String> =
             rows(&[retained], &nodes, None).iter().map(|row| row.join(" ").replace("<none>", "-")).collect();
         assert_eq!(lines[1], "- - pv - - a primary");
         assert_eq!(
             lines[4..],
-            ["- - pv - - b set aside as h.60 since 1970-01-01T00:01:00Z", "- - - - - b set aside as x"]
+            [
+                "- - pv - - b set aside as h.60 since 1970-01-01T00:01:00Z",
+                "- - - - - b set aside as x, 12 B, last written 1970-01-01T00:00:01Z"
+            ]
         );
     }
 

@@ -207,16 +207,23 @@ impl Disk {
         };
         let digest = match reference {
             Reference::Digest(digest) => digest.clone(),
-            Reference::Tag(tag) => {
-                let text = found(fs::read_to_string(self.tags_dir(name).join(tag)).await)?;
-                text.ok_or_else(|| unknown(tag))?.parse()?
-            }
+            Reference::Tag(tag) => read_tag(&self.tags_dir(name).join(tag)).await?.ok_or_else(|| unknown(tag))?,
         };
-        let media_type = found(fs::read_to_string(self.manifests_dir(name).join(digest.hex())).await)?;
-        let media_type = media_type.ok_or_else(|| unknown(digest.as_str()))?;
+        let media_type = found(fs::read(self.manifests_dir(name).join(digest.hex())).await)?;
+        let media_type = String::from_utf8_lossy(&media_type.ok_or_else(|| unknown(digest.as_str()))?).into_owned();
         let (mut file, length) = self.blob(&digest).await?.ok_or_else(|| unknown(digest.as_str()))?;
         let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or_default());
         file.read_to_end(&mut bytes).await?;
+        // A damaged manifest counts as missing, so that it is fetched from another control node or pushed again.
+        let own_type = serde_json::from_slice::<serde_json::Value>(&bytes).unwrap_or_default()["mediaType"].take();
+        if Digest::of(&bytes) != digest
+            || own_type.as_str().is_some_and(|own| own != media_type)
+            || media_type.is_empty()
+        {
+            tracing::warn!(repository = name, %digest, "a manifest is damaged");
+            self.remove_damaged(&digest).await?;
+            return Err(unknown(digest.as_str()));
+        }
         Ok(Manifest { digest, media_type, bytes })
     }
 
@@ -274,8 +281,7 @@ impl Disk {
 
     /// Dates the manifest that a tag's file names: a sweep goes by it if no tag is left.
     async fn date_manifest(&self, name: &str, tag: &Path, time: SystemTime) -> Result<(), Refusal> {
-        let Some(digest) = found(fs::read_to_string(tag).await)? else { return Ok(()) };
-        let digest: Digest = digest.parse()?;
+        let Some(digest) = read_tag(tag).await? else { return Ok(()) };
         if let Some(file) = found(File::open(self.manifests_dir(name).join(digest.hex())).await)? {
             file.into_std().await.set_modified(time)?;
         }
@@ -463,6 +469,11 @@ pub(crate) fn upload_unknown(id: &str) -> Refusal {
 }
 
 /// `None` for a file that is not there.
+/// A damaged tag counts as missing.
+async fn read_tag(path: &Path) -> Result<Option<Digest>, Refusal> {
+    Ok(found(fs::read(path).await)?.and_then(|text| str::from_utf8(&text).ok()?.parse().ok()))
+}
+
 fn found<T>(result: io::Result<T>) -> Result<Option<T>, Refusal> {
     match result {
         Ok(value) => Ok(Some(value)),

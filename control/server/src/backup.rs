@@ -155,11 +155,7 @@ impl Backups {
         let mut file = NewFile::create(&path, Access::Private)?;
         // Images lie on the same disk anyway.
         file::write(&mut file, snapshot, None, file::Volumes::default())?;
-        file.commit()?;
-        if let Err(error) = verify::verify_with(&mut std::fs::File::open(&path)?, keys) {
-            std::fs::remove_file(&path)?;
-            return Err(io::Error::other(error));
-        }
+        file.commit_verified(|mut stored| verify::verify_with(&mut stored, keys).map(drop).map_err(io::Error::other))?;
         let names = self.all().iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect();
         for old in retention::series(names, &file_name(at)).iter().skip(self.config.kept.max(1)) {
             std::fs::remove_file(self.dir.join(old))?;

@@ -10,8 +10,8 @@ mod subjects;
 
 pub(crate) use encryption::{StoreKeys, random as random_data_key};
 pub(crate) use keys::{
-    IssuedCertificates, StoredKeys, create_dir, founding_key, load, load_ca, remove_admin, save, save_ca_record,
-    save_issued, server_key, write,
+    IssuedCertificates, StoredKeys, create_dir, founding_key, load, load_ca, read_mirrored, rebuild, remove_admin,
+    save, save_ca_record, save_issued, server_key, write, write_mirrored,
 };
 pub(crate) use subjects::{
     MemberNames, QUIC_SERVER_NAME, admin_subject, host_ip, host_name, member_subject, node_subject, read_san,

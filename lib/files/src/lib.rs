@@ -2,7 +2,7 @@
 //!
 //! Data is written to a temporary file next to the target, synced and renamed; then the directory is synced. A reader
 //! sees the old content or the new, never a mix. [`write`] is for data that fits in memory, [`NewFile`] for streamed
-//! data. [`Lock`] keeps a second process out of a directory. [`Found`] is an entry of a directory that others can write
+//! data. Keys and backups are read back first, by [`NewFile::commit_verified`]. [`Lock`] keeps a second process out of a directory. [`Found`] is an entry of a directory that others can write
 //! to, [`walk`] lists such a directory recursively, and [`remove_dir_all`] removes it.
 //!
 //! Invariants: a file never has wider permissions than requested, not even briefly. All calls block, so async callers
@@ -57,6 +57,19 @@ pub fn write(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
     file.commit()
 }
 
+/// Writes a file, and replaces the one that may be there only if the disk returns the same bytes.
+pub fn write_verified(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
+    let mut file = NewFile::create(path, access)?;
+    file.write_all(bytes)?;
+    file.commit_verified(|stored| require_digest(stored, &Sha256::digest(bytes)))
+}
+
+/// Fails unless a file has this SHA-256.
+pub fn require_digest(file: File, expected: &[u8]) -> io::Result<()> {
+    let differs = || io::Error::new(io::ErrorKind::InvalidData, "the disk returns other data than was written");
+    (digest(file)? == expected).then_some(()).ok_or_else(differs)
+}
+
 /// Writes several files of one directory, given by name. That costs one sync of the directory instead of one for each; a power
 /// cut may leave some of them.
 pub fn write_all(dir: &Path, files: &[(&str, &[u8], Access)]) -> io::Result<()> {
@@ -73,10 +86,14 @@ pub fn write_all(dir: &Path, files: &[(&str, &[u8], Access)]) -> io::Result<()> 
 
 /// The SHA-256 of a file's content, in hex: 64 digits.
 pub fn sha256(path: &Path) -> io::Result<String> {
-    let (mut file, mut hash, mut piece) = (File::open(path)?, Sha256::new(), vec![0; PIECE_BYTES]);
+    digest(File::open(path)?).map(hex::encode)
+}
+
+fn digest(mut file: File) -> io::Result<Vec<u8>> {
+    let (mut hash, mut piece) = (Sha256::new(), vec![0; PIECE_BYTES]);
     loop {
         match file.read(&mut piece)? {
-            0 => return Ok(hex::encode(hash.finalize())),
+            0 => return Ok(hash.finalize().to_vec()),
             read => hash.update(&piece[..read]),
         }
     }
@@ -119,7 +136,16 @@ impl NewFile {
         sync_directory(directory(&path))
     }
 
-    /// The same, but for the directory, whose sync makes the name last.
+    /// Commits the file only if `verify` accepts what the disk has stored. Until then, an earlier file stays as it is.
+    pub fn commit_verified(self, verify: impl FnOnce(File) -> io::Result<()>) -> io::Result<()> {
+        self.file.sync_all()?;
+        // Without this, the check would read the page cache.
+        let _unsupported = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
+        self.temporary.as_ref().map(File::open).transpose()?.map(verify).transpose()?;
+        self.commit()
+    }
+
+    /// The same as [`commit`](Self::commit), but for the directory, whose sync makes the name last.
     fn take_name(mut self) -> io::Result<()> {
         self.file.sync_all()?;
         if let Some(temporary) = &self.temporary {
@@ -191,6 +217,18 @@ mod tests {
     fn names(dir: &Path) -> Vec<String> {
         let entries = std::fs::read_dir(dir).unwrap();
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    }
+
+    #[test]
+    fn a_file_that_does_not_read_back_replaces_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("key");
+        write_verified(&path, b"old", Access::Private).unwrap();
+        let mut file = NewFile::create(&path, Access::Private).unwrap();
+        file.write_all(b"nev").unwrap();
+        let error = file.commit_verified(|stored| require_digest(stored, &Sha256::digest(b"new"))).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+        assert_eq!((std::fs::read(&path).unwrap(), names(dir.path())), (b"old".to_vec(), vec!["key".to_owned()]));
     }
 
     #[test]

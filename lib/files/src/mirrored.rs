@@ -18,7 +18,15 @@ const HEAD_BYTES: usize = 33;
 pub fn write(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
     // The copy is first, or a shorter content could look truncated after a power cut.
     crate::write(&copy_of(path), &encode(bytes), access)?;
-    crate::write(path, bytes, access)
+    crate::write_verified(path, bytes, access)
+}
+
+/// Writes new files of one directory and their copies, as [`crate::write_all`] does.
+pub fn write_all(dir: &Path, files: &[(&str, &[u8], Access)]) -> io::Result<()> {
+    let copies: Vec<_> =
+        files.iter().map(|(name, bytes, access)| (format!("{name}.copy"), encode(bytes), *access)).collect();
+    let copies = copies.iter().map(|(name, bytes, access)| (name.as_str(), bytes.as_slice(), *access));
+    crate::write_all(dir, &files.iter().copied().chain(copies).collect::<Vec<_>>())
 }
 
 /// Reads a file, and repairs it or its copy from the other. Logs the name of a damaged file.

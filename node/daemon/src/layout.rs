@@ -284,6 +284,12 @@ impl Layout {
         Some(self.root.join("snapshots").join(component(name)?))
     }
 
+    /// Returns the file with the checksums of a snapshot. Those of earlier releases have none.
+    #[cfg(feature = "snapshots")]
+    pub(crate) fn snapshot_checksums(&self, name: &str) -> Option<PathBuf> {
+        Some(self.root.join("snapshot-checksums").join(component(name)?))
+    }
+
     /// Returns the directory of this node's replica of a volume; `None` if the handle could leave the directory.
     #[cfg(feature = "snapshots")]
     pub(crate) fn replica(&self, handle: &str) -> Option<PathBuf> {

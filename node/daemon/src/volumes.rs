@@ -24,6 +24,7 @@ pub(crate) mod container_files;
 pub(crate) mod features;
 pub(crate) mod gates;
 pub(crate) mod host_path;
+pub(crate) mod identity;
 pub(crate) mod local;
 pub(crate) mod mounter;
 pub(crate) mod removal;
@@ -70,6 +71,12 @@ pub(crate) enum DiskError {
         "the data of PersistentVolume `{0}` is missing on this node; restore its directory, or start empty with `kubectl annotate pv {0} {CREATED_ANNOTATION}-`"
     )]
     Lost(String),
+    /// Another directory has taken the place of a local volume's.
+    #[error(
+        "the directory of PersistentVolume `{}` was replaced; once it has all data, including the hidden `.dhow`, accept it by deleting `{}` on the node",
+        .0, .1.display()
+    )]
+    Replaced(String, PathBuf),
     /// The directory of a local volume has gone missing since the Pod was set up.
     #[error("the data of PersistentVolume `{0}` is missing on this node; restore its directory, or delete the Pod")]
     Vanished(String),

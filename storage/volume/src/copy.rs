@@ -8,7 +8,8 @@
 //! Invariants:
 //! - After a power cut, a copy holds a prefix of the primary's history that includes everything that it confirmed.
 //! - A catch-up replaces the old state in one rename, at its `Commit`.
-//! - Names and links from a primary reach the file system only in `promote`, and no link is ever followed.
+//! - A copy checks all its blocks before it becomes a plain directory or is lent.
+//! - Names and links from a primary reach the file system only then, and no link is ever followed.
 //! - A failed write or sync is never retried: the `Replica` refuses all calls until it is opened again.
 //! - All calls block. Transport, epochs and authentication are the caller's.
 
@@ -28,9 +29,9 @@ mod survey;
 mod tests;
 mod tree;
 
-pub use catch_up::catch_up;
+pub use catch_up::{catch_up, catch_up_checked};
 pub use checkpoint::MANIFEST_BYTES_MAX;
-pub use clone::{clone_dir, read_archive, snapshot, verify_archive, write_archive};
+pub use clone::{clone_dir, read_archive, snapshot, verify_archive, verify_dir, write_archive};
 pub use frame::{FRAME_BYTES_MAX, Frame};
 pub use replica::{Replica, Scrub};
 
@@ -77,6 +78,9 @@ pub enum CopyError {
     /// Stored data does not match its checksum.
     #[error("{0} is damaged")]
     Damaged(&'static str),
+    /// A plain directory lacks a file that it should have, or has other content.
+    #[error("{0} was damaged, or changed by a program outside Dhow")]
+    Differs(String),
     /// A frame or manifest is malformed, or does not fit the copy's state.
     #[error("invalid volume data: {0}")]
     Refused(&'static str),

@@ -32,8 +32,8 @@ mod writes;
 pub use change::{Change, Entry, FileId, Kind, Record, Seq, WRITE_BYTES_MAX};
 #[cfg(feature = "copy")]
 pub use copy::{
-    CopyError, FRAME_BYTES_MAX, Frame, Limits, MANIFEST_BYTES_MAX, Position, Replica, Scrub, catch_up, clone_dir,
-    read_archive, snapshot, verify_archive, write_archive,
+    CopyError, FRAME_BYTES_MAX, Frame, Limits, MANIFEST_BYTES_MAX, Position, Replica, Scrub, catch_up,
+    catch_up_checked, clone_dir, read_archive, snapshot, verify_archive, verify_dir, write_archive,
 };
 pub use crossing::{Crossing, Mounted};
 pub use paths::is_unshared;

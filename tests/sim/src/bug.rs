@@ -59,6 +59,12 @@ pub enum Bug {
     UncomparedCatchUp,
     /// A primary assumes that its own network works.
     UntestedNetwork,
+    /// A copy leads or repairs its primary without checking its blocks.
+    UnverifiedCopy,
+    /// A primary does not notice that it differs from a copy at the same position.
+    UncheckedPrimary,
+    /// No copy lends its data to a primary that has lost power.
+    NoLending,
     /// A starter does not kill an agent that hangs.
     UnkilledAgent,
     /// A starter stores a version as the current one when its trial begins.
@@ -94,7 +100,7 @@ impl Bug {
     ];
 
     /// The bugs for [`Scenario::Volumes`](crate::Scenario::Volumes).
-    pub const OF_VOLUMES: [Bug; 8] = [
+    pub const OF_VOLUMES: [Bug; 11] = [
         Bug::UnsyncedCopy,
         Bug::UnnoticedWipe,
         Bug::SkippedVolumeChange,
@@ -103,6 +109,9 @@ impl Bug {
         Bug::UncheckedRemoval,
         Bug::UncomparedCatchUp,
         Bug::UntestedNetwork,
+        Bug::UnverifiedCopy,
+        Bug::UncheckedPrimary,
+        Bug::NoLending,
     ];
 
     /// The bugs for [`Scenario::Agents`](crate::Scenario::Agents).

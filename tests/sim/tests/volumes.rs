@@ -33,6 +33,9 @@ fn each_planted_bug_is_detected_by_its_check() {
         "destroys the confirmed change",
         "destroys the confirmed change",
         "one faulty node stops the volume",
+        "damaged data spreads",
+        "damaged data spreads",
+        "OfflinePowerCut",
     ];
     for (bug, symptom) in Bug::OF_VOLUMES.into_iter().zip(symptoms) {
         let shows =

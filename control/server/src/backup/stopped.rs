@@ -113,7 +113,8 @@ impl StoppedNode {
 
 /// Replaces the member's store with the recovered one. No control node starts on the directory until that is done.
 fn install(dir: &Path) -> Result<PathBuf, ServerError> {
-    let set_aside = rebuild::move_aside(dir, "before-recovery", &[STORE, "member.json", member::SUPERSEDED])?;
+    let set_aside =
+        rebuild::move_aside(dir, "before-recovery", &[STORE, member::MIRROR, "member.json", member::SUPERSEDED])?;
     let making = unfinished(dir);
     fs::rename(making.join(STORE), dir.join(STORE)).map_err(failed(&making))?;
     dhow_files::sync_directory(dir).map_err(failed(dir))?;

@@ -2,7 +2,7 @@
 //!
 //! The request is a WebSocket with the channels of `exec`: the archive is the input, and a `Status` ends the session.
 //!
-//! Invariant: no data on a node is replaced. A volume is restored only if no connected node has data of it, and all
+//! Invariant: unless the client asks for it, no data on a node is replaced. A volume is restored only if no connected node has data of it, and all
 //! its own nodes have said so or were removed.
 
 use crate::backup::volumes::{CHECKS_MAX, VolumeAccess, volume_kind};
@@ -18,7 +18,7 @@ use dhow_controllers::VolumeData;
 use dhow_gate::Query;
 use dhow_gate::write::Name;
 use dhow_quic::channels::Channel;
-use dhow_replication::transfer::{Outcome, Place, SnapshotHandle};
+use dhow_replication::transfer::{self as node_request, Outcome, Place, SnapshotHandle};
 use dhow_state::Key;
 use futures_util::{SinkExt as _, Stream, StreamExt as _};
 use http::Request;
@@ -38,18 +38,26 @@ struct Target {
     place: Place,
     /// The PersistentVolume that gets the directory; `None` for a snapshot.
     volume: Option<String>,
+    /// The node sets the volume's directory aside.
+    replaces: bool,
 }
 
-/// GET `/dhow/v1/restore?volume=NAME` or `?snapshot=NAME`. `node` names the node to use if the data has none.
+/// GET `/dhow/v1/restore?volume=NAME` or `?snapshot=NAME`. `node` names the node to use if the data has none, and
+/// `replace=true` allows it to replace the volume's data.
 pub(crate) async fn upload(access: VolumeAccess, request: Request<RequestBody>) -> Result<ApiResponse, ApiError> {
     let ((), answer) = upgrade::websocket(request.headers(), &[("v5.channel.k8s.io", ())])?;
     let query = Query::parse(request.uri().query().unwrap_or(""));
     let (streams, node) = (access.streams.clone(), query.non_empty("node"));
     let target = match (query.non_empty("volume"), query.non_empty("snapshot")) {
-        (Some(volume), None) => target_of_volume(&streams, volume, node).await?,
-        (None, Some(name)) => {
-            Target { node: other_node(&streams, node)?, place: Place::Snapshot(name.to_owned()), volume: None }
+        (Some(volume), None) => {
+            target_of_volume(&streams, volume, node, query.non_empty("replace") == Some("true")).await?
         }
+        (None, Some(name)) => Target {
+            node: other_node(&streams, node)?,
+            place: Place::Snapshot(name.to_owned()),
+            volume: None,
+            replaces: false,
+        },
         _ => return Err(ApiError::bad_request("specify either volume or snapshot")),
     };
     let stop = streams.store.stop.clone();
@@ -61,9 +69,17 @@ pub(crate) async fn upload(access: VolumeAccess, request: Request<RequestBody>) 
     Ok(answer)
 }
 
-async fn target_of_volume(streams: &Streams, volume: &str, named: Option<&str>) -> Result<Target, ApiError> {
+async fn target_of_volume(
+    streams: &Streams,
+    volume: &str,
+    named: Option<&str>,
+    replaces: bool,
+) -> Result<Target, ApiError> {
     get_object(streams, volume_kind(), Name { namespace: "", name: volume }).await?;
     let Survey { data, taken, with_data, silent, .. } = Survey::of(streams, volume).await?;
+    if let Some(node) = with_data.iter().find(|node| replaces && data.node() == Ok(node.as_str())) {
+        return Ok(Target { node: node.clone(), place: data.source.place, volume: Some(volume.to_owned()), replaces });
+    }
     if let Some(node) = with_data.iter().find(|node| data.in_sync.contains(node)) {
         return Err(ApiError::new(409, Reason::AlreadyExists, format!("node {node} has its data")));
     }
@@ -79,7 +95,7 @@ async fn target_of_volume(streams: &Streams, volume: &str, named: Option<&str>) 
     if taken.contains(&node) {
         return Err(conflict(format!("another volume on node {node} has the same handle; choose another --node")));
     }
-    Ok(Target { node, place: data.source.place, volume: Some(volume.to_owned()) })
+    Ok(Target { node, place: data.source.place, volume: Some(volume.to_owned()), replaces: false })
 }
 
 /// The answers of the nodes to the question whether they have data of a volume.
@@ -167,10 +183,14 @@ async fn session(access: &VolumeAccess, target: Target, request: Request<Request
 
 async fn restore(
     access: &VolumeAccess,
-    Target { node, place, volume }: Target,
+    Target { node, place, volume, replaces }: Target,
     archive: impl Stream<Item = Result<Bytes, String>>,
 ) -> Result<Tree, String> {
-    let outcome = transfer::import(&access.streams, &node, place.clone(), archive).await?;
+    let request = match place.clone() {
+        Place::Volume(handle) if replaces => node_request::Request::Replace(handle),
+        place => node_request::Request::Import(place),
+    };
+    let outcome = transfer::import(&access.streams, &node, &request, archive).await?;
     if let Some(volume) = volume {
         let reassigned = reassign(access, &volume, &node).await;
         reassigned.map_err(|why| format!("node {node} has the data, but the volume does not use it: {why}"))?;

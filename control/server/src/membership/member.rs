@@ -30,6 +30,8 @@ const VERSION: u32 = 1;
 const ROTATED_VERSION: u32 = 2;
 
 const FILE: &str = "member.json";
+/// The mirror of the file. It is moved away first, because it would bring the file back.
+pub(crate) const MIRROR: &str = "member.json.copy";
 
 /// Tells clusters apart. Its CA does not: a backup that is restored somewhere else has the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -252,11 +254,11 @@ impl MemberFile {
     /// The file of a data directory, if it has one.
     pub(crate) fn load(dir: &Path) -> Result<Option<MemberFile>, ServerError> {
         let path = dir.join(FILE);
-        let text = match std::fs::read_to_string(&path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(source) => return Err(ServerError::Io { path, source }),
+        let is_valid = |bytes: &[u8]| {
+            let version = serde_json::from_slice::<serde_json::Value>(bytes).ok().and_then(|it| it["version"].as_u64());
+            version > Some(ROTATED_VERSION.into()) || serde_json::from_slice::<MemberFile>(bytes).is_ok()
         };
+        let Some(text) = pki::read_mirrored(&path, is_valid)? else { return Ok(None) };
         let damaged = |error: serde_json::Error| ServerError::Member { path: path.clone(), why: error.to_string() };
         let tree: serde_json::Value = serde_json::from_str(&text).map_err(damaged)?;
         // A newer version may have other fields: its number is looked at before anything else.
@@ -278,7 +280,7 @@ impl MemberFile {
 
     pub(crate) fn save(&self, dir: &Path) -> Result<(), ServerError> {
         let text = serde_json::to_string_pretty(self).expect("the member file is serializable");
-        pki::write(&dir.join(FILE), &text, dhow_files::Access::Private)
+        pki::write_mirrored(&dir.join(FILE), &text)
     }
 
     pub(crate) fn cluster(&self, dir: &Path) -> Result<ClusterId, ServerError> {
@@ -334,6 +336,7 @@ mod tests {
             ("{", "is damaged: EOF while parsing"),
             (r#"{"version": 1}"#, "is damaged: missing field `cluster`"),
         ] {
+            dhow_files::mirrored::remove(&dir.path().join(FILE)).unwrap();
             std::fs::write(dir.path().join(FILE), text).unwrap();
             let error = MemberFile::load(dir.path()).unwrap_err().to_string();
             assert!(error.contains(want), "{error}");

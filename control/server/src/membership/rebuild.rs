@@ -11,7 +11,7 @@ use tracing::warn;
 
 /// What makes a data directory a member's, in the order in which it is moved away: whatever is interrupted in between
 /// is a loss to the next start too, and never passes for a cluster of its own.
-const MEMBER_PARTS: [&str; 4] = ["store", "pki", "member.json", member::SUPERSEDED];
+const MEMBER_PARTS: [&str; 5] = ["store", "pki", member::MIRROR, "member.json", member::SUPERSEDED];
 
 /// What the former parts are moved to, with the next free number.
 const ASIDE: &str = "damaged";

@@ -7,12 +7,12 @@ use crate::pki;
 use crate::store::CLUSTERS;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use dhow_files::Access;
+use dhow_files::{Access, mirrored};
 use dhow_store::{DataKey, Encryption};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// Where it lies unless another place is named.
+/// Where it lies unless another place is named. Only there does it have a mirror.
 const FILE: &str = "pki/encryption.key";
 
 /// What is encrypted in the object database and in backups. The rest is no secret, and compresses.
@@ -56,14 +56,16 @@ impl StoreKeys {
     /// Removes the data directory's own file, once the store has opened with a separate one that has all of its keys.
     pub(crate) fn remove_usual(&self, data_dir: &Path) -> Result<(), ServerError> {
         let usual = data_dir.join(FILE);
+        // This also brings back a file that was moved away, so that its mirror is removed with it.
+        let own = read(&usual);
         let is_another_file =
             usual.canonicalize().is_ok_and(|usual| self.path.canonicalize().is_ok_and(|own| own != usual));
         if !is_another_file {
             return Ok(());
         }
         let kept = [read(&self.path)?, retired(&self.path)?].concat();
-        if read(&usual).is_ok_and(|keys| keys.iter().all(|key| kept.contains(key))) {
-            return std::fs::remove_file(&usual).map_err(|source| ServerError::Io { path: usual, source });
+        if own.is_ok_and(|keys| keys.iter().all(|key| kept.contains(key))) {
+            return mirrored::remove(&usual).map_err(|source| ServerError::Io { path: usual, source });
         }
         tracing::warn!(file = %usual.display(), "this file has an unused key that --encryption-key-file lacks: move it away");
         Ok(())
@@ -95,7 +97,7 @@ impl StoreKeys {
     /// Takes a file away that was made for nothing.
     pub(crate) fn discard(self) {
         // Whoever starts again is told the same.
-        let _ = std::fs::remove_file(self.path);
+        let _ = mirrored::remove(&self.path);
     }
 
     /// Writes with another key from now on. It is in the file before anything is written with it.
@@ -146,10 +148,16 @@ fn no_chance() -> ServerError {
 
 /// The keys in a file; none if there is no file.
 fn read(path: &Path) -> Result<Vec<DataKey>, ServerError> {
+    let is_valid = |bytes: &[u8]| str::from_utf8(bytes).is_ok_and(|text| parse(text, Path::new("")).is_ok());
     let text = match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        text => text.map_err(|source| ServerError::Io { path: path.to_owned(), source })?,
+        _ if path.ends_with(FILE) => pki::read_mirrored(path, is_valid)?,
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        text => Some(text.map_err(|source| ServerError::Io { path: path.to_owned(), source })?),
     };
+    text.map_or(Ok(Vec::new()), |text| parse(&text, path))
+}
+
+fn parse(text: &str, path: &Path) -> Result<Vec<DataKey>, ServerError> {
     let lines = text.lines().map(str::trim).enumerate();
     let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(|(number, line)| {
         decode(line).ok_or_else(|| {
@@ -170,7 +178,8 @@ fn write(path: &Path, keys: &[DataKey], retired: &[DataKey]) -> Result<(), Serve
     }
     let lines = keys.iter().map(|key| STANDARD.encode(key.as_bytes()) + "\n");
     let lines = lines.chain(retired.iter().map(|key| format!("{RETIRED}{}\n", STANDARD.encode(key.as_bytes()))));
-    pki::write(path, &lines.fold(TITLE.to_owned(), |text, line| text + &line), Access::Private)
+    let text = lines.fold(TITLE.to_owned(), |text, line| text + &line);
+    if path.ends_with(FILE) { pki::write_mirrored(path, &text) } else { pki::write(path, &text, Access::Private) }
 }
 
 #[cfg(test)]

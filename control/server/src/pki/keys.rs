@@ -1,10 +1,15 @@
 //! Reads and writes the cluster's CA and this member's keys in the data directory.
+//!
+//! Each file has a [mirror](dhow_files::mirrored), except a witness's administrator certificate, which may be deleted.
+//! The files of the CA are derived from the store.
 
 use crate::error::ServerError;
 use crate::pki::authority::CaRecord;
-use dhow_files::Access;
+use dhow_files::{Access, mirrored};
 use dhow_pki::{Ca, Identity, PkiError};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
+use tracing::warn;
 
 /// Where a data directory keeps the CA and this member's key.
 const DIR: &str = "pki";
@@ -37,51 +42,70 @@ pub(crate) struct IssuedCertificates {
 /// The CA of the cluster, if the data directory has it.
 pub(crate) fn load_ca(data_dir: &Path) -> Result<Option<Ca>, ServerError> {
     let dir = data_dir.join(DIR);
-    let (cert, key) = (dir.join(CA_CERT), dir.join(CA_KEY));
-    if !(cert.exists() && key.exists()) {
-        return Ok(None);
-    }
-    Ok(Some(Ca::load(&read(&cert)?, &read(&key)?)?))
+    let (cert, key) = (read(&dir, CA_CERT)?, read(&dir, CA_KEY)?);
+    let mismatch = |error| PkiError::Malformed(format!("`{CA_CERT}` or `{CA_KEY}`: {error}")).into();
+    cert.zip(key).map(|(cert, key)| Ca::load(&cert, &key).map_err(mismatch)).transpose()
 }
 
 /// What a member has, if it has all of it.
 pub(crate) fn load(data_dir: &Path, witness: bool) -> Result<Option<StoredKeys>, ServerError> {
     let dir = data_dir.join(DIR);
-    let key = dir.join(SERVER_KEY);
-    if key.exists() {
-        dhow_pki::csr_for(&read(&key)?, "")?;
-    }
     if !witness {
         return load_ca(data_dir)?.map(|ca| with_record(&dir, ca, None)).transpose();
     }
-    let [ca, cert, admin_cert, admin_key] = [CA_CERT, SERVER_CERT, ADMIN_CERT, ADMIN_KEY].map(|name| dir.join(name));
-    if ![&ca, &cert, &key].iter().all(|path| path.exists()) {
+    let (Some(ca), Some(cert_pem), Some(key_pem)) =
+        (read(&dir, CA_CERT)?, read(&dir, SERVER_CERT)?, read(&dir, SERVER_KEY)?)
+    else {
         return Ok(None);
-    }
-    let read_pair = |cert: &PathBuf, key: &PathBuf| -> Result<Identity, ServerError> {
-        let identity = Identity { cert_pem: read(cert)?, key_pem: read(key)? };
-        dhow_pki::certificate_info_pem(&identity.cert_pem)?;
-        Ok(identity)
     };
-    let identity = read_pair(&cert, &key)?;
-    let has_admin = admin_cert.exists() && admin_key.exists();
-    let admin = has_admin.then(|| read_pair(&admin_cert, &admin_key)).transpose()?;
-    with_record(&dir, Ca::without_key(&read(&ca)?)?, Some(IssuedCertificates { identity, admin })).map(Some)
+    let [admin_cert, admin_key] = [ADMIN_CERT, ADMIN_KEY].map(|name| {
+        let text = std::fs::read_to_string(dir.join(name)).ok()?;
+        let is_usable = check_of(name)(text.as_bytes());
+        if !is_usable {
+            warn!(path = %dir.join(name).display(), "a file is damaged, so this witness has no kubeconfig");
+        }
+        is_usable.then_some(text)
+    });
+    let admin = admin_cert.zip(admin_key).map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem });
+    let given = IssuedCertificates { identity: Identity { cert_pem, key_pem }, admin };
+    with_record(&dir, Ca::without_key(&ca)?, Some(given)).map(Some)
+}
+
+/// Returns the CA that the store has, and rewrites the files that differ from it. The record in a file is kept if it is
+/// ahead, as it is after joining.
+pub(crate) fn rebuild(
+    data_dir: &Path,
+    ca: Ca,
+    stored: Option<CaRecord>,
+    kept: Option<CaRecord>,
+) -> Result<StoredKeys, ServerError> {
+    let (dir, stored) = (data_dir.join(DIR), stored.unwrap_or_else(|| CaRecord::of(&ca)));
+    let is_behind = kept.as_ref().is_some_and(|kept| kept.generation < stored.generation);
+    let record = kept.filter(|kept| kept.generation > stored.generation).unwrap_or(stored);
+    let json = serde_json::json!(record).to_string();
+    for (name, text) in [(CA_CERT, ca.cert_pem()), (CA_KEY, ca.key_pem().unwrap_or_default()), (CA_RECORD, &json)] {
+        let found = std::fs::read(dir.join(name));
+        if found.as_deref().is_ok_and(|found| found == text.as_bytes()) {
+            continue;
+        }
+        // Early releases wrote no record.
+        if name != CA_RECORD || (found.is_ok() && !is_behind) {
+            warn!(path = %dir.join(name).display(), "rebuilding a missing or damaged file from the store");
+        }
+        write_mirrored(&dir.join(name), text)?;
+    }
+    Ok(StoredKeys { ca, record, given: None })
 }
 
 fn with_record(dir: &Path, ca: Ca, given: Option<IssuedCertificates>) -> Result<StoredKeys, ServerError> {
-    let path = dir.join(CA_RECORD);
-    let record = if path.exists() {
-        serde_json::from_str(&read(&path)?).map_err(|error| PkiError::Malformed(format!("`{CA_RECORD}`: {error}")))?
-    } else {
-        CaRecord::of(&ca)
-    };
+    let stored = read(dir, CA_RECORD)?.and_then(|text| serde_json::from_str(&text).ok());
+    let record = stored.unwrap_or_else(|| CaRecord::of(&ca));
     record.open(&ca)?;
     Ok(StoredKeys { ca, record, given })
 }
 
 pub(crate) fn save_ca_record(data_dir: &Path, record: &CaRecord) -> Result<(), ServerError> {
-    write(&data_dir.join(DIR).join(CA_RECORD), &serde_json::json!(record).to_string(), Access::Private)
+    write_mirrored(&data_dir.join(DIR).join(CA_RECORD), &serde_json::json!(record).to_string())
 }
 
 /// Keeps what a new member must have. Until all of it is there, the data directory is no member's.
@@ -92,11 +116,12 @@ pub(crate) fn save(data_dir: &Path, key_pem: &str, kept: &StoredKeys) -> Result<
         save_issued(data_dir, given)?;
     }
     let record = serde_json::json!(kept.record).to_string();
-    let mut files =
-        vec![(SERVER_KEY, key_pem.as_bytes(), Access::Private), (CA_RECORD, record.as_bytes(), Access::Private)];
-    files.extend(kept.ca.key_pem().map(|key_pem| (CA_KEY, key_pem.as_bytes(), Access::Private)));
-    files.push((CA_CERT, kept.ca.cert_pem().as_bytes(), Access::Public));
-    dhow_files::write_all(&dir, &files).map_err(|source| ServerError::Io { path: dir, source })
+    let mut files = vec![(SERVER_KEY, key_pem), (CA_RECORD, &record)];
+    files.extend(kept.ca.key_pem().map(|key_pem| (CA_KEY, key_pem)));
+    files.push((CA_CERT, kept.ca.cert_pem()));
+    let files: Vec<_> =
+        files.into_iter().map(|(name, text)| (name, text.as_bytes(), access_of(Path::new(name)))).collect();
+    mirrored::write_all(&dir, &files).map_err(|source| ServerError::Io { path: dir, source })
 }
 
 /// Keeps what a witness was given, now or instead of an older one. The keys stay, so whatever is interrupted fits.
@@ -106,7 +131,7 @@ pub(crate) fn save_issued(data_dir: &Path, given: &IssuedCertificates) -> Result
         write(&dir.join(ADMIN_KEY), &admin.key_pem, Access::Private)?;
         write(&dir.join(ADMIN_CERT), &admin.cert_pem, Access::Public)?;
     }
-    write(&dir.join(SERVER_CERT), &given.identity.cert_pem, Access::Public)
+    write_mirrored(&dir.join(SERVER_CERT), &given.identity.cert_pem)
 }
 
 /// Deletes a witness's administrator certificate and its key.
@@ -121,30 +146,65 @@ pub(crate) fn remove_admin(data_dir: &Path) -> Result<(), ServerError> {
 pub(crate) fn server_key(data_dir: &Path) -> Result<String, ServerError> {
     let dir = data_dir.join(DIR);
     create_dir(&dir)?;
-    let path = dir.join(SERVER_KEY);
-    if path.exists() {
-        return read(&path);
+    if let Ok(Some(key)) = read(&dir, SERVER_KEY) {
+        return Ok(key);
     }
-    let key = dhow_pki::new_key()?;
-    write(&path, &key, Access::Private)?;
+    let key = founding_key(data_dir)?;
+    write_mirrored(&dir.join(SERVER_KEY), &key)?;
     Ok(key)
 }
 
 /// The same for a new cluster, which [keeps](keep) it with its other keys.
 pub(crate) fn founding_key(data_dir: &Path) -> Result<String, ServerError> {
-    let path = data_dir.join(DIR).join(SERVER_KEY);
-    if path.exists() { read(&path) } else { Ok(dhow_pki::new_key()?) }
+    match read(&data_dir.join(DIR), SERVER_KEY) {
+        Ok(None) | Err(ServerError::Pki(_)) => Ok(dhow_pki::new_key()?),
+        key => key.map(Option::unwrap_or_default),
+    }
 }
 
 pub(crate) fn create_dir(dir: &Path) -> Result<(), ServerError> {
     std::fs::create_dir_all(dir).map_err(|source| ServerError::Io { path: dir.to_owned(), source })
 }
 
-fn read(path: &PathBuf) -> Result<String, ServerError> {
-    std::fs::read_to_string(path).map_err(|source| ServerError::Io { path: path.clone(), source })
+/// Reads a file of `pki`, if it or its mirror exists.
+fn read(dir: &Path, name: &str) -> Result<Option<String>, ServerError> {
+    let text = read_mirrored(&dir.join(name), check_of(name))?;
+    match text.as_ref().is_none_or(|text| check_of(name)(text.as_bytes())) {
+        true => Ok(text),
+        false => Err(PkiError::Malformed(format!("`{name}` is damaged")).into()),
+    }
+}
+
+fn check_of(name: &str) -> fn(&[u8]) -> bool {
+    match name.rsplit('.').next() {
+        Some("crt") => |bytes| str::from_utf8(bytes).is_ok_and(|pem| dhow_pki::certificate_info_pem(pem).is_ok()),
+        Some("key") => |bytes| str::from_utf8(bytes).is_ok_and(|pem| dhow_pki::KeyId::of_private_key(pem).is_ok()),
+        _ => |bytes| serde_json::from_slice::<CaRecord>(bytes).is_ok(),
+    }
+}
+
+fn access_of(path: &Path) -> Access {
+    if path.extension().is_some_and(|extension| extension == "crt") { Access::Public } else { Access::Private }
+}
+
+/// Reads a file or its mirror. If neither is valid, returns the damaged text, so that the caller can say what is wrong.
+pub(crate) fn read_mirrored(path: &Path, is_valid: fn(&[u8]) -> bool) -> Result<Option<String>, ServerError> {
+    let bytes = mirrored::read(path, access_of(path), is_valid)
+        .or_else(|error| if error.kind() == io::ErrorKind::InvalidData { std::fs::read(path) } else { Err(error) });
+    match bytes {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(ServerError::Io { path: path.to_owned(), source }),
+    }
+}
+
+pub(crate) fn write_mirrored(path: &Path, text: &str) -> Result<(), ServerError> {
+    mirrored::write(path, text.as_bytes(), access_of(path))
+        .map_err(|source| ServerError::Io { path: path.to_owned(), source })
 }
 
 /// Writes all or nothing, and lastingly: the CA cannot be had again.
 pub(crate) fn write(path: &Path, text: &str, access: Access) -> Result<(), ServerError> {
-    dhow_files::write(path, text.as_bytes(), access).map_err(|source| ServerError::Io { path: path.to_owned(), source })
+    dhow_files::write_verified(path, text.as_bytes(), access)
+        .map_err(|source| ServerError::Io { path: path.to_owned(), source })
 }

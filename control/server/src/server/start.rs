@@ -117,7 +117,6 @@ async fn serve(
     let (tasks, background) = (Tasks::new("api"), Tasks::new("controllers"));
     let Opened { replica, links, store_keys, kept, file, member, is_founding, set_aside } = opened;
     let StoredKeys { ca: founding_ca, record, given } = kept;
-    let record = newest_ca_record(&config.data_dir, record, &replica)?;
     let ranges = Ranges::resolve(Ranges::stored(&replica.state()).as_ref(), wanted_ranges(&config))?;
     let services = ranges.services()?;
     let generation = Cluster::of(&replica.state()).map_or(0, |(cluster, _)| cluster.generation).max(file.generation);
@@ -314,13 +313,15 @@ async fn wait_for_clock(config: &Config) {
     }
 }
 
-/// The newer of the CA's record in the data directory and that in the state. The file is behind after a crash, and ahead
-/// after joining.
-fn newest_ca_record(dir: &Path, kept: CaRecord, replica: &Replica) -> Result<CaRecord, ServerError> {
-    let (stored, _) = CaRecord::stored(&replica.state());
-    let Some(stored) = stored.filter(|stored| stored.generation > kept.generation) else { return Ok(kept) };
-    pki::save_ca_record(dir, &stored)?;
-    Ok(stored)
+/// Returns the keys of a member. The store is the truth, once it has the cluster's record.
+fn current_keys(
+    dir: &Path,
+    kept: Result<StoredKeys, ServerError>,
+    replica: &Replica,
+) -> Result<StoredKeys, ServerError> {
+    let (cluster, (record, _)) = (Cluster::of(&replica.state()), CaRecord::stored(&replica.state()));
+    let Some((cluster, _)) = cluster else { return kept };
+    pki::rebuild(dir, Ca::load(&cluster.ca_cert, &cluster.ca_key)?, record, kept.ok().map(|kept| kept.record))
 }
 
 /// Says once that members or agents of another cluster call here, and what to do about it.
@@ -421,6 +422,7 @@ async fn settle(leader: &Arc<Leader>, images: &Images, is_founding: bool) -> Res
     let in_time = tokio::select! {
         () = wrong_clock => false,
         () = follow::until_removed(&leader.membership) => return Err(leader.membership.removed()),
+        failure = leader.store.replica.failed() => return Err(leader.membership.failed(failure)),
         superseded = leader.membership.until_superseded() => return Err(superseded),
         caught_up = caught_up => caught_up.is_ok(),
     };
@@ -500,7 +502,7 @@ async fn join_as_new_member(
         former,
     };
     let Joined { file, kept, set_aside } = join::join(to, who, dir).await?;
-    let opened = open_member(config, file, kept, address, tasks).await?;
+    let opened = open_member(config, file, Ok(kept), address, tasks).await?;
     Ok(Opened { set_aside, ..opened })
 }
 
@@ -588,12 +590,24 @@ async fn open_again(
     if let Some(url) = member::superseded_by(dir) {
         return Err(rebuild::superseded(dir, &file.name, file.witness, &url));
     }
-    let gone = |why| lost(dir, why, Rebuild::new(&file.name, file.witness, file.id, &file.members));
+    let advice = match file.members.len() {
+        0 | 1 => format!(
+            "; restore a backup, such as the latest in `{}`, and keep the volumes in `nodes`",
+            dir.join("backups").display()
+        ),
+        _ => String::new(),
+    };
+    let gone = |why: String| lost(dir, why + &advice, Rebuild::new(&file.name, file.witness, file.id, &file.members));
     let kept = match pki::load(dir, file.witness) {
-        Ok(Some(kept)) => kept,
-        Ok(None) => return Err(gone("its `pki` is missing".to_owned())),
-        Err(ServerError::Pki(error)) => return Err(gone(format!("its `pki` cannot be read: {}", Chain(&error)))),
+        Ok(Some(kept)) => Ok(kept),
+        Ok(None) => Err(gone("its `pki` is missing".to_owned())),
+        Err(ServerError::Pki(error)) => Err(gone(format!("its `pki` cannot be read: {}", Chain(&error)))),
         Err(error) => return Err(error),
+    };
+    // The store has the CA, if its own key is left.
+    let kept = match kept {
+        Err(lost) if file.witness || !has_store(dir) || !dir.join("pki").exists() => return Err(lost),
+        kept => kept,
     };
     // A single member records its new key by itself. Others would refuse its links for ever.
     if file.members.len() > 1 && !has_recorded_key(dir, &file) {
@@ -603,7 +617,7 @@ async fn open_again(
         // It would vote again on what it had forgotten.
         return Err(gone("its `store` is missing".to_owned()));
     }
-    if let Some(Join { token, .. }) = join {
+    if let (Some(Join { token, .. }), Ok(kept)) = (join, &kept) {
         let other = token.trim().parse::<JoinToken>().is_ok_and(|token| !kept.record.matches(&token).unwrap_or(true));
         if other {
             let why = "belongs to a different cluster than the token: specify another directory, or start without \
@@ -611,8 +625,10 @@ async fn open_again(
             return Err(place(dir, why.to_owned()));
         }
     }
+    let lacks_keys = kept.is_err();
     match open_member(config, file.clone(), kept, address, tasks).await {
         Err(ServerError::Store(error @ OpenError::Damaged { .. })) => Err(gone(error.to_string())),
+        Err(ServerError::Store(error @ OpenError::NoKey { .. })) if lacks_keys => Err(gone(error.to_string())),
         opened => opened.inspect(|_| {
             if join.is_some() {
                 info!("this control node has already joined; not joining again");
@@ -624,7 +640,7 @@ async fn open_again(
 async fn open_member(
     config: &Config,
     mut file: MemberFile,
-    kept: StoredKeys,
+    kept: Result<StoredKeys, ServerError>,
     address: SocketAddr,
     tasks: &Tasks,
 ) -> Result<Opened, ServerError> {
@@ -637,6 +653,13 @@ async fn open_member(
     let member = Member { witness: file.witness, ..Member::new(file.id, &file.name, address) };
     let start = if file.id == FOUNDER { Start::New } else { Start::Join };
     let (replica, links, store_keys) = open_store(config, &member, start, (cluster, &file.members), tasks).await?;
+    let kept = match if file.witness { kept } else { current_keys(dir, kept, &replica) } {
+        Ok(kept) => kept,
+        Err(error) => {
+            replica.close().await;
+            return Err(error);
+        }
+    };
     if std::mem::take(&mut file.fresh) {
         file.save(dir)?;
     }
@@ -698,10 +721,9 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
     let id = ClusterId::random()?;
     let (replica, links, store_keys) = open_store(config, &member, Start::New, (id, &[]), tasks).await?;
     let recorded = Cluster::of(&replica.state()).map(|(cluster, _)| cluster);
-    let ca = match (&recorded, pki::load_ca(dir)?) {
-        (Some(recorded), _) => Ca::load(&recorded.ca_cert, &recorded.ca_key)?,
-        (None, Some(kept)) => kept,
-        (None, None) => Ca::create("dhow-ca", now())?,
+    let ca = match &recorded {
+        Some(recorded) => Ca::load(&recorded.ca_cert, &recorded.ca_key)?,
+        None => pki::load_ca(dir)?.map_or_else(|| Ca::create("dhow-ca", now()), Ok)?,
     };
     let record = CaRecord::stored(&replica.state()).0.unwrap_or_else(|| CaRecord::of(&ca));
     let kept = StoredKeys { ca, record, given: None };

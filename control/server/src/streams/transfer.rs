@@ -30,7 +30,7 @@ pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), Str
             if has(streams, &to_node, to.clone()).await? {
                 return Ok(());
             }
-            import(streams, &to_node, to, export(streams, &from_node, from).await?).await.map(drop)
+            import(streams, &to_node, &Request::Import(to), export(streams, &from_node, from).await?).await.map(drop)
         }
         Transfer::FindSnapshot(handle) => {
             let is_there = has(streams, &handle.node, Place::Snapshot(handle.name.clone())).await?;
@@ -67,10 +67,10 @@ pub(crate) async fn export(
 pub(crate) async fn import(
     streams: &Streams,
     node: &str,
-    to: Place,
+    request: &Request,
     pieces: impl Stream<Item = Result<Bytes, String>>,
 ) -> Result<Outcome, String> {
-    let (mut incoming, mut outgoing) = tokio::io::split(open(streams, node, &Request::Import(to)).await?);
+    let (mut incoming, mut outgoing) = tokio::io::split(open(streams, node, request).await?);
     tokio::select! {
         // The node's reason explains a failed write.
         biased;

@@ -382,7 +382,7 @@ async fn a_replaced_witness_loses_its_kubeconfig_and_a_member_without_its_key_is
 
     let (dir, bind) = (trio.dirs[1].path().to_owned(), trio.server(1).local_addr());
     trio.servers[1].take().unwrap().stop().await;
-    std::fs::remove_file(dir.join("pki/server.key")).unwrap();
+    dhow_files::mirrored::remove(&dir.join("pki/server.key")).unwrap();
     let lost = start_patiently(config(&dir, "m2", bind)).await.err().unwrap();
     let ServerError::Lost { rebuild, .. } = &lost else { panic!("{lost}") };
     assert!(lost.to_string().contains("server.key") && !rebuild.has_certificate, "{lost}");

@@ -127,7 +127,7 @@ async fn who_may_not_join_is_told_why_and_changes_nothing() {
         let refused = Server::start(config).await.err().unwrap();
         assert!(refused.to_string().contains(want), "{refused}");
     }
-    std::fs::remove_file(dir.path().join("member.json")).unwrap();
+    dhow_files::mirrored::remove(&dir.path().join("member.json")).unwrap();
     let refused = Server::start(Config { join, ..config(dir.path(), "m1", anywhere()) }).await.err().unwrap();
     assert!(refused.to_string().contains("holds a cluster of its own"), "{refused}");
     let server = Server::start(config(dir.path(), "m1", anywhere())).await.unwrap();

@@ -14,6 +14,7 @@ use serde_json::json;
 
 use crate::events::record_node_event;
 use crate::storage::Storage;
+use crate::volumes::identity;
 use crate::volumes::removal::remove_dir;
 
 /// The rest before a volume that could not be let go is tried again: a pod still has it, or the disk or the API server
@@ -125,7 +126,8 @@ async fn report_orphans(storage: &Storage) {
     let (root, copies) = (storage.layout.local_volumes(), storage.layout.volume_copies());
     let entries = [&root, &copies].into_iter().flat_map(std::fs::read_dir).flatten().flatten();
     let is_known = |entry: &std::fs::DirEntry| {
-        copies.starts_with(entry.path()) || storage.volume_sizes.read().contains_key(&root.join(entry.file_name()))
+        entry.file_name().as_encoded_bytes().starts_with(b".")
+            || storage.volume_sizes.read().contains_key(&root.join(entry.file_name()))
     };
     let name = |entry: std::fs::DirEntry| Some(entry.path().strip_prefix(&root).ok()?.display().to_string());
     let names: Vec<String> = entries.filter(|entry| !is_known(entry)).filter_map(name).collect();
@@ -181,7 +183,7 @@ async fn reclaim(
         if storage.sandboxes.uses(&dir) {
             return Err("a Pod on this node still uses it".to_owned());
         }
-        let removed = dhow_tasks::spawn_blocking(move || remove_dir(&dir)).await;
+        let removed = dhow_tasks::spawn_blocking(move || remove_dir(&dir).and_then(|()| identity::forget(&dir))).await;
         removed.map_err(|err| err.to_string())?.map_err(|err| err.to_string())?;
     }
     release(&storage.client, name, volume).await

@@ -105,6 +105,11 @@ impl Transfers {
             Ok(Request::SetAside { name, action: Action::Recover(snapshot) }) => {
                 aside::take(&self.storage, &name, false).and_then(|dir| self.directories.recover(&dir, snapshot, &room))
             }
+            Ok(Request::Replace(handle)) => {
+                let replaced = self.directories.replace(&handle, &|dir| self.storage.sandboxes.uses(dir), &room, input);
+                self.storage.replication.list_copies_again();
+                replaced
+            }
             Ok(request) => self.directories.run(&request, &room, input, output),
             Err(err) => Err(format!("the request is not supported; upgrade the agent: {err}")),
         };

@@ -9,6 +9,7 @@ use dhow_agent::volumes::{VolumeContent, VolumePlan};
 use dhow_types::Chain;
 use serde_json::json;
 
+use super::identity::{self, Identity};
 use super::{DiskError, open_to_all};
 use crate::volumes::mounter::Mounter;
 
@@ -19,6 +20,21 @@ pub(crate) fn create(dir: &Path) -> Result<(), DiskError> {
     fs::create_dir_all(dir).map_err(DiskError::Io)?;
     open_to_all(dir)?;
     dir.ancestors().skip(1).take(2).try_for_each(dhow_files::sync_directory).map_err(DiskError::Io)
+}
+
+/// Makes sure that `dir` is the volume's own directory. Creates it for the first Pod.
+pub(super) fn open(dir: &Path, volume: &str, was_created: bool) -> Result<(), DiskError> {
+    if !was_created {
+        if !dir.try_exists().map_err(DiskError::Io)? {
+            create(dir)?;
+        }
+        identity::forget(dir).map_err(DiskError::Io)?;
+    }
+    match identity::check(dir).map_err(DiskError::Io)? {
+        Identity::Own => Ok(()),
+        Identity::Missing => Err(DiskError::Lost(volume.to_owned())),
+        Identity::Other => Err(DiskError::Replaced(volume.to_owned(), identity::file_of(dir))),
+    }
 }
 
 /// The names of the local and shared PersistentVolumes, by their names in the Pod.

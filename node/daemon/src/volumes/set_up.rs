@@ -308,12 +308,13 @@ impl Disk {
                 write_files(&on_disk, files)?;
                 Ok(on_disk.into())
             }
-            VolumeContent::Local { handle, volume, was_created, .. } => {
+            VolumeContent::Local { handle, volume, was_created, is_replicated, .. } => {
                 let dir = self.layout.local_volume(handle).ok_or_else(|| DiskError::BadName(handle.clone()))?;
-                match (dir.try_exists().map_err(DiskError::Io)?, was_created) {
-                    (true, _) => {}
-                    (false, true) => return Err(DiskError::Lost(volume.clone())),
-                    (false, false) => local::create(&dir)?,
+                // Replication tracks its own directories.
+                if !is_replicated {
+                    local::open(&dir, volume, *was_created)?;
+                } else if !dir.try_exists().map_err(DiskError::Io)? {
+                    return Err(DiskError::Lost(volume.clone()));
                 }
                 Ok(dir.into())
             }

@@ -60,6 +60,13 @@ impl Reports {
         self.of(&record.primary).is_some_and(|report| report.unreachable.contains(node))
     }
 
+    /// Returns the copies in sync that no longer hear the primary. A primary that runs drops them, or reports them as silent.
+    pub fn missing_primary<'a>(&'a self, record: &'a Record) -> impl Iterator<Item = &'a NodeName> {
+        let is_disputed = |node: &NodeName| self.of(&record.primary).is_some_and(|report| report.silent.contains(node));
+        let misses = |node: &NodeName| self.of(node).is_some_and(|it| it.primary_silent_in == Some(record.epoch));
+        record.in_sync.iter().filter(move |node| **node != record.primary && misses(node) && !is_disputed(node))
+    }
+
     /// Returns the reason why a member cannot serve a Pod.
     pub fn obstacle(&self, record: &Record, node: &NodeName) -> Option<&str> {
         self.fault(node).or_else(|| self.is_unreachable(record, node).then_some("the primary cannot reach it"))
@@ -104,6 +111,7 @@ impl Reports {
             report.copies.retain(|copy, _| *node == record.primary && record.members.contains(copy));
             report.silent.retain(|copy| *node == record.primary && record.in_sync.contains(copy));
             report.unreachable.retain(|copy| *node == record.primary && record.members.contains(copy));
+            report.primary_silent_in.take_if(|epoch| *epoch != record.epoch || !record.in_sync.contains(node));
             report.blocked.take_if(|_| *node != record.primary);
             record.members.contains(node) && *report != Report::default()
         });

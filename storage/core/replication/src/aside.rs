@@ -19,6 +19,12 @@ pub struct SetAside {
     /// The time at which it made way for other data, in seconds since 1970. `None` while it is in its original place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
+    /// Its size on the disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+    /// The time of the latest change to one of its files, in seconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub modified: Option<i64>,
 }
 
 /// Decodes the value of [`ANNOTATION`]. Names appear in the commands that messages suggest, so only plain ones count.

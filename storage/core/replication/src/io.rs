@@ -27,7 +27,7 @@ pub enum Content {
     /// A checksum does not match, or the disk was rolled back. The node leads only if an administrator forces it to.
     Damaged,
     /// The data is what a power cut or a failed `fsync` left of a primary's directory, which has no log. The node leads
-    /// only if no other is in sync.
+    /// with it only if no other is in sync.
     Suspect,
     /// The data includes all that the node has acknowledged or confirmed.
     Whole,
@@ -78,6 +78,12 @@ pub enum In {
     Compared { version: u64, is_covered: bool },
     /// The copy has caught up on this stream, and durably equals the primary's volume after this change.
     Durable { stream: StreamId, seq: Seq },
+    /// An accepted stream has ended.
+    StreamClosed(StreamId),
+    /// The primary of an epoch asks for this node's data.
+    Asked { stream: StreamId, from: NodeName, epoch: u64 },
+    /// A copy has agreed to an [`Out::Borrow`], and offers its data on this stream.
+    Lent { stream: StreamId, from: NodeName, epoch: u64 },
 }
 
 /// An action for the driver, which completes each before it starts the next. Only sending may finish later.
@@ -101,7 +107,7 @@ pub enum Out {
     /// Tests this node's own network, with a round trip to a control node by the protocol of the links.
     Probe,
 
-    /// Begins a run of the [`Lineage`](crate::Lineage), and turns the data into a directory for Pods, fenced at first.
+    /// Begins a run of the [`Lineage`](crate::Lineage), and turns the verified data into a directory for Pods, fenced at first.
     Lead { is_proven: bool },
     /// Lets guests read and write.
     Unfence,
@@ -127,4 +133,8 @@ pub enum Out {
     Close(StreamId),
     /// Acknowledges the changes up to this one.
     Ack { stream: StreamId, seq: Seq },
+    /// Asks a copy for its data. The driver answers with [`In::Lent`] if it agrees.
+    Borrow { from: NodeName, epoch: u64 },
+    /// Verifies the node's data, and catches the primary up with it.
+    Lend(StreamId),
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use dhow_types::NodeName;
 use serde_json::Value;
 
-use crate::{RECORD_ANNOTATION, REPLICATED_DRIVER, REPORTS_ANNOTATION, Record, Reports};
+use crate::{RECORD_ANNOTATION, REPLICATED_DRIVER, REPORTS_ANNOTATION, Record, Reports, aside};
 
 const LOCAL_DRIVER: &str = "dhow.dev/local";
 
@@ -36,6 +36,12 @@ impl LastCopy {
             (spec["csi"]["driver"] == LOCAL_DRIVER || spec["local"].is_object()) && is_pinned_to(node, spec)
         };
         is_last.then(|| Self { is_replicated, subject: subject(volume) })
+    }
+
+    /// Returns the copies that are set aside on a Node. No other node or backup has them.
+    pub fn set_aside_on(node: &Value) -> impl Iterator<Item = Self> + use<> {
+        let copies = aside::parse(node["metadata"]["annotations"][aside::ANNOTATION].as_str()).into_iter();
+        copies.map(|copy| Self { is_replicated: false, subject: format!("the data set aside as {}", copy.name) })
     }
 }
 

@@ -9,6 +9,7 @@
 //! - Only the primary adds nodes to those in sync, and only one of them becomes the next primary. So the old primary
 //!   needs an acknowledgement of the new one, which stores its epoch and closes the old stream before it leads.
 //! - A node whose data is missing or damaged never leads, so it never overwrites another copy.
+//! - A primary without usable data may borrow that of a copy in sync. Its epoch stays, so no control plane is needed.
 //! - A node replaces or removes its data only if the primary's [`Lineage`] covers it. Otherwise it sets it aside.
 //! - Each copy carries its lineage and position (`lineage`). Data that the primary does not cover is destroyed only by
 //!   a person, as when the claim is deleted.
@@ -20,6 +21,7 @@
 
 mod annotations;
 pub mod aside;
+mod borrower;
 mod io;
 mod last_copy;
 mod lineage;

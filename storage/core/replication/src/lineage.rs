@@ -51,6 +51,13 @@ impl Lineage {
         id
     }
 
+    /// Returns the lineage of a copy at `point`. Unlike that of a primary, it covers no later change of the same run.
+    #[must_use]
+    pub fn ending_at(mut self, point: Point, record: &Record) -> Self {
+        self.begin(point, record, false, 0);
+        self
+    }
+
     /// Adds the runs of a primary. Those of the data at `own` are kept, because the catch-up may not complete.
     pub fn follow(&mut self, own: Option<Point>, primary: &Self) {
         let offered = primary.0.last().map_or_else(Vec::new, |run| primary.oldest_first(run.id));

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use dhow_types::{Machine, NodeName, Time};
 
+use crate::borrower::Borrower;
 use crate::primary::Primary;
-use crate::{Content, DIVERGED, In, Out, Record, Request, Seq, Stored, StreamId};
+use crate::{Content, DIVERGED, In, LinkId, Out, Record, Request, Seq, Stored, StreamId};
 
 /// The delay before a request is repeated.
 pub const RETRY_MS: i64 = 1000;
@@ -42,6 +43,9 @@ pub struct Member {
     compare_at: Option<Time>,
     /// The generation and epoch of the last [`Out::Lead`].
     lead_term: (u64, u64),
+    borrower: Borrower,
+    /// True if the data is that of a copy, which may have fewer unconfirmed changes than another.
+    is_borrowed: bool,
 }
 
 #[derive(Debug)]
@@ -50,6 +54,7 @@ enum Role {
     Creating,
     Primary(Box<Primary>),
     Copy { stream: StreamId, epoch: u64, from: NodeName },
+    Borrowing { stream: StreamId, epoch: u64, from: NodeName },
 }
 
 impl Member {
@@ -76,6 +81,8 @@ impl Member {
             is_released,
             compare_at: None,
             lead_term: (0, 0),
+            borrower: Borrower::new(found == Content::Suspect),
+            is_borrowed: false,
         }
     }
 
@@ -171,6 +178,36 @@ impl Member {
         out.push(Out::Accept(stream));
     }
 
+    fn lend(&mut self, stream: StreamId, to: &NodeName, epoch: u64, out: &mut Vec<Out>) {
+        // The primary's record says whether this node is in sync. Its own may be older.
+        if self.content() != Content::Whole || !self.record().is_some_and(|record| self.follows(record, to, epoch)) {
+            return out.push(Out::Close(stream));
+        }
+        self.end_role(out);
+        out.push(Out::Lend(stream));
+    }
+
+    /// Tells whether this node is a primary without usable data. One that was rolled back has an old record too.
+    fn needs_data(&self) -> bool {
+        let is_unusable = |state: &Stored| state.record.leader() == Some(&self.node) && !is_usable(state);
+        let has_copies = self.record().is_some_and(|record| record.in_sync.len() > 1);
+        self.state.as_ref().is_some_and(is_unusable) && has_copies && !self.is_diverged && !self.is_rolled_back
+    }
+
+    fn may_borrow(&self, from: &NodeName, epoch: u64) -> bool {
+        self.needs_data() && self.record().is_some_and(|record| record.epoch == epoch && record.in_sync.contains(from))
+    }
+
+    fn objected(&mut self, now: Time, link: LinkId, out: &mut Vec<Out>) {
+        let (Role::Primary(primary), Some(state)) = (&mut self.role, &self.state) else { return };
+        let Some(copy) = primary.in_sync_at(link, &state.record).cloned() else {
+            return primary.handle(now, &In::Objected(link));
+        };
+        self.is_rolled_back = !self.is_borrowed;
+        self.degrade(Content::Suspect, out);
+        self.borrower.ahead = Some(copy);
+    }
+
     fn follows(&self, record: &Record, from: &NodeName, epoch: u64) -> bool {
         !self.is_diverged
             && record.epoch == epoch
@@ -180,7 +217,11 @@ impl Member {
     }
 
     fn durable(&mut self, stream: StreamId, seq: Seq, out: &mut Vec<Out>) {
-        if self.receives(stream) {
+        if self.borrows(stream) {
+            self.set_content(Content::Whole);
+            self.is_borrowed = true;
+        } else if self.receives(stream) {
+            self.is_borrowed = false;
             self.set_content(Content::Whole);
             (self.is_proven, self.is_rolled_back) = (true, false);
             out.push(Out::Ack { stream, seq });
@@ -189,6 +230,10 @@ impl Member {
 
     fn receives(&self, stream: StreamId) -> bool {
         matches!(self.role, Role::Copy { stream: current, .. } if current == stream)
+    }
+
+    fn borrows(&self, stream: StreamId) -> bool {
+        matches!(self.role, Role::Borrowing { stream: current, .. } if current == stream)
     }
 
     /// Keeps data that the primary lacks. A node in sync has all confirmed data, so it is the primary that gives way.
@@ -220,7 +265,7 @@ impl Member {
 
     fn degrade(&mut self, content: Content, out: &mut Vec<Out>) {
         self.set_content(self.content().min(content));
-        self.is_proven = false;
+        (self.is_proven, self.borrower) = (false, Borrower::default());
         self.end_role(out);
     }
 
@@ -232,7 +277,7 @@ impl Member {
         match std::mem::replace(&mut self.role, Role::None) {
             Role::None | Role::Creating => {}
             Role::Primary(primary) => self.links = primary.resign(out),
-            Role::Copy { stream, .. } => out.push(Out::Close(stream)),
+            Role::Copy { stream, .. } | Role::Borrowing { stream, .. } => out.push(Out::Close(stream)),
         }
     }
 
@@ -251,6 +296,7 @@ impl Member {
             // A primary that is promoted may have been replaced without noticing, so it begins a run that is not proven.
             Role::Primary(_) => leads && (!record.forced || self.lead_term == term),
             Role::Copy { epoch, from, .. } => self.follows(record, from, *epoch),
+            Role::Borrowing { epoch, from, .. } => self.may_borrow(from, *epoch),
         };
         if stays {
             return;
@@ -272,9 +318,16 @@ impl Member {
     fn act(&mut self, now: Time, start: usize, out: &mut Vec<Out>) {
         self.choose_role(now, out);
         self.offer_release(now, out);
+        match (&self.role, &self.state) {
+            (_, None) => {}
+            _ if !self.needs_data() => self.borrower = Borrower::default(),
+            (Role::None, Some(state)) => self.borrower.ask(now, &state.record, out),
+            _ => {}
+        }
+        let is_patient = self.borrower.is_patient(now);
         let wanted = match (&mut self.role, &self.state) {
             (Role::Primary(primary), Some(state)) => primary.act(now, state, out),
-            _ if self.is_diverged => None,
+            _ if self.is_diverged || is_patient => None,
             (_, Some(state)) if state.record.in_sync.contains(&self.node) && state.record.created => {
                 // Suspect data is the best there is, unless an unanswered request has put another node in sync.
                 let is_last = state.content == Content::Suspect && state.record.in_sync.len() == 1;
@@ -336,8 +389,19 @@ impl Machine for Member {
                 self.hello(stream, from, epoch, out);
             }
             In::Durable { stream, seq } => self.durable(stream, seq, out),
-            In::Uncovered { stream, can_fail_over } if self.receives(stream) => {
-                self.keep_data(stream, can_fail_over, out)
+            In::Uncovered { stream, can_fail_over } if self.receives(stream) || self.borrows(stream) => {
+                self.keep_data(stream, can_fail_over && self.receives(stream), out);
+            }
+            In::Asked { stream, from, epoch } => self.lend(stream, &from, epoch, out),
+            In::Lent { stream, from, epoch } if matches!(self.role, Role::None) && self.may_borrow(&from, epoch) => {
+                self.role = Role::Borrowing { stream, epoch, from };
+                self.borrower.begin(now);
+                out.push(Out::Accept(stream));
+            }
+            In::Lent { stream, .. } => out.push(Out::Close(stream)),
+            In::StreamClosed(stream) if self.borrows(stream) => {
+                self.end_role(out);
+                self.borrower.fail(now);
             }
             In::Compared { version, is_covered }
                 if self.compare_at.is_some() && self.record().is_some_and(|record| record.version == version) =>
@@ -346,11 +410,7 @@ impl Machine for Member {
                 (self.is_released, self.is_rolled_back) = (true, false);
                 out.push(if is_covered { Out::Remove } else { Out::SetAside });
             }
-            In::Objected(link) if matches!((&self.role, self.record()), (Role::Primary(it), Some(record)) if it.is_in_sync(link, record)) =>
-            {
-                self.is_rolled_back = true;
-                self.degrade(Content::Suspect, out);
-            }
+            In::Objected(link) => self.objected(now, link, out),
             input => {
                 if let Role::Primary(primary) = &mut self.role {
                     primary.handle(now, &input);
@@ -365,7 +425,8 @@ impl Machine for Member {
             Role::Primary(primary) => primary.next_wake(),
             _ => None,
         };
-        primary.into_iter().chain(self.pending.as_ref().map(|(_, repeat)| *repeat)).chain(self.compare_at).min()
+        let repeat = self.pending.as_ref().map(|(_, repeat)| *repeat);
+        [primary, repeat, self.compare_at, self.borrower.next_wake()].into_iter().flatten().min()
     }
 
     fn wake(&mut self, now: Time, out: &mut Vec<Out>) {

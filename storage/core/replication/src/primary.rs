@@ -145,8 +145,10 @@ impl Primary {
         answered.is_some_and(|at| self.control_heard >= Some(at.shifted(CUT_OFF_MS)))
     }
 
-    pub(crate) fn is_in_sync(&self, link: LinkId, record: &Record) -> bool {
-        self.peers.iter().any(|(node, peer)| peer.id() == Some(link) && record.in_sync.contains(node))
+    /// Returns the node of a link, if it is in sync.
+    pub(crate) fn in_sync_at(&self, link: LinkId, record: &Record) -> Option<&NodeName> {
+        let (node, _) = self.peers.iter().find(|(_, peer)| peer.id() == Some(link))?;
+        record.in_sync.contains(node).then_some(node)
     }
 
     pub(crate) fn handle(&mut self, now: Time, input: &In) {

@@ -50,6 +50,9 @@ pub struct Report {
     /// The members that have not answered the primary for some time, so that nothing is being copied to them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unreachable: BTreeSet<NodeName>,
+    /// The epoch whose primary this copy has not heard for some seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub primary_silent_in: Option<u64>,
     /// The reason why the primary cannot send the volume to a copy, such as its size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,

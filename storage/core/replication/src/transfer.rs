@@ -3,8 +3,8 @@
 //! A control node opens a session at [`PATH`] of an agent. The first frame of its input is a [`Request`] in JSON. An
 //! archive follows on the input for an import, and on the output for an export. The session ends with an [`Outcome`].
 //!
-//! Invariant: a directory appears complete and durable, or not at all, and is never replaced. So every request can be
-//! repeated.
+//! Invariant: a directory appears complete and durable, or not at all, and replaces none unless the request says so.
+//! So every request can be repeated.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -52,6 +52,8 @@ pub enum Request {
     },
     Export(Source),
     Import(Place),
+    /// Imports the volume with this handle, and sets its present directory aside.
+    Replace(String),
     RemoveSnapshot(String),
     /// Recovers or deletes a copy that is set aside.
     SetAside {

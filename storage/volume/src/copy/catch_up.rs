@@ -4,6 +4,7 @@
 //! and repeating one that it saw is harmless. The copy is therefore exact once the last read is followed by all changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -13,7 +14,7 @@ use bytes::Bytes;
 use rustix::fs::OFlags;
 
 use super::checkpoint::Checkpoint;
-use super::files::{BLOCK_BYTES, Content, checksum};
+use super::files::{BLOCK_BYTES, Content, DAMAGED, checksum};
 use super::pages::runs;
 use super::survey::{PASSES_MAX, Step, Walk, open_root, survey, unstable};
 use super::tree::{Effect, Tree};
@@ -36,14 +37,29 @@ pub fn catch_up(
     manifest: &[u8],
     from: Position,
     limits: Limits,
+    changes: impl FnMut() -> io::Result<Vec<Record>>,
+    send: impl FnMut(Frame) -> io::Result<()>,
+) -> Result<Seq> {
+    catch_up_checked(plain, manifest, (from, &[]), limits, changes, send)
+}
+
+/// The same as [`catch_up`], for a directory that is known to be at the positions `level` when `changes` starts. If the
+/// copy is at one of them, any difference in its files is damage to the directory. The call then fails with
+/// [`CopyError::Differs`], unless a guest has made a change before the difference was found.
+pub fn catch_up_checked(
+    plain: &Path,
+    manifest: &[u8],
+    (from, level): (Position, &[Position]),
+    limits: Limits,
     mut changes: impl FnMut() -> io::Result<Vec<Record>>,
     mut send: impl FnMut(Frame) -> io::Result<()>,
 ) -> Result<Seq> {
-    let base = Checkpoint::from_manifest(manifest, limits)?;
+    let mut base = Checkpoint::from_manifest(manifest, limits)?;
+    base.head.position.take_if(|position| !level.contains(position));
     send_differences(plain, base, from, limits, &mut changes, &mut |frame| Ok(send(frame)?))
 }
 
-/// Not generic, so that hashing is compiled once, at this crate's optimization level.
+/// A `base` with a position must match the directory. Not generic, so that hashing is compiled once, at this crate's optimization level.
 pub(super) fn send_differences(
     plain: &Path,
     base: Checkpoint,
@@ -56,10 +72,12 @@ pub(super) fn send_differences(
     let mut feed = Feed { changes, last: from.seq };
     let tree = survey(&root, limits, || feed.take())?;
     let unsent = tree.nodes().map(|(file, _)| file).collect();
-    let mut sender = Sender { feed, send, limits, tree, unsent, base, burst: 0, buffer: vec![0; BLOCK_BYTES as usize] };
+    let (level_at, buffer) = (base.head.position.map(|_| from.seq), vec![0; BLOCK_BYTES as usize]);
+    let mut sender = Sender { feed, send, limits, tree, unsent, base, level_at, different: None, burst: 0, buffer };
     sender.send_names()?;
     for _ in 0..PASSES_MAX {
         sender.send_contents(&root)?;
+        sender.note_missing();
         sender.forward_changes()?;
         if sender.unsent.is_empty() {
             let seq = sender.feed.last;
@@ -99,6 +117,10 @@ struct Sender<C, S> {
     unsent: BTreeSet<FileId>,
     /// The copy's old state. Contents are taken out of it as they are reused.
     base: Checkpoint,
+    /// The change at which the directory should equal `base`.
+    level_at: Option<Seq>,
+    /// The name of a file that does not.
+    different: Option<OsString>,
     /// Reads that are left before changes are taken again.
     burst: u64,
     buffer: Vec<u8>,
@@ -129,7 +151,7 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
             let by_path = matches.get(&step.dir).and_then(|dir| self.base.tree.lookup(*dir, &step.name));
             let base = *matches.entry(step.file).or_insert(by_path.unwrap_or(step.file));
             if self.unsent.contains(&step.file) {
-                self.send_node(&mut walk, &step, base)?;
+                self.send_node(&mut walk, &step, base, by_path.is_some())?;
                 self.count_read()?;
             }
             if let Some(node) = self.tree.get(step.file) {
@@ -139,7 +161,7 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         Ok(())
     }
 
-    fn send_node(&mut self, walk: &mut Walk<'_>, step: &Step, base: FileId) -> Result<()> {
+    fn send_node(&mut self, walk: &mut Walk<'_>, step: &Step, base: FileId, is_expected: bool) -> Result<()> {
         let (file, is_file) = (step.file, self.tree.node(step.file).is_file());
         let opened = walk.open(step, if is_file { OFlags::RDONLY } else { OFlags::PATH })?;
         let Some((opened, metadata)) = opened.filter(|(_, metadata)| metadata.is_file() == is_file) else {
@@ -148,8 +170,10 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         self.unsent.remove(&file);
         if is_file {
             let old = self.reuse(file, base)?;
+            let name = is_expected.then_some(step.name.as_os_str());
+            self.note_difference(name.filter(|_| old.len != metadata.len()));
             self.fill(Change::SetLen { file, len: metadata.len() }, UNIX_EPOCH)?;
-            self.send_blocks(file, &opened, metadata.len(), &old)?;
+            self.send_blocks((file, name), &opened, metadata.len(), &old)?;
         }
         self.fill(Change::Touch { file }, opened.metadata()?.modified()?)
     }
@@ -164,7 +188,27 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         Ok(content)
     }
 
-    fn send_blocks(&mut self, file: FileId, opened: &File, len: u64, old: &Content) -> Result<()> {
+    fn note_difference(&mut self, name: Option<&OsStr>) {
+        self.different = self.different.take().or_else(|| name.map(OsStr::to_owned));
+    }
+
+    /// Looks for a file of the copy that no file of the directory has matched.
+    fn note_missing(&mut self) {
+        if self.level_at == Some(self.feed.last) && !self.base.contents.is_empty() {
+            let Checkpoint { tree, contents, .. } = &self.base;
+            let is_left = |file| tree.node(file).is_file() && contents.contains_key(&tree.node(file).stored);
+            let missing = tree.walk().find(|(.., file)| is_left(*file)).map(|(_, name, _)| name.to_owned());
+            self.note_difference(missing.as_deref());
+        }
+    }
+
+    fn send_blocks(
+        &mut self,
+        (file, name): (FileId, Option<&OsStr>),
+        opened: &File,
+        len: u64,
+        old: &Content,
+    ) -> Result<()> {
         let mut from = 0;
         while let Some(block) = old.next_block(opened, from, len) {
             from = block + 1;
@@ -172,6 +216,7 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
             let bytes = disk::read_at(opened, &mut self.buffer, start)?;
             if !bytes.is_empty() && checksum(bytes) != old_sum {
                 let bytes = Bytes::copy_from_slice(bytes);
+                self.note_difference(name.filter(|_| old_sum != Some(DAMAGED)));
                 // A block that the copy has is replaced in one write, which also repairs it if it is damaged.
                 let parts: Vec<_> = match old_sum {
                     Some(_) => std::iter::once(0..bytes.len()).collect(),
@@ -207,7 +252,8 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
             }
         }
         self.burst = cost.div_ceil(BLOCK_BYTES).min(BURST_READS_MAX);
-        Ok(())
+        let damaged = self.different.as_ref().filter(|_| self.level_at == Some(self.feed.last));
+        damaged.map_or(Ok(()), |name| Err(CopyError::Differs(format!("the file {name:?}"))))
     }
 
     fn fill(&mut self, change: Change, modified: SystemTime) -> Result<()> {

@@ -17,8 +17,8 @@ const MAGIC: &[u8; 8] = b"dhowarch";
 const DAMAGED: CopyError = CopyError::Damaged("the volume's archive");
 
 /// Makes the new directory `to` equal to a volume at one instant during the call, while guests go on writing. `to`
-/// appears atomically and durably; `<to>.partial` is used meanwhile. Returns the size of its files without holes.
-pub fn snapshot(volume: &Volume, to: &Path, limits: Limits) -> Result<u64> {
+/// appears atomically and durably; `<to>.partial` is used meanwhile. Returns the manifest for [`verify_dir`].
+pub fn snapshot(volume: &Volume, to: &Path, limits: Limits) -> Result<Vec<u8>> {
     build(to, limits, |replica| {
         let subscription = volume.subscribe()?;
         let from = Position { epoch: 0, seq: subscription.start() };
@@ -32,8 +32,15 @@ pub fn snapshot(volume: &Volume, to: &Path, limits: Limits) -> Result<u64> {
 }
 
 /// Copies a directory that nothing writes to, as [`snapshot`] does.
-pub fn clone_dir(from: &Path, to: &Path, limits: Limits) -> Result<u64> {
+pub fn clone_dir(from: &Path, to: &Path, limits: Limits) -> Result<Vec<u8>> {
     build(to, limits, |replica| send_all(from, limits, |frame| replica.append(&frame)))
+}
+
+/// Checks that a directory still has the files with which it was made.
+pub fn verify_dir(dir: &Path, manifest: &[u8]) -> Result<()> {
+    let base =
+        Checkpoint::from_manifest(manifest, Limits::NONE).map_err(|_| CopyError::Damaged("its list of checksums"))?;
+    send_differences(dir, base, Position::default(), Limits::NONE, &mut || Ok(Vec::new()), &mut |_| Ok(())).map(drop)
 }
 
 /// Writes the archive of a directory that nothing writes to.
@@ -52,7 +59,7 @@ pub fn write_archive(dir: &Path, mut out: impl Write, limits: Limits) -> Result<
 }
 
 /// Unpacks an untrusted archive into the new directory `to`, as [`snapshot`] does. Reads nothing past its end.
-pub fn read_archive(mut input: impl Read, to: &Path, limits: Limits) -> Result<u64> {
+pub fn read_archive(mut input: impl Read, to: &Path, limits: Limits) -> Result<Vec<u8>> {
     build(to, limits, |replica| read_frames(&mut input, &mut |frame| replica.append(frame)))
 }
 
@@ -103,14 +110,14 @@ fn send_all(dir: &Path, limits: Limits, mut send: impl FnMut(Frame) -> Result<()
     send_differences(dir, Checkpoint::empty(), Position::default(), limits, &mut || Ok(Vec::new()), &mut send).map(drop)
 }
 
-fn build(to: &Path, limits: Limits, fill: impl FnOnce(&mut Replica) -> Result<()>) -> Result<u64> {
+fn build(to: &Path, limits: Limits, fill: impl FnOnce(&mut Replica) -> Result<()>) -> Result<Vec<u8>> {
     let partial = to.with_added_extension("partial");
     Replica::remove(&partial)?;
     if to.symlink_metadata().is_ok() {
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, format!("`{}` exists", to.display())).into());
     }
     let mut replica = Replica::open(&partial, limits)?;
-    let built = fill(&mut replica).map(|()| replica.bytes()).and_then(|bytes| replica.promote(to).map(|_| bytes));
+    let built = fill(&mut replica).and_then(|()| replica.manifest()).and_then(|sums| replica.promote(to).map(|_| sums));
     if built.is_err() {
         // The first error is the one to report, and the next attempt removes what is left.
         let _removed = Replica::remove(&partial);

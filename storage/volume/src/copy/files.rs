@@ -18,7 +18,7 @@ use crate::{Change, PAGE_BYTES};
 pub(super) const BLOCK_BYTES: u64 = 64 << 10;
 
 /// Replaces the checksum of a block that failed its check, until the block is written in full.
-const DAMAGED: u128 = 0;
+pub(super) const DAMAGED: u128 = 0;
 
 /// Returns a block's checksum, or `None` if it is all zeros. Trailing zeros are left out, so extending a file keeps it.
 pub(super) fn checksum(block: &[u8]) -> Option<u128> {
@@ -202,6 +202,11 @@ impl Files {
             self.suspect = true;
         }
         Ok(())
+    }
+
+    /// Closes the last file, so that its name is looked up again.
+    pub(super) fn close(&mut self) {
+        self.current = None;
     }
 
     /// Opens a stored file, and creates it if it is missing.

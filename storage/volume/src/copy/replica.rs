@@ -198,23 +198,40 @@ impl Replica {
     /// Turns the copy into the plain directory `plain`, by links. `plain` must not exist, and must be on the same file
     /// system. It appears atomically: if it exists after a crash, [`remove`](Self::remove) the rest of the copy.
     pub fn promote(mut self, plain: &Path) -> Result<Position> {
+        let (built, position) = self.build_plain()?;
+        disk::rename(&built, plain)?;
+        remove_locked(&self.dir)?;
+        Ok(position)
+    }
+
+    /// Lets `read` see the copy as a plain directory, which it must not change.
+    pub fn lend<T>(&mut self, read: impl FnOnce(&Path, Position) -> Result<T>) -> Result<T> {
+        let result = self.build_plain().and_then(|(built, position)| read(&built, position));
+        disk::removed(dhow_files::remove_dir_all(&self.dir.join(SCRATCH)))?;
+        result
+    }
+
+    /// Checks all blocks, and links the files into a plain directory.
+    fn build_plain(&mut self) -> Result<(PathBuf, Position)> {
         self.check_usable()?;
         match self.phase {
             Phase::Staging(_) => self.disconnect()?,
             _ => self.apply_log()?,
         }
         let position = self.durable.ok_or(CopyError::Incomplete)?;
+        self.files.close();
         for (_, node) in self.tree.nodes().filter(|(_, node)| node.is_file()) {
             self.files.check_len(node.stored)?;
+        }
+        if !self.accepts_damage {
+            self.cursor = (Stored(0), 0);
+            self.verify_blocks(u64::MAX)?;
         }
         if !self.accepts_damage && self.files.is_damaged() {
             self.checkpoint()?;
             return Err(DAMAGED_FILE);
         }
-        let built = plain::build(&self.tree, &self.files, &self.dir.join(SCRATCH))?;
-        disk::rename(&built, plain)?;
-        remove_locked(&self.dir)?;
-        Ok(position)
+        Ok((plain::build(&self.tree, &self.files, &self.dir.join(SCRATCH))?, position))
     }
 
     /// Turns a plain directory that nothing writes to into a copy at `dir`, which replaces any copy there. Reads all

@@ -240,7 +240,7 @@ fn deep_and_wide_trees_need_no_stack() {
     let small = std::thread::Builder::new().stack_size(128 << 10);
     let cloned =
         std::thread::scope(|threads| small.spawn_scoped(threads, || clone_dir(&from, &to, LIMITS)).unwrap().join());
-    assert_eq!(cloned.unwrap().unwrap(), 1500);
+    verify_dir(&to, &cloned.unwrap().unwrap()).unwrap();
     (0..1500).fold(fs::File::open(&to).unwrap(), |dir, _| descend(dir));
     dhow_files::remove_dir_all(memory.path()).unwrap();
 }

@@ -20,7 +20,8 @@ pub(super) const HAZARDS: [Hazard; 3] = [Hazard::LostDisks, Hazard::Restores, Ha
 impl Cluster {
     pub(super) fn fault(&mut self) -> Checked {
         if !self.is_stormy() {
-            return Ok(());
+            let damaged: Vec<_> = (0..NODES).filter(|node| self.nodes[*node].scrub()).collect();
+            return damaged.into_iter().try_for_each(|node| self.feed(node, In::Degraded(Content::Damaged)));
         }
         let pause_ms = self.rng.below(4000);
         self.after(pause_ms, Event::Fault);
@@ -55,7 +56,7 @@ impl Cluster {
     }
 
     /// Loses unsynced changes: a copy keeps some of the first, and a primary's directory keeps any of them.
-    fn cut_power(&mut self, node: usize) {
+    pub(super) fn cut_power(&mut self, node: usize) {
         self.crash(node);
         let Some(data) = &mut self.nodes[node].data else { return };
         let mut unsynced = data.changes.split_off(data.durable);
@@ -104,12 +105,13 @@ impl Cluster {
         }
     }
 
-    /// Corrupts a copy, which its checksums then report.
+    /// Corrupts a copy, which its checksums report at once or at its next check.
     fn damage(&mut self, node: usize) -> Checked {
         let Some(data) = self.nodes[node].data.as_mut().filter(|data| !data.is_directory) else { return Ok(()) };
         data.changes.iter_mut().take(1).for_each(|change| *change = u64::MAX);
+        data.is_hidden = data.fault.is_none() && self.rng.chance(1, 2);
         (data.fault, data.source) = (Some(Content::Damaged), None);
         self.report.wipes += 1;
-        self.feed(node, In::Degraded(Content::Damaged))
+        if data.is_hidden { Ok(()) } else { self.feed(node, In::Degraded(Content::Damaged)) }
     }
 }

@@ -4,7 +4,7 @@ use super::node::{Changes, Data};
 use super::trials::Kind;
 use super::{Checked, Cluster, Event, name};
 use crate::Bug;
-use dhow_replication::{In, Lineage, LinkId, Point, Seq, StreamId};
+use dhow_replication::{Content, In, Lineage, LinkId, Point, Seq, StreamId};
 use std::collections::VecDeque;
 
 #[derive(Clone, Copy, Debug)]
@@ -15,10 +15,12 @@ pub(super) enum Direction {
 
 pub(super) enum Message {
     Hello { epoch: u64 },
+    Ask { epoch: u64 },
+    Consent { epoch: u64 },
     Manifest,
     Offer(Lineage),
     Objection,
-    CatchUp { history: usize, changes: Changes, point: Point },
+    CatchUp { history: Option<usize>, changes: Changes, point: Point, is_damaged: bool },
     Change(u64),
     Flush,
     Ack(Seq),
@@ -32,6 +34,8 @@ pub(super) struct Link {
     copy: End,
     /// True if the primary has sent its state, and now sends each change.
     is_sending: bool,
+    /// Set if a copy is at the primary's end, and lends its data to the primary of this epoch.
+    lent_in: Option<u64>,
     queues: [VecDeque<Message>; 2],
 }
 
@@ -52,9 +56,35 @@ impl Link {
 impl Cluster {
     pub(super) fn connect(&mut self, node: usize, id: LinkId, to: usize, epoch: u64) {
         let (primary, copy) = (End { node, is_open: true }, End { node: to, is_open: false });
-        self.links.push(Link { id, primary, copy, is_sending: false, queues: Default::default() });
+        self.links.push(Link { id, primary, copy, is_sending: false, lent_in: None, queues: Default::default() });
         self.send(self.links.len() - 1, Direction::ToCopy, Message::Hello { epoch });
         self.send(self.links.len() - 1, Direction::ToCopy, Message::Offer(self.nodes[node].lineage.clone()));
+    }
+
+    pub(super) fn borrow(&mut self, node: usize, from: usize, epoch: u64) {
+        let (primary, copy) = (End { node: from, is_open: false }, End { node, is_open: true });
+        let (id, lent_in) = (LinkId(0), Some(epoch));
+        self.links.push(Link { id, primary, copy, is_sending: false, lent_in, queues: Default::default() });
+        self.send(self.links.len() - 1, Direction::ToPrimary, Message::Ask { epoch });
+    }
+
+    /// Sends a copy's data. Returns the input that reports damage instead.
+    pub(super) fn lend(&mut self, StreamId(link): StreamId) -> Option<In> {
+        let link = link as usize;
+        let (at, epoch) = (self.links[link].primary.node, self.links[link].lent_in?);
+        self.send(link, Direction::ToCopy, Message::Consent { epoch });
+        if self.bug != Bug::UnverifiedCopy && self.nodes[at].scrub() {
+            self.send(link, Direction::ToCopy, Message::Closed);
+            return Some(In::Degraded(Content::Damaged));
+        }
+        let node = &mut self.nodes[at];
+        node.sync();
+        let (Data { changes, point, source, is_hidden, .. }, record) =
+            (node.data.clone()?, &node.stored.as_ref()?.record);
+        let lineage = node.lineage.clone().ending_at(point, record);
+        self.send(link, Direction::ToCopy, Message::Offer(lineage));
+        self.send(link, Direction::ToCopy, Message::CatchUp { history: source, changes, point, is_damaged: is_hidden });
+        None
     }
 
     fn open_links_of(&self, node: usize) -> Vec<usize> {
@@ -145,12 +175,26 @@ impl Cluster {
     fn at_primary(&mut self, index: usize, message: &Message) -> Checked {
         let link = &mut self.links[index];
         let (id, node) = (link.id, link.primary.node);
+        if let Message::Ask { epoch } = *message {
+            let asked = In::Asked { stream: StreamId(index as u64), from: name(link.copy.node), epoch };
+            return if self.bug == Bug::NoLending { Ok(()) } else { self.feed(node, asked) };
+        }
         let Some(lead) = self.nodes[node].lead.as_ref().filter(|_| link.primary.is_open) else { return Ok(()) };
         match message {
             Message::Manifest => {
+                let Data { changes, point, is_hidden, .. } =
+                    self.nodes[node].data.clone().ok_or("a primary has no data")?;
+                let copy = self.nodes[link.copy.node].data.as_ref().map(|data| data.point);
+                let is_level = copy.is_some() && (copy == Some(point) || (point.seq == 0 && copy == lead.resumed_at));
+                if is_hidden && is_level && self.bug != Bug::UncheckedPrimary {
+                    self.nodes[node]
+                        .data
+                        .iter_mut()
+                        .for_each(|data| (data.point, data.is_hidden) = (Point::FOREIGN, false));
+                    return self.feed(node, In::Degraded(Content::Suspect));
+                }
                 link.is_sending = true;
-                let Data { changes, point, .. } = self.nodes[node].data.clone().ok_or("a primary has no data")?;
-                let state = Message::CatchUp { history: lead.history, changes, point };
+                let state = Message::CatchUp { history: Some(lead.history), changes, point, is_damaged: is_hidden };
                 self.send(index, Direction::ToCopy, state);
                 Ok(())
             }
@@ -172,7 +216,10 @@ impl Cluster {
             self.close(stream);
             return Ok(());
         }
-        if let (Message::CatchUp { changes, .. }, true) = (&message, link.copy.is_open) {
+        if let (Message::CatchUp { changes, is_damaged, .. }, true) = (&message, link.copy.is_open) {
+            if *is_damaged {
+                return Err(format!("damaged data spreads from {from} to n{at}"));
+            }
             self.check_replacement(at, changes)?;
         }
         let node = &mut self.nodes[at];
@@ -186,13 +233,15 @@ impl Cluster {
                 return Ok(());
             }
             _ if !link.copy.is_open => return Ok(()),
+            Message::Consent { epoch } => return self.feed(at, In::Lent { stream, from, epoch }),
+            Message::Closed => return self.feed(at, In::StreamClosed(stream)),
             Message::Offer(lineage) if node.is_covered_by(&lineage) || self.bug == Bug::UncomparedCatchUp => {
                 node.lineage.follow(node.data.as_ref().map(|data| data.point), &lineage);
                 return Ok(());
             }
             Message::Offer(_) => return self.feed(at, In::Uncovered { stream, can_fail_over: true }),
-            Message::CatchUp { history, changes, point } => {
-                node.data = Some(Data { changes, point, source: Some(history), ..Data::default() });
+            Message::CatchUp { history, changes, point, .. } => {
+                node.data = Some(Data { changes, point, source: history, ..Data::default() });
                 node.sync();
                 self.report.images += 1;
             }

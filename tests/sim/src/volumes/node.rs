@@ -36,6 +36,8 @@ pub(super) struct Data {
     /// True if it is a primary's directory, which has no log.
     pub(super) is_directory: bool,
     pub(super) fault: Option<Content>,
+    /// True while no check has found the fault.
+    pub(super) is_hidden: bool,
     /// The primary's history to which it last caught up.
     pub(super) source: Option<usize>,
     /// Its changes that were confirmed later, while it was out of sync or unmounted. Other disks must keep those.
@@ -57,6 +59,7 @@ impl Data {
 pub(super) struct Lead {
     /// Its index among the histories of all primaries.
     pub(super) history: usize,
+    pub(super) resumed_at: Option<Point>,
     pub(super) since: Time,
     is_fenced: bool,
     is_mounted: bool,
@@ -69,6 +72,16 @@ impl Node {
 
     pub(super) fn content(&self) -> Content {
         self.data.as_ref().map_or(Content::Missing, |data| data.fault.unwrap_or(Content::Whole))
+    }
+
+    /// Returns the state that the driver finds without reading the data.
+    fn found(&self) -> Content {
+        if self.data.as_ref().is_some_and(|data| data.is_hidden) { Content::Whole } else { self.content() }
+    }
+
+    /// Checks the blocks of a copy, and returns whether that has found damage.
+    pub(super) fn scrub(&mut self) -> bool {
+        self.data.as_mut().is_some_and(|data| !data.is_directory && std::mem::take(&mut data.is_hidden))
     }
 
     pub(super) fn changes(&self) -> &[u64] {
@@ -96,7 +109,7 @@ impl Cluster {
         if is_hidden {
             node.data = Some(Data::default());
         }
-        node.member = Some(Member::new(name(index), node.stored.clone(), node.content()));
+        node.member = Some(Member::new(name(index), node.stored.clone(), node.found()));
         self.wake(index)
     }
 
@@ -137,6 +150,12 @@ impl Cluster {
                 return Ok(());
             }
             self.trace.note(self.now, format_args!("  n{node}: {action:?}"));
+            let is_forced = self.nodes[node].stored.as_ref().is_some_and(|stored| stored.record.forced);
+            let verifies = matches!(action, Out::Lead { .. }) && !is_forced && self.bug != Bug::UnverifiedCopy;
+            if verifies && self.nodes[node].scrub() {
+                self.crash(node);
+                return Ok(());
+            }
             inputs.extend(self.act(node, action)?);
         }
         inputs.into_iter().try_for_each(|input| self.feed(node, input))?;
@@ -176,11 +195,14 @@ impl Cluster {
             Out::Lead { is_proven } => {
                 let data = node.data.as_mut().ok_or_else(|| format!("n{index} leads without data"))?;
                 let record = &node.stored.as_ref().ok_or("a node leads without a record")?.record;
+                let (resumed_at, is_hidden) =
+                    (data.is_directory.then_some(data.point), data.is_hidden && !record.forced);
                 data.point =
                     Point { run: node.lineage.begin(data.point, record, is_proven, self.rng.next_u64()), seq: 0 };
                 let history = self.history.begin(&data.changes);
-                (data.is_directory, data.fault, data.source) = (true, None, Some(history));
-                node.lead = Some(Lead { history, since: self.now, is_fenced: true, is_mounted: false });
+                (data.is_directory, data.is_hidden, data.source) = (true, is_hidden, Some(history));
+                data.fault.take_if(|_| !is_hidden);
+                node.lead = Some(Lead { history, resumed_at, since: self.now, is_fenced: true, is_mounted: false });
                 node.sync();
                 self.report.terms += 1;
                 return Ok(Some(In::Idle(node.last())));
@@ -195,6 +217,8 @@ impl Cluster {
             Out::Connect { link, to, epoch } => self.connect(index, link, super::index(&to), epoch),
             Out::Flush(link) => self.send_on(index, link, Message::Flush),
             Out::Disconnect(link) => self.disconnect(index, link),
+            Out::Borrow { from, epoch } => self.borrow(index, super::index(&from), epoch),
+            Out::Lend(stream) => return Ok(self.lend(stream)),
             Out::Accept(stream) => self.accept(stream),
             Out::Close(stream) => self.close(stream),
             Out::Ack { stream, seq } => self.acknowledge(stream, seq),

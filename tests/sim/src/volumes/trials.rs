@@ -30,9 +30,13 @@ pub(super) enum Kind {
     /// The only other node is deleted, and returns after the primary has lost its disk.
     DeleteNode,
     RollBack,
+    /// One member or both lose power while no control node is reachable.
+    OfflinePowerCut,
+    /// The primary's files are damaged while its agent is stopped.
+    DamagedPrimary,
 }
 
-const KINDS: [Kind; 10] = [
+const KINDS: [Kind; 12] = [
     Kind::CannotReceive,
     Kind::CannotSend,
     Kind::NoUdp,
@@ -43,6 +47,8 @@ const KINDS: [Kind; 10] = [
     Kind::RemoveNode,
     Kind::DeleteNode,
     Kind::RollBack,
+    Kind::OfflinePowerCut,
+    Kind::DamagedPrimary,
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +84,7 @@ impl Cluster {
             Kind::FailingDisk => self.feed(node, In::Degraded(Content::Suspect))?,
             Kind::NoUdp | Kind::FullDisk | Kind::Drain => {}
             Kind::DeleteNode => return self.lose_primary_while_deleted(primary, node),
+            Kind::OfflinePowerCut | Kind::DamagedPrimary => return self.stop_primary(kind, primary, copy),
             Kind::RollBack => {
                 self.take_image(node);
                 self.await_health(None)?;
@@ -86,6 +93,28 @@ impl Cluster {
             }
         }
         self.await_health(Some(node))
+    }
+
+    fn stop_primary(&mut self, kind: Kind, primary: usize, copy: usize) -> Checked {
+        // Both members hear of the last record.
+        self.pass(2000)?;
+        if kind == Kind::OfflinePowerCut || self.rng.chance(1, 2) {
+            self.cuts.extend((0..NODES).flat_map(|node| [((node, CONTROL), FOREVER), ((CONTROL, node), FOREVER)]));
+        }
+        if kind == Kind::OfflinePowerCut {
+            let both = [primary, copy];
+            both[..1 + self.rng.below(2) as usize].iter().for_each(|node| self.cut_power(*node));
+            return self.await_health(None);
+        }
+        // The copy receives the last changes.
+        self.nodes[primary].paused_until = self.now.shifted(200);
+        self.pass(100)?;
+        self.crash(primary);
+        for data in self.nodes[primary].data.iter_mut() {
+            data.changes.iter_mut().take(1).for_each(|change| *change = u64::MAX);
+            (data.fault, data.is_hidden, data.source) = (Some(Content::Damaged), true, None);
+        }
+        self.await_health(None)
     }
 
     fn lose_primary_while_deleted(&mut self, primary: usize, copy: usize) -> Checked {
@@ -155,7 +184,9 @@ impl Cluster {
             Kind::FullDisk | Kind::HungDisk | Kind::FailingDisk => Site { has_fault: site.is_overdue, ..site },
             Kind::Drain => Site { is_draining: true, is_excluded: true, ..site },
             Kind::RemoveNode | Kind::DeleteNode => Site { health: Health::Deleted, ..site },
-            Kind::CannotReceive | Kind::CannotSend | Kind::RollBack => site,
+            Kind::CannotReceive | Kind::CannotSend | Kind::RollBack | Kind::OfflinePowerCut | Kind::DamagedPrimary => {
+                site
+            }
         }
     }
 }

@@ -115,7 +115,8 @@ pub(crate) async fn warn_of_last_copies(client: &Client, node: &str) -> bool {
 async fn last_copies(client: &Client, node: &str) -> Result<Vec<LastCopy>, ClientError> {
     let (volumes, nodes) = tokio::try_join!(client.get("/api/v1/persistentvolumes"), client.get("/api/v1/nodes"))?;
     let node_named = |name: &str| items(&nodes).iter().find(|node| name_of(node) == name).cloned();
-    Ok(items(&volumes).iter().filter_map(|volume| LastCopy::on(node, volume, node_named)).collect())
+    let set_aside = node_named(node).into_iter().flat_map(|node| LastCopy::set_aside_on(&node));
+    Ok(items(&volumes).iter().filter_map(|volume| LastCopy::on(node, volume, node_named)).chain(set_aside).collect())
 }
 
 fn confirm(node: &str) -> anyhow::Result<()> {

@@ -22,7 +22,7 @@ pub(crate) struct Args {
     /// The encryption key file, if the key is stored separately; the key stays in that file
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
-    /// Restore the data of volumes to the running cluster. Data that a node still has is never replaced
+    /// Restore the data of volumes to the running cluster. Data that a node still has is kept, unless you pass --replace
     #[arg(long, conflicts_with_all = ["data_dir", "encryption_key_file"])]
     volumes: bool,
     #[command(flatten)]

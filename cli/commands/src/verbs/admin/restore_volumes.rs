@@ -26,6 +26,9 @@ pub(super) struct Args {
     /// Leave the claims alone, and create a VolumeSnapshot CLAIM-SUFFIX for each in its namespace
     #[arg(long, value_name = "SUFFIX")]
     as_snapshots: Option<String>,
+    /// Replace the data of the named claims, which no Pod may be using; their node sets the present data aside
+    #[arg(long, requires = "claims", conflicts_with = "as_snapshots")]
+    replace: bool,
 }
 
 pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::Result<()> {
@@ -84,6 +87,10 @@ pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::R
 async fn in_place(args: &Args, client: &Client, name: &VolumeName, archive: &mut impl Read) -> anyhow::Result<String> {
     let (input, output) = match client.session(&path(args, "volume", &name.volume)).await {
         Err(error) if error.status().is_some_and(|status| status.reason == Reason::AlreadyExists.as_str()) => {
+            anyhow::ensure!(
+                !args.replace,
+                "{error}, and the control node cannot replace it: upgrade that, or wait until the volume has a primary"
+            );
             return Ok("kept, because a node still has its data".to_owned());
         }
         Err(error) if error.is(404) => bail!("{error}; use --as-snapshots to get its data"),
@@ -111,7 +118,8 @@ async fn as_snapshot(
 }
 
 fn path(args: &Args, kind: &str, name: &str) -> String {
-    format!("/dhow/v1/restore?{kind}={}&node={}", escape(name), escape(args.node.as_deref().unwrap_or_default()))
+    let node = escape(args.node.as_deref().unwrap_or_default());
+    format!("/dhow/v1/restore?{kind}={}&node={node}&replace={}", escape(name), args.replace)
 }
 
 /// Sends an archive, and returns the server's status.

@@ -4,7 +4,9 @@
 //! restore of a newer backup or a promotion can still find it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -62,6 +64,8 @@ pub(super) fn note_use(used: &mut Used, node: &NodeName, event: &Event<Persisten
 /// Keeps the annotation current. Never returns.
 pub(super) async fn publish(storage: &Arc<Storage>) {
     let mut used = storage.replication.used.subscribe();
+    // Nothing writes to these directories, so each is read once.
+    let mut measured: BTreeMap<SetAside, SetAside> = BTreeMap::new();
     loop {
         let began = Instant::now();
         let due =
@@ -70,8 +74,17 @@ pub(super) async fn publish(storage: &Arc<Storage>) {
         tokio::time::sleep(SETTLE).await;
         let mut is_settled = true;
         if let Some((before, now)) = before.zip(scan(storage).await) {
-            let copies: Vec<&SetAside> = now.intersection(&before).take(LISTED_MAX).collect();
-            let result = annotate(storage, &copies).await;
+            let (copies, layout): (Vec<_>, _) =
+                (now.intersection(&before).take(LISTED_MAX).cloned().collect(), storage.layout.clone());
+            let mut known = std::mem::take(&mut measured);
+            let measure = move || {
+                copies
+                    .into_iter()
+                    .map(|copy| known.remove_entry(&copy).unwrap_or_else(|| (copy.clone(), measure(&layout, copy))))
+                    .collect()
+            };
+            measured = dhow_tasks::spawn_blocking(measure).await.unwrap_or_default();
+            let result = annotate(storage, &measured.values().collect::<Vec<_>>()).await;
             let result =
                 result.inspect_err(|error| tracing::debug!(err = %Chain(error), "listing unused copies failed"));
             is_settled = result.is_ok() && now.is_empty();
@@ -104,11 +117,44 @@ fn list(layout: &Layout, used: &BTreeMap<String, Use>) -> BTreeSet<SetAside> {
     let used: BTreeSet<&String> = used.map(|it| &it.handle).collect();
     let moved = directories(&layout.set_aside_copies()).filter_map(|name| {
         let (volume, since) = name.rsplit_once('.')?;
-        Some(SetAside { volume: volume.to_owned(), since: Some(since.parse().ok()?), name })
+        Some(SetAside {
+            volume: volume.to_owned(),
+            since: Some(since.parse().ok()?),
+            name,
+            bytes: None,
+            modified: None,
+        })
     });
     let in_place = directories(&layout.local_volumes()).chain(directories(&layout.volume_copies()));
     let unused = in_place.filter(|name| !used.contains(name));
-    moved.chain(unused.map(|name| SetAside { volume: name.clone(), name, since: None })).collect()
+    moved
+        .chain(unused.map(|name| SetAside { volume: name.clone(), name, since: None, bytes: None, modified: None }))
+        .collect()
+}
+
+/// Adds the size and the age of a copy.
+fn measure(layout: &Layout, copy: SetAside) -> SetAside {
+    let places = match copy.since {
+        Some(_) => vec![layout.set_aside_copies()],
+        None => vec![layout.local_volumes(), layout.volume_copies()],
+    };
+    let (mut bytes, mut modified) = (0, None);
+    for dir in places.iter().map(|place| place.join(&copy.name)) {
+        for meta in dhow_files::walk(&dir).flatten() {
+            bytes += meta.blocks() * 512;
+            modified = modified.max(meta.is_file().then(|| meta.mtime()));
+        }
+    }
+    SetAside { bytes: Some(bytes), modified, ..copy }
+}
+
+/// Moves a directory to `aside`, followed by the time. Returns its new path. Blocks.
+pub(crate) fn move_aside(dir: &Path, aside: &Path, now_s: i64) -> io::Result<PathBuf> {
+    let mut names = (now_s..).map(|at| PathBuf::from(format!("{}.{at}", aside.display())));
+    let to = names.find(|path| !path.exists()).expect("there are more numbers than directories");
+    to.parent().map(std::fs::create_dir_all).transpose()?;
+    std::fs::rename(dir, &to)?;
+    to.ancestors().skip(1).take(3).try_for_each(dhow_files::sync_directory).map(|()| to)
 }
 
 fn directories(parent: &Path) -> impl Iterator<Item = String> + use<> {
@@ -119,7 +165,7 @@ fn directories(parent: &Path) -> impl Iterator<Item = String> + use<> {
 
 /// Deletes an unused copy, or else makes it a plain directory. Returns its path. Blocks.
 #[cfg(feature = "snapshots")]
-pub(crate) fn take(storage: &Storage, name: &str, delete: bool) -> Result<std::path::PathBuf, String> {
+pub(crate) fn take(storage: &Storage, name: &str, delete: bool) -> Result<PathBuf, String> {
     use super::disk::{Disk, Paths, Space};
 
     let used = storage.replication.used.borrow().clone().ok_or("the agent is still starting; try again")?;

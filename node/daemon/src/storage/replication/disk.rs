@@ -14,6 +14,7 @@ use super::position::{self, Origin};
 use super::state_file::State;
 use super::status::Stopwatch;
 use crate::layout::Layout;
+use crate::volumes::identity;
 use crate::volumes::removal::{if_there, remove_dir};
 
 /// The part of a copy that one step of a scrub checks. Confirmations wait meanwhile.
@@ -136,19 +137,14 @@ impl Disk {
     }
 
     /// Makes sure that a directory that appears later does not get the position of an earlier one.
-    fn forget_position(&self) -> io::Result<()> {
+    pub(super) fn forget_position(&self) -> io::Result<()> {
         position::write(&self.paths, Point::FOREIGN)
     }
 
     /// Moves the data out of the way, as a plain directory. Returns its new path.
     pub(super) fn set_aside(&mut self, now_s: i64) -> Result<PathBuf, CopyError> {
         self.promote(true)?;
-        let Paths { plain, aside, .. } = &self.paths;
-        let mut names = (now_s..).map(|at| PathBuf::from(format!("{}.{at}", aside.display())));
-        let to = names.find(|path| !path.exists()).expect("there are more numbers than directories");
-        to.parent().map(fs::create_dir_all).transpose()?;
-        fs::rename(plain, &to)?;
-        to.ancestors().skip(1).take(3).try_for_each(dhow_files::sync_directory)?;
+        let to = super::aside::move_aside(&self.paths.plain, &self.paths.aside, now_s)?;
         Ok(self.forget_position().map(|()| to)?)
     }
 
@@ -158,6 +154,7 @@ impl Disk {
             self.replica = None;
             return Ok(Replica::remove(&self.paths.copy)?);
         }
+        identity::forget(&self.paths.plain)?;
         let mut replica = self.take_replica()?;
         if is_forced {
             replica.accept_damage();
@@ -197,7 +194,28 @@ impl Disk {
             self.replica = self.take_replica().ok();
         }
         self.is_level |= matches!(durable, Ok(Some(_)));
-        durable
+        durable.map_err(|error| match error {
+            // The primary has made a change that its own history does not allow, such as creating a file that exists.
+            CopyError::Refused(_) if is_level => CopyError::Differs("the primary's directory".to_owned()),
+            error => error,
+        })
+    }
+
+    /// Sends the frames that make the primary with this manifest equal to the data at `point`.
+    pub(super) fn lend(
+        &mut self,
+        point: Point,
+        manifest: &[u8],
+        limits: Limits,
+        send: &mut dyn FnMut(Frame) -> io::Result<()>,
+    ) -> Result<(), CopyError> {
+        self.follow(Content::Whole)?;
+        self.with_replica(|replica| {
+            replica.lend(|dir, at| match (at.epoch, at.seq) == (point.run, point.seq) {
+                true => dhow_volume::catch_up(dir, manifest, at, limits, || Ok(Vec::new()), send).map(drop),
+                false => Err(CopyError::Refused("the copy has changed")),
+            })
+        })
     }
 
     /// Checks that the data is still there, and the next part of a copy if `scrub`.
@@ -221,6 +239,7 @@ impl Disk {
         self.replica = None;
         Replica::remove(&self.paths.copy)?;
         remove_dir(&self.paths.plain)?;
+        identity::forget(&self.paths.plain)?;
         self.forget_position()
     }
 

@@ -2,6 +2,7 @@
 
 mod actions;
 mod comparisons;
+mod lending;
 mod reports;
 mod sender;
 mod watchdog;
@@ -16,7 +17,7 @@ use dhow_quic::{BiStream, Fabric, VolumeStream};
 use dhow_replication::{Content, In, LinkId, Member, Out, Request, Seq, Stored, StreamId};
 use dhow_tasks::{Stop, boxed};
 use dhow_types::{Backoff, Machine as _, NodeName, Time};
-use dhow_volume::{CopyError, Limits, Scrub, Volume};
+use dhow_volume::{CopyError, Limits, Position, Scrub, Volume};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
@@ -51,6 +52,8 @@ const SCRUB_REST: Duration = Duration::from_secs(24 * 60 * 60);
 const SYNCED_AT_EVERY_S: i64 = 600;
 /// The time without a link after which a copy is reported as unreachable. It is longer than the rest between attempts.
 const UNREACHABLE: Duration = Duration::from_secs(10);
+/// The silence of the primary that a copy reports. A primary that runs has dropped the copy by then.
+const PRIMARY_SILENCE: Duration = Duration::from_secs(4);
 /// Acknowledgements that wait for the member. Then their links wait.
 const INPUTS_QUEUED_MAX: usize = 64;
 
@@ -187,6 +190,11 @@ struct Driver {
     /// The number of streams so far, and the last one until the member has decided on it.
     offered: (u64, Option<BiStream>),
     receiving: Option<Receiving>,
+    lending: Option<AbortHandle>,
+    /// The epoch, and the last sign of life from its primary.
+    heard: (u64, Instant),
+    /// True until the first `Lead`, if the data was whole when this life began.
+    was_whole: bool,
     /// Streams are refused until then, after a failure of the disk.
     rests_until: Option<Instant>,
     rest: Backoff,
@@ -202,6 +210,9 @@ struct Driver {
 struct Leading {
     volume: Arc<Volume>,
     run: u64,
+    /// The position at which the run began, if the directory was left there by an earlier run on this node.
+    resumed_at: Option<Position>,
+    was_killed: bool,
     /// The other members without a link, and since when.
     unlinked: BTreeMap<NodeName, Instant>,
     wanted: watch::Receiver<Option<Seq>>,
@@ -224,7 +235,17 @@ enum Event {
     Input(In),
     Stream(VolumeStream),
     Inspected(Result<Inspection, CopyError>),
-    CopyFailed(CopyError),
+    Lent {
+        stream: BiStream,
+        from: NodeName,
+        epoch: u64,
+    },
+    CopyFailed(StreamId, CopyError),
+    /// The primary's directory does not match a copy.
+    Differs {
+        run: u64,
+        error: CopyError,
+    },
     DirectoryFailed(String),
     Offer(Offer),
 }
@@ -239,8 +260,10 @@ impl Driver {
         };
         let (found, file, state) = context.on_disk(examine).await?;
         let stored = state.as_ref().map(|state| state.stored.clone());
+        let member = Member::new(context.storage.node.clone(), stored, found.min(trust));
         Ok(Self {
-            member: Member::new(context.storage.node.clone(), stored, found.min(trust)),
+            was_whole: member.content() == Content::Whole,
+            member,
             context,
             began: Instant::now(),
             file,
@@ -249,6 +272,8 @@ impl Driver {
             leading: None,
             offered: (0, None),
             receiving: None,
+            lending: None,
+            heard: (0, Instant::now()),
             rests_until: None,
             rest: COPY_REST,
             scrub_at: Instant::now(),
@@ -323,14 +348,19 @@ impl Driver {
             }
             Event::Stream(_) if self.rests_until.is_some_and(|until| Instant::now() < until) => None,
             Event::Stream(VolumeStream { peer, epoch, stream, .. }) => {
-                self.offered = (self.offered.0 + 1, Some(stream));
-                Some(In::Hello { stream: StreamId(self.offered.0), from: peer, epoch })
+                let (stream, from) = (self.number(stream), peer);
+                Some(match epoch & lending::ASKING {
+                    0 => In::Hello { stream, from, epoch },
+                    _ => In::Asked { stream, from, epoch: epoch - lending::ASKING },
+                })
             }
+            Event::Lent { stream, from, epoch } => Some(In::Lent { stream: self.number(stream), from, epoch }),
+            Event::Differs { run, error } => self.differs(run, &error).await?,
             Event::Inspected(Ok(Inspection::Replaced)) => {
                 return Err(std::io::Error::new(REPLACED, "its disk was mounted, unmounted or replaced").into());
             }
             Event::Inspected(found) => self.inspected(found),
-            Event::CopyFailed(error) => self.copy_failed(&error),
+            Event::CopyFailed(stream, error) => self.copy_failed(&error).or(Some(In::StreamClosed(stream))),
             Event::DirectoryFailed(why) => {
                 self.context.set_fault(Some(why));
                 Some(In::Degraded(Content::Suspect))
@@ -343,6 +373,12 @@ impl Driver {
             self.step(Some(In::Created)).await?;
         }
         self.step(input).await
+    }
+
+    /// Keeps a stream until the member has decided on it.
+    fn number(&mut self, stream: BiStream) -> StreamId {
+        self.offered = (self.offered.0 + 1, Some(stream));
+        StreamId(self.offered.0)
     }
 
     /// Gives the member one input, and carries out its actions.
@@ -415,8 +451,13 @@ impl Driver {
             *unlinked = copies.map(|it| (it.clone(), unlinked.get(it).copied().unwrap_or_else(Instant::now))).collect();
             unlinked.iter().filter(|(_, since)| since.elapsed() >= UNREACHABLE).map(|(it, _)| it.clone()).collect()
         });
+        let follows = record.in_sync.contains(node) && record.leader().is_some_and(|leader| leader != node);
+        if !follows || self.heard.0 != record.epoch || self.lending.as_ref().is_some_and(|task| !task.is_finished()) {
+            self.heard = (record.epoch, Instant::now());
+        }
         {
             let mut facts = self.context.facts.lock();
+            facts.primary_silent_in = (self.heard.1.elapsed() >= PRIMARY_SILENCE).then_some(record.epoch);
             (facts.silent, facts.unreachable) = (self.member.silent(), unreachable.unwrap_or_default());
             facts.synced_at = self.synced_at.filter(|_| !record.in_sync.contains(node));
         }

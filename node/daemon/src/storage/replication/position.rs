@@ -7,15 +7,14 @@
 use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
-use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dhow_replication::Point;
 use dhow_volume::Volume;
-use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 use super::disk::Paths;
 use super::state_file::SLOT_BYTES;
+use crate::volumes::identity::birth_time_ns;
 
 const OFFSET: u64 = 2 * SLOT_BYTES as u64;
 /// The time that may pass between a change to the volume and the write of its position.
@@ -91,11 +90,4 @@ fn open(paths: &Paths) -> io::Result<File> {
 /// Returns when the directory and the state file were created: zero if one is missing, or the time is not kept.
 fn created_ns(paths: &Paths) -> [u64; 2] {
     [&paths.plain, &paths.state].map(|path| birth_time_ns(path).unwrap_or(0))
-}
-
-/// Asks the kernel directly, because `Metadata::created` always fails with musl.
-fn birth_time_ns(path: &Path) -> Option<u64> {
-    let stat = statx(CWD, path, AtFlags::empty(), StatxFlags::BTIME).ok()?;
-    let time = (stat.stx_mask & StatxFlags::BTIME.bits() != 0).then_some(stat.stx_btime)?;
-    u64::try_from(time.tv_sec).ok()?.checked_mul(1_000_000_000)?.checked_add(time.tv_nsec.into())
 }

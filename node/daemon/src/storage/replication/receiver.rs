@@ -1,7 +1,7 @@
 //! The copy's end of a link: sends its manifest, stores frames, and acknowledges them.
 //!
 //! Each answer starts with a tag. [`MANIFEST`] is followed by a length in four bytes and the manifest, [`ACK`] by the
-//! number of a change in eight bytes, and [`ALIVE`] and [`OBJECTION`] by nothing.
+//! number of a change in eight bytes, and the others by nothing.
 
 use std::io;
 use std::sync::Arc;
@@ -21,6 +21,8 @@ pub(super) const ALIVE: u8 = 0;
 pub(super) const MANIFEST: u8 = 1;
 pub(super) const ACK: u8 = 2;
 pub(super) const OBJECTION: u8 = 3;
+/// A change contradicts the earlier ones, so the primary's directory is damaged.
+pub(super) const CONTRADICTION: u8 = 4;
 
 /// The time without another message after which [`ALIVE`] is sent. A catch-up of a large volume takes minutes.
 const ALIVE_EVERY: Duration = Duration::from_secs(2);
@@ -56,14 +58,18 @@ pub(super) enum Reply {
 impl Receiver {
     /// Runs the stream until it fails. Only `replies` acknowledges changes.
     pub(super) async fn run(self, stream: BiStream, replies: watch::Receiver<Reply>) -> Result<(), Failure> {
-        let ((reader, writer), (manifest, made)) = (tokio::io::split(stream), oneshot::channel());
-        tokio::select! {
-            stored = self.store(reader, manifest) => stored,
-            answered = answer(writer, made, replies) => Ok(answered?),
+        let ((mut reader, mut writer), (manifest, made)) = (tokio::io::split(stream), oneshot::channel());
+        let ended = tokio::select! {
+            stored = self.store(&mut reader, manifest) => stored,
+            answered = answer(&mut writer, made, replies) => Ok(answered?),
+        };
+        if matches!(ended, Err(Failure::Data(CopyError::Differs(_)))) {
+            return Ok(send_last(&mut writer, CONTRADICTION).await?);
         }
+        ended
     }
 
-    async fn store(&self, mut reader: ReadHalf<BiStream>, manifest: oneshot::Sender<Vec<u8>>) -> Result<(), Failure> {
+    async fn store(&self, reader: &mut ReadHalf<BiStream>, manifest: oneshot::Sender<Vec<u8>>) -> Result<(), Failure> {
         let (disk, id, content) = (self.disk.clone(), self.id, self.content);
         let (made, own) =
             blocking(move || disk.write(id, |disk| Ok((disk.follow(content)?, disk.position()?)))).await?;
@@ -71,7 +77,7 @@ impl Receiver {
         let mut buffer = BytesMut::new();
         match reader.read_u32().await? {
             lineages::MARK => {
-                let (lineage, (consent, consented)) = (lineages::read(&mut reader).await?, oneshot::channel());
+                let (lineage, (consent, consented)) = (lineages::read(reader).await?, oneshot::channel());
                 self.offers.send(Offer { stream: id, lineage, own, consent }).await.map_err(io::Error::other)?;
                 if consented.await.is_err() {
                     return std::future::pending().await;
@@ -98,7 +104,7 @@ impl Receiver {
 }
 
 async fn answer(
-    mut writer: WriteHalf<BiStream>,
+    writer: &mut WriteHalf<BiStream>,
     mut manifest: oneshot::Receiver<Vec<u8>>,
     mut replies: watch::Receiver<Reply>,
 ) -> io::Result<()> {
@@ -110,20 +116,23 @@ async fn answer(
             }
             changed = replies.changed() => {
                 changed.map_err(io::Error::other)?;
-                match *replies.borrow_and_update() {
+                let reply = *replies.borrow_and_update();
+                match reply {
                     Reply::Ack(seq) => [&[ACK], &seq.to_be_bytes()[..]].concat(),
-                    Reply::Objection => vec![OBJECTION],
+                    Reply::Objection => return send_last(writer, OBJECTION).await,
                 }
             }
             () = tokio::time::sleep(ALIVE_EVERY) => vec![ALIVE],
         };
         writer.write_all(&message).await?;
-        if message == [OBJECTION] {
-            // Dropping the stream resets it, which may discard the message.
-            tokio::time::sleep(ALIVE_EVERY).await;
-            return Ok(());
-        }
     }
+}
+
+async fn send_last(writer: &mut WriteHalf<BiStream>, tag: u8) -> io::Result<()> {
+    writer.write_u8(tag).await?;
+    // Dropping the stream resets it, which may discard the message.
+    tokio::time::sleep(ALIVE_EVERY).await;
+    Ok(())
 }
 
 /// Takes the complete frames out of `buffer`, and tells whether an acknowledgement was asked for among them.

@@ -107,7 +107,7 @@ impl Status {
 
 impl Statuses {
     /// Has the Node's list of unused copies brought up to date.
-    pub(super) fn list_copies_again(&self) {
+    pub(crate) fn list_copies_again(&self) {
         self.used.send_modify(|_| {});
     }
 

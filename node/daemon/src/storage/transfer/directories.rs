@@ -15,13 +15,19 @@ use parking_lot::Mutex;
 use rustix::fs::{CWD, RenameFlags};
 
 use crate::layout::{Layout, remove};
+use crate::storage::replication::aside::move_aside;
+use crate::volumes::identity::{self, Identity};
 use crate::volumes::open_to_all;
+use crate::volumes::removal::if_there;
 
 /// The file that a replica has from the end of its first catch-up on. Without it, the replica has no data.
 const REPLICA_MARK: &str = "checkpoint";
 
 /// Returns the bytes that may still be used on the disk of a path, which need not exist.
 type Room<'a> = &'a dyn Fn(&Path) -> u64;
+
+/// The checksums of a new directory.
+type Manifest = Vec<u8>;
 
 /// The directories of one node.
 pub(super) struct Directories {
@@ -44,6 +50,12 @@ enum Fault {
     Moved(Place),
     #[error("an earlier copy to {0} is still running")]
     Busy(Place),
+    #[error("a Pod still uses {0}: stop it first")]
+    InUse(Place),
+    #[error("the directory of {0} was replaced; once it has all data, accept it by deleting {1:?}")]
+    Replaced(Place, PathBuf),
+    #[error("{0} cannot be used: {1}; to use it as it is, delete {2:?}")]
+    Damaged(Place, CopyError, PathBuf),
     #[error("the disk has no room for a copy")]
     NoRoom,
     #[error(transparent)]
@@ -88,7 +100,9 @@ impl Directories {
             Request::Import(to) => self.create(to, |new| import(input, new, room)),
             Request::Export(from) => self.export(from, output, room),
             Request::RemoveSnapshot(name) => self.remove(&Place::Snapshot(name.clone())),
-            Request::SetAside { .. } => return Err("the request is not for a volume or snapshot".to_owned()),
+            Request::SetAside { .. } | Request::Replace(_) => {
+                return Err("the request is not for a volume or snapshot".to_owned());
+            }
         };
         outcome.map_err(|fault| fault.to_string())
     }
@@ -98,9 +112,32 @@ impl Directories {
         let source = Place::Volume(dir.file_name().unwrap_or_default().display().to_string());
         let fill = |to: &Path| {
             let _turn = self.copying.lock();
-            Self::read_at(dir, &source, |from| dhow_volume::clone_dir(from, to, Limits::new(room(to))).map(drop))
+            Self::read_at(dir, &source, |from| dhow_volume::clone_dir(from, to, Limits::new(room(to))))
         };
         self.create(&Place::Snapshot(snapshot), fill).map_err(|fault| fault.to_string())
+    }
+
+    /// Imports a volume. Its present directory is set aside once the new one has been read back.
+    pub(super) fn replace(
+        &self,
+        handle: &str,
+        is_used: &dyn Fn(&Path) -> bool,
+        room: Room<'_>,
+        input: impl Read,
+    ) -> Result<Outcome, String> {
+        let place = Place::Volume(handle.to_owned());
+        let replace = || {
+            let (to, _reserved) = (self.path(&place)?, self.reserve(&place)?);
+            let require_unused = || if is_used(&to) { Err(Fault::InUse(place.clone())) } else { Ok(()) };
+            require_unused()?;
+            self.build(&place, &to, |new| {
+                let manifest = import(input, new, room)?;
+                require_unused()?;
+                move_aside(&to, &self.layout.set_aside_copies().join(handle), dhow_tasks::now().as_ms() / 1000)?;
+                Ok(manifest)
+            })
+        };
+        replace().map_err(|fault: Fault| fault.to_string())
     }
 
     fn check(&self, place: &Place) -> Result<Outcome, Fault> {
@@ -119,33 +156,50 @@ impl Directories {
     }
 
     /// Has `fill` create a directory, and moves that to its place unless there is one.
-    fn create(&self, place: &Place, fill: impl FnOnce(&Path) -> Result<(), Fault>) -> Result<Outcome, Fault> {
+    fn create(&self, place: &Place, fill: impl FnOnce(&Path) -> Result<Manifest, Fault>) -> Result<Outcome, Fault> {
         let (to, _reserved) = (self.path(place)?, self.reserve(place)?);
         if self.check(place)? == Outcome::Present {
             return Ok(Outcome::Present);
         }
+        self.build(place, &to, fill)
+    }
+
+    fn build(
+        &self,
+        place: &Place,
+        to: &Path,
+        fill: impl FnOnce(&Path) -> Result<Manifest, Fault>,
+    ) -> Result<Outcome, Fault> {
         let scratch = self.scratch(&self.transfers_for(place))?;
-        fill(&scratch.data())?;
+        let manifest = fill(&scratch.data())?;
+        match self.checksums(place) {
+            Some(file) if !manifest.is_empty() => {
+                file.parent().map(fs::create_dir_all).transpose()?;
+                dhow_files::write(&file, &manifest, dhow_files::Access::Private)?;
+            }
+            Some(file) => if_there(fs::remove_file(file))?,
+            None => identity::forget(to)?,
+        }
         if matches!(place, Place::Volume(_)) && dhow_volume::remove_sqlite_locks(&scratch.data())? > 0 {
             dhow_files::sync_file_system(&scratch.0)?;
         }
         to.parent().map(fs::create_dir_all).transpose()?;
-        rustix::fs::renameat_with(CWD, scratch.data(), CWD, &to, RenameFlags::NOREPLACE).map_err(io::Error::from)?;
+        rustix::fs::renameat_with(CWD, scratch.data(), CWD, to, RenameFlags::NOREPLACE).map_err(io::Error::from)?;
         to.ancestors().skip(1).take(2).try_for_each(dhow_files::sync_directory)?;
         Ok(Outcome::Done)
     }
 
     /// Creates `to` with the content that the source has at one instant.
-    fn copy(&self, source: &Source, to: &Path, room: Room<'_>) -> Result<(), Fault> {
+    fn copy(&self, source: &Source, to: &Path, room: Room<'_>) -> Result<Manifest, Fault> {
         if source.is_unused && self.check(&source.place)? == Outcome::Missing {
             fs::create_dir(to)?;
-            return Ok(open_to_all(to).map_err(io::Error::other)?);
+            return Ok(open_to_all(to).map(|_| Manifest::new()).map_err(io::Error::other)?);
         }
         let _turn = self.copying.lock();
         let limits = Limits::new(room(to));
         self.read(&source.place, |from| match source.place {
-            Place::Volume(_) => dhow_volume::snapshot(&self.volumes.open(from), to, limits).map(drop),
-            Place::Snapshot(_) => dhow_volume::clone_dir(from, to, limits).map(drop),
+            Place::Volume(_) => dhow_volume::snapshot(&self.volumes.open(from), to, limits),
+            Place::Snapshot(_) => dhow_volume::clone_dir(from, to, limits),
         })
     }
 
@@ -166,11 +220,27 @@ impl Directories {
 
     /// Reads a directory, and fails if it has left its place meanwhile. Every removal and demotion starts with that
     /// rename, and what was read after it may be incomplete.
-    fn read(&self, place: &Place, read: impl FnOnce(&Path) -> Result<(), CopyError>) -> Result<(), Fault> {
-        Self::read_at(&self.path(place)?, place, read)
+    fn read<T>(&self, place: &Place, read: impl FnOnce(&Path) -> Result<T, CopyError>) -> Result<T, Fault> {
+        let dir = self.path(place)?;
+        match self.checksums(place) {
+            Some(file) if file.exists() => {
+                let verify = |dir: &Path| Ok(dhow_volume::verify_dir(dir, &fs::read(&file)?));
+                Self::read_at(&dir, place, verify)?.map_err(|error| Fault::Damaged(place.clone(), error, file))?;
+            }
+            // A replicated volume has no identity.
+            None if identity::file_of(&dir).exists() && identity::check(&dir)? == Identity::Other => {
+                return Err(Fault::Replaced(place.clone(), identity::file_of(&dir)));
+            }
+            _ => {}
+        }
+        Self::read_at(&dir, place, read)
     }
 
-    fn read_at(dir: &Path, place: &Place, read: impl FnOnce(&Path) -> Result<(), CopyError>) -> Result<(), Fault> {
+    fn checksums(&self, place: &Place) -> Option<PathBuf> {
+        if let Place::Snapshot(name) = place { self.layout.snapshot_checksums(name) } else { None }
+    }
+
+    fn read_at<T>(dir: &Path, place: &Place, read: impl FnOnce(&Path) -> Result<T, CopyError>) -> Result<T, Fault> {
         // While it is open, no other directory can get its number.
         let opened = fs::File::open(dir).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Fault::Missing(place.clone()),
@@ -190,6 +260,7 @@ impl Directories {
             fs::rename(&dir, scratch.data())?;
             dir.parent().map(dhow_files::sync_directory).transpose()?;
         }
+        self.checksums(place).map(|file| if_there(fs::remove_file(file))).transpose()?;
         Ok(Outcome::Done)
     }
 
@@ -221,10 +292,10 @@ impl Directories {
 }
 
 /// Unpacks an archive, and waits for the end of the input: its sender may yet find a fault in it.
-fn import(mut input: impl Read, to: &Path, room: Room<'_>) -> Result<(), Fault> {
-    dhow_volume::read_archive(WhileRoom(&mut input, &|| room(to)), to, Limits::new(room(to)))?;
+fn import(mut input: impl Read, to: &Path, room: Room<'_>) -> Result<Manifest, Fault> {
+    let manifest = dhow_volume::read_archive(WhileRoom(&mut input, &|| room(to)), to, Limits::new(room(to)))?;
     match input.read(&mut [0])? {
-        0 => Ok(()),
+        0 => Ok(manifest),
         _ => Err(CopyError::Refused("data follows the archive").into()),
     }
 }

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::guest::{Guest, State};
 use super::{BLOCK_BYTES, LIMITS, follow, in_memory, level, promoted};
-use crate::{CopyError, Replica};
+use crate::{CopyError, Position, Replica, catch_up_checked};
 
 /// Returns a primary with one file of three blocks, its copy in `copy`, and the path of the stored file.
 fn pair() -> (TempDir, Guest, Replica, PathBuf) {
@@ -30,9 +30,42 @@ fn flip(path: &Path, offset: u64) {
     open(path).write_all_at(&[!byte], offset).unwrap();
 }
 
+type Damage = fn(&Path);
+const DAMAGES: [Damage; 4] = [
+    |path| flip(path, BLOCK_BYTES + 5),
+    |path| open(path).set_len(BLOCK_BYTES).unwrap(),
+    |path| open(path).set_len(0).unwrap(),
+    |path| fs::remove_file(path).unwrap(),
+];
+
+#[test]
+fn damage_reaches_neither_a_primary_nor_a_copy() {
+    for damage in DAMAGES {
+        for lends in [false, true] {
+            let (memory, _guest, mut replica, stored) = pair();
+            damage(&stored);
+            let used = if lends { replica.lend(|_, at| Ok(at)) } else { replica.promote(&memory.path().join("plain")) };
+            assert!(matches!(used, Err(CopyError::Damaged(_))), "{used:?}");
+        }
+
+        let (_memory, guest, mut replica, _) = pair();
+        let (dir, at, manifest) = (guest.volume.dir(), replica.position().unwrap(), replica.manifest().unwrap());
+        let send =
+            |level: Position| catch_up_checked(dir, &manifest, (at, &[level]), LIMITS, || Ok(Vec::new()), |_| Ok(()));
+        fs::write(dir.join("another"), "file").unwrap();
+        send(at).unwrap();
+        damage(&dir.join("db"));
+        assert_eq!(
+            send(at).unwrap_err().to_string(),
+            r#"the file "db" was damaged, or changed by a program outside Dhow"#
+        );
+        // A copy that is behind cannot tell damage from a change.
+        send(Position { seq: at.seq + 1, ..at }).unwrap();
+    }
+}
+
 #[test]
 fn a_scrub_finds_damage_and_a_catch_up_repairs_only_that() {
-    type Damage = fn(&Path);
     let cases: [(Damage, u64); 3] = [
         (|path| flip(path, BLOCK_BYTES + 5), 1),
         (|path| open(path).set_len(BLOCK_BYTES + 5).unwrap(), 2),

@@ -133,7 +133,7 @@ fn links_are_copied_and_never_followed() {
     symlink(outside.path().join("secret"), primary.path().join("file")).unwrap();
     let (before, expected) = (State::read(outside.path()), State::read(primary.path()));
     let (dir, plain) = (memory.path().join("copy"), memory.path().join("plain"));
-    assert_eq!(clone_dir(primary.path(), &plain, LIMITS).unwrap(), 0);
+    clone_dir(primary.path(), &plain, LIMITS).unwrap();
     let mut replica = Replica::demote(&plain, &dir, Position::default(), LIMITS).unwrap();
     assert_eq!(level(&mut Guest::new(primary.path(), 0), &mut replica), 0);
     assert_eq!((promoted(replica), State::read(outside.path())), (expected, before));

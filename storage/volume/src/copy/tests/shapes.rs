@@ -83,7 +83,7 @@ fn the_longest_file_takes_only_its_data_in_every_kind_of_copy() {
     assert!(replica.manifest().unwrap().len() < 1000);
 
     let mut archive = Vec::new();
-    assert_eq!(snapshot(&volume, &frozen, TWO_PAGES).unwrap(), TWO_PAGES.bytes);
+    snapshot(&volume, &frozen, TWO_PAGES).unwrap();
     write_archive(&frozen, &mut archive, TWO_PAGES).unwrap();
     assert!(archive.len() < 10_000);
     read_archive(&archive[..], &restored, TWO_PAGES).unwrap();

@@ -54,7 +54,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     plan
 }
 
-fn mark_unknown(ctx: &Ctx<'_>, node: &Node, plan: &mut Plan) {
+pub(in crate::controllers) fn mark_unknown(ctx: &Ctx<'_>, node: &Node, plan: &mut Plan) {
     let mut tree = node.object.tree();
     for kind in ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"] {
         let old = condition(&tree, kind).cloned();

@@ -8,6 +8,7 @@ mod status;
 mod survey;
 
 use crate::cache::{Cache, Seen, Side};
+use crate::controllers::nodes::node_lifecycle::mark_unknown;
 use crate::drivers::{local, replicated};
 use crate::events::Note;
 use crate::io::Write;
@@ -69,7 +70,12 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     }
     let Some(record) = volume.record.clone().or_else(|| local::first_record(volume)) else { return plan };
     let survey = Survey::new(ctx, volume, claim, &record);
-    if !change_volume(ctx, &survey, &mut plan) {
+    // A Site's nodes have a long grace period, for the sake of its uplink. A neighbor's report shows that the uplink works.
+    let primary = ctx.cache.named::<Node>(record.primary.as_str()).filter(|node| node.site().is_some());
+    let is_missed = survey.health(&record.primary) == Health::Ready && survey::witnesses(ctx, volume).next().is_some();
+    if let Some(primary) = primary.filter(|_| is_missed) {
+        mark_unknown(ctx, primary, &mut plan);
+    } else if !change_volume(ctx, &survey, &mut plan) {
         pods::end(ctx, &survey, &mut plan);
         status::report(ctx, &survey, &mut plan);
     }

@@ -8,8 +8,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use dhow_replication::{Call, In, LinkId, Out, Point, Request, Seq, StreamId};
 use dhow_tasks::boxed;
 use dhow_types::NodeName;
-use dhow_volume::{CopyError, Replicated, Volume};
+use dhow_volume::{CopyError, Position, Replicated, Volume};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use super::super::receiver::{Receiver, Reply};
 use super::super::state_file::State;
@@ -57,6 +58,8 @@ impl Driver {
             }
             Out::Lead { is_proven } => self.lead(is_proven).await?,
             Out::Resign => self.resign().await?,
+            Out::Borrow { from, epoch } => self.borrow(from, epoch),
+            Out::Lend(id) => self.lend(id),
             Out::Accept(id) => self.accept(id),
             Out::Close(id) => self.close(id),
             Out::Ack { stream, seq } => {
@@ -66,6 +69,7 @@ impl Driver {
                     .for_each(|one| _ = one.replies.send_replace(Reply::Ack(seq)));
                 self.context.set_fault(None);
                 self.rest.reset();
+                self.heard.1 = Instant::now();
                 self.note_current();
             }
             Out::Connect { link, to, epoch } => self.connect(link, to, epoch),
@@ -126,6 +130,10 @@ impl Driver {
         let (context, record) = (self.context.clone(), self.member.record());
         let (epoch, is_forced) = record.map_or((0, false), |record| (record.epoch, record.forced));
         let (from, mut run) = (context.on_disk(super::Disk::keep_position).await?, 0);
+        let is_known = ![Point::FOREIGN, Point::default()].contains(&from) && !is_forced && !context.settings.is_local;
+        let is_resumed = std::mem::take(&mut self.was_whole) && is_known && context.paths.plain.exists();
+        let resumed_at = is_resumed.then_some(Position { epoch: from.run, seq: from.seq });
+        let was_killed = is_resumed && self.state.as_ref().is_some_and(|state| state.dirty_boot.is_some());
         self.save(|state| {
             let random = RandomState::new().hash_one(std::time::SystemTime::now());
             run = state.lineage.begin(from, &state.stored.record, is_proven, random);
@@ -150,8 +158,17 @@ impl Driver {
         let (mut wanted, mut failure) = (volume.wanted(), volume.failure());
         wanted.mark_changed();
         failure.mark_changed();
-        self.leading =
-            Some(Leading { volume, run, unlinked: [].into(), wanted, failure, usage: None, links: [].into() });
+        self.leading = Some(Leading {
+            volume,
+            run,
+            resumed_at,
+            was_killed,
+            unlinked: [].into(),
+            wanted,
+            failure,
+            usage: None,
+            links: [].into(),
+        });
         tracing::info!(volume = self.context.settings.volume, epoch, "leading a volume");
         Ok(())
     }
@@ -196,11 +213,13 @@ impl Driver {
 
     fn connect(&mut self, id: LinkId, to: NodeName, epoch: u64) {
         let lineage = self.lineage();
-        let Some(Leading { volume, run, links, .. }) = &mut self.leading else { return };
+        let Some(Leading { volume, run, resumed_at, links, .. }) = &mut self.leading else { return };
         let (flush, status) = (Arc::new(Notify::new()), Arc::new(LinkStatus::default()));
         self.context.status.links.lock().insert(to.clone(), Arc::downgrade(&status));
         let (context, volume, inputs) = (self.context.clone(), volume.clone(), self.inputs.0.clone());
-        let sender = Sender { context, volume, id, epoch, run: *run, lineage, flush: flush.clone(), status, inputs };
+        let (run, resumed_at) = (*run, *resumed_at);
+        let sender =
+            Sender { context, volume, id, epoch, run, lineage, resumed_at, flush: flush.clone(), status, inputs };
         let task = self.tasks.spawn(boxed(async move {
             let volume = &sender.context.settings.volume;
             match sender.run(&to).await {
@@ -212,6 +231,7 @@ impl Driver {
                     }
                 }
                 Err(Failure::Link(error)) => tracing::debug!(volume, copy = %to, %error, "a link to a copy has ended"),
+                Err(Failure::Data(error @ CopyError::Differs(_))) => return Event::Differs { run, error },
                 Err(Failure::Data(error)) => {
                     if sender.context.status.blocked.lock().insert(to.clone(), error.to_string()).is_none() {
                         tracing::warn!(volume, copy = %to, %error, "sending a volume to a copy failed");
@@ -227,12 +247,13 @@ impl Driver {
         let Some(stream) = self.offered.1.take() else { return };
         let (disk, inputs, (replies, replied)) =
             (self.context.disk.clone(), self.inputs.0.clone(), watch::channel(Reply::Ack(0)));
+        self.lending.take().inspect(|task| task.abort());
         *disk.writer.lock() = Some(id);
         let receiver = Receiver { disk, id, content: self.member.content(), inputs, offers: self.offers.0.clone() };
         let task = self.tasks.spawn(boxed(async move {
             match receiver.run(stream, replied).await {
-                Err(Failure::Data(error)) => Event::CopyFailed(error),
-                Ok(()) | Err(Failure::Link(_) | Failure::Objection) => Event::Wake,
+                Err(Failure::Data(error)) => Event::CopyFailed(id, error),
+                Ok(()) | Err(Failure::Link(_) | Failure::Objection) => Event::Input(In::StreamClosed(id)),
             }
         }));
         self.receiving = Some(Receiving { id, task, replies });

@@ -1,7 +1,7 @@
 //! Compares the node's data with the primary's before it is replaced or removed, and sets it aside if it has more.
 
 use dhow_quic::BiStream;
-use dhow_replication::{In, Lineage};
+use dhow_replication::{Content, In, Lineage};
 use dhow_tasks::boxed;
 use dhow_types::NodeName;
 use dhow_volume::CopyError;
@@ -65,6 +65,20 @@ impl Driver {
                 Event::Wake
             }));
         }
+    }
+
+    /// Gives up a directory that does not match its copy. It is set aside when a copy has taken over.
+    pub(super) async fn differs(&self, run: u64, error: &CopyError) -> Result<Option<In>, CopyError> {
+        let Some(leading) = self.leading.as_ref().filter(|leading| leading.run == run) else { return Ok(None) };
+        if self.context.settings.is_local {
+            return Ok(None);
+        }
+        self.context.set_fault(Some(error.to_string()));
+        // A killed agent may have made one change that it had not numbered yet.
+        if !(leading.was_killed && leading.volume.last() == 0) {
+            self.context.on_disk(|disk| Ok(disk.forget_position()?)).await?;
+        }
+        Ok(Some(In::Degraded(Content::Suspect)))
     }
 
     pub(super) async fn set_aside(&self) -> Result<(), CopyError> {

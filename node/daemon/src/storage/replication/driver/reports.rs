@@ -29,6 +29,7 @@ pub(super) struct Facts {
     pub(super) disk_fault: Option<&'static str>,
     pub(super) silent: BTreeSet<NodeName>,
     pub(super) unreachable: BTreeSet<NodeName>,
+    pub(super) primary_silent_in: Option<u64>,
     pub(super) synced_at: Option<i64>,
 }
 
@@ -51,7 +52,7 @@ impl Context {
         if facts.fault_until.is_some_and(|until| until <= Instant::now()) {
             facts.fault = None;
         }
-        let Facts { fault, disk_fault, silent, unreachable, synced_at, .. } = &*facts;
+        let Facts { fault, disk_fault, silent, unreachable, primary_silent_in, synced_at, .. } = &*facts;
         let blocked = self.status.blocked.lock();
         Report {
             fault: fault.clone().or(disk_fault.map(str::to_owned)),
@@ -60,6 +61,7 @@ impl Context {
             silent: silent.clone(),
             unreachable: unreachable.clone(),
             blocked: blocked.first_key_value().map(|(node, why)| format!("copying to node `{node}`: {why}")),
+            primary_silent_in: *primary_silent_in,
             synced_at: *synced_at,
         }
     }
@@ -82,6 +84,7 @@ pub(super) async fn run(context: &Context, views: &watch::Receiver<View>) -> Inf
         let rests = |(at, tried): &(Instant, Report)| {
             at.elapsed() < REPORT_REST
                 && (&tried.fault, &tried.silent) == (&report.fault, &report.silent)
+                && tried.primary_silent_in == report.primary_silent_in
                 && tried.copies.len() <= report.copies.len()
         };
         let due = roles.map(|roles| (roles, report.clone()));

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Wri
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, timeout};
 
-use super::super::receiver::{ACK, ALIVE, MANIFEST, OBJECTION};
+use super::super::receiver::{ACK, ALIVE, CONTRADICTION, MANIFEST, OBJECTION};
 use super::super::status::LinkStatus;
 use super::super::{Failure, blocking, lineages};
 use super::Context;
@@ -43,6 +43,8 @@ pub(super) struct Sender {
     /// The current run, which the copy stores in its position.
     pub(super) run: u64,
     pub(super) lineage: Lineage,
+    /// See [`Leading::resumed_at`](super::Leading::resumed_at).
+    pub(super) resumed_at: Option<Position>,
     pub(super) flush: Arc<Notify>,
     pub(super) status: Arc<LinkStatus>,
     pub(super) inputs: mpsc::Sender<In>,
@@ -59,7 +61,6 @@ impl Sender {
             timeout(STALL, lineages::write(&mut writer, &self.lineage)).await.map_err(io::Error::from)??;
         }
         let mut reader = BufReader::new(reader);
-        read_tag(&mut reader, MANIFEST).await?;
         let manifest = read_manifest(&mut reader).await?;
         let send = async {
             let subscription = self.catch_up(manifest, &mut writer).await?;
@@ -72,39 +73,29 @@ impl Sender {
     }
 
     async fn catch_up(&self, manifest: Vec<u8>, writer: &mut WriteHalf<BiStream>) -> Result<Subscription, Failure> {
-        #[expect(clippy::disallowed_methods, reason = "one for each copy of a volume")]
-        let (frames, mut queue) = mpsc::channel(FRAMES_QUEUED_MAX);
         let (volume, status, epoch, limits) = (self.volume.clone(), self.status.clone(), self.run, self.context.limits);
-        let scan = blocking(move || {
+        let (resumed_at, frames_wanted) = (self.resumed_at, Arc::new(()));
+        let is_wanted = Arc::downgrade(&frames_wanted);
+        let scan = move |send: &mut dyn FnMut(Frame) -> io::Result<()>| {
             let bytes = dhow_volume::Usage::of(volume.dir()).map_or(0, |usage| usage.allocated);
             status.rebuild_bytes.store(bytes.max(1), Relaxed);
             let subscription = volume.subscribe()?;
-            let changes = || match frames.is_closed() {
-                true => Err(io::ErrorKind::BrokenPipe.into()),
-                false => subscription.take_all().map_err(io::Error::other),
+            let changes = || match is_wanted.strong_count() {
+                0 => Err(io::ErrorKind::BrokenPipe.into()),
+                _ => subscription.take_all().map_err(io::Error::other),
             };
-            let send = |frame| frames.blocking_send(frame).map_err(|_| io::ErrorKind::BrokenPipe.into());
             let from = Position { epoch, seq: subscription.start() };
-            dhow_volume::catch_up(volume.dir(), &manifest, from, limits, changes, send)?;
-            Ok::<_, CopyError>(subscription)
-        });
-        let forward = async {
-            let (mut batch, mut buffer) = (Vec::new(), Vec::new());
-            while queue.recv_many(&mut batch, FRAMES_QUEUED_MAX).await > 0 {
-                for frame in batch.drain(..) {
-                    if let Frame::Fill { change: Change::Write { bytes, .. }, .. } = &frame {
-                        self.status.rebuilt_bytes.fetch_add(bytes.len() as u64, Relaxed);
-                    }
-                    put(&mut buffer, &frame);
-                }
-                self.context.status.catch_up_bytes.fetch_add(buffer.len() as u64, Relaxed);
-                write(writer, &mut buffer).await?;
-            }
-            Ok::<_, Failure>(())
+            // A `local` volume does not number all its changes.
+            let level = resumed_at.filter(|_| from.seq == 0).into_iter().chain(volume.is_replicated().then_some(from));
+            let level: Vec<_> = level.collect();
+            dhow_volume::catch_up_checked(volume.dir(), &manifest, (from, &level), limits, changes, send)?;
+            Ok(subscription)
         };
-        let (subscription, ()) = tokio::try_join!(async { Ok(scan.await?) }, forward)?;
-        write(writer, &mut FLUSH.to_vec()).await?;
-        Ok(subscription)
+        let count = |data: u64, sent: u64| {
+            self.status.rebuilt_bytes.fetch_add(data, Relaxed);
+            self.context.status.catch_up_bytes.fetch_add(sent, Relaxed);
+        };
+        send_catch_up(writer, scan, count).await
     }
 
     async fn send_changes(&self, subscription: &Subscription, writer: &mut WriteHalf<BiStream>) -> io::Result<()> {
@@ -165,7 +156,47 @@ impl Sender {
     }
 }
 
-async fn read_manifest(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+/// Sends the frames of a `scan`, which blocks, and asks for an acknowledgement. `count` gets the bytes of files and on the wire.
+pub(super) async fn send_catch_up<T: Send + 'static>(
+    writer: &mut WriteHalf<BiStream>,
+    scan: impl FnOnce(&mut dyn FnMut(Frame) -> io::Result<()>) -> Result<T, CopyError> + Send + 'static,
+    count: impl Fn(u64, u64),
+) -> Result<T, Failure> {
+    #[expect(clippy::disallowed_methods, reason = "one for each copy of a volume")]
+    let (frames, mut queue) = mpsc::channel(FRAMES_QUEUED_MAX);
+    let scan =
+        blocking(move || scan(&mut |frame| frames.blocking_send(frame).map_err(|_| io::ErrorKind::BrokenPipe.into())));
+    let forward = async {
+        let (mut batch, mut buffer) = (Vec::new(), Vec::new());
+        while queue.recv_many(&mut batch, FRAMES_QUEUED_MAX).await > 0 {
+            let mut data = 0;
+            for frame in batch.drain(..) {
+                if let Frame::Fill { change: Change::Write { bytes, .. }, .. } = &frame {
+                    data += bytes.len() as u64;
+                }
+                put(&mut buffer, &frame);
+            }
+            count(data, buffer.len() as u64);
+            write(writer, &mut buffer).await?;
+        }
+        Ok::<_, Failure>(())
+    };
+    let (scanned, ()) = tokio::try_join!(async { Ok(scan.await?) }, forward)?;
+    write(writer, &mut FLUSH.to_vec()).await?;
+    Ok(scanned)
+}
+
+/// Waits until the other node has answered a catch-up or closed the stream.
+pub(super) async fn await_end(reader: &mut (impl AsyncRead + Unpin)) -> Result<(), Failure> {
+    read_tag(reader, ACK).await
+}
+
+pub(super) async fn read_manifest(reader: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, Failure> {
+    read_tag(reader, MANIFEST).await?;
+    Ok(read_bytes(reader).await?)
+}
+
+async fn read_bytes(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let (len, mut manifest) = (timeout(STALL, reader.read_u32()).await?? as usize, Vec::new());
     if len > MANIFEST_BYTES_MAX {
         return Err(io::Error::other("the copy's manifest is too large"));
@@ -180,6 +211,7 @@ async fn read_tag(reader: &mut (impl AsyncRead + Unpin), expected: u8) -> Result
     loop {
         match timeout(STALL, reader.read_u8()).await.map_err(io::Error::from)?? {
             OBJECTION => return Err(Failure::Objection),
+            CONTRADICTION => return Err(CopyError::Differs("its directory".to_owned()).into()),
             ALIVE => {}
             tag if tag == expected => return Ok(()),
             tag => return Err(io::Error::other(format!("unexpected message {tag} from the copy")).into()),

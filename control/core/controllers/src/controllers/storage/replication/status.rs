@@ -82,7 +82,12 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
         ("NoCurrentCopy", "No copy is known to have all data. Choose one with `dhow volume promote`.".to_owned())
     } else if current == 0 {
         let nodes = list(&record.in_sync);
-        ("NoCurrentCopy", format!("Only these nodes have all data: {nodes}. Start one of them, {PROMOTE}."))
+        let primary = &record.primary;
+        let after_cut = match record.leader().is_none() && is_up(&primary) {
+            true => format!(" If node {primary} has only lost power, it has every file that was synced."),
+            false => String::new(),
+        };
+        ("NoCurrentCopy", format!("Only these nodes have all data: {nodes}. Start one of them, {PROMOTE}.{after_cut}"))
     } else if record.leader().filter(is_up).is_none() {
         ("PrimaryLost", pinned().unwrap_or_else(|| "No node with a current copy is ready.".to_owned()))
     } else if survey.fault(&record.primary).is_some() {

@@ -150,11 +150,7 @@ impl<'a> Survey<'a> {
         else {
             return Ok(());
         };
-        let is_misfit = |user: &&User<'_>| {
-            let mut pod = user.pod.object.tree();
-            meta::remove(&mut pod, "spec.nodeName");
-            Placement::of(&pod["spec"]).fit(node) != Fit::Starts
-        };
+        let is_misfit = |user: &&User<'_>| !fits(user.pod, node);
         let is_evicted =
             |user: &&User<'_>| user.node != target && user.pod.controller.is_some() && !user.pod.deleting();
         let misfit = self.users.iter().filter(is_evicted).find(is_misfit).filter(|_| *target != self.record.primary);
@@ -213,8 +209,21 @@ fn health(ctx: &Ctx<'_>, name: &NodeName) -> Health {
     }
 }
 
+fn fits(pod: &Pod, node: &Node) -> bool {
+    let mut pod = pod.object.tree();
+    meta::remove(&mut pod, "spec.nodeName");
+    Placement::of(&pod["spec"]).fit(node) == Fit::Starts
+}
+
+/// Returns the ready nodes with a current copy that report the silence of a replicated volume's primary.
+pub(super) fn witnesses<'a>(ctx: &Ctx<'a>, volume: &'a Volume) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
+    let (cache, record) = (ctx.cache, volume.record.iter().filter(|_| volume.local_node.is_none()));
+    let nodes = record.flat_map(|record| volume.reports.missing_primary(record));
+    nodes.filter_map(|name| cache.named::<Node>(name.as_str())).filter(|node| node.ready == Some(ConditionStatus::True))
+}
+
 /// Returns the reason why a Pod cannot be deleted and restarted on another node.
-pub(super) fn pin(ctx: &Ctx<'_>, user: &User<'_>) -> Option<&'static str> {
+pub(super) fn pin<'a>(ctx: &Ctx<'a>, user: &User<'a>) -> Option<&'static str> {
     let pod = user.pod;
     let can_leave = |volume: &Arc<Volume>| match (&volume.record, volume.driver) {
         (Some(record), _) if volume.local_node.is_some() => record.primary != *user.node,
@@ -225,6 +234,10 @@ pub(super) fn pin(ctx: &Ctx<'_>, user: &User<'_>) -> Option<&'static str> {
     let is_exclusive_share = |volume: &Arc<Volume>| {
         volume.primary().is_none() && !volume.offered.modes.iter().any(|mode| mode.ends_with("Many"))
     };
+    let has_lost_node = |volume: &'a Arc<Volume>| {
+        volume.record.as_ref().is_some_and(|record| volume.local_node.is_none() && record.primary != *user.node)
+            || witnesses(ctx, volume).any(|node| fits(pod, node))
+    };
     if !volumes(ctx, pod).all(can_leave) {
         Some("uses a volume that has no current copy on another node")
     } else if volumes(ctx, pod).any(is_exclusive_share) {
@@ -233,6 +246,7 @@ pub(super) fn pin(ctx: &Ctx<'_>, user: &User<'_>) -> Option<&'static str> {
         None
     } else if user.health == Health::Lost
         && ctx.cache.named::<Node>(user.node.as_str()).is_some_and(|node| ctx.cache.is_excused(node))
+        && !volumes(ctx, pod).any(has_lost_node)
     {
         Some("is at a Site whose replacePodsAfter has not passed")
     } else if pod.controller.is_none() {

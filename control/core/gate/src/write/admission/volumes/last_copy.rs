@@ -45,7 +45,8 @@ pub(crate) fn admit_cordon(attributes: &Attributes<'_>, new: &Tree) -> Result<Ve
 pub(crate) fn warning(view: &dyn View, node: &str) -> Option<String> {
     let volumes = view.list(VOLUMES);
     let copies = volumes.iter().filter_map(|volume| LastCopy::on(node, &volume.tree(), |name| node_named(view, name)));
-    let mut names: Vec<String> = copies.map(|copy| copy.to_string()).collect();
+    let set_aside = node_named(view, node).into_iter().flat_map(|node| LastCopy::set_aside_on(&node));
+    let mut names: Vec<String> = copies.chain(set_aside).map(|copy| copy.to_string()).collect();
     if names.len() > NAMED_MAX {
         let more = names.split_off(NAMED_MAX).len();
         names.push(format!("and {more} more"));
