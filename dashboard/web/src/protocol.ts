@@ -236,7 +236,10 @@ export interface ExecEnd {
 /** The output of `dhow status -o json`. Backticks in its texts mark code. */
 export interface Report {
   verdict: "healthy" | "incomplete" | "warning" | "error";
+  /** Errors come first. */
   problems: Problem[];
+  /** Expected states, with the severity `note`. They do not change the verdict. */
+  notes?: Problem[];
   unchecked: { what: string; why: string }[];
   totals: Record<"pods" | "workloads" | "nodes", { ready: number; total: number }>;
   /** Empty in the report of a namespace. */
@@ -253,7 +256,7 @@ export interface ObjectReference {
 }
 
 export interface Explanation {
-  severity: "error" | "warning";
+  severity: "error" | "warning" | "note";
   title: string;
   cause: string;
   next: string;
@@ -268,6 +271,10 @@ export interface Problem extends Explanation {
   /** Other objects that fail because of it. */
   affects: ObjectReference[];
   evidence: string[];
+  /** The time when it began, in RFC 3339. */
+  since?: string;
+  /** The Sites whose nodes or Pods it concerns. */
+  sites?: string[];
   /** The tab with further evidence. */
   view?: "logs" | "program" | "events" | "yaml" | "scheduling" | "metrics";
   /** The container whose last output explains the problem. */

@@ -119,7 +119,7 @@ test("a session survives a reload and a second tab, and a link works once", asyn
 });
 
 test("the overview leads from a crash loop to the trap and its stack", async () => {
-  await visit(page, "/", "dhow-1", "dhow-2");
+  await visit(page, "/", "dhow-1", "dhow-2", "Failed requests");
   await shows(problem("shop/crasher"), "Crash loop", "load_config", "unreachable", "Next step");
   await inspect(page, "overview");
   await link("View program", problem("shop/crasher")).click();
@@ -148,6 +148,38 @@ test("the traffic map has rates from the Ingress inwards, and explains a denied 
   await assertAccessible();
   await button("Draft a rule", problem("denied")).click();
   await shows(main(), "allow-caller-to-ledger-8080-ingress", "protocol: TCP");
+});
+
+test("workloads have the status that the diagnosis gives them, and none without it", async () => {
+  await visit(
+    page,
+    "/workloads?ns=shop",
+    /crasher\s+Deployment\s+Crash loop/,
+    /caller\s+Deployment\s+.*denied/,
+    /web\s+Deployment\s+Healthy/,
+  );
+  await inspect(page, "workloads");
+  const tab = await page.context().newPage();
+  await tab.route("**/ui/diagnosis*", (route) => route.abort());
+  await visit(tab, "/workloads?ns=shop", "Problems could not be checked", /web\s+Deployment\s+Not checked/);
+  assert.doesNotMatch(await tab.getByRole("main").innerText(), /Healthy/);
+  await tab.close();
+});
+
+test("claims show their usage, unless its annotation is invalid", async () => {
+  for (const [name, usage] of [
+    ["measured", '{"bytes":1048576}'],
+    ["garbled", HOSTILE],
+  ]) {
+    const metadata = { name, namespace: "default", annotations: { "dhow.dev/usage": usage } };
+    const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "2Mi" } } };
+    await cluster.apply({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata, spec });
+  }
+  await visit(page, "/r/core/v1/persistentvolumeclaims?ns=default", /measured\s+\w+\s+1 MiB/, /garbled\s+\w+\s+Unknown/);
+  await link("measured").click();
+  await shows(main(), /Used\s+1 MiB/, "Not enforced");
+  await inspect(page, "claim");
+  await cluster.dhow("delete", "pvc", "measured", "garbled");
 });
 
 test("a program's imports and exports are listed", async () => {
@@ -702,7 +734,7 @@ describe("a team in a strictly isolated namespace", () => {
       kind: "Node",
       metadata: { name: "kiosk", labels: { "dhow.dev/site": "quay" }, annotations },
     });
-    await visit(administrator, "/fleet", /quay\s+0\/1\s+1\.0\.0 \(1\)/, "dhow-2");
+    await visit(administrator, "/fleet", /quay\s+\S.*\s+0\/1\s+1\.0\.0 \(1\)/, "dhow-2");
     await inspect(administrator, "fleet");
     await button("Exited", administrator).click();
     await shows(administrator.getByRole("dialog"), "It exited with code 1", HOSTILE);

@@ -1,6 +1,7 @@
 // Facts that all pages share: the caller's rights, the served kinds and the selected namespace.
 import { createContext } from "preact";
-import { useContext } from "preact/hooks";
+import { useContext, useMemo } from "preact/hooks";
+import { Findings } from "../core/findings.ts";
 import { type DiscoveryList, discovered, type Resource, withQuery } from "../core/resources.ts";
 import { type Info, type Report, ROUTES, type Traffic } from "../protocol.ts";
 import { kube, request } from "./api.ts";
@@ -88,4 +89,11 @@ export function useTraffic(namespace: string): Loaded<Traffic> {
 /** Polls the diagnosis of a namespace, or of the cluster if it is empty. An absent namespace polls nothing. */
 export function useReport(namespace: string | undefined): Loaded<Report> {
   return usePoll(namespace === undefined ? undefined : withQuery(ROUTES.diagnosis, { namespace }), 2000);
+}
+
+/** Polls the diagnosis of the objects in a namespace, or of all if it is empty. The Overview's report is reused if it covers them. */
+export function useFindings(namespace = ""): Loaded<Report> & { findings: Findings } {
+  const { namespace: selected, clusterWide } = useCluster();
+  const { value, error } = useReport(selected && (namespace || (clusterWide ? "" : selected)));
+  return useMemo(() => ({ value, error, findings: new Findings({ value, error }) }), [value, error]);
 }

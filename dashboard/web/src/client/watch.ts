@@ -1,5 +1,6 @@
 // Live collections. Components that watch the same path share one stream.
 import { useLayoutEffect, useMemo } from "preact/hooks";
+import type { Findings } from "../core/findings.ts";
 import type { KubeObject, Workload } from "../core/kube.ts";
 import {
   apiPath,
@@ -163,9 +164,9 @@ export function useWorkloads(namespace: string): { lists: [WorkloadKind, Workloa
 }
 
 /** Watches workloads with their Pods. The Pods are requested afterwards, so that they do not delay the first paint. */
-export function useTree(namespace: string, podQuery: Query = {}): Tree {
+export function useTree(namespace: string, findings: Findings, podQuery: Query = {}): Tree {
   const { lists, synced, error } = useWorkloads(namespace);
   const pods = usePods(namespace, podQuery, synced);
-  const roots = useMemo(() => (synced ? buildTree(lists, pods.items) : []), [lists, synced, pods]);
+  const roots = useMemo(() => (synced ? buildTree(lists, pods.items, findings) : []), [lists, synced, pods, findings]);
   return { roots, pods, synced, error: error && pods.error };
 }

@@ -1,7 +1,7 @@
 // The copies of a PersistentVolume, from the record and the reports in its annotations.
 import { bytes } from "./format.ts";
-import type { Health } from "./health.ts";
 import type { Metadata } from "./kube.ts";
+import type { Health } from "./tone.ts";
 
 interface VolumeRecord {
   primary: string;

@@ -29,6 +29,7 @@ const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 
 /** Formats a number with three significant digits, or as a whole number if it is larger. */
 export function number(value: number): string {
+  if (value > 0 && value < 0.001) return "<0.001";
   return Math.abs(value) >= 100 ? WHOLE.format(value) : String(Number(value.toPrecision(Math.abs(value) < 1 ? 2 : 3)));
 }
 
@@ -47,7 +48,7 @@ export function seconds(value: number): string {
 }
 
 export function percent(fraction: number): string {
-  return `${number(fraction * 100)}%`;
+  return fraction > 0 && fraction < 0.001 ? "<0.1%" : `${number(fraction * 100)}%`;
 }
 
 export function count(amount: number, noun: string): string {

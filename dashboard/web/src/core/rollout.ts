@@ -1,5 +1,39 @@
-// The revisions of a workload, and the patches that kubectl's `rollout` commands send.
+// The replicas and revisions of a workload, and the patches that kubectl's `rollout` commands send.
 import { type ControllerRevision, controllerOf, type KubeObject, type PodTemplate, type Workload } from "./kube.ts";
+
+export interface Replicas {
+  desired: number;
+  ready: number;
+  updated: number;
+  total: number;
+}
+
+export function replicasOf(kind: string, { spec, status = {} }: Workload): Replicas {
+  if (kind === "DaemonSet") {
+    return {
+      desired: status.desiredNumberScheduled ?? 0,
+      ready: status.numberReady ?? 0,
+      updated: status.updatedNumberScheduled ?? 0,
+      total: status.currentNumberScheduled ?? 0,
+    };
+  }
+  if (kind === "Job") {
+    const done = status.succeeded ?? 0;
+    return { desired: spec.completions ?? 1, ready: done, updated: done, total: done };
+  }
+  const total = status.replicas ?? 0;
+  const updated = kind === "ReplicaSet" ? total : (status.updatedReplicas ?? 0);
+  return { desired: spec.replicas ?? 1, ready: status.readyReplicas ?? 0, updated, total };
+}
+
+/** Reports whether Pods of an earlier template are still to be replaced. */
+export function isRollingOut(kind: string, workload: Workload): boolean {
+  const { desired, updated, total } = replicasOf(kind, workload);
+  const strategy = workload.spec.updateStrategy;
+  if (kind === "CronJob" || strategy?.type === "OnDelete") return false;
+  const partition = strategy?.rollingUpdate?.partition;
+  return partition ? updated < desired - partition : updated < total;
+}
 
 export interface Revision {
   number: number;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parse, print } from "../vendor/yaml.ts";
 import { diff } from "./diff.ts";
-import { quantity, visible } from "./format.ts";
+import { number, percent, quantity, visible } from "./format.ts";
 import { advance, identify, LINES_MAX, merge, splitMatches } from "./logs.ts";
 import { conceal, conflicts, editPatch, mergePatch, nameFromFile, objectsOf, sameObject } from "./manifest.ts";
 
@@ -16,6 +16,11 @@ test("a diff has the changed lines and three lines around them", () => {
   assert.equal(show("aa", "a"), "a -a");
   assert.equal(show("abcd", "xbdy"), "-a +x b -c d +y");
   assert.equal(show("abcdefghijk", "abcdeXghijk"), "… c d e -f +X g h i …");
+});
+
+test("tiny amounts have no exponent", () => {
+  assert.deepEqual([0, 1.3e-11, 0.001, 0.134].map(percent), ["0%", "<0.1%", "0.1%", "13.4%"]);
+  assert.equal(number(1e-9), "<0.001");
 });
 
 test("a merge patch has only the edited fields", () => {

@@ -1,9 +1,11 @@
 // The ownership tree from workloads to Pods.
 import type { PodRow } from "../protocol.ts";
+import { Findings, headline, NOT_CHECKED } from "./findings.ts";
 import { compare } from "./format.ts";
-import { type Health, replicasOf, TONES, workloadHealth } from "./health.ts";
 import { condition, controllerOf, type Workload } from "./kube.ts";
 import type { WorkloadKind } from "./resources.ts";
+import { isRollingOut, replicasOf } from "./rollout.ts";
+import { type Health, TONES } from "./tone.ts";
 
 export interface Branch {
   uid: string;
@@ -19,40 +21,48 @@ export interface Branch {
   pods: PodRow[];
 }
 
-export function podRowHealth(pod: PodRow): Health {
-  if (pod.status === "Terminating" || pod.health === "done") return { tone: "idle", label: pod.status };
-  if (pod.health === "failing") return { tone: "bad", label: pod.status === "Running" ? (pod.reason ?? "Failing") : pod.status };
-  if (pod.health === "ok") return { tone: "ok", label: pod.status };
-  return pod.status === "Running" ? { tone: "warn", label: "Not ready" } : { tone: "busy", label: pod.status };
+export function podStatus(pod: PodRow, findings: Findings): Health {
+  const found = headline(findings.of({ kind: "Pod", namespace: pod.namespace, name: pod.name }));
+  if (found) return found;
+  const label = pod.status === "Running" && pod.ready < pod.containers ? "Not ready" : pod.status;
+  if (pod.health === "progressing" && pod.status !== "Terminating") return { tone: "busy", label };
+  return { tone: label === "Running" && findings.complete ? "ok" : "idle", label };
 }
 
-const podBranches = new WeakMap<PodRow, Branch>();
+const podBranches = new WeakMap<PodRow, { findings: Findings; branch: Branch }>();
 
 /** Reuses the branches of unchanged Pods, because the tree is rebuilt for every batch of changes. */
-function podBranch(pod: PodRow): Branch {
-  let branch = podBranches.get(pod);
-  if (!branch) {
-    const { uid, namespace, name, created } = pod;
-    branch = { uid, kind: "Pod", namespace, name, created, health: podRowHealth(pod), children: [], pods: [pod] };
-    podBranches.set(pod, branch);
-  }
+function podBranch(pod: PodRow, findings: Findings): Branch {
+  const known = podBranches.get(pod);
+  if (known?.findings === findings) return known.branch;
+  const { uid, namespace, name, created } = pod;
+  const branch: Branch = {
+    uid,
+    kind: "Pod",
+    namespace,
+    name,
+    created,
+    health: podStatus(pod, findings),
+    children: [],
+    pods: [pod],
+  };
+  podBranches.set(pod, { findings, branch });
   return branch;
 }
 
 /** Returns the objects without a known owner, most urgent first. ReplicaSets of earlier revisions without Pods are left out. */
-export function buildTree(workloads: [WorkloadKind, Workload[]][], pods: PodRow[]): Branch[] {
+export function buildTree(workloads: [WorkloadKind, Workload[]][], pods: PodRow[], findings = new Findings()): Branch[] {
   const branches = new Map<string, Branch>();
   for (const [kind, objects] of workloads) {
     for (const workload of objects) {
       const { uid = "", namespace = "", name, creationTimestamp = "" } = workload.metadata;
-      const health = workloadHealth(kind, workload);
       branches.set(uid, {
         uid,
         kind,
         namespace,
         name,
         created: Date.parse(creationTimestamp),
-        health,
+        health: NOT_CHECKED,
         workload,
         children: [],
         pods: [],
@@ -68,7 +78,7 @@ export function buildTree(workloads: [WorkloadKind, Workload[]][], pods: PodRow[
   const roots: Branch[] = [];
   for (const pod of pods) {
     const owner = pod.owner && branches.get(pod.owner.uid);
-    (owner ? owner.children : roots).push(podBranch(pod));
+    (owner ? owner.children : roots).push(podBranch(pod, findings));
     owner?.pods.push(pod);
   }
   for (const branch of branches.values()) {
@@ -79,7 +89,15 @@ export function buildTree(workloads: [WorkloadKind, Workload[]][], pods: PodRow[
       parent.pods = parent.pods.concat(branch.pods);
     }
   }
-  for (const branch of branches.values()) branch.health = refine(branch);
+  for (const branch of branches.values()) {
+    // The diagnosis names the owner, so its silence about a ReplicaSet says nothing.
+    const quiet: Health = parentOf(branch)
+      ? { tone: "idle", label: "Ready" }
+      : findings.complete
+        ? { tone: "ok", label: "Healthy" }
+        : NOT_CHECKED;
+    branch.health = headline(findings.of(branch, branch.pods)) ?? activity(branch) ?? quiet;
+  }
   return roots.sort(byUrgency);
 }
 
@@ -92,33 +110,24 @@ function urgency({ health: { tone } }: Branch): number {
   return TONES.indexOf(tone === "busy" ? "ok" : tone);
 }
 
-function latestRun(cronJob: Branch): Branch | undefined {
-  return cronJob.children.toSorted((a, b) => b.created - a.created)[0];
-}
-
-/** Corrects a workload's own status with what its Pods report. */
-function refine(branch: Branch): Health {
-  const { kind, health, pods, workload } = branch;
-  if (!workload || health.tone === "idle" || (kind === "Job" && health.tone === "bad")) return health;
-  if (kind === "CronJob") {
-    const run = latestRun(branch)?.workload;
-    return run && hasFailed(run) ? { tone: "bad", label: "Last run failed" } : health;
-  }
-  const failing = pods.find((pod) => pod.health === "failing" && pod.status !== "Evicted");
-  if (failing) {
-    return {
-      tone: replicasOf(kind, workload).ready > 0 && !hasFailed(workload) ? "warn" : "bad",
-      label: failing.reason ?? failing.status,
-    };
-  }
-  if (hasFailed(workload)) return health;
-  const starting = pods.some((pod) => pod.health === "progressing" && pod.status !== "Running");
-  return starting && health.tone !== "busy" && !workload.spec.paused ? { tone: "busy", label: "Starting" } : health;
-}
-
-function hasFailed(workload: Workload): boolean {
-  const is = (type: string, status: string): boolean => condition(workload, type)?.status === status;
-  return is("ReplicaFailure", "True") || is("Progressing", "False") || is("Failed", "True");
+/** Describes a workload that is not simply running. Whether that is a problem is left to the diagnosis. */
+function activity({ kind, workload, pods }: Branch): Health | undefined {
+  if (!workload) return undefined;
+  const idle = (label: string): Health => ({ tone: "idle", label });
+  const busy = (label: string): Health => ({ tone: "busy", label });
+  if (workload.metadata.deletionTimestamp) return idle("Terminating");
+  const end = ["Failed", "Complete"].find((type) => condition(workload, type)?.status === "True");
+  if (end) return idle(end);
+  if (workload.spec.suspend) return idle("Suspended");
+  if (kind === "CronJob") return undefined;
+  if (kind === "Job") return busy("Running");
+  const { desired, ready, total } = replicasOf(kind, workload);
+  if (workload.spec.paused) return busy("Paused");
+  if (desired === 0 && total === 0) return idle("Scaled to zero");
+  if (isRollingOut(kind, workload)) return busy("Rolling out");
+  if (total !== desired) return busy("Scaling");
+  if (ready >= desired) return undefined;
+  return busy(pods.some(({ health }) => health === "progressing") ? "Starting" : "Not ready");
 }
 
 export interface TreeRow {

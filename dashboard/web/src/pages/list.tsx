@@ -4,10 +4,10 @@ import { useMemo } from "preact/hooks";
 import { clock, useCell } from "../client/cell.ts";
 import { useCluster, usePoll } from "../client/cluster.ts";
 import { useParameter } from "../client/router.ts";
-import { useTable } from "../client/watch.ts";
+import { useObjects, useTable } from "../client/watch.ts";
 import { cellText, isRunningTime, sortKey } from "../core/cells.ts";
 import { bytes, compare, number, visible } from "../core/format.ts";
-import { statusTone } from "../core/health.ts";
+import type { KubeObject } from "../core/kube.ts";
 import {
   apiVersionOf,
   browsable,
@@ -19,10 +19,13 @@ import {
   withQuery,
 } from "../core/resources.ts";
 import { matcher } from "../core/search.ts";
+import { statusTone } from "../core/tone.ts";
+import { usageOf } from "../core/usage.ts";
 import { type PodUsage, ROUTES, type Column as ServerColumn, type TableRow } from "../protocol.ts";
 import { Age, Button, Empty, Filter, Link, Page, Pending, Status } from "../ui/basics.tsx";
 import { millicores } from "../ui/charts.tsx";
 import { type Column, Table } from "../ui/table.tsx";
+import { UsageMeter } from "../ui/usage.tsx";
 
 /** The rows whose text decides the width of a column. */
 const MEASURED_ROWS = 200;
@@ -50,6 +53,9 @@ export function ObjectTable({
   const pods = isKind(resource, "Pod");
   // The usage is requested afterwards, so that it does not delay the rows.
   const usage = usePoll<PodUsage>(pods && synced ? withQuery(ROUTES.usage, { namespace }) : undefined, 5000).value;
+  // The rows of a table have no annotations.
+  const isClaim = isKind(resource, "PersistentVolumeClaim");
+  const claims = useObjects(isClaim ? resource : undefined, namespace, query).items;
   // A narrow screen has room for the name and the status. "All columns" adds the others.
   const compact = !wide && columns.some(({ priority }) => priority) && columns.some((column) => column.name === "Status");
   const rows = useMemo(() => {
@@ -80,7 +86,9 @@ export function ObjectTable({
       ? [{ name: "Namespace", width: widthOf("Namespace", items, namespaceOf), sort: namespaceOf, cell: namespaceOf }]
       : []),
     ...columns.flatMap((column, index) =>
-      column.name === "Name" || (column.priority && !wide) ? [] : serverColumn(columns, index, items),
+      column.name === "Name" || (isClaim && column.name === "Used") || (column.priority && !wide)
+        ? []
+        : serverColumn(columns, index, items),
     ),
   ];
   if (pods)
@@ -89,6 +97,7 @@ export function ObjectTable({
       0,
       ...usageColumns(usage),
     );
+  if (isClaim) shown.splice(shown.findIndex((column) => column.name === "Status") + 1, 0, claimColumn(claims));
   for (const column of shown.slice(1)) column.minor = compact && column.name !== "Status";
   return (
     <>
@@ -133,6 +142,15 @@ function usageColumns(usage: PodUsage | undefined): Column<TableRow>[] {
     };
     return { name, width: 96, numeric: true, sort: (row) => amount(row) ?? -1, cell };
   });
+}
+
+function claimColumn(claims: KubeObject[]): Column<TableRow> {
+  const usages = new Map(claims.map((claim) => [claim.metadata.uid, usageOf(claim)]));
+  const sort = ({ metadata }: TableRow): number => {
+    const usage = usages.get(metadata.uid);
+    return usage?.capacity ? usage.bytes / usage.capacity : -1;
+  };
+  return { name: "Used", width: 230, sort, cell: ({ metadata }) => <UsageMeter usage={usages.get(metadata.uid)} /> };
 }
 
 export function RunningTime({ columns, row, index }: { columns: ServerColumn[]; row: TableRow; index: number }): JSX.Element {

@@ -1,17 +1,18 @@
-// The first page: the current problems, then capacity and nodes.
+// The first page: the current problems, then usage and nodes.
 import type { JSX } from "preact";
 import { useCell } from "../client/cell.ts";
 import { useCluster, usePoll, useReport } from "../client/cluster.ts";
 import type { Loaded } from "../client/load.ts";
 import { link } from "../client/streams.ts";
 import { useObjects, useWorkloads } from "../client/watch.ts";
+import { Findings, nodeStatus } from "../core/findings.ts";
 import { bytes, compare, number, percent, sentence } from "../core/format.ts";
-import { nodeHealth, TONES } from "../core/health.ts";
 import type { Node } from "../core/kube.ts";
-import { KINDS, pagePath } from "../core/resources.ts";
-import { type Report, ROUTES } from "../protocol.ts";
+import { KINDS, pagePath, withQuery } from "../core/resources.ts";
+import { TONES } from "../core/tone.ts";
+import { type History, type Report, ROUTES } from "../protocol.ts";
 import { Bar, Link, Notice, Page, type Parent, Pending, Prose, Section, Status } from "../ui/basics.tsx";
-import { Charts, millicores } from "../ui/charts.tsx";
+import { Charts, millicores, perSecond } from "../ui/charts.tsx";
 import { Icon } from "../ui/icon.tsx";
 import { ProblemList } from "../ui/problem.tsx";
 import { type Column, Table } from "../ui/table.tsx";
@@ -27,7 +28,8 @@ export function Overview(): JSX.Element {
   const report = useReport(namespace);
   // Requests count against a node whatever their namespace.
   const whole = useReport(namespace && clusterWide ? "" : undefined);
-  const capacity = (whole.value ?? report.value)?.capacity ?? [];
+  const widest = whole.value ? whole : report;
+  const capacity = widest.value?.capacity ?? [];
   // If nothing could be read, the totals are unknown and not zero.
   const totals = report.value?.unchecked.some(({ what }) => what === "all objects") ? undefined : report.value?.totals;
   const nodes = useObjects<Node>(KINDS.Node).items.toSorted((a, b) => compare(a.metadata.name, b.metadata.name));
@@ -46,27 +48,21 @@ export function Overview(): JSX.Element {
         <Tally title="Workloads" to="/workloads" counts={totals?.workloads} />
         <Tally title="Pods" to={pagePath(KINDS.Pod)} counts={totals?.pods} />
         {nodes.length > 0 && <Tally title="Nodes" to={pagePath(KINDS.Node)} counts={totals?.nodes} />}
-        {nodes.length > 0 &&
-          clusterWide &&
-          CAPACITIES.map(({ key, title, format }) => {
-            const total = capacity.reduce((sum, { allocatable }) => sum + allocatable[key], 0);
-            const used = capacity.reduce((sum, { requested }) => sum + requested[key], 0);
-            return (
-              <div class="card tile" key={key}>
-                <Figure title={title} value={total ? percent(used / total) : "–"} of={total ? `of ${format(total)}` : ""}>
-                  <Bar parts={[["busy", used]]} total={total} />
-                </Figure>
-              </div>
-            );
-          })}
+        <FailedRequests namespace={namespace} />
       </div>
       <Diagnosis {...report} empty={synced && totals?.pods.total === 0 && lists.every(([, objects]) => objects.length === 0)} />
+      <ProblemList problems={report.value?.notes ?? []} />
       <Section title="Usage">
         <Charts query={{ namespace }} />
       </Section>
       {nodes.length > 0 && (
         <Section title="Nodes">
-          <Table label="Nodes" columns={nodeColumns(capacity)} rows={nodes} rowKey={(node) => node.metadata.name} />
+          <Table
+            label="Nodes"
+            columns={nodeColumns(capacity, new Findings(widest))}
+            rows={nodes}
+            rowKey={(node) => node.metadata.name}
+          />
         </Section>
       )}
       {control && (
@@ -101,6 +97,26 @@ function Tally({ title, to, counts }: { title: string; to: string; counts?: Repo
             ["warn", total - ready],
           ]}
           total={total}
+        />
+      </Figure>
+    </Link>
+  );
+}
+
+function FailedRequests({ namespace }: { namespace: string }): JSX.Element {
+  const { value, error } = usePoll<History>(withQuery(ROUTES.history, { namespace }), 3000);
+  const total = error ? undefined : value?.requests.at(-1);
+  const failed = total ? Math.min(total, value?.errors.at(-1) ?? 0) : 0;
+  const of = total ? `of ${perSecond(total)}` : total === 0 ? "no requests" : "";
+  return (
+    <Link to="/traffic" look="card tile">
+      <Figure title="Failed requests" value={total ? percent(failed / total) : "–"} of={of}>
+        <Bar
+          parts={[
+            ["ok", (total ?? 0) - failed],
+            ["bad", failed],
+          ]}
+          total={total ?? 0}
         />
       </Figure>
     </Link>
@@ -156,11 +172,12 @@ function Diagnosis({ value: report, error, empty }: Loaded<Report> & { empty: bo
 const CAPACITIES = [
   { key: "cpuMillis", title: "CPU requested", format: millicores },
   { key: "memoryBytes", title: "Memory requested", format: bytes },
+  { key: "pods", title: "Pods", format: number },
 ] as const;
 
-function nodeColumns(capacity: Report["capacity"]): Column<Node>[] {
+function nodeColumns(capacity: Report["capacity"], findings: Findings): Column<Node>[] {
   const byName = new Map(capacity.map((entry) => [entry.node, entry]));
-  const meters = [...CAPACITIES, { key: "pods", title: "Pods", format: number } as const].map(
+  const meters = CAPACITIES.map(
     ({ key, title, format }): Column<Node> => ({
       name: title,
       width: 220,
@@ -193,8 +210,9 @@ function nodeColumns(capacity: Report["capacity"]): Column<Node>[] {
     {
       name: "Status",
       width: 150,
-      sort: (node) => TONES.indexOf(nodeHealth(node).tone),
-      cell: (node) => <Status health={nodeHealth(node)} />,
+      grow: true,
+      sort: (node) => TONES.indexOf(nodeStatus(node, findings).tone),
+      cell: (node) => <Status health={nodeStatus(node, findings)} />,
     },
     ...meters,
   ];

@@ -1,15 +1,16 @@
 // The map of calls between workloads.
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
-import { useCluster, useTraffic } from "../client/cluster.ts";
+import { useCluster, useFindings, useTraffic } from "../client/cluster.ts";
 import { useLoad } from "../client/load.ts";
 import { useParameter } from "../client/router.ts";
 import { useWorkloads } from "../client/watch.ts";
 import { peerName, portsText, recentDenials } from "../core/denial.ts";
+import { NOT_CHECKED } from "../core/findings.ts";
 import { bytes, count, number, percent, seconds, visible } from "../core/format.ts";
-import type { Health } from "../core/health.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
 import { matcher } from "../core/search.ts";
+import type { Health } from "../core/tone.ts";
 import { type Branch, buildTree } from "../core/tree.ts";
 import type { TrafficEdge, TrafficNode } from "../protocol.ts";
 import { Button, Empty, Filter, Link, Notice, Page, Pending, Section, Status } from "../ui/basics.tsx";
@@ -54,7 +55,8 @@ export function TrafficPage(): JSX.Element {
   const { namespace } = useCluster();
   const { value: traffic, error } = useTraffic(namespace);
   const { lists } = useWorkloads(namespace);
-  const roots = useMemo(() => buildTree(lists, []), [lists]);
+  const { findings } = useFindings(namespace);
+  const roots = useMemo(() => buildTree(lists, [], findings), [lists, findings]);
   const [query, setQuery] = useParameter("q");
   const [probes, setProbes] = useParameter("nodes");
   const matches = matcher(query);
@@ -254,7 +256,9 @@ function Box({ node, branch }: { node: TrafficNode; branch?: Branch }): JSX.Elem
       <Icon name={ICONS[node.kind]} />
       <span title={`${peerName(node)} ${detail}`}>
         <b>{peerName(node)}</b>
-        <small>{branch && branch.health.tone !== "ok" ? `${detail} · ${branch.health.label}` : detail}</small>
+        <small>
+          {branch && branch.health.tone !== "ok" && branch.health !== NOT_CHECKED ? `${detail} · ${branch.health.label}` : detail}
+        </small>
       </span>
     </>
   );

@@ -1,22 +1,24 @@
 // The tree from workloads to Pods.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { useCan, useCluster } from "../client/cluster.ts";
+import { useCan, useCluster, useFindings } from "../client/cluster.ts";
 import { useParameter } from "../client/router.ts";
 import { useTree } from "../client/watch.ts";
 import { number, shortImage } from "../core/format.ts";
-import { replicasOf } from "../core/health.ts";
 import { templateOf } from "../core/kube.ts";
 import { KINDS, pagePath, WORKLOAD_KINDS } from "../core/resources.ts";
+import { replicasOf } from "../core/rollout.ts";
 import { matcher } from "../core/search.ts";
 import { type Branch, flatten, type TreeRow } from "../core/tree.ts";
 import { Age, Bar, Button, Empty, Filter, Link, Page, Pending, Select, Status } from "../ui/basics.tsx";
 import { Icon } from "../ui/icon.tsx";
+import { Gaps } from "../ui/problem.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 
 export function Workloads(): JSX.Element {
   const { namespace } = useCluster();
-  const { roots, synced, error } = useTree(namespace);
+  const diagnosis = useFindings(namespace);
+  const { roots, synced, error } = useTree(namespace, diagnosis.findings);
   const [query, setQuery] = useParameter("q");
   const [kind, setKind] = useParameter("kind");
   const [unhealthy, setUnhealthy] = useParameter("unhealthy");
@@ -38,6 +40,7 @@ export function Workloads(): JSX.Element {
         </Button>
         <span class="muted spacer">{synced && `${number(shown.length)} of ${number(roots.length)}`}</span>
       </div>
+      {!error && <Gaps {...diagnosis} />}
       {!synced || error ? (
         <Pending error={error} />
       ) : roots.length === 0 ? (
@@ -142,7 +145,7 @@ export function TreeTable({
       ? [{ name: "Namespace", width: 110, minor: true, cell: ({ branch, depth }: TreeRow) => depth === 0 && branch.namespace }]
       : []),
     { name: "Kind", width: 110, minor: true, cell: ({ branch }) => <span class="muted">{branch.kind}</span> },
-    { name: "Status", width: 160, cell: ({ branch }) => <Status health={branch.health} /> },
+    { name: "Status", width: 160, grow: true, cell: ({ branch }) => <Status health={branch.health} /> },
     { name: "Ready", width: 130, minor: true, cell: ({ branch }) => <Ready branch={branch} /> },
     {
       name: "Restarts",

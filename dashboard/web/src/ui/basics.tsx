@@ -6,9 +6,9 @@ import { clock, useCell } from "../client/cell.ts";
 import { ClusterContext, useCluster } from "../client/cluster.ts";
 import { scoped } from "../client/router.ts";
 import { age, sentence, visible } from "../core/format.ts";
-import type { Health, Tone } from "../core/health.ts";
 import type { Labels } from "../core/kube.ts";
 import { findKind, pagePath } from "../core/resources.ts";
+import type { Health, Tone } from "../core/tone.ts";
 import { Icon, type IconName } from "./icon.tsx";
 
 export interface Parent {
@@ -77,7 +77,11 @@ export function Reference(to: {
 }
 
 export function Status({ health }: { health: Health }): JSX.Element {
-  return <span class={`status ${health.tone}`}>{health.label}</span>;
+  return (
+    <span class={`status ${health.tone}`} title={health.label.length > 20 ? health.label : undefined}>
+      <span>{health.label}</span>
+    </span>
+  );
 }
 
 export function Age({ since }: { since: string | number | undefined }): JSX.Element | null {

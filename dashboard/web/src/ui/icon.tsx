@@ -30,6 +30,7 @@ const PATHS = {
   follow: "M6 6l6 6 6-6M6 13l6 6 6-6",
   check: `${CIRCLE}M8 12.5l3 3 5-6`,
   error: `${CIRCLE}M12 7.5V13M12 16.5h.01`,
+  note: `${CIRCLE}M12 11v5.5M12 7.5h.01`,
   warning: "M12 3.5L22 20H2zM12 10v4.5M12 17.3h.01",
   theme: `${CIRCLE}M12 3v18M14.5 4v16M17 5.5v13`,
   keyboard: "M2 6h20v12H2zM6 10h.01M10 10h.01M14 10h.01M18 10h.01M8 14h8",

@@ -2,18 +2,20 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { loadYaml } from "../client/apply.ts";
-import { useCan, useCluster, useReport } from "../client/cluster.ts";
+import { useCan, useCluster, useFindings } from "../client/cluster.ts";
 import { deploy } from "../client/draft.ts";
+import type { Loaded } from "../client/load.ts";
 import { useLog } from "../client/logs.ts";
 import { useObject, useObjects, useWorkloads } from "../client/watch.ts";
 import { allowingPolicy, type Denied, denialProblem, draftPorts, guarded, peerName } from "../core/denial.ts";
+import { SEVERITY_TONES } from "../core/findings.ts";
 import { age, count, sentence, visible } from "../core/format.ts";
 import { type Metadata, type NetworkPolicy, type Selector, templateOf, type Workload } from "../core/kube.ts";
 import { lastOutput } from "../core/logs.ts";
 import { findKind, isKind, KINDS, pagePath, type Resource, withQuery } from "../core/resources.ts";
 import { type Branch, buildTree } from "../core/tree.ts";
-import type { Explanation, ObjectReference, Problem, TrafficNode } from "../protocol.ts";
-import { Button, Link, Notice, type Parent, Prose, Reference, Section } from "./basics.tsx";
+import type { Explanation, Problem, Report, TrafficNode } from "../protocol.ts";
+import { Age, Button, Link, Notice, type Parent, Prose, Reference, Section } from "./basics.tsx";
 import { toastError } from "./dialog.tsx";
 import { Icon } from "./icon.tsx";
 
@@ -40,7 +42,7 @@ interface CardProps extends Parent {
 
 function Card({ problem, subject, actions, children }: CardProps): JSX.Element {
   return (
-    <article class={`problem ${problem.severity === "error" ? "bad" : "warn"}`}>
+    <article class={`problem ${SEVERITY_TONES[problem.severity]}`}>
       <Icon name={problem.severity} />
       <div>
         <p class="problem-head">
@@ -53,17 +55,34 @@ function Card({ problem, subject, actions, children }: CardProps): JSX.Element {
           <Prose text={problem.cause} />
         </p>
         {children}
-        <p class="next">
-          <span>Next step</span> <Prose text={problem.next} />
-        </p>
+        {problem.next && (
+          <p class="next">
+            <span>Next step</span> <Prose text={problem.next} />
+          </p>
+        )}
       </div>
       <div class="tools">{actions}</div>
     </article>
   );
 }
 
-/** Lists problems of the diagnosis, a page at a time. `pod` is the Pod whose evidence is wanted. */
-export function ProblemList({ problems, pod }: { problems: Problem[]; pod?: string }): JSX.Element | null {
+interface ListProps {
+  problems: Problem[];
+  /** The Pod whose evidence is wanted. */
+  pod?: string;
+}
+
+/** Lists problems of the diagnosis, and its notes apart from them. */
+export function ProblemList({ problems, pod }: ListProps): JSX.Element {
+  return (
+    <>
+      <PagedList noun="problem" problems={problems.filter(({ severity }) => severity !== "note")} pod={pod} />
+      <PagedList noun="note" problems={problems.filter(({ severity }) => severity === "note")} pod={pod} />
+    </>
+  );
+}
+
+function PagedList({ noun, problems, pod }: ListProps & { noun: string }): JSX.Element | null {
   const [page, setPage] = useState(0);
   if (problems.length === 0) return null;
   const pages = Math.ceil(problems.length / PROBLEMS_SHOWN);
@@ -82,7 +101,7 @@ export function ProblemList({ problems, pod }: { problems: Problem[]; pod?: stri
     </div>
   );
   return (
-    <Section title={count(problems.length, "problem")} aside={pager}>
+    <Section title={count(problems.length, noun)} aside={pager}>
       <div class="card">
         {problems.slice(current * PROBLEMS_SHOWN, (current + 1) * PROBLEMS_SHOWN).map((problem) => (
           <ProblemCard
@@ -106,27 +125,24 @@ export function ObjectProblems({
   metadata: Metadata;
   pods?: { name: string }[];
 }): JSX.Element {
-  const { namespace: selected, clusterWide } = useCluster();
-  // The Overview's report is reused if it covers the object.
-  const { value, error } = useReport(selected && (namespace || (clusterWide ? "" : selected)));
-  const pod = isKind(resource, "Pod") ? name : undefined;
-  const own = new Set(pod ? [pod] : pods.map((row) => row.name));
-  const isSelf = (other: ObjectReference): boolean =>
-    other.kind === resource.kind && other.name === name && (other.namespace ?? "") === namespace;
-  const problems = (value?.problems ?? []).filter(
-    ({ object, affects, pods: affected }) =>
-      isSelf(object) || affects.some(isSelf) || (object.namespace === namespace && affected.some((one) => own.has(one))),
-  );
+  const { findings, error } = useFindings(namespace);
+  const problems = findings.of({ kind: resource.kind, namespace, name }, pods);
   return (
     <>
-      <Notice tone="idle" text={error && `Problems could not be checked. ${sentence(error.message)}`} />
-      <ProblemList problems={problems} pod={pod} />
+      <Gaps error={error} />
+      <ProblemList problems={problems} pod={isKind(resource, "Pod") ? name : undefined} />
     </>
   );
 }
 
+/** Explains why a status is "Not checked". */
+export function Gaps({ value, error }: Loaded<Report>): JSX.Element {
+  const gaps = value?.unchecked.length && "The diagnosis is incomplete. The Overview lists what could not be checked.";
+  return <Notice tone="idle" text={error ? `Problems could not be checked. ${sentence(error.message)}` : gaps || undefined} />;
+}
+
 function ProblemCard({ problem, pod }: { problem: Problem; pod?: string }): JSX.Element {
-  const { object, pods, affects, evidence, view, output } = problem;
+  const { object, pods, affects, evidence, since, view, output } = problem;
   const { namespace = "" } = object;
   const resource = findKind(useCluster().resources, object.apiVersion, object.kind);
   const log = useLog(output && pod ? { namespace, pod, ...output, tail: OUTPUT_TAIL } : undefined);
@@ -143,6 +159,12 @@ function ProblemCard({ problem, pod }: { problem: Problem; pod?: string }): JSX.
         name
       )}
       {pods.length > 1 && ` · ${count(pods.length, "Pod")}`}
+      {since && Date.parse(since) > 0 && (
+        <>
+          {" "}
+          · for <Age since={since} />
+        </>
+      )}
     </>
   );
   // The template is edited in the workload; all other evidence is in the Pod.

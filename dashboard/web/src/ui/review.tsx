@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { asError } from "../client/api.ts";
 import type { Change } from "../client/apply.ts";
 import { count, visible } from "../core/format.ts";
-import type { Health } from "../core/health.ts";
+import type { Health } from "../core/tone.ts";
 import { Notice, Status } from "./basics.tsx";
 import { Confirm } from "./dialog.tsx";
 

@@ -5,9 +5,9 @@ import { kube, MERGE_PATCH } from "../../client/api.ts";
 import { useCan } from "../../client/cluster.ts";
 import { useParameter } from "../../client/router.ts";
 import { sentence, visible } from "../../core/format.ts";
-import { TONES, type Tone } from "../../core/health.ts";
 import { apiPath, KINDS, pagePath } from "../../core/resources.ts";
 import { matcher } from "../../core/search.ts";
+import { TONES, type Tone } from "../../core/tone.ts";
 import type { FleetNode, FleetSite } from "../../protocol.ts";
 import { Age, Button, Filter, Link, Prose, Section, Select, Status } from "../../ui/basics.tsx";
 import { Confirm, Dialog } from "../../ui/dialog.tsx";
@@ -53,7 +53,7 @@ const COLUMNS: Column<Row>[] = [
     width: 95,
     minor: true,
     sort: connection,
-    cell: (node) => <Status health={{ tone: node.online ? "ok" : "warn", label: connection(node) }} />,
+    cell: (node) => <Status health={{ tone: node.online ? "ok" : "idle", label: connection(node) }} />,
   },
   {
     name: "Last contact",

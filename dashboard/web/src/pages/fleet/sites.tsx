@@ -1,9 +1,14 @@
-// The table of Sites. A Site's name filters the table of nodes.
+// The table of Sites. A Site's name shows its problems, and filters the table of nodes.
 import type { JSX } from "preact";
+import { useCluster, useFindings } from "../../client/cluster.ts";
+import { useParameter } from "../../client/router.ts";
+import { siteStatus } from "../../core/findings.ts";
 import { number, visible } from "../../core/format.ts";
 import { withQuery } from "../../core/resources.ts";
+import { TONES } from "../../core/tone.ts";
 import type { FleetSite } from "../../protocol.ts";
 import { Age, Link, Section, Status } from "../../ui/basics.tsx";
+import { Gaps, ProblemList } from "../../ui/problem.tsx";
 import { type Column, Table } from "../../ui/table.tsx";
 
 const COLUMNS: Column<FleetSite>[] = [
@@ -18,7 +23,7 @@ const COLUMNS: Column<FleetSite>[] = [
     width: 110,
     sort: ({ online, nodes }) => online - nodes.length,
     cell: ({ online, nodes }) => (
-      <Status health={{ tone: online < nodes.length ? "warn" : "ok", label: `${number(online)}/${number(nodes.length)}` }} />
+      <Status health={{ tone: online < nodes.length ? "idle" : "ok", label: `${number(online)}/${number(nodes.length)}` }} />
     ),
   },
   {
@@ -41,10 +46,25 @@ const COLUMNS: Column<FleetSite>[] = [
 ];
 
 export function Sites({ sites }: { sites: FleetSite[] }): JSX.Element {
+  const diagnosis = useFindings(useCluster().namespace);
+  const { findings } = diagnosis;
+  const [selected] = useParameter("site");
   const columns = COLUMNS.filter(({ name }) => name !== "Update window" || sites.some((site) => site.window));
+  columns.splice(1, 0, {
+    name: "Applications",
+    width: 220,
+    grow: true,
+    sort: ({ name }) => TONES.indexOf(name ? siteStatus(name, findings).tone : "idle"),
+    // A problem does not say whether it concerns nodes without a Site.
+    cell: ({ name }) => (name ? <Status health={siteStatus(name, findings)} /> : <span class="muted">–</span>),
+  });
   return (
-    <Section title="Sites">
-      <Table label="Sites" columns={columns} rows={sites} rowKey={(site) => site.name} />
-    </Section>
+    <>
+      <Section title="Sites">
+        <Gaps {...diagnosis} />
+        <Table label="Sites" columns={columns} rows={sites} rowKey={(site) => site.name} />
+      </Section>
+      <ProblemList problems={findings.ofSite(selected)} />
+    </>
   );
 }

@@ -3,8 +3,7 @@ import type { JSX } from "preact";
 import { useObject } from "../../client/watch.ts";
 import { type Copy, copiesOf } from "../../core/copies.ts";
 import { visible } from "../../core/format.ts";
-import { nodeHealth } from "../../core/health.ts";
-import type { KubeObject, Node } from "../../core/kube.ts";
+import { condition, type KubeObject, type Node } from "../../core/kube.ts";
 import { KINDS, pagePath } from "../../core/resources.ts";
 import { Link, Section, Status } from "../../ui/basics.tsx";
 
@@ -31,7 +30,7 @@ export function Copies({ volume }: { volume: KubeObject }): JSX.Element | null {
 
 function CopyRow({ node, health, detail }: Copy): JSX.Element {
   const { object } = useObject<Node>(KINDS.Node, undefined, node);
-  const isDown = object && nodeHealth(object).tone === "bad";
+  const isDown = object && condition(object, "Ready")?.status !== "True";
   return (
     <li>
       <Link to={pagePath(KINDS.Node, { name: node })} row>

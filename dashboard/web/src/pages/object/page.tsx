@@ -1,14 +1,24 @@
 // The page of one object of any kind.
 import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
-import { useCan } from "../../client/cluster.ts";
+import { useCan, useFindings } from "../../client/cluster.ts";
 import { scoped, useParameter } from "../../client/router.ts";
-import { useObject, useTree } from "../../client/watch.ts";
+import { useObject, usePods, useTree } from "../../client/watch.ts";
+import { nodeStatus } from "../../core/findings.ts";
 import { visible } from "../../core/format.ts";
-import { type Health, nodeHealth, podHealth } from "../../core/health.ts";
 import { type KubeObject, type Node, type Pod, selectorText, templateOf, type Workload } from "../../core/kube.ts";
-import { apiPath, isKind, KINDS, pagePath, pluralName, type Resource, WORKLOAD_KINDS } from "../../core/resources.ts";
-import { type Branch, findBranch } from "../../core/tree.ts";
+import {
+  apiPath,
+  isKind,
+  KINDS,
+  nameSelector,
+  pagePath,
+  pluralName,
+  type Resource,
+  WORKLOAD_KINDS,
+} from "../../core/resources.ts";
+import type { Health } from "../../core/tone.ts";
+import { type Branch, findBranch, podStatus } from "../../core/tree.ts";
 import { Empty, Link, Page, Pending, Section, Status } from "../../ui/basics.tsx";
 import { Charts } from "../../ui/charts.tsx";
 import { EventList } from "../events.tsx";
@@ -67,21 +77,35 @@ export function ObjectPage({ resource, namespace, name }: { resource: Resource; 
   }
   if (isKind(resource, "Pod")) return <PodPage resource={resource} object={object as Pod} />;
   if (isKind(resource, ...WORKLOAD_KINDS)) return <WorkloadPage resource={resource} object={object as Workload} />;
-  const tabs: Tab[] = [{ name: "Summary", content: <Summary resource={resource} object={object} /> }];
-  if (!isKind(resource, "Node")) return <Frame resource={resource} object={object} tabs={tabs} />;
-  tabs.push(
+  if (isKind(resource, "Node")) return <NodePage resource={resource} object={object as Node} />;
+  return (
+    <Frame
+      resource={resource}
+      object={object}
+      tabs={[{ name: "Summary", content: <Summary resource={resource} object={object} /> }]}
+    />
+  );
+}
+
+function NodePage({ resource, object: node }: Subject<Node>): JSX.Element {
+  const { name } = node.metadata;
+  const { findings } = useFindings();
+  const tabs = [
+    { name: "Summary", content: <Summary resource={resource} object={node} /> },
     {
       name: "Pods",
       fill: true,
       content: <ObjectTable resource={KINDS.Pod} query={{ fieldSelector: `spec.nodeName=${name}` }} />,
     },
     { name: "Metrics", content: <Charts query={{ node: name }} /> },
-  );
-  return <Frame resource={resource} object={object} tabs={tabs} health={nodeHealth(object as Node)} />;
+  ];
+  return <Frame resource={resource} object={node} tabs={tabs} health={nodeStatus(node, findings)} />;
 }
 
 function PodPage({ resource, object: pod }: Subject<Pod>): JSX.Element {
   const { namespace = "", name } = pod.metadata;
+  const { findings } = useFindings(namespace);
+  const [row] = usePods(namespace, { fieldSelector: nameSelector(name) }).items;
   const logs = useCan("get", resource, { namespace, name, subresource: "log" });
   const shell = useCan("create", resource, { namespace, name, subresource: "exec" });
   const tabs = [
@@ -96,12 +120,13 @@ function PodPage({ resource, object: pod }: Subject<Pod>): JSX.Element {
     { name: "Scheduling", content: <SchedulingTab pod={pod} /> },
     { name: "Metrics", content: <Charts query={{ namespace, pod: name }} /> },
   ];
-  return <Frame resource={resource} object={pod} tabs={tabs} health={podHealth(pod)} />;
+  return <Frame resource={resource} object={pod} tabs={tabs} health={row && podStatus(row, findings)} />;
 }
 
 function WorkloadPage({ resource, object: workload }: Subject<Workload>): JSX.Element {
   const { namespace = "", name, uid = "" } = workload.metadata;
-  const tree = useTree(namespace, { labelSelector: selectorText(workload.spec.selector) });
+  const { findings } = useFindings(namespace);
+  const tree = useTree(namespace, findings, { labelSelector: selectorText(workload.spec.selector) });
   const branch = findBranch(tree.roots, uid);
   const logs = useCan("get", KINDS.Pod, { namespace, subresource: "log" });
   const shell = useCan("create", KINDS.Pod, { namespace, subresource: "exec" });

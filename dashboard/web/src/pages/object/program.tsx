@@ -3,8 +3,8 @@ import type { JSX } from "preact";
 import { usePoll } from "../../client/cluster.ts";
 import { bytes, sentence, shortImage, visible } from "../../core/format.ts";
 import { parseFrame } from "../../core/frames.ts";
-import type { Health } from "../../core/health.ts";
 import { withQuery } from "../../core/resources.ts";
+import type { Health } from "../../core/tone.ts";
 import { type ContainerProgram, type Program, type Programs as Response, ROUTES } from "../../protocol.ts";
 import { Age, Facts, Notice, Pending, Section, Status } from "../../ui/basics.tsx";
 

@@ -2,12 +2,12 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import { kube } from "../../client/api.ts";
+import { useFindings } from "../../client/cluster.ts";
 import { useLoad } from "../../client/load.ts";
 import { usePods, useTable } from "../../client/watch.ts";
 import { cellText, isRunningTime } from "../../core/cells.ts";
 import { containerSheets } from "../../core/container.ts";
 import { bytes, cores, quantity, shortImage, visible } from "../../core/format.ts";
-import { type Health, statusTone } from "../../core/health.ts";
 import {
   type Container,
   type ContainerStatus,
@@ -22,10 +22,13 @@ import {
 import { type DataObject, decodeText, tidy } from "../../core/manifest.ts";
 import { apiPath, isKind, KINDS, nameSelector, pagePath } from "../../core/resources.ts";
 import { ruleSheets } from "../../core/rules.ts";
+import { type Health, statusTone } from "../../core/tone.ts";
 import { buildTree } from "../../core/tree.ts";
+import { usageOf } from "../../core/usage.ts";
 import { Age, Button, chips, Facts, Link, Notice, Pending, Reference, Section, Status } from "../../ui/basics.tsx";
 import { ObjectProblems } from "../../ui/problem.tsx";
 import { SheetTable } from "../../ui/sheet.tsx";
+import { usageEntries } from "../../ui/usage.tsx";
 import { RunningTime } from "../list.tsx";
 import { TreeTable } from "../workloads.tsx";
 import { ClaimCopies, Copies } from "./copies.tsx";
@@ -48,7 +51,9 @@ export function Summary({ resource, object }: Subject): JSX.Element {
     const value = cellText(columns, row, index, row.received);
     return column.name === "Name" || column.name === "Age" || /^<(none|unset)>$/.test(value) ? [] : [[column.name, value]];
   });
-  const node = isKind(resource, "Node") ? (object as Node) : undefined;
+  const claim = isKind(resource, "PersistentVolumeClaim");
+  const own = isKind(resource, "Node") ? nodeEntries(object as Node) : claim ? usageEntries(usageOf(object)) : [];
+  const entries = [...printed.filter(([title]) => !own.some(([other]) => other === title)), ...own];
   const selector = isKind(resource, "Service") && selectorText({ matchLabels: (object as Service).spec.selector });
   return (
     <>
@@ -60,9 +65,9 @@ export function Summary({ resource, object }: Subject): JSX.Element {
           </div>
         </Section>
       ))}
-      <Details object={object} entries={node ? [...printed, ...nodeEntries(node)] : printed} />
+      <Details object={object} entries={entries} />
       {isKind(resource, "Secret", "ConfigMap") && <Data resource={resource} object={object} />}
-      {isKind(resource, "PersistentVolumeClaim") && <ClaimCopies claim={object} />}
+      {claim && <ClaimCopies claim={object} />}
       {isKind(resource, "PersistentVolume") && <Copies volume={object} />}
       {selector && <SelectedPods namespace={namespace} selector={selector} />}
       <Conditions object={object} />
@@ -173,10 +178,11 @@ function Data({ resource, object }: Subject<DataObject>): JSX.Element {
 
 function SelectedPods({ namespace, selector }: { namespace?: string; selector: string }): JSX.Element {
   const { items, synced, error } = usePods(namespace, { labelSelector: selector });
+  const { findings } = useFindings(namespace);
   return (
     <Section title="Pods">
       {items.length > 0 ? (
-        <TreeTable label="Pods" branches={buildTree([], items)} />
+        <TreeTable label="Pods" branches={buildTree([], items, findings)} />
       ) : synced ? (
         <Notice tone="idle" text={`No Pod has the labels \`${selector}\`.`} />
       ) : (

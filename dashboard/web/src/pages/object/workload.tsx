@@ -2,9 +2,8 @@
 import type { JSX } from "preact";
 
 import { number } from "../../core/format.ts";
-import { isRollingOut, replicasOf } from "../../core/health.ts";
 import { selectorText, templateOf, type Workload } from "../../core/kube.ts";
-import type { Revision } from "../../core/rollout.ts";
+import { isRollingOut, type Revision, replicasOf } from "../../core/rollout.ts";
 import { type Branch, byUrgency } from "../../core/tree.ts";
 import { Age, Bar, Section } from "../../ui/basics.tsx";
 import { ObjectProblems } from "../../ui/problem.tsx";
