@@ -168,7 +168,7 @@ fn damaged_volumes_and_snapshots_are_refused_and_restored_in_place() {
     start(&server, "waiting", ("local", "n1"), "cat /v/day");
     server.shows(&["describe", "pod", "waiting"], "was replaced");
     fs::write(data.join("day"), "copied\n").unwrap();
-    fs::remove_file(n1.data.join("volumes/.identities").join(volume.trim())).unwrap();
+    fs::remove_file(n1.data.join("volumes/.replication/identities").join(volume.trim())).unwrap();
     assert_eq!(finish(&server, "waiting"), "copied\n");
 }
 

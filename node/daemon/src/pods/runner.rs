@@ -448,8 +448,8 @@ impl Runner {
         match &input {
             In::Probed { kind, outcome, .. } => self.pods.counters.count_probe(*kind, outcome),
             In::SandboxRemoved(uid) => self.ipam.free(uid),
-            // An address whose pod could not be set up is not kept.
-            In::SandboxFailed { uid, .. } => self.ipam.free(uid),
+            // An address whose pod could not be set up is not kept, except offline: Services then know only that one.
+            In::SandboxFailed { uid, .. } if self.listed => self.ipam.free(uid),
             In::Pulled { at, .. } | In::Started { at, .. } | In::StartFailed { at, .. } | In::Exited { at, .. } => {
                 drop(self.begun.remove(at))
             }

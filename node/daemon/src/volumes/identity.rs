@@ -1,7 +1,7 @@
 //! Tells the directory of a `local` volume from another one of the same name, such as a copy that is not complete.
 //!
 //! A marker inside the directory would be copied with it, so the identity is its creation time. The file
-//! `volumes/.identities/HANDLE` has that, and the creation time of its own directory, which shows that all of `volumes`
+//! `volumes/.replication/identities/HANDLE` has that, and the creation time of its own directory, which shows that all of `volumes`
 //! was copied. Without the file, any directory is accepted. All calls block.
 
 use std::io;
@@ -26,7 +26,8 @@ pub(crate) enum Identity {
 
 /// Returns the file that identifies a volume's directory.
 pub(crate) fn file_of(dir: &Path) -> PathBuf {
-    dir.with_file_name(".identities").join(dir.file_name().unwrap_or_default())
+    // The only directory that earlier releases do not report as an orphaned volume.
+    dir.with_file_name(".replication/identities").join(dir.file_name().unwrap_or_default())
 }
 
 /// Checks a directory. Records its identity, or that it is missing, if none is known.
@@ -97,7 +98,7 @@ mod tests {
         for (text, expected) in
             [("1 {own} {sum}", Identity::Other), ("1 2 3", Identity::Own), ("1 {own} 5", Identity::Own)]
         {
-            let own = birth_time_ns(&root.path().join(".identities")).unwrap_or(0);
+            let own = birth_time_ns(&root.path().join(".replication/identities")).unwrap_or(0);
             let text = text.replace("{own}", &own.to_string()).replace("{sum}", &(1 ^ own).to_string());
             fs::write(file_of(&dir), &text).unwrap();
             assert_eq!(check(&dir).unwrap(), expected, "{text}");

@@ -167,3 +167,25 @@ async fn a_log_is_never_applied_to_another_database_nor_a_foreign_log_ignored() 
     std::fs::write(file(foreign.path(), "main.db-wal"), "frames").unwrap();
     assert!(sql(foreign.path(), &all).await[0].contains("from another SQLite"));
 }
+
+#[tokio::test]
+async fn a_damaged_log_is_applied_as_far_as_possible_and_kept() {
+    let (dir, _volume) = claim();
+    sql(dir.path(), &["CREATE TABLE t (n)"]).await;
+    let _writer =
+        started(statements(dir.path(), &["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)", ".hang"]), 2).await;
+    let log = std::fs::read(file(dir.path(), "main.db-journal")).unwrap();
+    let flipped = |at: usize| [&log[..at], &[log[at] ^ 0x40], &log[at + 1..]].concat();
+    for (name, bytes, rows, is_kept) in [
+        ("whole", log.clone(), "[2]", false),
+        ("page size", flipped(26), "[2]", true),
+        ("page number", flipped(512), "[2]", true),
+        ("truncated", log[..600].to_vec(), "[0]", true),
+    ] {
+        let (crashed, _volume) = claim();
+        copy(dir.path(), crashed.path());
+        std::fs::write(file(crashed.path(), "main.db-journal"), bytes).unwrap();
+        assert_eq!(sql(crashed.path(), &["SELECT count(*) FROM t"]).await, [rows], "{name}");
+        assert_eq!(file(crashed.path(), "main.db-journal.damaged").exists(), is_kept, "{name}");
+    }
+}

@@ -11,6 +11,7 @@
 
 use std::fs::File;
 use std::io;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::sync::{Arc, OnceLock};
 
@@ -27,6 +28,8 @@ use crate::stores::Dir;
 const MAGIC: [u8; 8] = [0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7];
 /// Follows SQLite's fields of the header, and tells a log from a real rollback journal.
 const TAG: &[u8; 8] = b"dhow-log";
+/// The name under which a damaged log is kept.
+const DAMAGED: &str = "main.db-journal.damaged";
 const HEADER_BYTES: u32 = 512;
 const NUMBER_BYTES: u64 = 4;
 /// The most zeros that are written ahead. A sync within the file's length needs no commit of the file system's journal.
@@ -249,26 +252,58 @@ pub(super) fn apply(dir: &Dir) -> io::Result<()> {
     if !try_exclude(&database)? || database.metadata()?.len() == 0 {
         return Ok(());
     }
-    let Some((journal, layout)) = open(dir)? else { return Ok(()) };
-    let mut record = vec![0; (NUMBER_BYTES + layout.page_bytes()) as usize];
+    let Some((journal, fields)) = open(dir)? else { return Ok(()) };
+    let mut header = [0; 100];
+    database.read_exact_at(&mut header, 0)?;
+    // The database's header stores a size of 65,536 as 1.
+    let own = Some(u32::from(header[16]) << 8 | u32::from(header[17]) << 16);
+    let is_valid = |bytes: &u32| bytes.is_power_of_two() && (512..=65_536).contains(bytes);
+    let layout = Layout(own.filter(is_valid).or(Some(u32_at(&fields, 24)).filter(is_valid)).ok_or(Errno::INVAL)?);
+    let mut is_damaged = fields[..] != layout.header(u32_at(&fields, 16));
+    let mut record = vec![0; (2 * NUMBER_BYTES + layout.page_bytes()) as usize];
     for frame in 0.. {
-        match journal.read_exact_at(&mut record, layout.record(frame)) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
-            read => read?,
+        let mut number = [0; 4];
+        // A log without a complete header has had no commit. Any other ends with the number zero.
+        let Some(()) = read(&journal, &mut number, layout.record(frame))? else {
+            is_damaged |= frame > 0;
+            break;
+        };
+        let Some(index) = u32::from_be_bytes(number).checked_sub(1) else { break };
+        if read(&journal, &mut record, layout.record(frame))?.is_none() {
+            is_damaged = true;
+            break;
         }
-        let Some(index) = u32_at(&record, 0).checked_sub(1) else { break };
-        let (page, at) = (&record[NUMBER_BYTES as usize..], u64::from(index) * layout.page_bytes());
-        write_within_quota(dir, &database, page, at, 2 * overdraft(dir))?;
+        let (page, sum) = record[NUMBER_BYTES as usize..].split_at(layout.page_bytes() as usize);
+        is_damaged |= checksum(page) != u32_at(sum, 0);
+        if index >= u32_at(&fields, 16) && u64::from(index) > frame + u64::from(pages_in(&database, layout)?) {
+            is_damaged = true;
+            continue;
+        }
+        write_within_quota(dir, &database, page, u64::from(index) * layout.page_bytes(), 2 * overdraft(dir))?;
     }
     // The database's header has its length, if its two change counters agree.
-    let mut header = [0; 100];
     database.read_exact_at(&mut header, 0)?;
     if u32_at(&header, 24) == u32_at(&header, 92) && u32_at(&header, 28) > 0 {
         dir.volume.set_len(&database, u64::from(u32_at(&header, 28)) * layout.page_bytes())?;
     }
     dir.volume.sync_local(&database, Flush::Data)?;
-    remove(dir)?;
+    if is_damaged {
+        let place = std::fs::read_link(format!("/proc/self/fd/{}", dir.as_fd().as_raw_fd())).unwrap_or_default();
+        let kept = place.join(DAMAGED);
+        tracing::warn!(kept = %kept.display(), "a database's log is damaged and commits may be lost: check its data");
+        dir.volume.rename(dir, path(JOURNAL), dir, DAMAGED)?;
+    } else {
+        remove(dir)?;
+    }
     dir.volume.sync_local(dir, Flush::All)
+}
+
+/// Returns `None` if the file ends too soon.
+fn read(file: &File, buffer: &mut [u8], at: u64) -> io::Result<Option<()>> {
+    match file.read_exact_at(buffer, at) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+        read => read.map(Some),
+    }
 }
 
 /// Removes the log of a database that has been replaced or deleted.
@@ -276,17 +311,15 @@ pub(super) fn discard(dir: &Dir) -> io::Result<()> {
     open(dir)?.map_or(Ok(()), |_| remove(dir).and_then(|()| dir.volume.sync_local(dir, Flush::All)))
 }
 
-/// Opens the journal if it is a log.
-fn open(dir: &Dir) -> io::Result<Option<(File, Layout)>> {
+/// Opens the journal if it is a log, and returns it with its header.
+fn open(dir: &Dir) -> io::Result<Option<(File, [u8; 36])>> {
     let file = match open_regular(dir, JOURNAL, OFlags::RDONLY) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
     let mut header = [0; 36];
     let is_log = file.read_exact_at(&mut header, 0).is_ok() && header.ends_with(TAG);
-    let page_bytes = u32_at(&header, 24);
-    let is_valid = page_bytes.is_power_of_two() && (512..=65_536).contains(&page_bytes);
-    Ok((is_log && is_valid).then_some((file, Layout(page_bytes))))
+    Ok(is_log.then_some((file, header)))
 }
 
 fn remove(dir: &Dir) -> io::Result<()> {
