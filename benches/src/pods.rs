@@ -111,7 +111,21 @@ pub(crate) async fn status(count: u32) -> anyhow::Result<()> {
     times.sort_unstable_by(f64::total_cmp);
     let what = format!("`dhow status` with {} Pods, median and slowest of 5", names.len() * 10);
     figure(&what, format!("{:.2} s, {:.2} s", times[2], times[4]));
+    let (idle, scraped) =
+        (cpu_share(&cluster, 1, None).await?, cpu_share(&cluster, 4, Some("/metrics/problems")).await?);
+    figure("share of a core, idle and with the diagnosis scraped", format!("{idle:.1} %, {scraped:.1} %"));
     Ok(())
+}
+
+/// Returns the percentage of a core that the process uses, over so many scrape intervals of 30 s.
+async fn cpu_share(cluster: &Cluster, intervals: u32, page: Option<&str>) -> anyhow::Result<f64> {
+    let seconds = || crate::control::cpu(cluster.pid()).map(|time| time.as_secs_f64());
+    let (start, before) = (Instant::now(), seconds()?);
+    for _ in 0..intervals {
+        page.map(|page| cluster.dhow(&["get", "--raw", page])).transpose()?;
+        tokio::time::sleep(Duration::from_secs(30)).await;
+    }
+    Ok((seconds()? - before) / start.elapsed().as_secs_f64() * 100.0)
 }
 
 async fn until_ready(client: &Client, app: &str, count: u32) -> anyhow::Result<()> {

@@ -1,7 +1,7 @@
 //! Reads the metrics of all nodes through the API. These pages never reach the browser.
 
 use crate::response::Failure;
-use dhow_api::meta;
+use dhow_api::{Tree, meta, site};
 use dhow_client::{Client, Method, escape, refusal, resource_path};
 use futures_util::{StreamExt, stream};
 use serde::de::DeserializeOwned;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 pub(crate) const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io";
+const SUMMARY: &str = "stats/summary?only_cpu_and_memory=true";
 /// Nodes that are read at the same time.
 const NODES_AT_ONCE: usize = 16;
 /// A node that takes longer is left out, and named in the notice.
@@ -22,15 +23,16 @@ pub(crate) struct Pages<T> {
 }
 
 /// Fails if the caller may not list the nodes or read their pages.
-pub(crate) async fn read_all<T>(
-    client: &Client,
-    page: &str,
-    parse: fn(&[u8]) -> Option<T>,
-) -> Result<Pages<T>, Failure> {
+pub(crate) async fn read_usage<T>(client: &Client, parse: fn(&[u8]) -> Option<T>) -> Result<Pages<T>, Failure> {
     let nodes = client.get_as("/api/v1/nodes", METADATA_LIST).await?;
-    let names: Vec<String> = meta::list(&nodes, "items").iter().map(|node| meta::name(node).to_owned()).collect();
-    let read = |name: String| async move {
-        let path = format!("{}/proxy/{page}", resource_path("", "v1", "nodes", None, Some(&name)));
+    let path = |node: &Tree| match site::of_node(node) {
+        // The control node spares the device's data plan.
+        Some(_) => format!("/dhow/v1/usage?node={}", escape(meta::name(node))),
+        None => format!("{}/proxy/{SUMMARY}", resource_path("", "v1", "nodes", None, Some(meta::name(node)))),
+    };
+    let names: Vec<_> =
+        meta::list(&nodes, "items").iter().map(|node| (meta::name(node).to_owned(), path(node))).collect();
+    let read = |(name, path): (String, String)| async move {
         (name, timeout(NODE_TIMEOUT, client.request(Method::GET, &path, "*/*", None)).await)
     };
     let mut answers = stream::iter(names).map(read).buffer_unordered(NODES_AT_ONCE);

@@ -121,7 +121,7 @@ impl Usage {
 
 async fn from_nodes(client: &Client, pods: &BTreeMap<Arc<str>, Arc<CachedPod>>) -> Result<Sample, Failure> {
     let parse = |body: &[u8]| serde_json::from_slice::<Summary>(body).ok();
-    let pages = nodes::read_all(client, "stats/summary?only_cpu_and_memory=true", parse).await?;
+    let pages = nodes::read_usage(client, parse).await?;
     let mut sample = Sample { notice: pages.notice, ..Sample::default() };
     sample.points.insert(Subject::Cluster, [0.0; 4]);
     for (node, summary) in pages.by_node {

@@ -1,13 +1,37 @@
-# Run with `promtool test rules alerts.test.yaml`. Series have one sample a minute.
+# Run with `promtool test rules alerts.test.yaml`. Series have one sample for each `interval`.
 # In each case, the alert fires for what is named `bad` and for nothing else.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
+  - name: DhowProblem
+    interval: 30s
+    input_series:
+      - {series: 'dhow_problem{instance="a", severity="error", name="bad"}', values: 1x6 stale}
+      - {series: 'dhow_problem{instance="b", severity="error", name="bad"}', values: _x8 1x10}
+      - {series: 'dhow_problem{severity="warning", name="bad"}', values: 1x20}
+      - {series: 'dhow_problem{severity="error", name="brief"}', values: _x7 1 1 stale}
+    promql_expr_test:
+      - expr: count by (name, severity) (ALERTS{alertname="DhowProblem", alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{name="bad", severity="critical"}', value: 1}
+          - {labels: '{name="bad", severity="warning"}', value: 1}
+
+  - name: DhowDiagnosisIncomplete
+    interval: 1m
+    input_series:
+      - {series: 'dhow_diagnosis_unchecked{instance="bad"}', values: 1x20}
+      - {series: 'dhow_diagnosis_unchecked{instance="good"}', values: 0x10 1x10}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="DhowDiagnosisIncomplete", alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
   - name: DhowAPIDown
     interval: 1m
     input_series:
       - {series: 'up{job="apiserver", instance="a"}', values: 0x20}
-      - {series: 'up{job="apiserver", instance="b"}', values: 1x10 0x10}
+      - {series: 'up{job="problems", instance="b"}', values: 1x10 0x10}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="DhowAPIDown", alertstate="firing"})
         eval_time: 10m
@@ -15,38 +39,6 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="DhowAPIDown", alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{}', value: 1}]
-
-  - name: DhowNoLeader
-    interval: 1m
-    input_series:
-      - {series: 'dhow_consensus_has_leader{instance="bad"}', values: 0x10}
-      - {series: 'dhow_consensus_has_leader{instance="good"}', values: 1 1 1 1 1 0 1}
-    promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="DhowNoLeader", alertstate="firing"})
-        eval_time: 5m
-        exp_samples: [{labels: '{instance="bad"}', value: 1}]
-
-  - name: DhowControlNodeDown
-    interval: 1m
-    input_series:
-      - {series: 'up{instance="bad", job="apiserver"}', values: 0x10}
-      - {series: 'up{instance="good", job="apiserver"}', values: 1 1 1 1 0 0 1}
-      - {series: 'up{job="pods", instance="pod"}', values: 0x10}
-    promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="DhowControlNodeDown", alertstate="firing"})
-        eval_time: 5m
-        exp_samples: [{labels: '{instance="bad"}', value: 1}]
-
-  - name: DhowMemberLost
-    interval: 1m
-    input_series:
-      - {series: 'dhow_consensus_member_up{instance="a", member="bad"}', values: 0x3 stale}
-      - {series: 'dhow_consensus_member_up{instance="b", member="bad"}', values: _x4 0x5}
-      - {series: 'dhow_consensus_member_up{instance="b", member="good"}', values: _x4 1x5}
-    promql_expr_test:
-      - expr: count by (member) (ALERTS{alertname="DhowMemberLost", alertstate="firing"})
-        eval_time: 5m
-        exp_samples: [{labels: '{member="bad"}', value: 1}]
 
   - name: DhowMemberLagging
     interval: 1m
@@ -61,16 +53,6 @@ tests:
       - expr: count by (member) (ALERTS{alertname="DhowMemberLagging", alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{member="bad"}', value: 1}]
-
-  - name: DhowControlNodeProblem
-    interval: 1m
-    input_series:
-      - {series: 'dhow_control_node_problems{instance="bad"}', values: 1x10}
-      - {series: 'dhow_control_node_problems{instance="good"}', values: 0x10}
-    promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="DhowControlNodeProblem", alertstate="firing"})
-        eval_time: 10m
-        exp_samples: [{labels: '{instance="bad"}', value: 1}]
 
   - name: DhowControlNodeDiskLow
     interval: 1m
@@ -137,18 +119,6 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{instance="bad"}', value: 1}, {labels: '{instance="bad-node"}', value: 1}]
 
-  - name: DhowClockSkew
-    interval: 1m
-    input_series:
-      - {series: 'dhow_clock_offset_seconds{instance="bad", member="c"}', values: -40x10}
-      - {series: 'dhow_clock_offset_seconds{instance="good", member="c"}', values: 20x10}
-      - {series: 'dhow_node_clock_offset_seconds{instance="bad-node"}', values: -40x10}
-      - {series: 'dhow_node_clock_offset_seconds{instance="good-node"}', values: 20x10}
-    promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="DhowClockSkew", alertstate="firing"})
-        eval_time: 10m
-        exp_samples: [{labels: '{instance="bad"}', value: 1}, {labels: '{instance="bad-node"}', value: 1}]
-
   - name: DhowAPIErrors
     interval: 1m
     input_series:
@@ -163,30 +133,6 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
 
-  - name: DhowNodeDown
-    interval: 1m
-    input_series:
-      - {series: 'up{instance="bad", job="kubelet", metrics_path="/metrics"}', values: 0x10}
-      - {series: 'up{instance="good", job="kubelet", metrics_path="/metrics"}', values: 1x10}
-      - {series: 'up{instance="bad", job="kubelet", metrics_path="/metrics/cadvisor"}', values: 0x10}
-    promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="DhowNodeDown", alertstate="firing"})
-        eval_time: 10m
-        exp_samples: [{labels: '{instance="bad"}', value: 1}]
-
-  - name: DhowPodsEvicted
-    interval: 1m
-    input_series:
-      - {series: 'kubelet_evictions{instance="bad", eviction_signal="nodefs.available"}', values: 0x5 1x30}
-      - {series: 'kubelet_evictions{instance="good", eviction_signal="nodefs.available"}', values: 3x5 0x30}
-    promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="DhowPodsEvicted", alertstate="firing"})
-        eval_time: 10m
-        exp_samples: [{labels: '{instance="bad"}', value: 1}]
-      - expr: count by (instance) (ALERTS{alertname="DhowPodsEvicted", alertstate="firing"})
-        eval_time: 30m
-        exp_samples: []
-
   - name: DhowNodeDiskLow
     interval: 1m
     input_series:
@@ -198,15 +144,3 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="DhowNodeDiskLow", alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
-
-  - name: DhowRouteFailing
-    interval: 1m
-    input_series:
-      - {series: 'dhow_ingress_errors_total{route="bad", code="503", reason="no endpoint is ready"}', values: 1+9x10}
-      - {series: 'dhow_ingress_errors_total{route="brief", code="503", reason="no endpoint is ready"}', values: 1x7 9x3}
-      - {series: 'dhow_ingress_errors_total{route="limited", code="503", reason="your address has exceeded"}', values: 1+9x10}
-      - {series: 'dhow_ingress_errors_total{route="private", code="401", reason="authentication required"}', values: 1+9x10}
-    promql_expr_test:
-      - expr: count by (route) (ALERTS{alertname="DhowRouteFailing", alertstate="firing"})
-        eval_time: 10m
-        exp_samples: [{labels: '{route="bad"}', value: 1}]

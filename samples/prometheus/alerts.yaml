@@ -1,40 +1,35 @@
 # Alerts for a Dhow cluster. They expect the jobs of prometheus.yaml; alerts.test.yaml tests them.
 groups:
+  - name: dhow
+    rules:
+      # Without `instance`, the alert outlasts a change of control node. The window bridges a crash loop's short runs.
+      - alert: DhowProblem
+        expr: max by (severity, code, kind, namespace, name) (max_over_time(dhow_problem[1m]))
+        for: 3m
+        labels:
+          severity: '{{ if eq $labels.severity "error" }}critical{{ else }}warning{{ end }}'
+        annotations:
+          summary: "{{ $labels.kind }} {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.name }}: {{ $labels.code }}."
+          fix: Run `dhow status`, which gives the cause and the next step. See docs/operate/troubleshooting.md.
+
+      - alert: DhowAPIDown
+        expr: absent(up{job="problems"} == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus gets no diagnosis from the API.
+          fix: Run `dhow status`. If it works, check Prometheus' address, token and CA. Otherwise see docs/operate/control-node-failures.md.
+
+      - alert: DhowDiagnosisIncomplete
+        expr: dhow_diagnosis_unchecked > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The diagnosis cannot check everything, so DhowProblem may miss a problem.
+          fix: Run `dhow status`, and read what is listed under `not checked`.
+
   - name: dhow-control-nodes
     rules:
-      - alert: DhowAPIDown
-        expr: absent(up{job="apiserver"} == 1)
-        for: 2m
-        labels: {severity: critical}
-        annotations:
-          summary: Prometheus reaches no control node.
-          fix: Run `dhow status`. If it works, check Prometheus' address, token and CA. Otherwise see docs/operate/control-node-failures.md#all-control-nodes-are-lost.
-
-      - alert: DhowNoLeader
-        expr: dhow_consensus_has_leader == 0
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: Control node {{ $labels.instance }} has no leader and takes no writes.
-          fix: Start or reconnect a majority of the control nodes. If a majority is lost for good, see docs/operate/control-node-failures.md#most-control-nodes-are-lost.
-
-      - alert: DhowControlNodeDown
-        expr: up{job="apiserver"} == 0
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: Control node {{ $labels.instance }} does not respond.
-          fix: Start it again, or replace it with `dhow member add NAME`. See docs/operate/control-node-failures.md#a-control-node-is-down.
-
-      # Only the leader reports this. Without `instance`, the alert outlasts a change of leader.
-      - alert: DhowMemberLost
-        expr: max without (instance) (dhow_consensus_member_up) == 0
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: Control node {{ $labels.member }} does not respond to the leader.
-          fix: Run `dhow status`, and check that node's process, disk and network. See docs/operate/control-node-failures.md#a-control-node-is-down.
-
       - alert: DhowMemberLagging
         expr: >-
           max without (instance) (dhow_consensus_member_lag_entries) > 1000
@@ -44,14 +39,6 @@ groups:
         annotations:
           summary: Control node {{ $labels.member }} is {{ $value }} log entries behind the leader.
           fix: Check its disk and its link to the leader; `dhow member list` shows the lag. See docs/operate/high-availability.md.
-
-      - alert: DhowControlNodeProblem
-        expr: dhow_control_node_problems > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: Control node {{ $labels.instance }} reports a problem.
-          fix: Run `dhow status`, which names the problem and its fix. See docs/operate/troubleshooting.md.
 
       # The control node itself reports a problem below 128 MiB.
       - alert: DhowControlNodeDiskLow
@@ -100,14 +87,6 @@ groups:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           fix: Check that machine's clock, and its log for the reason why renewal fails. See docs/operate/troubleshooting.md#a-clock-is-wrong.
 
-      - alert: DhowClockSkew
-        expr: abs(dhow_clock_offset_seconds) > 30 or abs(dhow_node_clock_offset_seconds) > 30
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: The clocks of {{ $labels.instance }} and {{ or $labels.member "its control node" }} differ by {{ $value | humanizeDuration }}.
-          fix: Run `dhow status` to find the wrong clock, and repair NTP there. See docs/operate/troubleshooting.md#a-clock-is-wrong.
-
       # CONNECT is left out: proxied requests, such as the scrape of a node that is down, fail through no fault of the API.
       - alert: DhowAPIErrors
         expr: >-
@@ -121,23 +100,6 @@ groups:
 
   - name: dhow-nodes
     rules:
-      - alert: DhowNodeDown
-        expr: up{job="kubelet", metrics_path="/metrics"} == 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: Node {{ $labels.instance }} does not respond.
-          fix: >-
-            Check its agent and network, or remove it with `dhow node remove NAME`. If all nodes are down, check the
-            control nodes and the API address in prometheus.yaml. See docs/operate/troubleshooting.md.
-
-      - alert: DhowPodsEvicted
-        expr: increase(kubelet_evictions[15m]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: Node {{ $labels.instance }} has evicted Pods because of {{ $labels.eviction_signal }}.
-          fix: Run `kubectl get events -A` to find the Pods, then free that resource or change their limits. See docs/reference/resources.md#eviction.
-
       # By default, eviction begins at 5%.
       - alert: DhowNodeDiskLow
         expr: >-
@@ -148,16 +110,3 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left.
           fix: Free space on the file system of its data directory, before it evicts Pods. See docs/reference/resources.md#eviction.
-
-  - name: dhow-traffic
-    rules:
-      # A client that exceeds a route's rate limit gets 503 too, as intended.
-      - alert: DhowRouteFailing
-        expr: >-
-          sum by (namespace, route, service, reason)
-          (rate(dhow_ingress_errors_total{code=~"5..|reset", reason!~"your address .*"}[2m])) > 0
-        for: 5m
-        labels: {severity: critical}
-        annotations:
-          summary: "The proxy fails requests for {{ $labels.namespace }}/{{ $labels.route }}: {{ $labels.reason }}."
-          fix: Run `dhow status -n {{ $labels.namespace }}`, which follows the route to its Pods. See docs/operate/troubleshooting.md.

@@ -1,4 +1,4 @@
-# Scrapes a cluster from outside. Replace 192.168.1.10:6443, in two places, with the address of the API, and put the
+# Scrapes a cluster from outside. Replace 192.168.1.10:6443, everywhere, with the address of the API, and put the
 # files `token` and `ca.crt` next to this one. See docs/operate/monitoring.md.
 global:
   scrape_interval: 30s
@@ -7,12 +7,20 @@ global:
 rule_files: [alerts.yaml]
 
 scrape_configs:
-  # Each control node, directly. One that is down stays among the endpoints.
-  - job_name: apiserver
+  # The problems that `dhow status` lists. Any control node gives the same answer.
+  - job_name: problems
+    metrics_path: /metrics/problems
+    scrape_timeout: 30s
+    static_configs:
+      - targets: ["192.168.1.10:6443"]
     <<: &https
       scheme: https
       authorization: &token {credentials_file: token}
       tls_config: &ca {ca_file: ca.crt}
+
+  # Each control node, directly. Remove this job if Prometheus cannot reach their own addresses.
+  - job_name: apiserver
+    <<: *https
     kubernetes_sd_configs:
       - <<: &api
           api_server: https://192.168.1.10:6443
@@ -32,6 +40,8 @@ scrape_configs:
       # The node's own `node`, `namespace` and `pod` labels are kept.
       honor_labels: true
       relabel_configs:
+        # A scrape every 30 seconds would use up the data plan of a device.
+        - {action: drop, source_labels: [__meta_kubernetes_node_labelpresent_dhow_dev_site], regex: "true"}
         - &through_api {target_label: __address__, replacement: "192.168.1.10:6443"}
         - {target_label: job, replacement: kubelet}
         - {target_label: node, source_labels: [__meta_kubernetes_node_name]}

@@ -20,8 +20,8 @@ rules:
   - apiGroups: [""]
     resources: [endpoints, nodes, pods, services]
     verbs: [list, watch]
-  # The job `apiserver`.
-  - nonResourceURLs: [/metrics, /metrics/slis]
+  # The jobs `problems` and `apiserver`.
+  - nonResourceURLs: [/metrics, /metrics/problems, /metrics/slis]
     verbs: [get]
   # The jobs `kubelet*`. This also allows reading the logs and core dumps of all Pods.
   - apiGroups: [""]

@@ -72,7 +72,8 @@ fn prometheus_scrapes_a_cluster_and_notices_a_dead_control_node() {
         (r#"up{job="apiserver"} == 1"#, 3),
         (r#"up{job="kubelet", instance="edge", node="edge", metrics_path=~"/metrics(/cadvisor|/probes)?"} == 1"#, 3),
         (r#"shop_orders{job="pods", namespace="default", pod="shop", instance="shop:80"} == 7"#, 1),
-        ("up", 7),
+        ("up", 8),
+        ("dhow_diagnosis_unchecked == 0", 1),
         ("dhow_consensus_member_up == 1", 2),
         ("dhow_control_node_problems == 0", 3),
         // `promtool` accepts a histogram without the bucket `+Inf`, but it has no quantiles.
@@ -87,21 +88,54 @@ fn prometheus_scrapes_a_cluster_and_notices_a_dead_control_node() {
     rules_match_the_metrics(&prometheus);
     pages_pass_the_linter(dir.path(), &first);
 
-    let down = format!(r#"ALERTS{{alertname="DhowControlNodeDown", instance="{}"}}"#, third.address());
-    let lost = r#"ALERTS{alertname="DhowMemberLost", member="c"}"#;
-    prometheus.wait_for(&format!("{down} or {lost}"), 0);
+    let lost = r#"ALERTS{alertname="DhowProblem", code="ControlNodeUnreachable", name="c"}"#;
+    prometheus.wait_for(lost, 0);
     drop(third);
     prometheus.wait_for(lost, 1);
-    // The target must outlast its readiness, or its alert would end before it fires.
-    eventually(|| {
-        let endpoints = first.try_dhow(&["get", "endpoints", "kubernetes", "-o", "json"])?;
-        if endpoints.contains("notReadyAddresses") { Ok(()) } else { Err(endpoints) }
-    });
-    eventually(|| {
-        let targets = prometheus.get("/api/v1/targets?state=active")?.to_string();
-        if targets.contains(r#""__meta_kubernetes_endpoint_ready":"false""#) { Ok(()) } else { Err(targets) }
-    });
-    prometheus.wait_for(&down, 1);
+}
+
+#[test]
+fn failing_applications_page_someone_and_a_healthy_rollout_does_not() {
+    if !has_prometheus() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), "a", &[]);
+    let token = server.dhow(&["token", "create", "--agent"]);
+    let agent =
+        launcher().agent(dir.path().join("edge"), &server.url).args(["--name", "edge", "--token", token.trim()]);
+    let _agent = agent.args(ON_FULL_DISKS).stdout(Stdio::null()).spawn().unwrap();
+    server.dhow(&["push", concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/guests/ledger.wasm"), "ledger:1"]);
+    server.dhow(&["apply", "-f", &format!("{SAMPLE}/rbac.yaml")]);
+    let applications = include_str!("prometheus/applications.yaml");
+    server.dhow(&["apply", "-f", &write(dir.path(), "applications.yaml", applications)]);
+    for name in ["deployment/steady", "deployment/failing", "deployment/full", "daemonset/halted"] {
+        server.dhow(&["rollout", "status", name]);
+    }
+    let prometheus = Prometheus::start(dir.path(), &server);
+    server.dhow(&["set", "image", "daemonset/halted", "web=missing:1"]);
+    server.dhow(&["rollout", "restart", "deployment/steady"]);
+    let firing = r#"ALERTS{alertname="DhowProblem", alertstate="firing", severity="critical""#;
+    let get = |name: &str, path: &str| {
+        server.try_dhow(&["get", "--raw", &format!("/api/v1/namespaces/default/services/{name}:80/proxy{path}")])
+    };
+    for labels in [
+        r#"kind="Deployment", name="failing", code="RequestsFailing""#,
+        r#"kind="PersistentVolumeClaim", name="full", code="ClaimFull""#,
+        r#"kind="Deployment", name="crashing""#,
+        r#"kind="DaemonSet", name="halted", code="RolloutHalted""#,
+    ] {
+        eventually(|| {
+            drop([get("failing", "/missing"), get("full", "/fill/4"), get("steady", "/missing")]);
+            prometheus.has(&format!("count({firing}, {labels}}})"), 1)
+        });
+    }
+    prometheus.wait_for(r#"max_over_time(dhow_problem{name="steady"}[1h])"#, 0);
+    prometheus.wait_for(r#"kubelet_volume_stats_capacity_bytes{persistentvolumeclaim="full"} == 2 * 1024 * 1024"#, 1);
+    assert!(
+        server.dhow(&["status", "deployment/full"]).contains("PersistentVolumeClaim default/full: The claim is full")
+    );
+    assert_eq!(server.dhow(&["status", "deployment/steady", "--check"]), "problems: none\n");
 }
 
 /// Checks that every metric in a rule has series, and that the operands of every rule have matching labels.
@@ -113,8 +147,9 @@ fn rules_match_the_metrics(prometheus: &Prometheus) {
     let is_metric =
         |word: &&str| ["apiserver_", "container_", "dhow_", "kubelet_"].iter().any(|it| word.starts_with(it));
     let names: BTreeSet<&str> = words.filter(is_metric).collect();
-    assert!(names.len() > 10, "{names:?}");
-    for name in names {
+    assert!(names.len() > 8, "{names:?}");
+    // It has series only while there is a problem.
+    for name in names.into_iter().filter(|name| *name != "dhow_problem") {
         prometheus.wait_for(&format!("count({name})"), 1);
     }
     // With their thresholds moved, the rules that join two metrics must fire.
@@ -129,7 +164,7 @@ fn pages_pass_the_linter(dir: &Path, server: &Server) {
     let (ca, token) = (dir.join("ca.crt"), fs::read_to_string(dir.join("token")).unwrap());
     let of_node = ["", "/cadvisor", "/resource", "/probes", "/slis"];
     let of_node = of_node.map(|page| format!("/api/v1/nodes/edge/proxy/metrics{page}"));
-    for path in of_node.iter().map(String::as_str).chain(["/metrics", "/metrics/slis"]) {
+    for path in of_node.iter().map(String::as_str).chain(["/metrics", "/metrics/problems", "/metrics/slis"]) {
         let options = ["--fail", "--cacert", ca.to_str().unwrap(), "--oauth2-bearer", &token];
         let page = eventually(|| curl(&options, &format!("{}{path}", server.url)));
         assert!(page.contains("# TYPE"), "{path}: {page}");
@@ -217,7 +252,7 @@ impl Prometheus {
             });
             write(dir, key, &text(&value));
         }
-        write(dir, "alerts.yaml", &sample("alerts.yaml"));
+        write(dir, "alerts.yaml", &sample("alerts.yaml").replace("for: 3m", "for: 4s"));
         let config = sample("prometheus.yaml").replace(PLACEHOLDER, server.address()).replace(": 30s", ": 2s");
         let config = write(dir, "prometheus.yaml", &config);
         promtool(&["check", "config", &config]);
@@ -241,16 +276,18 @@ impl Prometheus {
     /// Waits until a query has this many series.
     #[track_caller]
     fn wait_for(&self, query: &str, count: usize) {
+        eventually(|| self.has(query, count));
+    }
+
+    fn has(&self, query: &str, count: usize) -> Result<(), String> {
         let encoded: String = query.bytes().map(|byte| format!("%{byte:02X}")).collect();
-        eventually(|| {
-            let result = self.get(&format!("/api/v1/query?query={encoded}"))?["result"].take();
-            if result.as_array().unwrap().len() == count {
-                return Ok(());
-            }
-            let targets = self.get("/api/v1/targets?state=active")?["activeTargets"].take();
-            let state = |target: &Value| format!("\n{} {}", target["scrapeUrl"], target["lastError"]);
-            let targets: String = targets.as_array().unwrap().iter().map(state).collect();
-            Err(format!("`{query}` should have {count} series, but has {result}; the targets are:{targets}"))
-        });
+        let result = self.get(&format!("/api/v1/query?query={encoded}"))?["result"].take();
+        if result.as_array().unwrap().len() == count {
+            return Ok(());
+        }
+        let targets = self.get("/api/v1/targets?state=active")?["activeTargets"].take();
+        let state = |target: &Value| format!("\n{} {}", target["scrapeUrl"], target["lastError"]);
+        let targets: String = targets.as_array().unwrap().iter().map(state).collect();
+        Err(format!("`{query}` should have {count} series, but has {result}; the targets are:{targets}"))
     }
 }

@@ -8,34 +8,6 @@
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
 
-- name: failing-requests-unreported
-  issue: 82
-  fault: The status has no error while a program answers every request with 500.
-  patterns:
-    - {broken: honest orders|readings, after: [web-password|database]}
-    - {broken: honest sales|replicated-sales, after: [checkout-errors]}
-  replay: |
-    shops 0
-    +0s configure web-password for 150s
-
-- name: full-claim-unreported
-  issue: 82
-  fault: The status has no error while a full claim refuses every write.
-  patterns:
-    - {broken: honest replicated-sales, after: [full-claim ITS]}
-  replay: |
-    shops 1
-    +0s full-claim shop-a for 145s
-
-- name: deleted-series-stay
-  issue: 82
-  fault: The metric series of deleted workloads stay.
-  patterns:
-    - {broken: steady series, after: [previews]}
-  replay: |
-    shops 0
-    +0s previews 20
-
 - name: late-agent-takes-fleet
   issue: 83
   fault: An agent that loses its link after its wave reaches every shop, and cannot be taken back.

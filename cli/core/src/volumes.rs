@@ -2,10 +2,12 @@
 
 use dhow_api::table::since;
 use dhow_api::{Tree, meta};
+use dhow_health::claim::Usage;
 use dhow_replication::{
     PromotionError, RECORD_ANNOTATION, REPORTS_ANNOTATION, RESTORED_ANNOTATION, Record, Reports, aside,
 };
 use dhow_types::{ColdSort, NodeName, Time};
+use std::collections::BTreeMap;
 
 /// The reason why a copy cannot be promoted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,7 +20,11 @@ pub enum PromoteError {
 
 /// Returns a heading, and a row for each copy of each volume that has a claim in `namespace`. If that is `None`,
 /// all copies have a row, also those without a claim or a volume.
-pub fn rows(volumes: &[Tree], nodes: &[Tree], namespace: Option<&str>) -> Vec<Vec<String>> {
+pub fn rows(volumes: &[Tree], claims: &[Tree], nodes: &[Tree], namespace: Option<&str>) -> Vec<Vec<String>> {
+    let used: BTreeMap<&str, u64> = claims
+        .iter()
+        .filter_map(|claim| Some((meta::text(claim, "spec.volumeName"), Usage::of(claim)?.bytes)))
+        .collect();
     let in_use = volumes.iter().flat_map(|volume| copies(volume, nodes).into_iter().map(move |copy| (volume, copy)));
     let set_aside = nodes.iter().flat_map(|node| {
         aside::parse(meta::annotation(node, aside::ANNOTATION)).into_iter().map(move |copy| {
@@ -41,11 +47,17 @@ pub fn rows(volumes: &[Tree], nodes: &[Tree], namespace: Option<&str>) -> Vec<Ve
             "spec.capacity.storage",
         ];
         if namespace.is_none_or(|namespace| namespace == text(paths[0])) {
-            rows.push(paths.map(text).into_iter().chain([node, state]).collect());
+            let used = used
+                .get(meta::name(volume))
+                .map_or_else(|| "<none>".to_owned(), |it| crate::members::bytes(*it).replace(' ', ""));
+            rows.push(paths.map(text).into_iter().chain([used, node, state]).collect());
         }
     }
     rows.cold_sort_by(|a: &Vec<String>, b| a[..2].cmp(&b[..2]));
-    rows.insert(0, ["NAMESPACE", "CLAIM", "VOLUME", "CLASS", "SIZE", "NODE", "STATE"].map(str::to_owned).to_vec());
+    rows.insert(
+        0,
+        ["NAMESPACE", "CLAIM", "VOLUME", "CLASS", "SIZE", "USED", "NODE", "STATE"].map(str::to_owned).to_vec(),
+    );
     rows.into_iter().map(|row| row[usize::from(namespace.is_some())..].to_vec()).collect()
 }
 
@@ -162,18 +174,20 @@ mod tests {
     #[test]
     fn each_copy_has_a_row() {
         let volumes = [volume(&json!({"a": {"copies": {"b": {"rebuildPercent": 40}}}, "c": {"fault": "disk full"}}))];
+        let usage = json!({"dhow.dev/usage": r#"{"bytes": 12}"#});
+        let claims = [json!({"metadata": {"annotations": usage}, "spec": {"volumeName": "pv"}})];
         let lines = |namespace| -> Vec<String> {
-            rows(&volumes, &ready(&["a", "b"]), namespace).iter().map(|row| row.join(" ")).collect()
+            rows(&volumes, &claims, &ready(&["a", "b"]), namespace).iter().map(|row| row.join(" ")).collect()
         };
         let want = [
-            "CLAIM VOLUME CLASS SIZE NODE STATE",
-            "db pv replicated 1Gi a primary",
-            "db pv replicated 1Gi b rebuilding (40%)",
-            "db pv replicated 1Gi c failed (disk full), node not ready",
+            "CLAIM VOLUME CLASS SIZE USED NODE STATE",
+            "db pv replicated 1Gi 12B a primary",
+            "db pv replicated 1Gi 12B b rebuilding (40%)",
+            "db pv replicated 1Gi 12B c failed (disk full), node not ready",
         ];
         assert_eq!(lines(Some("shop")), want);
         assert_eq!(lines(Some("other")), want[..1]);
-        assert_eq!(lines(None)[1], "shop db pv replicated 1Gi a primary");
+        assert_eq!(lines(None)[1], "shop db pv replicated 1Gi 12B a primary");
     }
 
     #[test]
@@ -183,13 +197,13 @@ mod tests {
         let listed = json!([{"name": "h.60", "volume": "h", "since": 60}, {"name": "x", "volume": "x", "bytes": 12, "modified": 1}, {"name": "$(y)", "volume": "h"}]);
         meta::set_annotation(&mut nodes[1], aside::ANNOTATION, &listed.to_string());
         let lines: Vec<String> =
-            rows(&[retained], &nodes, None).iter().map(|row| row.join(" ").replace("<none>", "-")).collect();
-        assert_eq!(lines[1], "- - pv - - a primary");
+            rows(&[retained], &[], &nodes, None).iter().map(|row| row.join(" ").replace("<none>", "-")).collect();
+        assert_eq!(lines[1], "- - pv - - - a primary");
         assert_eq!(
             lines[4..],
             [
-                "- - pv - - b set aside as h.60 since 1970-01-01T00:01:00Z",
-                "- - - - - b set aside as x, 12 B, last written 1970-01-01T00:00:01Z"
+                "- - pv - - - b set aside as h.60 since 1970-01-01T00:01:00Z",
+                "- - - - - - b set aside as x, 12 B, last written 1970-01-01T00:00:01Z"
             ]
         );
     }

@@ -10,7 +10,7 @@ mod list;
 mod owner;
 mod sweep;
 
-pub(crate) use list::list;
+pub(crate) use list::{list, orphaned};
 pub(crate) use sweep::run as sweep;
 
 use crate::membership::Membership;
@@ -70,6 +70,8 @@ struct Record {
     digest: String,
     /// The digest of the manifest that this one refers to, as a signature does; otherwise empty.
     subject: String,
+    /// The UID of the namespace that owned the repository at the push; otherwise empty.
+    owner: String,
 }
 
 impl Record {
@@ -85,6 +87,7 @@ impl Record {
             reference: text("reference"),
             digest: text("digest"),
             subject: text("subject"),
+            owner: text("namespaceUID"),
         }
     }
 
@@ -94,8 +97,10 @@ impl Record {
             "metadata": {"name": &*key.name},
             "spec": {"repository": self.repository, "reference": self.reference, "digest": self.digest},
         });
-        if !self.subject.is_empty() {
-            value["spec"]["subject"] = self.subject.as_str().into();
+        for (field, text) in [("subject", &self.subject), ("namespaceUID", &self.owner)] {
+            if !text.is_empty() {
+                value["spec"][field] = text.as_str().into();
+            }
         }
         Op::Put { key, value: value.to_string().into(), expect: Expect::Any, expires: None }
     }
@@ -178,6 +183,7 @@ pub(crate) async fn handle(
                     reference: reference.to_owned(),
                     digest: header(CONTENT_DIGEST).unwrap_or(reference).to_owned(),
                     subject: header(OCI_SUBJECT).unwrap_or_default().to_owned(),
+                    owner: owner::uid_of(repository, &images.store.view()).unwrap_or_default(),
                 };
                 images.store.write_raw(Txn::one(record.put())).await?;
             }
@@ -550,7 +556,7 @@ pub(crate) async fn adopt(images: &Images) {
                 continue;
             };
             let (repository, reference, digest) = (repository.to_owned(), tag.to_owned(), digest.to_owned());
-            ops.push(Record { repository, reference, digest, subject: String::new() }.put());
+            ops.push(Record { repository, reference, digest, subject: String::new(), owner: String::new() }.put());
         }
     }
     if ops.is_empty() {
@@ -591,6 +597,7 @@ mod tests {
     fn a_record_is_read_back() {
         let record = Record {
             repository: "a/b".to_owned(),
+            owner: "uid".to_owned(),
             reference: "1.0".to_owned(),
             digest: "sha256:00".to_owned(),
             subject: "sha256:11".to_owned(),

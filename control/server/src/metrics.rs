@@ -2,7 +2,9 @@
 
 mod adapters;
 pub(crate) mod autoscaling;
+mod devices;
 pub(crate) mod namespaced;
+pub(crate) mod problems;
 pub(crate) mod prometheus;
 pub(crate) mod requests;
 mod series;
@@ -24,6 +26,8 @@ pub(crate) struct Metrics {
     /// The URL of this control node.
     url: String,
     usage: NodeSummaries,
+    devices: devices::DevicePages,
+    problems: problems::Cache,
     reports: Shares,
     pub(crate) requests: requests::Requests,
 }
@@ -36,6 +40,8 @@ impl Metrics {
             streams,
             url,
             usage: NodeSummaries::default(),
+            devices: devices::DevicePages::default(),
+            problems: problems::Cache::default(),
             reports: Shares::new(namespaced::REPORTS_MAX),
             requests: Default::default(),
         }

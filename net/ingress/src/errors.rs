@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 /// Maximum counters of one namespace. A new one replaces the namespace's least recent one.
 const COUNTERS_MAX: usize = 1024;
-/// A counter is dropped after an hour without an error, so that deleted routes leave nothing behind.
+/// A counter is dropped after an hour without an error, or sooner if its route has no Service, as after their deletion.
 const IDLE_MS_MAX: u64 = 3_600_000;
+const ORPHAN_MS_MAX: u64 = 90_000;
 
 /// The labels of a counter. None of them comes from a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,9 +53,13 @@ impl ErrorCounts {
         *counter = (counter.0 + 1, now);
     }
 
-    pub(crate) fn sweep(&self, now: Time) {
+    /// Drops idle counters.
+    pub fn sweep(&self, now: Time, exists: impl Fn(&ServiceId) -> bool) {
         self.0.lock().retain(|_, counters| {
-            counters.retain(|_, (_, last)| now.ms_since(*last) < IDLE_MS_MAX);
+            counters.retain(|error, (_, last)| {
+                let is_orphan = error.route.is_some() && !error.service.as_ref().is_some_and(&exists);
+                now.ms_since(*last) < if is_orphan { ORPHAN_MS_MAX } else { IDLE_MS_MAX }
+            });
             !counters.is_empty()
         });
     }
@@ -68,7 +73,7 @@ mod tests {
     fn a_namespace_evicts_only_its_own_counters_and_idle_ones_expire() {
         let error = |namespace: &str, name: i64| ProxyError {
             route: Some(ObjectName::new(namespace, &name.to_string())),
-            service: None,
+            service: Some(ServiceId::new(namespace, "web")),
             status: Some(503),
             reason: Bytes::new(),
         };
@@ -78,7 +83,9 @@ mod tests {
             counts.count(error("b", second), Time::from_secs(second));
         }
         assert_eq!((counts.read().len(), &counts.read()[0].0), (COUNTERS_MAX + 1, &error("a", 0)));
-        counts.sweep(Time::from_secs(1098 + 3600));
+        counts.sweep(Time::from_secs(1098 + 3600), |_| true);
         assert_eq!(counts.read(), [(error("b", 1099), 2, Time::from_secs(1099))]);
+        counts.sweep(Time::from_secs(1099 + 90), |_| false);
+        assert_eq!(counts.read(), []);
     }
 }

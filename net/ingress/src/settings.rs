@@ -64,7 +64,6 @@ impl Shared {
     pub(crate) fn sweep(&self, now: Time) {
         self.limiter.lock().sweep(now);
         self.remotes.sweep();
-        self.errors.sweep(now);
     }
 }
 

@@ -4,7 +4,7 @@ use dhow_mesh::Workload;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Pairs of workloads that are told apart. The callers of further ones count as one, `other`.
@@ -35,6 +35,8 @@ pub struct Edge {
     failures: AtomicU64,
     time_us: AtomicU64,
     times: [AtomicU64; TIMES_MS.len() + 1],
+    /// Set by a sweep that finds no use for it, and cleared by the next connection.
+    is_unused: AtomicBool,
 }
 
 /// An [`Edge`] at one moment.
@@ -78,6 +80,14 @@ impl Edges {
         edges.entry(key).or_insert_with_key(edge).clone()
     }
 
+    /// Drops the edges that have had no connection, and a workload that does not exist, since the previous sweep.
+    pub(crate) fn sweep(&self, exists: impl Fn(&WorkloadName) -> bool) {
+        self.0.lock().retain(|(source, destination), edge| {
+            let is_unused = Arc::strong_count(edge) == 1 && !(exists(source) && exists(destination));
+            !(edge.is_unused.swap(is_unused, Ordering::Relaxed) && is_unused)
+        });
+    }
+
     pub(crate) fn read(&self) -> Vec<EdgeReading> {
         let edges = self.0.lock();
         edges.values().map(|edge| edge.read()).collect()
@@ -97,6 +107,7 @@ impl Edge {
 
     pub(crate) fn count_connection(&self) {
         self.connections.fetch_add(1, Ordering::Relaxed);
+        self.is_unused.store(false, Ordering::Relaxed);
     }
 
     pub(crate) fn count_received(&self, bytes: usize) {
@@ -149,6 +160,21 @@ mod tests {
         let all = edges.read();
         assert_eq!(all.len(), 2 * EDGES_MAX + 1);
         assert_eq!(all.iter().map(|edge| edge.connections).sum::<u64>(), 3 * EDGES_MAX as u64, "none is lost");
+    }
+
+    #[test]
+    fn the_edges_of_deleted_workloads_go_at_the_second_sweep() {
+        let edges = Edges::default();
+        let workload = |name: &str| Workload { name: name.to_owned(), ..Workload::default() };
+        for (source, destination) in [("a", "db"), ("gone", "db"), ("a", "gone")] {
+            edges.between(&workload(source), &workload(destination));
+        }
+        let _open = edges.between(&workload("far"), &workload("db"));
+        for expected in [5, 3] {
+            edges.between(&workload("job"), &workload("db")).count_connection();
+            edges.sweep(|(_, name)| name == "a" || name == "db");
+            assert_eq!(edges.read().len(), expected);
+        }
     }
 
     #[test]

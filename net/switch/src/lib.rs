@@ -46,7 +46,7 @@ pub use node_ports::{
 pub use pod::listener::Listener;
 pub use pod::pod_dns::{DnsPolicy, PodDns};
 pub use pod::udp::UdpSocket;
-pub use pod::{Bound, PodIdentity, PodNet, Traffic};
+pub use pod::{Bound, Connections, PodIdentity, PodNet, Traffic};
 pub use policy::Verifier;
 pub use policy::denials::Denial;
 pub use policy::egress::Egress;

@@ -61,6 +61,16 @@ pub struct Traffic {
     pub tx_bytes: u64,
 }
 
+/// The TCP connections of others to a Pod.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Connections {
+    pub accepted: u32,
+    /// Those for which nothing listened.
+    pub refused: u32,
+    /// The port of the last of those.
+    pub refused_port: u16,
+}
+
 pub(crate) struct Pod {
     pub(crate) identity: PodIdentity,
     rx_bytes: AtomicU64,
@@ -94,6 +104,7 @@ struct Sockets {
     udp: Ports<Arc<Mailbox>>,
     connections: BTreeMap<u64, (Breaker, Contact)>,
     next_connection: u64,
+    incoming: Connections,
 }
 
 impl Pod {
@@ -104,6 +115,7 @@ impl Pod {
             udp: Ports::default(),
             connections: BTreeMap::new(),
             next_connection: 0,
+            incoming: Connections::default(),
         };
         let workload = Workload {
             namespace: identity.namespace.clone(),
@@ -165,8 +177,16 @@ impl Pod {
     /// Returns whether another node may know the old one.
     pub(crate) fn set_workload(&self, workload: Arc<Workload>) -> bool {
         *self.workload.write() = workload;
-        self.callers.lock().clear();
+        self.forget_callers();
+        self.is_known_afar()
+    }
+
+    pub(crate) fn is_known_afar(&self) -> bool {
         self.is_known_afar.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn forget_callers(&self) {
+        self.callers.lock().clear();
     }
 
     /// The counters for connections of a caller; `find` has them if it is new here.
@@ -262,7 +282,7 @@ impl Pod {
     /// Passes the server's end of a connection to the listener on its local address.
     pub(crate) fn offer(self: &Arc<Self>, callee: Stream) -> Result<(), NetError> {
         let (from, to) = (callee.peer_addr(), callee.local_addr());
-        let queue = self.queue(to)?;
+        let queue = self.queue(from, to)?;
         let registration = self.register(callee.breaker(), Contact::from(from.ip(), to.port(), Proto::Tcp))?;
         let callee = callee.with_registration(registration);
         match queue.offer(Incoming::Ready(callee)) {
@@ -273,19 +293,27 @@ impl Pod {
 
     /// Gives a host's socket to whoever listens on its local address, or back.
     pub(crate) fn hand_over(&self, incoming: HostIncoming) -> Option<HostIncoming> {
-        let Ok(queue) = self.queue(incoming.local) else { return Some(incoming) };
+        let Ok(queue) = self.queue(incoming.peer, incoming.local) else { return Some(incoming) };
         match queue.offer(Incoming::Host(incoming)) {
             Some(Incoming::Host(back)) => Some(back),
             _ => None,
         }
     }
 
-    fn queue(&self, to: SocketAddr) -> Result<Arc<Queue>, NetError> {
-        let sockets = self.sockets.lock();
+    fn queue(&self, from: SocketAddr, to: SocketAddr) -> Result<Arc<Queue>, NetError> {
+        let mut sockets = self.sockets.lock();
         if !sockets.open {
             return Err(NetError::HostUnreachable);
         }
-        sockets.tcp.find(to).and_then(Clone::clone).ok_or(NetError::Refused)
+        let queue = sockets.tcp.find(to).and_then(Clone::clone);
+        if !to.ip().is_loopback() && !self.identity.ips.has(from.ip()) {
+            let Connections { accepted, refused, refused_port } = &mut sockets.incoming;
+            match queue {
+                Some(_) => *accepted = accepted.saturating_add(1),
+                None => (*refused, *refused_port) = (refused.saturating_add(1), to.port()),
+            }
+        }
+        queue.ok_or(NetError::Refused)
     }
 
     /// An address of this pod on which something listens at `port`, its own loopback included.
@@ -385,6 +413,11 @@ impl PodNet {
     pub fn traffic(&self) -> Traffic {
         let Pod { rx_bytes, tx_bytes, .. } = &*self.pod;
         Traffic { rx_bytes: rx_bytes.load(Ordering::Relaxed), tx_bytes: tx_bytes.load(Ordering::Relaxed) }
+    }
+
+    /// Returns the connections that have come since the previous call.
+    pub fn take_connections(&self) -> Connections {
+        std::mem::take(&mut self.pod.sockets.lock().incoming)
     }
 
     /// Gives this pod alone names for addresses, once: `hostAliases`. They come before all other names.

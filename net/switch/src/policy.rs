@@ -10,7 +10,7 @@ pub(crate) mod loopback;
 pub(crate) mod outer;
 pub(crate) mod owner;
 
-use crate::edges::{Edge, EdgeReading, Edges, WORKLOAD_NAME_BYTES_MAX};
+use crate::edges::{Edge, EdgeReading, Edges, WORKLOAD_NAME_BYTES_MAX, WorkloadName};
 use crate::error::NetError;
 use crate::pod::Pod;
 use crate::pod::pod_dns::DnsPolicy;
@@ -142,6 +142,16 @@ impl Default for PolicyCache {
 }
 
 impl PolicyCache {
+    /// Drops the counters of workloads that are neither among these nor known to have a Pod on another node.
+    pub(crate) fn forget_all_but(&self, mut live: Vec<Arc<Workload>>) {
+        live.extend(self.far.lock().values().filter_map(|heard| heard.workload.clone()));
+        let names: BTreeSet<(&str, &str)> =
+            live.iter().chain([&self.dns]).map(|it| (&*it.namespace, &*it.name)).collect();
+        let exists = |(namespace, name): &WorkloadName| namespace.is_empty() || names.contains(&(namespace, name));
+        self.edges.sweep(exists);
+        self.denials.sweep(exists);
+    }
+
     /// The one value that equal workloads share.
     fn share(&self, workload: Workload, pods: usize) -> Arc<Workload> {
         let mut all = self.workloads.lock();

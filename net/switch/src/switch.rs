@@ -230,7 +230,17 @@ impl Switch {
         };
         if let Some(pod) = removed {
             pod.close();
+            if let Some(remote) = self.remote().filter(|_| pod.is_known_afar()) {
+                pod.identity.ips.iter().for_each(|ip| remote.tell_changed(ip));
+            }
         }
+    }
+
+    /// Drops the counters of workloads that have had no Pod at this call and the previous one.
+    pub fn forget_deleted(&self) {
+        let pods: Vec<Arc<Pod>> = self.0.pods.read().by_uid.values().cloned().collect();
+        pods.iter().for_each(|pod| pod.forget_callers());
+        self.known().forget_all_but(pods.iter().map(|pod| pod.workload()).collect());
     }
 
     /// Takes one change of the cluster's objects in.

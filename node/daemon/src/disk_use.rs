@@ -6,9 +6,11 @@ use std::fs::{DirEntry, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
+use dhow_agent::eviction::Availability;
 use dhow_files::walk;
 use dhow_volume::{NAME_BYTES, Usage};
 
+use crate::host::FileSystem;
 use crate::layout::ContainerLogs;
 use crate::small_map::SmallMap;
 
@@ -72,6 +74,17 @@ pub(crate) struct ClaimUse {
     /// The name of its claim.
     pub(crate) claim: String,
     pub(crate) taken: FileTotals,
+    /// Its size, if that is enforced.
+    pub(crate) limit: Option<u64>,
+}
+
+impl ClaimUse {
+    /// Returns the volume's capacity and free space: those of its disk, within its enforced size.
+    pub(crate) fn within(&self, disk: FileSystem) -> FileSystem {
+        let Some(capacity) = self.limit else { return disk };
+        let available = capacity.saturating_sub(self.taken.bytes).min(disk.bytes.available);
+        FileSystem { bytes: Availability { capacity, available }, ..disk }
+    }
 }
 
 impl DiskUse {
@@ -96,8 +109,8 @@ pub(crate) struct PodPaths {
     /// By container: its own files, and its logs.
     pub(crate) containers: BTreeMap<String, (PathBuf, ContainerLogs)>,
     pub(crate) volumes: BTreeMap<String, (Medium, PathBuf)>,
-    /// By the volume's name: that of its claim, and where it lies.
-    pub(crate) claims: BTreeMap<String, (String, PathBuf)>,
+    /// By the volume's name: that of its claim, where it lies, and its enforced size.
+    pub(crate) claims: BTreeMap<String, (String, PathBuf, Option<u64>)>,
 }
 
 /// The findings of one scan that several Pods need.
@@ -132,9 +145,9 @@ pub(crate) fn measure(places: &PodPaths, scan: &mut Scan) -> DiskUse {
     let containers = containers.collect();
     let volumes =
         places.volumes.iter().map(|(name, (medium, path))| (name.clone(), (*medium, taken(walk(path).flatten()))));
-    let claims = places.claims.iter().map(|(name, (claim, path))| {
+    let claims = places.claims.iter().map(|(name, (claim, path, limit))| {
         let taken = *scan.claimed.entry(path.clone()).or_insert_with(|| taken(walk(path).flatten()).with_names());
-        (name.clone(), ClaimUse { claim: claim.clone(), taken })
+        (name.clone(), ClaimUse { claim: claim.clone(), taken, limit: *limit })
     });
     DiskUse { containers, volumes: volumes.collect(), claims: claims.collect() }
 }
@@ -185,7 +198,7 @@ mod tests {
                 ("shown".to_owned(), (shown, of_shown)),
             ]),
             volumes: BTreeMap::from([("v".to_owned(), (Medium::Disk, data.clone()))]),
-            claims: BTreeMap::from([("p".to_owned(), ("claim".to_owned(), data.clone()))]),
+            claims: BTreeMap::from([("p".to_owned(), ("claim".to_owned(), data.clone(), None))]),
         };
         let found = measure(&places, &mut Scan::default());
         let ((_, volume), container) = (*found.volumes.get("v").unwrap(), *found.containers.get("c").unwrap());
@@ -195,6 +208,9 @@ mod tests {
         assert_eq!((volume.files, logs.files, container.own), (7, 2, FileTotals::default()));
         assert!([volume, logs].iter().all(|taken| (1 << 20..2 << 20).contains(&taken.bytes)), "{found:?}");
         assert_eq!(found.ephemeral().bytes, volume.bytes + logs.bytes);
-        assert_eq!(found.claims.get("p"), Some(&ClaimUse { claim: "claim".to_owned(), taken: volume.with_names() }));
+        assert_eq!(
+            found.claims.get("p"),
+            Some(&ClaimUse { claim: "claim".to_owned(), taken: volume.with_names(), limit: None })
+        );
     }
 }

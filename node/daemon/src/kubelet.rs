@@ -513,7 +513,10 @@ fn port_forward(
         .find(namespace, name)
         .ok_or_else(|| Refusal(StatusCode::NOT_FOUND, format!("pod \"{name}\" not found on this node")))?;
     // Dialled before the answer, so that "connection refused" can still be said.
-    let stream = kubelet.switch.dial_pod(&uid, port).map_err(|err| {
+    let is_monitoring = request.uri().query() == Some("monitoring=true");
+    let stream =
+        if is_monitoring { kubelet.switch.monitor_pod(&uid, port) } else { kubelet.switch.dial_pod(&uid, port) };
+    let stream = stream.map_err(|err| {
         let why = format!("failed to connect to localhost:{port} inside pod \"{name}\": {err}");
         Refusal(StatusCode::BAD_GATEWAY, why)
     })?;

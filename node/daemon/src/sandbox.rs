@@ -2,6 +2,7 @@
 //!
 //! Statistics and eviction visit only the Pods that were awake lately: the usage of a dormant Pod does not change.
 
+mod outcomes;
 pub(crate) mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,6 +5,7 @@ pub(crate) mod reclaim;
 pub(crate) mod replication;
 #[cfg(feature = "snapshots")]
 pub(crate) mod transfer;
+pub(crate) mod usage;
 
 use std::sync::Arc;
 
@@ -30,6 +31,7 @@ pub(crate) struct Storage {
     #[cfg(feature = "replication")]
     pub(crate) allocatable_storage: i64,
     pub(crate) volume_sizes: VolumeSizes,
+    pub(crate) reported: usage::Reported,
     pub(crate) shares: Shares,
     pub(crate) node: NodeName,
     pub(crate) client: Client,

@@ -303,6 +303,13 @@ pub struct ClientRequests {
     pub busy_ns: u64,
 }
 
+/// Counts of work that has ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finished {
+    pub succeeded: u64,
+    pub failed: u64,
+}
+
 /// What a container has used so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
@@ -325,6 +332,15 @@ pub struct Usage {
     /// The requests of clients, if it answers any. Those of the node's probes are not among them.
     #[serde(default)]
     pub clients: Option<ClientRequests>,
+    /// Responses to clients.
+    #[serde(default)]
+    pub responses: Finished,
+    /// The status of the last response that counts as failed.
+    #[serde(default)]
+    pub last_error_status: u16,
+    /// Events of triggers.
+    #[serde(default)]
+    pub events: Finished,
     /// Bytes that it has written to its log.
     pub log_bytes: u64,
     /// Operations that read a file.

@@ -13,13 +13,13 @@ use std::iter;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use dhow_host::{Accounts, FileAccount, MemoryBounds, Setup, SetupError, Template};
 use dhow_interfaces::Outage;
 use dhow_runtime_contract::{
-    Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, HttpServing, MemoryInUse, PodLimits,
+    Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, Finished, HttpServing, MemoryInUse, PodLimits,
     RequestFault, SpinComponent, Usage,
 };
 use dhow_switch::PodNet;
@@ -131,11 +131,42 @@ pub(crate) struct Requests {
     /// Those that the program did not answer.
     pub(crate) failed: AtomicU64,
     pub(crate) clients: ClientMeter,
+    responses: OutcomeCounter,
+    last_error_status: AtomicU16,
+    pub(crate) events: OutcomeCounter,
     /// Why it did not answer the last one of them.
     faults: Mutex<Option<Box<Faults>>>,
 }
 
+#[derive(Default)]
+pub(crate) struct OutcomeCounter {
+    succeeded: AtomicU64,
+    failed: AtomicU64,
+}
+
+impl OutcomeCounter {
+    pub(crate) fn count(&self, has_failed: bool) {
+        if has_failed { &self.failed } else { &self.succeeded }.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn read(&self) -> Finished {
+        Finished { succeeded: self.succeeded.load(Ordering::Relaxed), failed: self.failed.load(Ordering::Relaxed) }
+    }
+}
+
 impl Requests {
+    /// Counts a response to a client.
+    pub(crate) fn respond(&self, status: u16) {
+        let has_failed = dhow_health::work::is_failure(status);
+        if has_failed {
+            self.last_error_status.store(status, Ordering::Relaxed);
+        }
+        if status >= 500 {
+            self.clients.fail();
+        }
+        self.responses.count(has_failed);
+    }
+
     /// Notes why a request is not answered.
     pub(crate) fn note_fault(&self, reason: FaultReason, why: &str) {
         let mut faults = self.faults.lock();
@@ -255,6 +286,9 @@ impl Container {
             http_requests: requests.asked.load(Ordering::Relaxed),
             http_failures: requests.failed.load(Ordering::Relaxed),
             clients: (self.shared.entry == EntryPoint::Http).then(|| requests.clients.read()),
+            responses: requests.responses.read(),
+            last_error_status: requests.last_error_status.load(Ordering::Relaxed),
+            events: requests.events.read(),
             log_bytes: self.log_bytes(),
             fs_reads: files.reads,
             fs_read_bytes: files.read_bytes,

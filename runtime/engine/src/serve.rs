@@ -500,8 +500,8 @@ impl Server {
                 page(StatusCode::INTERNAL_SERVER_ERROR, "the program responded with an error; see its log\n")
             }
         };
-        if caller.requester == Requester::Client && response.status().is_server_error() {
-            self.shared.requests().clients.fail();
+        if caller.requester == Requester::Client {
+            self.shared.requests().respond(response.status().as_u16());
         }
         response
     }

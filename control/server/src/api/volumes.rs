@@ -1,4 +1,5 @@
 //! Records that a node has created the directory of a local or shared volume, so that a missing one is known to be lost.
+//! Writes the usage that a node reports into the volume's claim.
 
 use crate::admission::Admission;
 use crate::protocol::body::{RequestBody, read_body};
@@ -10,6 +11,9 @@ use dhow_gate::User;
 use dhow_gate::access::shares::may_report;
 use dhow_gate::authorize::VOLUMES_PATH;
 use dhow_gate::write::{self as plan, Name};
+use dhow_health::claim::{Measurement, Usage};
+use dhow_replication::{RECORD_ANNOTATION, Record};
+use dhow_state::Key;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -19,6 +23,7 @@ const CREATED: &str = "dhow.dev/volume-created";
 #[derive(Deserialize)]
 struct Report {
     name: String,
+    usage: Option<Measurement>,
 }
 
 /// POST `/dhow/v1/volumes`. Nodes have no permission to change a volume that is in use, so the server annotates it.
@@ -32,6 +37,10 @@ pub(crate) async fn mark_created(
         .map_err(|error| ApiError::bad_request(format!("error decoding the volume's report: {error}")))?;
     let kind: &Kind = Kinds::built_in().by_kind("v1", "PersistentVolume").expect("the kind is built in");
     let name = Name { namespace: "", name: &report.name };
+    if let Some(usage) = report.usage {
+        record_usage(admission, node, plan::key_of(kind, name), usage).await?;
+        return Ok(response::tree(200, &json!({"name": report.name}), Style::PLAIN));
+    }
     let written = admission.write(kind, false, |ctx| {
         let volume = ctx.view.get(&plan::key_of(kind, name)).map(|volume| volume.tree());
         let is_on_node = |volume: &Tree| is_only_on(node, volume) || may_report(node, volume, ctx.view);
@@ -45,6 +54,27 @@ pub(crate) async fn mark_created(
     });
     written.await?;
     Ok(response::tree(200, &json!({"name": report.name}), Style::PLAIN))
+}
+
+async fn record_usage(admission: &Admission, node: &str, volume: Key, usage: Measurement) -> Result<(), ApiError> {
+    let kind: &Kind = Kinds::built_in().by_kind("v1", "PersistentVolumeClaim").expect("the kind is built in");
+    let written = admission.write(kind, false, |ctx| {
+        let refused = |why| ApiError::refused("persistentvolumes", &volume.name, why);
+        let leads = |volume: &Tree| match meta::annotation(volume, RECORD_ANNOTATION) {
+            Some(record) => Record::parse(record).is_ok_and(|record| record.primary.as_str() == node),
+            None => is_only_on(node, volume),
+        };
+        let stored = ctx.view.get(&volume).map(|volume| volume.tree()).filter(leads);
+        let stored = stored.ok_or_else(|| refused("the volume is not on the reporting node"))?;
+        let bound = &stored["spec"]["claimRef"];
+        let name = Name { namespace: meta::text(bound, "namespace"), name: meta::text(bound, "name") };
+        let claim = ctx.view.get(&plan::key_of(kind, name)).map(|claim| claim.tree());
+        let mut claim =
+            claim.filter(|claim| bound["uid"] == meta::uid(claim)).ok_or_else(|| refused("it has no claim"))?;
+        Usage::record(&mut claim, usage, ctx.now);
+        plan::update(&ctx.unasked(), kind, name, claim)
+    });
+    written.await.map(drop)
 }
 
 fn is_only_on(node: &str, volume: &Tree) -> bool {

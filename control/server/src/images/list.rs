@@ -1,6 +1,6 @@
 //! Lists the cluster's images. The result is the same on every control node.
 
-use super::{DEPTH_MAX, IMAGES, Record, read_json};
+use super::{DEPTH_MAX, IMAGES, Record, owner, read_json};
 use crate::images::Images;
 use crate::protocol::response::{self, ApiResponse, Style};
 use dhow_api::status::ApiError;
@@ -28,6 +28,16 @@ pub(crate) async fn list(images: &Images) -> Result<ApiResponse, ApiError> {
         listed.push(json!({"name": repository, "tag": reference, "digest": digest, "bytes": bytes}));
     }
     Ok(response::tree(200, &json!({"images": listed}), Style::PLAIN))
+}
+
+/// GET `/dhow/v1/images?orphaned=true`: the images that were pushed for a namespace that has been deleted since.
+pub(crate) fn orphaned(images: &Images) -> ApiResponse {
+    let mut records = tagged(images);
+    records.retain(|it| {
+        !it.owner.is_empty() && owner::uid_of(&it.repository, &images.store.view()).as_ref() != Some(&it.owner)
+    });
+    let names: Vec<String> = records.iter().map(|it| format!("{}:{}", it.repository, it.reference)).collect();
+    response::tree(200, &json!({"orphaned": names}), Style::PLAIN)
 }
 
 /// The bytes of a manifest's parts, as it tells them.

@@ -24,3 +24,8 @@ pub(super) fn of_push(path: &str, user: &User, view: &dyn View) -> Result<Owner,
     let bytes_max = meta::annotation(&namespace.metadata(), IMAGE_STORAGE).map(parse).transpose()?;
     Ok(Owner::Namespace { bytes_max })
 }
+
+/// Returns the UID of the namespace that owns a repository, if it exists.
+pub(super) fn uid_of(repository: &str, view: &dyn View) -> Option<String> {
+    Some(view.get(&Key::new("namespaces", "", repository.split_once('/')?.0))?.index.uid.to_string())
+}

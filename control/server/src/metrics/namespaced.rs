@@ -1,5 +1,7 @@
 //! Serves the traffic, usage and traps of one namespace. A node's own pages cover all namespaces and need `nodes/proxy`.
 
+use crate::metrics::devices::Topic;
+use crate::metrics::summary::Summary;
 use crate::metrics::{Metrics, series};
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::streams::kubelet;
@@ -7,7 +9,7 @@ use crate::streams::log_search::{account, holding};
 use bytes::Bytes;
 use dhow_api::kinds::POD;
 use dhow_api::status::{ApiError, Reason};
-use dhow_api::{Tree, meta};
+use dhow_api::{Tree, meta, site};
 use dhow_client::escape;
 use dhow_gate::authorize::{FAULT_PATH, TRAFFIC_PATH, authorize_log, authorize_metrics};
 use dhow_gate::view::{Name, View as _};
@@ -54,7 +56,15 @@ pub(crate) async fn handle(
     } else {
         let namespace = query.non_empty("namespace");
         authorize_metrics(user, namespace.unwrap_or_default(), &metrics.store.view())?;
-        if path == TRAFFIC_PATH { traffic(metrics, user, namespace).await } else { usage(metrics, namespace).await }
+        let devices = devices(metrics);
+        if path == TRAFFIC_PATH {
+            let topic = if query.non_empty("only") == Some("failures") { Topic::Failures } else { Topic::Traffic };
+            traffic(metrics, user, namespace, topic, &devices).await
+        } else if let Some(node) = query.non_empty("node").filter(|_| namespace.is_none()) {
+            page(metrics, node, Topic::Usage, &devices, Instant::now() + NODE_TIME_MAX).await?.into()
+        } else {
+            usage(metrics, namespace, &devices).await
+        }
     };
     let style = Style { gzip: response::accepts_gzip(headers), ..Style::PLAIN };
     Ok(response::json_bytes(200, body.into(), style).map(|body| holding(share, body)))
@@ -82,10 +92,18 @@ async fn fault(metrics: &Metrics, user: &User, query: &Query<'_>) -> Result<Tree
     }
 }
 
-async fn usage(metrics: &Metrics, namespace: Option<&str>) -> Vec<u8> {
+async fn usage(metrics: &Metrics, namespace: Option<&str>, devices: &Devices) -> Vec<u8> {
     let pods = pods(metrics, namespace);
     let mut missing = nodes_of(&pods);
-    let summaries = metrics.usage.all(metrics, missing.clone()).await;
+    let (far, near): (BTreeSet<String>, _) = missing.iter().cloned().partition(|node| devices.contains_key(node));
+    let end = Instant::now() + TIME_MAX;
+    let far = stream::iter(far).map(|node| async move {
+        let page = page(metrics, &node, Topic::Usage, devices, end).await.ok()?;
+        Some((node, Arc::new(Summary::parse(&page).ok()?)))
+    });
+    let far = far.buffer_unordered(NODES_AT_ONCE).filter_map(std::future::ready).collect::<Vec<_>>();
+    let (mut summaries, far) = tokio::join!(metrics.usage.all(metrics, near), far);
+    summaries.extend(far);
     missing.retain(|node| !summaries.contains_key(node));
     let entries =
         pods.iter().filter_map(|pod| summaries.get(pod.index.field("spec.nodeName")?)?.pod_text(&pod.index.uid));
@@ -95,13 +113,15 @@ async fn usage(metrics: &Metrics, namespace: Option<&str>) -> Vec<u8> {
     body
 }
 
-/// Asks every node, because any of them may proxy for the namespace, or run a Pod that it calls.
-async fn traffic(metrics: &Metrics, user: &User, namespace: Option<&str>) -> Vec<u8> {
-    let nodes: Vec<String> = metrics.store.view().list("nodes").iter().map(|node| node.key.name.to_string()).collect();
+/// Any node may proxy for the namespace, or run a Pod that it calls. A device is asked only if it runs one of its Pods.
+async fn traffic(metrics: &Metrics, user: &User, namespace: Option<&str>, topic: Topic, devices: &Devices) -> Vec<u8> {
+    let own = namespace.map(|_| nodes_of(&pods(metrics, namespace)));
+    let mut nodes: Vec<String> =
+        metrics.store.view().list("nodes").iter().map(|node| node.key.name.to_string()).collect();
+    nodes.retain(|node| !devices.contains_key(node) || own.as_ref().is_none_or(|own| own.contains(node)));
     let end = Instant::now() + TIME_MAX;
     let asked = stream::iter(nodes).map(|node| async move {
-        let page =
-            read(metrics, &node, NODE_TRAFFIC_PATH, PAGE_BYTES_MAX, end.min(Instant::now() + NODE_TIME_MAX)).await;
+        let page = page(metrics, &node, topic, devices, end).await;
         (node, page)
     });
     let mut pages = asked.buffer_unordered(NODES_AT_ONCE);
@@ -123,10 +143,38 @@ async fn traffic(metrics: &Metrics, user: &User, namespace: Option<&str>) -> Vec
         entries.push(entry);
     }
     // A fleet always has offline nodes, most of which have nothing to do with the namespace.
-    if namespace.is_some() && !missing.is_empty() {
-        missing = &missing & &nodes_of(&pods(metrics, namespace));
+    if let Some(own) = own {
+        missing = &missing & &own;
     }
     format!(r#"{{"missing":{},"nodes":{{{}}}}}"#, json!(missing), entries.join(",")).into_bytes()
+}
+
+/// The nodes of Sites, each with a number that changes with its readiness and with each change of its Pods.
+type Devices = BTreeMap<String, u64>;
+
+fn devices(metrics: &Metrics) -> Devices {
+    metrics.devices.sweep(Instant::now());
+    let nodes = metrics.store.view().list("nodes");
+    let of_sites = nodes.iter().filter(|node| node.index.labels.iter().any(|(key, _)| key == site::LABEL));
+    let mut devices: Devices =
+        of_sites.map(|node| (node.key.name.to_string(), meta::is_ready(&node.only("status")).into())).collect();
+    for pod in if devices.is_empty() { Vec::new() } else { pods(metrics, None) } {
+        if let Some(sum) = pod.index.field("spec.nodeName").and_then(|node| devices.get_mut(node)) {
+            *sum = sum.wrapping_add(pod.revision.0);
+        }
+    }
+    devices
+}
+
+async fn page(metrics: &Metrics, node: &str, topic: Topic, devices: &Devices, end: Instant) -> Result<Bytes, ApiError> {
+    let pods = devices.get(node).copied();
+    if let Some(page) = pods.and_then(|pods| metrics.devices.get(node, topic, pods, Instant::now())) {
+        return Ok(page);
+    }
+    let path = if topic == Topic::Usage { super::usage::PATH } else { NODE_TRAFFIC_PATH };
+    let page = read(metrics, node, path, PAGE_BYTES_MAX, end.min(Instant::now() + NODE_TIME_MAX)).await?;
+    pods.inspect(|pods| metrics.devices.put(node, topic, *pods, &page, Instant::now()));
+    Ok(page)
 }
 
 fn pods(metrics: &Metrics, namespace: Option<&str>) -> Vec<Arc<Object>> {

@@ -42,7 +42,7 @@ const NODES_AT_ONCE: usize = 16;
 /// Maximum size of a node's summary: 100,000 HTTP Pods take about 75 MiB. A node with a larger one is left out.
 const SUMMARY_BYTES_MAX: usize = 128 << 20;
 /// What nodes are asked.
-const PATH: &str = "/stats/summary?only_cpu_and_memory=true";
+pub(super) const PATH: &str = "/stats/summary?only_cpu_and_memory=true";
 
 /// What the nodes said lately.
 #[derive(Default)]

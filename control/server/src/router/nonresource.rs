@@ -7,7 +7,7 @@ use crate::api::{feed, replication, statuses, volumes, workloads, write};
 use crate::backup;
 use crate::images::{self, compiled};
 use crate::membership::{agents, encryption, members, renewal, rotation};
-use crate::metrics::{namespaced, prometheus};
+use crate::metrics::{namespaced, problems, prometheus};
 use crate::pki::certs;
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::{header, style};
@@ -72,6 +72,7 @@ pub(crate) async fn handle(
         },
         "/healthz" | "/livez" | "/readyz" => health(&app.store, path.trim_matches('/'), query).await,
         "/metrics" => prometheus::page(&app.membership, &app.access, &app.metrics, &app.spans).await,
+        "/metrics/problems" => problems::page(&app.membership, &app.metrics).await,
         "/metrics/slis" => health_metrics(&app.store).await,
         JWKS_PATH => accounts::jwks(&app.access),
         ISSUER_PATH => Ok(accounts::issuer(app.membership.member.address)),
@@ -131,6 +132,7 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
         (&Method::POST, "encryption") => encryption::rotate(&app.membership).await,
         (&Method::POST, "feed") => feed::open(&app.feeds, user, body).await,
         (&Method::POST, "workloads") => workloads::verify(&app.store, body).await,
+        (&Method::GET, "images") if head.uri.query() == Some("orphaned=true") => Ok(images::orphaned(&app.images)),
         (&Method::GET, "images") => images::list(&app.images).await,
         (&Method::GET, "status") => members::handle(&app.membership, user, &head.method, head.uri.path(), body).await,
         _ if rest == "members" || rest.starts_with("members/") => {
@@ -210,6 +212,7 @@ fn root(query: &Query<'_>, headers: &HeaderMap) -> Result<ApiResponse, ApiError>
         "/healthz",
         "/livez",
         "/metrics",
+        "/metrics/problems",
         "/metrics/slis",
         "/openapi/v2",
         "/openapi/v3",

@@ -175,7 +175,9 @@ async fn send(
     let Destination { node, pod, port, is_tls } = destination;
     let failed = |why: String| ApiError::unavailable(format!("error trying to reach service: {why}")).at_once();
     let dialer = PodDialer { streams: call.state.clone(), node, namespace: call.target.namespace.clone(), pod };
-    let stream = dialer.port(port).await.map_err(failed)?;
+    // Prometheus says how long it waits, and so do the scrapers that imitate it.
+    let is_scrape = is_read(request.method()) && request.headers().contains_key("x-prometheus-scrape-timeout-seconds");
+    let stream = if is_scrape { dialer.monitor(port).await } else { dialer.port(port).await }.map_err(failed)?;
     let stream: Connection = if is_tls {
         // Pods have certificates of their own making; the way to them is the cluster's.
         let tls = dhow_pki::pinned_client_config(&["http/1.1"]).map_err(|error| failed(error.to_string()))?;

@@ -53,16 +53,31 @@ impl PodDialer {
     pub(crate) async fn port(self, port: u16) -> Result<TokioIo<Upgraded>, String> {
         connect_port(&self.streams, &self.node, (&self.namespace, &self.pod), port).await
     }
+
+    /// The same for a request that the Pod does not count as a client's.
+    pub(crate) async fn monitor(self, port: u16) -> Result<TokioIo<Upgraded>, String> {
+        connect(&self.streams, &self.node, (&self.namespace, &self.pod), port, "?monitoring=true").await
+    }
 }
 
 /// Connects to a port of a pod, given by its namespace and name; the error is for the user's eyes.
 pub(crate) async fn connect_port(
     streams: &Streams,
     node: &str,
-    (namespace, pod): (&str, &str),
+    pod: (&str, &str),
     port: u16,
 ) -> Result<TokioIo<Upgraded>, String> {
-    let path = format!("/portForward/{namespace}/{pod}/{port}");
+    connect(streams, node, pod, port, "").await
+}
+
+async fn connect(
+    streams: &Streams,
+    node: &str,
+    (namespace, pod): (&str, &str),
+    port: u16,
+    query: &str,
+) -> Result<TokioIo<Upgraded>, String> {
+    let path = format!("/portForward/{namespace}/{pod}/{port}{query}");
     let failed = |why: &str| format!("error forwarding port {port} to pod {pod}: {why}");
     let answer = get(streams, node, &path, Some(NODE_PROTOCOL)).await.map_err(|error| failed(&error.message))?;
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {

@@ -11,6 +11,8 @@ const DENIALS_MAX: usize = 1024;
 /// Maximum ports for each source, destination and direction. Further ports share one counter, so that a port scan does
 /// not evict the denials of other workloads.
 const PORTS_MAX: usize = 8;
+/// A counter is kept this long after its last denial, even if one of its workloads is gone.
+const KEPT: Duration = Duration::from_secs(90);
 
 /// The labels of a counter of denied traffic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +55,12 @@ impl Denials {
             let oldest = by_denial.values().map(|(_, last, _)| *last).min();
             by_denial.retain(|_, (_, last, _)| Some(*last) != oldest);
         }
+    }
+
+    /// Drops the counters of workloads that no longer exist.
+    pub(crate) fn sweep(&self, exists: impl Fn(&WorkloadName) -> bool) {
+        let by_denial = &mut self.0.lock().by_denial;
+        by_denial.retain(|it, (.., at)| at.elapsed() < KEPT || (exists(&it.source) && exists(&it.destination)));
     }
 
     pub(crate) fn ages(&self) -> Vec<(Denial, Duration)> {

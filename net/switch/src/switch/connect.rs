@@ -12,6 +12,7 @@ use bytes::Bytes;
 use dhow_mesh::Proto;
 use dhow_types::{NodeName, Uid};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -35,9 +36,18 @@ impl Switch {
 
     /// Connects to whatever listens on a pod's port, on its own loopback too, as port-forward does.
     pub fn dial_pod(&self, uid: &Uid, port: u16) -> Result<Stream, NetError> {
+        self.dial_pod_from(CLIENT_PORTS, uid, port)
+    }
+
+    /// The same for a scrape. Like a probe, it is no client's request, and does not keep a workload from scaling to zero.
+    pub fn monitor_pod(&self, uid: &Uid, port: u16) -> Result<Stream, NetError> {
+        self.dial_pod_from(NODE_PORTS, uid, port)
+    }
+
+    fn dial_pod_from(&self, ports: Range<u16>, uid: &Uid, port: u16) -> Result<Stream, NetError> {
         let pod = self.0.pods.read().by_uid.get(uid).cloned().ok_or(NetError::HostUnreachable)?;
         let to = pod.listening_on(port).ok_or(NetError::Refused)?;
-        pod.connect(Ends { from: self.node_source(CLIENT_PORTS), called: to, to })
+        pod.connect(Ends { from: self.node_source(ports), called: to, to })
     }
 
     /// Connects a caller on another node with a pod here. `peer` is the node that the caller's address is believed to

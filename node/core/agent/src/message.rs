@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use dhow_health::work::{Outcomes, Work};
 use dhow_runtime_contract::{Bounds, Exit, MemoryInUse, PodLimits, PullPolicy, RequestFault};
 use dhow_types::{IpPair, Time, Uid};
 
@@ -120,6 +121,19 @@ pub enum Degradation {
         requests: u64,
         /// Why it did not answer the last one.
         fault: RequestFault,
+    },
+    /// It has finished work, and some has failed lately.
+    Worked {
+        work: Work,
+        outcomes: Outcomes,
+        /// The reason of the last failure.
+        error: String,
+    },
+    /// Its Pod has got connections, and has refused some lately.
+    Connected {
+        outcomes: Outcomes,
+        /// The port of the last refusal.
+        port: u16,
     },
     /// It has lost a subscription at a broker.
     Unsubscribed {

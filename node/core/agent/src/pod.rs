@@ -31,6 +31,7 @@ mod halt;
 pub(crate) mod health;
 mod ignored;
 mod images;
+mod outcomes;
 pub(crate) mod resize;
 mod restart_all;
 mod shift;
@@ -132,6 +133,7 @@ pub(crate) struct PodRun {
     amend_backoff: Backoff,
     /// When the minute ends that troubles are counted in, while there are any.
     judged_at: Option<Time>,
+    watched: Vec<outcomes::WatchedWork>,
     deletion: Deletion,
     delete_backoff: Backoff,
     timetable: Option<Box<Timetable>>,
@@ -166,6 +168,7 @@ impl PodRun {
             overruled: false,
             amend_backoff: Backoff::writes(),
             judged_at: None,
+            watched: Vec::new(),
             deletion: Deletion::Open { until: None },
             delete_backoff: Backoff::writes(),
             timetable: None,

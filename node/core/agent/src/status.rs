@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 
+use dhow_health::work;
 use dhow_types::{IpPair, Time};
 
 use crate::agent::Config;
@@ -133,7 +134,7 @@ const CONTAINERS_READY: &str = "ContainersReady";
 pub(crate) const SCHEDULED: &str = "PodScheduled";
 const DISRUPTED: &str = "DisruptionTarget";
 pub(crate) const RESTARTING: &str = "AllContainersRestarting";
-const OWNED: [&str; 9] = [
+const OWNED: [&str; 10] = [
     READY_TO_START,
     INITIALIZED,
     READY,
@@ -143,6 +144,7 @@ const OWNED: [&str; 9] = [
     health::THROTTLED,
     health::FAILING,
     health::UNSUBSCRIBED,
+    work::CONDITION,
 ];
 
 #[derive(Clone, Debug)]
@@ -312,7 +314,7 @@ impl PodRun {
             None => self.shutdown_reason().or_else(|| self.closed_gate()),
         };
         // They appear when there is trouble for the first time. What has ended has none.
-        let troubles = [health::THROTTLED, health::FAILING, health::UNSUBSCRIBED].map(|name| {
+        let troubles = [health::THROTTLED, health::FAILING, health::UNSUBSCRIBED, work::CONDITION].map(|name| {
             let why = self.trouble(name).filter(|_| outcome.is_none());
             let appears = why.is_some() || self.conditions.has(name);
             appears.then(|| condition(&mut self.conditions, now, (name, why.is_some()), why))

@@ -51,6 +51,7 @@ pub(crate) struct Monitor {
     pub(crate) logs: Arc<Logs>,
     pub(crate) events: Recorder,
     pub(crate) counters: Arc<Counters>,
+    pub(crate) switch: dhow_switch::Switch,
 }
 
 /// Evicts until told to stop.
@@ -69,6 +70,9 @@ pub(crate) async fn run(monitor: Arc<Monitor>, answers: mpsc::Sender<In>, stop: 
         let Some(seen) = stop.or(observe(&monitor, live, pressed.disk || is_timed_walk)).await else { return };
         if is_timed_walk {
             monitor.sandboxes.rest(&dormant);
+            monitor.switch.forget_deleted();
+            let exists = |service: &_| !monitor.switch.service_ports(service).is_empty();
+            monitor.counters.proxy_errors().sweep(monitor.switch.now(), exists);
         }
         bound_guests(&monitor, own, seen.memory);
         volume_health.observe(now(), &seen.pods).into_iter().for_each(|event| monitor.events.record(event));
@@ -201,7 +205,11 @@ fn places(monitor: &Monitor, live: &LivePod, whole: bool) -> Option<PodPaths> {
         } else if let Some(claim) = claim_name(&live.pod, volume).filter(|_| whole) {
             // A directory that somebody else keeps on this machine may be a disk that hangs.
             let own = path().filter(|path| path.starts_with(monitor.layout.root()));
-            places.claims.extend(own.map(|path| (name.clone(), (claim, path))));
+            let limit = live.volumes.size_limits.get(name).map(|at_set_up| {
+                // The volume may have been expanded since.
+                own.as_ref().and_then(|path| monitor.volume_sizes.read().get(path).copied()).unwrap_or(*at_set_up)
+            });
+            places.claims.extend(own.map(|path| (name.clone(), (claim, path, limit))));
         }
     }
     Some(places)
@@ -220,7 +228,10 @@ mod tests {
         // The third was not measured yet.
         let sizes = [("a", 10), ("b", 20), ("c", 30)].map(|(name, size)| (place(name), size));
         let claim = |name: &str, bytes| {
-            (name.to_owned(), disk_use::ClaimUse { claim: "b".to_owned(), taken: FileTotals { bytes, files: 1 } })
+            (
+                name.to_owned(),
+                disk_use::ClaimUse { claim: "b".to_owned(), taken: FileTotals { bytes, files: 1 }, limit: None },
+            )
         };
         // The last one has no size.
         let claims = [claim("a", 1), claim("b", 2), claim("d", 4)].into_iter().collect();

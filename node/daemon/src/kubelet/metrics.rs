@@ -434,17 +434,17 @@ pub(crate) fn agent(
     page
 }
 
-/// ClaimedVolume volumes, each once however many pods have it. They share their disk, and nothing bounds one of them.
+/// Claimed volumes, each once however many Pods have it.
 fn claims(page: &mut Page, reading: &Reading) {
     let Some(disk) = reading.node.file_system else { return };
-    let mut volumes: BTreeMap<(&str, &str), FileTotals> = BTreeMap::new();
+    let mut volumes: BTreeMap<(&str, &str), (FileSystem, FileTotals)> = BTreeMap::new();
     for pod in &reading.pods {
         let namespace = pod.pod.metadata.namespace.as_deref().unwrap_or_default();
         let claims = pod.disk.claims.values();
-        volumes.extend(claims.map(|volume| ((namespace, volume.claim.as_str()), volume.taken)));
+        volumes.extend(claims.map(|volume| ((namespace, volume.claim.as_str()), (volume.within(disk), volume.taken))));
     }
     let mut gauge = |name, help, value: fn(FileSystem, FileTotals) -> u64| {
-        let of_claim = |(&(namespace, claim), &taken): (&(&str, &str), &FileTotals)| {
+        let of_claim = |(&(namespace, claim), &(disk, taken)): (&(&str, &str), &(FileSystem, FileTotals))| {
             let labels = vec![("namespace", namespace.to_owned()), ("persistentvolumeclaim", claim.to_owned())];
             (labels, value(disk, taken) as f64)
         };
@@ -504,7 +504,7 @@ mod tests {
         let file_system = Some(FileSystem { bytes, inodes: Availability { capacity: 50, available: 20 } });
         let node = NodeReading { cpu_ns: Some(2_000_000_000), rate: None, memory: None, file_system };
         let traffic = Traffic { rx_bytes: 11, tx_bytes: 22 };
-        let claim = ClaimUse { claim: "db-0".to_owned(), taken: FileTotals { bytes: 300, files: 1 } };
+        let claim = ClaimUse { claim: "db-0".to_owned(), taken: FileTotals { bytes: 300, files: 1 }, limit: None };
         let own = ContainerDisk { own: FileTotals { bytes: 70, files: 1 }, logs: FileTotals::default() };
         let containers = SmallMap::from_iter([("c\"1".to_owned(), own)]);
         let claims = SmallMap::from_iter([("db".to_owned(), claim)]);

@@ -148,8 +148,8 @@ fn pod_stats<'a>(pod: &'a PodReading, reading: &Reading, time: &'a str, extent: 
         }
         stats.insert("network".to_owned(), network);
         let own = pod.disk.volumes.iter().map(|(name, (_, taken))| named(disk(at, fs, *taken), name));
-        let claimed = pod.disk.claims.iter().map(|(name, ClaimUse { claim, taken })| {
-            let mut volume = named(disk(at, fs, *taken), name);
+        let claimed = pod.disk.claims.iter().map(|(name, used @ ClaimUse { claim, taken, .. })| {
+            let mut volume = named(disk(at, fs.map(|fs| used.within(fs)), *taken), name);
             volume["pvcRef"] = json!({"name": claim, "namespace": meta.namespace});
             volume
         });
@@ -263,7 +263,10 @@ mod tests {
                 ("data".to_owned(), (Medium::Disk, taken(4))),
                 ("fast".to_owned(), (Medium::Memory, taken(8))),
             ]),
-            claims: SmallMap::from_iter([("db".to_owned(), ClaimUse { claim: "db-0".to_owned(), taken: taken(16) })]),
+            claims: SmallMap::from_iter([(
+                "db".to_owned(),
+                ClaimUse { claim: "db-0".to_owned(), taken: taken(16), limit: None },
+            )]),
         };
         let pod = PodReading {
             uid: Uid::new("u1"),

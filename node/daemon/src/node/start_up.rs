@@ -45,6 +45,7 @@ use crate::pods::refresh::{Refresh, RefreshParts, refresh_volumes};
 use crate::pods::runner::keep_running;
 use crate::storage::Storage;
 use crate::storage::reclaim::reclaim_volumes;
+use crate::storage::usage::report_usage;
 
 /// Opens the node's resources, builds its parts and starts their tasks.
 pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node, NodeError> {
@@ -300,6 +301,7 @@ impl Launch {
         background.spawn("scale from zero", scale_from_zero::run(switch, client, node, background.stop_token()));
         pod_tasks.spawn("images", gc::run(pods.eviction.collector.clone(), stop.clone()));
         pod_tasks.spawn("volumes", refresh_volumes(refresh, changed_pods, stop.clone()));
+        pod_tasks.spawn("volume usage", report_usage(storage.clone(), stop.clone()));
         pod_tasks.spawn("deleted volumes", reclaim_volumes(storage, stop.clone()));
         let (saved, sandboxes) = (pods.last_known.clone(), pods.sandboxes.clone());
         background.spawn("last known", last_known::keep(saved, move || sandboxes.known(), background.stop_token()));

@@ -41,6 +41,7 @@ use crate::sandbox::Sandboxes;
 use crate::sandbox::usage::UsageMeters;
 use crate::set_up_memory::{SetUpMemory, limits_since};
 use crate::storage::Storage;
+use crate::storage::usage::Reported;
 use crate::update::Updates;
 use crate::update::driver::Driver;
 use crate::update::prepare::Preparation;
@@ -146,6 +147,7 @@ impl StartUp {
             allocatable_storage: containers.location.allocatable_storage,
             shares: containers.mounter.shares.clone(),
             volume_sizes: containers.volume_sizes.clone(),
+            reported: Reported::default(),
             node: self.config.name.clone(),
             client: self.control.client.clone(),
             feed: self.control.feed.clone(),
@@ -251,6 +253,7 @@ impl StartUp {
             logs: containers.logs.clone(),
             events: containers.events.clone(),
             counters: self.counters.clone(),
+            switch: containers.switch.clone(),
         })
     }
 

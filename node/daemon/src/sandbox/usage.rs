@@ -12,7 +12,7 @@ use dhow_agent::rate::{Rate, SAMPLE_EVERY_MS, Sample, Samples};
 use dhow_agent::{ContainerRef, Degradation, In};
 use dhow_engine::Container;
 use dhow_runtime_contract::{ClientRequests, Usage};
-use dhow_switch::Traffic;
+use dhow_switch::{Connections, Traffic};
 use dhow_tasks::{Stop, now};
 use dhow_types::{Time, Uid};
 use parking_lot::{Mutex, MutexGuard};
@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use crate::disk_use::{DiskUse, Medium};
 use crate::host;
 use crate::layout::Layout;
+use crate::sandbox::outcomes::OutcomeMeter;
 use crate::sandbox::{LivePod, RunningContainer, Sandboxes};
 
 /// The samples that a peak of memory covers: 15 s, and the interval that has begun.
@@ -54,6 +55,7 @@ pub(crate) struct Meter {
     throttled_ns: u64,
     /// How many requests it had not answered then.
     failures: u64,
+    outcomes: OutcomeMeter,
     /// The peaks of memory in the last intervals, each with its end.
     peaks: [(Time, u64); PEAKS],
 }
@@ -65,6 +67,7 @@ impl Meter {
             clients: None,
             throttled_ns: 0,
             failures: 0,
+            outcomes: OutcomeMeter::default(),
             peaks: Default::default(),
         }
     }
@@ -83,7 +86,7 @@ impl Meter {
     }
 
     /// Takes a sample. Gives what the container has suffered since the last one, which was taken at `before`.
-    fn sample(&mut self, at: Time, before: Time, container: &Container) -> [Option<Degradation>; 3] {
+    fn sample(&mut self, at: Time, before: Time, container: &Container, connections: Connections) -> Vec<Degradation> {
         let usage = container.usage();
         self.hold_until(before);
         self.peaks.rotate_right(1);
@@ -101,11 +104,12 @@ impl Meter {
         if fault.is_some() {
             self.failures = usage.http_failures;
         }
-        [
+        let strains = [
             (ms > 0).then_some(Degradation::Throttled { ms }),
             fault.map(|fault| Degradation::Unanswered { requests, fault }),
             container.lost_subscription().map(|why| Degradation::Unsubscribed { why }),
-        ]
+        ];
+        strains.into_iter().flatten().chain(self.outcomes.sample(at, container, &usage, connections)).collect()
     }
 }
 
@@ -277,11 +281,14 @@ fn take_samples(meters: &UsageMeters) -> Vec<In> {
     let last = std::mem::replace(&mut inner.sampled, at);
     let mut degraded = Vec::new();
     for LivePod { uid, running, .. } in awake {
+        // They are the Pod's, and go with the sample of its first container.
+        let mut connections = meters.sandboxes.with(&uid, |sandbox| sandbox.net.take_connections());
         for (name, RunningContainer { container, meter, .. }) in running {
             let mut meter = meter.lock();
-            let strains = meter.get_or_insert_with(|| Box::new(Meter::new(&container))).sample(at, last, &container);
+            let meter = meter.get_or_insert_with(|| Box::new(Meter::new(&container)));
+            let strains = meter.sample(at, last, &container, connections.take().unwrap_or_default());
             let at = || ContainerRef { uid: uid.clone(), container: name.clone() };
-            degraded.extend(strains.into_iter().flatten().map(|strain| In::Degraded { at: at(), strain }));
+            degraded.extend(strains.into_iter().map(|strain| In::Degraded { at: at(), strain }));
         }
     }
     degraded

@@ -77,6 +77,7 @@ pub(crate) async fn reclaim_volumes(storage: Arc<Storage>, stop: Stop) {
         if let Some(event) = &event {
             holders.observe(event, storage.node.as_str());
             note_sizes(&storage, event, &holders);
+            storage.reported.observe(&storage, event);
         }
         match event {
             Some(Event::Restarted(list)) => {

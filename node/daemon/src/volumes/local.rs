@@ -13,7 +13,7 @@ use super::identity::{self, Identity};
 use super::{DiskError, open_to_all};
 use crate::volumes::mounter::Mounter;
 
-const PATH: &str = "/dhow/v1/volumes";
+pub(crate) const PATH: &str = "/dhow/v1/volumes";
 
 /// Creates a volume's directory durably: after its report, a power cut must not make it look lost.
 pub(crate) fn create(dir: &Path) -> Result<(), DiskError> {

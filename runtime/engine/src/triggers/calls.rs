@@ -85,7 +85,7 @@ impl Calls {
         let held = store.data().memory.held();
         self.largest.fetch_max(held.max(1), Ordering::Relaxed);
         match outcome {
-            Ok(Ok(Ok(()))) => {}
+            Ok(Ok(Ok(()))) => self.shared.requests().events.count(false),
             Ok(Ok(Err(error))) => {
                 let error = &error[..error.floor_char_boundary(ERROR_BYTES_MAX)];
                 self.fail(FaultReason::Refused, &format!("the handler returned an error: {error}"));
@@ -118,6 +118,7 @@ impl Calls {
         self.sink.note(&format!("{}: an event failed: {why}", self.name));
         self.shared.requests().note_fault(reason, why);
         self.shared.requests().failed.fetch_add(1, Ordering::Relaxed);
+        self.shared.requests().events.count(true);
     }
 }
 

@@ -3,7 +3,7 @@
 //! Memory and disk are shared by all containers, so writing past a volume's size takes from the neighbors faster than a
 //! periodic check could detect. The write therefore fails, as on a full disk.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
@@ -23,14 +23,20 @@ use crate::accounts::file_account::Open;
 /// The volumes with a quota that containers write to now, by their directories. All containers of a pod
 /// that mount one draw on the same room.
 #[derive(Debug, Default)]
-pub struct Quotas(Mutex<HashMap<PathBuf, Weak<Quota>>>);
+pub struct Quotas {
+    by_dir: Mutex<HashMap<PathBuf, Weak<Quota>>>,
+    refused: Refused,
+}
+
+/// The directories in which a write was refused. They outlast a container that exits because of that.
+type Refused = Arc<Mutex<BTreeSet<PathBuf>>>;
 
 impl Quotas {
     /// The room in a directory that may hold `max` bytes, for a container that has these files open.
     pub(crate) fn join(&self, dir: &Path, max: u64, open: &Arc<Mutex<Open>>) -> Arc<Quota> {
         // Open files are known by paths without links.
         let dir = std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
-        let mut quotas = self.0.lock();
+        let mut quotas = self.by_dir.lock();
         // Only when it would grow, so that a start costs the same however many there are.
         if quotas.len() == quotas.capacity() {
             quotas.retain(|_, quota| quota.strong_count() > 0);
@@ -39,7 +45,8 @@ impl Quotas {
             quotas.reserve(room);
         }
         let quota = quotas.get(&dir).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let quota = Arc::new(Quota { dir: dir.clone(), room: UNCOUNTED.into(), ..Quota::default() });
+            let refused = self.refused.clone();
+            let quota = Arc::new(Quota { dir: dir.clone(), room: UNCOUNTED.into(), refused, ..Quota::default() });
             quotas.insert(dir, Arc::downgrade(&quota));
             quota
         });
@@ -47,10 +54,15 @@ impl Quotas {
         quota
     }
 
+    /// Returns the directories in which a write was refused since the previous call.
+    pub fn take_refused(&self) -> BTreeSet<PathBuf> {
+        std::mem::take(&mut self.refused.lock())
+    }
+
     /// Raises the limit of a directory for the containers that are using it.
     pub fn grow(&self, dir: &Path, max: u64) {
         let dir = std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
-        if let Some(quota) = self.0.lock().get(&dir).and_then(Weak::upgrade) {
+        if let Some(quota) = self.by_dir.lock().get(&dir).and_then(Weak::upgrade) {
             quota.max.fetch_max(max, Ordering::Relaxed);
         }
     }
@@ -94,6 +106,7 @@ pub struct Quota {
     counting: Mutex<()>,
     /// Whose turn it is to count. Guests can make it count again and again, and are to have one thread for that.
     turn: Arc<tokio::sync::Mutex<()>>,
+    refused: Refused,
 }
 
 impl Quota {
@@ -149,7 +162,9 @@ impl Quota {
                 });
                 let max = i64::try_from(self.max()).unwrap_or(i64::MAX);
                 self.room.store(max.saturating_sub_unsigned(held), Ordering::Relaxed);
-                self.take_within(need, excess)
+                let fits = self.take_within(need, excess);
+                self.refused.lock().extend((!fits).then(|| self.dir.clone()));
+                fits
             }
         }
     }

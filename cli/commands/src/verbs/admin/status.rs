@@ -1,16 +1,19 @@
 //! `dhow status`: shows the state of the control nodes, and what is wrong with the cluster or a namespace.
 
-use crate::kube::{Global, Session, items};
+use crate::kube::{Discovery, Global, Session, items};
 use crate::listing::Format;
 use crate::{hardening, output};
 use dhow_cli_core::members;
-use dhow_cli_core::words::Scope;
+use dhow_cli_core::words::{self, Scope};
 use dhow_client::{Client, ClientError};
 use dhow_diagnosis::{CONTROL_STATUS, Report, Verdict, examine_with};
 use serde_json::Value as Tree;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
+    /// Show only what concerns this object
+    #[arg(value_name = "TYPE/NAME", num_args = 0..=2)]
+    object: Vec<String>,
     /// Set the exit code: 3 if something could not be checked, 4 for warnings, 5 for errors
     #[arg(long)]
     check: bool,
@@ -23,22 +26,30 @@ pub(crate) struct Args {
 #[error("the cluster is not healthy")]
 pub(crate) struct Unhealthy(pub(crate) u8);
 
-pub(crate) async fn run(Args { check, format }: Args, global: &Global) -> anyhow::Result<()> {
+pub(crate) async fn run(Args { object, check, format }: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
+    let object = if object.is_empty() { None } else { Some(get(&session, &object).await?) };
     let control = match from_majority(&session.client, CONTROL_STATUS).await {
         Err(error) if !error.is(403) => return Err(error.into()),
         control => control,
     };
     let status = control.as_ref().ok().cloned();
-    let is_confined = matches!(session.scope, Scope::Given(_)) || (status.is_none() && is_tenant(&session).await);
-    let report = examine_with(&session.client, is_confined.then_some(session.namespace.as_str()), control).await;
+    let is_confined = match &object {
+        Some(object) => object["metadata"]["namespace"].is_string(),
+        None => matches!(session.scope, Scope::Given(_)) || (status.is_none() && is_tenant(&session).await),
+    };
+    let mut report = examine_with(&session.client, is_confined.then_some(session.namespace.as_str()), control).await;
+    object.iter().for_each(|object| report.narrow(object));
     let mut document = serde_json::to_value(&report)?;
     document["controlPlane"] = status.clone().unwrap_or_default();
     if !format.print(&document) {
-        if let Some(status) = &status {
-            print_control_plane(&session.client, status).await;
+        report.lines().iter().for_each(output::line);
+        if object.is_none() {
+            print_totals(&report);
+            if let Some(status) = &status {
+                print_control_plane(&session.client, status).await;
+            }
         }
-        print_report(&report);
     }
     match report.verdict {
         Verdict::Incomplete if check => Err(Unhealthy(3).into()),
@@ -46,6 +57,15 @@ pub(crate) async fn run(Args { check, format }: Args, global: &Global) -> anyhow
         Verdict::Error if check => Err(Unhealthy(5).into()),
         _ => Ok(()),
     }
+}
+
+async fn get(session: &Session, words: &[String]) -> anyhow::Result<Tree> {
+    let Ok([(kind, Some(name))]) = <[_; 1]>::try_from(words::targets(words)?) else {
+        anyhow::bail!("name one object, such as `deployment/web`");
+    };
+    let discovery = Discovery::fetch(&session.client).await?;
+    let resource = discovery.find(&kind)?;
+    Ok(resource.typed(session.client.get(&resource.path(Some(&session.namespace), Some(&name))).await?))
 }
 
 /// Checks for a user who may not read the Pods of all namespaces.
@@ -71,7 +91,7 @@ async fn print_control_plane(client: &Client, status: &Tree) {
     }
 }
 
-fn print_report(report: &Report) {
+fn print_totals(report: &Report) {
     if let Some(namespace) = &report.namespace {
         output::line(format!("namespace: {namespace} (select another with `-n`)"));
     }
@@ -81,7 +101,6 @@ fn print_report(report: &Report) {
             output::line(format!("{what}: {} of {} ready", tally.ready, tally.total));
         }
     }
-    report.lines().iter().for_each(output::line);
 }
 
 async fn has_sites(client: &Client) -> bool {

@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use dhow_api::{Tree, meta};
 use dhow_cli_core::volumes;
-use dhow_client::PatchType;
+use dhow_client::{PatchType, resource_path};
 use dhow_replication::aside::{self, Order};
 use dhow_replication::transfer::SnapshotHandle;
 use dhow_replication::{MOVE_ANNOTATION, PROMOTE_ANNOTATION};
@@ -91,7 +91,10 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         Action::List { all_namespaces, format } => {
             let (volumes, nodes) = tokio::try_join!(session.client.get(VOLUMES), session.client.get(NODES))?;
             let namespace = (!all_namespaces).then_some(session.namespace.as_str());
-            match volumes::rows(items(&volumes), items(&nodes), namespace) {
+            let claims = session.client.get(&resource_path("", "v1", "persistentvolumeclaims", namespace, None)).await;
+            let claims =
+                claims.inspect_err(|error| output::note(format!("usage is not shown: {error}"))).unwrap_or_default();
+            match volumes::rows(items(&volumes), items(&claims), items(&nodes), namespace) {
                 rows if format.print_rows(&rows) => {}
                 rows if rows.len() == 1 => output::note("No volumes found."),
                 rows => output::table(&rows),

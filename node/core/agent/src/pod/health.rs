@@ -3,6 +3,7 @@
 //! Problems are summed per minute. Once they pass a threshold, the agent records an event and sets a condition. The
 //! condition stays true until several consecutive minutes were healthy, so an intermittent problem is reported once.
 
+use dhow_health::work::{self, Work};
 use dhow_types::Time;
 
 use super::PodRun;
@@ -52,6 +53,7 @@ impl ContainerProblem {
                 let message = format!("Container {container} could not receive messages from {why}");
                 (count > 0).then_some(ConditionReason { reason: "BrokerUnavailable", message })
             }
+            Degradation::Worked { .. } | Degradation::Connected { .. } => None,
             Degradation::Unanswered { fault, .. } => {
                 let requests = if count == 1 { "request" } else { "requests" };
                 let last = &fault.message;
@@ -78,12 +80,19 @@ impl PodRun {
     /// Records a problem that a container had in the last few seconds.
     pub(super) fn degraded(&mut self, now: Time, at: &ContainerRef, strain: Degradation, out: &mut Vec<Out>) {
         let Some(at) = self.find(at, |_| true).filter(|_| self.ending().is_none()) else { return };
+        self.judged_at.get_or_insert(now + MINUTE_MS);
         let (condition, amount) = match &strain {
+            Degradation::Worked { work, outcomes, error } => {
+                return self.worked(now, at, *work, *outcomes, error.clone());
+            }
+            Degradation::Connected { outcomes, port } if outcomes.failed > 0 && !self.should_accept(*port) => return,
+            Degradation::Connected { outcomes, port } => {
+                return self.worked(now, at, Work::Connections, *outcomes, format!("nothing listens on port {port}"));
+            }
             Degradation::Throttled { ms } => (THROTTLED, *ms),
             Degradation::Unanswered { requests, .. } => (FAILING, *requests),
             Degradation::Unsubscribed { .. } => (UNSUBSCRIBED, 1),
         };
-        self.judged_at.get_or_insert(now + MINUTE_MS);
         let container = &mut self.containers[at];
         let known = container.troubles.iter().position(|trouble| trouble.condition == condition);
         let known = known.unwrap_or_else(|| {
@@ -116,13 +125,17 @@ impl PodRun {
         for container in &mut self.containers {
             container.troubles.retain_mut(|trouble| trouble.end_minute(&container.name));
         }
-        let go_on = self.containers.iter().any(|container| !container.troubles.is_empty());
+        self.expire_verdicts(now);
+        let go_on = !self.watched.is_empty() || self.containers.iter().any(|container| !container.troubles.is_empty());
         self.judged_at = go_on.then_some(now + MINUTE_MS);
         self.due(self.judged_at, now);
     }
 
     /// Why this condition holds, if it does: what is told of all containers.
     pub(crate) fn trouble(&self, condition: &str) -> Option<ConditionReason> {
+        if condition == work::CONDITION {
+            return self.failing_work();
+        }
         let troubles = self.containers.iter().flat_map(|container| &container.troubles);
         let told = troubles.filter(|trouble| trouble.condition == condition).filter_map(|trouble| trouble.told.clone());
         told.reduce(|one, other| ConditionReason {

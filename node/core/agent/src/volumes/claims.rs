@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use dhow_api::Tree;
 use dhow_api::quantity::Quantity;
 use serde::Deserialize;
 
@@ -82,6 +83,20 @@ impl PersistentVolume {
         })
     }
 
+    /// The writes to a replicated volume also take the disks of nodes on which its Pod may not run, so it is the default.
+    pub fn is_size_enforced(&self) -> bool {
+        self.spec
+            .on_disk()
+            .is_some_and(|source| flag(source, "enforceSize").unwrap_or(source.driver == REPLICATED_DRIVER))
+    }
+
+    /// Checks whether Pods use the copy on this node: the only one, or the primary.
+    pub fn is_led_by(&self, node: &str) -> bool {
+        let is_primary =
+            |it: Replication<'_>| serde_json::from_str::<Tree>(it.record).is_ok_and(|it| it["primary"] == node);
+        self.replication().map_or_else(|| lies_on(&self.spec, node), is_primary)
+    }
+
     pub fn removal(&self) -> Option<bool> {
         let has = |name: &str| self.metadata.finalizers.iter().flatten().any(|one| one == name);
         let due = self.metadata.deletion_timestamp.is_some() && has(DATA_FINALIZER) && !has(PROTECTION);
@@ -146,15 +161,13 @@ pub(super) fn claimed(
         if !is_replicated && !lies_on(spec, &place.node_name) {
             return Err("the volume is on another node".to_owned());
         }
-        // The writes to a replicated volume also take the disks of nodes on which its Pod may not run.
-        let is_enforced = flag(source, "enforceSize").unwrap_or(source.driver == REPLICATED_DRIVER);
         Some(VolumeContent::Local {
             handle: source.volume_handle.clone(),
             volume: metadata.name.clone().unwrap_or_default(),
             is_replicated,
             was_created: is_replicated
                 || metadata.annotations.as_ref().is_some_and(|all| all.contains_key(CREATED_ANNOTATION)),
-            size_limit: capacity(spec).filter(|_| is_enforced),
+            size_limit: capacity(spec).filter(|_| volume.is_size_enforced()),
         })
     } else if let Some(shared) = SharedVolume::of(volume) {
         if spec.csi.as_ref().is_some_and(|source| source.read_only == Some(true)) {

@@ -193,7 +193,17 @@ const PATHS: &[(&str, &[&str])] = &[
     ),
     (
         "system:monitoring",
-        &["/healthz", "/healthz/*", "/livez", "/livez/*", "/metrics", "/metrics/slis", "/readyz", "/readyz/*"],
+        &[
+            "/healthz",
+            "/healthz/*",
+            "/livez",
+            "/livez/*",
+            "/metrics",
+            "/metrics/problems",
+            "/metrics/slis",
+            "/readyz",
+            "/readyz/*",
+        ],
     ),
     ("system:public-info-viewer", &["/healthz", "/livez", "/readyz", "/version", "/version/"]),
     ("system:service-account-issuer-discovery", &["/.well-known/openid-configuration", "/openid/v1/jwks"]),

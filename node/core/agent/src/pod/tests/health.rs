@@ -1,5 +1,6 @@
 //! Tests of degraded running Pods.
 
+use dhow_health::work::{CONDITION, Outcomes, Work};
 use dhow_runtime_contract::{FaultReason, RequestFault};
 
 use super::*;
@@ -130,4 +131,37 @@ fn conditions_of_others_stay_and_ours_end_with_the_pod_or_the_agent() {
     assert_eq!(sim.told(FAILING).unwrap(), "False - -");
     sim.strain(unanswered(2, FaultReason::NoAnswer));
     assert_eq!(sim.told(FAILING).unwrap(), "False - -");
+}
+
+#[test]
+fn failing_work_is_written_only_when_its_verdict_changes() {
+    let mut sim = running();
+    let written = sim.statuses.len();
+    let work = |sim: &mut Sim, succeeded, failed| {
+        for _ in 0..100 {
+            let outcomes = Outcomes { succeeded, failed };
+            sim.strain(Degradation::Worked { work: Work::Requests, outcomes, error: "status 500".into() });
+            sim.pass(LOOK_MS);
+        }
+        sim.told(CONDITION).unwrap()
+    };
+    let failing = "True RequestsFailing 7 of 7 requests to container c failed, last error: status 500";
+    assert_eq!((work(&mut sim, 0, 7).as_str(), sim.statuses.len()), (failing, written + 1));
+    assert_eq!((work(&mut sim, 7, 0).as_str(), sim.statuses.len()), ("False - -", written + 3));
+    assert!(work(&mut sim, 0, 7).starts_with("True RequestsFailing"));
+    sim.pass(16 * 60_000);
+    assert_eq!((sim.told(CONDITION).unwrap().as_str(), sim.agent.next_wake()), ("False - -", None));
+}
+
+#[test]
+fn only_refusals_on_a_declared_port_count() {
+    for (port, expected) in [(80, true), (81, false)] {
+        let mut pod = pod(json!({}));
+        pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80}]);
+        let mut sim = Sim::new(pod);
+        sim.apply();
+        sim.pass(2_000);
+        sim.strain(Degradation::Connected { outcomes: Outcomes { succeeded: 0, failed: 5 }, port });
+        assert_eq!(sim.told(CONDITION).is_some_and(|it| it.starts_with("True ConnectionsFailing")), expected);
+    }
 }

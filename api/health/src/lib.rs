@@ -1,0 +1,21 @@
+//! The one definition of "healthy", by whether work succeeds. Nodes judge with it; the diagnosis reads their verdicts.
+//!
+//! * [`work`]: whether the recent requests, messages and connections of a Pod succeeded.
+//! * [`claim`]: how full a claim is, and whether it refuses writes.
+//! * [`start`]: how long a Pod may take to become ready.
+//!
+//! Invariants: no clock or I/O. A node reports a verdict when it changes, never the counts behind it.
+
+pub mod claim;
+pub mod start;
+pub mod work;
+
+/// The verdict on some work. A worse one is greater.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    #[default]
+    Good,
+    /// It mostly works, or is about to fail.
+    Degraded,
+    Failing,
+}

@@ -1,0 +1,71 @@
+//! Decides whether a Pod that is not ready is still within the time that it may take to start.
+
+use dhow_api::{Tree, meta};
+use dhow_types::Time;
+
+/// The time for a step of the start for which the Pod states none, such as pulling its images.
+const STEP_MS: u64 = 60_000;
+/// The time for each init container.
+const INIT_MS: u64 = 120_000;
+
+/// Checks whether the Pod is starting for the first time, and has not used up its time for the present step.
+pub fn is_in_time(pod: &Tree, now: Time) -> bool {
+    let is_within = |since: Option<Time>, ms: u64| since.is_some_and(|since| now.ms_since(since) < ms);
+    let (mut runs, mut is_in_time) = (false, true);
+    for (specs, statuses) in [("initContainers", "initContainerStatuses"), ("containers", "containerStatuses")] {
+        for status in pod["status"][statuses].as_array().into_iter().flatten().filter(|it| it["ready"] != true) {
+            let Some(started) = meta::time(status, "state.running.startedAt") else { continue };
+            let spec = pod["spec"][specs].as_array().into_iter().flatten().find(|spec| spec["name"] == status["name"]);
+            let spec = spec.unwrap_or(&Tree::Null);
+            let own_ms = probe_ms(&spec["startupProbe"]).saturating_add(probe_ms(&spec["readinessProbe"]));
+            let least_ms = if specs == "containers" { STEP_MS } else { INIT_MS };
+            runs = true;
+            is_in_time &= is_within(Some(started), own_ms.max(least_ms)) && !has_been_ready(pod, started);
+        }
+    }
+    let steps = meta::list(pod, "status.conditions").iter().filter_map(|it| meta::time(it, "lastTransitionTime"));
+    if runs { is_in_time } else { is_within(steps.max().or(meta::creation_timestamp(pod)), STEP_MS) }
+}
+
+/// The condition changes after a container's start only if the Pod was ready in between.
+fn has_been_ready(pod: &Tree, started: Time) -> bool {
+    let changed = meta::condition(pod, "ContainersReady").and_then(|it| meta::time(it, "lastTransitionTime"));
+    changed.is_some_and(|changed| changed.ms_since(started) > 1000)
+}
+
+/// Returns the time after which a probe that has never succeeded counts as failed.
+fn probe_ms(probe: &Tree) -> u64 {
+    let field = |name: &str, default: u64| probe[name].as_u64().unwrap_or(default);
+    let attempts_s = field("periodSeconds", 10).saturating_mul(field("failureThreshold", 3));
+    if probe.is_object() { attempts_s.saturating_add(field("initialDelaySeconds", 0)).saturating_mul(1000) } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_start_has_the_time_that_its_probes_allow() {
+        let at = |second: i64| Time::from_secs(second).to_rfc3339();
+        let slow = json!({"startupProbe": {"failureThreshold": 30}});
+        for (kind, spec, unready_at, age_s, expected) in [
+            ("container", json!({}), 0, 59, true),
+            ("container", json!({}), 0, 60, false),
+            ("container", slow.clone(), 0, 299, true),
+            ("container", slow.clone(), 0, 300, false),
+            ("container", slow, 20, 30, false),
+            ("container", json!({"readinessProbe": {"initialDelaySeconds": 90}}), 0, 100, true),
+            ("initContainer", json!({}), 0, 119, true),
+            ("initContainer", json!({}), 0, 120, false),
+            ("none", json!({}), 10, 69, true),
+            ("none", json!({}), 10, 70, false),
+        ] {
+            let pod = json!({"spec": {format!("{kind}s"): [spec]}, "status": {
+                "conditions": [{"type": "ContainersReady", "lastTransitionTime": at(unready_at)}],
+                format!("{kind}Statuses"): [{"state": {"running": {"startedAt": at(0)}}}],
+            }});
+            assert_eq!(is_in_time(&pod, Time::from_secs(age_s)), expected, "{age_s} {pod}");
+        }
+    }
+}

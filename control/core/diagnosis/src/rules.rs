@@ -1,0 +1,82 @@
+//! The rules, with a file for each subject, and the order in which they run.
+
+mod admission;
+mod certificates;
+mod code;
+mod containers;
+mod control;
+mod deletions;
+mod fleet;
+mod gateways;
+mod images;
+mod ingresses;
+mod nodes;
+mod placement;
+mod pods;
+mod references;
+mod scaling;
+mod services;
+mod starts;
+mod storage;
+mod traffic;
+mod warnings;
+mod workloads;
+
+pub use containers::container_failure;
+pub use control::control_problems;
+pub use workloads::creation_failure;
+
+use crate::findings::Findings;
+use crate::kinds::KINDS;
+use crate::report::Report;
+use crate::snapshot::{Gap, Snapshot};
+use dhow_api::Tree;
+
+/// The time that an object may wait for its controller before that counts as a problem.
+const GRACE_MS: u64 = 15_000;
+
+/// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
+const RULES: [fn(&Snapshot, &mut Findings); 17] = [
+    control::check,
+    nodes::check,
+    storage::check,
+    pods::check,
+    workloads::check,
+    fleet::check,
+    references::check,
+    scaling::check,
+    admission::check,
+    ingresses::check,
+    gateways::check,
+    certificates::check,
+    services::check,
+    traffic::check,
+    deletions::check,
+    images::check,
+    warnings::check,
+];
+
+pub fn diagnose(cluster: &Snapshot) -> Report {
+    let (mut found, namespace) = (Findings::default(), cluster.namespace.as_deref());
+    for kind in KINDS.iter().filter(|kind| kind.is_read_for(namespace)) {
+        if kind.is_required_for(namespace) || cluster.gap(kind.name) != Some(Gap::Forbidden) {
+            found.needs(cluster, kind.name);
+        }
+    }
+    RULES.iter().for_each(|rule| rule(cluster, &mut found));
+    found.into_report(cluster)
+}
+
+impl Report {
+    /// Reports on the control nodes alone, when no objects can be read.
+    pub fn without_objects(cluster: &Snapshot, why: &Gap) -> Self {
+        let mut found = Findings::default();
+        control::check_members(cluster, &mut found);
+        found.skip("all objects", why);
+        found.into_report(cluster)
+    }
+}
+
+fn is_new(cluster: &Snapshot, object: &Tree) -> bool {
+    cluster.age_ms(object, "metadata.creationTimestamp") < GRACE_MS
+}

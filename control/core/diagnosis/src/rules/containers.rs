@@ -1,0 +1,237 @@
+//! Containers that cannot start, have failed, or were restarted.
+
+use crate::report::{Output, Problem, Ref, View};
+use crate::snapshot::{Snapshot, message};
+use crate::text::{advice, count, quoted, sentence};
+use dhow_api::{Tree, meta, site};
+
+/// How long a crash is reported after its container runs again.
+const RESTART_SHOWN_MS: u64 = 5 * 60_000;
+/// The exit codes of a container that its node has stopped. An HTTP handler then exits with 0.
+const STOPPED: [i64; 3] = [0, 137, 143];
+/// How the frames of a language's runtime library begin.
+const RUNTIME_FRAMES: [&str; 12] = [
+    "std::",
+    "core::",
+    "alloc::",
+    "__",
+    "_start",
+    "rust_",
+    "runtime.",
+    "wit_bindgen",
+    "wasm function",
+    "function ",
+    "unknown",
+    "…",
+];
+
+struct Container<'a> {
+    name: &'a str,
+    spec: &'a Tree,
+    status: &'a Tree,
+    /// The Warning events of its Pod.
+    events: &'a [&'a Tree],
+}
+
+/// Explains a container that has failed or cannot start, from its Pod alone.
+pub fn container_failure(pod: &Tree) -> Option<Problem> {
+    let problem = failure(pod, &[]).filter(|_| !meta::is_deleting(pod))?;
+    Some(Problem { object: Ref::of(pod), pods: vec![meta::name(pod).to_owned()], ..problem })
+}
+
+pub(super) fn failure(pod: &Tree, events: &[&Tree]) -> Option<Problem> {
+    containers(pod, events).find_map(|container| container.failure())
+}
+
+/// Explains a container that runs again after a recent crash.
+pub(super) fn recent_restart(cluster: &Snapshot, pod: &Tree, events: &[&Tree]) -> Option<Problem> {
+    containers(pod, events).find_map(|container| {
+        let end = meta::at(container.status, "lastState.terminated")?;
+        let has_crashed = match meta::text(end, "reason") {
+            "AgentStopped" | "ContainerStatusUnknown" | "Unknown" => false,
+            "OOMKilled" => true,
+            _ => !was_stopped(end) || container.failed_check().is_some(),
+        };
+        let is_over = container.status["state"]["terminated"].is_object();
+        (has_crashed && !is_over && cluster.age_ms(end, "finishedAt") < RESTART_SHOWN_MS)
+            .then(|| container.crash(end).error_if(false))
+    })
+}
+
+pub(super) fn node_down() -> Problem {
+    Problem::warning("NodeDown", "Its node is down")
+        .cause("The node's agent has stopped, or does not respond.")
+        .next(
+            "Ask the cluster's administrator to start the node again. A Pod whose volume is on that node cannot move.",
+        )
+        .view(View::Events)
+}
+
+/// Returns the init containers and the containers of a Pod or a template.
+pub(super) fn specs(pod: &Tree) -> impl Iterator<Item = &Tree> {
+    meta::list(pod, "spec.initContainers").iter().chain(meta::list(pod, "spec.containers"))
+}
+
+fn containers<'a>(pod: &'a Tree, events: &'a [&'a Tree]) -> impl Iterator<Item = Container<'a>> {
+    let (init, main) = (meta::list(pod, "status.initContainerStatuses"), meta::list(pod, "status.containerStatuses"));
+    // The sidecars of a failed Pod were stopped because of another container.
+    let (first, second) = if pod["status"]["phase"] == "Failed" { (main, init) } else { (init, main) };
+    first.iter().chain(second).map(move |status| {
+        let spec = specs(pod).find(|spec| spec["name"] == status["name"]).unwrap_or(&Tree::Null);
+        Container { name: meta::text(status, "name"), spec, status, events }
+    })
+}
+
+impl Container<'_> {
+    fn failure(&self) -> Option<Problem> {
+        let (waiting, end) = (&self.status["state"]["waiting"], &self.status["state"]["terminated"]);
+        let problem = match meta::text(waiting, "reason") {
+            "AgentStopped" => node_down(),
+            "" if end["reason"] == "AgentStopped" => node_down(),
+            "" if meta::int(end, "exitCode").is_some_and(|code| code != 0) => self.crash(end),
+            "" | "ContainerCreating" | "PodInitializing" | "RestartingAllContainers" => return None,
+            site::WAITING_FOR_SCHEDULE => {
+                let last = meta::at(self.status, "lastState.terminated").filter(|end| end["exitCode"] != 0)?;
+                Problem { title: "The last run failed".to_owned(), ..self.crash(last) }
+            }
+            "CrashLoopBackOff" => self.crash(&self.status["lastState"]["terminated"]),
+            "CreateContainerConfigError" => Problem::error("InvalidConfiguration", "Its configuration is incomplete")
+                .cause(message(waiting))
+                .next("Create the missing ConfigMap, Secret or key, or correct the reference to it.")
+                .view(View::Yaml),
+            reason if reason.contains("Image") => self.pull_failure(message(waiting)),
+            _ => cannot_start(message(waiting)),
+        };
+        Some(problem)
+    }
+
+    fn pull_failure(&self, message: &str) -> Problem {
+        let cause = message.rsplit_once("ErrImagePull: ").map_or(message, |(_, cause)| cause);
+        let cause = cause.split_once("; push a Wasm").map_or(cause, |(cause, _)| cause);
+        let log_in = "Add the registry's credentials to `imagePullSecrets`.";
+        let resolve = "The node cannot resolve the registry's name. Check that name, and the node's DNS.";
+        let reach = "Check that the registry runs, and that the node can reach it.";
+        let steps = [
+            ("parse image name", "Correct the image's name."),
+            ("policy of never", "Change `imagePullPolicy` to `IfNotPresent`."),
+            ("dns error", resolve),
+            ("failed to lookup", resolve),
+            ("cannot resolve", resolve),
+            ("connection refused", reach),
+            ("timed out", reach),
+            ("unreachable", reach),
+            ("peer certificate", "Make the node trust the registry's CA, and check the node's clock."),
+            ("unauthorized", log_in),
+            ("denied", log_in),
+            ("credentials", log_in),
+        ];
+        let image = quoted(self.spec["image"].as_str().unwrap_or("NAME:TAG"));
+        let push = format!("Correct the image's name, or push it with `dhow push FILE.wasm {image}`.");
+        Problem::error("ImagePullFailed", "The image cannot be pulled")
+            .cause(cause)
+            .next(advice(cause, &steps).unwrap_or(&push))
+            .view(View::Yaml)
+    }
+
+    fn crash(&self, end: &Tree) -> Problem {
+        let (name, detail) = (format!("Container `{}`", self.name), meta::text(end, "message"));
+        let code = meta::int(end, "exitCode").unwrap_or(0);
+        let exit = format!("{name} exited with code {code}");
+        let problem = |code, view| Problem::error(code, self.title()).view(view);
+        let has_probe = ["livenessProbe", "startupProbe"].iter().any(|probe| self.spec[probe].is_object());
+        let problem = if end["reason"] == "ContainerCannotRun" {
+            cannot_start(detail)
+        } else if end["reason"] == "OOMKilled" {
+            let limit = self.spec["resources"]["limits"]["memory"].as_str().map(|at| format!(" at its limit of {at}"));
+            problem("OutOfMemory", View::Metrics)
+                .cause(format!("{name} ran out of memory{}", limit.unwrap_or_default()))
+                .next("Raise `resources.limits.memory`, or reduce the program's memory use.")
+        } else if let Some((code, event, next)) = self.failed_check().filter(|_| was_stopped(end)) {
+            problem(code, View::Events).cause(format!("{name} was stopped by its node. {event}")).next(next)
+        } else if let Some(trap) = trap(detail) {
+            problem("Trapped", View::Program)
+                .cause(format!("{name} trapped{trap}"))
+                .evidence([exit])
+                .next("Find the fault in the stack trace, then deploy a corrected program.")
+        } else if code == 0 && !has_probe {
+            problem("ExitsAndRestarts", View::Logs)
+                .cause(format!("{name} exits successfully, and is restarted each time."))
+                .next("Run a program that finishes as a Job, or keep it running.")
+        } else {
+            let (view, next) = match was_stopped(end) {
+                true => (View::Events, "The node may have stopped it. Look for a failed liveness probe in the events."),
+                false => (View::Logs, "Read its last output, then correct the program or its configuration."),
+            };
+            problem("ContainerFailed", view)
+                .cause(format!("{exit}. {}", sentence(detail.lines().next().unwrap_or_default())))
+                .evidence(detail.lines().skip(1))
+                .next(next)
+        };
+        let previous = self.status["state"]["terminated"].is_null();
+        let back_off = self.events.iter().find(|event| event["reason"] == "BackOff");
+        let problem =
+            problem.since(back_off.and_then(|it| meta::time(it, "firstTimestamp")).or(meta::time(end, "finishedAt")));
+        Problem { output: Some(Output { container: self.name.to_owned(), previous }), ..problem }
+    }
+
+    fn title(&self) -> String {
+        match (meta::int(self.status, "restartCount").unwrap_or(0), &self.status["state"]) {
+            (0, state) if state["waiting"].is_null() => "The program failed".to_owned(),
+            (restarts, state) if state["running"].is_object() => format!("Restarted {}", count(restarts, "time")),
+            (restarts, _) => format!("Crash loop, {}", count(restarts, "restart")),
+        }
+    }
+
+    /// Returns the code, the event's message and the next step for a probe or a hook that stops the container.
+    fn failed_check(&self) -> Option<(&'static str, &str, &'static str)> {
+        const CHECKS: [(&str, &str, &str); 3] = [
+            (
+                "Liveness probe failed",
+                "LivenessProbeFailed",
+                "Check that the liveness probe's port and path match the program. If it starts slowly, add a startup probe.",
+            ),
+            (
+                "Startup probe failed",
+                "StartupProbeFailed",
+                "Check that the startup probe's port and path match the program, or raise its `failureThreshold`.",
+            ),
+            ("PostStartHook failed", "HookFailed", "Correct or remove `lifecycle.postStart`."),
+        ];
+        let field = format!("{{{}}}", self.name);
+        let mut own =
+            self.events.iter().filter(|event| meta::text(event, "involvedObject.fieldPath").ends_with(&field));
+        own.find_map(|event| {
+            let (_, code, next) = CHECKS.into_iter().find(|(words, ..)| message(event).contains(words))?;
+            Some((code, message(event), next))
+        })
+    }
+}
+
+fn was_stopped(end: &Tree) -> bool {
+    STOPPED.contains(&meta::int(end, "exitCode").unwrap_or(0))
+}
+
+fn cannot_start(cause: &str) -> Problem {
+    let steps = [
+        ("in use", "Give each container of the Pod its own port."),
+        ("memory", "Raise `resources.limits.memory`."),
+        ("import", "Check that the nodes provide everything that the program imports."),
+    ];
+    Problem::error("CannotStart", "The program cannot start")
+        .cause(cause)
+        .next(advice(cause, &steps).unwrap_or("Check the container's settings, and its program with `dhow inspect`."))
+        .view(View::Program)
+}
+
+/// Returns the place and the reason of the trap in a termination message, as the end of a sentence.
+fn trap(message: &str) -> Option<String> {
+    let bare = message.starts_with("wasm trap").then_some((message, ""));
+    let (reason, backtrace) = message.split_once("\nwasm backtrace:\n").or(bare)?;
+    let place = backtrace.lines().find_map(|line| {
+        let frame = line.trim().trim_start_matches(|char: char| char.is_ascii_digit()).trim_start_matches(": ");
+        let (name, location) = frame.split_at(frame.rfind(" at ").unwrap_or(frame.len()));
+        let is_runtime = RUNTIME_FRAMES.iter().any(|start| name.trim_start_matches('<').starts_with(start));
+        (!is_runtime && name != "abort").then(|| format!(" in `{name}`{location}"))
+    });
+    Some(format!("{}: {}", place.unwrap_or_default(), reason.trim_start_matches("wasm trap: ")))
+}

@@ -1,0 +1,58 @@
+//! Rollouts in waves that have stopped, and agents that cannot reach their wanted version. Waiting for a pause, an
+//! approval or a window is not a problem.
+
+use crate::findings::Findings;
+use crate::fleet::{Node, Rollout, State};
+use crate::report::{Problem, View};
+use crate::snapshot::Snapshot;
+use crate::text::quoted;
+use dhow_fleet::waves::Phase;
+
+/// Log lines of a failed version that a problem quotes.
+const LOG_LINES: usize = 5;
+
+pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    for (object, rollout) in Rollout::all(cluster) {
+        if let Some(problem) = stopped(&rollout) {
+            // The message can start with a name, which must not get a capital letter.
+            let cause = format!("{} of {} nodes are updated; {}", rollout.updated, rollout.nodes, rollout.message);
+            found.add(object, problem.cause(cause).view(View::Events));
+        }
+    }
+}
+
+fn stopped(rollout: &Rollout) -> Option<Problem> {
+    let name = &rollout.name;
+    let undo = format!("go back with `dhow fleet undo {name}`");
+    let back = if rollout.operations.contains(&"undo") { undo.as_str() } else { "roll out a working version" };
+    let next = format!("Repair the cause and run `dhow fleet resume {name}`, or {back}.");
+    let causes = rollout.failures.iter().filter(|(_, why)| !rollout.message.contains(why.as_str()));
+    Some(match rollout.phase {
+        Phase::Halted => Problem::error("RolloutHalted", format!("The rollout of {} has halted", rollout.target))
+            .evidence(causes.map(|(node, why)| format!("{node}: {why}")))
+            .next(next),
+        Phase::Blocked => Problem::warning("RolloutBlocked", "The rollout cannot continue").next(next),
+        Phase::Paused => Problem::warning("RolloutPaused", "The rollout is paused")
+            .next(format!("Resume it with `dhow fleet resume {name}`.")),
+        _ => return None,
+    })
+}
+
+/// Returns the problem of a node's update, after the words by which nodes with the same fault are grouped.
+pub(super) fn update_fault(node: &Node) -> Option<(String, Problem)> {
+    let (version, wanted) = (&node.version, node.wanted.as_ref()?);
+    if node.state == State::OutOfDate {
+        let why = node.unable?;
+        let problem = Problem::warning("AgentOutOfDate", "The agent is out of date")
+            .cause(format!("It runs {version} instead of {wanted}, because {why}."))
+            .next("Upgrade it on the machine, or leave it out of the AgentUpdate's `nodeSelector`.");
+        return Some((format!("out of date: {why}"), problem));
+    }
+    let failure = node.current_failure()?;
+    let outlook = if failure.retrying { "and will try again" } else { "and will not try again by itself" };
+    let problem = Problem::warning("AgentUpdateFailed", format!("The update to {wanted} failed"))
+        .cause(&failure.message)
+        .evidence(&failure.log[failure.log.len().saturating_sub(LOG_LINES)..])
+        .next(format!("The node runs {version}, {outlook}. See `dhow fleet status --node {}`.", quoted(&node.name)));
+    Some((format!("failed to update to {wanted}: {:?}", failure.reason), problem))
+}

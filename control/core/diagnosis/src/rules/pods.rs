@@ -1,0 +1,180 @@
+//! Finds the most important problem of each Pod, and reports it on the Pod's workload.
+
+use super::{containers, deletions, nodes, placement, starts, workloads};
+use crate::findings::Findings;
+use crate::report::{Output, Problem, Ref, View};
+use crate::snapshot::{Snapshot, condition, message};
+use crate::text::quoted;
+use dhow_api::{Tree, meta, site};
+use dhow_controllers::ObservedPod;
+use dhow_health::Health;
+use dhow_health::work::{self, Work};
+
+/// The problems of a Pod that a claim without a usable volume explains, and those that a full one explains.
+const WITHOUT_VOLUME: [&str; 3] = ["Unschedulable", "MountFailed", "SlowStart"];
+const WITHOUT_ROOM: [&str; 3] = ["RequestsFailing", "ContainerFailed", "Trapped"];
+
+pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    let past = workloads::past_jobs(cluster);
+    // A failed Pod no longer matters once its workload has succeeded or replaced it.
+    let has_moved_on = |workload: &Tree| match meta::kind(workload) {
+        "Job" => past.contains(meta::uid(workload)),
+        "CronJob" => true,
+        _ => workloads::is_ready(workload),
+    };
+    for view in cluster.observed.pods().filter(|pod| !is_plainly_healthy(*pod)) {
+        let object = view.object();
+        let is_over = !view.is_active() && cluster.workload_of(view).is_some_and(has_moved_on);
+        if !object.index.deleting && (view.has_succeeded() || is_over) {
+            continue;
+        }
+        let pod = object.tree();
+        let problem =
+            if object.index.deleting { deletions::overdue(cluster, &pod) } else { explain(cluster, view, &pod) };
+        let Some(problem) = problem else { continue };
+        let node = cluster.get("Node", "", meta::text(&pod, "spec.nodeName"));
+        let (subject, sites) = (cluster.subject_of(view), node.and_then(site::of_node).map(str::to_owned));
+        let down = node.filter(|node| {
+            !nodes::is_ready(node)
+                && (!view.is_ready() || object.index.deleting)
+                && !pod["metadata"]["finalizers"].is_array()
+        });
+        if down.is_some() && is_replaced(cluster, view) {
+            continue;
+        }
+        let cause = down.map(Ref::of).or_else(|| faulty_claim(found, &pod, problem.code));
+        if let Some(cause) = cause.and_then(|cause| found.fold(subject.clone(), &cause)) {
+            cause.effects.push(Ref::of(&pod));
+            cause.sites.extend(sites);
+            if down.is_none() {
+                cause.note(&format!("{subject}: {}", problem.cause));
+            }
+            continue;
+        }
+        let unready = condition(&pod, "Ready", "False").and_then(|it| meta::time(it, "lastTransitionTime"));
+        let problem = blocked_update(cluster, view, &pod, problem).since(unready.or(meta::deletion_timestamp(&pod)));
+        let effects = node.map(Ref::of).into_iter().collect();
+        found.add_to(
+            subject,
+            Problem { pods: vec![object.key.name.to_string()], sites: sites.into_iter().collect(), effects, ..problem },
+        );
+    }
+    found.totals.pods = cluster.observed.pods().filter(|pod| pod.is_active()).map(ObservedPod::is_ready).collect();
+}
+
+/// Checks that a Pod's workload has all its replicas without it.
+fn is_replaced(cluster: &Snapshot, pod: ObservedPod<'_>) -> bool {
+    let workload = cluster.workload_of(pod).filter(|workload| meta::kind(workload) != "DaemonSet");
+    pod.object().index.deleting && workload.is_some_and(workloads::is_ready)
+}
+
+/// Returns the claim of a Pod whose fault explains the Pod's problem.
+fn faulty_claim(found: &mut Findings, pod: &Tree, code: &str) -> Option<Ref> {
+    let names =
+        meta::list(pod, "spec.volumes").iter().filter_map(|it| it["persistentVolumeClaim"]["claimName"].as_str());
+    names.map(|name| Ref::core("PersistentVolumeClaim", meta::namespace(pod), name)).find(|claim| {
+        match found.explaining(claim).map(|fault| fault.code) {
+            Some("ClaimFull") => WITHOUT_ROOM.contains(&code),
+            Some("ClaimPending" | "ClaimLost" | "VolumeUnavailable" | "NodeNotReady" | "NodeOffline") => {
+                WITHOUT_VOLUME.contains(&code)
+            }
+            _ => false,
+        }
+    })
+}
+
+/// An ordered StatefulSet does not replace a Pod that is not ready, even after its template was corrected.
+fn blocked_update(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, problem: Problem) -> Problem {
+    let is_blocked = cluster.workload_of(view).is_some_and(|set| {
+        set["status"]["updateRevision"]
+            .as_str()
+            .is_some_and(|it| meta::label(pod, "controller-revision-hash") != Some(it))
+            && cluster.warnings_of(set).iter().any(|event| event["reason"] == "UpdateBlocked")
+    });
+    if !is_blocked || view.is_ready() {
+        return problem;
+    }
+    let [namespace, name] = [meta::namespace(pod), meta::name(pod)].map(quoted);
+    problem.next(format!(
+        "The template has changed, but the update waits for this Pod. Replace it with `dhow delete pod -n {namespace} {name}`."
+    ))
+}
+
+/// Rules out, without parsing it, that a Pod has anything that [`explain`] looks for.
+fn is_plainly_healthy(pod: ObservedPod<'_>) -> bool {
+    let marks = [r#""lastState":{""#, r#""type":"dhow.dev/"#, "PodResizePending"];
+    let json = std::str::from_utf8(pod.object().json());
+    pod.is_active() && pod.is_ready() && json.is_ok_and(|json| !marks.iter().any(|mark| json.contains(mark)))
+}
+
+fn explain(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree) -> Option<Problem> {
+    if let Some(verdict) = condition(pod, "PodScheduled", "False") {
+        return Some(placement::unscheduled(cluster, view, verdict));
+    }
+    if let Some(reason) = pod["status"]["reason"].as_str().filter(|_| !view.is_active()) {
+        let problem = match reason {
+            "Evicted" => Problem::error("Evicted", "Evicted from its node"),
+            _ => Problem::error("StoppedByNode", format!("Stopped by its node ({reason})")),
+        };
+        let next = "Check the Pod's limits and the node's free resources, then delete this Pod.";
+        return Some(problem.cause(message(&pod["status"])).next(next).view(View::Events));
+    }
+    let events = cluster.warnings_of(pod);
+    without_node(cluster, view, pod, &events)
+        .or_else(|| containers::failure(pod, &events))
+        .or_else(|| failing_work(pod))
+        .or_else(|| containers::recent_restart(cluster, pod, &events))
+        .or_else(|| degraded(pod))
+        .or_else(|| starts::not_ready(cluster, view, pod, &events))
+}
+
+fn without_node(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, events: &[&Tree]) -> Option<Problem> {
+    let name = pod["spec"]["nodeName"].as_str().filter(|_| view.is_active() && !view.is_ready())?;
+    let is_down = match cluster.get("Node", "", name) {
+        Some(node) => !nodes::is_ready(node),
+        // An agent that is back corrects the Pod's conditions, so that they agree again.
+        None if cluster.gap("Node").is_some() => {
+            events.first().is_some_and(|event| event["reason"] == "NodeNotReady")
+                && condition(pod, "ContainersReady", "False").is_none()
+        }
+        None => {
+            let problem = Problem::error("MissingNode", "Its node does not exist")
+                .cause(format!("The Pod is assigned to node `{name}`, which is not in the cluster."))
+                .next("Correct or remove `nodeName`. If the node was removed, the Pod is deleted shortly.");
+            return Some(problem.view(View::Yaml));
+        }
+    };
+    is_down.then(|| containers::node_down().evidence([format!("The Pod is on node `{name}`.")]))
+}
+
+fn failing_work(pod: &Tree) -> Option<Problem> {
+    let (work, health, state) = work::of_pod(pod)?;
+    let read = "Read the log for the error, and check what the program depends on.";
+    let (code, title, next) = match work {
+        Work::Requests => ("RequestsFailing", "Requests are failing", read),
+        Work::Messages => ("RequestsFailing", "Messages are failing", read),
+        Work::Connections => (
+            "ConnectionsRefused",
+            "Connections are refused",
+            "Check that the program listens on its `containerPort`, and on `0.0.0.0` rather than `127.0.0.1`.",
+        ),
+    };
+    let named = |spec: &&Tree| message(state).contains(&format!(" container {} ", meta::text(spec, "name")));
+    let container = containers::specs(pod).find(named).or(meta::list(pod, "spec.containers").first());
+    let output = container.map(|spec| Output { container: meta::text(spec, "name").to_owned(), previous: false });
+    let problem = Problem::error(code, title).error_if(health == Health::Failing).stated_in(state);
+    Some(Problem { output, ..problem.next(next).view(View::Logs) })
+}
+
+fn degraded(pod: &Tree) -> Option<Problem> {
+    let holds = |kind, code, title, next, view| {
+        Some(Problem::warning(code, title).stated_in(condition(pod, kind, "True")?).next(next).view(view))
+    };
+    let (read, raise) = ("Read the log for the trap or error.", "Raise `resources.limits.cpu`.");
+    let lower = "Request less, or make room on the Pod's node.";
+    let check = "Check the broker, its address and the network policies. The Pod reconnects by itself.";
+    holds("dhow.dev/RequestsFailing", "RequestsFailing", "Requests are failing", read, View::Logs)
+        .or_else(|| holds("dhow.dev/SubscriptionLost", "SubscriptionLost", "It lost its broker", check, View::Logs))
+        .or_else(|| holds("dhow.dev/CPUThrottled", "CPUThrottled", "Throttled by its CPU limit", raise, View::Metrics))
+        .or_else(|| holds("PodResizePending", "ResizePending", "The Pod cannot be resized", lower, View::Events))
+}

@@ -1,0 +1,48 @@
+//! Autoscalers that cannot scale, and disruption budgets that block every drain.
+
+use crate::findings::Findings;
+use crate::report::{Problem, View};
+use crate::snapshot::{Snapshot, condition, message};
+use crate::text::{advice, count};
+use dhow_api::{Tree, meta};
+
+/// New Pods have no metrics for a few of the autoscaler's rounds.
+const METRICS_GRACE_MS: u64 = 60_000;
+
+const STEPS: [(&str, &str); 3] = [
+    ("current scale", "Correct `scaleTargetRef`, or create the workload."),
+    ("missing request", "Set that request on every container of the workload."),
+    ("multiple hpas", "Keep one autoscaler for these Pods."),
+];
+
+pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    for scaler in cluster.all("HorizontalPodAutoscaler") {
+        if let Some(problem) = autoscaler(cluster, scaler) {
+            found.add(scaler, problem.view(View::Events));
+        }
+    }
+    for budget in cluster.all("PodDisruptionBudget") {
+        let [pods, needed] =
+            ["expectedPods", "desiredHealthy"].map(|field| budget["status"][field].as_i64().unwrap_or(0));
+        if pods > 0 && needed >= pods {
+            let problem = Problem::warning("BudgetBlocksDrain", "The budget allows no eviction")
+                .cause(format!("It requires {needed} of {} to be ready, so no drain can finish.", count(pods, "Pod")))
+                .next("Add a replica, or set `maxUnavailable: 1`.");
+            found.add(budget, problem.view(View::Yaml));
+        }
+    }
+}
+
+fn autoscaler(cluster: &Snapshot, scaler: &Tree) -> Option<Problem> {
+    let inactive = condition(scaler, "ScalingActive", "False").filter(|state| state["reason"] != "ScalingDisabled");
+    if let Some(state) = condition(scaler, "AbleToScale", "False").or(inactive) {
+        let step = advice(message(state), &STEPS);
+        let is_lasting = step.is_some() || cluster.age_ms(state, "lastTransitionTime") >= METRICS_GRACE_MS;
+        let problem = Problem::error("AutoscalerFailed", "The autoscaler cannot scale").stated_in(state);
+        return is_lasting.then(|| problem.next(step.unwrap_or("Check its metrics, and that its Pods are ready.")));
+    }
+    condition(scaler, "ScalingLimited", "True").filter(|state| state["reason"] == "TooManyReplicas")?;
+    let problem = Problem::warning("AutoscalerAtMaximum", "The autoscaler is at its maximum")
+        .cause(format!("The load needs more than {}.", count(meta::int(scaler, "spec.maxReplicas")?, "replica")));
+    Some(problem.next("Raise `maxReplicas`, or the target of its metric."))
+}

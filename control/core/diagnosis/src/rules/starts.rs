@@ -1,0 +1,69 @@
+//! Pods that are not ready, although none of their containers has failed.
+
+use super::containers;
+use crate::report::{Output, Problem, View};
+use crate::snapshot::{Snapshot, condition, message};
+use dhow_api::{Tree, meta, site};
+use dhow_controllers::ObservedPod;
+use dhow_health::start;
+
+/// Failures of a misdirected readiness probe that are reported even while the Pod may still start.
+const PROBE_FAILURES_MIN: i64 = 3;
+
+pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, events: &[&Tree]) -> Option<Problem> {
+    let mut statuses = meta::list(pod, "status.containerStatuses").iter();
+    if view.is_ready() || statuses.any(|status| status["state"]["waiting"]["reason"] == site::WAITING_FOR_SCHEDULE) {
+        return None;
+    }
+    let (ready, is_running) = (condition(pod, "Ready", "False"), pod["status"]["phase"] == "Running");
+    let mut init = meta::list(pod, "status.initContainerStatuses").iter().filter(|_| !is_running);
+    let init = init.rfind(|status| status["state"]["running"].is_object()).map(|status| meta::text(status, "name"));
+    if let Some(event) =
+        events.first().filter(|event| event["reason"] == "FailedMount" && !is_running && init.is_none())
+    {
+        let problem = Problem::error("MountFailed", "A volume cannot be mounted").stated_in(event);
+        return Some(problem.next("Create the ConfigMap, Secret or claim that the volume names.").view(View::Events));
+    }
+    let probe = events.iter().find(|event| event["reason"] == "Unhealthy");
+    let is_misdirected = probe.is_some_and(|event| {
+        meta::int(event, "count") >= Some(PROBE_FAILURES_MIN)
+            && message(event).starts_with("Readiness")
+            && (message(event).ends_with("statuscode: 404") || containers::specs(pod).any(probes_undeclared_port))
+    });
+    let is_foreign = pod["spec"]["nodeName"].is_null() && !view.is_ours_to_schedule();
+    if !is_misdirected && if is_foreign { super::is_new(cluster, pod) } else { start::is_in_time(pod, cluster.now) } {
+        return None;
+    }
+    let cause = probe.or(events.first()).copied().or(ready).map_or("no node has reported on the Pod yet", message);
+    let problem = if is_foreign {
+        Problem::error("UnknownScheduler", "No scheduler has placed it")
+            .cause(format!("The Pod waits for the scheduler `{}`.", meta::text(pod, "spec.schedulerName")))
+            .next("Remove `schedulerName`, or start that scheduler.")
+    } else if let Some(gate) = ready.filter(|ready| ready["reason"] == "ReadinessGatesNotReady") {
+        Problem::warning("ReadinessGate", "Held back by a readiness gate")
+            .stated_in(gate)
+            .next("Remove `spec.readinessGates`, or check the controller that sets the condition.")
+    } else if is_running {
+        Problem::warning("NotReady", "Running, but not ready").cause(cause).next(
+            "Check that the probe's port and path match the program, and read its log. If it starts slowly, add a \
+             startup probe.",
+        )
+    } else if let Some(name) = init {
+        let problem = Problem::warning("InitRunning", "Still starting")
+            .cause(format!("The Pod waits for init container `{name}`."))
+            .evidence(probe.map(|event| message(event)))
+            .next("Read that container's log. If it is meant to keep running, give it `restartPolicy: Always`.");
+        Problem { output: Some(Output { container: name.to_owned(), previous: false }), ..problem }
+    } else {
+        Problem::warning("SlowStart", "Still starting").cause(cause).next("Read the Pod's events.")
+    };
+    Some(problem.view(View::Events))
+}
+
+fn probes_undeclared_port(container: &Tree) -> bool {
+    let (probe, ports) = (&container["readinessProbe"], meta::list(container, "ports"));
+    let port = ["httpGet", "tcpSocket", "grpc"].into_iter().find_map(|kind| probe[kind].get("port"));
+    port.is_some_and(|port| {
+        !ports.is_empty() && !ports.iter().any(|it| it["containerPort"] == *port || it["name"] == *port)
+    })
+}

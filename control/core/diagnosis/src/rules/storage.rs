@@ -1,0 +1,156 @@
+//! Claims, their copies, volumes and snapshots.
+
+use super::{is_new, nodes};
+use crate::findings::Findings;
+use crate::report::{Problem, Ref, View};
+use crate::snapshot::{Snapshot, condition, message};
+use crate::text::quoted;
+use dhow_api::{Tree, meta};
+use dhow_health::Health;
+use dhow_health::claim::{Usage, size_of};
+use dhow_types::ColdSort as _;
+
+/// The reasons of `Replicated=False` with which a volume still takes writes.
+const STILL_SERVING: [&str; 5] = ["Rebuilding", "Degraded", "TooFewNodes", "Misplaced", "CopyBlocked"];
+/// The time after which a snapshot without an error is expected to be ready.
+const SNAPSHOT_MS: u64 = 5 * 60_000;
+
+pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    for claim in cluster.all("PersistentVolumeClaim") {
+        let node = only_node(cluster, claim).filter(|_| cluster.gap("Node").is_none());
+        let home = node.map(|name| (name, cluster.get("Node", "", name)));
+        if let Some((name, Some(node))) = home.filter(|(_, node)| !node.is_some_and(nodes::is_ready))
+            && let Some(outage) = found.fold(Ref::of(claim), &Ref::of(node))
+        {
+            outage.note(&format!(
+                "The only copy of {} is on {name}. Its Pods cannot move to another node.",
+                Ref::of(claim)
+            ));
+        }
+        let lost = home.filter(|(_, node)| node.is_none()).map(|(name, _)| {
+            Problem::error("ClaimLost", "The claim has lost its node")
+                .cause(format!("The only copy of its data was on node `{name}`, which is no longer in the cluster."))
+                .next("Let that node join again, or restore the volume from a backup with `dhow restore --volumes`.")
+        });
+        let mut problems: Vec<Problem> =
+            unbound(cluster, claim).or(lost).into_iter().chain(fullness(cluster, claim)).collect();
+        problems.extend(copies(claim));
+        problems.cold_sort_by_key(|problem| problem.severity);
+        for mut problem in problems {
+            problem.affects.extend(cluster.observed.pods_with(claim).into_iter().map(|pod| cluster.subject_of(pod)));
+            found.add(claim, problem.view(View::Events));
+        }
+    }
+    for volume in cluster.all("PersistentVolume").filter(|volume| volume["status"]["phase"] == "Failed") {
+        let problem = Problem::warning("VolumeFailed", "The volume cannot be reclaimed")
+            .cause(message(&volume["status"]))
+            .next("Remove its data yourself, then delete the PersistentVolume.");
+        found.add(volume, problem.view(View::Events));
+    }
+    for snapshot in cluster.all("VolumeSnapshot").filter(|snapshot| !meta::truth(snapshot, "status.readyToUse")) {
+        let problem = match meta::at(snapshot, "status.error").or(cluster.warnings_of(snapshot).first().copied()) {
+            Some(error) => Problem::error("SnapshotFailed", "The snapshot cannot be used").cause(message(error)),
+            None if cluster.age_ms(snapshot, "metadata.creationTimestamp") < SNAPSHOT_MS => continue,
+            None => {
+                Problem::warning("SnapshotPending", "The snapshot is not ready").cause("No driver has completed it.")
+            }
+        };
+        let next = "Check that its class exists, that its claim is bound, and that the volume's node is ready.";
+        found.add(snapshot, problem.next(next).view(View::Events));
+    }
+}
+
+/// Returns the node of a claim's local volume.
+fn only_node<'a>(cluster: &'a Snapshot, claim: &Tree) -> Option<&'a str> {
+    let volume = cluster.get("PersistentVolume", "", meta::text(claim, "spec.volumeName"))?;
+    let term = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0];
+    term["matchExpressions"][0]["values"][0].as_str().filter(|_| volume["spec"]["csi"]["driver"] == "dhow.dev/local")
+}
+
+fn fullness(cluster: &Snapshot, claim: &Tree) -> Option<Problem> {
+    let (usage, size) = (Usage::of(claim)?, size_of(claim)?);
+    let percent = u128::from(usage.bytes) * 100 / u128::from(size.max(1));
+    let used = format!("It uses {percent}% of its {}", meta::text(claim, "status.capacity.storage"));
+    let problem = match usage.health(size, cluster.now) {
+        Health::Good => return None,
+        Health::Failing => Problem::error("ClaimFull", "The claim is full")
+            .cause(format!("{used}, and refuses writes that do not fit."))
+            .since(usage.full_since()),
+        Health::Degraded if usage.limit.is_some() => Problem::warning("ClaimNearlyFull", "The claim is nearly full")
+            .cause(format!("{used}. Writes beyond that size fail.")),
+        Health::Degraded => Problem::warning("ClaimNearlyFull", "The claim is larger than its size")
+            .cause(format!("{used}. The size is not enforced, so the claim can fill its node's disk.")),
+    };
+    let [namespace, name] = [meta::namespace(claim), meta::name(claim)].map(quoted);
+    Some(problem.next(format!(
+        "Delete data, or raise `spec.resources.requests.storage` with `kubectl edit pvc -n {namespace} {name}`."
+    )))
+}
+
+fn unbound(cluster: &Snapshot, claim: &Tree) -> Option<Problem> {
+    let volume = meta::text(claim, "spec.volumeName");
+    match meta::text(claim, "status.phase") {
+        "Bound" => return None,
+        "Lost" => {
+            let problem = Problem::error("ClaimLost", "The claim has lost its volume")
+                .cause(format!("PersistentVolume `{volume}` is gone, or belongs to another claim."));
+            return Some(problem.next("Restore the volume from a backup, or create the claim again."));
+        }
+        _ => {}
+    }
+    let name = meta::text(claim, "spec.storageClassName");
+    let class = cluster.get("StorageClass", "", name);
+    let is_outdated = |event: &Tree| class.is_some() && message(event).starts_with("storageclass.");
+    let event = cluster.warnings_of(claim).into_iter().find(|event| !is_outdated(event));
+    let is_awaited = class.is_some_and(|class| class["volumeBindingMode"] != "WaitForFirstConsumer")
+        || meta::annotation(claim, "volume.kubernetes.io/selected-node").is_some();
+    let cause = if volume.is_empty() && !name.is_empty() && class.is_none() && cluster.gap("StorageClass").is_none() {
+        format!("StorageClass `{name}` does not exist.")
+    } else if let Some(event) = event {
+        message(event).to_owned()
+    } else if is_new(cluster, claim) {
+        return None;
+    } else if !volume.is_empty() {
+        format!("PersistentVolume `{volume}` does not exist, or does not fit the claim.")
+    } else if name.is_empty() {
+        "It has no StorageClass, and no PersistentVolume fits it.".to_owned()
+    } else if is_awaited {
+        let provisioner = class.map(|class| format!(" `{}`", meta::text(class, "provisioner"))).unwrap_or_default();
+        format!("The provisioner{provisioner} of StorageClass `{name}` has not created a volume yet.")
+    } else {
+        return None;
+    };
+    let next = "Create what is missing, or create the claim again with settings that a StorageClass supports.";
+    Some(
+        Problem::error("ClaimPending", "The claim has no volume")
+            .cause(cause)
+            .since(meta::creation_timestamp(claim))
+            .next(next),
+    )
+}
+
+fn copies(claim: &Tree) -> impl Iterator<Item = Problem> {
+    let replicated = condition(claim, "Replicated", "False").map(|state| {
+        let reason = meta::text(state, "reason");
+        let problem = match STILL_SERVING.contains(&reason) {
+            true => Problem::warning("UnderReplicated", format!("The volume is not fully replicated ({reason})")),
+            false => Problem::error("VolumeUnavailable", format!("The volume is unavailable ({reason})")),
+        };
+        problem.stated_in(state).next(match reason {
+            "TooFewNodes" => "Add a node that can hold a copy, or use a StorageClass with fewer copies.",
+            "Rebuilding" => "Wait for the rebuild. `dhow volume list` shows its progress.",
+            _ => "Find the faulty copies with `dhow volume list`, and repair their nodes.",
+        })
+    });
+    let moving = condition(claim, "Moving", "False").map(|state| {
+        Problem::error("MoveBlocked", "The volume cannot move")
+            .stated_in(state)
+            .next("Remove the obstacle, or cancel the move with `dhow volume move CLAIM --cancel`.")
+    });
+    let aside = condition(claim, "CopiesSetAside", "True").map(|state| {
+        Problem::warning("CopiesSetAside", "A copy may have data that the volume lacks")
+            .stated_in(state)
+            .next("Decide whether to keep that copy; see `dhow volume --help`.")
+    });
+    [replicated, moving, aside].into_iter().flatten()
+}

@@ -1,0 +1,175 @@
+//! Recent errors of the proxy, and connections that network policies denied.
+
+use super::workloads;
+use crate::findings::Findings;
+use crate::kinds::{ROUTES, WORKLOADS};
+use crate::report::{Problem, Ref, Severity};
+use crate::snapshot::{Gap, Snapshot};
+use crate::text::{advice, count, some};
+use dhow_api::selector::LabelSelector;
+use dhow_api::{Tree, meta};
+use std::collections::BTreeMap;
+
+/// How long a failure is reported after it last occurred.
+const RECENT_S: f64 = 60.0;
+
+const STEPS: [(&str, &str); 3] = [
+    ("reachable", "Check that the program listens on the Service's `targetPort`, and that no NetworkPolicy blocks it."),
+    ("in time", "Find out why the program is slow, or raise the route's timeout."),
+    ("did not respond", "Read the program's log, and check that it speaks the protocol that the route expects."),
+];
+
+/// A series, summed over all nodes.
+struct Failures<'a> {
+    labels: &'a Tree,
+    total: f64,
+    age_s: f64,
+}
+
+pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    let traffic = match &cluster.traffic {
+        Ok(traffic) => traffic,
+        Err(gap) => return found.skip("request counts", gap),
+    };
+    // A node that is down has no counts to miss.
+    let is_up = |name: &&str| cluster.get("Node", "", name).is_none_or(super::nodes::is_ready);
+    let missing = some(meta::list(traffic, "missing").iter().filter_map(Tree::as_str).filter(is_up));
+    if !missing.is_empty() {
+        found.skip("request counts", &Gap::Failed(format!("these nodes did not respond: {missing}")));
+    }
+    for denied in recent(traffic, "dhow_traffic_denied_total", "dhow_traffic_last_denial_age_seconds") {
+        denial(cluster, found, &denied);
+    }
+    for errors in recent(traffic, "dhow_ingress_errors_total", "dhow_ingress_last_error_age_seconds") {
+        proxy_error(cluster, found, &errors);
+    }
+}
+
+fn recent<'a>(traffic: &'a Tree, counter: &str, age: &str) -> Vec<Failures<'a>> {
+    let mut sums = BTreeMap::new();
+    let nodes = meta::map(traffic, "nodes").into_iter().flat_map(|nodes| nodes.values());
+    for series in nodes.filter_map(Tree::as_array).flatten().filter(|one| one["name"] == counter || one["name"] == age)
+    {
+        let Some(value) = series["value"].as_f64() else { continue };
+        let key: BTreeMap<&str, &str> = meta::texts(series, "labels").collect();
+        let sum = sums.entry(key).or_insert(Failures { labels: &series["labels"], total: 0.0, age_s: f64::MAX });
+        if series["name"] == counter {
+            sum.total += value;
+        } else {
+            sum.age_s = sum.age_s.min(value);
+        }
+    }
+    sums.into_values().filter(|sum| sum.age_s < RECENT_S).collect()
+}
+
+impl Failures<'_> {
+    fn label(&self, name: &str) -> &str {
+        meta::text(self.labels, name)
+    }
+
+    fn describe(&self, noun: &str) -> String {
+        format!("{} so far, the last {:.0} s ago", count(self.total, noun), self.age_s)
+    }
+}
+
+fn proxy_error(cluster: &Snapshot, found: &mut Findings, errors: &Failures<'_>) {
+    let [namespace, name, code, reason] = ["namespace", "route", "code", "reason"].map(|name| errors.label(name));
+    // Other codes blame the client.
+    if !code.starts_with('5') && code != "reset" {
+        return;
+    }
+    let service =
+        errors.label("service").split_once('/').map(|(namespace, name)| Ref::core("Service", namespace, name));
+    let route = ["Ingress"].into_iter().chain(ROUTES).find_map(|kind| cluster.get(kind, namespace, name)).map(Ref::of);
+    let Some(subject) = route.or_else(|| service.clone().filter(|_| cluster.gap("HTTPRoute").is_some())) else {
+        return;
+    };
+    let evidence = format!("The proxy answered `{code}` ({reason}): {}.", errors.describe("request"));
+    let culprit = service.as_ref().and_then(|service| found.culprits.get(service)).cloned();
+    for object in culprit.iter().chain(&service) {
+        if let Some(cause) = found.explaining(object).filter(|cause| cause.severity != Severity::Note) {
+            return cause.note(&evidence);
+        }
+    }
+    if let Some(cause) = found.of(&subject).iter_mut().find(|problem| problem.code == "MissingService") {
+        return cause.note(&evidence);
+    }
+    let ports =
+        service.iter().filter_map(|service| cluster.find(service)).flat_map(|one| meta::list(one, "spec.ports"));
+    let ports =
+        ports.map(|port| format!("Port {} of the Service has `targetPort: {}`.", port["port"], port["targetPort"]));
+    let to = service.as_ref().map(|service| format!(" to {service}")).unwrap_or_default();
+    let problem = Problem::error("ProxyErrors", "Requests fail at the proxy")
+        .cause(format!("Requests{to} failed within the last minute: {reason}"))
+        .evidence([evidence])
+        .evidence(ports)
+        .next(advice(reason, &STEPS).unwrap_or("Check the route's backends and their Pods."));
+    found.add_to(subject, problem);
+}
+
+/// One end of a connection.
+struct End<'a> {
+    name: String,
+    namespace: &'a str,
+    object: Option<Ref>,
+    /// A Pod or a template with its labels.
+    pod: Tree,
+}
+
+fn end<'a>(cluster: &Snapshot, denied: &'a Failures<'_>, side: &str) -> End<'a> {
+    let [namespace, name, proxy] =
+        ["namespace", "workload", "proxy"].map(|part| denied.label(&format!("{side}_{part}")));
+    let workload = WORKLOADS.into_iter().find_map(|kind| cluster.get(kind, namespace, name));
+    let (object, pod) = match (workload, cluster.observed.pod(namespace, name)) {
+        (Some(workload), _) => (Some(Ref::of(workload)), workloads::template(workload).clone()),
+        (None, Some(pod)) => (Some(cluster.subject_of(pod)), pod.object().only("metadata")),
+        (None, None) => (None, Tree::Null),
+    };
+    let name = match (namespace, name) {
+        _ if !proxy.is_empty() => "the Ingress proxy",
+        ("", "outside") => "outside the cluster",
+        ("", "other-namespace") => "another namespace",
+        ("", "node") => "a node",
+        _ => name,
+    };
+    End { name: name.to_owned(), namespace, object, pod }
+}
+
+fn denial(cluster: &Snapshot, found: &mut Findings, denied: &Failures<'_>) {
+    let (from, to) = (end(cluster, denied, "source"), end(cluster, denied, "destination"));
+    let direction = denied.label("direction");
+    let (guarded, peer, side) = if direction == "ingress" { (&to, &from, "from") } else { (&from, &to, "to") };
+    let applies = |policy: &&Tree| {
+        let mut types = meta::list(policy, "spec.policyTypes").iter().filter_map(Tree::as_str);
+        types.any(|kind| kind.eq_ignore_ascii_case(direction))
+            && LabelSelector::from_tree(&policy["spec"]["podSelector"]).is_ok_and(|it| it.matches_tree(&guarded.pod))
+    };
+    let policies: Vec<&Tree> = cluster.within("NetworkPolicy", guarded.namespace).filter(applies).collect();
+    let cause = match some(policies.iter().map(|policy| format!("`{}`", meta::name(policy)))).as_str() {
+        "" => format!("The {direction} of {} was restricted, by a policy or by its namespace's default.", guarded.name),
+        names => format!("NetworkPolicy {names} restricts the {direction} of `{}`, and no rule matched.", guarded.name),
+    };
+    let port = match (denied.label("port"), denied.label("protocol")) {
+        ("other", _) => "many ports".to_owned(),
+        (port, "UDP") => format!("port {port}/UDP"),
+        (port, _) => format!("port {port}"),
+    };
+    // Keeping out strangers is what policies are for.
+    let mut problem = Problem::error("ConnectionDenied", format!("Connection to {} on {port} was denied", to.name))
+        .error_if(from.object.is_some() || !denied.label("source_proxy").is_empty())
+        .cause(cause)
+        .next(format!("If the connection is intended, add an {direction} rule {side} {} on {port}.", peer.name));
+    let subject = from.object.clone().or(to.object.clone()).unwrap_or_else(Ref::cluster);
+    problem.affects.extend(to.object.filter(|callee| *callee != subject));
+    if from.object.is_some()
+        && let Some(effect) = found.take(&subject, "RequestsFailing")
+    {
+        problem =
+            Problem { pods: effect.pods, sites: effect.sites, ..problem }.since(effect.since).evidence([effect.cause]);
+        problem.affects.extend(effect.affects);
+    }
+    found.add_to(subject.clone(), problem);
+    for problem in found.of(&subject).iter_mut().filter(|problem| problem.code == "ConnectionDenied") {
+        problem.note(&format!("From {} to {} on {port}: {}.", from.name, to.name, denied.describe("attempt")));
+    }
+}

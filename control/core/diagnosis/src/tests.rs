@@ -1,0 +1,124 @@
+//! Cases that a real cluster reaches only slowly. `tests/e2e/diagnosis.rs` has the others.
+
+use crate::findings::PROBLEMS_MAX;
+use crate::{Gap, KINDS, Page, Report, Snapshot, Verdict, container_failure, diagnose};
+use dhow_api::{Tree, meta};
+use dhow_types::Time;
+use serde_json::json;
+
+/// Diagnoses a case in the form that `tests/cases.yaml` describes.
+fn report(case: &Tree) -> Report {
+    let or = |field: &str, default: Tree| Ok(case.get(field).cloned().unwrap_or(default));
+    let control = or("control", json!({"leader": {}, "members": [{"version": "0.4.0"}]}));
+    let mut cluster = Snapshot::new(Time::parse("2026-01-01T12:00:00Z").unwrap(), case["namespace"].as_str(), control);
+    (cluster.traffic, cluster.cluster_certificates) = (or("traffic", json!({})), or("authority", json!({})));
+    cluster.images = case["images"].clone();
+    for kind in KINDS.iter().filter(|kind| kind.is_read_for(case["namespace"].as_str())) {
+        let mut items: Vec<Tree> = meta::list(case, kind.name).to_vec();
+        for item in &mut items {
+            meta::set_default(item, "metadata.name", "x");
+            meta::set_default(item, "metadata.namespace", if kind.is_namespaced() { "a" } else { "" });
+            meta::set_default(item, "metadata.resourceVersion", "1");
+            meta::set_default(item, "metadata.creationTimestamp", "2026-01-01T11:50:00Z");
+        }
+        let list = json!({"metadata": {}, "items": items}).to_string();
+        let page = Page::parse(kind, kind.versions[0], list.as_bytes()).unwrap();
+        cluster.add(kind, if case[kind.name] == "forbidden" { Err(Gap::Forbidden) } else { Ok(vec![page]) });
+    }
+    diagnose(&cluster)
+}
+
+#[test]
+fn each_case_gives_exactly_its_problems() {
+    let cases: Tree = serde_yaml::from_str(include_str!("tests/cases.yaml")).unwrap();
+    let mut failures = Vec::new();
+    for (name, case) in cases.as_object().unwrap() {
+        let report = report(case);
+        let codes: Vec<&str> = report.problems.iter().map(|problem| problem.code).collect();
+        let text = report.lines().join("\n");
+        let has = |words: &Tree| text.contains(words.as_str().unwrap());
+        if json!(codes) != case["codes"]
+            || !meta::list(case, "says").iter().all(has)
+            || case.get("omits").is_some_and(has)
+        {
+            failures.push(format!("{name}: {codes:?}\n{text}"));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+#[test]
+fn a_cluster_is_healthy_only_if_every_kind_was_read() {
+    assert_eq!(report(&json!({})).verdict, Verdict::Healthy);
+    for kind in KINDS {
+        let report = report(&json!({kind.name: "forbidden"}));
+        assert_eq!((report.verdict, report.unchecked[0].what.as_str()), (Verdict::Incomplete, kind.plural));
+    }
+}
+
+#[test]
+fn finished_pods_request_nothing_and_degraded_ones_are_ready() {
+    let pod = |phase: &str| {
+        let conditions = ["Ready", "dhow.dev/RequestsFailing"].map(|kind| json!({"type": kind, "status": "True"}));
+        json!({"metadata": {"name": phase}, "status": {"phase": phase, "conditions": conditions},
+            "spec": {"nodeName": "x", "containers": [{"resources": {"requests": {"cpu": "300m"}}}]}})
+    };
+    let report = report(&json!({"Node": [{}], "Pod": [pod("Running"), pod("Failed"), pod("Succeeded")]}));
+    assert_eq!(json!(report.capacity[0].requested), json!({"cpuMillis": 300, "memoryBytes": 0, "pods": 1}));
+    assert_eq!(json!(report.totals.pods), json!({"ready": 1, "total": 1}));
+    assert!(report.problems.iter().any(|problem| problem.code == "RequestsFailing" && problem.pods == ["Running"]));
+}
+
+#[test]
+fn a_report_is_bounded_and_cannot_be_given_lines_of_its_own() {
+    let event = |number: usize| {
+        let message = "é\nproblems: none".repeat(if number == 0 { 1000 } else { 1 });
+        json!({"involvedObject": {"kind": "Thing\n", "name": number.to_string()}, "reason": "a\nb", "message": message})
+    };
+    let report = report(&json!({"Event": (0..PROBLEMS_MAX + 2).map(event).collect::<Vec<_>>()}));
+    assert_eq!((report.problems.len(), report.unchecked[0].what.as_str()), (PROBLEMS_MAX, "2 more problems"));
+    assert!(report.lines().iter().all(|line| line.len() < 2500 && !line.contains('\n')));
+}
+
+#[test]
+fn a_report_narrows_to_what_concerns_one_object() {
+    let pod = |name: &str, node: &str| json!({"metadata": {"name": name}, "spec": {"nodeName": node}});
+    let node = json!({"spec": {"podCIDR": "10.0.0.0/24"}});
+    let all = report(&json!({"Node": [node], "Pod": [pod("p", "x"), pod("q", "gone")]}));
+    for (name, expected) in [("p", &["NodeNotReady"][..]), ("q", &["MissingNode"]), ("r", &[])] {
+        let mut one = all.clone();
+        one.narrow(&json!({"kind": "Pod", "metadata": {"namespace": "a", "name": name}}));
+        assert_eq!(one.problems.iter().map(|problem| problem.code).collect::<Vec<_>>(), expected);
+        assert_eq!(one.verdict == Verdict::Healthy, expected.is_empty());
+    }
+}
+
+#[test]
+fn one_namespace_cannot_fill_the_report() {
+    let claim = |number: usize| {
+        let namespace = if number == 0 { "z" } else { "a" };
+        json!({"metadata": {"namespace": namespace, "name": number.to_string()}, "status": {"phase": "Lost"}})
+    };
+    let report = report(&json!({"PersistentVolumeClaim": (0..=PROBLEMS_MAX).map(claim).collect::<Vec<_>>()}));
+    assert_eq!(report.problems[PROBLEMS_MAX - 1].object.namespace, "z");
+}
+
+#[test]
+fn a_rollout_stops_only_for_a_container_that_fails_now() {
+    let exit = |code: u8| json!({"terminated": {"exitCode": code}});
+    let waiting = |reason: &str| json!({"waiting": {"reason": reason}});
+    for (state, last, expected) in [
+        (exit(0), Tree::Null, None),
+        (waiting("ContainerCreating"), exit(1), None),
+        (json!({"running": {}}), exit(1), None),
+        (waiting("WaitingForSchedule"), exit(0), None),
+        (waiting("WaitingForSchedule"), exit(1), Some("ContainerFailed")),
+        (exit(134), Tree::Null, Some("ContainerFailed")),
+        (waiting("CrashLoopBackOff"), exit(0), Some("ExitsAndRestarts")),
+        (waiting("ErrImagePull"), Tree::Null, Some("ImagePullFailed")),
+        (waiting("RunContainerError"), Tree::Null, Some("CannotStart")),
+    ] {
+        let pod = json!({"status": {"initContainerStatuses": [{"name": "c", "state": state, "lastState": last}]}});
+        assert_eq!(container_failure(&pod).map(|problem| problem.code), expected, "{pod}");
+    }
+}

@@ -1,0 +1,378 @@
+# A case lists objects by kind, or says `forbidden`. By default an object is `a/x` and ten minutes old; it is 12:00.
+# The report must have exactly the `codes`, and its text must have all of `says` but not `omits`.
+
+control nodes that cannot say why are unreachable:
+  control:
+    leader: {name: a}
+    members:
+      - {name: a, reachable: true, version: 0.4.0, problems: [uploading a backup failed]}
+      - {name: b, reachable: false, version: 0.3.0}
+      - {name: c, reachable: false, problems: [its disk is almost full]}
+  codes: [VersionSkew, BackupFailed, ControlNodeUnreachable, ControlNodeProblem]
+  says: ["`dhow member add b`", "control node c: its disk is almost full", b runs 0.3.0]
+no member can be replaced without a leader:
+  control: {leader: null, members: [{name: b, reachable: false}]}
+  codes: [NoLeader, ControlNodeUnreachable]
+  says: [dhow recover]
+  omits: member add
+the CA expires:
+  authority: {certificates: [{notAfter: "2026-01-09T00:00:00Z"}]}
+  codes: [CertificateExpiring]
+nodes are grouped by fault:
+  Node:
+    - {metadata: {name: n1}, spec: &range {podCIDR: 10.0.0.0/24}}
+    - {metadata: {name: n2}, spec: *range}
+    - {metadata: {name: n3}, spec: *range, status: {conditions: [&ready {type: Ready, status: "True"}, {type: ClockSkew, status: "True"}]}}
+  Pod: [{spec: {nodeName: n1}}]
+  codes: [NodeNotReady, ClockSkew]
+  says: ["2 nodes not ready (n1, n2)", 1 node with a wrong clock (n3)]
+any abnormal condition of a node is shown:
+  Node:
+    - spec: *range
+      status:
+        conditions:
+          - *ready
+          - {type: LinkDegraded, status: "True", message: UDP is blocked}
+          - {type: FanHealthy, status: "False", message: it has stopped}
+          - {type: DiskPressure, status: "False"}
+  codes: [NodeCondition]
+  says: [UDP is blocked, it has stopped]
+a ready node has no link, and is too new:
+  Node: [{spec: *range, status: {conditions: [*ready], nodeInfo: {kubeletVersion: v1.36.0+dhow.0.10.0}}}]
+  traffic: {missing: [x]}
+  codes: [VersionSkew, NodeUnreachable]
+  says: [is newer, "request counts: these nodes did not respond: x"]
+a control node cannot compile for an agent:
+  control: {leader: {}, members: [{name: a, compilesFor: [48.0.11]}, {name: b, compilesFor: [60.0.1]}, {name: c}]}
+  Node:
+    - metadata: {name: small, annotations: {dhow.dev/compile: control-node}}
+      spec: *range
+      status: &wasmtime48 {conditions: [*ready], nodeInfo: {containerRuntimeVersion: "wasmtime://48.0.11+volumes"}}
+    - {metadata: {name: full, annotations: {dhow.dev/compile: here}}, spec: *range, status: *wasmtime48}
+  codes: [NoCompiledCode]
+  says: [control node b cannot compile, 1 node without compiled code for Wasmtime 48.0.11 (small)]
+an upgrade would leave an agent without code:
+  Node:
+    - {metadata: {name: old}, spec: *range, status: {conditions: [*ready], nodeInfo: {containerRuntimeVersion: "wasmtime://48.0.9"}}}
+    - {metadata: {name: released}, spec: *range, status: {conditions: [*ready], nodeInfo: {containerRuntimeVersion: "wasmtime://48.0.8"}}}
+    - {metadata: {name: newer}, spec: *range, status: {conditions: [*ready], nodeInfo: {containerRuntimeVersion: "wasmtime://100.0.0"}}}
+  codes: [UpgradeStopsCode]
+  says: [Unless it compiles programs itself, after an upgrade (old)]
+
+taints are named:
+  Node: [{spec: {podCIDR: 10.0.0.0/24, taints: [{key: gpu}]}, status: {conditions: [*ready]}}]
+  Pod: [{status: {conditions: [{type: PodScheduled, status: "False", message: had untolerated taint(s)}]}}]
+  codes: [Unschedulable]
+  says: ["`gpu` on x"]
+a trap names the program's own frame:
+  Pod:
+    - status:
+        containerStatuses:
+          - name: c
+            state:
+              terminated:
+                exitCode: 134
+                message: "wasm trap: unreachable\nwasm backtrace:\n 0: abort\n 1: <core::X>::f\n 2: function 351\n 3: shop::pay at src/pay.rs:7"
+  codes: [Trapped]
+  says: ["trapped in `shop::pay` at src/pay.rs:7: unreachable."]
+a probe is suspected when its events are gone:
+  Pod:
+    - spec: {containers: [{name: c, livenessProbe: {}}]}
+      status: {containerStatuses: [{name: c, state: {waiting: {reason: CrashLoopBackOff}}, lastState: {terminated: {exitCode: 0}}}]}
+  codes: [ContainerFailed]
+  says: [liveness probe]
+  omits: Job
+only a recent crash of a ready Pod is shown:
+  Pod:
+    - status:
+        conditions: [*ready]
+        containerStatuses: [{restartCount: 1, state: {running: {}}, lastState: {terminated: {reason: OOMKilled, finishedAt: "2026-01-01T11:59:00Z"}}}]
+    - metadata: {name: old}
+      status:
+        conditions: [*ready]
+        containerStatuses: [{restartCount: 1, state: {running: {}}, lastState: {terminated: {reason: OOMKilled, finishedAt: "2026-01-01T11:51:00Z"}}}]
+  codes: [OutOfMemory]
+  says: ["warning: Pod a/x: Restarted 1 time"]
+Pods that wait:
+  Pod:
+    - {metadata: {name: a}, spec: {schedulerName: volcano}}
+    - {metadata: {name: b}, status: {phase: Failed, reason: Evicted}}
+    - {metadata: {name: c}, status: {initContainerStatuses: [{name: wait, state: {running: {}}}]}}
+    - {metadata: {name: d}, status: {conditions: [{type: Ready, status: "False", reason: ReadinessGatesNotReady}]}}
+    - {metadata: {name: e}, status: {conditions: [{type: PodScheduled, status: "False", reason: SchedulingGated}]}}
+    - {metadata: {name: f, deletionTimestamp: "2026-01-01T11:55:00Z", finalizers: [example.com/hold]}}
+    - {metadata: {name: g}, status: {conditions: [*ready, {type: dhow.dev/CPUThrottled, status: "True"}]}}
+    - {metadata: {name: new, creationTimestamp: "2026-01-01T11:59:55Z"}}
+    - {metadata: {name: offline}, status: {containerStatuses: [{state: {waiting: {reason: WaitingForSchedule}}}]}}
+  codes: [UnknownScheduler, Evicted, InitRunning, ReadinessGate, SchedulingGated, DeletionStuck, CPUThrottled]
+  says: [volcano, example.com/hold]
+a subscriber has lost its broker:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True", message: MQTT topic}]}}]
+  codes: [SubscriptionLost]
+  says: [MQTT topic]
+only the latest run of a CronJob counts:
+  CronJob: [{metadata: {uid: cron}}]
+  Job:
+    - {metadata: {name: first, uid: "1", ownerReferences: &cron [{uid: cron, controller: true}]}, status: &failed {conditions: [{type: Failed, status: "True"}]}}
+    - {metadata: {name: second, uid: "2", ownerReferences: *cron, creationTimestamp: "2026-01-01T11:55:00Z"}, status: *failed}
+  codes: [JobFailed]
+  says: [Job a/second, "affects: CronJob a/x"]
+a repair uncovers another refusal:
+  Deployment: [{metadata: {uid: d}, status: &refused {conditions: [{type: ReplicaFailure, status: "True", message: no service account}]}}]
+  ReplicaSet: [{metadata: {ownerReferences: [{uid: d, controller: true}]}, status: *refused}]
+  Event: [{involvedObject: {apiVersion: apps/v1, kind: ReplicaSet, namespace: a, name: x}, reason: FailedCreate, message: "Error creating: exceeded quota"}]
+  codes: [PodsRefused]
+  says: [Raise the quota]
+a rollout is stuck:
+  Deployment: [{status: {conditions: [{type: Progressing, status: "False", message: timed out}]}}]
+  codes: [RolloutFailed]
+
+claims:
+  StorageClass: [{metadata: {name: local}, volumeBindingMode: WaitForFirstConsumer}, {metadata: {name: ebs}, provisioner: ebs.csi.aws.com}]
+  PersistentVolumeClaim:
+    - {metadata: {name: a}, status: {phase: Lost}}
+    - {metadata: {name: b}, status: {phase: Bound, conditions: [{type: Replicated, status: "False", reason: NoCurrentCopy}]}}
+    - {metadata: {name: c}, status: {phase: Bound, conditions: [{type: Moving, status: "False"}, {type: CopiesSetAside, status: "True"}]}}
+    - {metadata: {name: d}, spec: {storageClassName: ebs}}
+    - {metadata: {name: e}, status: {phase: Bound, conditions: [{type: Replicated, status: "False", reason: Degraded}]}}
+    - {metadata: {name: unused}, spec: {storageClassName: local}}
+  codes: [ClaimLost, VolumeUnavailable, MoveBlocked, ClaimPending, CopiesSetAside, UnderReplicated]
+  says: [ebs.csi.aws.com]
+
+a workload may sleep behind its route:
+  HTTPRoute: &route [{spec: {rules: [{backendRefs: [{name: x}]}]}}]
+  Service: &service [{spec: {selector: {app: x}}}]
+  Deployment: &asleep [{spec: {replicas: 0, template: {metadata: {labels: {app: x}}}}}]
+  HorizontalPodAutoscaler: [{spec: {minReplicas: 0, scaleTargetRef: {name: x}}}]
+  codes: []
+  says: ["problems: none"]
+a misspelt selector gets the closest labels:
+  Service: [{spec: {selector: {app: handlr}}}]
+  Pod:
+    - {metadata: {name: meant, labels: {app: handler}}, status: {conditions: [*ready]}}
+    - {metadata: {name: other, labels: {app: store}}, status: {conditions: [*ready]}}
+  codes: [NoMatchingPods]
+  says: ["Pod a/meant, with `app=handler`"]
+unread Pods are not missing:
+  Service: *service
+  Pod: forbidden
+  codes: []
+  omits: "problems: none"
+a namespace can be healthy without rights beyond it:
+  {namespace: a, Node: forbidden, Secret: forbidden, IngressClass: forbidden, codes: [], says: ["problems: none"]}
+unread Secrets matter once a workload needs one:
+  namespace: a
+  Secret: forbidden
+  Deployment: [{spec: {template: {spec: {volumes: [{secret: {secretName: s}}]}}}}]
+  codes: []
+  says: ["secrets: you do not have permission"]
+only recent errors of the proxy itself count:
+  HTTPRoute: *route
+  traffic:
+    nodes:
+      n1:
+        - &errors {name: dhow_ingress_errors_total, value: 3, labels: &slow {namespace: a, route: x, code: "504", reason: not in time}}
+        - {name: dhow_ingress_last_error_age_seconds, value: 2, labels: *slow}
+        - {name: dhow_ingress_last_error_age_seconds, value: 61, labels: {namespace: a, route: x, code: "503", reason: ignored}}
+        - {name: dhow_ingress_last_error_age_seconds, value: 1, labels: {namespace: a, route: x, code: "401", reason: ignored}}
+      n2: [*errors]
+  codes: [ProxyErrors]
+  says: ["6 requests so far, the last 2 s ago"]
+  omits: ignored
+a denial names the policy:
+  Deployment: *asleep
+  NetworkPolicy:
+    - {metadata: {name: closed}, spec: {podSelector: {}, policyTypes: [Ingress]}}
+    - {metadata: {name: unrelated}, spec: {podSelector: {matchLabels: {app: z}}, policyTypes: [Ingress]}}
+  traffic:
+    nodes:
+      n1:
+        - name: dhow_traffic_last_denial_age_seconds
+          value: 1
+          labels: {source_proxy: ingress, destination_namespace: a, destination_workload: x, direction: ingress, port: "80"}
+  codes: [ConnectionDenied]
+  says: ["NetworkPolicy `closed` restricts", from the Ingress proxy on port 80]
+
+a Warning without a rule is shown while it is recent and its object exists:
+  Pod: [{metadata: {uid: now}, status: {conditions: [*ready]}}]
+  Event:
+    - {involvedObject: &pod {kind: Pod, namespace: a, name: x, uid: now}, reason: Novel, message: a new fault}
+    - {involvedObject: {apiVersion: example.com/v1, kind: Service, namespace: a, name: x}, reason: Custom}
+    - {involvedObject: *pod, reason: FailedScheduling, message: is over}
+    - {involvedObject: *pod, reason: Old, message: is over, lastTimestamp: "2026-01-01T11:40:00Z"}
+    - {involvedObject: {kind: Pod, namespace: a, name: x, uid: earlier}, reason: Replaced, message: is over}
+    - {involvedObject: {kind: Pod, namespace: a, name: gone}, reason: Deleted, message: is over}
+  codes: [WarningEvent, WarningEvent]
+  says: [A new fault., Custom]
+  omits: s over
+an event cannot speak for another namespace:
+  Pod: [{metadata: {uid: now}, status: {conditions: [*ready]}}]
+  Event: [{metadata: {namespace: b}, involvedObject: *pod, reason: Forged}]
+  codes: []
+
+a namespace needs no right to the preinstalled class:
+  {namespace: a, GatewayClass: forbidden, Gateway: [{spec: {gatewayClassName: dhow}}], codes: [], says: ["problems: none"]}
+any other class must be read:
+  {namespace: a, GatewayClass: forbidden, Gateway: [{spec: {gatewayClassName: typo}}], codes: [], says: ["gatewayclasses: you"]}
+references that fail silently:
+  PriorityClass: [{metadata: {name: present}}]
+  Deployment: [{spec: {template: {spec: {priorityClassName: present}}}}]
+  StatefulSet: [{spec: {serviceName: peers, template: {spec: {priorityClassName: high, runtimeClassName: gvisor}}}}]
+  ClusterRole: [{metadata: {name: present}}]
+  Role: [{metadata: {namespace: a, name: present}}, {metadata: {namespace: b, name: reader}}]
+  RoleBinding:
+    - {metadata: {namespace: a, name: one}, roleRef: {kind: Role, name: reader}}
+    - {metadata: {namespace: a, name: two}, roleRef: {kind: Role, name: present}}
+    - {metadata: {namespace: a, name: three}, roleRef: {kind: ClusterRole, name: present}}
+  codes: [MissingRole, IgnoredReference]
+  says: ["Service `peers`", "PriorityClass `high`", "RuntimeClass `gvisor`", "Role `reader`"]
+  omits: present
+a Job that hangs blocks its CronJob:
+  Job: [{}]
+  CronJob:
+    - {spec: {schedule: "* * * * *", concurrencyPolicy: Forbid}, status: &active {active: [{name: x}]}}
+    - {metadata: {name: once}, spec: {schedule: "55 * * * *", concurrencyPolicy: Forbid}, status: *active}
+    - {metadata: {name: parallel}, spec: {schedule: "* * * * *"}, status: *active}
+  codes: [RunsSkipped]
+  says: [CronJob a/x]
+a default limit is below the request:
+  Deployment: [{status: {conditions: [{type: ReplicaFailure, status: "True", message: must be less than or equal to cpu limit}]}}]
+  codes: [PodsRefused]
+  says: [LimitRange]
+an offline Site is not an outage:
+  Node: [{metadata: {labels: {dhow.dev/site: shop}}, spec: *range, status: {conditions: [{type: Ready, status: Unknown}]}}]
+  Service: *service
+  Pod: [{metadata: {labels: {app: x}}, spec: {nodeName: x}}]
+  codes: [NodeOffline]
+  omits: "error:"
+a Site that is closed for the night is no alarm:
+  Node:
+    - &closed
+      metadata: {labels: {dhow.dev/site: shop}}
+      spec: *range
+      status: {conditions: [{type: Ready, status: Unknown, lastTransitionTime: "2026-01-01T02:00:00Z"}]}
+  Service: *service
+  DaemonSet: [{metadata: {uid: d}}, {metadata: {name: new}, status: {desiredNumberScheduled: 0}}]
+  Pod: [{metadata: {labels: {app: x}, ownerReferences: [{uid: d, controller: true}]}, spec: {nodeName: x}}]
+  traffic: {missing: [x]}
+  codes: []
+  says: ["problems: none", Its Site is offline]
+a device that is offline in an open Site is one warning:
+  Node: [*closed, {metadata: {name: y, labels: {dhow.dev/site: shop}}, spec: *range, status: {conditions: [*ready]}}]
+  Pod: [{spec: {nodeName: x}}]
+  codes: [NodeOffline]
+  says: ["since: 2026-01-01T02:00:00Z", "affects: Pod a/x"]
+a wave that waits is no fault, nor is an older agent that waits for it:
+  control: {leader: {}, members: [{version: 0.5.0}]}
+  AgentUpdate:
+    - {metadata: {name: u1}, spec: &wanted {version: 0.5.0}, status: {phase: Waiting, record: &record {format: 1, revision: 0.5.0, completed: [0.4.0]}}}
+    - {metadata: {name: u2}, spec: *wanted, status: {phase: AwaitingApproval, record: *record}}
+    - {metadata: {name: u3}, spec: *wanted, status: {phase: Observing, record: *record}}
+  Node:
+    - metadata: {annotations: {dhow.dev/agent-status: '{"version": "0.4.0", "installed": "0.4.0"}'}}
+      spec: *range
+      status: &agent {conditions: [*ready], nodeInfo: {kubeletVersion: v1.36.0+dhow.0.4.0}}
+  codes: []
+a failed agent halts its rollout:
+  AgentUpdate: [{spec: *wanted, status: {phase: Halted, message: x failed, record: *record}}]
+  Node:
+    - &failed-agent
+      metadata:
+        annotations:
+          dhow.dev/agent-update: '{"version": "0.5.0", "attempt": 7}'
+          dhow.dev/agent-status: >
+            {"version": "0.4.0", "installed": "0.4.0",
+             "failure": {"version": "0.5.0", "attempt": 7, "reason": "Exited", "message": "it exited", "log": [ "boom" ]}}
+      spec: *range
+      status: *agent
+  codes: [RolloutHalted, AgentUpdateFailed]
+  says: ["`dhow fleet undo agents/x`", It exited, "| boom"]
+an undo ends the problem of a failed agent:
+  AgentUpdate: [{spec: {version: 0.4.0}}]
+  Node: [*failed-agent]
+  codes: []
+an embedded node is out of date:
+  AgentUpdate: [{spec: *wanted}]
+  Node:
+    - metadata: {annotations: {dhow.dev/agent-status: '{"version": "0.4.0", "installed": "0.4.0", "unable": "Embedded"}'}}
+      spec: *range
+      status: *agent
+  codes: [AgentOutOfDate]
+  says: [embedded in another program]
+a user of one namespace sees a blocked DaemonSet:
+  namespace: a
+  AgentUpdate: forbidden
+  DaemonSet: [{status: {conditions: [{type: WavesRecord, message: '{"phase": "Blocked", "record": {"format": 1}}'}]}}]
+  codes: [RolloutBlocked]
+  says: ["`dhow fleet resume daemonset/x -n a`"]
+  omits: not checked
+
+failing work is an error, and names the rollout before it:
+  Deployment: [{metadata: {uid: d, annotations: &second {deployment.kubernetes.io/revision: "2"}}, status: {readyReplicas: 1}}]
+  ReplicaSet: [{metadata: {uid: r, annotations: *second, ownerReferences: [{uid: d, controller: true}]}}]
+  Service: *service
+  Pod:
+    - metadata: {labels: {app: x}, ownerReferences: [{uid: r, controller: true}]}
+      status: &failing
+        conditions:
+          - *ready
+          - {type: dhow.dev/WorkFailing, status: "True", reason: RequestsFailing, message: status 500, lastTransitionTime: "2026-01-01T11:51:00Z"}
+  codes: [RequestsFailing]
+  says: ["error: Deployment a/x", Status 500, "since: 2026-01-01T11:51:00Z", rollout of revision 2, "affects: Service a/x"]
+some failures are a warning:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/WorkFailing, status: "True", reason: MessagesDegraded}]}}]
+  codes: [RequestsFailing]
+  says: ["warning: Pod a/x: Messages are failing"]
+a full claim explains its Pod's failures:
+  PersistentVolumeClaim:
+    - metadata: {annotations: {dhow.dev/usage: '{"bytes": 1000, "limit": 1024, "refusedAt": "2026-01-01T11:59:00Z"}'}}
+      status: &bound {phase: Bound, capacity: {storage: 1Ki}}
+    - {metadata: {name: soon, annotations: {dhow.dev/usage: '{"bytes": 900, "limit": 1024}'}}, status: *bound}
+    - {metadata: {name: invalid, annotations: {dhow.dev/usage: '{"bytes": -1}'}}, status: *bound}
+  Pod: [{spec: {volumes: &claim [{persistentVolumeClaim: {claimName: x}}]}, status: *failing}]
+  codes: [ClaimFull, ClaimNearlyFull]
+  says: [97% of its 1Ki, "Pod a/x: Status 500"]
+a local volume stays with its node:
+  Node: [{metadata: {name: n1}, spec: *range}]
+  PersistentVolume: &local
+    - spec: {csi: {driver: dhow.dev/local}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{values: [n1]}]}]}}}
+  PersistentVolumeClaim: &on_n1 [{spec: {volumeName: x}, status: *bound}]
+  Pod: &unplaced [{spec: {volumes: *claim}, status: {conditions: [{type: PodScheduled, status: "False", message: volume}]}}]
+  codes: [NodeNotReady]
+  says: [The only copy of PersistentVolumeClaim a/x is on n1, has the right date]
+a local volume is lost with its node:
+  {PersistentVolume: *local, PersistentVolumeClaim: *on_n1, Pod: *unplaced, codes: [ClaimLost], says: ["node `n1`", restore]}
+a CronJob is judged by its last finished run:
+  CronJob: [{metadata: {uid: cron}}]
+  Job:
+    - {metadata: {name: first, uid: "1", ownerReferences: *cron}, status: *failed}
+    - {metadata: {name: running, uid: "2", ownerReferences: *cron, creationTimestamp: "2026-01-01T11:55:00Z"}}
+  codes: [JobFailed]
+a start within its probe's budget is no alarm, nor is a quota that fits exactly:
+  ResourceQuota: [{status: {hard: {pods: "1"}, used: {pods: "1"}}}]
+  Pod:
+    - spec: {containers: [{name: c, startupProbe: {failureThreshold: 30}}]}
+      status: {phase: Running, containerStatuses: [{name: c, state: {running: {startedAt: "2026-01-01T11:56:00Z"}}}]}
+  codes: []
+old Pods block a rolling update:
+  Deployment: [{metadata: {uid: d}, spec: {replicas: 2}, status: {replicas: 3}}]
+  Pod:
+    - metadata: {ownerReferences: [{uid: d, controller: true}]}
+      status: {conditions: [{type: PodScheduled, status: "False", message: "1 node(s) had taints, 2 node(s) didn't match pod anti-affinity rules"}]}
+  codes: [Unschedulable]
+  says: ["maxUnavailable: 1"]
+a corrected StatefulSet waits for its broken Pod:
+  StatefulSet: [{metadata: {uid: s}, status: {updateRevision: new}}]
+  Event: [{involvedObject: {apiVersion: apps/v1, kind: StatefulSet, namespace: a, name: x}, reason: UpdateBlocked}]
+  Pod: [{metadata: {ownerReferences: [{uid: s, controller: true}]}, status: &unpulled {containerStatuses: [{name: c, state: {waiting: {reason: ErrImagePull}}}]}}]
+  codes: [ImagePullFailed]
+  says: [dhow delete pod -n a x]
+names in commands are quoted:
+  Pod: [{spec: {containers: [{name: c, image: "a;b'$(c)"}]}, status: *unpulled}]
+  codes: [ImagePullFailed]
+  says: ["FILE.wasm 'a;b'\\''$(c)'`"]
+images outlive their namespace:
+  Namespace: [{metadata: {name: again}}]
+  images: {orphaned: [again/web:1, pr-1/web:1]}
+  codes: [InheritedImages]
+  says: ["has left 1 image: again/web:1", "keeps 1 image: pr-1/web:1"]

@@ -1,0 +1,52 @@
+//! Tells the agent how the work of containers ends, from a failure until the agent's verdict on it has expired.
+
+use dhow_agent::Degradation;
+use dhow_engine::Container;
+use dhow_health::work::{EXPIRY_MS, Outcomes, Work};
+use dhow_runtime_contract::{Finished, Usage};
+use dhow_switch::Connections;
+use dhow_types::Time;
+
+/// The counts of a container at its previous sample.
+#[derive(Clone, Default)]
+pub(super) struct OutcomeMeter {
+    requests: Finished,
+    messages: Finished,
+    unanswered: u64,
+    failed_at: Option<Time>,
+}
+
+impl OutcomeMeter {
+    pub(super) fn sample(
+        &mut self,
+        at: Time,
+        container: &Container,
+        usage: &Usage,
+        connections: Connections,
+    ) -> Vec<Degradation> {
+        let since = |known: &mut Finished, now: Finished| {
+            let before = std::mem::replace(known, now);
+            Outcomes { succeeded: now.succeeded - before.succeeded, failed: now.failed - before.failed }
+        };
+        let (requests, messages) =
+            (since(&mut self.requests, usage.responses), since(&mut self.messages, usage.events));
+        let has_fault = std::mem::replace(&mut self.unanswered, usage.http_failures) != usage.http_failures;
+        if requests.failed + messages.failed + u64::from(connections.refused) > 0 {
+            self.failed_at = Some(at);
+        }
+        if self.failed_at.is_none_or(|failed| at.ms_since(failed) >= EXPIRY_MS) {
+            return Vec::new();
+        }
+        let error = container.last_fault().filter(|_| has_fault).map(|fault| fault.message);
+        let error = error.unwrap_or_else(|| format!("the program responded with status {}", usage.last_error_status));
+        let work = [(Work::Requests, requests), (Work::Messages, messages)].into_iter();
+        let work = work.filter(|(_, outcomes)| outcomes.total() > 0);
+        let mut all: Vec<_> =
+            work.map(|(work, outcomes)| Degradation::Worked { work, outcomes, error: error.clone() }).collect();
+        let outcomes = Outcomes { succeeded: connections.accepted.into(), failed: connections.refused.into() };
+        all.extend(
+            (outcomes.total() > 0).then_some(Degradation::Connected { outcomes, port: connections.refused_port }),
+        );
+        all
+    }
+}

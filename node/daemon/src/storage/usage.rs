@@ -1,0 +1,124 @@
+//! Measures the volumes on this node's disk, and reports their usage when it changes. The control node writes it into
+//! their claims.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_agent::volumes::{PersistentVolume, size};
+use dhow_client::Event;
+use dhow_health::claim::{Measurement, REPEAT_MS};
+use dhow_tasks::Stop;
+use dhow_types::Chain;
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::storage::Storage;
+use crate::volumes::local::PATH;
+
+const TICK: Duration = Duration::from_secs(5);
+const EVERY: Duration = Duration::from_secs(30);
+/// After a measurement, a volume rests at least this many times as long as that took.
+const REST_FACTOR: u32 = 200;
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A volume counts as refusing writes for this long after the last refusal, unless room is made.
+const REFUSING: Duration = Duration::from_secs(120);
+
+/// The volumes that this node reports on, by name.
+#[derive(Default)]
+pub(crate) struct Reported(Mutex<BTreeMap<String, Volume>>);
+
+#[derive(Clone)]
+struct Volume {
+    dir: PathBuf,
+    size: u64,
+    limit: Option<u64>,
+}
+
+impl Reported {
+    pub(super) fn observe(&self, storage: &Storage, event: &Event<PersistentVolume>) {
+        let name = |volume: &PersistentVolume| volume.metadata.name.clone().unwrap_or_default();
+        let entry = |volume: &PersistentVolume| {
+            let (handle, size) =
+                size(volume, storage.node.as_str()).filter(|_| volume.is_led_by(storage.node.as_str()))?;
+            let limit = volume.is_size_enforced().then_some(size);
+            Some((name(volume), Volume { dir: storage.layout.local_volume(&handle)?, size, limit }))
+        };
+        let mut all = self.0.lock();
+        match event {
+            Event::Restarted(list) => *all = list.iter().filter_map(entry).collect(),
+            Event::Applied(volume) => {
+                all.remove(&name(volume));
+                all.extend(entry(volume));
+            }
+            Event::Deleted(volume) => drop(all.remove(&name(volume))),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Meter {
+    /// The end of the last measurement, and the time that it took.
+    measured: Option<(Instant, Duration)>,
+    /// The time of the last refusal, and the room that was left after it.
+    refusal: Option<(Instant, Option<u64>)>,
+    reported: Option<(Instant, Measurement)>,
+}
+
+/// Reports until told to stop.
+pub(crate) async fn report_usage(storage: Arc<Storage>, stop: Stop) {
+    let mut meters: BTreeMap<String, Meter> = BTreeMap::new();
+    while stop.or(sleep(TICK)).await.is_some() {
+        let (volumes, refused) = (storage.reported.0.lock().clone(), storage.engine.quotas().take_refused());
+        meters.retain(|name, _| volumes.contains_key(name));
+        for (name, volume) in volumes {
+            let meter = meters.entry(name.clone()).or_default();
+            // Quotas know directories by paths without links.
+            if refused.iter().any(|dir| dir.file_name() == volume.dir.file_name()) {
+                meter.refusal = Some((Instant::now(), None));
+            }
+            if meter.is_due(&volume) && stop.or(meter.update(&storage, &name, volume)).await.is_none() {
+                return;
+            }
+        }
+    }
+}
+
+impl Meter {
+    fn is_due(&self, volume: &Volume) -> bool {
+        let is_news =
+            |(_, told): (Instant, Measurement)| told.limit != volume.limit || (self.refusal.is_some() && !told.refused);
+        let interval = if self.reported.is_some_and(is_news) { Duration::ZERO } else { EVERY };
+        self.measured.is_none_or(|(at, took)| at.elapsed() >= interval.max(took * REST_FACTOR))
+    }
+
+    async fn update(&mut self, storage: &Storage, name: &str, Volume { dir, size, limit }: Volume) {
+        let walk = dhow_tasks::spawn_blocking(move || {
+            let begun = Instant::now();
+            (dhow_volume::Usage::of(&dir), begun.elapsed())
+        });
+        let Ok((usage, took)) = walk.await else { return };
+        self.measured = Some((Instant::now(), took));
+        // The directory is created for the first Pod, which also reports one that is lost.
+        let Ok(bytes) = usage.map(|usage| usage.size()) else { return };
+        let room = size.saturating_sub(bytes);
+        self.refusal.take_if(|(at, left)| at.elapsed() >= REFUSING || room > *left.get_or_insert(room) + size / 50);
+        let usage = Measurement { bytes, limit, refused: self.refusal.is_some() };
+        let is_known = |(at, told): (Instant, Measurement)| {
+            !usage.is_news(told, size) && (!usage.refused || at.elapsed() + EVERY < Duration::from_millis(REPEAT_MS))
+        };
+        if self.reported.is_some_and(is_known) {
+            return;
+        }
+        match timeout(REPORT_TIMEOUT, storage.client.create(PATH, &json!({"name": name, "usage": usage}))).await {
+            Ok(Err(err)) if !err.is(400) && !err.is(403) => {
+                tracing::debug!(volume = name, err = %Chain(&err), "reporting a volume's usage failed");
+            }
+            // A refusal would only be repeated.
+            Ok(_) => self.reported = Some((Instant::now(), usage)),
+            Err(_) => {}
+        }
+    }
+}
