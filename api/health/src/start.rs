@@ -6,7 +6,7 @@ use dhow_types::Time;
 /// The time for a step of the start for which the Pod states none, such as pulling its images.
 const STEP_MS: u64 = 60_000;
 /// The time for each init container.
-const INIT_MS: u64 = 120_000;
+const INIT_MS: u64 = 300_000;
 
 /// Checks whether the Pod is starting for the first time, and has not used up its time for the present step.
 pub fn is_in_time(pod: &Tree, now: Time) -> bool {
@@ -56,8 +56,8 @@ mod tests {
             ("container", slow.clone(), 0, 300, false),
             ("container", slow, 20, 30, false),
             ("container", json!({"readinessProbe": {"initialDelaySeconds": 90}}), 0, 100, true),
-            ("initContainer", json!({}), 0, 119, true),
-            ("initContainer", json!({}), 0, 120, false),
+            ("initContainer", json!({}), 0, 299, true),
+            ("initContainer", json!({}), 0, 300, false),
             ("none", json!({}), 10, 69, true),
             ("none", json!({}), 10, 70, false),
         ] {

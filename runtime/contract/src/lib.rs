@@ -335,7 +335,7 @@ pub struct Usage {
     /// Responses to clients.
     #[serde(default)]
     pub responses: Finished,
-    /// The status of the last response that counts as failed.
+    /// The status of the last response that counts as failed; 0 if the handler hung.
     #[serde(default)]
     pub last_error_status: u16,
     /// Events of triggers.

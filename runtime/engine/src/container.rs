@@ -167,6 +167,15 @@ impl Requests {
         self.responses.count(has_failed);
     }
 
+    /// Counts a handler that was terminated after its client had left, unless every request has got a response.
+    pub(crate) fn abandon(&self) {
+        let Finished { succeeded, failed } = self.responses.read();
+        if self.clients.read().asked > succeeded + failed {
+            self.last_error_status.store(0, Ordering::Relaxed);
+            self.responses.count(true);
+        }
+    }
+
     /// Notes why a request is not answered.
     pub(crate) fn note_fault(&self, reason: FaultReason, why: &str) {
         let mut faults = self.faults.lock();

@@ -155,9 +155,19 @@ impl Verdict {
 impl Report {
     /// Keeps only what concerns one object.
     pub fn narrow(&mut self, object: &Tree) {
-        let object = Ref::of(object);
+        // The problems of a ReplicaSet are reported on its Deployment, and those of a volume on its claim.
+        let (kind, namespace) = (meta::kind(object), meta::namespace(object));
+        let bound = |field| meta::text(&object["spec"]["claimRef"], field);
+        let object = match (kind, meta::list(object, "metadata.ownerReferences").first()) {
+            ("ReplicaSet", Some(owner)) => Ref::core(meta::text(owner, "kind"), namespace, meta::text(owner, "name")),
+            ("PersistentVolume", _) if object["status"]["phase"] == "Bound" => {
+                Ref::core("PersistentVolumeClaim", bound("namespace"), bound("name"))
+            }
+            _ => Ref::of(object),
+        };
         let is_it = |other: &Ref| {
             (&other.kind, &other.namespace, &other.name) == (&object.kind, &object.namespace, &object.name)
+                || (object.kind == "Namespace" && other.namespace == object.name)
         };
         let concerns = |problem: &Problem| {
             let is_pod = object.kind == "Pod" && problem.object.namespace == object.namespace;

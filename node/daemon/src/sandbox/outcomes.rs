@@ -38,7 +38,10 @@ impl OutcomeMeter {
             return Vec::new();
         }
         let error = container.last_fault().filter(|_| has_fault).map(|fault| fault.message);
-        let error = error.unwrap_or_else(|| format!("the program responded with status {}", usage.last_error_status));
+        let error = error.unwrap_or_else(|| match usage.last_error_status {
+            0 => "the handler hung until after its client had left".to_owned(),
+            status => format!("the program responded with status {status}"),
+        });
         let work = [(Work::Requests, requests), (Work::Messages, messages)].into_iter();
         let work = work.filter(|(_, outcomes)| outcomes.total() > 0);
         let mut all: Vec<_> =

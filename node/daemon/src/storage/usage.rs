@@ -105,6 +105,7 @@ impl Meter {
         let Ok(bytes) = usage.map(|usage| usage.size()) else { return };
         let room = size.saturating_sub(bytes);
         self.refusal.take_if(|(at, left)| at.elapsed() >= REFUSING || room > *left.get_or_insert(room) + size / 50);
+        self.refusal.take_if(|_| self.reported.is_some_and(|(_, told)| told.limit < limit));
         let usage = Measurement { bytes, limit, refused: self.refusal.is_some() };
         let is_known = |(at, told): (Instant, Measurement)| {
             !usage.is_news(told, size) && (!usage.refused || at.elapsed() + EVERY < Duration::from_millis(REPEAT_MS))

@@ -334,6 +334,7 @@ impl Instances {
 
     pub(crate) fn note_linger_timeout(&self, max: Duration) {
         self.sink.note(&format!("terminated a handler that was still running {max:?} after its client had left"));
+        self.shared.requests().abandon();
     }
 
     /// Gives back an instance that failed, after keeping what a debugger may want of it.

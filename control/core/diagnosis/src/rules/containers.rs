@@ -114,9 +114,8 @@ impl Container<'_> {
         let steps = [
             ("parse image name", "Correct the image's name."),
             ("policy of never", "Change `imagePullPolicy` to `IfNotPresent`."),
-            ("dns error", resolve),
-            ("failed to lookup", resolve),
-            ("cannot resolve", resolve),
+            ("no name server responded", resolve),
+            (": host `", resolve),
             ("connection refused", reach),
             ("timed out", reach),
             ("unreachable", reach),

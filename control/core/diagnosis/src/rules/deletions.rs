@@ -22,7 +22,9 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 
 pub(super) fn overdue(cluster: &Snapshot, object: &Tree) -> Option<Problem> {
     meta::deletion_timestamp(object).filter(|since| cluster.now.ms_since(*since) >= OVERDUE_MS)?;
-    let problem = Problem::warning("DeletionStuck", "The deletion does not finish").view(View::Yaml);
+    let problem = Problem::warning("DeletionStuck", "The deletion does not finish")
+        .since(meta::deletion_timestamp(object))
+        .view(View::Yaml);
     let (finalizers, users) = (meta::finalizers(object), cluster.observed.pods_with(object));
     Some(match meta::kind(object) {
         "PersistentVolumeClaim" if !users.is_empty() => problem

@@ -97,7 +97,7 @@ fn outage(cluster: &Snapshot, node: &Tree, open_sites: &BTreeSet<&str>) -> Optio
         (None, None) => problem.cause("Its agent has not reported yet."),
     };
     let next = format!(
-        "Check that its agent runs, can reach a control node, and has the right date. If the machine is gone, run \
+        "Check that its agent runs, can reach a control node, and has the right date. If the machine is gone with its disk, run \
          `dhow node remove {}`.",
         quoted(meta::name(node))
     );

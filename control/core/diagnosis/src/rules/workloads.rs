@@ -27,6 +27,10 @@ const REFUSAL_STEPS: [(&str, &str); 9] = [
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let (past, mut latest, mut readiness) = (past_jobs(cluster), latest_refusals(cluster), Vec::new());
+    let failed_jobs =
+        cluster.all("Job").filter(|job| condition(job, "Failed", "True").is_some() && !past.contains(meta::uid(job)));
+    let with_failed_job: BTreeSet<&str> =
+        failed_jobs.filter_map(|job| cluster.controller_of(job)).map(meta::uid).collect();
     let revisions = current_revisions(cluster);
     for workload in all(cluster).filter(|workload| !past.contains(meta::uid(workload))) {
         if !matches!(meta::kind(workload), "Job" | "CronJob") && desired(workload) > 0 {
@@ -38,6 +42,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             found.add(workload, problem);
         }
         let own = failure(cluster, workload).or_else(|| skipped_runs(cluster, workload));
+        let own =
+            own.or_else(|| lost_runs(cluster, workload).filter(|_| !with_failed_job.contains(meta::uid(workload))));
         match (own, found.explaining(&object).filter(|cause| cause.severity != Severity::Note)) {
             (Some(effect), Some(cause)) => {
                 cause.severity = cause.severity.min(effect.severity);
@@ -175,7 +181,7 @@ fn failure(cluster: &Snapshot, workload: &Tree) -> Option<Problem> {
     let problem = if let Some(failed) = condition(workload, "Failed", "True") {
         Problem::error("JobFailed", "The Job failed")
             .stated_in(failed)
-            .next("Read the logs of its Pods, then create the Job again.")
+            .next("Read the logs of its Pods, and correct the cause. Unless a CronJob runs it, create the Job again.")
             .view(View::Logs)
     } else if !is_observed(workload) {
         return None;
@@ -223,6 +229,33 @@ fn skipped_runs(cluster: &Snapshot, cron: &Tree) -> Option<Problem> {
             .cause(format!("Job `{name}` has run since {}, and `concurrencyPolicy` is `Forbid`.", started.to_rfc3339()))
             .next("Delete the Job if it hangs, and set `activeDeadlineSeconds` in `jobTemplate`.")
             .view(View::Logs)
+    })
+}
+
+/// Judges a CronJob whose failed Jobs are gone: replaced, or deleted by its history limit or their time to live.
+fn lost_runs(cluster: &Snapshot, cron: &Tree) -> Option<Problem> {
+    let scheduled = meta::time(cron, "status.lastScheduleTime").filter(|_| !meta::truth(cron, "spec.suspend"))?;
+    let success = meta::time(cron, "status.lastSuccessfulTime");
+    let schedule = Schedule::parse(meta::text(cron, "spec.schedule")).ok()?;
+    let zone = Zone::named(meta::text(cron, "spec.timeZone"))?;
+    let first = schedule.next(success.or(meta::creation_timestamp(cron))?, &zone)?;
+    let job = |active: &Tree| cluster.get("Job", meta::namespace(cron), meta::text(active, "name"));
+    let active = meta::list(cron, "status.active");
+    let has_failed = if active.is_empty() {
+        success < Some(scheduled) && cluster.now.ms_since(scheduled) >= super::GRACE_MS
+    } else {
+        // The earlier runs are over. After an edit, such as a suspension, they may never have been started.
+        let is_latest = |active| job(active).is_some_and(|job| meta::creation_timestamp(job) >= Some(scheduled));
+        let were_started = cron["metadata"]["generation"] == 1 || cron["spec"]["concurrencyPolicy"] == "Replace";
+        were_started && schedule.next(first, &zone)? < scheduled && active.iter().all(is_latest)
+    };
+    (has_failed && cluster.gap("Job").is_none()).then(|| {
+        let last = success.map_or_else(|| "No run has succeeded".to_owned(), |at| format!("The last success was at {}", at.to_rfc3339()));
+        Problem::error("JobFailed", "Its runs do not succeed")
+            .cause(format!("{last}. The Jobs that failed or were replaced are gone."))
+            .since(Some(first))
+            .next("Search the logs of its Pods with `dhow logs --search`. With `Replace`, a run must end before the next.")
+            .view(View::Events)
     })
 }
 

@@ -376,3 +376,18 @@ images outlive their namespace:
   images: {orphaned: [again/web:1, pr-1/web:1]}
   codes: [InheritedImages]
   says: ["has left 1 image: again/web:1", "keeps 1 image: pr-1/web:1"]
+a CronJob fails although its Jobs are gone:
+  CronJob:
+    - {metadata: {name: deleted}, spec: &minutely {schedule: "* * * * *"}, status: {lastScheduleTime: &run "2026-01-01T11:59:00Z"}}
+    - {metadata: {name: good}, spec: *minutely, status: {lastScheduleTime: *run, lastSuccessfulTime: "2026-01-01T11:59:10Z"}}
+    - metadata: {name: replaced}
+      spec: {schedule: "* * * * *", concurrencyPolicy: Replace}
+      status: &running {lastScheduleTime: *run, active: [{name: x}]}
+    - {metadata: {name: resumed, generation: 3}, spec: *minutely, status: *running}
+  Job: [{metadata: {creationTimestamp: *run}}]
+  codes: [JobFailed, JobFailed]
+  says: [CronJob a/deleted, CronJob a/replaced]
+a registry's name does not resolve:
+  Pod: [{status: {containerStatuses: [{state: {waiting: {reason: ErrImagePull, message: "pulling: no name server responded for host `r`"}}}]}}]
+  codes: [ImagePullFailed]
+  says: ["the node's DNS"]
