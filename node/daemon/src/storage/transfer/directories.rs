@@ -147,9 +147,6 @@ impl Directories {
         };
         // A promotion or a demotion creates one directory before it removes the other, so the first is checked twice.
         let plain = self.path(place)?;
-        if identity::file_of(&plain).exists() && identity::check(&plain)? == Identity::Other {
-            return Err(Fault::Replaced(place.clone(), identity::file_of(&plain)));
-        }
         for dir in [&plain].into_iter().chain(&replica).chain([&plain]) {
             if dir.try_exists()? {
                 return Ok(Outcome::Present);
