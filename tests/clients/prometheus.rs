@@ -147,7 +147,7 @@ fn rules_match_the_metrics(prometheus: &Prometheus) {
     let is_metric =
         |word: &&str| ["apiserver_", "container_", "dhow_", "kubelet_"].iter().any(|it| word.starts_with(it));
     let names: BTreeSet<&str> = words.filter(is_metric).collect();
-    assert!(names.len() > 8, "{names:?}");
+    assert!(names.len() > 10, "{names:?}");
     // It has series only while there is a problem.
     for name in names.into_iter().filter(|name| *name != "dhow_problem") {
         prometheus.wait_for(&format!("count({name})"), 1);

@@ -81,8 +81,6 @@ struct Cluster {
     hazard: faults::Hazard,
     /// True if the operator may have made the volume continue without some confirmed data, which must then be set aside.
     is_forked: bool,
-    /// True once a primary has set its data aside, to take that of a copy.
-    has_borrowed: bool,
     /// True once the production controller is in charge.
     is_managed: bool,
     trial: Option<trials::Trial>,
@@ -108,7 +106,6 @@ pub(crate) fn run(seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Viola
     let mut cluster = Cluster {
         hazard: faults::HAZARDS[rng.below(faults::HAZARDS.len() as u64) as usize],
         is_forked: false,
-        has_borrowed: false,
         is_managed: false,
         trial: None,
         fresh_from: CALM_AT,

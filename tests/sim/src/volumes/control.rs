@@ -107,9 +107,7 @@ impl Cluster {
             self.promote(largest.expect("there are nodes"));
             return Ok(());
         }
-        // A known issue: the copy has left those in sync while the primary was taking its data.
-        let is_borrow_cut = self.has_borrowed && self.record.in_sync.is_empty();
-        if self.report.wipes == 0 && !is_borrow_cut {
+        if self.report.wipes == 0 {
             return Err(format!("the volume has not recovered, although no disk was lost: {:?}", self.record));
         }
         let best = (0..NODES).find(|node| self.has_confirmed(*node)).ok_or("confirmed data is on no node")?;

@@ -182,7 +182,6 @@ impl Cluster {
             Out::Remove => node.data = None,
             Out::SetAside => {
                 node.data = None;
-                self.has_borrowed |= node.stored.as_ref().is_some_and(|it| super::index(&it.record.primary) == index);
                 self.report.set_aside += 1;
             }
             Out::Compare { version, with } => self.compare(index, version, super::index(&with))?,
