@@ -12,7 +12,7 @@ use dhow_store::{DataKey, Encryption};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// Where it lies unless another place is named. Only there does it have a mirror.
+/// The default location of the key. Only this location has a second copy.
 const FILE: &str = "pki/encryption.key";
 
 /// What is encrypted in the object database and in backups. The rest is no secret, and compresses.

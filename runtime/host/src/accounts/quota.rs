@@ -98,7 +98,7 @@ pub struct Quota {
     dir: PathBuf,
     /// How much it may hold, as the container knows it that was started last.
     max: AtomicU64,
-    /// What was free when it was counted last, without all that was taken since. Negative beyond the size.
+    /// The free bytes at the last count, minus those taken since. Negative if the size is exceeded.
     room: AtomicI64,
     /// What each container has open: a file that was removed takes its room until it is closed.
     open: Mutex<Vec<Weak<Mutex<Open>>>>,

@@ -7,7 +7,7 @@ use dhow_api::quantity::Quantity;
 use dhow_api::{Tree, meta};
 use dhow_controllers::ObservedPod;
 
-/// What keeps a Pod from a node. Of several, the first is the most useful to remove.
+/// A reason why a Pod does not fit a node. Earlier variants give more useful advice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Obstacle<'a> {
     Resource(&'a str),
