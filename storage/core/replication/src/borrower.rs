@@ -50,6 +50,10 @@ impl Borrower {
         (self.due, self.attempts) = (Some(now.shifted(RETRY_MS)), self.attempts + 1);
     }
 
+    pub(crate) fn ask_again(&mut self, now: Time) {
+        self.due = Some(now);
+    }
+
     pub(crate) fn begin(&mut self, now: Time) {
         self.due = None;
         if matches!(self.patience, Patience::Asking(_)) {

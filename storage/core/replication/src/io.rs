@@ -127,6 +127,8 @@ pub enum Out {
     /// Turns the data into a copy, and lets the stream write to it unless it is [`In::Uncovered`]. The old data stays
     /// until the copy has caught up.
     Accept(StreamId),
+    /// Lets the stream build a new copy beside the data, which is set aside only when that copy has caught up.
+    AcceptBeside(StreamId),
     /// Tells the primary that it lacks data that this copy has.
     Object(StreamId),
     /// Refuses or ends a stream. Nothing more of it reaches the disk.

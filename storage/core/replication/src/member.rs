@@ -46,6 +46,8 @@ pub struct Member {
     borrower: Borrower,
     /// True if the data is that of a copy, which may have fewer unconfirmed changes than another.
     is_borrowed: bool,
+    /// The epoch in which a stream did not cover the node's data, until the data is replaced or leads.
+    uncovered_in: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -83,6 +85,7 @@ impl Member {
             lead_term: (0, 0),
             borrower: Borrower::new(found == Content::Suspect),
             is_borrowed: false,
+            uncovered_in: None,
         }
     }
 
@@ -175,7 +178,11 @@ impl Member {
         }
         self.end_role(out);
         self.role = Role::Copy { stream, epoch, from };
-        out.push(Out::Accept(stream));
+        out.push(self.accept(stream, epoch));
+    }
+
+    fn accept(&self, stream: StreamId, epoch: u64) -> Out {
+        if self.uncovered_in == Some(epoch) { Out::AcceptBeside(stream) } else { Out::Accept(stream) }
     }
 
     fn lend(&mut self, stream: StreamId, to: &NodeName, epoch: u64, out: &mut Vec<Out>) {
@@ -219,9 +226,9 @@ impl Member {
     fn durable(&mut self, stream: StreamId, seq: Seq, out: &mut Vec<Out>) {
         if self.borrows(stream) {
             self.set_content(Content::Whole);
-            self.is_borrowed = true;
+            (self.is_borrowed, self.uncovered_in) = (true, None);
         } else if self.receives(stream) {
-            self.is_borrowed = false;
+            (self.is_borrowed, self.uncovered_in) = (false, None);
             self.set_content(Content::Whole);
             (self.is_proven, self.is_rolled_back) = (true, false);
             out.push(Out::Ack { stream, seq });
@@ -236,13 +243,13 @@ impl Member {
         matches!(self.role, Role::Borrowing { stream: current, .. } if current == stream)
     }
 
-    /// Keeps data that the primary lacks. A node in sync has all confirmed data, so it is the primary that gives way.
-    fn keep_data(&mut self, stream: StreamId, can_fail_over: bool, out: &mut Vec<Out>) {
+    /// Keeps data that a stream lacks. A node in sync has all confirmed data, so it is the primary that gives way. Any
+    /// other data stays usable until the next stream has caught up beside it, because the sender may be lost first.
+    fn keep_data(&mut self, now: Time, stream: StreamId, can_fail_over: bool, out: &mut Vec<Out>) {
         if !(can_fail_over && self.record().is_some_and(|record| record.in_sync.contains(&self.node))) {
-            self.degrade(Content::Missing, out);
-            return out.push(Out::SetAside);
-        }
-        if self.content() == Content::Whole {
+            (self.is_proven, self.uncovered_in) = (false, self.record().map(|record| record.epoch));
+            self.borrower.ask_again(now);
+        } else if self.content() == Content::Whole {
             out.push(Out::Object(stream));
         }
         self.end_role(out);
@@ -306,7 +313,7 @@ impl Member {
         if let Some(primary) = primary {
             self.set_content(Content::Whole);
             self.role = Role::Primary(Box::new(primary));
-            (self.is_rolled_back, self.lead_term) = (false, term);
+            (self.is_rolled_back, self.lead_term, self.uncovered_in) = (false, term, None);
             out.push(Out::Lead { is_proven });
         } else if creates {
             self.role = Role::Creating;
@@ -390,13 +397,13 @@ impl Machine for Member {
             }
             In::Durable { stream, seq } => self.durable(stream, seq, out),
             In::Uncovered { stream, can_fail_over } if self.receives(stream) || self.borrows(stream) => {
-                self.keep_data(stream, can_fail_over && self.receives(stream), out);
+                self.keep_data(now, stream, can_fail_over && self.receives(stream), out);
             }
             In::Asked { stream, from, epoch } => self.lend(stream, &from, epoch, out),
             In::Lent { stream, from, epoch } if matches!(self.role, Role::None) && self.may_borrow(&from, epoch) => {
                 self.role = Role::Borrowing { stream, epoch, from };
                 self.borrower.begin(now);
-                out.push(Out::Accept(stream));
+                out.push(self.accept(stream, epoch));
             }
             In::Lent { stream, .. } => out.push(Out::Close(stream)),
             In::StreamClosed(stream) if self.borrows(stream) => {

@@ -36,6 +36,8 @@ pub(super) struct Link {
     is_sending: bool,
     /// Set if a copy is at the primary's end, and lends its data to the primary of this epoch.
     lent_in: Option<u64>,
+    /// True if the receiver sets its data aside when the catch-up is complete.
+    is_beside: bool,
     queues: [VecDeque<Message>; 2],
 }
 
@@ -56,7 +58,15 @@ impl Link {
 impl Cluster {
     pub(super) fn connect(&mut self, node: usize, id: LinkId, to: usize, epoch: u64) {
         let (primary, copy) = (End { node, is_open: true }, End { node: to, is_open: false });
-        self.links.push(Link { id, primary, copy, is_sending: false, lent_in: None, queues: Default::default() });
+        self.links.push(Link {
+            id,
+            primary,
+            copy,
+            is_sending: false,
+            lent_in: None,
+            is_beside: false,
+            queues: Default::default(),
+        });
         self.send(self.links.len() - 1, Direction::ToCopy, Message::Hello { epoch });
         self.send(self.links.len() - 1, Direction::ToCopy, Message::Offer(self.nodes[node].lineage.clone()));
     }
@@ -64,7 +74,15 @@ impl Cluster {
     pub(super) fn borrow(&mut self, node: usize, from: usize, epoch: u64) {
         let (primary, copy) = (End { node: from, is_open: false }, End { node, is_open: true });
         let (id, lent_in) = (LinkId(0), Some(epoch));
-        self.links.push(Link { id, primary, copy, is_sending: false, lent_in, queues: Default::default() });
+        self.links.push(Link {
+            id,
+            primary,
+            copy,
+            is_sending: false,
+            lent_in,
+            is_beside: false,
+            queues: Default::default(),
+        });
         self.send(self.links.len() - 1, Direction::ToPrimary, Message::Ask { epoch });
     }
 
@@ -119,6 +137,18 @@ impl Cluster {
 
     pub(super) fn accept(&mut self, StreamId(link): StreamId) {
         self.send(link as usize, Direction::ToPrimary, Message::Manifest);
+    }
+
+    /// Returns the input that reports damage to the data that is to be kept.
+    pub(super) fn accept_beside(&mut self, stream: StreamId) -> Option<In> {
+        let link = &mut self.links[stream.0 as usize];
+        let node = &mut self.nodes[link.copy.node];
+        link.is_beside = true;
+        if node.scrub() {
+            return Some(In::Degraded(Content::Damaged));
+        }
+        self.accept(stream);
+        None
     }
 
     pub(super) fn object(&mut self, StreamId(link): StreamId) {
@@ -220,7 +250,11 @@ impl Cluster {
             if *is_damaged {
                 return Err(format!("damaged data spreads from {from} to n{at}"));
             }
-            self.check_replacement(at, changes)?;
+            if link.is_beside {
+                self.report.set_aside += 1;
+            } else {
+                self.check_replacement(at, changes)?;
+            }
         }
         let node = &mut self.nodes[at];
         match message {
@@ -235,7 +269,9 @@ impl Cluster {
             _ if !link.copy.is_open => return Ok(()),
             Message::Consent { epoch } => return self.feed(at, In::Lent { stream, from, epoch }),
             Message::Closed => return self.feed(at, In::StreamClosed(stream)),
-            Message::Offer(lineage) if node.is_covered_by(&lineage) || self.bug == Bug::UncomparedCatchUp => {
+            Message::Offer(lineage)
+                if link.is_beside || node.is_covered_by(&lineage) || self.bug == Bug::UncomparedCatchUp =>
+            {
                 node.lineage.follow(node.data.as_ref().map(|data| data.point), &lineage);
                 return Ok(());
             }

@@ -220,6 +220,7 @@ impl Cluster {
             Out::Borrow { from, epoch } => self.borrow(index, super::index(&from), epoch),
             Out::Lend(stream) => return Ok(self.lend(stream)),
             Out::Accept(stream) => self.accept(stream),
+            Out::AcceptBeside(stream) => return Ok(self.accept_beside(stream)),
             Out::Close(stream) => self.close(stream),
             Out::Ack { stream, seq } => self.acknowledge(stream, seq),
         }

@@ -106,8 +106,8 @@ impl Cluster {
             both[..1 + self.rng.below(2) as usize].iter().for_each(|node| self.cut_power(*node));
             return self.await_health(None);
         }
-        // The copy receives the last changes.
-        self.nodes[primary].paused_until = self.now.shifted(200);
+        // The copy receives the last changes. The pause outlasts `pass`, which ends with the first event after its time.
+        self.nodes[primary].paused_until = self.now.shifted(400);
         self.pass(100)?;
         self.crash(primary);
         for data in self.nodes[primary].data.iter_mut() {

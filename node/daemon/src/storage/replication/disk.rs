@@ -1,6 +1,6 @@
 //! A node's data of one volume, which is either a plain directory or a copy. All calls block.
 //!
-//! If both exist, a promotion or demotion was interrupted, and the plain directory is the data.
+//! If both exist, a promotion, a demotion or a replacement is unfinished, and the plain directory is the data.
 
 use std::fs;
 use std::io;
@@ -60,6 +60,8 @@ pub(super) struct Disk {
     ceiling: u64,
     /// True if the stream has caught up.
     is_level: bool,
+    /// True if the plain directory is to be set aside when the stream has caught up.
+    is_beside: bool,
     /// The device and inode of the state file. They change if a disk is mounted or unmounted while the agent runs.
     state_file: Option<(u64, u64)>,
 }
@@ -76,7 +78,8 @@ pub(super) enum Inspection {
 
 impl Disk {
     pub(super) fn new(paths: Paths, space: impl Fn() -> Space + Send + 'static) -> Self {
-        Self { paths, space: Box::new(space), replica: None, ceiling: 0, is_level: false, state_file: None }
+        let space = Box::new(space);
+        Self { paths, space, replica: None, ceiling: 0, is_level: false, is_beside: false, state_file: None }
     }
 
     /// Judges the data that an earlier process has left.
@@ -144,7 +147,12 @@ impl Disk {
     /// Moves the data out of the way, as a plain directory. Returns its new path.
     pub(super) fn set_aside(&mut self, now_s: i64) -> Result<PathBuf, CopyError> {
         self.promote(true)?;
+        self.move_aside(now_s)
+    }
+
+    fn move_aside(&self, now_s: i64) -> Result<PathBuf, CopyError> {
         let to = super::aside::move_aside(&self.paths.plain, &self.paths.aside, now_s)?;
+        tracing::warn!(path = %to.display(), "set aside a copy that has data that the volume lacks; see `dhow volume list`");
         Ok(self.forget_position().map(|()| to)?)
     }
 
@@ -174,8 +182,22 @@ impl Disk {
         if content <= Content::Damaged && matches!(self.replica(), Err(CopyError::Damaged(_))) {
             Replica::remove(&self.paths.copy)?;
         }
+        self.begin_stream(false)
+    }
+
+    /// Turns the data into a plain directory, and returns the manifest of an empty copy that is to replace it.
+    pub(super) fn follow_beside(&mut self, content: Content) -> Result<Vec<u8>, CopyError> {
+        if self.position()?.is_none() {
+            return self.follow(content);
+        }
+        self.keep_position()?;
+        self.promote(content <= Content::Damaged)?;
+        self.begin_stream(true)
+    }
+
+    fn begin_stream(&mut self, is_beside: bool) -> Result<Vec<u8>, CopyError> {
         let (manifest, bytes) = self.with_replica(|replica| Ok((replica.manifest()?, replica.bytes())))?;
-        (self.ceiling, self.is_level) = (bytes.saturating_add((self.space)().spare), false);
+        (self.ceiling, self.is_level, self.is_beside) = (bytes.saturating_add((self.space)().spare), false, is_beside);
         Ok(manifest)
     }
 
@@ -194,6 +216,9 @@ impl Disk {
             self.replica = self.take_replica().ok();
         }
         self.is_level |= matches!(durable, Ok(Some(_)));
+        if self.is_level && std::mem::take(&mut self.is_beside) {
+            self.move_aside(dhow_tasks::now().as_ms() / 1000)?;
+        }
         durable.map_err(|error| match error {
             // The primary has made a change that its own history does not allow, such as creating a file that exists.
             CopyError::Refused(_) if is_level => CopyError::Differs("the primary's directory".to_owned()),
@@ -466,6 +491,35 @@ mod tests {
             assert!(aside.ends_with(name) && disk.position().unwrap().is_none());
             assert_eq!(fs::read_to_string(aside.join("file")).unwrap(), name);
         }
+    }
+
+    #[test]
+    fn data_is_replaced_only_by_a_complete_copy() {
+        let (root, lender) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (mut disk, point) = (disk(root.path()), Point { run: u64::MAX, seq: 7 });
+        let Paths { plain, state, aside, .. } = disk.paths.clone();
+        fs::create_dir_all(state.parent().unwrap()).unwrap();
+        fs::create_dir(&plain).unwrap();
+        fs::write(&state, "").unwrap();
+        position::write(&disk.paths, point).unwrap();
+        fs::write(plain.join("file"), "own").unwrap();
+        fs::write(lender.path().join("file"), "lent").unwrap();
+        for (is_complete, expected) in [(false, "own"), (true, "lent")] {
+            disk.follow(Content::Suspect).unwrap();
+            let (manifest, mut frames) = (disk.follow_beside(Content::Suspect).unwrap(), Vec::new());
+            let send = |frame| {
+                frames.push(frame);
+                Ok(())
+            };
+            let (at, limits) = (Position::default(), Limits::new(u64::MAX));
+            dhow_volume::catch_up(lender.path(), &manifest, at, limits, || Ok(Vec::new()), send).unwrap();
+            disk.append(&frames[..frames.len() - usize::from(!is_complete)], true).unwrap();
+            assert_eq!(disk.position().unwrap() == Some(point), !is_complete);
+            disk.promote(false).unwrap();
+            assert_eq!(fs::read_to_string(plain.join("file")).unwrap(), expected);
+        }
+        let kept = aside.parent().unwrap().read_dir().unwrap().map(|it| fs::read(it.unwrap().path().join("file")));
+        assert_eq!(kept.map(Result::unwrap).collect::<Vec<_>>(), [b"own"]);
     }
 
     #[test]

@@ -223,6 +223,8 @@ struct Leading {
 }
 
 struct Receiving {
+    /// True until the stream has displaced the data.
+    is_beside: bool,
     id: StreamId,
     task: AbortHandle,
     replies: watch::Sender<Reply>,
@@ -367,6 +369,10 @@ impl Driver {
             }
             Event::Offer(offer) => self.judge(offer).await?,
         };
+        let is_durable = matches!(input, Some(In::Durable { .. }));
+        if is_durable && self.receiving.as_mut().is_some_and(|one| std::mem::take(&mut one.is_beside)) {
+            self.context.storage.replication.list_copies_again();
+        }
         // A restored directory precedes the record that promotes it. Unnoticed, the node would leave those in sync.
         let is_forced = matches!(&input, Some(In::Record(record) | In::Answer { record, .. }) if record.forced);
         if is_forced && self.member.content() == Content::Missing && self.context.paths.plain.exists() {

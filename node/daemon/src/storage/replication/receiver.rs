@@ -14,7 +14,7 @@ use dhow_volume::{CopyError, FRAME_BYTES_MAX, Frame};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::disk::SharedDisk;
+use super::disk::{Disk, SharedDisk};
 use super::{Failure, blocking, lineages};
 
 pub(super) const ALIVE: u8 = 0;
@@ -35,6 +35,8 @@ pub(super) struct Receiver {
     pub(super) id: StreamId,
     /// The state of the data when the stream was accepted.
     pub(super) content: Content,
+    /// True if the stream does not overwrite the data.
+    pub(super) is_beside: bool,
     pub(super) inputs: mpsc::Sender<In>,
     pub(super) offers: mpsc::Sender<Offer>,
 }
@@ -45,6 +47,7 @@ pub(super) struct Offer {
     pub(super) lineage: Lineage,
     /// The position of this node's data.
     pub(super) own: Option<Point>,
+    pub(super) is_beside: bool,
     pub(super) consent: oneshot::Sender<()>,
 }
 
@@ -70,15 +73,18 @@ impl Receiver {
     }
 
     async fn store(&self, reader: &mut ReadHalf<BiStream>, manifest: oneshot::Sender<Vec<u8>>) -> Result<(), Failure> {
-        let (disk, id, content) = (self.disk.clone(), self.id, self.content);
-        let (made, own) =
-            blocking(move || disk.write(id, |disk| Ok((disk.follow(content)?, disk.position()?)))).await?;
+        let (disk, id, content, is_beside) = (self.disk.clone(), self.id, self.content, self.is_beside);
+        let follow = move |disk: &mut Disk| if is_beside { disk.follow_beside(content) } else { disk.follow(content) };
+        let (made, own) = blocking(move || disk.write(id, |disk| Ok((follow(disk)?, disk.position()?)))).await?;
         manifest.send(made).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
         let mut buffer = BytesMut::new();
         match reader.read_u32().await? {
             lineages::MARK => {
                 let (lineage, (consent, consented)) = (lineages::read(reader).await?, oneshot::channel());
-                self.offers.send(Offer { stream: id, lineage, own, consent }).await.map_err(io::Error::other)?;
+                self.offers
+                    .send(Offer { stream: id, lineage, own, is_beside, consent })
+                    .await
+                    .map_err(io::Error::other)?;
                 if consented.await.is_err() {
                     return std::future::pending().await;
                 }

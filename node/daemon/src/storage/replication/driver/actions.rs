@@ -60,7 +60,8 @@ impl Driver {
             Out::Resign => self.resign().await?,
             Out::Borrow { from, epoch } => self.borrow(from, epoch),
             Out::Lend(id) => self.lend(id),
-            Out::Accept(id) => self.accept(id),
+            Out::Accept(id) => self.accept(id, false),
+            Out::AcceptBeside(id) => self.accept(id, true),
             Out::Close(id) => self.close(id),
             Out::Ack { stream, seq } => {
                 self.receiving
@@ -243,20 +244,21 @@ impl Driver {
         links.insert(id, (task, flush));
     }
 
-    fn accept(&mut self, id: StreamId) {
+    fn accept(&mut self, id: StreamId, is_beside: bool) {
         let Some(stream) = self.offered.1.take() else { return };
         let (disk, inputs, (replies, replied)) =
             (self.context.disk.clone(), self.inputs.0.clone(), watch::channel(Reply::Ack(0)));
         self.lending.take().inspect(|task| task.abort());
         *disk.writer.lock() = Some(id);
-        let receiver = Receiver { disk, id, content: self.member.content(), inputs, offers: self.offers.0.clone() };
+        let receiver =
+            Receiver { disk, id, content: self.member.content(), is_beside, inputs, offers: self.offers.0.clone() };
         let task = self.tasks.spawn(boxed(async move {
             match receiver.run(stream, replied).await {
                 Err(Failure::Data(error)) => Event::CopyFailed(id, error),
                 Ok(()) | Err(Failure::Link(_) | Failure::Objection) => Event::Input(In::StreamClosed(id)),
             }
         }));
-        self.receiving = Some(Receiving { id, task, replies });
+        self.receiving = Some(Receiving { id, task, replies, is_beside });
     }
 
     fn close(&mut self, id: StreamId) {

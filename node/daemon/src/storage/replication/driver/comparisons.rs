@@ -22,11 +22,11 @@ impl Driver {
 
     /// Lets a stream write if its primary covers the node's data. Otherwise returns the input that says so.
     pub(super) async fn judge(&mut self, offer: Offer) -> Result<Option<In>, CopyError> {
-        let (Offer { stream, lineage, own, consent }, mut known) = (offer, self.lineage());
+        let (Offer { stream, lineage, own, is_beside, consent }, mut known) = (offer, self.lineage());
         if self.receiving.as_ref().is_none_or(|receiving| receiving.id != stream) {
             return Ok(None);
         }
-        if own.is_some_and(|own| !lineage.covers(own, &known)) {
+        if !is_beside && own.is_some_and(|own| !lineage.covers(own, &known)) {
             return Ok(Some(In::Uncovered { stream, can_fail_over: !self.context.settings.is_local }));
         }
         known.follow(own, &lineage);
@@ -82,9 +82,7 @@ impl Driver {
     }
 
     pub(super) async fn set_aside(&self) -> Result<(), CopyError> {
-        let path = self.context.on_disk(|disk| disk.set_aside(dhow_tasks::now().as_ms() / 1000)).await?;
-        let (volume, path) = (&self.context.settings.volume, path.display());
-        tracing::warn!(volume, %path, "set aside a copy that has data that the volume lacks; see `dhow volume list`");
+        self.context.on_disk(|disk| disk.set_aside(dhow_tasks::now().as_ms() / 1000)).await?;
         self.context.set_fault(None);
         self.context.storage.replication.list_copies_again();
         Ok(())
