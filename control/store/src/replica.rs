@@ -6,6 +6,7 @@ use crate::error::{Failure, OpenError, SnapshotError, WriteError};
 use crate::flusher::{Disk, Flusher};
 use crate::image::{ImageError, Reader, Snapshot};
 use crate::log::Log;
+use crate::reading::Reading;
 use crate::recover::{Recovered, recover};
 use crate::thread::Thread;
 use crate::wal::{damaged, failed};
@@ -15,7 +16,7 @@ use dhow_consensus::{Consensus, EntryKind, LagMax, MemberChange, Members, Positi
 use dhow_metrics::Histogram;
 use dhow_state::{Applied, Compacted, HistoryMax, OBJECT_BYTES_MAX, Prepared, State, Txn};
 use dhow_types::Revision;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock};
 use std::any::Any;
 use std::fmt;
 use std::fs;
@@ -332,8 +333,8 @@ impl Replica {
     }
 
     /// The state as it is now. Hold it shortly and never across an `await`: it keeps writes from being applied.
-    pub fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.shared.state.read()
+    pub fn state(&self) -> Reading<'_, State> {
+        Reading::of(&self.shared.state)
     }
 
     /// Waits until the state holds every write that was acknowledged, by any member, before this call.
