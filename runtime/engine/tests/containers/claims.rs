@@ -123,6 +123,9 @@ async fn every_writer_reaches_the_copy() {
         let said = claim.run(guest, claim.spec(&args)).await;
         assert!(claim.volume.last() > before && !said.contains("Error::Io"), "{guest}: {said}");
     }
+    // The database closes after its container has exited. A later write is recorded after the removal of its log.
+    until(|| !claim.volume.dir().join(".dhow/sqlite/main.db-journal").exists()).await;
+    write(&claim.volume);
     claim.confirm();
     let (root, promoted) = claim.promote();
     let diff =
