@@ -93,6 +93,8 @@ async fn run(size: Size, has_sites: bool) -> anyhow::Result<()> {
     );
     let mut month = traffic.total() as f64 / idle.as_secs_f64() * MONTH_S;
 
+    let pages = nodes.during(device.count(read_pages(&client))).await??.total();
+
     let begun = Instant::now();
     let traffic = nodes.during(device.count(roll_out(&client, "depot-0", ROLLOUT_PODS))).await??;
     let (bytes, segments, seconds) = (traffic.received, traffic.segments, begun.elapsed().as_secs());
@@ -106,6 +108,21 @@ async fn run(size: Size, has_sites: bool) -> anyhow::Result<()> {
         month += bytes as f64 / status_every.as_secs_f64() * MONTH_S;
     }
     figure("  a month of an idle device with five Pods", format!("{:.1} MB", month / 1e6));
+    if has_sites {
+        figure("  the pages that an open dashboard fetches once an hour", format!("{pages} B"));
+        figure(
+            "  the month with an open dashboard",
+            format!("{:.1} MB", (month + pages as f64 * MONTH_S / 3600.0) / 1e6),
+        );
+    }
+    Ok(())
+}
+
+/// Fetches the pages that a control node keeps of a calm device for an hour.
+async fn read_pages(client: &Client) -> anyhow::Result<()> {
+    for path in ["/dhow/v1/traffic?namespace=default", "/dhow/v1/usage?namespace=default"] {
+        client.get(path).await?;
+    }
     Ok(())
 }
 

@@ -102,14 +102,14 @@ fn failure_reason(pod: &Tree) -> Option<&str> {
     }
     let unschedulable = meta::condition(pod, "PodScheduled").filter(|it| it["reason"] == "Unschedulable");
     let failed = (phase == "Failed").then(|| &pod["status"]);
-    // Dhow sets this condition on a Pod that runs but fails its requests.
-    let is_warning = |it: &&Tree| meta::text(it, "type") == "dhow.dev/RequestsFailing" && it["status"] == "True";
+    // An agent before 0.5 has only the second condition.
+    let work = meta::condition(pod, "dhow.dev/WorkFailing").or(meta::condition(pod, "dhow.dev/RequestsFailing"));
     let evicted = failed.filter(|status| status["reason"].is_string());
     unschedulable
         .or(evicted)
         .or_else(|| statuses(pod).find_map(failed_state))
         .or(failed)
-        .or_else(|| meta::list(pod, "status.conditions").iter().find(is_warning))
+        .or(work.filter(|it| it["status"] == "True"))
         .map(|source| source["reason"].as_str().unwrap_or("Failed"))
 }
 

@@ -13,6 +13,7 @@ pub const EXPIRY_MS: u64 = 15 * 60_000;
 /// Recent work is that of the last half minute, or the last ten items if there were fewer.
 const WINDOW_MS: u64 = 30_000;
 const WINDOW_ITEMS: u64 = 10;
+const CALL: &str = "an outgoing request to ";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
@@ -22,16 +23,19 @@ pub enum Work {
     Messages,
     /// TCP connections to a declared port.
     Connections,
+    /// Outgoing HTTP requests. Their failure may be what the program is meant to find out, so it is at most a warning.
+    Calls,
 }
 
 /// The reasons of [`CONDITION`].
-const REASONS: [(&str, Work, Health); 6] = [
+const REASONS: [(&str, Work, Health); 7] = [
     ("RequestsFailing", Work::Requests, Health::Failing),
     ("RequestsDegraded", Work::Requests, Health::Degraded),
     ("MessagesFailing", Work::Messages, Health::Failing),
     ("MessagesDegraded", Work::Messages, Health::Degraded),
     ("ConnectionsFailing", Work::Connections, Health::Failing),
     ("ConnectionsDegraded", Work::Connections, Health::Degraded),
+    ("CallsFailing", Work::Calls, Health::Degraded),
 ];
 
 impl Work {
@@ -45,6 +49,7 @@ impl Work {
             Self::Requests => "requests",
             Self::Messages => "messages",
             Self::Connections => "connections",
+            Self::Calls => "outgoing requests",
         }
     }
 }
@@ -61,6 +66,21 @@ pub fn of_pod(pod: &Tree) -> Option<(Work, Health, &Tree)> {
 /// Whether a response shows a fault of the server. With 501 and 505, the client asked for something unsupported.
 pub fn is_failure(http_status: u16) -> bool {
     http_status >= 500 && !matches!(http_status, 501 | 505)
+}
+
+/// Whether a response shows that the caller cannot do its work.
+pub fn is_failed_call(http_status: u16) -> bool {
+    is_failure(http_status) || matches!(http_status, 401 | 403)
+}
+
+/// Describes a failed outgoing request, for the message of [`CONDITION`].
+pub fn failed_call(origin: &str, reason: &str) -> String {
+    format!("{CALL}{origin} failed: {reason}")
+}
+
+/// Returns the host of the [`failed_call`] in a message.
+pub fn callee(message: &str) -> Option<&str> {
+    message.split_once(CALL)?.1.split_once("://")?.1.split([':', ' ']).next()
 }
 
 /// Counts of finished work.

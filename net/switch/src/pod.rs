@@ -69,6 +69,8 @@ pub struct Connections {
     pub refused: u32,
     /// The port of the last of those.
     pub refused_port: u16,
+    /// True if the Pod listened on that port, but only on its loopback address.
+    pub is_on_loopback: bool,
 }
 
 pub(crate) struct Pod {
@@ -307,10 +309,12 @@ impl Pod {
         }
         let queue = sockets.tcp.find(to).and_then(Clone::clone);
         if !to.ip().is_loopback() && !self.identity.ips.has(from.ip()) {
-            let Connections { accepted, refused, refused_port } = &mut sockets.incoming;
+            let listens = queue.is_none()
+                && sockets.tcp.find_port(to.port()).any(|(at, queue)| at.ip().is_loopback() && queue.is_some());
+            let Connections { accepted, refused, refused_port, is_on_loopback } = &mut sockets.incoming;
             match queue {
                 Some(_) => *accepted = accepted.saturating_add(1),
-                None => (*refused, *refused_port) = (refused.saturating_add(1), to.port()),
+                None => (*refused, *refused_port, *is_on_loopback) = (refused.saturating_add(1), to.port(), listens),
             }
         }
         queue.ok_or(NetError::Refused)

@@ -15,6 +15,7 @@ use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, PullFault, PulledImage, StartFault};
 use dhow_client::Client;
 use dhow_engine::{CompileStage, Engine, LoadError, LoadOptions, Program};
+use dhow_health::pull::PullReason;
 use dhow_image::{Defaults, Image, Keyring, PullError, PullPlan, Registries, Sources, Store};
 use dhow_runtime_contract::{ContainerSpec, PullPolicy};
 use dhow_tasks::Shares;
@@ -215,7 +216,7 @@ impl Images {
             Err(PullError::InvalidName { why, .. }) => Err(PullFault::InvalidName(why)),
             Err(PullError::NotPresent { .. }) => Err(PullFault::NotPresent),
             Err(err @ PullError::Unsigned { .. }) => Err(PullFault::Unsigned(Chain(&err).to_string())),
-            Err(err) => Err(PullFault::Failed(Chain(&err).to_string())),
+            Err(err) => Err(PullFault::Failed(reason_of(&err).attach(&Chain(&err).to_string()))),
         }
     }
 
@@ -280,6 +281,16 @@ impl Images {
 /// Loads a program on behalf of a Pod's namespace.
 pub(crate) fn load_options(pod: &Pod) -> LoadOptions {
     LoadOptions { namespace: pod.metadata.namespace.clone().unwrap_or_default(), ..LoadOptions::default() }
+}
+
+fn reason_of(err: &PullError) -> PullReason {
+    match err {
+        PullError::Unauthorized { .. } => PullReason::Unauthorized,
+        PullError::Unreachable { .. } => PullReason::Unreachable,
+        PullError::Corrupt { .. } | PullError::NotWasm { .. } | PullError::TooLarge { .. } => PullReason::Unusable,
+        PullError::Io { .. } => PullReason::Disk,
+        _ => PullReason::NotFound,
+    }
 }
 
 /// Whether a failed pull means that nobody has a program of that name. Docker Hub has Linux images alone under the names that

@@ -341,6 +341,9 @@ pub struct Usage {
     /// Events of triggers.
     #[serde(default)]
     pub events: Finished,
+    /// Outgoing HTTP requests.
+    #[serde(default)]
+    pub calls: Finished,
     /// Bytes that it has written to its log.
     pub log_bytes: u64,
     /// Operations that read a file.

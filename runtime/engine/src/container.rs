@@ -134,6 +134,8 @@ pub(crate) struct Requests {
     responses: OutcomeCounter,
     last_error_status: AtomicU16,
     pub(crate) events: OutcomeCounter,
+    calls: OutcomeCounter,
+    last_failed_call: Mutex<Option<Box<str>>>,
     /// Why it did not answer the last one of them.
     faults: Mutex<Option<Box<Faults>>>,
 }
@@ -174,6 +176,14 @@ impl Requests {
             self.last_error_status.store(0, Ordering::Relaxed);
             self.responses.count(true);
         }
+    }
+
+    fn called(&self, failure: Option<String>) {
+        let has_failed = failure.is_some();
+        if let Some(failure) = failure {
+            *self.last_failed_call.lock() = Some(failure.into());
+        }
+        self.calls.count(has_failed);
     }
 
     /// Notes why a request is not answered.
@@ -298,6 +308,7 @@ impl Container {
             responses: requests.responses.read(),
             last_error_status: requests.last_error_status.load(Ordering::Relaxed),
             events: requests.events.read(),
+            calls: requests.calls.read(),
             log_bytes: self.log_bytes(),
             fs_reads: files.reads,
             fs_read_bytes: files.read_bytes,
@@ -323,6 +334,11 @@ impl Container {
     /// Why it did not answer the last request that it did not answer. May come a moment after that was counted.
     pub fn last_fault(&self) -> Option<RequestFault> {
         self.shared.requests.faults.lock().as_ref().map(|faults| faults.last.clone())
+    }
+
+    /// Describes the last outgoing HTTP request that failed.
+    pub fn last_failed_call(&self) -> Option<String> {
+        self.shared.requests.last_failed_call.lock().as_deref().map(str::to_owned)
     }
 
     /// Returns the name and last error of the first subscription that is without its broker.
@@ -628,7 +644,7 @@ async fn run(
     sink: &Sink,
     shared: &Arc<Shared>,
 ) -> End {
-    log_failed_requests(&templates, sink);
+    watch_requests(&templates, sink, shared);
     tokio::select! {
         end = async {
             match programs {
@@ -649,12 +665,13 @@ async fn run(
     }
 }
 
-fn log_failed_requests(templates: &[Template], sink: &Sink) {
+fn watch_requests(templates: &[Template], sink: &Sink, shared: &Arc<Shared>) {
     // The output of probes and `exec` commands is read by programs, so nothing is added to it.
     if let Sink::Log { .. } = sink {
         for template in templates {
-            let sink = sink.clone();
-            template.log_failed_requests(move |line| sink.note(line));
+            let (sink, shared) = (sink.clone(), Arc::downgrade(shared));
+            let observe = move |failure| _ = shared.upgrade().map(|shared| shared.requests.called(failure));
+            template.watch_requests(move |line| sink.note(line), observe);
         }
     }
 }

@@ -276,9 +276,14 @@ impl Template {
         &self.accounts.memory
     }
 
-    /// Reports the reason of each failed outgoing HTTP request to `log`, at a limited rate.
-    pub fn log_failed_requests(&self, log: impl Fn(&str) + Send + Sync + 'static) {
-        self.http.failures.set_writer(Box::new(log));
+    /// Reports the reason of each failed outgoing HTTP request to `log`, at a limited rate. `observe` hears of every
+    /// request, with a description if it failed.
+    pub fn watch_requests(
+        &self,
+        log: impl Fn(&str) + Send + Sync + 'static,
+        observe: impl Fn(Option<String>) + Send + Sync + 'static,
+    ) {
+        self.http.failures.set_writer(Box::new(log), Box::new(observe));
     }
 
     /// The Pod's network.

@@ -113,7 +113,8 @@ impl WasiHttpHooks for Outgoing {
             } else {
                 send(client.clone(), request, options).await
             };
-            sent.inspect_err(|error| client.failures.log(&origin, error))
+            client.failures.report(&origin, sent.as_ref().map(|(response, _)| response.status()));
+            sent
         }))
     }
 

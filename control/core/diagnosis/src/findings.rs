@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Problems in a report. The rest are counted.
 pub(crate) const PROBLEMS_MAX: usize = 1000;
+/// The longest chain of causes that is followed.
+const CAUSES_MAX: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct Findings {
@@ -18,6 +20,8 @@ pub(crate) struct Findings {
     pub(crate) callers: BTreeMap<Ref, BTreeSet<Ref>>,
     /// For each Service without a ready Pod, a workload whose problem explains that.
     pub(crate) culprits: BTreeMap<Ref, Ref>,
+    /// A workload, the code of its problem, and the Service that it failed to call.
+    pub(crate) failed_calls: BTreeSet<(Ref, &'static str, Ref)>,
     /// For an object that fails because of another, that other object. Its first problem explains both.
     causes: BTreeMap<Ref, Ref>,
     problems: BTreeMap<Ref, Vec<Problem>>,
@@ -53,12 +57,21 @@ impl Findings {
         self.problems.get_mut(object).map(Vec::as_mut_slice).unwrap_or_default()
     }
 
+    /// Returns the first problem with this code in a namespace.
+    pub(crate) fn within(&mut self, namespace: &str, code: &str) -> Option<&mut Problem> {
+        let later = self.problems.range_mut(Ref { namespace: namespace.into(), ..Ref::default() }..);
+        let own = later.take_while(|(object, _)| object.namespace == namespace);
+        own.flat_map(|(_, problems)| problems).find(|problem| problem.code == code)
+    }
+
     /// Returns the problem that explains the failure of an object: its own, or that of its cause.
     pub(crate) fn explaining(&mut self, object: &Ref) -> Option<&mut Problem> {
-        let own = self.problems.get(object).and_then(|own| own.first());
-        let is_own = own.is_some_and(|own| own.severity == Severity::Error);
-        let owner = self.causes.get(object).filter(|_| !is_own).unwrap_or(object);
-        self.problems.get_mut(owner)?.first_mut()
+        let has_error = |object: &Ref| {
+            self.problems.get(object).and_then(|own| own.first()).is_some_and(|own| own.severity == Severity::Error)
+        };
+        let chain =
+            std::iter::successors(Some(object), |object| self.causes.get(object).filter(|_| !has_error(object)));
+        self.problems.get_mut(chain.take(CAUSES_MAX).last()?)?.first_mut()
     }
 
     /// Lists an object as affected by the problem that explains `cause`, and returns that problem.

@@ -1,5 +1,6 @@
 //! The result of a diagnosis. Its JSON form is a public interface, described in `docs/reference/status.md`.
 
+use crate::kinds::KINDS;
 use crate::snapshot::message;
 use crate::text::{line, quoted, sentence, some};
 use dhow_api::{Tree, meta};
@@ -178,6 +179,10 @@ impl Report {
         };
         self.problems.retain(concerns);
         self.notes.retain(concerns);
+        if kind != "Site" && !KINDS.iter().any(|known| known.name == kind) {
+            let why = "no rule covers this kind, apart from its Warning events".to_owned();
+            self.unchecked.push(Unchecked { what: object.to_string(), why });
+        }
         self.verdict = Verdict::of(&self.problems, &self.unchecked);
     }
 

@@ -1,6 +1,7 @@
 //! The rules, with a file for each subject, and the order in which they run.
 
 mod admission;
+mod calls;
 mod certificates;
 mod code;
 mod containers;
@@ -36,7 +37,7 @@ use dhow_api::Tree;
 const GRACE_MS: u64 = 15_000;
 
 /// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
-const RULES: [fn(&Snapshot, &mut Findings); 17] = [
+const RULES: [fn(&Snapshot, &mut Findings); 18] = [
     control::check,
     nodes::check,
     storage::check,
@@ -50,6 +51,7 @@ const RULES: [fn(&Snapshot, &mut Findings); 17] = [
     gateways::check,
     certificates::check,
     services::check,
+    calls::check,
     traffic::check,
     deletions::check,
     images::check,

@@ -91,6 +91,9 @@ fn a_report_narrows_to_what_concerns_one_object() {
         assert_eq!(one.problems.iter().map(|problem| problem.code).collect::<Vec<_>>(), expected);
         assert_eq!(one.verdict == Verdict::Healthy, expected.is_empty());
     }
+    let mut unknown = all.clone();
+    unknown.narrow(&json!({"kind": "Widget", "metadata": {"namespace": "a", "name": "p"}}));
+    assert_eq!(unknown.verdict, Verdict::Incomplete);
     let mut namespace = all;
     namespace.narrow(&json!({"kind": "Namespace", "metadata": {"name": "a"}}));
     assert_eq!(namespace.problems.len(), 2);

@@ -173,7 +173,10 @@ async fn page(metrics: &Metrics, node: &str, topic: Topic, devices: &Devices, en
     }
     let path = if topic == Topic::Usage { super::usage::PATH } else { NODE_TRAFFIC_PATH };
     let page = read(metrics, node, path, PAGE_BYTES_MAX, end.min(Instant::now() + NODE_TIME_MAX)).await?;
-    pods.inspect(|pods| metrics.devices.put(node, topic, *pods, &page, Instant::now()));
+    let topics: &[Topic] = if topic == Topic::Usage { &[Topic::Usage] } else { &[Topic::Traffic, Topic::Failures] };
+    for (pods, topic) in pods.into_iter().cycle().zip(topics) {
+        metrics.devices.put(node, *topic, pods, &page, Instant::now());
+    }
     Ok(page)
 }
 

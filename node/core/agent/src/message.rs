@@ -134,6 +134,8 @@ pub enum Degradation {
         outcomes: Outcomes,
         /// The port of the last refusal.
         port: u16,
+        /// True if the Pod listened on that port, but only on its loopback address.
+        is_on_loopback: bool,
     },
     /// It has lost a subscription at a broker.
     Unsubscribed {

@@ -316,7 +316,9 @@ impl PodRun {
         // They appear when there is trouble for the first time. What has ended has none.
         let troubles = [health::THROTTLED, health::FAILING, health::UNSUBSCRIBED, work::CONDITION].map(|name| {
             let why = self.trouble(name).filter(|_| outcome.is_none());
-            let appears = why.is_some() || self.conditions.has(name);
+            // A verdict of `False` tells the diagnosis that the failed requests are few.
+            let is_asked = name == work::CONDITION && self.trouble(health::FAILING).is_some();
+            let appears = why.is_some() || is_asked || self.conditions.has(name);
             appears.then(|| condition(&mut self.conditions, now, (name, why.is_some()), why))
         });
         let troubles = troubles.into_iter().flatten();

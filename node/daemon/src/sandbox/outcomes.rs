@@ -12,6 +12,7 @@ use dhow_types::Time;
 pub(super) struct OutcomeMeter {
     requests: Finished,
     messages: Finished,
+    calls: Finished,
     unanswered: u64,
     failed_at: Option<Time>,
 }
@@ -30,8 +31,9 @@ impl OutcomeMeter {
         };
         let (requests, messages) =
             (since(&mut self.requests, usage.responses), since(&mut self.messages, usage.events));
+        let calls = since(&mut self.calls, usage.calls);
         let has_fault = std::mem::replace(&mut self.unanswered, usage.http_failures) != usage.http_failures;
-        if requests.failed + messages.failed + u64::from(connections.refused) > 0 {
+        if requests.failed + messages.failed + calls.failed + u64::from(connections.refused) > 0 {
             self.failed_at = Some(at);
         }
         if self.failed_at.is_none_or(|failed| at.ms_since(failed) >= EXPIRY_MS) {
@@ -42,14 +44,17 @@ impl OutcomeMeter {
             0 => "the handler hung until after its client had left".to_owned(),
             status => format!("the program responded with status {status}"),
         });
-        let work = [(Work::Requests, requests), (Work::Messages, messages)].into_iter();
-        let work = work.filter(|(_, outcomes)| outcomes.total() > 0);
-        let mut all: Vec<_> =
-            work.map(|(work, outcomes)| Degradation::Worked { work, outcomes, error: error.clone() }).collect();
-        let outcomes = Outcomes { succeeded: connections.accepted.into(), failed: connections.refused.into() };
-        all.extend(
-            (outcomes.total() > 0).then_some(Degradation::Connected { outcomes, port: connections.refused_port }),
-        );
-        all
+        let call = container.last_failed_call().filter(|_| calls.failed > 0);
+        let error = call.as_ref().map_or_else(|| error.clone(), |call| format!("{error}, after {call}"));
+        let work = [
+            (Work::Requests, requests, error.clone()),
+            (Work::Messages, messages, error),
+            (Work::Calls, calls, call.unwrap_or_default()),
+        ];
+        let work = work.into_iter().filter(|(_, outcomes, _)| outcomes.total() > 0);
+        let Connections { accepted, refused, refused_port: port, is_on_loopback } = connections;
+        let outcomes = Outcomes { succeeded: accepted.into(), failed: refused.into() };
+        let connected = (outcomes.total() > 0).then_some(Degradation::Connected { outcomes, port, is_on_loopback });
+        work.map(|(work, outcomes, error)| Degradation::Worked { work, outcomes, error }).chain(connected).collect()
     }
 }

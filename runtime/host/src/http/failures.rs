@@ -1,4 +1,4 @@
-//! Logs why an outgoing request failed. Many languages reduce every reason to one "network error".
+//! Reports how outgoing requests end, and logs why one failed. Many languages reduce every reason to one "network error".
 //!
 //! A line names only the origin: user names, paths and query strings often carry credentials.
 
@@ -6,7 +6,8 @@ use std::error::Error as _;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use http::{Request, Uri};
+use dhow_health::work;
+use http::{Request, StatusCode, Uri};
 use parking_lot::Mutex;
 use wasmtime_wasi_http::Error;
 
@@ -17,11 +18,13 @@ const WINDOW: Duration = Duration::from_secs(10);
 const LINE_BYTES_MAX: usize = 600;
 
 type Writer = Box<dyn Fn(&str) + Send + Sync>;
+/// Gets `None` for a request that succeeded, and else a description.
+type Observer = Box<dyn Fn(Option<String>) + Send + Sync>;
 
 /// The failed requests of one container. Nothing is logged until it has a writer.
 #[derive(Default)]
 pub(crate) struct FailureLog {
-    writer: OnceLock<Writer>,
+    writer: OnceLock<(Writer, Observer)>,
     rate: Mutex<Rate>,
 }
 
@@ -35,8 +38,8 @@ impl Origin {
 }
 
 impl FailureLog {
-    pub(crate) fn set_writer(&self, writer: Writer) {
-        self.writer.get_or_init(|| writer);
+    pub(crate) fn set_writer(&self, writer: Writer, observer: Observer) {
+        self.writer.get_or_init(|| (writer, observer));
     }
 
     /// Whether a failure has been logged.
@@ -44,12 +47,23 @@ impl FailureLog {
         self.rate.lock().window_began.is_some()
     }
 
-    pub(super) fn log(&self, origin: &Origin, error: &Error) {
+    pub(super) fn report(&self, origin: &Origin, result: Result<StatusCode, &Error>) {
+        let Some((write, observe)) = self.writer.get() else { return };
+        let error = match result {
+            Ok(status) => {
+                let has_failed = work::is_failed_call(status.as_u16());
+                return observe(has_failed.then(|| line(origin, &format!("status {}", status.as_u16()), 0)));
+            }
+            Err(error) => error,
+        };
+        observe(Some(line(origin, &reason(error), 0)));
         // Whatever denies a request logs that itself, with the setting to change.
-        let Some(write) = self.writer.get().filter(|_| !matches!(error, Error::HttpRequestDenied)) else { return };
+        if matches!(error, Error::HttpRequestDenied) {
+            return;
+        }
         let admitted = self.rate.lock().admit(Instant::now());
         if let Some(skipped) = admitted {
-            write(&line(origin, error, skipped));
+            write(&line(origin, &reason(error), skipped));
         }
     }
 }
@@ -76,10 +90,10 @@ impl Rate {
     }
 }
 
-fn line(Origin(uri): &Origin, error: &Error, skipped: u32) -> String {
+fn line(Origin(uri): &Origin, reason: &str, skipped: u32) -> String {
     let (scheme, host) = (uri.scheme_str().unwrap_or("http"), uri.host().unwrap_or_default());
     let port = uri.port_u16().map(|port| format!(":{port}")).unwrap_or_default();
-    let mut line = format!("an outgoing request to {scheme}://{host}{port} failed: {}", reason(error));
+    let mut line = work::failed_call(&format!("{scheme}://{host}{port}"), reason);
     line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
     // The reason may quote the server's certificate.
     line.retain(|c| !c.is_control());
@@ -116,11 +130,12 @@ mod tests {
             ("https://db/", tls, 0, "https://db failed: TLS error: badcertificate"),
             ("http://db/", unknown(), 3, "http://db failed: no such host (3 earlier failures were not logged)"),
         ] {
-            let line = line(&Origin(uri.parse().unwrap()), &error, skipped);
+            let line = line(&Origin(uri.parse().unwrap()), &reason(&error), skipped);
             assert_eq!(line, format!("an outgoing request to {expected}"));
+            assert_eq!(work::callee(&line), Some("db"));
         }
         let long = Origin(format!("http://{}/", "a".repeat(5000)).parse().unwrap());
-        assert_eq!(line(&long, &unknown(), 0).len(), LINE_BYTES_MAX);
+        assert_eq!(line(&long, "", 0).len(), LINE_BYTES_MAX);
     }
 
     #[test]

@@ -4,7 +4,10 @@ use crate::report::{Output, Problem, Ref, View};
 use crate::snapshot::{Snapshot, message};
 use crate::text::{advice, count, quoted, sentence};
 use dhow_api::{Tree, meta, site};
+use dhow_health::pull::PullReason;
 
+const UNSIGNED: &str = "SignatureValidationFailed";
+pub(super) const RAISE_MEMORY: &str = "Raise `resources.limits.memory`, or reduce the program's memory use.";
 /// How long a crash is reported after its container runs again.
 const RESTART_SHOWN_MS: u64 = 5 * 60_000;
 /// The exit codes of a container that its node has stopped. An HTTP handler then exits with 0.
@@ -99,37 +102,34 @@ impl Container<'_> {
                 .cause(message(waiting))
                 .next("Create the missing ConfigMap, Secret or key, or correct the reference to it.")
                 .view(View::Yaml),
-            reason if reason.contains("Image") => self.pull_failure(message(waiting)),
+            reason @ ("ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" | UNSIGNED) => {
+                self.pull_failure(reason, message(waiting))
+            }
             _ => cannot_start(message(waiting)),
         };
         Some(problem)
     }
 
-    fn pull_failure(&self, message: &str) -> Problem {
-        let cause = message.rsplit_once("ErrImagePull: ").map_or(message, |(_, cause)| cause);
+    fn pull_failure(&self, reason: &str, message: &str) -> Problem {
+        let (cause, typed) = PullReason::detach(message.rsplit_once("ErrImagePull: ").map_or(message, |(_, it)| it));
         let cause = cause.split_once("; push a Wasm").map_or(cause, |(cause, _)| cause);
-        let log_in = "Add the registry's credentials to `imagePullSecrets`.";
-        let resolve = "The node cannot resolve the registry's name. Check that name, and the node's DNS.";
-        let reach = "Check that the registry runs, and that the node can reach it.";
-        let steps = [
-            ("parse image name", "Correct the image's name."),
-            ("policy of never", "Change `imagePullPolicy` to `IfNotPresent`."),
-            ("no name server responded", resolve),
-            (": host `", resolve),
-            ("connection refused", reach),
-            ("timed out", reach),
-            ("unreachable", reach),
-            ("peer certificate", "Make the node trust the registry's CA, and check the node's clock."),
-            ("unauthorized", log_in),
-            ("denied", log_in),
-            ("credentials", log_in),
-        ];
-        let image = quoted(self.spec["image"].as_str().unwrap_or("NAME:TAG"));
-        let push = format!("Correct the image's name, or push it with `dhow push FILE.wasm {image}`.");
-        Problem::error("ImagePullFailed", "The image cannot be pulled")
-            .cause(cause)
-            .next(advice(cause, &steps).unwrap_or(&push))
-            .view(View::Yaml)
+        let push = format!("`dhow push FILE.wasm {}`", quoted(self.spec["image"].as_str().unwrap_or("NAME:TAG")));
+        let next = match (reason, typed) {
+            ("InvalidImageName", _) => "Correct the image's name.",
+            ("ErrImageNeverPull", _) => "Change `imagePullPolicy` to `IfNotPresent`.",
+            (UNSIGNED, _) => "Sign the image with a key that the node trusts.",
+            (_, Some(PullReason::NotFound)) => &format!("Correct the image's name, or push it with {push}."),
+            (_, Some(PullReason::Unauthorized)) => "Add the registry's credentials to `imagePullSecrets`.",
+            (_, Some(PullReason::Unreachable)) => {
+                "Check the registry's name and the node's DNS, and that the node can reach the registry and trusts its certificate."
+            }
+            (_, Some(PullReason::Unusable)) => &format!("Build the program for WebAssembly, and push it with {push}."),
+            (_, Some(PullReason::Disk)) => "Check the disk of the node.",
+            (_, None) => {
+                &format!("Check the image's name and the node's access to its registry, or push it with {push}.")
+            }
+        };
+        Problem::error("ImagePullFailed", "The image cannot be pulled").cause(cause).next(next).view(View::Yaml)
     }
 
     fn crash(&self, end: &Tree) -> Problem {
@@ -144,7 +144,7 @@ impl Container<'_> {
             let limit = self.spec["resources"]["limits"]["memory"].as_str().map(|at| format!(" at its limit of {at}"));
             problem("OutOfMemory", View::Metrics)
                 .cause(format!("{name} ran out of memory{}", limit.unwrap_or_default()))
-                .next("Raise `resources.limits.memory`, or reduce the program's memory use.")
+                .next(RAISE_MEMORY)
         } else if let Some((code, event, next)) = self.failed_check().filter(|_| was_stopped(end)) {
             problem(code, View::Events).cause(format!("{name} was stopped by its node. {event}")).next(next)
         } else if let Some(trap) = trap(detail) {

@@ -2,7 +2,7 @@
 
 use crate::findings::Findings;
 use crate::kinds::KINDS;
-use crate::report::{Problem, View};
+use crate::report::{Problem, Ref, View};
 use crate::snapshot::{Snapshot, message};
 use crate::text::some;
 use dhow_api::{Tree, meta};
@@ -11,11 +11,17 @@ use dhow_api::{Tree, meta};
 const OVERDUE_MS: u64 = 45_000;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
-    for object in KINDS.iter().flat_map(|kind| cluster.with_deleted(kind.name)) {
-        if let Some(problem) = overdue(cluster, object)
-            && (meta::kind(object) != "Namespace" || cluster.covers(meta::name(object)))
-        {
+    for object in KINDS.iter().filter(|kind| kind.name != "Namespace").flat_map(|kind| cluster.with_deleted(kind.name))
+    {
+        if let Some(problem) = overdue(cluster, object) {
             found.add(object, problem);
+        }
+    }
+    for namespace in cluster.with_deleted("Namespace").filter(|it| cluster.covers(meta::name(it))) {
+        let Some(problem) = overdue(cluster, namespace) else { continue };
+        match found.within(meta::name(namespace), problem.code).filter(|_| meta::finalizers(namespace).is_empty()) {
+            Some(cause) => _ = cause.affects.insert(Ref::of(namespace)),
+            None => found.add(namespace, problem),
         }
     }
 }

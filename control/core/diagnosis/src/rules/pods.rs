@@ -1,6 +1,6 @@
 //! Finds the most important problem of each Pod, and reports it on the Pod's workload.
 
-use super::{containers, deletions, nodes, placement, starts, workloads};
+use super::{calls, containers, deletions, nodes, placement, starts, workloads};
 use crate::findings::Findings;
 use crate::report::{Output, Problem, Ref, View};
 use crate::snapshot::{Snapshot, condition, message};
@@ -10,6 +10,8 @@ use dhow_controllers::ObservedPod;
 use dhow_health::Health;
 use dhow_health::work::{self, Work};
 
+/// The condition of a Pod that has lately failed to respond to a request.
+const UNANSWERED: &str = "dhow.dev/RequestsFailing";
 /// The problems of a Pod that a claim without a usable volume explains, and those that a full one explains.
 const WITHOUT_VOLUME: [&str; 3] = ["Unschedulable", "MountFailed", "SlowStart"];
 const WITHOUT_ROOM: [&str; 3] = ["RequestsFailing", "ContainerFailed", "Trapped"];
@@ -53,6 +55,9 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         }
         let unready = condition(&pod, "Ready", "False").and_then(|it| meta::time(it, "lastTransitionTime"));
         let problem = blocked_update(cluster, view, &pod, problem).since(unready.or(meta::deletion_timestamp(&pod)));
+        let state = work::of_pod(&pod).filter(|_| matches!(problem.code, "RequestsFailing" | "CallsFailing"));
+        let callee = state.and_then(|(.., state)| calls::service(work::callee(message(state))?, &subject.namespace));
+        found.failed_calls.extend(callee.map(|service| (subject.clone(), problem.code, service)));
         let effects = node.map(Ref::of).into_iter().collect();
         found.add_to(
             subject,
@@ -126,6 +131,7 @@ fn explain(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree) -> Option<Prob
         .or_else(|| containers::recent_restart(cluster, pod, &events))
         .or_else(|| degraded(pod))
         .or_else(|| starts::not_ready(cluster, view, pod, &events))
+        .or_else(|| unanswered(pod))
 }
 
 fn without_node(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, events: &[&Tree]) -> Option<Problem> {
@@ -149,10 +155,19 @@ fn without_node(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, events: &
 
 fn failing_work(pod: &Tree) -> Option<Problem> {
     let (work, health, state) = work::of_pod(pod)?;
-    let read = "Read the log for the error, and check what the program depends on.";
+    let read = match condition(pod, UNANSWERED, "True").map(|state| meta::text(state, "reason")) {
+        Some("OOMKilled") => containers::RAISE_MEMORY,
+        Some("Trapped") => "Find the fault in the log's stack trace, then deploy a corrected program.",
+        _ => "Read the log for the error, and check what the program depends on.",
+    };
     let (code, title, next) = match work {
         Work::Requests => ("RequestsFailing", "Requests are failing", read),
         Work::Messages => ("RequestsFailing", "Messages are failing", read),
+        Work::Calls => (
+            "CallsFailing",
+            "Its outgoing requests fail",
+            "Check the address and the server. For 401 or 403, check the credentials, or the role of the ServiceAccount.",
+        ),
         Work::Connections => (
             "ConnectionsRefused",
             "Connections are refused",
@@ -167,14 +182,24 @@ fn failing_work(pod: &Tree) -> Option<Problem> {
 }
 
 fn degraded(pod: &Tree) -> Option<Problem> {
-    let holds = |kind, code, title, next, view| {
-        Some(Problem::warning(code, title).stated_in(condition(pod, kind, "True")?).next(next).view(view))
+    let holds = |kind, problem: Problem, next, view| {
+        Some(problem.stated_in(condition(pod, kind, "True")?).next(next).view(view))
     };
-    let (read, raise) = ("Read the log for the trap or error.", "Raise `resources.limits.cpu`.");
-    let lower = "Request less, or make room on the Pod's node.";
+    let (raise, lower) = ("Raise `resources.limits.cpu`.", "Request less, or make room on the Pod's node.");
     let check = "Check the broker, its address and the network policies. The Pod reconnects by itself.";
-    holds("dhow.dev/RequestsFailing", "RequestsFailing", "Requests are failing", read, View::Logs)
-        .or_else(|| holds("dhow.dev/SubscriptionLost", "SubscriptionLost", "It lost its broker", check, View::Logs))
-        .or_else(|| holds("dhow.dev/CPUThrottled", "CPUThrottled", "Throttled by its CPU limit", raise, View::Metrics))
-        .or_else(|| holds("PodResizePending", "ResizePending", "The Pod cannot be resized", lower, View::Events))
+    let throttled = || Problem::warning("CPUThrottled", "Throttled by its CPU limit");
+    let unresized = || Problem::warning("ResizePending", "The Pod cannot be resized");
+    holds("dhow.dev/SubscriptionLost", Problem::error("SubscriptionLost", "It has no broker"), check, View::Logs)
+        .or_else(|| holds("dhow.dev/CPUThrottled", throttled(), raise, View::Metrics))
+        .or_else(|| holds("PodResizePending", unresized(), lower, View::Events))
+}
+
+/// A few requests without a response are a note. An agent before 0.5 does not say whether they are few.
+fn unanswered(pod: &Tree) -> Option<Problem> {
+    let problem = match condition(pod, work::CONDITION, "False") {
+        Some(_) => Problem::expected("RequestUnanswered", "Single requests have failed"),
+        None => Problem::warning("RequestsFailing", "Requests are failing"),
+    };
+    let problem = problem.stated_in(condition(pod, UNANSWERED, "True")?);
+    Some(problem.next("Read the log for the trap or error.").view(View::Logs))
 }

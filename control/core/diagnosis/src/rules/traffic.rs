@@ -162,7 +162,7 @@ fn denial(cluster: &Snapshot, found: &mut Findings, denied: &Failures<'_>) {
     let subject = from.object.clone().or(to.object.clone()).unwrap_or_else(Ref::cluster);
     problem.affects.extend(to.object.filter(|callee| *callee != subject));
     if from.object.is_some()
-        && let Some(effect) = found.take(&subject, "RequestsFailing")
+        && let Some(effect) = found.take(&subject, "RequestsFailing").or_else(|| found.take(&subject, "CallsFailing"))
     {
         problem =
             Problem { pods: effect.pods, sites: effect.sites, ..problem }.since(effect.since).evidence([effect.cause]);

@@ -388,6 +388,41 @@ a CronJob fails although its Jobs are gone:
   codes: [JobFailed, JobFailed]
   says: [CronJob a/deleted, CronJob a/replaced]
 a registry's name does not resolve:
-  Pod: [{status: {containerStatuses: [{state: {waiting: {reason: ErrImagePull, message: "pulling: no name server responded for host `r`"}}}]}}]
+  Pod: [{status: {containerStatuses: [{state: {waiting: {reason: ErrImagePull, message: "pulling: no name server responded for host `r` (RegistryUnreachable)"}}}]}}]
   codes: [ImagePullFailed]
   says: ["the node's DNS"]
+  omits: RegistryUnreachable
+callers are folded into the backend that fails, but not across namespaces:
+  Service:
+    - {metadata: {name: db}, spec: {selector: {app: db}}}
+    - {metadata: {name: api}, spec: {selector: {app: api}}}
+  Pod:
+    - metadata: {name: db, labels: {app: db}}
+      status: *unpulled
+    - metadata: {name: api, labels: {app: api}}
+      status:
+        phase: Running
+        conditions:
+          - &serves {type: Ready, status: "True"}
+          - &calls_db {type: dhow.dev/WorkFailing, status: "True", reason: RequestsFailing, message: "500, after an outgoing request to http://db.a:80 failed"}
+    - metadata: {name: a-front}
+      status:
+        phase: Running
+        conditions: [*serves, {type: dhow.dev/WorkFailing, status: "True", reason: CallsFailing, message: "an outgoing request to http://api failed"}]
+    - {metadata: {name: other, namespace: b}, status: {phase: Running, conditions: [*serves, *calls_db]}}
+  codes: [ImagePullFailed, RequestsFailing]
+  says: ["affects: Pod a/a-front, Pod a/api", "error: Pod b/other"]
+single traps are a note, and the reason of many gives the step:
+  Pod:
+    - status:
+        phase: Running
+        conditions: [*serves, &oom {type: dhow.dev/RequestsFailing, status: "True", reason: OOMKilled}, {type: dhow.dev/WorkFailing, status: "False"}]
+    - metadata: {name: many}
+      status: {phase: Running, conditions: [*serves, *oom, {type: dhow.dev/WorkFailing, status: "True", reason: RequestsFailing}]}
+  codes: [RequestsFailing]
+  says: [Single requests have failed, resources.limits.memory]
+a namespace waits for the finalizer of its object:
+  Namespace: [{metadata: {name: a, deletionTimestamp: "2026-01-01T11:50:00Z"}}]
+  ConfigMap: [{metadata: {deletionTimestamp: "2026-01-01T11:50:00Z", finalizers: [example.com/x]}}]
+  codes: [DeletionStuck]
+  says: ["affects: Namespace a"]

@@ -72,7 +72,8 @@ impl ContainerProblem {
             None => self.good_minutes += 1,
         }
         self.count = 0;
-        self.good_minutes < if self.told.is_some() { GOOD_MINUTES } else { 1 }
+        // A subscription is not intermittent: it is back, or it is not.
+        self.good_minutes < if self.told.is_some() && self.condition != UNSUBSCRIBED { GOOD_MINUTES } else { 1 }
     }
 }
 
@@ -85,9 +86,8 @@ impl PodRun {
             Degradation::Worked { work, outcomes, error } => {
                 return self.worked(now, at, *work, *outcomes, error.clone());
             }
-            Degradation::Connected { outcomes, port } if outcomes.failed > 0 && !self.should_accept(*port) => return,
-            Degradation::Connected { outcomes, port } => {
-                return self.worked(now, at, Work::Connections, *outcomes, format!("nothing listens on port {port}"));
+            Degradation::Connected { outcomes, port, is_on_loopback } => {
+                return self.connected(now, at, *outcomes, *port, *is_on_loopback);
             }
             Degradation::Throttled { ms } => (THROTTLED, *ms),
             Degradation::Unanswered { requests, .. } => (FAILING, *requests),

@@ -21,9 +21,21 @@ pub(crate) struct WatchedWork {
     message: String,
 }
 
+impl WatchedWork {
+    fn health(&self) -> Health {
+        self.judge.health().min(if self.work == Work::Calls { Health::Degraded } else { Health::Failing })
+    }
+}
+
 impl PodRun {
     /// Records the work that a container has finished in the last few seconds.
     pub(super) fn worked(&mut self, now: Time, at: usize, work: Work, outcomes: Outcomes, error: String) {
+        // A program that starts may wait for others.
+        let outcomes = match work {
+            Work::Calls if outcomes.succeeded > 0 || !self.is_serving() => return self.forget_calls(now, at),
+            Work::Calls => Outcomes { succeeded: 0, failed: 1 },
+            _ => outcomes,
+        };
         let container = &self.containers[at].name;
         let known = self.watched.iter().position(|it| it.work == work && it.container == *container);
         if known.is_none() && outcomes.failed == 0 {
@@ -42,18 +54,44 @@ impl PodRun {
         watched.judge.add(now, outcomes);
         if watched.judge.health() != before {
             let (recent, error) = (watched.judge.recent(), &watched.last_error);
-            let to = if work == Work::Connections { "the Pod".to_owned() } else { format!("container {container}") };
-            watched.message =
-                format!("{} of {} {} to {to} failed, last error: {error}", recent.failed, recent.total(), work.noun());
+            let (share, noun) = (format!("{} of {}", recent.failed, recent.total()), work.noun());
+            watched.message = match work {
+                Work::Calls => format!("All {noun} of container {container} failed, last error: {error}"),
+                Work::Connections => format!("{share} {noun} to the Pod failed, last error: {error}"),
+                _ => format!("{share} {noun} to container {container} failed, last error: {error}"),
+            };
             self.report.touch(now);
         }
     }
 
-    /// Whether a refused connection is the Pod's fault: it is ready, and declares the port.
-    pub(super) fn should_accept(&self, port: u16) -> bool {
+    /// Outgoing requests count as failing only while none succeeds.
+    fn forget_calls(&mut self, now: Time, at: usize) {
+        let name = &self.containers[at].name;
+        let known = self.watched.iter().position(|it| it.work == Work::Calls && it.container == *name);
+        if known.is_some_and(|known| self.watched.remove(known).health() != Health::Good) {
+            self.report.touch(now);
+        }
+    }
+
+    /// A refusal is the fault of a ready Pod that declares the port. One that declares none must at least listen on it.
+    pub(super) fn connected(&mut self, now: Time, at: usize, outcomes: Outcomes, port: u16, is_on_loopback: bool) {
         let containers = self.pod.spec.iter().flat_map(|spec| &spec.containers);
-        let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
-        self.serving().all(ContainerRun::ready) && ports.any(|declared| declared.container_port == i32::from(port))
+        let mut ports = containers.flat_map(|container| container.ports.iter().flatten()).peekable();
+        let is_offered = match ports.peek() {
+            None => is_on_loopback,
+            Some(_) => ports.any(|declared| declared.container_port == i32::from(port)),
+        };
+        if outcomes.failed == 0 || (is_offered && self.is_serving()) {
+            let error = match is_on_loopback {
+                true => format!("the program listens on port {port} only at its loopback address"),
+                false => format!("nothing listens on port {port}"),
+            };
+            self.worked(now, at, Work::Connections, outcomes, error);
+        }
+    }
+
+    fn is_serving(&self) -> bool {
+        self.serving().all(ContainerRun::ready)
     }
 
     pub(super) fn expire_verdicts(&mut self, now: Time) {
@@ -65,7 +103,7 @@ impl PodRun {
 
     /// Returns the worst verdict, unless all are good.
     pub(crate) fn failing_work(&self) -> Option<ConditionReason> {
-        let worst = self.watched.iter().max_by_key(|it| it.judge.health())?;
-        Some(ConditionReason { reason: worst.work.reason(worst.judge.health())?, message: worst.message.clone() })
+        let worst = self.watched.iter().max_by_key(|it| (it.health(), it.work != Work::Calls))?;
+        Some(ConditionReason { reason: worst.work.reason(worst.health())?, message: worst.message.clone() })
     }
 }

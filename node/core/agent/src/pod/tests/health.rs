@@ -83,7 +83,7 @@ fn a_lost_subscription_is_reported_once_and_cleared() {
         sim.pass(LOOK_MS);
     }
     assert_eq!(sim.events.iter().filter(|event| event.starts_with("SubscriptionLost")).count(), 1);
-    for _ in 0..6 * 12 {
+    for _ in 0..2 * 12 {
         sim.pass(LOOK_MS);
     }
     assert_eq!(sim.told(UNSUBSCRIBED).unwrap(), "False - -");
@@ -96,6 +96,7 @@ fn the_first_request_without_an_answer_is_told_at_once_and_others_with_the_minut
     sim.strain(unanswered(1, FaultReason::Trapped));
     let first = "Container c failed to respond to 1 request in one minute, last error: it broke";
     assert_eq!(sim.told(FAILING).unwrap(), format!("True Trapped {first}"));
+    assert_eq!(sim.told(CONDITION).unwrap(), "False - -");
     assert_eq!(sim.events.last().unwrap(), &format!("RequestsFailing: {first}"));
     let told = sim.events.len();
     for _ in 0..11 {
@@ -154,14 +155,28 @@ fn failing_work_is_written_only_when_its_verdict_changes() {
 }
 
 #[test]
-fn only_refusals_on_a_declared_port_count() {
-    for (port, expected) in [(80, true), (81, false)] {
+fn outgoing_requests_fail_only_while_none_succeeds() {
+    let mut sim = running();
+    for (succeeded, is_failing) in [(0, false), (0, false), (1, false), (0, false), (0, false), (0, true), (1, false)] {
+        let outcomes = Outcomes { succeeded, failed: 9 };
+        sim.strain(Degradation::Worked { work: Work::Calls, outcomes, error: "403".into() });
+        sim.pass(LOOK_MS);
+        assert_eq!(sim.told(CONDITION).is_some_and(|it| it.starts_with("True CallsFailing All")), is_failing);
+    }
+}
+
+#[test]
+fn only_refusals_on_a_port_that_the_pod_offers_count() {
+    let (declared, none) = (json!([{"containerPort": 80}]), json!([]));
+    for (ports, port, is_on_loopback, expected) in
+        [(&declared, 80, false, true), (&declared, 81, true, false), (&none, 80, false, false), (&none, 80, true, true)]
+    {
         let mut pod = pod(json!({}));
-        pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80}]);
+        pod["spec"]["containers"][0]["ports"] = ports.clone();
         let mut sim = Sim::new(pod);
         sim.apply();
         sim.pass(2_000);
-        sim.strain(Degradation::Connected { outcomes: Outcomes { succeeded: 0, failed: 5 }, port });
+        sim.strain(Degradation::Connected { outcomes: Outcomes { succeeded: 0, failed: 5 }, port, is_on_loopback });
         assert_eq!(sim.told(CONDITION).is_some_and(|it| it.starts_with("True ConnectionsFailing")), expected);
     }
 }
