@@ -207,7 +207,7 @@ enum What {
     Traffic,
     /// Bytes and outage of one agent's update, and the time to take a bad version back; takes about 5 minutes
     Update,
-    /// Time to update simulated agents in Sites of ten
+    /// Time to update simulated agents in Sites of ten, and the spread of a version that fails late
     Waves,
 }
 
@@ -344,6 +344,7 @@ async fn main() -> anyhow::Result<()> {
         .await?;
     }
     if wants(What::Waves) {
+        waves::late_failures(args.agents.into())?;
         waves::measure(args.agents.into(), args.trial_seconds).await?;
     }
     if wants(What::SmallAgent) {

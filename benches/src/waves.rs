@@ -45,6 +45,22 @@ pub(crate) async fn measure(agents: usize, trial_seconds: u64) -> anyhow::Result
     Ok(())
 }
 
+/// Reports how far a version spreads that loses contact late. Starters, updaters and waves run on a simulated clock.
+pub(crate) fn late_failures(agents: usize) -> anyhow::Result<()> {
+    for minutes in [1, 15, 120] {
+        let found = dhow_sim_tests::late_failure(agents / SITE_NODES, SITE_NODES, minutes * 60_000)
+            .map_err(anyhow::Error::msg)?;
+        let reached = format!(
+            "{} Sites, {} nodes; all back after {} min",
+            found.sites,
+            found.nodes,
+            found.back_after_ms / 60_000
+        );
+        figure(&format!("a version that fails after {minutes} min"), reached);
+    }
+    Ok(())
+}
+
 /// Creates an AgentUpdate without pauses, in which all nodes of a Site update at once.
 pub(crate) async fn start(client: &Client, version: &str, trial_seconds: u64) -> anyhow::Result<()> {
     let update = json!({

@@ -22,6 +22,21 @@ const TRIAL_S: u64 = 40;
 /// A trial whose end the test waits for.
 const SHORT_TRIAL_S: u64 = 5;
 
+const SLOW_TO_STOP: &str = "
+apiVersion: v1
+kind: Pod
+metadata: {name: slow}
+spec:
+  nodeSelector: {dhow.dev/site: s1}
+  volumes: [{name: data, emptyDir: {}}]
+  containers:
+    - name: main
+      image: busybox
+      command: [sleep, '3600']
+      volumeMounts: [{name: data, mountPath: /data}]
+      lifecycle: {preStop: {exec: {command: [sh, -c, 'sleep 3; echo ended >/data/hook']}}}
+";
+
 #[test]
 fn a_bad_release_is_taken_back_and_stays_in_the_first_wave() {
     let _processors = reserve_processors();
@@ -157,6 +172,46 @@ fn each_step_survives_a_power_cut_a_lost_link_and_a_second_update() {
     assert_eq!(fleet.wait_for_rollout(&newest, Phase::Complete).updated, 1);
     device.assert_works_on(&newest);
     assert_eq!(fleet.report("n1").unwrap().failure, None);
+}
+
+#[test]
+fn a_release_replaces_the_key_and_lets_pods_stop_in_their_own_time() {
+    let _processors = reserve_processors();
+    let Some((fleet, mut device)) = Fleet::start(&Disk::Lasting) else { return };
+    fleet.control().apply(SLOW_TO_STOP);
+    eventually(|| fleet.control().try_dhow(&["exec", "slow", "--", "true"]));
+    let (first, next) = (fleet.report("n1").unwrap().keys, Signer::create(fleet.dir().join("next")).unwrap());
+    let release = fleet.signer.release(&fleet.new, 0).unwrap();
+    fleet.signer.introduce(&next, &release).unwrap();
+    fleet.control().dhow(&["fleet", "push", &release.folder]);
+    fleet.update_to(&fleet.new, TRIAL_S);
+    fleet.wait_for_rollout(&fleet.new, Phase::Complete);
+    assert_eq!(fleet.dhow("exec slow -- cat /data/hook"), "ended\n");
+
+    device.cut_power(|| ());
+    let newest = fleet.new.successor(fleet.dir()).unwrap().with_content(fleet.dir(), b"unused").unwrap();
+    fleet.push(&fleet.signer, &newest);
+    fleet.update_to(&newest, TRIAL_S);
+    fleet.wait_for_rollout(&newest, Phase::Halted);
+    assert_eq!(fleet.wait_for_failure().reason, Reason::Signature);
+    let keys = fleet.report("n1").unwrap().keys;
+    assert!(keys.len() == 1 && keys != first && fleet.dhow("fleet status --nodes").contains(&keys[0]), "{keys:?}");
+}
+
+#[test]
+fn a_version_that_cannot_connect_after_a_reboot_gives_way() {
+    let Some((fleet, mut device)) = Fleet::start(&Disk::Lasting) else { return };
+    let mark = fleet.dir().join("rebooted");
+    let defect = format!("[ ! -e '{}' ] || {{ {CANNOT_CONNECT}; }}", mark.display());
+    fleet.push(&fleet.signer, &fleet.new.launcher(fleet.dir(), &defect).unwrap());
+    fleet.update_to(&fleet.new, TRIAL_S);
+    fleet.wait_for_rollout(&fleet.new, Phase::Complete);
+    device.cut_power(|| std::fs::write(&mark, "").unwrap());
+    // The starter's first probe is due after two minutes, and it needs three that are a minute apart.
+    std::thread::sleep(std::time::Duration::from_secs(230));
+    device.assert_works_on(&fleet.old);
+    assert_eq!(fleet.wait_for_failure().reason, Reason::LostContact);
+    assert!(fleet.wait_for_rollout(&fleet.new, Phase::Halted).message.contains("reached no control node"));
 }
 
 #[test]

@@ -8,35 +8,6 @@
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
 
-- name: late-agent-takes-fleet
-  issue: 83
-  fault: An agent that loses its link after its wave reaches every shop, and cannot be taken back.
-  patterns:
-    - {broken: contained agents, after: [update-agents late]}
-    - {broken: contained visit, after: [update-agents late]}
-    - {broken: serving|honest management|readings, after: [update-agents late]}
-  replay: |
-    +0s update-agents late for 400s
-
-- name: config-skips-waves
-  issue: 83
-  fault: A bad ConfigMap reaches shops that no wave has reached.
-  patterns:
-    - {broken: contained checkout, after: [configure checkout-crash]}
-  replay: |
-    shops 2
-    +0s configure checkout-crash for 130s
-    +20s night till-b1 for 3s
-
-- name: failing-release-takes-fleet
-  issue: 83
-  fault: A release whose Pods are ready, but whose requests all fail, passes every wave.
-  patterns:
-    - {broken: contained checkout, after: [checkout-errors]}
-  replay: |
-    shops 2
-    +0s release checkout-errors for 90s
-
 - name: messages-to-wrong-handler
   issue: 84
   fault: After a new MQTT trigger, messages go to the wrong component.

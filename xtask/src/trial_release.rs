@@ -61,9 +61,9 @@ impl Build {
     }
 
     /// Writes a script into `dir` that runs shell `commands`, and then this binary. `$step` tells them why it runs:
-    /// `describe` and `code` before the switch, and `start` after it.
+    /// `describe` and `code` before the switch, `start` after it, and `probe` beside a newer version.
     pub fn launcher(&self, dir: &Path, commands: &str) -> anyhow::Result<Self> {
-        let step = r#"step=start; [ -z "$DHOW_DESCRIBE" ] || step=describe; [ "$1" = agent ] || step=code"#;
+        let step = r#"step=start; [ -z "$DHOW_DESCRIBE" ] || step=describe; [ -z "$DHOW_PROBE" ] || step=probe; [ "$1" = agent ] || step=code"#;
         let script =
             format!("#!/bin/sh\nbinary='{}'\n{step}\n{commands}\nexec \"$binary\" \"$@\"\n", self.path.display());
         self.with_content(dir, script.as_bytes())
@@ -104,6 +104,15 @@ impl Signer {
     /// Returns the file for `--update-key`.
     pub fn public_key(&self) -> PathBuf {
         self.0.join("public.pem")
+    }
+
+    /// Makes a packed release name another key as this one's successor.
+    pub fn introduce(&self, successor: &Self, release: &Release) -> anyhow::Result<()> {
+        const SCRIPT: &str = r#"cp "$1/public.pem" update-keys.pem; sha256sum update-keys.pem >>SHA256SUMS
+            openssl dgst -sha256 -sign "$1/private.pem" -out SHA256SUMS.sig SHA256SUMS
+            openssl dgst -sha256 -sign "$0/private.pem" -out SHA256SUMS.old.sig SHA256SUMS"#;
+        run(Command::new("sh").current_dir(&release.folder).args(["-ec", SCRIPT]).args([&self.0, &successor.0]))
+            .map(drop)
     }
 
     /// Packs and signs a build, with the units of this checkout. `xz_level` is from 0 to 7.

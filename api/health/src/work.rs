@@ -57,10 +57,13 @@ impl Work {
 /// Returns what a Pod's node reports as not good, and the condition that says so.
 pub fn of_pod(pod: &Tree) -> Option<(Work, Health, &Tree)> {
     let condition = meta::condition(pod, CONDITION).filter(|condition| condition["status"] == "True")?;
-    let known = REASONS.iter().find(|row| condition["reason"] == row.0);
-    // A later release may report more kinds of work.
-    let (work, health) = known.map_or((Work::Requests, Health::Degraded), |row| (row.1, row.2));
+    let (work, health) = of_reason(meta::text(condition, "reason"));
     Some((work, health, condition))
+}
+
+/// Reads the reason of [`CONDITION`]. A later release may report more kinds of work.
+pub fn of_reason(reason: &str) -> (Work, Health) {
+    REASONS.iter().find(|row| row.0 == reason).map_or((Work::Requests, Health::Degraded), |row| (row.1, row.2))
 }
 
 /// Whether a response shows a fault of the server. With 501 and 505, the client asked for something unsupported.

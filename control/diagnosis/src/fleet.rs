@@ -1,8 +1,8 @@
 //! Reads the view of a fleet and changes its rollouts, for `dhow fleet` and the dashboard.
 
-use dhow_client::{Client, ClientError, escape, resource_path};
+use dhow_client::{Client, ClientError, PatchType, escape, resource_path};
 use dhow_fleet::waves::{self, Operation, OperationError, Status};
-use serde_json::Value as Tree;
+use serde_json::{Value as Tree, json};
 use std::time::Duration;
 
 pub use crate::gather::read_fleet as read;
@@ -69,5 +69,11 @@ async fn attempt(
     if operation != Operation::Pause && *revision.get_or_insert_with(|| current.clone()) != current {
         return Err(OperateError::Superseded(current));
     }
-    Ok(client.update(&path, &changed).await?)
+    let stored = client.update(&path, &changed).await?;
+    if operation == Operation::Undo && object["metadata"]["managedFields"].is_array() {
+        // The undone fields go back to their managers, whose next server-side apply would otherwise conflict with ours.
+        let patch = json!({"metadata": {"managedFields": object["metadata"]["managedFields"]}});
+        client.patch(&path, PatchType::Merge, &patch).await?;
+    }
+    Ok(stored)
 }

@@ -466,7 +466,7 @@ export interface FleetNode {
   online: boolean;
   version: string;
   wanted?: string;
-  state: "Current" | "Waiting" | "Downloading" | "Staged" | "Trial" | "Retrying" | "Failed" | "OutOfDate" | "Newer";
+  state: "Current" | "Waiting" | "Downloading" | "Staged" | "Trial" | "Retrying" | "Crashed" | "Failed" | "OutOfDate" | "Newer";
   /** Why the agent neither updates nor restarts on request. */
   unable?: string;
   lastContact?: string;

@@ -3,9 +3,9 @@
 //! Invariants: nothing here does I/O. The small agent links this crate, so it has few dependencies. Readers ignore
 //! fields that they do not know, because agents, starters and control nodes of different releases share these types.
 //!
-//! * A rollback needs no write, because the starter stores a trial as already failed. Only a commit changes the version
-//!   or allows newer formats (`update/starter.rs`).
-//! * A revision leaves the first wave only after it has run there. A node updates only after its Site's admission is
+//! * A rollback needs no write, because the starter stores a trial as already failed. Only a commit changes the version,
+//!   and only an administrator allows newer formats (`update/starter.rs`).
+//! * A revision leaves the first wave only after it has run there. A node updates only after its permission is
 //!   stored, and until then a DaemonSet gives it the stable template (`waves/`).
 
 pub mod update;

@@ -7,6 +7,7 @@
 //! Invariants: the stored record names only committed versions, so going back needs no write. Both machines run on a
 //! monotonic clock.
 
+pub mod keys;
 mod protocol;
 pub mod starter;
 #[cfg(test)]

@@ -3,10 +3,12 @@
 //! [`plan`] takes the state of each node and the stored [`Record`], and returns the next record and an [`Order`] for
 //! each node. [`agents`] applies it to an AgentUpdate, and [`operate`] makes an administrator's changes.
 //!
-//! Invariants: the record is the only memory, and a node is told to update only after the record that admits its Site
-//! has been stored. A revision leaves the first wave only on evidence that it works, never for lack of bad news.
+//! Invariants: the record is the only memory, and a node is told to update only after the record that lets it start
+//! has been stored. Nodes start only when all that have the revision were healthy for a whole pause.
+//! A revision leaves the first wave only on evidence that it works, never for lack of bad news.
 
 pub mod agents;
+pub mod config;
 mod machine;
 mod operations;
 mod record;
@@ -17,9 +19,9 @@ mod tests;
 mod window;
 
 pub use agents::{KIND, OWNER, PATH, RESOURCE};
-pub use machine::{Decision, Member, Order, Progress, Rollout, most_common, plan};
-pub use operations::{Operation, OperationError, operate};
+pub use machine::{Decision, Limit, Member, Order, Progress, Rollout, most_common, plan};
+pub use operations::{Operation, OperationError, operate, restored};
 pub use record::Record;
-pub use settings::{APPROVED, Controls, ENABLED, PAUSED, RESUMED, Settings};
+pub use settings::{APPROVED, Controls, ENABLED, FINALIZED, PAUSED, RESTORED, RESUMED, Settings, UNDONE};
 pub use status::{CONDITION, Phase, RECORD_CONDITION, Status};
 pub use window::Window;

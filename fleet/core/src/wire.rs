@@ -36,15 +36,29 @@ pub struct Request {
     /// The time in which the new version must prove itself: 90 s by default, and from 5 s to one hour.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial_seconds: Option<u64>,
+    /// The namespaces whose Pods can fail the trial; all by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespaces: Option<Vec<String>>,
+    /// True if the version may write formats that rule out going back.
+    #[serde(default, rename = "final", skip_serializing_if = "std::ops::Not::not")]
+    pub is_final: bool,
 }
 
 impl Request {
     /// Returns a request to switch to `version` as soon as possible.
     pub fn new(version: Version, attempt: u64) -> Self {
-        Self { version, attempt, may_switch: true, switch_until: None, trial_seconds: None }
+        Self {
+            version,
+            attempt,
+            may_switch: true,
+            switch_until: None,
+            trial_seconds: None,
+            namespaces: None,
+            is_final: false,
+        }
     }
 
-    /// Returns the length of the trial. The default leaves 30 s of two minutes for the way back.
+    /// Returns the length of the trial.
     pub fn trial_ms(&self) -> u64 {
         self.trial_seconds.unwrap_or(90).clamp(5, 3_600) * 1_000
     }
@@ -80,6 +94,9 @@ pub struct Report {
     /// The last value of [`RESTART_ANNOTATION`] that the node has followed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub restarted: String,
+    /// The fingerprints of the keys that may sign its releases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<String>,
 }
 
 impl Report {
@@ -94,6 +111,7 @@ impl Report {
             target: None,
             failure: None,
             restarted: String::new(),
+            keys: Vec::new(),
         }
     }
 
@@ -233,6 +251,8 @@ pub enum Reason {
     Corrupt,
     /// A committed version exited at several starts in a row.
     CrashLoop,
+    /// A committed version reached no control node, but an older one did.
+    LostContact,
     #[serde(other)]
     Unknown,
 }

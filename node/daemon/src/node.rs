@@ -4,6 +4,8 @@ mod resources;
 mod start_up;
 mod wiring;
 
+pub(crate) use resources::api_client;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,6 +5,7 @@
 
 mod channel;
 mod child;
+mod contact;
 pub(crate) mod driver;
 mod link;
 pub(crate) mod prepare;
@@ -15,6 +16,7 @@ use dhow_fleet::update::{Binary, Description};
 use dhow_fleet::{Report, Unable, Version};
 use dhow_image::release::{ReleaseKey, Variant};
 
+pub use contact::probe;
 pub use link::{StarterLink, describe};
 pub use starter::run_starter;
 
@@ -22,6 +24,8 @@ pub use starter::run_starter;
 const STARTER_ENV: &str = "DHOW_STARTER";
 /// Asks `dhow agent` to describe its binary and exit.
 const DESCRIBE_ENV: &str = "DHOW_DESCRIBE";
+/// Asks it to exit with 0 if it reaches a control node.
+const PROBE_ENV: &str = "DHOW_PROBE";
 
 /// The newest level of the data directory that this release reads. A new format of any file there raises it;
 /// `xtask/tests/repository/data_level.rs` checks that.
@@ -39,16 +43,15 @@ pub enum Role {
     Child,
     /// It must only call [`describe`].
     Describe,
+    /// It must only call [`probe`].
+    Probe,
 }
 
 impl Role {
     /// Reads the role from the environment.
     pub fn of_process() -> Self {
-        match [DESCRIBE_ENV, STARTER_ENV].map(|name| std::env::var_os(name).is_some()) {
-            [true, _] => Self::Describe,
-            [false, true] => Self::Child,
-            [false, false] => Self::First,
-        }
+        let roles = [(DESCRIBE_ENV, Self::Describe), (PROBE_ENV, Self::Probe), (STARTER_ENV, Self::Child)];
+        roles.into_iter().find(|(name, _)| std::env::var_os(name).is_some()).map_or(Self::First, |(_, role)| role)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Releases of Dhow in the cluster's registry, from which agents update themselves.
 //!
 //! A release is an OCI artifact tagged with its version. Its layers are files of the release folder: `SHA256SUMS`, the
-//! signature of that file, and the archives. [`Release`] pushes a folder, and [`fetch`] installs one binary from it.
+//! signatures of that file, the archives, and optionally the keys of later releases.
+//! [`Release`] pushes a folder, and [`fetch`] installs one binary from it.
 //!
 //! Invariants:
 //! * The registry is not trusted. An archive's digest comes from the signed checksums, where its file name binds the
@@ -29,7 +30,11 @@ pub const REPOSITORY: &str = "kube-system/dhow-release";
 
 const CHECKSUMS: &str = "SHA256SUMS";
 const SIGNATURE: &str = "SHA256SUMS.sig";
-/// The limit for each of these two files. A release has about 1.5 KiB of checksums.
+/// The keys that replace those which signed the release. It counts only if `SHA256SUMS` lists it.
+const SUCCESSORS: &str = "update-keys.pem";
+/// Maximum signatures of a release, and maximum keys in that file.
+const KEYS_MAX: usize = 8;
+/// The limit for each of these files. A release has about 1.5 KiB of checksums.
 const CHECKSUMS_BYTES_MAX: usize = 64 << 10;
 
 /// Why a release cannot be read or installed.
@@ -42,7 +47,7 @@ pub enum ReleaseError {
     NotFound { version: String },
     #[error(
         "the signature of release {version} matches no update key; sign its `SHA256SUMS` with a key that \
-         `dhow agent --update-key` names, and push it again"
+         `dhow fleet status --nodes` shows for the node, and push it again"
     )]
     BadSignature { version: String },
     #[error("the release has no `{archive}`; add it to the release folder and to `SHA256SUMS`, and push it again")]
@@ -102,6 +107,9 @@ pub struct Fetched {
     pub archive_bytes: u64,
     /// The SHA-256 of the binary, in hex.
     pub sha256: String,
+    /// The given keys that have signed it, and the keys that it names as their successors.
+    pub signers: Vec<ReleaseKey>,
+    pub successors: Vec<ReleaseKey>,
 }
 
 /// The image name of a version. A tag cannot contain `+`, so `_` replaces it.
@@ -126,11 +134,22 @@ pub async fn fetch(
     let failed = |error: PullError| ReleaseError::of_pull(error, &build.version);
     let mut artifact = Artifact::open(store, client, &reference, &name).await.map_err(failed)?;
     let sums = artifact.read(CHECKSUMS, CHECKSUMS_BYTES_MAX).await.map_err(failed)?;
-    let signature = artifact.read(SIGNATURE, CHECKSUMS_BYTES_MAX).await.map_err(failed)?;
-    checksums::verify(&build.version, &sums, &signature, keys)?;
+    let mut signatures = Vec::new();
+    for file in artifact.files().iter().filter(|file| checksums::is_signature(file)).take(KEYS_MAX) {
+        signatures.push(artifact.read(file, CHECKSUMS_BYTES_MAX).await.map_err(failed)?);
+    }
+    let signers =
+        checksums::verify(&build.version, &sums, &Vec::from_iter(signatures.iter().map(Vec::as_slice)), keys)?;
+    let mut digests = checksums::parse(&sums)?;
+    let successors = match digests.get(SUCCESSORS) {
+        Some(digest) => {
+            ReleaseKey::successors(&artifact.read(SUCCESSORS, CHECKSUMS_BYTES_MAX).await.map_err(failed)?, digest)?
+        }
+        None => Vec::new(),
+    };
 
     let missing = || ReleaseError::NoArchive { archive: archive.clone() };
-    let digest = checksums::parse(&sums)?.remove(&archive).ok_or_else(missing)?;
+    let digest = digests.remove(&archive).ok_or_else(missing)?;
     let download = artifact.download(&digest).await.map_err(failed)?.ok_or_else(missing)?;
     let (archive_bytes, build, path) = (download.size(), build.clone(), to.to_owned());
     let unpacked = blocking(move || {
@@ -138,5 +157,5 @@ pub async fn fetch(
         download.discard();
         Ok(unpacked)
     });
-    Ok(Fetched { archive_bytes, sha256: unpacked.await.map_err(ReleaseError::io_at(to))?? })
+    Ok(Fetched { archive_bytes, sha256: unpacked.await.map_err(ReleaseError::io_at(to))??, signers, successors })
 }

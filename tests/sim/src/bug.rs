@@ -83,11 +83,21 @@ pub enum Bug {
     StaleReadiness,
     /// A rollout treats an offline node as online.
     AwaitedOfflineNode,
+    /// A starter never lets an older version try.
+    CommittedForGood,
+    /// A rollout overlooks the silence of nodes that have its version.
+    IgnoredSilence,
+    /// Pods of all revisions read the same ConfigMap.
+    SharedConfiguration,
+    /// A restored rollout goes on.
+    UnpausedRestore,
+    /// A trial does not look at a Pod that has replaced another.
+    IgnoredReplacement,
 }
 
 impl Bug {
     /// The bugs for [`Scenario::Updates`](crate::Scenario::Updates).
-    pub const OF_UPDATES: [Bug; 9] = [
+    pub const OF_UPDATES: [Bug; 14] = [
         Bug::UnkilledAgent,
         Bug::ActivatedBeforeTrial,
         Bug::EarlyFormat,
@@ -97,6 +107,11 @@ impl Bug {
         Bug::UncheckedSignature,
         Bug::StaleReadiness,
         Bug::AwaitedOfflineNode,
+        Bug::CommittedForGood,
+        Bug::IgnoredSilence,
+        Bug::SharedConfiguration,
+        Bug::UnpausedRestore,
+        Bug::IgnoredReplacement,
     ];
 
     /// The bugs for [`Scenario::Volumes`](crate::Scenario::Volumes).

@@ -28,13 +28,14 @@
 //! after a lost disk or a fork. It then survives one lasting fault of a disk or a network, a rollback, or a node that
 //! is drained, deleted or removed.
 //!
-//! [`Scenario::Updates`] runs the starters and updaters of three to five devices, and the waves of an AgentUpdate.
-//! Releases exit, hang, cannot connect, break Pods, or have a wrong signature, architecture or format. Power, links and
-//! disk space fail between any two actions, and leaders between any two writes; an operator changes the version,
-//! pauses, resumes and undoes. Checked during the run: a bad version is never committed, is taken back in time, and
-//! never leaves the first wave; no newer format is written before the commit. Checked at rest: every device runs a
-//! working version, its Node shows why that is not the wanted one, and a good version then reaches all devices.
-//! A version that first crashes after its commit only has to be taken back, and never changes the format.
+//! [`Scenario::Updates`] runs the starters and updaters of three to five devices, the waves of an AgentUpdate, and
+//! those of an application with its configuration. Releases exit, hang, cannot connect, break Pods, or have a wrong
+//! signature, architecture or format. Others pass their trial, and later crash, lose contact, or fail after a reboot.
+//! Power, links and disk space fail between any two actions, and leaders between any two writes; an operator changes
+//! the version, pauses, resumes, undoes and restores a backup. Checked during the run: a bad version is never committed,
+//! is taken back in time, and never leaves the first wave, nor does a bad configuration; no node starts a version with
+//! which another is silent; no newer format is written without permission. Checked at rest: no device needs a visit,
+//! because each runs a working version; its Node shows why that is not the wanted one; a good version then reaches all.
 //!
 //! [`Bug`]s can be planted in the driver to prove that the checks detect them.
 //!
@@ -77,4 +78,5 @@ mod watchers;
 mod world;
 
 pub use bug::Bug;
+pub use updates::late_failure::{LateFailure, late_failure};
 pub use world::{Report, Scenario, Violation, World};

@@ -4,14 +4,17 @@
 //! are modeled. Idle time costs almost no events, because heartbeats are computed when they are needed.
 
 mod agent;
+mod app;
 mod checks;
 mod control;
 mod device;
 mod faults;
+pub(crate) mod late_failure;
 mod operator;
 mod releases;
 
 use crate::{Bug, Report, Violation};
+use app::App;
 use control::Control;
 use device::Device;
 use dhow_types::{Rng, Time};
@@ -22,9 +25,11 @@ use std::fmt;
 /// No fault and no random operation begins after this time.
 const CALM_AT: Time = Time::from_secs(150);
 /// Longer than any timeout of a starter.
-const REST_MS: u64 = 130_000;
+const REST_MS: u64 = 1_000_000;
 /// A fleet that is busy for longer is in a loop.
-const SETTLE_MAX_MS: u64 = 7_200_000;
+const SETTLE_MAX_MS: u64 = 86_400_000;
+const NAMES: [&str; 5] = ["n0", "n1", "n2", "n3", "n4"];
+const SITES: [Option<&str>; 4] = [Some("a"), Some("b"), Some("c"), None];
 
 /// A failed check.
 type Checked = Result<(), String>;
@@ -35,6 +40,7 @@ type Slot = (Time, u64);
 enum Event {
     Device(usize, device::Event),
     Control(control::Event),
+    App(app::Event),
     Operator,
     Fault,
 }
@@ -47,6 +53,11 @@ struct Context {
     queue: BTreeMap<Slot, Box<Event>>,
     events: u64,
     releases: Releases,
+    calm_at: Time,
+    /// True once the operator has allowed newer formats.
+    is_finalized: bool,
+    /// The time after its start at which a version with a late defect fails.
+    late_ms: u64,
     /// On average, one of this many actions is followed by a power cut or a lost link.
     actions_per_fault: u64,
     /// The end of the election of a leader. Until then, requests to the API fail.
@@ -59,25 +70,16 @@ struct Fleet {
     cx: Context,
     devices: Vec<Device>,
     control: Control,
+    app: Option<App>,
 }
 
 /// Runs one seed.
 pub(crate) fn run(seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Violation> {
-    let mut rng = Rng::new(seed);
-    let mut cx = Context {
-        releases: Releases::draw(&mut rng),
-        actions_per_fault: 8 << rng.below(7),
-        rng,
-        bug,
-        now: Time::default(),
-        queue: BTreeMap::new(),
-        events: 0,
-        leaderless_until: Time::default(),
-        keep_trace,
-        report: Report::default(),
-    };
-    let devices: Vec<Device> = (0..cx.pick(&[3, 3, 4, 5])).map(|id| Device::new(id, &mut cx)).collect();
-    let mut fleet = Fleet { control: Control::new(&mut cx), cx, devices };
+    let mut cx = Context::new(seed, bug, keep_trace);
+    let count = cx.pick(&[3, 3, 4, 5]);
+    let device = |id: usize| Device::new(id, NAMES[id], if id < 2 { SITES[id] } else { cx.pick(&SITES) }, &mut cx);
+    let devices = (0..count).map(device).collect();
+    let mut fleet = Fleet::new(cx, devices);
     let result = fleet.run();
     let Context { report, now, .. } = fleet.cx;
     match result {
@@ -87,6 +89,10 @@ pub(crate) fn run(seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Viola
 }
 
 impl Fleet {
+    fn new(mut cx: Context, devices: Vec<Device>) -> Self {
+        Self { control: Control::new(&mut cx), app: cx.rng.chance(1, 2).then(App::default), cx, devices }
+    }
+
     fn run(&mut self) -> Checked {
         if self.cx.keep_trace {
             let sites: Vec<Option<&str>> = self.devices.iter().map(|device| device.site).collect();
@@ -94,6 +100,9 @@ impl Fleet {
         }
         self.cx.within(60_000, Event::Operator);
         self.cx.within(30_000, Event::Fault);
+        self.app.iter_mut().for_each(|app| app.notify(&mut self.cx));
+        self.settle()?;
+        self.devices.iter_mut().for_each(|device| device.reboot(60_000, &mut self.cx));
         self.settle()?;
         self.roll_out_good_version()
     }
@@ -124,7 +133,13 @@ impl Fleet {
     }
 
     fn step(&mut self, event: Event) -> Checked {
+        if matches!(event, Event::Control(control::Event::Changed) | Event::Device(_, device::Event::Boot)) {
+            self.app.iter_mut().for_each(|app| app.notify(&mut self.cx));
+        }
         match event {
+            Event::App(event) => {
+                self.app.iter_mut().try_for_each(|app| app.step(&event, &mut self.devices, &mut self.cx))?
+            }
             Event::Device(id, event) => self.devices[id].step(event, &mut self.cx)?,
             Event::Control(event) => self.control.step(event, &mut self.devices, &mut self.cx)?,
             Event::Operator => self.operate(),
@@ -135,6 +150,26 @@ impl Fleet {
 }
 
 impl Context {
+    fn new(seed: u64, bug: Bug, keep_trace: bool) -> Self {
+        let mut rng = Rng::new(seed);
+        Self {
+            releases: Releases::draw(&mut rng),
+            actions_per_fault: 8 << rng.below(7),
+            calm_at: CALM_AT,
+            is_finalized: false,
+            // The shortest is longer than an undisturbed trial.
+            late_ms: [25_000, 115_000, 660_000, 3_600_000][rng.below(4) as usize],
+            rng,
+            bug,
+            now: Time::default(),
+            queue: BTreeMap::new(),
+            events: 0,
+            leaderless_until: Time::default(),
+            keep_trace,
+            report: Report::default(),
+        }
+    }
+
     fn at(&mut self, time: Time, event: Event) -> Slot {
         self.events += 1;
         let slot = (time.max(self.now), self.events);
@@ -165,7 +200,7 @@ impl Context {
     }
 
     fn is_stormy(&self) -> bool {
-        self.now < CALM_AT
+        self.now < self.calm_at
     }
 
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {

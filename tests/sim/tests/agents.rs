@@ -67,13 +67,18 @@ fn each_planted_bug_of_updates_is_detected_by_its_check() {
     let symptoms: [&str; Bug::OF_UPDATES.len()] = [
         "does not end on a working version",
         "does not end on a working version",
-        "a newer format before the commit",
-        "a newer format before the commit",
+        "a newer format without permission",
+        "would boot into",
         "leaves the first wave",
         "leaves the first wave",
         "a binary that it must refuse",
         "commits a bad version",
         "does not reach every device",
+        "does not end on a working version",
+        "is silent with it",
+        "a bad configuration reaches",
+        "a restore changes the version",
+        "commits a bad version",
     ];
     for (bug, symptom) in Bug::OF_UPDATES.into_iter().zip(symptoms) {
         let shows =

@@ -78,7 +78,7 @@ struct State {
     exited: Option<Instant>,
     /// The process of a version that loses its link, since when it runs, and whether the link is cut.
     late: Option<(u32, Instant)>,
-    is_link_cut: bool,
+    late_rules: String,
 }
 
 /// The parts of a new machine that differ between runs.
@@ -373,9 +373,13 @@ impl Machine {
         let process = state.tree().and_then(|tree| tree.members().into_iter().filter(is_late).min());
         state.late = process.map(|id| state.late.filter(|(known, _)| *known == id).unwrap_or((id, Instant::now())));
         let is_cut = state.late.is_some_and(|(_, since)| since.elapsed() >= LATE_FAILURE);
-        if std::mem::replace(&mut state.is_link_cut, is_cut) != is_cut {
-            let rule = if is_cut { "th sport { 6443, 3128 } drop;" } else { "" };
-            self.namespace.replace_table("late", &format!("type filter hook input priority filter; {rule}"))?;
+        // The defect is in the late version, so another that the starter tries beside it gets through.
+        let is_probe = |id: &u32| read_words(*id, "environ").iter().any(|word| word.starts_with("DHOW_PROBE="));
+        let probes = state.tree().filter(|_| is_cut).into_iter().flat_map(|tree| tree.members()).filter(is_probe);
+        let allowed = probes.flat_map(tcp_ports).map(|port| format!("tcp dport {port} accept; "));
+        let rules: String = allowed.chain(is_cut.then(|| "th sport { 6443, 3128 } drop;".to_owned())).collect();
+        if std::mem::replace(&mut state.late_rules, rules.clone()) != rules {
+            self.namespace.replace_table("late", &format!("type filter hook input priority filter; {rules}"))?;
         }
         Ok(())
     }
@@ -415,6 +419,19 @@ fn is_service(process: u32) -> bool {
 fn parent(process: u32) -> Option<u32> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     status.lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse().ok())
+}
+
+/// Returns the local ports of a process's TCP sockets.
+fn tcp_ports(process: u32) -> Vec<u16> {
+    let files = fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
+    let own: Vec<_> = files.filter_map(|file| fs::read_link(file.path()).ok()).collect();
+    let table = fs::read_to_string(format!("/proc/{process}/net/tcp")).unwrap_or_default();
+    let port = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        own.contains(&format!("socket:[{}]", fields.get(9)?).into()).then_some(())?;
+        u16::from_str_radix(fields.get(1)?.split_once(':')?.1, 16).ok()
+    };
+    table.lines().filter_map(port).collect()
 }
 
 fn read_words(process: u32, file: &str) -> Vec<String> {

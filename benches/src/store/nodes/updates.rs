@@ -21,6 +21,7 @@ pub(super) async fn follow(client: Client, name: String, mut own: watch::Receive
     let (mut agent, mut orders, mut actions): (Option<Updater>, Vec<starter::Out>, Vec<Out>) = Default::default();
     loop {
         starter.handle(now(), starter::In::Message(Message::Alive), &mut orders);
+        starter.handle(now(), starter::In::Message(Message::Contact), &mut orders);
         starter.wake(now(), &mut orders);
         while !orders.is_empty() {
             match (orders.remove(0), &mut agent) {

@@ -99,6 +99,8 @@ type Objects = BTreeMap<Key, (Arc<Object>, View)>;
 #[derive(Default)]
 pub(crate) struct Cache {
     kinds: Kinds,
+    /// Since when this leader has seen every change as it happened.
+    pub(crate) watched_since: Time,
     revision: Revision,
     /// The keys that changed at exactly `revision`: one transaction can change many objects, and they come one by one.
     at_revision: BTreeSet<Key>,

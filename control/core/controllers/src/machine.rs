@@ -158,7 +158,7 @@ impl Controllers {
     }
 
     fn synced(&mut self, now: Time) {
-        self.synced = true;
+        (self.synced, self.cache.watched_since) = (true, now);
         for seen in self.cache.all_as_new() {
             self.spread(now, &seen);
         }

@@ -736,7 +736,7 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
         generation: recorded.map_or(0, |recorded| now().as_ms().unsigned_abs().max(recorded.generation + 1)),
     };
     let marks = super::restored_volumes::mark(&replica.state(), cluster.generation);
-    let pauses = super::restored_updates::pause(&replica.state());
+    let pauses = super::restored_updates::pause(&replica.state(), now());
     for txn in marks.into_iter().chain(pauses) {
         let written = replica.write(txn).await;
         written.map_err(|error| ServerError::Refused(format!("marking the restored objects: {error}")))?;

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Failure, Reason, Version};
 
-/// The level of the protocol that this starter speaks.
-pub const PROTOCOL: u32 = 1;
+/// The level of the protocol that this starter speaks. Level 2 adds [`Message::Contact`] and [`Message::Finalize`].
+pub const PROTOCOL: u32 = 2;
 /// The format of the stored [`Record`].
 pub const RECORD_FORMAT: u32 = 1;
 
@@ -28,7 +28,7 @@ pub struct Binary {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     pub format: u32,
-    /// The newest level that an agent may write to the data directory. A trial does not raise it.
+    /// The newest level that an agent may write to the data directory. Only [`Message::Finalize`] raises it.
     pub data_level: u32,
     /// The committed version; `None` for the installed binary.
     pub current: Option<Binary>,
@@ -90,6 +90,10 @@ pub enum Message {
     /// Stores a failure to prepare a release. It has no response.
     Failed(Failure),
     Restart(String),
+    /// Sent every [`CONTACT_EVERY_MS`](super::starter::CONTACT_EVERY_MS) while the agent reaches a control node.
+    Contact,
+    /// Lets the committed version write its newest formats. It has a response only if that was stored.
+    Finalize,
 }
 
 /// Why a step has not succeeded.
@@ -126,7 +130,7 @@ impl Description {
         } else if self.protocol_min > status.protocol {
             "it needs a newer starter: install it on the machine"
         } else if self.data_level_min > status.record.data_level {
-            "it would write data that the running version cannot read: update to an earlier release first"
+            "it would write data that the running version cannot read: finalize an earlier release first"
         } else if self.data_level < status.record.data_level {
             "it cannot read the data that a newer version has written"
         } else {

@@ -13,7 +13,16 @@ const SILENCE_MAX_MS: u64 = 120_000;
 const STOP_MS: u64 = 10_000;
 /// A committed version is given up after this many exits in a row, each within [`STABLE_MS`] of its start.
 pub const CRASHES_MAX: u32 = 5;
-const STABLE_MS: u64 = 600_000;
+const STABLE_MS: u64 = 86_400_000;
+/// The interval of [`Message::Contact`].
+pub const CONTACT_EVERY_MS: u64 = 20_000;
+/// The time without contact after which an older version tries to reach a control node, beside the running one.
+const LOST_MS: u64 = 120_000;
+/// The older version takes over after this many successes in a row, so that the running one has time to reconnect.
+const PROBES_MIN: u32 = 3;
+const PROBE_EVERY_MS: u64 = 60_000;
+/// After this many failed probes, the uplink is down, and probes come ten times less often.
+const FAILED_PROBES_MAX: u32 = 10;
 const CRASH_PAUSE_MS: u64 = 1_000;
 /// An unsaved record is saved when an agent has run for this long, and again at this interval if that fails.
 const SAVE_DELAY_MS: u64 = 10_000;
@@ -33,6 +42,8 @@ pub enum In {
     Corrupt,
     /// The starter got a signal to stop, which the driver has forwarded to the agent.
     Terminate,
+    /// The last [`Out::Probe`] has reached a control node.
+    Reached,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +52,8 @@ pub enum Out {
     Save(Record),
     /// Runs a stored binary, or the installed one, and sends it the status.
     Start(Option<Binary>, Status),
+    /// Has a stored binary, or the installed one, try to reach a control node. It runs no Pods and changes no data.
+    Probe(Option<Binary>),
     Send(Status),
     /// Kills the agent. [`In::Exited`] follows.
     Kill,
@@ -68,13 +81,30 @@ enum State {
     Committing(Binary),
     /// The agent of a failed trial is exiting.
     Reverting(Binary, Problem),
+    /// The agent has lost contact, and is exiting for an older version.
+    Abandoning(Option<Binary>),
+    Finalizing {
+        since: Time,
+    },
     Ended,
+}
+
+/// The search for a version that reaches a control node.
+#[derive(Clone, Debug, Default)]
+struct Search {
+    due: Time,
+    /// The version of the last probe, unless it has succeeded.
+    trying: Option<Option<Binary>>,
+    failures: u32,
+    successes: u32,
 }
 
 /// The starter. Its first wake starts an agent.
 #[derive(Clone, Debug)]
 pub struct Starter {
     installed: Version,
+    installed_level: u32,
+    search: Search,
     grace_ms: u64,
     record: Record,
     state: State,
@@ -101,6 +131,8 @@ impl Starter {
         record.data_level = record.data_level.max(installed.data_level);
         Self {
             installed: installed.version,
+            installed_level: installed.data_level,
+            search: Search::default(),
             grace_ms,
             record,
             state: State::Paused,
@@ -114,7 +146,7 @@ impl Starter {
     }
 
     fn status(&self) -> Status {
-        let stop = matches!(self.state, State::Replacing(_) | State::Reverting(..));
+        let stop = matches!(self.state, State::Replacing(_) | State::Reverting(..) | State::Abandoning(_));
         Status { protocol: PROTOCOL, installed: self.installed.clone(), record: self.record.clone(), trial: None, stop }
     }
 
@@ -122,14 +154,51 @@ impl Starter {
         (self.state, self.deadline) = (state, Some(deadline));
     }
 
+    fn end_search(&mut self, now: Time) {
+        self.search = Search { due: now + LOST_MS, ..Search::default() };
+    }
+
+    /// Returns the older versions that can read the data, the newest first.
+    fn fallbacks(&self) -> Vec<Option<Binary>> {
+        let Some(current) = &self.record.current else { return Vec::new() };
+        let previous = self.record.previous.clone().filter(|previous| previous.version < current.version);
+        let installed = (self.installed_level >= self.record.data_level).then_some(None);
+        previous.map(Some).into_iter().chain(installed).collect()
+    }
+
+    fn probe_due(&self) -> Option<Time> {
+        let is_running = matches!(self.state, State::Running { .. }) && !self.is_terminating;
+        (is_running && !self.fallbacks().is_empty()).then_some(self.search.due)
+    }
+
+    fn probe(&mut self, now: Time, out: &mut Vec<Out>) {
+        let (fallbacks, search) = (self.fallbacks(), &mut self.search);
+        if search.trying.is_some() {
+            (search.failures, search.successes) = (search.failures.saturating_add(1), 0);
+        }
+        search.trying = fallbacks.get(search.failures as usize % fallbacks.len()).cloned();
+        search.due = now + PROBE_EVERY_MS * if search.failures < FAILED_PROBES_MAX { 1 } else { 10 };
+        out.extend(search.trying.clone().map(Out::Probe));
+    }
+
+    fn handle_reached(&mut self, now: Time, out: &mut Vec<Out>) {
+        let Some(binary) = self.search.trying.take().filter(|_| self.probe_due().is_some()) else { return };
+        (self.search.successes, self.search.due) = (self.search.successes + 1, now + PROBE_EVERY_MS);
+        if self.search.successes >= PROBES_MIN {
+            self.stop_agent(now, State::Abandoning(binary), out);
+        }
+    }
+
     fn start_committed(&mut self, now: Time, out: &mut Vec<Out>) {
         self.enter(State::Running { since: now }, now + SILENCE_MAX_MS);
         self.save_at = self.save_at.map(|_| now + SAVE_DELAY_MS);
+        self.end_search(now);
         out.push(Out::Start(self.record.current.clone(), self.status()));
     }
 
     fn keep_agent(&mut self, now: Time, out: &mut Vec<Out>) {
         self.enter(State::Running { since: now }, now + SILENCE_MAX_MS);
+        self.end_search(now);
         out.push(Out::Send(self.status()));
     }
 
@@ -158,17 +227,26 @@ impl Starter {
     }
 
     fn committed(&self, binary: &Binary) -> Record {
-        let data_level = self.record.data_level.max(binary.data_level);
         let current = Some(binary.clone()).filter(|binary| binary.version != self.installed);
-        let previous = self.record.current.clone().filter(|old| old.data_level >= data_level);
-        Record { data_level, current, previous, failure: None, tries: 0, ..self.record.clone() }
+        Record { current, previous: self.record.current.clone(), failure: None, tries: 0, ..self.record.clone() }
+    }
+
+    fn finalized(&self) -> Record {
+        let data_level = self.record.binaries().take(1).fold(self.record.data_level, |at, it| at.max(it.data_level));
+        let previous = self.record.previous.clone().filter(|old| old.data_level >= data_level);
+        Record { data_level, previous, ..self.record.clone() }
     }
 
     fn handle_message(&mut self, now: Time, message: Message, out: &mut Vec<Out>) {
         self.is_silent = false;
         match (&mut self.state, message) {
             (State::Running { .. }, Message::Alive) => self.deadline = Some(now + SILENCE_MAX_MS),
+            (State::Running { .. }, Message::Contact) => self.end_search(now),
             _ if self.is_terminating => {}
+            (State::Running { since }, Message::Finalize) if self.record.current.is_some() => {
+                self.state = State::Finalizing { since: *since };
+                out.push(Out::Save(self.finalized()));
+            }
             (State::Running { .. }, Message::Switch(trial)) => {
                 let Binary { version, attempt, .. } = &trial.binary;
                 let last = self.record.failure.as_ref();
@@ -208,7 +286,16 @@ impl Starter {
         let result = result.map_err(|message| Problem { reason: Reason::Disk, message });
         match (std::mem::replace(&mut self.state, State::Ended), result) {
             (State::Announcing(trial), Ok(())) => self.stop_agent(now, State::Replacing(Some(trial)), out),
+            (State::Finalizing { since }, result) => {
+                self.state = State::Running { since };
+                if result.is_ok() {
+                    self.record = self.finalized();
+                    out.push(Out::Send(self.status()));
+                }
+            }
             (State::Announcing(trial), Err(problem)) => {
+                // Nothing was stopped, so it may wait for room for as long as it takes.
+                self.record.tries = self.record.tries.saturating_sub(1).min(TRIES_MAX - 1);
                 self.fail(&trial.binary, &problem, "", out);
                 self.keep_agent(now, out);
             }
@@ -235,6 +322,11 @@ impl Starter {
             }
             State::Trying(binary, _) => self.revert(now, &binary, exit, log, out),
             State::Reverting(binary, problem) => self.revert(now, &binary, &problem, log, out),
+            State::Abandoning(previous) => {
+                self.record.previous = previous;
+                let message = "after its trial, it reached no control node for minutes, but an older version did";
+                self.fall_back(now, &Problem::new(Reason::LostContact, message), log, out);
+            }
             State::Running { .. } if exit.reason == Reason::Corrupt => self.fall_back(now, exit, log, out),
             // No version is left to fall back to, so the service manager sees what it would see without a starter.
             State::Running { .. } if self.record.current.is_none() && !has_hung => self.end(code, out),
@@ -317,13 +409,14 @@ impl Machine for Starter {
                 let problem = Problem::new(Reason::Corrupt, "the stored binary is missing or has changed");
                 self.handle_exit(now, 1, &problem, "", out);
             }
+            In::Reached => self.handle_reached(now, out),
             In::Terminate if matches!(self.state, State::Paused) => self.end(0, out),
             In::Terminate => self.is_terminating = true,
         }
     }
 
     fn next_wake(&self) -> Option<Time> {
-        self.deadline.into_iter().chain(self.save_due()).min()
+        self.deadline.into_iter().chain(self.save_due()).chain(self.probe_due()).min()
     }
 
     fn wake(&mut self, now: Time, out: &mut Vec<Out>) {
@@ -346,6 +439,8 @@ impl Machine for Starter {
         } else if self.save_due().is_some_and(|at| at <= now) {
             self.save_at = None;
             out.push(Out::Save(self.record.clone()));
+        } else if self.probe_due().is_some_and(|at| at <= now) {
+            self.probe(now, out);
         }
     }
 }

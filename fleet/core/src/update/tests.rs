@@ -26,12 +26,15 @@ struct Device {
     /// The last status that an agent got.
     status: Option<Status>,
     exit: Option<u8>,
+    /// The versions that have probed.
+    probes: Vec<String>,
 }
 
 impl Device {
     fn boot(stored: Record) -> Self {
         let starter = Starter::new(ZERO, binary(4), stored.clone(), 1_000);
-        let mut device = Self { starter, now: ZERO, stored, is_full: false, status: None, exit: None };
+        let mut device =
+            Self { starter, now: ZERO, stored, is_full: false, status: None, exit: None, probes: Vec::new() };
         device.wake();
         device
     }
@@ -46,6 +49,7 @@ impl Device {
                 }
                 starter::Out::Start(_, status) | starter::Out::Send(status) => self.status = Some(status),
                 starter::Out::Exit(code) => self.exit = Some(code),
+                starter::Out::Probe(probed) => self.probes.push(probed.unwrap_or(binary(4)).version.to_string()),
                 _ => {}
             }
         }
@@ -111,20 +115,70 @@ fn a_trial_without_contact_is_retried_unless_the_agent_hangs() {
 }
 
 #[test]
-fn only_a_stored_commit_raises_the_data_level() {
+fn only_a_stored_finalization_raises_the_data_level() {
     for is_full in [false, true] {
         let mut device = Device::boot(updated(6, 5));
         device.switch(Binary { data_level: 2, ..binary(7) });
-        assert_eq!(device.status.as_ref().unwrap().record.data_level, 1);
-        device.is_full = is_full;
         device.feed(starter::In::Message(Message::Commit));
+        assert_eq!((device.shown().0, device.stored.data_level), ("0.7.0", 1));
+        device.is_full = is_full;
+        device.feed(starter::In::Message(Message::Finalize));
+        let record = device.status.unwrap().record;
+        assert_eq!((record.data_level, record.previous), if is_full { (1, Some(binary(6))) } else { (2, None) });
+    }
+}
+
+#[test]
+fn a_commit_that_cannot_be_stored_is_taken_back() {
+    let mut device = Device::boot(updated(6, 5));
+    device.switch(binary(7));
+    device.is_full = true;
+    device.feed(starter::In::Message(Message::Commit));
+    device.agent_exits();
+    device.wake();
+    assert_eq!(device.shown(), ("0.6.0", Some((Reason::Disk, true))));
+    for _ in 0..2 * TRIES_MAX {
+        device.feed(starter::In::Message(Message::Switch(trial(binary(5)))));
+        assert_eq!(device.shown(), ("0.6.0", Some((Reason::Disk, true))), "an undo waits for room");
+    }
+}
+
+#[test]
+fn a_version_is_given_up_only_if_an_older_one_keeps_reaching_a_control_node() {
+    // Each character is a probe: the previous or the installed version succeeds, it fails, or the agent has contact.
+    for (events, expected) in [("ppp", "0.5.0"), ("-iii", "0.4.0"), ("pp--ppcpp", "0.6.0"), (&"-".repeat(200), "0.6.0")]
+    {
+        let mut device = Device::boot(updated(6, 5));
+        for event in events.chars() {
+            while device.probes.is_empty() {
+                device.now = device.starter.next_wake().unwrap();
+                device.feed(starter::In::Message(Message::Alive));
+                let mut out = Vec::new();
+                device.starter.wake(device.now, &mut out);
+                device.apply(out);
+            }
+            match (event, device.probes.remove(0).as_str()) {
+                ('p', "0.5.0") | ('i', "0.4.0") => device.feed(starter::In::Reached),
+                ('c', _) => device.feed(starter::In::Message(Message::Contact)),
+                other => assert_eq!(other.0, '-', "{events}"),
+            }
+        }
+        let is_stopped = device.status.as_ref().unwrap().stop;
+        is_stopped.then(|| device.agent_exits());
+        assert_eq!(device.shown(), (expected, is_stopped.then_some((Reason::LostContact, false))), "{events}");
+    }
+}
+
+#[test]
+fn crashes_that_are_hours_apart_add_up() {
+    let mut device = Device::boot(updated(6, 5));
+    for _ in 1..CRASHES_MAX {
         device.agent_exits();
         device.wake();
-        let (version, reason) = if is_full { ("0.6.0", Reason::Disk) } else { ("0.7.0", Reason::Exited) };
-        assert_eq!(device.shown(), (version, Some((reason, true))));
-        let record = device.status.unwrap().record;
-        assert_eq!((record.data_level, record.previous), if is_full { (1, Some(binary(5))) } else { (2, None) });
+        device.now = device.now + 3_600_000;
     }
+    device.agent_exits();
+    assert_eq!(device.shown(), ("0.5.0", Some((Reason::CrashLoop, false))));
 }
 
 #[test]
@@ -180,7 +234,7 @@ fn ask(request: Request) -> Asked {
     Asked { request: Some(request), restart: String::new() }
 }
 
-/// Runs an updater for up to a minute. Its watch shows `watched`, and every report gets `contact` as its response.
+/// Runs an updater for up to 90 s. Its watch shows `watched`, and every report gets `contact` as its response.
 fn run(status: Status, watched: Asked, contact: &Contact) -> (Phase, Option<Message>) {
     let (mut out, mut now, mut last) = (Vec::new(), ZERO, None);
     let mut updater = Updater::new(now, status, &mut out);
@@ -194,7 +248,7 @@ fn run(status: Status, watched: Asked, contact: &Contact) -> (Phase, Option<Mess
                 updater::Out::Keep(_) => {}
             }
         }
-        let Some(at) = updater.next_wake().filter(|at| *at < ZERO + 60_000) else {
+        let Some(at) = updater.next_wake().filter(|at| *at < ZERO + 90_000) else {
             return (updater.report().phase, last);
         };
         now = at;
@@ -231,18 +285,24 @@ fn a_release_below_the_installed_binary_is_refused() {
 }
 
 #[test]
-fn a_trial_waits_only_for_pods_that_were_ready_and_still_exist() {
-    let waiting = Problem::new(Reason::PodsNotReady, "1 of 1 Pods did not become ready again, such as `a`");
-    for (wanted, pod, expected) in [
-        (5, ("a", true), Message::Commit),
-        (5, ("b", false), Message::Commit),
-        (5, ("a", false), Message::Waiting(waiting)),
-        (6, ("a", true), Message::Commit),
-        (4, ("a", true), Message::Cancel),
+fn a_trial_waits_for_pods_that_were_ready_and_for_their_replacements() {
+    let waiting = |name: &str| {
+        let message = format!("1 of 1 Pods did not become ready again, such as `{name}`");
+        Message::Waiting(Problem::new(Reason::PodsNotReady, &message))
+    };
+    for (wanted, namespaces, pods, expected) in [
+        (5, None, &[("a", true), ("b", false)][..], Message::Commit),
+        (5, None, &[("b", false)], waiting("b")),
+        (5, None, &[("b", true)], Message::Commit),
+        (5, None, &[], Message::Commit),
+        (5, None, &[("a", false)], waiting("a")),
+        (5, Some(vec!["b".to_owned()]), &[("a", false), ("b", true)], Message::Commit),
+        (6, None, &[("a", true)], Message::Commit),
+        (4, None, &[("a", true)], Message::Cancel),
     ] {
-        let asked = ask(Request::new(binary(wanted).version, 7));
+        let asked = ask(Request { namespaces, ..Request::new(binary(wanted).version, 7) });
         let status = Status { trial: Some(trial(binary(5))), ..status() };
-        assert_eq!(run(status, asked.clone(), &contact(asked, &[pod])).1, Some(expected));
+        assert_eq!(run(status, asked.clone(), &contact(asked, pods)).1, Some(expected), "{pods:?}");
     }
 }
 
@@ -263,7 +323,7 @@ fn a_binary_that_leaves_no_way_back_is_not_tried() {
         |text: &str| serde_json::from_str::<Description>(text).unwrap().check(&binary(5).version, "x", &status());
     assert_eq!(check(text), Ok(()));
     for (from, to) in
-        [("0.5", "0.6"), ("x", "y"), ("col_min\":1", "col_min\":2"), ("vel_min\":1", "vel_min\":2"), (":2", ":0")]
+        [("0.5", "0.6"), ("x", "y"), ("col_min\":1", "col_min\":3"), ("vel_min\":1", "vel_min\":2"), (":2", ":0")]
     {
         assert!(check(&text.replace(from, to)).is_err(), "{to}");
     }

@@ -12,6 +12,8 @@ const SYNC_RETRY: Backoff = Backoff::from_ms(1_000, 60_000);
 const POLL_MS: u64 = 1_000;
 /// A new version must stay healthy for a tenth of its trial, but no longer than this.
 const HEALTHY_MAX_MS: u64 = 60_000;
+/// A crash of the committed version is reported until the agent has run for this long.
+const CRASH_SHOWN_MS: u64 = 30 * 60_000;
 /// The rest of a longer restart request is ignored.
 const RESTART_BYTES_MAX: usize = 64;
 
@@ -39,6 +41,17 @@ pub struct Contact {
     pub time: Time,
     /// The ready ones are sorted by UID. `None` unless the node is ready, has a link, and has got its Pods.
     pub pods: Option<Vec<Pod>>,
+}
+
+impl Contact {
+    /// Leaves out the Pods that cannot fail a trial.
+    fn without_tenants(mut self) -> Self {
+        let namespaces = self.asked.request.as_ref().and_then(|request| request.namespaces.as_ref());
+        if let Some((pods, namespaces)) = self.pods.as_mut().zip(namespaces) {
+            pods.retain(|pod| namespaces.iter().any(|it| pod.name.split('/').next() == Some(it)));
+        }
+        self
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +106,8 @@ pub struct Updater {
     step: Step,
     /// Set once the Pods have had time to start. An earlier trial would have no ready Pods to compare with.
     is_settled: bool,
+    /// Since when a switch waits for Pods that are not ready, which may just have been replaced.
+    unready_since: Option<Time>,
     /// A failure to prepare that will be retried. It is not stored.
     setback: Option<Failure>,
     tries: u32,
@@ -120,6 +135,7 @@ impl Updater {
             asked: None,
             step,
             is_settled: false,
+            unready_since: None,
             setback: None,
             tries: 0,
             prepare_retry: PREPARE_RETRY,
@@ -155,6 +171,7 @@ impl Updater {
             target: target.cloned(),
             failure: self.setback.as_ref().or(record.failure.as_ref()).cloned(),
             restarted: record.restarted.clone(),
+            keys: Vec::new(),
         }
     }
 
@@ -164,6 +181,24 @@ impl Updater {
         let failure = self.status.record.failure.as_ref();
         let has_failed = failure.is_some_and(|failure| failure.ends(&request.version, request.attempt));
         (request.version != *self.status.version() && !has_failed).then_some(request)
+    }
+
+    /// Returns whether a request leads back to an older version that the node has.
+    fn is_return(&self, Request { version, .. }: &Request) -> bool {
+        let is_stored = self.status.record.binaries().any(|binary| binary.version == *version);
+        version < self.status.version() && (is_stored || *version == self.status.installed)
+    }
+
+    fn crash_shown_until(&self) -> Option<Time> {
+        let failure = self.status.record.failure.as_ref();
+        failure.filter(|it| it.retrying && it.version == *self.status.version()).map(|_| self.started + CRASH_SHOWN_MS)
+    }
+
+    /// Returns whether the running version has been allowed newer formats than the starter has stored.
+    fn must_finalize(&self) -> bool {
+        let (request, record) = (self.asked.as_ref().and_then(|asked| asked.request.as_ref()), &self.status.record);
+        let is_final = |binary: &&Binary| request.is_some_and(|it| it.is_final && it.version == binary.version);
+        record.current.as_ref().filter(is_final).is_some_and(|binary| binary.data_level > record.data_level)
     }
 
     fn new_restart(&self, asked: &Asked) -> Option<String> {
@@ -198,13 +233,14 @@ impl Updater {
 
     fn handle_prepared(&mut self, now: Time, result: Result<Binary, Problem>, out: &mut Vec<Out>) {
         let (Step::Preparing, Some(request)) = (&self.step, self.wanted().cloned()) else { return };
-        self.setback = None;
+        let is_return = self.is_return(&request);
+        (self.setback, self.unready_since) = (None, None);
         match result {
             Ok(binary) => self.step = if request.may_switch { Step::Confirming(binary) } else { Step::Staged },
             Err(Problem { reason, message }) => {
                 let failure = Failure::new(request.version, request.attempt, reason, &message, "");
-                // A download resumes, so a link may fail any number of times.
-                self.tries += u32::from(reason != Reason::Download);
+                // A download resumes, so a link may fail any number of times. An undo downloads nothing.
+                self.tries += u32::from(reason != Reason::Download && !is_return);
                 if matches!(reason, Reason::Download | Reason::Disk | Reason::Code) && self.tries < TRIES_MAX {
                     self.setback = Some(Failure { retrying: true, ..failure });
                     self.pause(now);
@@ -219,6 +255,7 @@ impl Updater {
 
     fn handle_synced(&mut self, now: Time, contact: Option<Contact>, out: &mut Vec<Out>) {
         let Some((report, sent)) = self.syncing.take() else { return };
+        let contact = contact.map(Contact::without_tenants);
         let is_current = report == self.report();
         self.written = contact.is_some().then_some(report);
         match (&self.step, contact) {
@@ -244,14 +281,22 @@ impl Updater {
     }
 
     /// Acts on the response to the current report, outside a trial.
-    fn follow(&mut self, now: Time, contact: Contact, out: &mut Vec<Out>) {
+    fn follow(&mut self, now: Time, mut contact: Contact, out: &mut Vec<Out>) {
         let Some(request) = self.wanted().cloned() else { return };
         let has_waited = now.ms_since(self.started) >= request.trial_ms() / 3;
+        // A version whose links do not work must still be undone.
+        if has_waited && self.is_return(&request) {
+            contact.pods.get_or_insert_default();
+        }
         self.is_settled |= contact.pods.as_ref().is_some_and(|pods| has_waited || pods.iter().all(|pod| pod.ready));
         let Step::Confirming(binary) = &self.step else { return };
         match contact.pods {
             _ if !request.permits(contact.time) => self.step = Step::Staged,
             Some(pods) if contact.asked.request.as_ref() == Some(&request) => {
+                let may_wait = !self.is_return(&request) && pods.iter().any(|pod| !pod.ready);
+                if may_wait && now < *self.unready_since.get_or_insert(now) + request.trial_ms() / 3 {
+                    return;
+                }
                 let pods = pods.into_iter().filter(|pod| pod.ready).map(|pod| pod.uid).collect();
                 let trial = Trial { binary: binary.clone(), limit_ms: request.trial_ms(), pods };
                 self.hand_over(Message::Switch(trial), out);
@@ -274,15 +319,21 @@ impl Updater {
             return out.push(Out::Send(Message::Waiting(no_contact())));
         };
         let linked_ms = now.ms_since(*linked_since.get_or_insert(now));
-        let mut missing = pods.iter().filter(|pod| !pod.ready && trial.pods.binary_search(&pod.uid).is_ok());
+        // If a Pod is gone, any other may be its replacement, which comes only after its grace period.
+        let was_ready = |pod: &&Pod| trial.pods.binary_search(&pod.uid).is_ok();
+        let is_replaced = pods.iter().filter(was_ready).count() < trial.pods.len();
+        let is_awaited = pods.len() < trial.pods.len() && linked_ms < trial.limit_ms / 2;
+        let mut missing = pods.iter().filter(|pod| !pod.ready && (is_replaced || was_ready(pod)));
         if let Some(first) = missing.next() {
             *healthy_since = None;
             // Pods may need a control node to start, so a short contact proves nothing against the version.
             let reason = if linked_ms >= trial.limit_ms / 2 { Reason::PodsNotReady } else { Reason::NoContact };
-            let (count, all) = (1 + missing.count(), trial.pods.len());
+            let (count, all) = (1 + missing.count(), pods.len());
             let message = format!("{count} of {all} Pods did not become ready again, such as `{}`", first.name);
             out.push(Out::Send(Message::Waiting(Problem { reason, message })));
-        } else if now.ms_since(*healthy_since.get_or_insert(now)) >= (trial.limit_ms / 10).min(HEALTHY_MAX_MS) {
+        } else if now.ms_since(*healthy_since.get_or_insert(now)) >= (trial.limit_ms / 10).min(HEALTHY_MAX_MS)
+            && !is_awaited
+        {
             self.hand_over(Message::Commit, out);
         }
     }
@@ -320,6 +371,9 @@ impl Updater {
 
     fn advance(&mut self, now: Time, out: &mut Vec<Out>) {
         self.quiet_until.take_if(|until| *until <= now);
+        if self.crash_shown_until().is_some_and(|until| until <= now) {
+            self.status.record.failure = None;
+        }
         // A version whose watch does not work could not be updated again, so it must not commit either.
         if self.asked.is_none() || matches!(self.step, Step::Handed) {
             return;
@@ -331,6 +385,9 @@ impl Updater {
             self.prune(out);
             if let Some(request) = self.wanted().filter(|_| self.is_settled) {
                 self.begin(now, request.clone(), out);
+            } else if self.must_finalize() {
+                out.push(Out::Send(Message::Finalize));
+                self.pause(now);
             }
         }
         let report = self.report();
@@ -370,7 +427,7 @@ impl Machine for Updater {
 
     fn next_wake(&self) -> Option<Time> {
         let paused = if let Step::Paused(until) = self.step { Some(until) } else { None };
-        paused.into_iter().chain(self.quiet_until).min()
+        paused.into_iter().chain(self.quiet_until).chain(self.crash_shown_until()).min()
     }
 
     fn wake(&mut self, now: Time, out: &mut Vec<Out>) {

@@ -7,7 +7,7 @@ use dhow_api::selector::{self, LabelSelector};
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
 
-use super::{Controls, Member, Order, Progress, Record, Rollout, Settings, Status, Window, most_common};
+use super::{Controls, Limit, Member, Order, Progress, Record, Rollout, Settings, Status, Window, most_common};
 use crate::{Phase, Reason, Report, Request, Version, wire};
 
 /// The name of the kind.
@@ -18,11 +18,20 @@ pub const RESOURCE: &str = "agentupdates.dhow.dev";
 pub const PATH: &str = "/apis/dhow.dev/v1alpha1/agentupdates";
 /// The annotation of a Node that names the AgentUpdate which wrote its request.
 pub const OWNER: &str = "dhow.dev/agent-update-owner";
+/// The label of a Namespace that says whether its workloads can stop an update.
+pub const GATES_LABEL: &str = "dhow.dev/gates-updates";
+
+/// Returns whether a namespace's workloads can stop an update. By default, those of an isolated tenant cannot.
+pub fn gates_updates(label: Option<&str>, is_isolated: bool) -> bool {
+    label.map_or(!is_isolated, |value| value != "false")
+}
 
 /// The wishes of an AgentUpdate.
 #[derive(Clone, Debug)]
 pub struct Spec {
     pub version: Version,
+    /// The text of the node selector.
+    pub scope: String,
     pub trial_seconds: Option<u64>,
     pub settings: Settings,
     pub controls: Controls,
@@ -47,8 +56,9 @@ impl Spec {
         let settings = Settings::of_agent_update(update, &mut faults);
         let controls = Controls::of(update, &mut faults);
         let trial_seconds = meta::int(update, "spec.trialSeconds").and_then(|seconds| u64::try_from(seconds).ok());
+        let scope = node_selector(update).to_string();
         match version {
-            Some(version) if faults.is_empty() => Ok(Self { version, trial_seconds, settings, controls }),
+            Some(version) if faults.is_empty() => Ok(Self { version, scope, trial_seconds, settings, controls }),
             _ => Err(faults),
         }
     }
@@ -68,6 +78,10 @@ pub struct Agent<'a> {
     pub site: Option<&'a str>,
     pub is_online: bool,
     pub heard: Time,
+    pub ailments: &'a [String],
+    pub limits: &'a [Limit],
+    /// See [`Request::namespaces`].
+    pub namespaces: Option<&'a [String]>,
     pub request: Option<&'a Request>,
     pub report: Option<&'a Report>,
 }
@@ -83,7 +97,7 @@ pub struct Decision {
 
 /// Decides the next step of an AgentUpdate. The status and the requests may be written in any order.
 pub fn plan(
-    now: Time,
+    (now, leader_since): (Time, Time),
     spec: &Spec,
     agents: &[Agent<'_>],
     windows: &BTreeMap<&str, &Window>,
@@ -92,27 +106,30 @@ pub fn plan(
     let members: Vec<Member<'_>> = agents
         .iter()
         .map(|agent| {
-            let Agent { name, site, is_online, heard, .. } = *agent;
+            let Agent { name, site, is_online, heard, ailments, limits, .. } = *agent;
             let is_behind = agent.report.is_some_and(|report| is_behind(report, &spec.version));
-            Member { name, site, is_online, heard, is_behind, progress: progress(agent, &spec.version, stored) }
+            let progress = progress(agent, &spec.version, stored);
+            Member { name, site, is_online, heard, progress, is_behind, ailments, limits }
         })
         .collect();
     let revision = spec.version.as_str();
     let reports = agents.iter().filter_map(|agent| agent.report).filter(|report| report.unable.is_none());
     // What nodes claim to run never exempts the wanted version from the first wave.
     let baseline = most_common(reports.map(|report| report.version.as_str())).filter(|version| *version != revision);
-    let rollout =
-        Rollout { revision, baseline, settings: &spec.settings, controls: &spec.controls, members: &members, windows };
+    let Spec { scope, settings, controls, .. } = spec;
+    let rollout = Rollout { revision, scope, leader_since, baseline, settings, controls, members: &members, windows };
     let super::Decision { status, orders, wake } = super::plan(now, &rollout, stored);
     let requests = agents.iter().zip(&members).zip(orders).map(|((agent, member), order)| {
         let target = agent.report.map_or(&spec.version, |report| target(report, &spec.version, stored));
-        let current = agent.request.filter(|request| request.version == *target).cloned();
+        // A request without an attempt was never part of a wave, and must not start a download.
+        let current = agent.request.filter(|request| request.version == *target && request.attempt != 0).cloned();
         match (&member.progress, order) {
             (Progress::Outdated | Progress::Preparing, Order::Update) => {
                 let window = agent.site.and_then(|site| windows.get(site)).filter(|_| !status.record.returns(member));
                 Some(Request {
                     switch_until: window.and_then(|window| window.next_change(now)),
                     trial_seconds: spec.trial_seconds,
+                    namespaces: agent.namespaces.map(<[String]>::to_vec),
                     ..Request::new(target.clone(), stored.attempt)
                 })
             }
@@ -127,7 +144,11 @@ pub fn plan(
             (Progress::Skipped(_), _) if agent.report.is_some_and(|it| it.unable.is_none()) => None,
             // This lets the Node show that it is out of date.
             (Progress::Skipped(_), _) => Some(Request { may_switch: false, ..Request::new(spec.version.clone(), 0) }),
-            _ => current,
+            (Progress::Updated, _) if controls.finalized.as_deref() == Some(revision) => {
+                let request = current.unwrap_or_else(|| Request::new(spec.version.clone(), stored.attempt));
+                Some(Request { is_final: true, ..request })
+            }
+            _ => current.map(|it| Request { is_final: false, ..it }),
         }
     });
     let requests = requests.collect();
@@ -151,21 +172,23 @@ fn progress(agent: &Agent<'_>, wanted: &Version, stored: &Record) -> Progress {
         return Progress::Skipped("its agent is too old to update itself".to_owned());
     };
     let (version, attempt) = (target(report, wanted, stored), stored.attempt);
-    // Once a version is stable, a crash says little about it.
-    let crash =
-        report.failure.as_ref().filter(|it| it.version == *version && it.attempt == attempt && !stored.is_stable());
+    let failure = report.failure.as_ref().filter(|failure| failure.version == *version);
+    // A device that gives up a committed version names the attempt in which it got it.
+    let has_relapsed = failure.is_some_and(|it| matches!(it.reason, Reason::CrashLoop | Reason::LostContact))
+        && report.phase == Phase::Idle
+        && !stored.accepted.contains(agent.name);
     let is_asked = agent.request.is_some_and(|it| it.version == *version && it.attempt == attempt && it.may_switch);
     match (report.progress(version, attempt), report.unable) {
         // Even with the wanted version, such a node is no evidence that the release works.
         (_, Some(unable)) => Progress::Skipped(unable.explain().to_owned()),
         (wire::Progress::Done, _) if version == wanted => {
-            crash.map_or(Progress::Updated, |it| Progress::Failed(it.message.clone()))
+            failure.map_or(Progress::Updated, |it| Progress::Failed(it.message.clone()))
         }
         (wire::Progress::Done | wire::Progress::Unable, _) => {
             Progress::Skipped("its installed binary is newer".to_owned())
         }
-        (wire::Progress::Failed, _) => {
-            Progress::Failed(report.failure.as_ref().map(|failure| failure.message.clone()).unwrap_or_default())
+        (progress, _) if progress == wire::Progress::Failed || has_relapsed => {
+            Progress::Failed(failure.map(|failure| failure.message.clone()).unwrap_or_default())
         }
         _ if report.phase == Phase::Trial && report.target.as_ref() == Some(version) => Progress::Starting,
         _ if !agent.is_online && is_between_trials(report, version) => Progress::Starting,

@@ -14,11 +14,21 @@ use crate::wire::printable;
 /// Failures that keep their cause, and its length. This bounds the status when a whole fleet fails.
 const CAUSES_MAX: usize = 20;
 const CAUSE_BYTES_MAX: usize = 256;
+/// Beyond this many excuses, a workload that failed before its node's update counts against the revision.
+const EXCUSES_MAX: usize = 2000;
+/// In [`Record::started`], for a node that may start but has not.
+const UNTIMED: Time = Time::from_ms(0);
+/// The excuse of a node that may exceed its limits.
+const LIMITS: &str = "limits";
 
 /// The input of a decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Rollout<'a> {
     pub revision: &'a str,
+    /// What selects the nodes. Another value begins a new rollout of the same revision.
+    pub scope: &'a str,
+    /// Since when the caller has watched the nodes without interruption.
+    pub leader_since: Time,
     /// The revision that ran before the first rollout. It counts as completed.
     pub baseline: Option<&'a str>,
     pub settings: &'a Settings,
@@ -40,6 +50,17 @@ pub struct Member<'a> {
     pub progress: Progress,
     /// True if it runs something older than the wanted revision. It then has nothing to undo, and waits for a wave.
     pub is_behind: bool,
+    /// Its workloads that are not healthy.
+    pub ailments: &'a [String],
+    pub limits: &'a [Limit],
+}
+
+/// Something that a node's update takes away from for a while, such as a disruption budget.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Limit {
+    pub name: String,
+    pub needed: usize,
+    pub left: usize,
 }
 
 /// The state of a node with respect to the wanted revision.
@@ -94,12 +115,8 @@ impl Node<'_> {
         matches!(self.member.progress, Progress::Outdated | Progress::Preparing)
     }
 
-    fn is_unfinished(&self) -> bool {
-        self.is_outdated() || self.member.progress == Progress::Starting
-    }
-
-    fn is_healthy(&self) -> bool {
-        self.member.is_online && self.member.progress == Progress::Updated
+    fn excuse(&self, what: &str) -> String {
+        format!("{}/{what}", self.member.name)
     }
 
     fn takes_part(&self) -> bool {
@@ -112,27 +129,30 @@ struct Round<'a> {
     rollout: &'a Rollout<'a>,
     nodes: &'a [Node<'a>],
     record: Record,
+    /// The stored start of the pause. Only a transition that finds the nodes healthy puts it back into the record.
+    observed_since: Option<Time>,
     wake: Option<Time>,
 }
 
 /// Decides the next step of a rollout. The caller stores the new record, and calls again if it has changed.
 pub fn plan(now: Time, rollout: &Rollout<'_>, stored: &Record) -> Decision {
-    let mut record = if stored.revision == rollout.revision {
-        stored.clone()
-    } else {
-        Record { resumed: rollout.controls.resumed.clone(), ..stored.successor(rollout.revision, now) }
-    };
+    let mut record = stored.follow(rollout, now);
     if record.completed.is_empty() && record.waves.is_empty() && record.preferred.is_empty() {
         record.completed.extend(rollout.baseline.map(str::to_owned));
     }
     let (nodes, wake) = locate(now, rollout, &record);
-    let mut round = Round { now, rollout, nodes: &nodes, record, wake };
-    if rollout.controls.resumed.is_some() && rollout.controls.resumed != round.record.resumed {
+    let observed_since = record.observed_since.take();
+    let mut round = Round { now, rollout, nodes: &nodes, record, observed_since, wake };
+    let (phase, message) = if rollout.controls.resumed.is_some() && rollout.controls.resumed != round.record.resumed {
+        // The progress of the members is that of the last attempt.
         round.resume();
-    }
-    round.record_failures();
-    let (phase, message) = round.advance();
-    let orders = if round.record.attempt == stored.attempt { round.orders() } else { vec![Order::Hold; nodes.len()] };
+        (Phase::Progressing, "resuming".to_owned())
+    } else {
+        round.record_failures();
+        advance::advance(&mut round)
+    };
+    let orders =
+        if round.record.attempt == stored.attempt { round.orders(stored) } else { vec![Order::Hold; nodes.len()] };
     Decision { orders, wake: round.wake, status: round.into_status(phase, message) }
 }
 
@@ -162,99 +182,100 @@ fn locate<'a>(now: Time, rollout: &Rollout<'a>, record: &Record) -> (Vec<Node<'a
 }
 
 impl Round<'_> {
-    /// Accepts the failures and silences so far, and starts another attempt.
+    /// Accepts what has stopped the rollout, and starts another attempt.
     fn resume(&mut self) {
-        let silent = self.nodes.iter().filter(|node| self.is_silent(node));
-        let silent: Vec<String> = silent.map(|node| node.member.name.to_owned()).collect();
+        let lost = self.nodes.iter().filter(|node| self.is_silent(node) || self.is_stranded(node));
+        let lost: Vec<String> = lost.map(|node| node.member.name.to_owned()).collect();
+        let limited = self.nodes.iter().filter(|it| it.is_outdated() && self.exceeded(it, &[].into()).is_some());
+        let limited = limited.filter(|_| lost.is_empty() && !self.is_halted());
+        let limited: Vec<String> = limited.map(|node| node.excuse(LIMITS)).collect();
         let record = &mut self.record;
-        record.excused.extend(silent);
-        record.accepted.extend(std::mem::take(&mut record.failures).into_keys());
+        record.excused.extend(lost);
+        record.accepted.extend(limited.into_iter().chain(std::mem::take(&mut record.failures).into_keys()));
         record.started.clear();
         record.attempt = record.next_attempt(self.now);
         record.resumed.clone_from(&self.rollout.controls.resumed);
         let can_give_evidence = |node: &Node<'_>| node.wave.is_some() && node.member.is_online && node.takes_part();
-        if record.is_first_wave() && !self.nodes.iter().any(can_give_evidence) {
-            record.waves.iter_mut().for_each(Vec::clear);
+        if !record.has_spread() && !self.nodes.iter().any(can_give_evidence) {
+            record.waves.clear();
         }
     }
 
-    /// Keeps every failure that was not accepted, even if its node recovers, goes offline or is deleted.
+    /// Until the revision is stable, a failure counts even if its node recovers, goes offline or is deleted.
     fn record_failures(&mut self) {
-        let is_stopped = self.is_halted() || self.is_paused();
+        let (is_stopped, is_stable) = (self.is_halted() || self.rollout.controls.paused, self.record.is_stable());
         let started = std::mem::take(&mut self.record.started);
-        let unhealthy = self.nodes.iter().filter(|node| !node.is_healthy());
+        let unhealthy = self.nodes.iter().filter(|node| !self.is_healthy(node));
         let unhealthy: BTreeSet<&str> = unhealthy.map(|node| node.member.name).collect();
         let Record { failures, accepted, excused, .. } = &mut self.record;
-        failures.retain(|name, _| !accepted.contains(name));
-        accepted.retain(|name| unhealthy.contains(name.as_str()));
         excused.retain(|name| unhealthy.contains(name.as_str()));
+        failures.retain(|name, _| !is_stable && !accepted.contains(name));
+        accepted.retain(|excuse| excuse.contains('/') || unhealthy.contains(excuse.as_str()));
         for node in self.nodes {
             let Member { name, is_online, progress, .. } = node.member;
-            let is_timed = *is_online && (node.wave.is_some() || node.is_returning);
-            match progress {
-                Progress::Failed(cause) => self.fail(node, cause),
-                Progress::Preparing if (is_stopped && !node.is_returning) || !node.is_open => {}
-                Progress::Preparing | Progress::Starting if is_timed => {
-                    let since = started.get(*name).map_or(self.now, |since| self.now.min(*since));
-                    self.record.started.insert((*name).to_owned(), since);
-                    let timeout_ms = self.rollout.settings.timeout_ms;
-                    if self.has_come(since + timeout_ms) {
-                        let step = if *progress == Progress::Starting { "become ready" } else { "get the revision" };
-                        self.fail(node, &format!("it did not {step} within {}s", timeout_ms / 1000));
-                    }
+            let (known, ailment) = (started.get(*name).copied(), self.ailment(node));
+            let may_start = known.is_some() && node.is_open && self.exceeded(node, &[].into()).is_none();
+            let step = match (progress, ailment) {
+                (Progress::Failed(cause), _) => {
+                    self.fail(node, cause);
+                    continue;
                 }
-                _ => {}
+                _ if !is_online || !(node.wave.is_some() || node.is_returning) => continue,
+                (Progress::Preparing, _) if node.is_returning || (may_start && !is_stopped) => "get the revision",
+                (Progress::Outdated | Progress::Preparing, _) if may_start => {
+                    self.record.started.insert((*name).to_owned(), UNTIMED);
+                    continue;
+                }
+                (Progress::Starting, _) => "become ready",
+                (_, Some(workload)) => &format!("get {workload} healthy"),
+                _ => continue,
+            };
+            let since = known.filter(|since| *since != UNTIMED).map_or(self.now, |since| self.now.min(since));
+            self.record.started.insert((*name).to_owned(), since);
+            let timeout_ms = self.rollout.settings.timeout_ms;
+            if self.has_come(since + timeout_ms) {
+                self.fail(node, &format!("it did not {step} within {}s", timeout_ms / 1000));
             }
         }
     }
 
     fn fail(&mut self, node: &Node<'_>, cause: &str) {
-        let name = node.member.name;
-        if self.record.failures.contains_key(name) {
-            return;
-        }
         // A node outside the waves cannot halt them.
-        if node.wave.is_none() {
-            if !self.record.is_stable() {
-                return;
-            }
-            self.record.accepted.insert(name.to_owned());
+        if !self.has_failed(node) && (node.wave.is_some() || self.record.is_stable()) {
+            let cause = if self.record.failures.len() < CAUSES_MAX { cause } else { "" };
+            self.record.failures.insert(node.member.name.to_owned(), printable(cause, CAUSE_BYTES_MAX));
         }
-        let cause = if self.record.failures.len() < CAUSES_MAX { cause } else { "" };
-        self.record.failures.insert(name.to_owned(), printable(cause, CAUSE_BYTES_MAX));
     }
 
-    fn orders(&self) -> Vec<Order> {
-        let is_halted = self.is_halted();
-        let may_begin = !(self.record.is_first_wave() && self.nodes.iter().any(|node| self.is_silent(node)));
-        let mut updating: BTreeMap<&str, usize> = BTreeMap::new();
-        for node in self.nodes.iter().filter(|it| self.is_pending(it) && it.member.progress != Progress::Outdated) {
-            *updating.entry(&node.site).or_default() += 1;
+    fn orders(&self, stored: &Record) -> Vec<Order> {
+        let (is_halted, is_stopped) = (self.is_halted(), self.rollout.controls.paused || self.is_silenced());
+        // Offline nodes have their own count, so that they neither hold up their Site nor all go down when they return.
+        let mut returning: BTreeMap<(&str, bool), usize> = BTreeMap::new();
+        let has_begun = |node: &&Node<'_>| matches!(node.member.progress, Progress::Preparing | Progress::Starting);
+        for node in self.nodes.iter().filter(|it| it.is_returning && !self.has_failed(it)).filter(has_begun) {
+            *returning.entry((&node.site, node.member.is_online)).or_default() += 1;
         }
         let orders = self.nodes.iter().map(|node| {
-            if node.is_returning {
-                return Order::Update;
-            }
-            if node.wave.is_none() || is_halted {
-                return Order::Hold;
-            }
-            if self.is_paused() || !node.is_open || !node.member.is_online {
-                return Order::Wait;
-            }
-            if node.member.progress == Progress::Outdated {
-                let count = updating.entry(&node.site).or_default();
-                if !may_begin || *count >= self.rollout.settings.nodes_per_site {
-                    return Order::Wait;
+            let Member { name, is_online, progress, .. } = node.member;
+            let may_start = || [stored, &self.record].iter().all(|record| record.started.contains_key(*name));
+            let may_update = match progress {
+                Progress::Outdated if node.is_returning => {
+                    let count = returning.entry((&node.site, *is_online)).or_default();
+                    *count += 1;
+                    *count <= self.rollout.settings.nodes_per_site
                 }
-                *count += 1;
-            }
-            Order::Update
+                _ if node.is_returning => true,
+                _ if node.wave.is_none() || is_halted => return Order::Hold,
+                Progress::Outdated | Progress::Preparing => !is_stopped && may_start(),
+                _ => *is_online && !self.rollout.controls.paused,
+            };
+            if may_update { Order::Update } else { Order::Wait }
         });
         orders.collect()
     }
 
     fn into_status(self, phase: Phase, message: String) -> Status {
-        let wave = self.record.waves.iter().filter(|wave| !wave.is_empty()).count();
+        let wave = self.record.waves.len();
         let mut status = Status { phase, message, wave, failed: self.record.failures.len(), ..Status::default() };
         for node in self.nodes.iter().filter(|node| node.member.progress != Progress::Exempt) {
             status.nodes += 1;
@@ -280,13 +301,39 @@ impl Round<'_> {
         self.record.failures.iter().filter(|(name, _)| !self.record.accepted.contains(*name))
     }
 
-    fn is_halted(&self) -> bool {
-        let has_spread = self.record.is_stable() || self.record.waves.get(1).is_some_and(|wave| !wave.is_empty());
-        self.unaccepted_failures().count() > if has_spread { self.rollout.settings.max_failures } else { 0 }
+    /// Returns the number of failed or silent nodes that do not stop the rollout.
+    fn tolerated(&self) -> usize {
+        if self.record.has_spread() { self.rollout.settings.max_failures } else { 0 }
     }
 
-    fn is_paused(&self) -> bool {
-        self.rollout.controls.paused
+    fn is_halted(&self) -> bool {
+        self.unaccepted_failures().count() > self.tolerated()
+    }
+
+    fn is_silenced(&self) -> bool {
+        let silent = self.nodes.iter().filter(|node| self.is_silent(node) && !self.has_failed(node));
+        silent.count() + self.unaccepted_failures().count() > self.tolerated()
+    }
+
+    /// Returns a workload that has stopped working on an updated node of this rollout.
+    fn ailment<'n>(&self, node: &Node<'n>) -> Option<&'n String> {
+        let mut all = node.member.ailments.iter().filter(|_| node.wave.is_some() && node.member.is_online);
+        all.find(|it| node.member.progress == Progress::Updated && !self.record.accepted.contains(&node.excuse(it)))
+    }
+
+    fn is_healthy(&self, node: &Node<'_>) -> bool {
+        node.member.is_online && node.member.progress == Progress::Updated && self.ailment(node).is_none()
+    }
+
+    fn is_evidence(&self, node: &Node<'_>) -> bool {
+        node.wave.is_some() && self.is_healthy(node) && !self.has_failed(node)
+    }
+
+    /// Returns a limit that has no room for a node's update, beside what others have `used`.
+    fn exceeded<'n>(&self, node: &Node<'n>, used: &BTreeMap<&str, usize>) -> Option<&'n Limit> {
+        let mut limits = node.member.limits.iter();
+        let limit = limits.find(|limit| used.get(&*limit.name).unwrap_or(&0) + limit.needed > limit.left);
+        limit.filter(|_| !self.record.accepted.contains(&node.excuse(LIMITS)))
     }
 
     fn has_failed(&self, node: &Node<'_>) -> bool {
@@ -295,7 +342,8 @@ impl Round<'_> {
 
     /// Returns whether an online node has yet to update or fail.
     fn is_pending(&self, node: &Node<'_>) -> bool {
-        node.member.is_online && node.is_unfinished() && !self.has_failed(node)
+        let is_unfinished = node.is_outdated() || node.member.progress == Progress::Starting;
+        node.member.is_online && (is_unfinished || self.ailment(node).is_some()) && !self.has_failed(node)
     }
 
     /// Returns whether a node went offline after it started the revision, which may be the cause.
@@ -304,5 +352,12 @@ impl Round<'_> {
             && !node.member.is_online
             && matches!(node.member.progress, Progress::Starting | Progress::Updated)
             && !self.record.excused.contains(node.member.name)
+    }
+
+    /// Returns whether an undo has not reached an offline node.
+    fn is_stranded(&self, node: &Node<'_>) -> bool {
+        let Member { name, is_online, progress, .. } = node.member;
+        let is_unfinished = node.is_outdated() || *progress == Progress::Starting;
+        node.is_returning && !is_online && is_unfinished && !self.record.excused.contains(*name)
     }
 }

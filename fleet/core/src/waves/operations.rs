@@ -1,8 +1,10 @@
 //! Pause, resume, approve and undo, as changes to an AgentUpdate or a DaemonSet.
 
 use dhow_api::{Tree, meta};
+use dhow_types::Time;
+use serde_json::json;
 
-use super::{APPROVED, PAUSED, Phase, RESUMED, Status};
+use super::{APPROVED, PAUSED, Phase, RECORD_CONDITION, RESTORED, RESUMED, Status, UNDONE};
 
 /// An administrator's intervention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +47,9 @@ pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Resul
     match operation {
         Operation::Pause if phase == Phase::Undoing => return Err(OperationError::Undoing),
         Operation::Pause => meta::set_annotation(&mut changed, PAUSED, "true"),
-        Operation::Resume if meta::annotation(object, PAUSED) == Some("true") => remove(&mut changed, PAUSED),
+        Operation::Resume if meta::annotation(object, PAUSED) == Some("true") => {
+            remove(&mut changed, &[PAUSED, RESTORED])
+        }
         _ if !is_current => return Err(OperationError::Outdated),
         Operation::Resume if failed > 0 || matches!(phase, Phase::Halted | Phase::Blocked) => {
             meta::set_annotation(&mut changed, RESUMED, &record.attempt.to_string());
@@ -60,11 +64,29 @@ pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Resul
             } else {
                 meta::set(&mut changed, "spec.version", target);
             }
-            remove(&mut changed, APPROVED);
-            remove(&mut changed, PAUSED);
+            meta::set_annotation(&mut changed, UNDONE, &record.attempt.to_string());
+            remove(&mut changed, &[APPROVED, PAUSED, RESTORED]);
         }
     }
     Ok(changed)
+}
+
+/// Returns an AgentUpdate or a DaemonSet after a restore: paused, and without the evidence of the past. `None` if it has
+/// no rollout that could spread. A restored DaemonSet has its Pods, but agents may have left the restored version.
+pub fn restored(object: &Tree, now: Time) -> Option<Tree> {
+    let (mut changed, status) = (object.clone(), Status::of(object));
+    if meta::at(object, "spec.template").is_none() {
+        status.inspect(|status| meta::set(&mut changed, "status.record", json!(status.record.restored(now))));
+    } else {
+        let mut status = status.filter(|status| status.phase != Phase::Complete)?;
+        // Nodes outside the waves need a stable template.
+        status.record = super::Record { completed: status.record.completed.clone(), ..status.record.restored(now) };
+        let conditions = meta::at_mut(&mut changed, "status.conditions")?.as_array_mut()?;
+        conditions.iter_mut().find(|it| it["type"] == RECORD_CONDITION)?["message"] = json!(status).to_string().into();
+    }
+    remove(&mut changed, &[APPROVED, UNDONE]);
+    [PAUSED, RESTORED].into_iter().for_each(|key| meta::set_annotation(&mut changed, key, "true"));
+    Some(changed)
 }
 
 fn template(set: &Tree, hash: &str, revisions: &[Tree]) -> Option<Tree> {
@@ -77,8 +99,8 @@ fn template(set: &Tree, hash: &str, revisions: &[Tree]) -> Option<Tree> {
     Some(template)
 }
 
-fn remove(object: &mut Tree, annotation: &str) {
+fn remove(object: &mut Tree, keys: &[&str]) {
     if let Some(Tree::Object(annotations)) = meta::at_mut(object, "metadata.annotations") {
-        annotations.retain(|key, _| key != annotation);
+        annotations.retain(|key, _| !keys.contains(&key.as_str()));
     }
 }

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use dhow_types::Time;
 use serde::{Deserialize, Serialize};
 
-use super::Member;
+use super::{Member, Rollout};
 
 /// A record of another format is ignored, so its rollout starts again with the first wave.
 pub(super) const FORMAT: u32 = 1;
-/// Completed revisions that are remembered, as many as Helm keeps. A return to an older one goes in waves.
+/// Completed revisions that are remembered, as many as Helm keeps.
 const COMPLETED_MAX: usize = 10;
 
 /// The state of a rollout that cannot be derived from its nodes.
@@ -19,6 +19,9 @@ pub struct Record {
     pub format: u32,
     /// The wanted version, or the hash of the wanted Pod template.
     pub revision: String,
+    /// See [`Rollout::scope`]. Records of 0.4 have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
     /// Changes with each revision and each resumption. It is a time, so that a recreated object repeats none.
     pub attempt: u64,
     /// The revisions that passed all waves, oldest first.
@@ -27,25 +30,25 @@ pub struct Record {
     /// True until every node has returned to a completed revision.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub undoing: bool,
-    /// The Sites of each wave. All but the last have passed; the last is empty until a Site can begin.
+    /// The Sites of each wave that has begun.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub waves: Vec<Vec<String>>,
     /// The first wave of an abandoned revision. These Sites may be broken, so they get the next one first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preferred: Vec<String>,
-    /// The start of the pause after the current wave.
+    /// Since when the nodes that have the revision are healthy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_since: Option<Time>,
-    /// The time at which each updating node began.
+    /// The nodes that have passed the gate and are not healthy yet, with the time at which each began.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub started: BTreeMap<String, Time>,
     /// The failed nodes, with the causes of the first few.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<String, String>,
-    /// The nodes whose failure does not halt the rollout.
+    /// What does not stop the rollout: the failure of a node, and as `NODE/WHAT`, its workloads or limits.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted: BTreeSet<String>,
-    /// The nodes whose silence does not block it.
+    /// The nodes whose silence does not stop it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub excused: BTreeSet<String>,
     /// The last value of [`RESUMED`](super::RESUMED) that was seen.
@@ -59,8 +62,12 @@ impl Record {
         self.completed.last().map(String::as_str)
     }
 
-    /// Returns the revision to which an undo returns.
+    /// Returns the revision to which an undo returns. If the stable one is replacing an abandoned one in waves, an
+    /// undo only hastens that.
     pub fn undo_target(&self) -> Option<&str> {
+        if self.is_stable() && !self.preferred.is_empty() {
+            return self.stable();
+        }
         self.completed.iter().rev().find(|revision| **revision != self.revision).map(String::as_str)
     }
 
@@ -74,28 +81,58 @@ impl Record {
         self.undoing && !member.is_behind
     }
 
-    pub(super) fn is_stable(&self) -> bool {
+    pub fn is_stable(&self) -> bool {
         self.stable() == Some(self.revision.as_str())
     }
 
-    pub(super) fn is_first_wave(&self) -> bool {
-        !self.is_stable() && self.waves.len() <= 1
+    /// Returns whether the revision has left the first wave.
+    pub fn has_spread(&self) -> bool {
+        self.is_stable() || self.waves.len() > 1
     }
 
-    /// Returns the record with which the rollout of another revision begins.
-    pub(super) fn successor(&self, revision: &str, now: Time) -> Self {
+    /// Returns the record for the wanted rollout: this one, or a new one.
+    pub(super) fn follow(&self, Rollout { revision, scope, controls, .. }: &Rollout<'_>, now: Time) -> Self {
         let earlier = self.completed.iter().position(|completed| completed == revision);
-        let first = self.waves.first().filter(|wave| !wave.is_empty() && !self.is_stable());
+        // The request names the attempt that it undoes, so it counts once.
+        let undone = earlier.filter(|_| controls.undone == Some(self.attempt.to_string()));
+        let is_rescoped = self.scope.as_ref().is_some_and(|known| known != scope);
+        let mut next = self.clone();
+        next.waves.retain(|wave| !wave.is_empty());
+        if self.revision != *revision || is_rescoped || undone.is_some() {
+            next = next.successor(now);
+            (next.revision, next.resumed) = ((*revision).to_owned(), controls.resumed.clone());
+            if let Some(index) = undone {
+                // An undone revision has to pass the waves again.
+                next.completed.truncate(index + 1);
+                (next.undoing, next.preferred) = (true, Vec::new());
+            } else if is_rescoped || !next.is_stable() {
+                next.completed.retain(|completed| completed != revision);
+            }
+        }
+        Self { scope: Some((*scope).to_owned()), ..next }
+    }
+
+    /// Returns a record without evidence, in which the same revision begins again.
+    fn successor(&self, now: Time) -> Self {
+        let first = self.waves.first().filter(|_| !self.is_stable());
         Self {
             format: FORMAT,
-            revision: revision.to_owned(),
+            revision: self.revision.clone(),
+            scope: self.scope.clone(),
             attempt: self.next_attempt(now),
-            // An undone revision has to pass the waves again.
-            completed: self.completed[..earlier.map_or(self.completed.len(), |index| index + 1)].to_vec(),
-            undoing: earlier.is_some(),
-            preferred: if earlier.is_some() { Vec::new() } else { first.unwrap_or(&self.preferred).clone() },
+            completed: self.completed.clone(),
+            preferred: first.unwrap_or(&self.preferred).clone(),
+            resumed: self.resumed.clone(),
             ..Self::default()
         }
+    }
+
+    /// Returns the record after a restore, in which the revision has to pass the waves again.
+    #[must_use]
+    pub fn restored(&self, now: Time) -> Self {
+        let mut next = self.successor(now);
+        next.completed.retain(|completed| *completed != self.revision);
+        next
     }
 
     pub(super) fn next_attempt(&self, now: Time) -> u64 {
@@ -108,10 +145,9 @@ impl Record {
             self.completed.push(self.revision.clone());
             self.completed.drain(..self.completed.len().saturating_sub(COMPLETED_MAX));
         }
-        self.accepted.extend(self.failures.keys().cloned());
+        self.accepted.retain(|excuse| !excuse.contains('/'));
         self.observed_since = None;
         self.waves.clear();
         self.preferred.clear();
-        self.excused.clear();
     }
 }

@@ -13,6 +13,12 @@ pub const PAUSED: &str = "dhow.dev/rollout-paused";
 pub const APPROVED: &str = "dhow.dev/rollout-approved";
 /// The annotation whose every new value continues a rollout without its failed and silent nodes.
 pub const RESUMED: &str = "dhow.dev/rollout-resumed";
+/// The annotation that makes a change an undo. Its value is the attempt of the rollout that is undone.
+pub const UNDONE: &str = "dhow.dev/rollout-undone";
+/// The annotation that gives a restore as the reason of a pause.
+pub const RESTORED: &str = "dhow.dev/rollout-restored";
+/// The annotation with the agent version that may write formats which earlier versions cannot read.
+pub const FINALIZED: &str = "dhow.dev/rollout-finalized";
 
 /// Each node is compared with every name of the first wave.
 const FIRST_SITES_MAX: usize = 100;
@@ -26,14 +32,15 @@ const CONTROL_BYTES_MAX: usize = 63;
 type Setter = fn(&mut Settings, &str) -> Result<(), String>;
 
 /// Each setting's field in an AgentUpdate, the suffix of its annotation, and its parser.
-const FIELDS: [(&str, &str, Setter); 7] = [
-    ("firstSites", "-first-sites", |to, text| sites(text).map(|value| to.first_sites = value)),
-    ("firstSize", "-first-size", |to, text| count(text, 1..=COUNT_MAX).map(|value| to.first_size = value)),
-    ("batchSize", "-batch-size", |to, text| count(text, 1..=COUNT_MAX).map(|value| to.batch_size = value)),
-    ("maxFailures", "-max-failures", |to, text| count(text, 0..=COUNT_MAX).map(|value| to.max_failures = value)),
-    ("pause", "-pause", |to, text| duration_ms(text, 0).map(|value| to.pause_ms = value)),
-    ("timeout", "-timeout", |to, text| duration_ms(text, 1).map(|value| to.timeout_ms = value)),
-    ("approval", "-approval", |to, text| flag(text).map(|value| to.approval = value)),
+const FIELDS: [(&str, &str, Setter); 8] = [
+    ("waves.firstSites", "-first-sites", |to, text| sites(text).map(|value| to.first_sites = value)),
+    ("waves.firstSize", "-first-size", |to, text| count(text, 1..=COUNT_MAX).map(|value| to.first_size = value)),
+    ("waves.batchSize", "-batch-size", |to, text| count(text, 1..=COUNT_MAX).map(|value| to.batch_size = value)),
+    ("waves.maxFailures", "-max-failures", |to, text| count(text, 0..=COUNT_MAX).map(|value| to.max_failures = value)),
+    ("waves.pause", "-pause", |to, text| duration_ms(text, 0).map(|value| to.pause_ms = value)),
+    ("waves.timeout", "-timeout", |to, text| duration_ms(text, 1).map(|value| to.timeout_ms = value)),
+    ("waves.approval", "-approval", |to, text| flag(text).map(|value| to.approval = value)),
+    ("nodesPerSite", "-nodes-per-site", |to, text| count(text, 1..=COUNT_MAX).map(|value| to.nodes_per_site = value)),
 ];
 
 /// The size and pace of the waves.
@@ -74,8 +81,7 @@ impl Settings {
     /// Reads the annotations of a DaemonSet. Returns `None` if it does not ask for waves.
     pub fn of_daemon_set(set: &Tree, faults: &mut Faults) -> Option<Self> {
         let switch = meta::annotation(set, ENABLED);
-        // The DaemonSet's own update strategy sets the pace within a wave.
-        let mut settings = Self { nodes_per_site: usize::MAX, ..Self::default() };
+        let mut settings = Self::default();
         let mut is_on = false;
         for (key, text) in meta::annotations(set) {
             let Some(suffix) = key.strip_prefix(ENABLED) else { continue };
@@ -101,9 +107,7 @@ impl Settings {
 
     pub(super) fn of_agent_update(update: &Tree, faults: &mut Faults) -> Self {
         let mut settings = Self::default();
-        let per_site: Setter = |to, text| count(text, 1..=COUNT_MAX).map(|value| to.nodes_per_site = value);
-        let fields = FIELDS.into_iter().map(|(field, _, setter)| (format!("spec.waves.{field}"), setter));
-        for (path, setter) in fields.chain([("spec.nodesPerSite".to_owned(), per_site)]) {
+        for (path, setter) in FIELDS.map(|(field, _, setter)| (format!("spec.{field}"), setter)) {
             if let Some(value) = meta::at(update, &path).filter(|value| !value.is_null())
                 && let Err(why) = setter(&mut settings, &as_annotation(value))
             {
@@ -120,6 +124,9 @@ pub struct Controls {
     pub paused: bool,
     pub approved: Option<String>,
     pub resumed: Option<String>,
+    pub undone: Option<String>,
+    pub finalized: Option<String>,
+    pub is_restored: bool,
 }
 
 impl Controls {
@@ -127,7 +134,7 @@ impl Controls {
     pub fn of(object: &Tree, faults: &mut Faults) -> Self {
         let paused = meta::annotation(object, PAUSED).unwrap_or("false");
         faults.extend(flag(paused).err().map(|why| annotation_fault(PAUSED, paused, why)));
-        let [approved, resumed] = [APPROVED, RESUMED].map(|key| {
+        let [approved, resumed, undone, finalized] = [APPROVED, RESUMED, UNDONE, FINALIZED].map(|key| {
             let text = meta::annotation(object, key)?;
             if text.len() > CONTROL_BYTES_MAX {
                 faults.push(Fault::too_long(format!("metadata.annotations[{key}]"), CONTROL_BYTES_MAX));
@@ -139,7 +146,8 @@ impl Controls {
             let why = "must be the approved version or revision, which the rollout's status names";
             faults.push(annotation_fault(APPROVED, "true", why.to_owned()));
         }
-        Self { paused: paused != "false", approved, resumed }
+        let is_restored = meta::annotation(object, RESTORED).is_some();
+        Self { paused: paused != "false", approved, resumed, undone, finalized, is_restored }
     }
 }
 

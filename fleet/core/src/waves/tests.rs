@@ -13,6 +13,8 @@ use super::*;
 struct Fleet {
     now: Time,
     revision: &'static str,
+    scope: &'static str,
+    leader_since: Time,
     settings: Settings,
     controls: Controls,
     members: Vec<Member<'static>>,
@@ -33,11 +35,15 @@ impl Fleet {
                 heard: Time::default(),
                 progress: Progress::Outdated,
                 is_behind: false,
+                ailments: &[],
+                limits: &[],
             }
         };
         Self {
             now: Time::parse("2026-01-01T00:00:00Z").unwrap(),
             revision: "v2",
+            scope: "",
+            leader_since: Time::default(),
             settings: Settings { batch_size: 2, nodes_per_site: 2, ..Settings::default() },
             controls: Controls::default(),
             members: ["x1", "a1", "a2", "b1", "c1", "z1"].map(member).into(),
@@ -52,6 +58,10 @@ impl Fleet {
         match verb {
             "minutes" => self.now = self.now + value.parse::<u64>().unwrap() * 60_000,
             "want" => self.revision = value,
+            "undo" => (self.revision, self.controls.undone) = (value, Some(self.record.attempt.to_string())),
+            "select" => self.scope = value,
+            "leader" => self.leader_since = self.now,
+            "restore" => (self.record, self.controls.paused) = (self.record.restored(self.now), true),
             "first" => self.settings.first_sites = value.split(',').map(str::to_owned).collect(),
             "tolerate" => self.settings.max_failures = 1,
             "serial" => self.settings.nodes_per_site = 1,
@@ -70,6 +80,12 @@ impl Fleet {
                     match verb {
                         "off" | "on" => member.is_online = verb == "on",
                         "behind" => member.is_behind = true,
+                        "ail" => member.ailments = vec!["till".to_owned()].leak(),
+                        "heal" => member.ailments = &[],
+                        "budget0" | "budget1" => {
+                            let left = usize::from(verb == "budget1");
+                            member.limits = vec![Limit { name: "budget".to_owned(), needed: 1, left }].leak();
+                        }
                         "old" => member.progress = Progress::Outdated,
                         "fetch" => member.progress = Progress::Preparing,
                         "start" => member.progress = Progress::Starting,
@@ -88,7 +104,9 @@ impl Fleet {
         self.members.iter_mut().filter(|it| it.is_online && it.name != self.mute).for_each(|it| it.heard = self.now);
         let windows = &self.windows.iter().map(|(site, window)| (*site, window)).collect();
         let (settings, controls, members) = (&self.settings, &self.controls, &self.members);
-        let rollout = Rollout { revision: self.revision, baseline: Some("v1"), settings, controls, members, windows };
+        let Self { revision, scope, leader_since, .. } = *self;
+        let rollout =
+            Rollout { revision, scope, leader_since, baseline: Some("v1"), settings, controls, members, windows };
         for _ in 0..5 {
             let Decision { status, orders, wake } = plan(self.now, &rollout, &self.record);
             assert!(wake.is_none_or(|wake| wake > self.now));

@@ -166,6 +166,8 @@ pub(crate) struct Registration {
     pub(crate) ready: watch::Sender<bool>,
     /// Whether the API refuses to know this node.
     pub(crate) refused: watch::Sender<bool>,
+    /// Whether the last heartbeat has succeeded.
+    pub(crate) heard: watch::Sender<bool>,
     pub(crate) site: Site,
     pub(crate) disconnection: LastDisconnection,
     pub(crate) faults: Faults,
@@ -174,6 +176,7 @@ pub(crate) struct Registration {
 impl Registration {
     /// Tells whether the API knows this node by its certificate.
     fn note(&self, result: Result<(), &ClientError>) {
+        self.heard.send_replace(result.is_ok());
         let refused = result.is_err_and(|err| err.is(401) || err.is(403));
         self.refused.send_if_modified(|known| std::mem::replace(known, refused) != refused);
     }

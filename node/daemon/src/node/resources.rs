@@ -78,12 +78,7 @@ pub(super) struct ControlPlane {
 impl ControlPlane {
     /// Creates the list of control nodes and the API client that uses it.
     pub(super) fn new(config: &Config, layout: &Layout) -> Result<Self, NodeError> {
-        let joined = JoinedServer { url: config.client.server.clone(), quic: config.control_quic.clone() };
-        let nodes = ControlNodes::new(config.name.clone(), joined, &layout.servers());
-        let client = Client::new(config.client.clone())?;
-        // Before any of them has been reached: the one that the node joined through may be gone.
-        client.set_servers(&nodes.urls())?;
-        client.require_generation(server_choice::saved_generation(&layout.generation()));
+        let (client, nodes) = api_client(config, layout)?;
         Ok(Self {
             feed: Feed::new(client.clone()),
             client,
@@ -94,6 +89,17 @@ impl ControlPlane {
             trusted: watch::Sender::new(config.ca_pem.clone()),
         })
     }
+}
+
+/// Returns a client of all control nodes that the last start knew.
+pub(crate) fn api_client(config: &Config, layout: &Layout) -> Result<(Client, ControlNodes), NodeError> {
+    let joined = JoinedServer { url: config.client.server.clone(), quic: config.control_quic.clone() };
+    let nodes = ControlNodes::new(config.name.clone(), joined, &layout.servers());
+    let client = Client::new(config.client.clone())?;
+    // Before any of them has been reached: the one that the node joined through may be gone.
+    client.set_servers(&nodes.urls())?;
+    client.require_generation(server_choice::saved_generation(&layout.generation()));
+    Ok((client, nodes))
 }
 
 /// The Pod network and the links to other nodes.

@@ -97,7 +97,7 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let quic = node.follow_address(move_ports);
     let registration = node.registration(&pods, &feeder.derived, &ingress, quic, refused);
     let ready = registration.ready.subscribe();
-    if let Some(updater) = node.updater(&pods, &feeder.derived, ready.clone()) {
+    if let Some(updater) = node.updater(&pods, &feeder.derived, &registration) {
         node.tasks.pods.spawn("updates", updater.run(node.tasks.pods.stop_token()));
     }
     node.serve_ingress(ingress, node_ports.as_ref());

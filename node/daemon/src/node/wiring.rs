@@ -44,7 +44,7 @@ use crate::storage::Storage;
 use crate::storage::usage::Reported;
 use crate::update::Updates;
 use crate::update::driver::Driver;
-use crate::update::prepare::Preparation;
+use crate::update::prepare::{Keyring, Preparation};
 use crate::update::versions::Versions;
 use crate::volumes::features;
 use crate::volumes::host_path::HostPaths;
@@ -298,12 +298,13 @@ impl StartUp {
         })
     }
 
-    pub(super) fn updater(&self, pods: &Pods, derived: &Derived, ready: watch::Receiver<bool>) -> Option<Driver> {
+    pub(super) fn updater(&self, pods: &Pods, derived: &Derived, registration: &Registration) -> Option<Driver> {
         let Updates::On(link, variant, keys) = &self.updates else { return None };
+        let versions = Versions::new(&self.config.data_dir);
         let preparation = Preparation {
-            versions: Versions::new(&self.config.data_dir),
+            keys: Arc::new(Keyring::open(&versions, keys).into()),
+            versions,
             variant: *variant,
-            keys: keys.clone(),
             thresholds: self.config.eviction.clone(),
             client: self.control.client.clone(),
             store: pods.containers.images.store().clone(),
@@ -315,7 +316,8 @@ impl StartUp {
             preparation,
             node: self.config.name.clone(),
             annotations: derived.annotations.subscribe(),
-            ready,
+            ready: registration.ready.subscribe(),
+            heard: registration.heard.subscribe(),
             links: self.control.nodes.links(),
             census: pods.census.clone(),
         })
@@ -347,6 +349,7 @@ impl StartUp {
             links: self.control.nodes.links(),
             host_ports: ingress.host_ports.subscribe(),
             ready: watch::Sender::new(false),
+            heard: watch::Sender::new(false),
             refused,
             counters: self.counters.clone(),
             site: self.control.site.clone(),

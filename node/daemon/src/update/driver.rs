@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use dhow_api::Tree;
 use dhow_client::{Method, resource_path};
+use dhow_fleet::update::Message;
+use dhow_fleet::update::starter::CONTACT_EVERY_MS;
 use dhow_fleet::update::updater::{Asked, Contact, In, Out, Updater};
 use dhow_fleet::{REPORT_ANNOTATION, REQUEST_ANNOTATION, RESTART_ANNOTATION};
 use dhow_tasks::{BoxFuture, Stop};
@@ -13,12 +15,15 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::prepare::Preparation;
-use super::{StarterLink, to_json};
+use super::{StarterLink, contact, to_json};
 use crate::cluster::register::ONLY_METADATA;
 use crate::pod_census::PodCensus;
 
 /// The timeout of a report. One with log lines and its response take 10 s at 9 kbit/s.
 const SYNC_MAX: Duration = Duration::from_secs(20);
+
+/// The digits of a key's fingerprint in a report.
+const KEY_DIGITS: usize = 16;
 
 type Work<'a> = Option<BoxFuture<'a, In>>;
 
@@ -29,13 +34,26 @@ pub(crate) struct Driver {
     /// The annotations of the Node; `None` until a control node has sent them.
     pub(crate) annotations: watch::Receiver<Option<Tree>>,
     pub(crate) ready: watch::Receiver<bool>,
+    pub(crate) heard: watch::Receiver<bool>,
     pub(crate) links: watch::Receiver<usize>,
     pub(crate) census: Arc<PodCensus>,
 }
 
 impl Driver {
     pub(crate) async fn run(self, stop: Stop) {
-        stop.or(self.follow()).await;
+        stop.or(futures_util::future::join(self.follow(), self.report_contact())).await;
+    }
+
+    /// Tells the starter that the cluster can reach this version. That costs no request while heartbeats succeed.
+    async fn report_contact(&self) {
+        while self.link.protocol() > 1 {
+            let beats = *self.heard.borrow() && *self.links.borrow() > 0;
+            let is_watching = self.annotations.borrow().is_some();
+            if is_watching && (beats || contact::reaches(&self.preparation.client, &self.node).await) {
+                self.link.send(Message::Contact);
+            }
+            tokio::time::sleep(Duration::from_millis(CONTACT_EVERY_MS)).await;
+        }
     }
 
     async fn follow(&self) {
@@ -56,7 +74,15 @@ impl Driver {
                         let status = updater.status().clone();
                         preparing = Some(Box::pin(async { In::Prepared(self.preparation.run(request, status).await) }));
                     }
-                    Out::Sync(report) => {
+                    Out::Sync(mut report) => {
+                        report.keys = self
+                            .preparation
+                            .keys
+                            .lock()
+                            .trusted
+                            .keys()
+                            .map(|key| key[..KEY_DIGITS].to_owned())
+                            .collect();
                         let report = to_json(&report);
                         if report != written {
                             tracing::info!(%report, "the state of updates changed");

@@ -56,6 +56,11 @@ impl StarterLink {
         while !status.borrow_and_update().stop && status.changed().await.is_ok() {}
     }
 
+    /// Returns the level of the starter's protocol.
+    pub fn protocol(&self) -> u32 {
+        self.status.borrow().protocol
+    }
+
     pub(super) fn send(&self, message: Message) {
         self.outbox.messages.lock().push(message);
         self.outbox.filled.notify_one();

@@ -9,11 +9,13 @@ use std::time::Duration;
 use dhow_agent::eviction::{Signal, Thresholds};
 use dhow_client::Client;
 use dhow_engine::Engine;
+use dhow_fleet::update::keys::{KeySet, Keys};
 use dhow_fleet::update::{Binary, Description, Problem, Status};
 use dhow_fleet::{Reason, Request, Version};
 use dhow_image::Store;
-use dhow_image::release::{self, Build, ReleaseError, ReleaseKey, Variant};
+use dhow_image::release::{self, Build, Fetched, ReleaseError, ReleaseKey, Variant};
 use dhow_types::Chain;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::child::{Child, Event};
@@ -25,10 +27,41 @@ use crate::sandbox::Sandboxes;
 /// The time in which a binary must describe itself, or a control node must show that it is reachable.
 const RESPONSE_MAX: Duration = Duration::from_secs(30);
 
+/// The keys that may sign a release.
+pub(crate) struct Keyring {
+    stored: Keys,
+    pub(super) trusted: KeySet,
+}
+
+impl Keyring {
+    /// Applies the stored changes to the keys of the flags. Blocks.
+    pub(crate) fn open(versions: &Versions, given: &[ReleaseKey]) -> Self {
+        let stored = versions.load_keys();
+        let trusted = stored.as_ref().map(|stored| stored.trusted(key_set(given))).unwrap_or_default();
+        Self { stored: stored.unwrap_or_default(), trusted }
+    }
+
+    /// Stores the keys that a release introduces, and then uses them. Blocks.
+    fn rotate(this: &Mutex<Self>, versions: &Versions, fetched: &Fetched) -> io::Result<()> {
+        let mut stored = this.lock().stored.clone();
+        stored.rotate(key_set(&fetched.signers).into_keys(), key_set(&fetched.successors));
+        if stored != this.lock().stored {
+            versions.save_keys(&stored)?;
+            let mut this = this.lock();
+            *this = Self { trusted: stored.trusted(this.trusted.clone()), stored };
+        }
+        Ok(())
+    }
+}
+
+fn key_set(keys: &[ReleaseKey]) -> KeySet {
+    keys.iter().map(|key| (key.fingerprint.clone(), key.pem.clone())).collect()
+}
+
 pub(crate) struct Preparation {
     pub(crate) versions: Versions,
     pub(crate) variant: Variant,
-    pub(crate) keys: Vec<ReleaseKey>,
+    pub(crate) keys: Arc<Mutex<Keyring>>,
     pub(crate) thresholds: Thresholds,
     pub(crate) client: Client,
     pub(crate) store: Store,
@@ -73,12 +106,18 @@ impl Preparation {
         }
         self.check_room()?;
         let build = Build { version: version.to_string(), variant: self.variant, architecture: ARCH.to_owned() };
-        let fetched =
-            release::fetch(&self.store, &self.client, &self.keys, &build, &self.versions.binary(version)).await;
-        let sha256 =
-            fetched.map_err(|err| Problem { reason: reason_of(&err), message: Chain(&err).to_string() })?.sha256;
-        let (versions, version, checksum) = (self.versions.clone(), version.clone(), sha256.clone());
-        on_disk(Box::new(move || versions.mark_verified(&version, &checksum).map(|()| None))).await?;
+        let keys: Vec<ReleaseKey> =
+            self.keys.lock().trusted.values().filter_map(|pem| ReleaseKey::from_pem(pem.as_bytes()).ok()).collect();
+        let fetched = release::fetch(&self.store, &self.client, &keys, &build, &self.versions.binary(version)).await;
+        let fetched = fetched.map_err(|err| Problem { reason: reason_of(&err), message: Chain(&err).to_string() })?;
+        let (versions, version, keys, sha256) =
+            (self.versions.clone(), version.clone(), self.keys.clone(), fetched.sha256.clone());
+        on_disk(Box::new(move || {
+            versions.mark_verified(&version, &fetched.sha256)?;
+            // Without the mark, a retry would need a signature by the keys that this retires.
+            Keyring::rotate(&keys, &versions, &fetched).inspect_err(|_| versions.remove(&version)).map(|()| None)
+        }))
+        .await?;
         Ok(sha256)
     }
 

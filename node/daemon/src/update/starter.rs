@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::child::{Child, Event};
 use super::versions::Versions;
-use super::{STARTER_ENV, own_binary, to_json};
+use super::{PROBE_ENV, STARTER_ENV, own_binary, to_json};
 
 /// The longest step of the starter's clock. Time in which the starter itself was frozen or blocked must not count
 /// against its agent.
@@ -56,7 +56,7 @@ fn lock(versions: &Versions) -> io::Result<Option<Lock>> {
 }
 
 async fn supervise(mut starter: Starter, versions: &Versions) -> io::Result<Option<u8>> {
-    let (mut child, mut signals) = (None::<Child>, None);
+    let (mut child, mut probe, mut signals) = (None::<Child>, None::<Child>, None);
     let (mut now, mut uptime, mut read_at) = (Time::default(), Duration::ZERO, Instant::now());
     let mut out = Vec::new();
     loop {
@@ -85,6 +85,7 @@ async fn supervise(mut starter: Starter, versions: &Versions) -> io::Result<Opti
                         starter.handle(now, In::Exited { code: CANNOT_RUN, log: err.to_string() }, &mut out);
                     }
                 },
+                Out::Probe(binary) => probe = Child::spawn(&program(versions, binary.as_ref()), PROBE_ENV).ok(),
                 Out::Send(status) => child.iter_mut().for_each(|child| child.channel.send(&to_json(&status))),
                 Out::Kill => {
                     tracing::warn!("killing the agent, which does not respond");
@@ -109,19 +110,28 @@ async fn supervise(mut starter: Starter, versions: &Versions) -> io::Result<Opti
             _ = interrupt.recv() => Some(forward(child.as_ref(), Signal::INT)),
             () = tokio::time::sleep(wait) => None,
             Some(input) = next(&mut child) => Some(input),
+            Some(input) = next(&mut probe) => matches!(input, In::Exited { code: 0, .. }).then_some(In::Reached),
         };
         uptime += std::mem::replace(&mut read_at, Instant::now()).elapsed().min(TICK);
         now = Time::from_ms(i64::try_from(uptime.as_millis()).unwrap_or(i64::MAX));
         if let Some(input) = input {
+            if matches!(input, In::Exited { .. }) {
+                probe = None;
+                // As process 1 of a container, the starter inherits its agents' children.
+                while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {}
+            }
             starter.handle(now, input, &mut out);
         }
     }
 }
 
-fn start(versions: &Versions, binary: Option<&Binary>, status: &Status) -> io::Result<Child> {
+fn program(versions: &Versions, binary: Option<&Binary>) -> PathBuf {
     // This link leads to the starter's own version even after a package has replaced the file.
-    let program = binary.map_or_else(|| PathBuf::from("/proc/self/exe"), |binary| versions.binary(&binary.version));
-    let mut child = Child::spawn(&program, STARTER_ENV)?;
+    binary.map_or_else(|| PathBuf::from("/proc/self/exe"), |binary| versions.binary(&binary.version))
+}
+
+fn start(versions: &Versions, binary: Option<&Binary>, status: &Status) -> io::Result<Child> {
+    let mut child = Child::spawn(&program(versions, binary), STARTER_ENV)?;
     child.channel.send(&to_json(status));
     Ok(child)
 }
@@ -145,8 +155,6 @@ async fn next(child: &mut Option<Child>) -> Option<In> {
             }
             Event::Exited(code) => {
                 let log = child.take()?.log();
-                // As process 1 of a container, the starter inherits its agents' children.
-                while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {}
                 return Some(In::Exited { code, log });
             }
         }

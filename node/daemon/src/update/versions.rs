@@ -1,4 +1,4 @@
-//! The directory `updates`: the starter's record, and a directory for each stored version. All calls block.
+//! The directory `updates`: the starter's record, the changes to the keys, and a directory for each stored version. All calls block.
 
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use dhow_files::{Access, mirrored};
 use dhow_fleet::Version;
+use dhow_fleet::update::keys::{KEYS_FORMAT, Keys};
 use dhow_fleet::update::{RECORD_FORMAT, Record};
 
 #[derive(Clone)]
@@ -49,6 +50,25 @@ impl Versions {
         self.create()?;
         dhow_files::remove_unfinished(&self.root)?;
         mirrored::write(&self.root.join("record"), super::to_json(record).as_bytes(), Access::Private)
+    }
+
+    /// Returns `None` if they are damaged. A retired key must not return for that.
+    pub(super) fn load_keys(&self) -> Option<Keys> {
+        fn decode(bytes: &[u8]) -> Option<Keys> {
+            serde_json::from_slice::<Keys>(bytes).ok().filter(|keys| keys.format == KEYS_FORMAT)
+        }
+        match mirrored::read(&self.root.join("keys"), Access::Private, |bytes| decode(bytes).is_some()) {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => Some(Keys::default()),
+            Err(err) => {
+                tracing::error!(%err, "cannot read `updates/keys`, so no release is trusted; delete it and its copy");
+                None
+            }
+            Ok(bytes) => decode(&bytes),
+        }
+    }
+
+    pub(super) fn save_keys(&self, keys: &Keys) -> io::Result<()> {
+        mirrored::write(&self.root.join("keys"), super::to_json(keys).as_bytes(), Access::Private)
     }
 
     pub(super) fn is_intact(&self, version: &Version, sha256: &str) -> bool {

@@ -129,6 +129,8 @@ async fn a_handler_that_outlives_its_client_for_too_long_is_terminated_and_logge
         let line = "terminated a handler that was still running 100ms after its client had left\n";
         until(|| output(&container) == line).await;
         idle(&container).await;
+        let usage = container.usage();
+        assert_eq!((usage.responses.failed, usage.last_error_status), (1, 0), "{program} {reuse}");
         end(container).await;
     }
 }

@@ -28,6 +28,10 @@ impl<'a> Artifact<'a> {
         Ok(Self { pull, layers: manifest.layers })
     }
 
+    pub(crate) fn files(&self) -> Vec<String> {
+        self.layers.iter().filter_map(|layer| layer.annotations.get(TITLE).cloned()).collect()
+    }
+
     /// Reads a small file by its name. The caller must verify the content.
     pub(crate) async fn read(&mut self, file: &str, bytes_max: usize) -> Result<Vec<u8>, PullError> {
         let layer = self.layers.iter().find(|layer| layer.annotations.get(TITLE).is_some_and(|title| title == file));

@@ -3,18 +3,43 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::{CHECKSUMS, ReleaseError};
+use rustls_pki_types::SubjectPublicKeyInfoDer;
+use rustls_pki_types::pem::PemObject as _;
+
+use super::{CHECKSUMS, KEYS_MAX, ReleaseError, SUCCESSORS};
+use crate::manifest::digest_of;
 use crate::reference::is_digest;
 use crate::signature::PublicKey;
 
 /// A public key that may sign releases.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReleaseKey(PublicKey);
+pub struct ReleaseKey {
+    key: PublicKey,
+    pub pem: String,
+    /// The SHA-256 of its DER form, in hex.
+    pub fingerprint: String,
+}
 
 impl ReleaseKey {
     /// Parses a PEM public key.
     pub fn from_pem(pem: &[u8]) -> Result<Self, &'static str> {
-        PublicKey::from_pem(pem).map(Self)
+        let (key, der) = (PublicKey::from_pem(pem)?, SubjectPublicKeyInfoDer::from_pem_slice(pem));
+        let fingerprint = digest_of(&der.map_err(|_| "the public key is malformed")?).replace("sha256:", "");
+        Ok(Self { key, pem: String::from_utf8_lossy(pem).into_owned(), fingerprint })
+    }
+
+    /// Parses the file of successors, after checking it against its signed digest.
+    pub(super) fn successors(file: &[u8], digest: &str) -> Result<Vec<Self>, ReleaseError> {
+        let text = String::from_utf8_lossy(file);
+        let blocks = text.split_inclusive("-----END PUBLIC KEY-----").filter(|block| !block.trim().is_empty());
+        let keys: Result<Vec<Self>, _> = blocks.map(|block| Self::from_pem(block.trim().as_bytes())).collect();
+        let why = match keys {
+            _ if digest_of(file) != digest => "it does not match `SHA256SUMS`",
+            Ok(keys) if (1..=KEYS_MAX).contains(&keys.len()) => return Ok(keys),
+            Ok(_) => &format!("it must have 1 to {KEYS_MAX} public keys"),
+            Err(why) => why,
+        };
+        Err(ReleaseError::invalid(SUCCESSORS, why))
     }
 
     /// Reads a PEM file.
@@ -64,9 +89,21 @@ impl Build {
     }
 }
 
-pub(super) fn verify(version: &str, sums: &[u8], signature: &[u8], keys: &[ReleaseKey]) -> Result<(), ReleaseError> {
-    let is_signed = keys.iter().any(|key| key.0.accepts(sums, signature));
-    is_signed.then_some(()).ok_or_else(|| ReleaseError::BadSignature { version: version.to_owned() })
+/// Returns whether a file is `SHA256SUMS.sig`, or a further signature such as `SHA256SUMS.2026.sig`.
+pub(super) fn is_signature(name: &str) -> bool {
+    name.strip_prefix(CHECKSUMS).is_some_and(|rest| rest.starts_with('.') && rest.rsplit('.').next() == Some("sig"))
+}
+
+/// Returns the keys that have signed, if there are any.
+pub(super) fn verify(
+    version: &str,
+    sums: &[u8],
+    signatures: &[&[u8]],
+    keys: &[ReleaseKey],
+) -> Result<Vec<ReleaseKey>, ReleaseError> {
+    let has_signed = |key: &&ReleaseKey| signatures.iter().any(|signature| key.key.accepts(sums, signature));
+    let signers: Vec<ReleaseKey> = keys.iter().filter(has_signed).cloned().collect();
+    if signers.is_empty() { Err(ReleaseError::BadSignature { version: version.to_owned() }) } else { Ok(signers) }
 }
 
 /// Parses the output of `sha256sum` into digests (`sha256:…`) by file name.

@@ -1,5 +1,6 @@
 //! Reads a release folder and pushes it.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
@@ -8,7 +9,10 @@ use bytes::Bytes;
 use dhow_client::Client;
 use serde_json::json;
 
-use super::{Build, CHECKSUMS, CHECKSUMS_BYTES_MAX, ReleaseError, ReleaseKey, SIGNATURE, checksums, reference};
+use super::{
+    Build, CHECKSUMS, CHECKSUMS_BYTES_MAX, KEYS_MAX, ReleaseError, ReleaseKey, SIGNATURE, SUCCESSORS, checksums,
+    reference,
+};
 use crate::manifest::{Descriptor, digest_of};
 use crate::pull::artifact::TITLE;
 use crate::push::publish;
@@ -23,7 +27,8 @@ pub struct Release {
     pub version: String,
     reference: Reference,
     sums: Bytes,
-    signature: Bytes,
+    /// The signatures and the successors, by their file names.
+    files: BTreeMap<String, Bytes>,
     archives: Vec<(Build, Bytes)>,
 }
 
@@ -32,7 +37,27 @@ impl Release {
     /// rarely needs every build. Blocks.
     pub fn read(dir: &Path) -> Result<Self, ReleaseError> {
         let sums = read(&dir.join(CHECKSUMS), CHECKSUMS_BYTES_MAX as u64)?;
-        let signature = read(&dir.join(SIGNATURE), CHECKSUMS_BYTES_MAX as u64)?;
+        let small = |name: String| Ok((name.clone(), read(&dir.join(name), CHECKSUMS_BYTES_MAX as u64)?));
+        let entries = std::fs::read_dir(dir).map_err(ReleaseError::io_at(dir))?.flatten();
+        let names =
+            entries.filter_map(|entry| entry.file_name().into_string().ok()).filter(|it| checksums::is_signature(it));
+        // Agents before 0.5 read only the first.
+        let names = [SIGNATURE.to_owned()].into_iter().chain(names);
+        let mut files = names.map(small).collect::<Result<BTreeMap<String, Bytes>, ReleaseError>>()?;
+        if files.len() > KEYS_MAX {
+            return Err(ReleaseError::invalid(dir.display(), format!("it has more than {KEYS_MAX} signatures")));
+        }
+        match checksums::parse(&sums)?.get(SUCCESSORS) {
+            Some(digest) => {
+                let (name, bytes) = small(SUCCESSORS.to_owned())?;
+                ReleaseKey::successors(&bytes, digest)?;
+                files.insert(name, bytes);
+            }
+            None if dir.join(SUCCESSORS).exists() => {
+                return Err(ReleaseError::invalid(SUCCESSORS, "`SHA256SUMS` must list it; add it and sign again"));
+            }
+            None => {}
+        }
         let mut archives = Vec::new();
         for (name, digest) in checksums::parse(&sums)? {
             let path = dir.join(&name);
@@ -51,7 +76,7 @@ impl Release {
             let why = format!("it mixes versions {version} and {}; use a folder for each", other.version);
             return Err(ReleaseError::invalid(dir.display(), why));
         }
-        Ok(Self { reference: reference(&version)?, version, sums, signature, archives })
+        Ok(Self { reference: reference(&version)?, version, sums, files, archives })
     }
 
     /// The builds in the folder, with the sizes of their archives.
@@ -61,12 +86,14 @@ impl Release {
 
     /// Checks the signature as a node with these keys would.
     pub fn verify(&self, keys: &[ReleaseKey]) -> Result<(), ReleaseError> {
-        checksums::verify(&self.version, &self.sums, &self.signature, keys)
+        let signatures = self.files.iter().filter(|(name, _)| checksums::is_signature(name));
+        checksums::verify(&self.version, &self.sums, &Vec::from_iter(signatures.map(|(_, it)| &it[..])), keys).map(drop)
     }
 
     /// Pushes the release, replacing one of the same version, and returns the manifest's digest.
     pub async fn push(&self, client: &Client) -> Result<String, PushError> {
-        let mut layers = vec![layer(CHECKSUMS, &self.sums), layer(SIGNATURE, &self.signature)];
+        let mut layers = vec![layer(CHECKSUMS, &self.sums)];
+        layers.extend(self.files.iter().map(|(name, bytes)| layer(name, bytes)));
         layers.extend(self.archives.iter().map(|(build, bytes)| layer(&build.archive(), bytes)));
         publish(client, &self.reference, (CONFIG, json!({"version": self.version})), layers).await
     }

@@ -13,8 +13,6 @@ use dhow_types::{Machine as _, Time};
 const START_MS: u64 = 400;
 const REQUEST_TIMEOUT_MS: u64 = 10_000;
 const DOWNLOAD_MS: u64 = 8_000;
-/// Longer than an undisturbed trial.
-const LATE_CRASH_MS: u64 = 25_000;
 
 #[derive(Debug)]
 pub(super) enum Event {
@@ -26,6 +24,7 @@ pub(super) enum Event {
     /// The preparation with this number ends.
     Prepared(u64, Box<Request>),
     Hang,
+    LoseContact,
     Exit(u8),
 }
 
@@ -33,6 +32,7 @@ pub(super) struct Agent {
     pub(super) release: Release,
     pub(super) status: Status,
     pub(super) is_hung: bool,
+    pub(super) can_connect: bool,
     /// The start and the limit of its trial, until the commit.
     pub(super) trial: Option<(Time, u64)>,
     /// `None` while the agent starts, stops or hangs.
@@ -58,7 +58,8 @@ impl Device {
         let end = match release.defect {
             Some(Defect::Exits) => Some((soon, Event::Exit(1))),
             Some(Defect::Hangs) => Some((soon, Event::Hang)),
-            Some(Defect::CrashesLater) => Some((soon + LATE_CRASH_MS, Event::Exit(1))),
+            Some(Defect::CrashesLater) => Some((soon + cx.late_ms, Event::Exit(1))),
+            Some(Defect::LosesContact) => Some((soon + cx.late_ms, Event::LoseContact)),
             _ => None,
         };
         if let Some((time, event)) = end {
@@ -66,6 +67,7 @@ impl Device {
         }
         self.agent = Some(Agent {
             trial: status.trial.as_ref().map(|trial| (cx.now, trial.limit_ms)),
+            can_connect: self.can_connect(&release),
             release,
             status,
             is_hung: false,
@@ -86,7 +88,7 @@ impl Device {
     }
 
     pub(super) fn is_connected(&self, cx: &Context) -> bool {
-        let connects = |agent: &Agent| agent.updater.is_some() && agent.release.defect != Some(Defect::CannotConnect);
+        let connects = |agent: &Agent| agent.updater.is_some() && agent.can_connect;
         cx.now >= self.cut_until && self.agent.as_ref().is_some_and(connects)
     }
 
@@ -101,6 +103,10 @@ impl Device {
             Event::Message(message) => self.drive_starter(Some(starter::In::Message(*message)), cx)?,
             _ if agent.is_hung || agent.status.stop => {}
             Event::Hang => (agent.is_hung, agent.updater) = (true, None),
+            Event::LoseContact => {
+                agent.can_connect = false;
+                self.lost.get_or_insert((cx.now, cx.now));
+            }
             Event::Started => {
                 let mut actions = Vec::new();
                 agent.updater = Some(Updater::new(cx.now, agent.status.clone(), &mut actions));
@@ -118,7 +124,7 @@ impl Device {
                 self.drive_updater(Some(In::Starter(*status)), cx);
             }
             Event::Synced(contact) => {
-                let contact = contact.filter(|_| cx.now >= self.cut_until);
+                let contact = contact.filter(|_| cx.now >= self.cut_until && agent.can_connect);
                 self.drive_updater(Some(In::Synced(contact.map(|contact| *contact))), cx);
             }
             Event::Prepared(number, request) if number == agent.preparation => {
@@ -212,8 +218,12 @@ impl Device {
         let Some(agent) = &mut self.agent else { return Ok(()) };
         if process == self.process {
             let runs = agent.release.defect != Some(Defect::BreaksPods) || cx.bug == Bug::StaleReadiness;
-            let pod = Pod { uid: String::new(), name: String::new(), ready: runs && cx.now >= agent.pod_ready_at };
-            let contact = Contact { asked: self.node.asked.clone(), time: cx.now, pods: Some(vec![pod]) };
+            let uid = self.pod.uid.to_string();
+            let is_replaced = agent.status.trial.as_ref().is_some_and(|trial| !trial.pods.contains(&uid));
+            let ready = (runs && cx.now >= agent.pod_ready_at.max(self.pod.ready_at))
+                || (is_replaced && cx.bug == Bug::IgnoredReplacement);
+            let pods = Some(vec![Pod { uid, name: String::new(), ready }]);
+            let contact = Contact { asked: self.node.asked.clone(), time: cx.now, pods };
             cx.send(self.agent_event(Event::Synced(Some(Box::new(contact)))));
         } else {
             agent.is_report_lost = true;

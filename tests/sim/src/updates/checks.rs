@@ -1,14 +1,15 @@
 //! The properties of updates. They use the releases' true defects, which the machines cannot see.
 
+use super::agent::Agent;
 use super::device::Device;
 use super::releases::{Defect, Release};
 use super::{Checked, Context, Fleet};
 use dhow_fleet::update::{Record, TRIES_MAX};
-use dhow_fleet::waves::{self, agents::Spec};
-use dhow_fleet::{Phase, Reason, Report, Request, Version};
+use dhow_fleet::waves::{self, agents::Decision, agents::Spec};
+use dhow_fleet::{Phase, Report, Request, Version};
 use std::collections::BTreeSet;
 
-/// With the default trial of 90 s, this makes two minutes.
+/// With the default trial of 90 s, this makes two minutes for Pods that exit at once.
 const WAY_BACK_MS: u64 = 30_000;
 
 /// The Sites that were told to run a bad version since the operator last named or resumed it.
@@ -19,6 +20,28 @@ pub(super) struct Spread {
 }
 
 impl Spread {
+    /// Checks that no node is told to start a version with which a node of the waves has gone offline.
+    pub(super) fn check_silence(decision: &Decision, spec: &Spec, devices: &[Device], cx: &Context) -> Checked {
+        let record = &decision.status.record;
+        let is_silent = |device: &&Device| {
+            let site = device.site.map_or_else(|| format!("node/{}", device.name), str::to_owned);
+            !device.node.is_online(cx.now)
+                && device.node.report.as_ref().is_some_and(|it| it.version == spec.version && it.phase == Phase::Idle)
+                && record.wave_of(&site).is_some()
+                && !record.excused.contains(device.name)
+        };
+        let starts = devices.iter().zip(&decision.requests).any(|(device, request)| {
+            let may_switch = |it: &Request| it.may_switch && !it.is_final;
+            request.as_ref().is_some_and(may_switch)
+                && *request != device.node.asked.request
+                && device.node.report.as_ref().is_some_and(|report| report.version != spec.version)
+        });
+        let silent = devices.iter().filter(is_silent).count();
+        require(!starts || record.undoing || silent <= spec.settings.max_failures, || {
+            format!("{} spreads although a node is silent with it", spec.version)
+        })
+    }
+
     pub(super) fn check(
         &mut self,
         spec: &Spec,
@@ -59,11 +82,10 @@ impl Device {
         require(!release.is_bad(), || format!("{} commits a bad version: {release:?}", self.name))
     }
 
-    /// Checks that the version that would run after a power cut can read the data.
+    /// Checks that the installed version can read the data, unless the operator has allowed newer formats.
     pub(super) fn check_format(&self, cx: &Context) -> Checked {
-        let committed = cx.releases.of(self.disk.record.current.as_ref());
-        require(self.disk.data_level <= committed.data_level, || {
-            format!("{} writes a newer format before the commit", self.name)
+        require(self.disk.data_level == 1 || cx.is_finalized, || {
+            format!("{} writes a newer format without permission", self.name)
         })
     }
 
@@ -77,21 +99,20 @@ impl Device {
     pub(super) fn check_failure(&self, report: &Report, cx: &Context) -> Checked {
         let Some(failure) = report.failure.as_ref().filter(|failure| !failure.retrying) else { return Ok(()) };
         let release = cx.releases.get(&failure.version);
-        let is_too_old = failure.reason == Reason::Incompatible && release.data_level < self.disk.record.data_level;
         let is_explained = match release.defect {
             // One fault in the last try can hide the defect.
             Some(defect) => defect.reasons().contains(&failure.reason) || self.setbacks > 0,
             None => self.setbacks >= TRIES_MAX,
         };
-        require(is_explained || is_too_old, || {
-            format!("{} shows a false cause for {release:?}: {failure:?}", self.name)
-        })
+        require(is_explained, || format!("{} shows a false cause for {release:?}: {failure:?}", self.name))
     }
 
     /// Checks a device at rest.
     pub(super) fn check_works(&self) -> Checked {
         let running = self.agent.as_ref().filter(|agent| agent.updater.is_some() && agent.trial.is_none());
-        require(running.is_some_and(|agent| agent.release.defect.is_none()), || {
+        let works =
+            |agent: &Agent| matches!(agent.release.defect, None | Some(Defect::FailsAfterReboot)) && agent.can_connect;
+        require(running.is_some_and(works), || {
             let release = self.agent.as_ref().map(|agent| &agent.release);
             format!("{} does not end on a working version: {release:?}", self.name)
         })
@@ -123,6 +144,10 @@ impl Fleet {
         let (version, status) = (&self.control.spec.version, &self.control.status);
         let connected = self.devices.iter().filter(|device| device.is_connected(&self.cx));
         let all_run = connected.filter_map(|device| device.agent.as_ref()).all(|it| it.release.version == *version);
+        let level = if self.cx.is_finalized { self.cx.releases.get(version).data_level } else { 1 };
+        require(self.devices.iter().all(|it| it.disk.record.data_level.max(1) == level), || {
+            "a device has a wrong data level".into()
+        })?;
         require(all_run && status.phase == waves::Phase::Complete && status.failed == 0, || {
             format!("the good version {version} does not reach every device: {status:?}")
         })

@@ -38,7 +38,10 @@ pub(super) struct Control {
     pub(super) generation: u64,
     pub(super) status: Status,
     /// A Site with a window, which is closed from minute 1 to minute 3.
-    window: Option<(&'static str, Window)>,
+    pub(super) window: Option<(&'static str, Window)>,
+    pub(super) backup: Option<(Spec, Status)>,
+    /// True from a restore until the operator's next action.
+    pub(super) is_restored: bool,
     spread: Spread,
     term: u64,
     /// The controller does not run until its writes have arrived.
@@ -78,10 +81,12 @@ impl Control {
             (cx.pick(&["a", "b"]), window.expect("the window is valid"))
         });
         Self {
-            spec: Spec { version, trial_seconds, settings, controls: Controls::default() },
+            spec: Spec { version, scope: String::new(), trial_seconds, settings, controls: Controls::default() },
             generation: 0,
             status: Status::default(),
             window,
+            backup: None,
+            is_restored: false,
             spread: Spread::default(),
             term: 0,
             busy_until: Time::from_secs(2),
@@ -121,22 +126,33 @@ impl Control {
 
     fn reconcile(&mut self, devices: &[Device], cx: &mut Context) -> Checked {
         self.timer = None;
+        let is_overlooked = |node: &Node| {
+            cx.bug == Bug::IgnoredSilence && node.report.as_ref().is_some_and(|it| it.version == self.spec.version)
+        };
         let agents = devices.iter().map(|Device { name, site, node, .. }| Agent {
             name,
             site: *site,
-            is_online: node.is_online(cx.now) || cx.bug == Bug::AwaitedOfflineNode,
-            heard: node.silent_since.unwrap_or(cx.now),
+            is_online: node.is_online(cx.now) || cx.bug == Bug::AwaitedOfflineNode || is_overlooked(node),
+            heard: node.silent_since.filter(|_| !is_overlooked(node)).unwrap_or(cx.now),
+            ailments: &[],
+            limits: &[],
+            namespaces: None,
             request: node.asked.request.as_ref(),
             report: node.report.as_ref(),
         });
         let windows = self.window.iter().map(|(site, window)| (*site, window)).collect();
-        let decision = plan(cx.now, &self.spec, &agents.collect::<Vec<_>>(), &windows, &self.status.record);
+        let decision =
+            plan((cx.now, cx.leaderless_until), &self.spec, &agents.collect::<Vec<_>>(), &windows, &self.status.record);
+        if self.is_restored && decision.requests.iter().flatten().any(|request| request.may_switch) {
+            return Err(format!("a restore changes the version to {}", self.spec.version));
+        }
+        Spread::check_silence(&decision, &self.spec, devices, cx)?;
         self.spread.check(&self.spec, devices, &decision.requests, cx)?;
         let requests = decision.requests.into_iter().enumerate();
         let requests = requests.filter(|(id, request)| *request != devices[*id].node.asked.request);
         let status = (decision.status != self.status).then(|| Write::Status(Box::new(decision.status)));
         // The window's next change is a day away once it has opened again.
-        let mut wake = decision.wake.filter(|at| *at < Time::from_secs(86_400));
+        let mut wake = decision.wake.filter(|at| at.ms_since(cx.now) < 12 * 3_600_000);
         for write in requests.map(|(id, request)| Write::Request(id, request)).chain(status) {
             let event = Event::Write { term: self.term, generation: self.generation, write: Box::new(write) };
             self.busy_until = self.busy_until.max(cx.send(super::Event::Control(event)));
@@ -144,6 +160,23 @@ impl Control {
         }
         self.reconcile_at(wake, cx);
         Ok(())
+    }
+
+    /// Returns to the backup, as a control node does.
+    pub(super) fn restore(&mut self, devices: &mut [Device], cx: &mut Context) {
+        let Some(backup) = self.backup.clone() else { return };
+        cx.note(format_args!("  a restore"));
+        self.change_leader(devices, cx);
+        ((self.spec, self.status), self.is_restored, self.spread) = (backup, true, Spread::default());
+        if cx.bug != Bug::UnpausedRestore {
+            self.status.record = self.status.record.restored(cx.now);
+            self.spec.controls =
+                Controls { paused: true, resumed: self.spec.controls.resumed.clone(), ..Controls::default() };
+        }
+        for device in devices {
+            device.node.asked.request = None;
+            cx.send(device.event(device::Event::Watch));
+        }
     }
 
     /// Loses the writes in progress. The next leader has only the stored objects.

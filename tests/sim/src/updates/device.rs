@@ -3,6 +3,7 @@
 use super::agent::{self, Agent};
 use super::control::{self, OFFLINE_AFTER_MS};
 use super::faults::Fault;
+use super::releases::{Defect, Release};
 use super::{Checked, Context, Slot};
 use crate::Bug;
 use dhow_fleet::update::starter::{In, Out, Starter};
@@ -11,8 +12,6 @@ use dhow_fleet::update::{Binary, Message, Record, Status};
 use dhow_fleet::{Report, Version};
 use dhow_types::{Machine as _, Time};
 
-const NAMES: [&str; 5] = ["n0", "n1", "n2", "n3", "n4"];
-const SITES: [Option<&str>; 4] = [Some("a"), Some("b"), Some("c"), None];
 /// The time that containers get to exit at a switch.
 pub(super) const GRACE_MS: u64 = 2_000;
 
@@ -60,6 +59,11 @@ pub(super) struct Device {
     /// The number of the last agent's process.
     pub(super) process: u64,
     pub(super) cut_until: Time,
+    pub(super) pod: super::app::Pod,
+    /// The versions with which the device has rebooted.
+    booted: Vec<Version>,
+    /// From the first late loss of contact to the last start of a working version after one.
+    pub(super) lost: Option<(Time, Time)>,
     /// The tries of an update that faults may have cost.
     pub(super) setbacks: u32,
     starter_timer: Option<Slot>,
@@ -68,9 +72,8 @@ pub(super) struct Device {
 }
 
 impl Device {
-    pub(super) fn new(id: usize, cx: &mut Context) -> Self {
-        let site = if id < 2 { SITES[id] } else { cx.pick(&SITES) };
-        let device = Self { id, name: NAMES[id], site, ..Self::default() };
+    pub(super) fn new(id: usize, name: &'static str, site: Option<&'static str>, cx: &mut Context) -> Self {
+        let device = Self { id, name, site, ..Self::default() };
         cx.at(cx.now, device.event(Event::Boot));
         device
     }
@@ -79,9 +82,18 @@ impl Device {
         super::Event::Device(self.id, event)
     }
 
+    /// Returns whether a new process of a release can reach a control node while the link is up.
+    pub(super) fn can_connect(&self, release: &Release) -> bool {
+        match release.defect {
+            Some(Defect::FailsAfterReboot) => !self.booted.contains(&release.version),
+            defect => defect != Some(Defect::CannotConnect),
+        }
+    }
+
     pub(super) fn step(&mut self, event: Event, cx: &mut Context) -> Checked {
         match event {
             Event::Boot => {
+                self.booted.extend(self.disk.record.current.iter().map(|binary| binary.version.clone()));
                 let installed = cx.releases.of(None).binary(0);
                 self.starter = Some(Starter::new(cx.now, installed, self.disk.record.clone(), GRACE_MS));
             }
@@ -90,6 +102,9 @@ impl Device {
                 // Of the agent's signs of life, only the last one before a deadline matters.
                 if self.agent.as_ref().is_some_and(|agent| !agent.is_hung) {
                     self.drive_starter(Some(In::Message(Message::Alive)), cx)?;
+                }
+                if self.is_connected(cx) {
+                    self.drive_starter(Some(In::Message(Message::Contact)), cx)?;
                 }
                 self.drive_starter(None, cx)?;
             }
@@ -156,6 +171,12 @@ impl Device {
                 return Ok(Some(In::Corrupt));
             }
             Out::Start(binary, status) => self.start(binary, status, cx)?,
+            Out::Probe(binary) => {
+                let is_stored = binary.as_ref().is_none_or(|binary| self.disk.binaries.contains(&binary.version));
+                let connects =
+                    is_stored && cx.now >= self.cut_until && self.can_connect(cx.releases.of(binary.as_ref()));
+                return Ok((connects && cx.bug != Bug::CommittedForGood).then_some(In::Reached));
+            }
             Out::Send(status) => self.pipe(agent::Event::Status(Box::new(status)), cx),
             Out::Kill if cx.bug == Bug::UnkilledAgent => {}
             Out::Kill => self.pipe(agent::Event::Exit(137), cx),
@@ -172,6 +193,9 @@ impl Device {
         self.check_start(&release)?;
         if cx.bug == Bug::ActivatedBeforeTrial {
             self.disk.record.current = binary;
+        }
+        if self.node.silent_since.is_some() {
+            self.lost.iter_mut().for_each(|(_, until)| *until = cx.now);
         }
         self.spawn(release, status, cx);
         Ok(())

@@ -63,9 +63,7 @@ impl Device {
             // The event keeps the run from resting before the disk has room again.
             Fault::FullDisk => self.disk.full_until = cx.within(limit_ms, self.event(device::Event::Watch)),
             Fault::Killed => self.pipe(agent::Event::Exit(137), cx),
-            Fault::DamagedBinary if cx.releases.have_one_format() => drop(self.disk.binaries.pop()),
-            // No older version could read the data.
-            Fault::DamagedBinary => {}
+            Fault::DamagedBinary => drop(self.disk.binaries.pop()),
         }
     }
 }

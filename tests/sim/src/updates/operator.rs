@@ -11,16 +11,23 @@ impl Fleet {
         if !cx.is_stormy() {
             return;
         }
-        match cx.rng.below(9) {
+        self.control.is_restored = false;
+        if let Some(app) = &mut self.app {
+            app.operate(cx);
+        }
+        match cx.rng.below(11) {
             0..4 => spec.version = cx.releases.0[1 + cx.rng.below(LAST as u64 - 1) as usize].version.clone(),
             4 => {
                 if let Some(target) = status.record.undo_target() {
                     spec.version = target.parse().expect("a revision is a version");
+                    spec.controls.undone = Some(status.record.attempt.to_string());
                 }
             }
             5 => spec.controls.paused ^= true,
             6 => spec.controls.approved = Some(spec.version.to_string()),
             7 => self.resume(),
+            8 | 9 if self.control.backup.is_none() => self.control.backup = Some((spec.clone(), status.clone())),
+            8 | 9 => self.control.restore(&mut self.devices, cx),
             _ => {
                 let id = cx.rng.below(self.devices.len() as u64) as usize;
                 self.devices[id].node.asked.restart = cx.now.as_ms().to_string();
@@ -48,9 +55,8 @@ impl Fleet {
     /// Resumes the rollout if its version is good. Otherwise starts a good one, sometimes while a device is offline.
     pub(super) fn roll_out_good_version(&mut self) -> Checked {
         let wanted = self.cx.releases.get(&self.control.spec.version);
-        let is_readable = self.devices.iter().all(|device| device.disk.record.data_level <= wanted.data_level);
         let mut offline: Option<usize> = None;
-        if wanted.defect.is_none() && is_readable {
+        if wanted.defect.is_none() {
             self.resume();
         } else {
             // Device 1 stays, because its Site may be the first wave by name.
@@ -58,12 +64,16 @@ impl Fleet {
             self.cut_link(offline, Time::from_ms(i64::MAX))?;
             self.control.spec.version = self.cx.releases.0[LAST].version.clone();
         }
-        self.control.spec.controls.paused = false;
+        (self.control.spec.controls.paused, self.control.is_restored) = (false, false);
         self.control.spec.controls.approved = Some(self.control.spec.version.to_string());
         self.apply();
         self.settle()?;
         self.check_complete()?;
         self.cut_link(offline, self.cx.now)?;
+        self.control.spec.controls.finalized = Some(self.control.spec.version.to_string());
+        self.cx.is_finalized = true;
+        self.apply();
+        self.settle()?;
         self.check_complete()
     }
 

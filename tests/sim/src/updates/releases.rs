@@ -20,10 +20,14 @@ pub(super) enum Defect {
     NeedsNewFormat,
     /// It exits some time after each start, so it can pass its trial.
     CrashesLater,
+    /// It loses contact some time after each start.
+    LosesContact,
+    /// It cannot connect once the device has rebooted with it.
+    FailsAfterReboot,
 }
 
 impl Defect {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 10] = [
         Self::Exits,
         Self::Hangs,
         Self::CannotConnect,
@@ -32,6 +36,8 @@ impl Defect {
         Self::WrongArchitecture,
         Self::NeedsNewFormat,
         Self::CrashesLater,
+        Self::LosesContact,
+        Self::FailsAfterReboot,
     ];
 
     /// Returns the reasons with which a Node may explain this defect.
@@ -44,6 +50,7 @@ impl Defect {
             Self::WrongSignature => &[Reason::Signature],
             Self::WrongArchitecture | Self::NeedsNewFormat => &[Reason::Incompatible],
             Self::CrashesLater => &[Reason::CrashLoop, Reason::Exited],
+            Self::LosesContact | Self::FailsAfterReboot => &[Reason::LostContact, Reason::NoContact],
         }
     }
 }
@@ -59,7 +66,7 @@ pub(super) struct Release {
 impl Release {
     /// Returns whether it has a defect that a device can find before the commit.
     pub(super) fn is_bad(&self) -> bool {
-        !matches!(self.defect, None | Some(Defect::CrashesLater))
+        !matches!(self.defect, None | Some(Defect::CrashesLater | Defect::LosesContact | Defect::FailsAfterReboot))
     }
 
     pub(super) fn binary(&self, attempt: u64) -> Binary {
@@ -84,15 +91,21 @@ pub(super) struct Releases(pub(super) Vec<Release>);
 impl Releases {
     pub(super) fn draw(rng: &mut Rng) -> Self {
         let mut defects: [Option<Defect>; LAST + 1] = [None; LAST + 1];
-        defects[1..LAST].fill_with(|| Defect::ALL.get(rng.below(14) as usize).copied());
-        // No older version can take over from one that has committed a newer format.
-        let changes_format = rng.chance(1, 2) && !defects.contains(&Some(Defect::CrashesLater));
+        defects[1..LAST].fill_with(|| Defect::ALL.get(rng.below(16) as usize).copied());
+        let changes_format = rng.chance(1, 2);
         let mut data_level = 1;
         let releases = defects.into_iter().enumerate().map(|(number, defect)| {
             data_level += u32::from(number > 0 && changes_format && rng.chance(1, 2));
             Release { version: format!("1.0.{number}").parse().expect("this is a version"), defect, data_level }
         });
         Self(releases.collect())
+    }
+
+    /// Returns the installed release, and one with a defect.
+    pub(super) fn with(defect: Defect) -> Self {
+        let release =
+            |version: &str, defect| Release { version: version.parse().expect("a version"), defect, data_level: 1 };
+        Self(vec![release("1.0.0", None), release("1.0.1", Some(defect))])
     }
 
     pub(super) fn get(&self, version: &Version) -> &Release {
@@ -102,9 +115,5 @@ impl Releases {
     /// Returns the release of a stored binary, or else the installed one.
     pub(super) fn of(&self, binary: Option<&Binary>) -> &Release {
         binary.map_or(&self.0[0], |binary| self.get(&binary.version))
-    }
-
-    pub(super) fn have_one_format(&self) -> bool {
-        self.0[0].data_level == self.0[LAST].data_level
     }
 }

@@ -13,7 +13,7 @@ use crate::{output, paths, signals};
 use anyhow::Context as _;
 use dhow_engine::Code;
 use dhow_image::Registries;
-use dhow_node::update::StarterLink;
+use dhow_node::update::{Role, StarterLink};
 use dhow_node::{Compile, KeepSecrets, Node, StartOptions, Thresholds};
 use futures_util::future::OptionFuture;
 use std::collections::BTreeMap;
@@ -145,7 +145,7 @@ impl Args {
 
     /// Returns an exit code if this process had another role than the agent's, such as the starter's.
     pub(crate) fn run_other_role(&self) -> anyhow::Result<Option<u8>> {
-        self.updates.run_other_role(&self.data_dir()?)
+        self.updates.run_other_role(&self.data_dir()?, Duration::from_secs(self.shutdown_grace_seconds.into()))
     }
 
     #[cfg(feature = "compiler")]
@@ -175,6 +175,9 @@ pub(crate) fn shares(settings: &[String], host_paths: &[PathBuf]) -> anyhow::Res
 }
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
+    if Role::of_process() == Role::Probe {
+        std::process::exit(i32::from(!probe(&args).await?));
+    }
     let (updates, link) = args.updates.connect().await?;
     let (compile, grace) = (args.compile(), Duration::from_secs(args.shutdown_grace_seconds.into()));
     let (spans, logs) = (args.spans.start()?, args.logs.config()?);
@@ -237,10 +240,19 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         spans.stop().await;
         return result;
     }
-    args.updates.make_way(node).await;
+    args.updates.make_way(node, link.clone(), grace).await;
     let _in_time = tokio::time::timeout(LAST_SPANS, spans.stop()).await;
     // Dropping the runtime would wait for its blocking tasks, while the Pods are down.
     std::process::exit(0)
+}
+
+/// Tells the starter whether this version would reach a control node, while another one runs.
+async fn probe(args: &Args) -> anyhow::Result<bool> {
+    let data_dir = args.data_dir()?;
+    let name = first_start::name(args.name.as_deref(), &data_dir)?;
+    let joined = dhow_node::join(&args.server, None, &name, &data_dir).await?;
+    let config = dhow_node::Config::new(&name, joined, data_dir, std::net::Ipv4Addr::UNSPECIFIED.into());
+    Ok(dhow_node::update::probe(&config).await)
 }
 
 /// Stops nodes, and gives their containers time to exit unless another signal arrives.

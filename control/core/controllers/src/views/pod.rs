@@ -5,6 +5,7 @@ use super::read;
 use super::resources::{HostPort, Resources};
 use dhow_api::Tree;
 use dhow_api::kinds::pod_requests::{Amounts, effective};
+use dhow_health::{Health, work};
 use dhow_state::Object;
 use dhow_types::{NodeName, Time};
 use serde::Deserialize;
@@ -58,6 +59,8 @@ pub(crate) struct Pod {
     pub(crate) phase: Phase,
     /// Since when the condition `Ready` is true.
     pub(crate) ready_since: Option<Time>,
+    /// Whether its node reports that most of its recent work fails.
+    pub(crate) is_failing: bool,
     /// Whether the condition `PodScheduled` is false with reason `Unschedulable`, and the message it has.
     pub(crate) unschedulable: Option<String>,
     /// Whether that condition describes an earlier generation.
@@ -153,6 +156,11 @@ impl Pod {
             |it: &ConditionJson<'_>, wanted: &str| it.reason.as_ref().is_some_and(|reason| is(reason, wanted));
         let ready = conditions.iter().find(|condition| is(&condition.kind, "Ready") && is(&condition.status, "True"));
         let ready_since = ready.map(|condition| time(&condition.last_transition_time).unwrap_or(created));
+        let is_failing = conditions.iter().any(|it| {
+            is(&it.kind, work::CONDITION)
+                && is(&it.status, "True")
+                && it.reason.as_ref().is_some_and(|reason| work::of_reason(&reason.0).1 == Health::Failing)
+        });
         let not_ready = conditions.iter().find(|it| is(&it.kind, "Ready") && is(&it.status, "False"));
         let stopped = not_ready.and_then(|condition| time(&condition.last_transition_time));
         let phase = match json.status.phase.as_ref().map_or("", |text| &*text.0) {
@@ -209,6 +217,7 @@ impl Pod {
             node: json.spec.node_name.filter(|name| !name.is_empty()).map(NodeName::new),
             phase,
             ready_since,
+            is_failing,
             has_stale_verdict: unschedulable
                 .as_ref()
                 .is_some_and(|it| it.observed_generation < json.metadata.generation),

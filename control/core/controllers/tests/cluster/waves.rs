@@ -90,6 +90,24 @@ fn apply(world: &mut World, (resource, namespace, name): (&str, &str, &str), eve
                 "restartCount": 1, "lastState": {"terminated": {"exitCode": 143, "message": message}}}]);
             world.update_status(pod).unwrap();
         }
+        "errors" => {
+            let mut pod = pod.unwrap();
+            let failing = json!({"type": "dhow.dev/WorkFailing", "status": "True", "reason": "RequestsFailing"});
+            pod["status"]["conditions"].as_array_mut().unwrap().push(failing);
+            world.update_status(pod).unwrap();
+        }
+        "config" | "password" => {
+            let (resource, text) =
+                if verb == "config" { ("configmaps", value) } else { ("secrets", &*format!("{value:A<4}")) };
+            world.edit(resource, "till", |it| it["data"] = json!({"key": text}));
+        }
+        "urgent" => world.edit("secrets", "till", |it| meta::set_annotation(it, waves::ENABLED, "false")),
+        "prune" => world.delete("configmaps", "default", "till", Propagation::Background),
+        "checksum" => world.edit(resource, name, |set| {
+            let from = json!([{"configMapRef": {"name": "till"}}, {"secretRef": {"name": "till"}}]);
+            set["spec"]["template"]["spec"]["containers"][0]["envFrom"] = from;
+            meta::set_annotation(&mut set["spec"]["template"], "checksum", value);
+        }),
         "version" => world.edit(resource, name, |update| meta::set(update, "spec.version", value)),
         "rival" => create(world, waves::KIND, "another", &json!({"version": value})),
         "keyless" => report(world, value, |report, _| report.unable = Some(Unable::NoKey)),
@@ -122,13 +140,17 @@ fn check(world: &mut World, object: (&str, &str, &str), script: Script<'_>, show
         let status = world.get(object.0, object.1, object.2).and_then(|tree| Status::of(&tree));
         let nodes: Vec<String> = world.list("nodes").iter().map(|node| show(world, node)).collect();
         let found = format!("{} {}", status.as_ref().map_or("None", |it| it.phase.as_str()), nodes.join(" "));
-        assert_eq!(found, *expected, "after `{events}` of {script:#?}: {status:?}");
+        assert_eq!(found, *expected, "after `{events}` of {script:?}: {status:?}");
     }
     world.forget_counts();
     world.change_leader();
     world.settle();
+    // A new leader watches the nodes for a pause of its own.
+    let status = world.get(object.0, object.1, object.2).and_then(|tree| Status::of(&tree));
+    let is_watching = status.is_some_and(|status| status.record.observed_since.is_some());
     let ours = ["daemonset-controller", "agent-update-controller"];
-    assert!(!world.counts.keys().any(|(by, _)| ours.contains(by)), "{script:#?}: {:?}", world.counts);
+    let mut writes = world.counts.keys().filter(|(by, _)| ours.contains(by));
+    assert!(writes.all(|(_, what)| is_watching && *what == "UpdateStatus"), "{script:?}: {:?}", world.counts);
 }
 
 fn images(world: &World, node: &Tree) -> String {
@@ -141,7 +163,8 @@ fn images(world: &World, node: &Tree) -> String {
 fn tills(seed: u64, rolling_update: &Tree) -> World {
     let mut world = fleet(seed);
     world.broken_images.insert("bad".to_owned());
-    let annotations = json!({"dhow.dev/waves": "true", "dhow.dev/waves-pause": "30s", "dhow.dev/waves-timeout": "30s"});
+    let annotations = json!({"dhow.dev/waves": "true", "dhow.dev/waves-pause": "30s", "dhow.dev/waves-timeout": "30s",
+        "dhow.dev/waves-nodes-per-site": "2"});
     world.create(json!({"apiVersion": "apps/v1", "kind": "DaemonSet",
         "metadata": {"name": "till", "namespace": "default", "annotations": annotations},
         "spec": {"selector": {"matchLabels": {"app": "till"}}, "template": template("till", "v1"),
@@ -152,7 +175,8 @@ fn tills(seed: u64, rolling_update: &Tree) -> World {
 
 #[test]
 fn a_daemon_set_updates_site_by_site() {
-    let scripts: [Script<'_>; 7] = [
+    let scripts: [Script<'_>; 8] = [
+        &[("image=v2", "Observing v2 v2 v1 v1"), ("errors=a2 seconds=60", "Halted v2 v2 v1 v1")],
         &[
             ("window=c off=c1 seconds=60 image=v2 seconds=80", "Complete v2 v2 v2 v1"),
             ("on=c1 image=v3", "Observing v3 v3 v2 v1"),
@@ -173,13 +197,13 @@ fn a_daemon_set_updates_site_by_site() {
             ("evict=a1 leader seconds=40", "Halted v1 v2 v1 v1 v1"),
             ("image=v3", "Observing v3 v3 v1 v1 v1"),
             ("evict=b1", "Observing v3 v3 v1 v1 v1"),
-            ("image=v1", "Complete v1 v1 v1 v1 v1"),
+            ("image=v1", "Observing v1 v1 v1 v1 v1"),
         ],
         &[("nowhere seconds=40", "Blocked - - v1 v1"), ("undo", "Complete v1 v1 v1 v1")],
         &[
             ("window=c off=c1 seconds=60 image=v2 seconds=80", "Complete v2 v2 v2 v1"),
             ("on=c1", "Waiting v2 v2 v2 v1"),
-            ("seconds=120", "Complete v2 v2 v2 v2"),
+            ("seconds=150", "Complete v2 v2 v2 v2"),
         ],
         &[
             ("image=v2", "Observing v2 v2 v1 v1"),
@@ -201,6 +225,73 @@ fn a_daemon_set_updates_site_by_site() {
 }
 
 #[test]
+fn a_revision_keeps_its_configuration() {
+    // The first letters of the ConfigMap and the Secret that a node's Pod would read at its next start.
+    let show = |world: &World, node: &Tree| {
+        let pod = world.pods().into_iter().find(|pod| pod["spec"]["nodeName"] == meta::name(node)).unwrap();
+        let from = &pod["spec"]["containers"][0]["envFrom"];
+        let read = |resource, name: &Tree| world.get(resource, "default", name.as_str().unwrap());
+        let both =
+            [read("configmaps", &from[0]["configMapRef"]["name"]), read("secrets", &from[1]["secretRef"]["name"])];
+        both.map(|it| it.map_or("-".to_owned(), |it| meta::text(&it, "data.key")[..1].to_owned())).concat()
+    };
+    let scripts: [Script<'_>; 3] = [
+        &[
+            ("config=b checksum=2 seconds=60 evict=b1", "AwaitingApproval bp bp ap ap"),
+            ("password=q seconds=30", "AwaitingApproval bq bq aq aq"),
+            ("undo seconds=60", "Complete aq aq aq aq"),
+            ("config=c seconds=30", "Complete cq cq cq cq"),
+        ],
+        &[
+            ("checksum=2", "Observing ap ap ap ap"),
+            ("config=b prune seconds=60 evict=c1", "AwaitingApproval ap ap ap ap"),
+        ],
+        &[
+            ("password=q checksum=2 seconds=60", "AwaitingApproval aq aq ap ap"),
+            ("urgent password=r", "AwaitingApproval ar ar ar ar"),
+        ],
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        let mut world = tills(seed, &json!({"maxUnavailable": 2}));
+        for (kind, text) in [("ConfigMap", "a"), ("Secret", "pAAA")] {
+            let metadata = json!({"name": "till", "namespace": "default"});
+            world.create(json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "data": {"key": text}}));
+        }
+        ["checksum=1", "seconds=100", "waves-approval=true"]
+            .into_iter()
+            .for_each(|event| apply(&mut world, SET, event));
+        check(&mut world, SET, script, show);
+        assert!(world.list("secrets").iter().filter(|it| meta::name(it).starts_with("till-")).count() <= 2);
+    }
+}
+
+#[test]
+fn only_trusted_namespaces_hold_an_agent_update_back() {
+    for (label, event, expected) in [
+        (None, "errors=a1", "Progressing 1 - - -"),
+        (None, "budget", "Blocked 1 - - -"),
+        (Some("dhow.dev/isolation=strict"), "errors=a1", "Progressing 1 1 - -"),
+        (Some("dhow.dev/gates-updates=false"), "budget", "Progressing 1 1 - -"),
+    ] {
+        let mut world = tills(1, &json!({}));
+        if let Some((key, value)) = label.and_then(|label| label.split_once('=')) {
+            world.edit("namespaces", "default", |namespace| meta::set_label(namespace, key, value));
+        }
+        create(&mut world, waves::KIND, UPDATE.2, &json!({"version": "0.4.1", "waves": {"pause": "30s"}}));
+        world.settle();
+        let asked = request(&world.get("nodes", "", "a1").unwrap()).unwrap();
+        assert_eq!(asked.namespaces, label.map(|_| Vec::new()));
+        if event == "budget" {
+            world.create(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+                "metadata": {"name": "till", "namespace": "default"},
+                "spec": {"minAvailable": 4, "selector": {"matchLabels": {"app": "till"}}}}));
+        }
+        let events = format!("ok=a1 {} seconds=40", event.replace("budget", ""));
+        check(&mut world, UPDATE, &[(&events, expected)], requested);
+    }
+}
+
+#[test]
 fn pods_that_never_get_ready_stay_in_the_first_wave() {
     let mut world = tills(7, &json!({"maxUnavailable": 1}));
     let script = [
@@ -216,14 +307,17 @@ fn pods_that_never_get_ready_stay_in_the_first_wave() {
     assert!(world.events("RolloutHalted").iter().any(|it| it.contains("a1: it did not become ready within 30s")));
 }
 
-#[test]
-fn agents_are_asked_site_by_site() {
-    // The requested patch version of each node, in parentheses if it may not switch.
-    let show = |_: &World, node: &Tree| match request(node) {
+/// The requested patch version of a node, in parentheses if it may not switch.
+fn requested(_: &World, node: &Tree) -> String {
+    match request(node) {
         Some(request) if request.may_switch => request.version.as_str()[4..].to_owned(),
         Some(request) => format!("({})", &request.version.as_str()[4..]),
         None => "-".to_owned(),
-    };
+    }
+}
+
+#[test]
+fn agents_are_asked_site_by_site() {
     let scripts: [Script<'_>; 6] = [
         &[
             ("behind=c1 window=c version=0.4.2", "Progressing 2 - - -"),
@@ -234,14 +328,14 @@ fn agents_are_asked_site_by_site() {
         &[("", "Progressing 1 - - -"), ("retry=a1 off=a1 seconds=200", "Blocked (1) - - -")],
         &[
             ("keyless=c1", "Progressing 1 - - (1)"),
-            ("ok=a1 leader", "Progressing 1 1 - (1)"),
+            ("ok=a1 leader seconds=35", "Progressing 1 1 - (1)"),
             ("pause", "Paused 1 (1) - (1)"),
             ("resume", "Progressing 1 1 - (1)"),
             ("ok=a2", "Observing 1 1 - (1)"),
             ("seconds=40", "Progressing 1 1 1 (1)"),
-            ("ok=b1 seconds=30", "Complete 1 1 1 (1)"),
-            ("relapse=b1", "Complete 1 1 1 (1)"),
-            ("undo", "Undoing 0 0 0 (0)"),
+            ("ok=b1 seconds=40", "Complete 1 1 1 (1)"),
+            ("relapse=b1", "Halted 1 1 1 (1)"),
+            ("undo", "Undoing 0 - 0 (0)"),
             ("delete", "None - - - -"),
         ],
         &[
@@ -258,6 +352,6 @@ fn agents_are_asked_site_by_site() {
     for (seed, script) in (1..).zip(scripts) {
         let mut world = fleet(seed);
         create(&mut world, waves::KIND, UPDATE.2, &json!({"version": "0.4.1", "waves": {"pause": "30s"}}));
-        check(&mut world, UPDATE, script, show);
+        check(&mut world, UPDATE, script, requested);
     }
 }

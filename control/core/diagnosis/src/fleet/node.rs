@@ -8,6 +8,9 @@ use dhow_fleet::{Failure, Phase, Progress, REQUEST_ANNOTATION, Report, Request, 
 use dhow_types::ColdSort as _;
 use serde::Serialize;
 
+/// The keys of a node that are shown.
+const KEYS_MAX: usize = 16;
+
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Node {
@@ -26,12 +29,17 @@ pub struct Node {
     /// The last failure, even if its version is no longer wanted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Failure>,
+    /// The fingerprints of the keys that it trusts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum State {
     /// It runs the wanted version, or none is wanted.
     Current,
+    /// It runs the wanted version, which has lately exited or hung.
+    Crashed,
     /// Its turn has not come, or it is offline.
     Waiting,
     Downloading,
@@ -93,19 +101,21 @@ impl Node {
             state,
             unable,
             last_contact: None,
+            keys: report.iter().flat_map(|report| &report.keys).take(KEYS_MAX).cloned().collect(),
             failure: report.and_then(|report| report.failure),
         }
     }
 
-    /// Returns the failure that keeps the node from its wanted version.
+    /// Returns the failure of the wanted version.
     pub fn current_failure(&self) -> Option<&Failure> {
-        self.failure.as_ref().filter(|_| matches!(self.state, State::Failed | State::Retrying))
+        self.failure.as_ref().filter(|_| matches!(self.state, State::Failed | State::Retrying | State::Crashed))
     }
 }
 
 fn state(report: &Report, wanted: &Version, request: Option<&Request>) -> State {
     let is_retrying = report.failure.as_ref().is_some_and(|failure| failure.retrying && failure.version == *wanted);
     match (report.progress(wanted, request.map_or(0, |request| request.attempt)), report.phase) {
+        (Progress::Done, _) if is_retrying => State::Crashed,
         (Progress::Done, _) => State::Current,
         (Progress::Unable, _) if *wanted < report.version => State::Newer,
         (Progress::Unable, _) => State::OutOfDate,

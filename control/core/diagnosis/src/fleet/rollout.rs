@@ -58,6 +58,8 @@ pub struct Rollout {
     pub operations: Vec<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub undo_to: Option<String>,
+    #[serde(skip)]
+    pub(crate) is_stable: bool,
 }
 
 impl Rollout {
@@ -86,6 +88,7 @@ impl Rollout {
             name: RolloutName { namespace, name: meta::name(object).to_owned() },
             target: if is_agents { meta::text(object, "spec.version").to_owned() } else { images.join(", ") },
             undo_to: record.undo_target().map(str::to_owned),
+            is_stable: record.is_stable(),
             revision: record.revision,
             waves: record.waves.into_iter().filter(|wave| !wave.is_empty()).collect(),
             failures: record.failures,

@@ -3,17 +3,22 @@
 
 use crate::findings::Findings;
 use crate::fleet::{Node, Rollout, State};
-use crate::report::{Problem, View};
+use crate::report::{Problem, Ref, View};
 use crate::snapshot::Snapshot;
 use crate::text::quoted;
-use dhow_fleet::waves::Phase;
+use dhow_api::meta;
+use dhow_fleet::waves::{Phase, RESTORED};
 
 /// Log lines of a failed version that a problem quotes.
 const LOG_LINES: usize = 5;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for (object, rollout) in Rollout::all(cluster) {
-        if let Some(problem) = stopped(&rollout) {
+        // A Pod that fails long after its rollout is one problem.
+        if rollout.is_stable && rollout.phase == Phase::Halted && found.explaining(&Ref::of(object)).is_some() {
+            continue;
+        }
+        if let Some(problem) = stopped(&rollout, meta::annotation(object, RESTORED).is_some()) {
             // The message can start with a name, which must not get a capital letter.
             let cause = format!("{} of {} nodes are updated; {}", rollout.updated, rollout.nodes, rollout.message);
             found.add(object, problem.cause(cause).view(View::Events));
@@ -21,7 +26,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     }
 }
 
-fn stopped(rollout: &Rollout) -> Option<Problem> {
+fn stopped(rollout: &Rollout, is_restored: bool) -> Option<Problem> {
     let name = &rollout.name;
     let undo = format!("go back with `dhow fleet undo {name}`");
     let back = if rollout.operations.contains(&"undo") { undo.as_str() } else { "roll out a working version" };
@@ -32,6 +37,11 @@ fn stopped(rollout: &Rollout) -> Option<Problem> {
             .evidence(causes.map(|(node, why)| format!("{node}: {why}")))
             .next(next),
         Phase::Blocked => Problem::warning("RolloutBlocked", "The rollout cannot continue").next(next),
+        Phase::Paused if is_restored => Problem::warning("RolloutPaused", "The rollout is paused after a restore")
+            .next(format!(
+                "Check that {} is still wanted, or set what is. Then run `dhow fleet resume {name}`.",
+                rollout.target
+            )),
         Phase::Paused => Problem::warning("RolloutPaused", "The rollout is paused")
             .next(format!("Resume it with `dhow fleet resume {name}`.")),
         _ => return None,
@@ -50,9 +60,10 @@ pub(super) fn update_fault(node: &Node) -> Option<(String, Problem)> {
     }
     let failure = node.current_failure()?;
     let outlook = if failure.retrying { "and will try again" } else { "and will not try again by itself" };
-    let problem = Problem::warning("AgentUpdateFailed", format!("The update to {wanted} failed"))
+    let what = if node.state == State::Crashed { "crashed after the update" } else { "failed to update" };
+    let problem = Problem::warning("AgentUpdateFailed", format!("The agent {what} to {wanted}"))
         .cause(&failure.message)
         .evidence(&failure.log[failure.log.len().saturating_sub(LOG_LINES)..])
         .next(format!("The node runs {version}, {outlook}. See `dhow fleet status --node {}`.", quoted(&node.name)));
-    Some((format!("failed to update to {wanted}: {:?}", failure.reason), problem))
+    Some((format!("{what} to {wanted}: {:?}", failure.reason), problem))
 }

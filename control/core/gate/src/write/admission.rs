@@ -75,7 +75,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["namespaces"], admit: pod_security::admit_namespace, ..NOTHING },
     Plugin { resources: &["namespaces"], default: hardening::label_namespace, ..NOTHING },
     Plugin { resources: &["pods"], release: hardening::release_pod, ..NOTHING },
-    Plugin { resources: waves::RESOURCES, admit: waves::admit, ..NOTHING },
+    Plugin { resources: waves::RESOURCES, default: waves::withdraw_approval, admit: waves::admit, ..NOTHING },
     Plugin { resources: ROLES, admit: grant, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], admit: refuse_reserved_resource, ..NOTHING },
     Plugin {

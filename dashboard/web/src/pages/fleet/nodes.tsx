@@ -22,6 +22,7 @@ const STATE_TONES: Record<FleetNode["state"], Tone> = {
   Staged: "busy",
   Trial: "busy",
   Retrying: "warn",
+  Crashed: "warn",
   OutOfDate: "warn",
   Newer: "idle",
   Failed: "bad",

@@ -1,8 +1,8 @@
-//! Decides when a wave has passed, and which Sites form the next.
+//! The transitions of a rollout, and the gate that every node passes before it starts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Node, Phase, Progress, Round};
+use super::{EXCUSES_MAX, Node, Phase, Progress, Round, UNTIMED};
 
 /// The silence that a restart or a rollback of an agent explains. A longer one needs an administrator's attention.
 const BRIEF_SILENCE_MS: u64 = 180_000;
@@ -12,197 +12,233 @@ const HEARTBEAT_POLL_MS: u64 = 1_000;
 const NAMES_MAX: usize = 3;
 
 /// The phase in which a rollout stays for now, and why.
-type Stop = (Phase, String);
+type Stop = Option<(Phase, String)>;
 
-impl<'a> Round<'a> {
-    pub(super) fn advance(&mut self) -> Stop {
-        self.record.undoing = self.nodes.iter().any(|node| node.is_returning && node.is_unfinished());
-        if let Some(names) = self.names(|node| node.is_returning && self.is_pending(node)) {
-            return (Phase::Undoing, format!("returning {names} to {}", self.record.revision));
-        }
-        if self.is_halted() {
-            self.record.observed_since = None;
-            let names = list(self.unaccepted_failures().map(|(name, _)| name.as_str())).unwrap_or_default();
-            let cause = self.unaccepted_failures().map(|(_, cause)| cause.as_str()).find(|cause| !cause.is_empty());
-            let cause = cause.unwrap_or("see these nodes");
-            return (Phase::Halted, format!("{} failed on {names}: {cause}", self.record.revision));
-        }
-        if self.is_paused() {
-            return (Phase::Paused, "no further node starts to update until the rollout is resumed".to_owned());
-        }
-        match self.run_waves() {
-            Err(stop) => stop,
-            Ok(()) => {
-                self.record.complete();
-                self.completion()
-            }
-        }
+/// The first row that stops the rollout gives its phase. If none does, the rollout is complete.
+const TRANSITIONS: [fn(&mut Round<'_>) -> Stop; 11] = [
+    undoing,
+    halted,
+    paused,
+    // The gate. The pause runs only while the rollout gets this far.
+    updating,
+    silent,
+    observing,
+    // The next nodes.
+    continue_waves,
+    leave_first_wave,
+    begin_wave,
+    // What is left.
+    held_back,
+    not_undone,
+];
+
+pub(super) fn advance(round: &mut Round<'_>) -> (Phase, String) {
+    if let Some(stop) = TRANSITIONS.iter().find_map(|transition| transition(round)) {
+        return stop;
     }
+    round.record.complete();
+    let parts = [
+        ("failed", round.names(|node| round.has_failed(node))),
+        ("offline, to follow later", round.names(|node| !node.member.is_online && node.is_outdated())),
+        ("skipped", round.names(|node| matches!(node.member.progress, Progress::Skipped(_)))),
+    ];
+    let parts = parts.into_iter().filter_map(|(what, names)| Some(format!("; {what}: {}", names?)));
+    (Phase::Complete, format!("{} is rolled out{}", round.record.revision, parts.collect::<String>()))
+}
 
-    /// Succeeds if the last wave has passed.
-    fn run_waves(&mut self) -> Result<(), Stop> {
-        self.admit()?;
-        if self.record.waves.last().is_some_and(|wave| !wave.is_empty()) {
-            self.check_wave()?;
-            self.record.observed_since = None;
-            self.record.waves.push(Vec::new());
-            self.admit()?;
-        } else if self.record.is_first_wave() {
-            return self.check_without_wave();
-        }
-        self.await_nodes(|node| node.wave.is_some())?;
-        self.await_windows(|_| true)
+fn undoing(round: &mut Round<'_>) -> Stop {
+    round.record.undoing = round
+        .nodes
+        .iter()
+        .any(|node| node.is_returning && !matches!(node.member.progress, Progress::Updated) && node.takes_part());
+    let names = round.names(|node| node.is_returning && round.is_pending(node))?;
+    Some((Phase::Undoing, format!("returning {names} to {}", round.record.revision)))
+}
+
+fn halted(round: &mut Round<'_>) -> Stop {
+    let names = list(round.unaccepted_failures().map(|(name, _)| name.as_str())).filter(|_| round.is_halted())?;
+    let cause = round.unaccepted_failures().map(|(_, cause)| cause.as_str()).find(|cause| !cause.is_empty());
+    Some((
+        Phase::Halted,
+        format!("{} failed on {names}: {}", round.record.revision, cause.unwrap_or("see these nodes")),
+    ))
+}
+
+fn paused(round: &mut Round<'_>) -> Stop {
+    let controls = round.rollout.controls;
+    let why = match controls.is_restored {
+        true => "the cluster was restored from a backup, so this revision may have been undone or replaced since",
+        false => "no further node starts to update until the rollout is resumed",
+    };
+    controls.paused.then(|| (Phase::Paused, why.to_owned()))
+}
+
+fn updating(round: &mut Round<'_>) -> Stop {
+    let is_updating = |node: &Node<'_>| round.is_pending(node) && round.record.started.contains_key(node.member.name);
+    let (names, ailment) = (round.names(is_updating)?, round.nodes.iter().find_map(|node| round.ailment(node)));
+    let ailment = ailment.map(|workload| format!("; {workload} is not healthy")).unwrap_or_default();
+    Some((Phase::Progressing, format!("updating {names}{ailment}")))
+}
+
+fn silent(round: &mut Round<'_>) -> Stop {
+    round.is_silenced().then_some(())?;
+    round.await_return(
+        |round, node| round.is_silent(node),
+        &format!("went offline after starting {}", round.record.revision),
+    )
+}
+
+fn observing(round: &mut Round<'_>) -> Stop {
+    round.nodes.iter().find(|node| round.is_evidence(node))?;
+    let since = round.observed_since.unwrap_or(round.now).max(round.rollout.leader_since).min(round.now);
+    let end = since + round.rollout.settings.pause_ms;
+    round.record.observed_since = Some(since);
+    if !round.has_come(end) {
+        return Some((Phase::Observing, format!("watching the updated nodes until {}", end.to_rfc3339())));
     }
+    // A node counts as online for several heartbeats after its death, which may be longer than the pause.
+    let names = round.names(|node| since < end && round.is_evidence(node) && node.member.heard < end)?;
+    round.has_come(round.now + HEARTBEAT_POLL_MS);
+    Some((Phase::Observing, format!("waiting for a heartbeat from {names}")))
+}
 
-    /// Adds Sites to the current wave. If there are any, the rollout stops until the record is stored.
-    fn admit(&mut self) -> Result<(), Stop> {
-        let settings = self.rollout.settings;
-        let size = self.record.waves.last().map_or(0, Vec::len);
-        let by_name = self.record.is_first_wave() && !settings.first_sites.is_empty();
-        let room = if by_name {
-            usize::MAX
-        } else if self.record.is_first_wave() {
-            settings.first_size.saturating_sub(size)
-        } else {
-            settings.batch_size.saturating_sub(size)
+/// Fills the first wave, and starts the next nodes of the Sites whose wave has begun.
+fn continue_waves(round: &mut Round<'_>) -> Stop {
+    let mut sites = Vec::new();
+    if !round.record.has_spread() {
+        let (settings, size) = (round.rollout.settings, round.record.waves.first().map_or(0, Vec::len));
+        sites = match settings.first_sites.is_empty() {
+            true => round.next_sites(settings.first_size.saturating_sub(size), Round::is_due),
+            false => round.next_sites(usize::MAX, Round::is_named),
         };
-        let preferred: BTreeSet<&str> = self.record.preferred.iter().map(String::as_str).collect();
-        let candidates = self.nodes.iter().filter(|node| {
-            let is_preferred = node.member.is_online && preferred.contains(&*node.site);
-            let is_due = if by_name { self.is_named(node) } else { is_preferred || self.is_waiting(node) };
-            node.wave.is_none() && node.is_open && node.takes_part() && is_due
-        });
-        let ranked: BTreeSet<(bool, bool, &str)> =
-            candidates.map(|it| (!preferred.contains(&*it.site), it.member.site.is_none(), &*it.site)).collect();
-        let sites: Vec<String> = ranked.into_iter().take(room).map(|(_, _, site)| site.to_owned()).collect();
-        let Some(names) = list(sites.iter().map(String::as_str)) else { return Ok(()) };
-        self.record.observed_since = None;
-        match self.record.waves.last_mut() {
-            Some(wave) => wave.extend(sites),
-            None => self.record.waves.push(sites),
-        }
-        Err((Phase::Progressing, format!("starting in {names}")))
     }
+    round.start(0, sites)
+}
 
-    /// Explains why no first wave has begun. Succeeds if the nodes run the revision already.
-    fn check_without_wave(&self) -> Result<(), Stop> {
-        let mut nodes = self.nodes.iter().filter(|node| node.takes_part());
-        if nodes.clone().next().is_none() {
-            return Err((Phase::Blocked, "no selected node can update".to_owned()));
-        }
-        if nodes.all(|node| node.member.progress == Progress::Updated) {
-            return Ok(());
-        }
-        let named = list(self.rollout.settings.first_sites.iter().map(String::as_str));
-        self.await_windows(|node| named.is_none() || self.is_named(node))?;
-        Err(match named {
+/// A revision spreads only on evidence that it works, never for lack of bad news.
+fn leave_first_wave(round: &mut Round<'_>) -> Stop {
+    let (settings, revision) = (round.rollout.settings, &round.record.revision);
+    let mut nodes = round.nodes.iter().filter(|node| node.takes_part());
+    if round.record.has_spread() {
+        return None;
+    } else if nodes.clone().next().is_none() {
+        return Some((Phase::Blocked, "no selected node can update".to_owned()));
+    }
+    let Some(first) = round.record.waves.first() else {
+        nodes.find(|node| node.member.progress != Progress::Updated)?;
+        let named = list(settings.first_sites.iter().map(String::as_str));
+        return round.obstacle(|node| named.is_none() || round.is_named(node)).or(Some(match &named {
             Some(names) => (Phase::Blocked, format!("the first wave ({names}) has no online node that can update")),
             None => (Phase::Waiting, "waiting for an outdated node to come online".to_owned()),
-        })
+        }));
+    };
+    round.obstacle(|node| node.wave.is_some() || round.is_named(node)).or_else(|| {
+        if !nodes.any(|node| round.is_evidence(node)) {
+            let sites = list(first.iter().map(String::as_str))?;
+            return Some((Phase::Blocked, format!("no online node of the first wave ({sites}) runs {revision}")));
+        }
+        (settings.approval && round.rollout.controls.approved.as_ref() != Some(revision))
+            .then(|| (Phase::AwaitingApproval, format!("the first wave runs {revision}, which needs an approval")))
+    })
+}
+
+fn begin_wave(round: &mut Round<'_>) -> Stop {
+    let sites = round.next_sites(round.rollout.settings.batch_size, Round::is_due);
+    round.start(round.record.waves.len(), sites)
+}
+
+fn held_back(round: &mut Round<'_>) -> Stop {
+    round.obstacle(|_| true).or_else(|| {
+        let works = |node: &Node<'_>| node.member.progress == Progress::Updated && !round.has_failed(node);
+        let names = round.names(|node| round.has_failed(node)).filter(|_| !round.nodes.iter().any(works))?;
+        Some((Phase::Blocked, format!("{} failed on {names}, and works on no node", round.record.revision)))
+    })
+}
+
+fn not_undone(round: &mut Round<'_>) -> Stop {
+    round.await_return(
+        |round, node| round.is_stranded(node),
+        "went offline before the undo, and may run what was undone",
+    )
+}
+
+impl Round<'_> {
+    /// Returns the first few Sites that are outside the waves and have a node that is due.
+    fn next_sites(&self, count: usize, is_due: fn(&Self, &Node<'_>) -> bool) -> Vec<String> {
+        let candidates = self
+            .nodes
+            .iter()
+            .filter(|node| node.wave.is_none() && node.is_open && node.takes_part() && is_due(self, node));
+        let ranked: BTreeSet<(bool, bool, &str)> =
+            candidates.map(|node| (!self.is_preferred(node), node.member.site.is_none(), &*node.site)).collect();
+        ranked.into_iter().take(count).map(|(_, _, site)| site.to_owned()).collect()
     }
 
-    /// Succeeds if the current wave has passed.
-    fn check_wave(&mut self) -> Result<(), Stop> {
-        let current = self.record.waves.len().checked_sub(1);
-        // Any stop before this is put back restarts the pause.
-        let since = self.record.observed_since.take().map_or(self.now, |since| since.min(self.now));
-        let is_first = self.record.is_first_wave();
-        if is_first {
-            let is_unfinished =
-                |node: &Node<'_>| self.is_pending(node) || (self.is_silent(node) && node.is_unfinished());
-            if self.nodes.iter().any(|node| node.wave.is_some() && is_unfinished(node)) {
-                self.await_silent(0)?;
+    /// Adds Sites to a wave, and lets as many nodes of the waves start as their Sites and limits allow.
+    fn start(&mut self, wave: usize, sites: Vec<String>) -> Stop {
+        let (mut in_site, mut used) = (BTreeMap::<&str, usize>::new(), BTreeMap::<&str, usize>::new());
+        let mut names = Vec::new();
+        for node in self.nodes {
+            let (member, is_new) = (node.member, sites.iter().any(|site| *site == node.site));
+            if is_new && !member.is_online && member.progress == Progress::Updated {
+                self.record.excused.insert(member.name.to_owned());
+            }
+            let count = in_site.entry(&node.site).or_default();
+            let is_next =
+                (is_new || node.wave.is_some()) && node.is_open && self.is_pending(node) && node.is_outdated();
+            if is_next && *count < self.rollout.settings.nodes_per_site && self.exceeded(node, &used).is_none() {
+                *count += 1;
+                member.limits.iter().for_each(|limit| *used.entry(&limit.name).or_default() += limit.needed);
+                // What fails before the update says nothing about it.
+                let room = EXCUSES_MAX.saturating_sub(self.record.accepted.len());
+                self.record.accepted.extend(member.ailments.iter().take(room).map(|workload| node.excuse(workload)));
+                self.record.started.insert(member.name.to_owned(), UNTIMED);
+                names.push(member.name);
             }
         }
-        self.await_nodes(|node| node.wave == current)?;
-        if is_first {
-            self.await_windows(|node| node.wave.is_some() || self.is_named(node))?;
-            self.require_evidence(|node| node.member.progress == Progress::Updated)?;
+        let names = list(names.into_iter()).or_else(|| list(sites.iter().map(String::as_str)))?;
+        match self.record.waves.get_mut(wave) {
+            Some(wave) => wave.extend(sites),
+            None if sites.is_empty() => {}
+            None => self.record.waves.push(sites),
         }
-        if self.record.is_stable() && !self.nodes.iter().any(|node| node.wave.is_none() && self.is_waiting(node)) {
-            return Ok(());
-        }
-        self.record.observed_since = Some(since);
-        let end = since + self.rollout.settings.pause_ms;
-        if !self.has_come(end) {
-            return Err((Phase::Observing, format!("watching the updated nodes until {}", end.to_rfc3339())));
-        }
-        if !is_first {
-            self.await_nodes(|node| node.wave.is_some() && node.member.progress == Progress::Starting)?;
-            return self.await_silent(self.nodes.iter().filter(|node| node.is_healthy()).count());
-        }
-        self.await_silent(0)?;
-        self.require_evidence(|node| node.is_healthy())?;
-        // A node counts as online for several heartbeats after its death, which may be longer than the pause.
-        if since < end
-            && let Some(names) = self.names(|it| it.wave.is_some() && it.is_healthy() && it.member.heard < end)
-        {
-            self.has_come(self.now + HEARTBEAT_POLL_MS);
-            return Err((Phase::Observing, format!("waiting for a heartbeat from {names}")));
-        }
-        self.await_approval()
+        self.record.observed_since = None;
+        Some((Phase::Progressing, format!("updating {names}")))
     }
 
-    fn await_nodes(&self, among: impl Fn(&Node<'_>) -> bool) -> Result<(), Stop> {
-        let names = self.names(|node| among(node) && self.is_pending(node) && (node.is_open || !node.is_outdated()));
-        names.map_or(Ok(()), |names| Err((Phase::Progressing, format!("updating {names}"))))
-    }
-
-    fn await_windows(&self, among: impl Fn(&Node<'_>) -> bool) -> Result<(), Stop> {
-        let closed = self.nodes.iter().filter(|node| !node.is_open && self.is_waiting(node) && among(node));
-        let sites: BTreeSet<&str> = closed.map(|node| &*node.site).collect();
-        let Some(names) = list(sites.iter().copied()) else { return Ok(()) };
-        Err(match sites.iter().filter_map(|site| self.rollout.windows.get(site)?.next_change(self.now)).min() {
+    /// Stops for the first of some nodes that a window or a limit holds back.
+    fn obstacle(&self, among: impl Fn(&Node<'_>) -> bool) -> Stop {
+        let mut waiting = self.nodes.iter().filter(|node| self.is_pending(node) && node.is_outdated() && among(node));
+        let closed: BTreeSet<&str> = waiting.clone().filter(|node| !node.is_open).map(|node| &*node.site).collect();
+        let Some(names) = list(closed.iter().copied()) else {
+            let (name, limit) = waiting.find_map(|node| Some((node.member.name, self.exceeded(node, &[].into())?)))?;
+            return Some((Phase::Blocked, format!("{name} cannot stop its Pods now because of {}", limit.name)));
+        };
+        Some(match closed.iter().filter_map(|site| self.rollout.windows.get(site)?.next_change(self.now)).min() {
             Some(at) => (Phase::Waiting, format!("waiting until {} for the update window of {names}", at.to_rfc3339())),
             None => (Phase::Blocked, format!("the update window of {names} is invalid")),
         })
     }
 
-    /// Stops if more than `tolerated` nodes of the current wave are silent.
-    fn await_silent(&mut self, tolerated: usize) -> Result<(), Stop> {
-        let current = self.record.waves.len().checked_sub(1);
-        let silent: Vec<&'a Node<'a>> =
-            self.nodes.iter().filter(|node| node.wave == current && self.is_silent(node)).collect();
-        if silent.len() <= tolerated {
-            return Ok(());
-        }
-        let heard = silent.iter().map(|node| node.member.heard).min().unwrap_or_default();
+    fn await_return(&mut self, is_awaited: fn(&Self, &Node<'_>) -> bool, what: &str) -> Stop {
+        let names = self.names(|node| is_awaited(self, node))?;
+        let heard = self.nodes.iter().filter(|node| is_awaited(self, node)).map(|node| node.member.heard).min()?;
         let phase = if self.has_come(heard + BRIEF_SILENCE_MS) { Phase::Blocked } else { Phase::Waiting };
-        let names = list(silent.iter().map(|node| node.member.name)).unwrap_or_default();
-        Err((phase, format!("{names} went offline after starting {}", self.record.revision)))
+        Some((phase, format!("{names} {what}")))
     }
 
-    fn require_evidence(&self, counts: impl Fn(&Node<'_>) -> bool) -> Result<(), Stop> {
-        if self.nodes.iter().any(|node| node.wave.is_some() && counts(node)) {
-            return Ok(());
+    /// Returns whether a node needs a wave. Until the revision is stable, that includes one that started it in an
+    /// abandoned rollout, and a Site in which that rollout began.
+    fn is_due(&self, node: &Node<'_>) -> bool {
+        match node.is_outdated() {
+            true => self.is_pending(node) && self.exceeded(node, &[].into()).is_none(),
+            false if self.record.is_stable() => false,
+            false => self.is_pending(node) || (node.member.is_online && self.is_preferred(node)),
         }
-        let sites = list(self.record.waves.iter().flatten().map(String::as_str)).unwrap_or_default();
-        Err((Phase::Blocked, format!("no online node of the first wave ({sites}) runs {}", self.record.revision)))
     }
 
-    fn await_approval(&self) -> Result<(), Stop> {
-        let revision = &self.record.revision;
-        if self.rollout.settings.approval && self.rollout.controls.approved.as_ref() != Some(revision) {
-            return Err((Phase::AwaitingApproval, format!("the first wave runs {revision}, which needs an approval")));
-        }
-        Ok(())
-    }
-
-    fn completion(&self) -> Stop {
-        let mut parts = vec![format!("{} is rolled out", self.record.revision)];
-        let failed = list(self.record.failures.keys().map(String::as_str));
-        parts.extend(failed.map(|names| format!("failed: {names}")));
-        let offline = self.names(|node| !node.member.is_online && node.is_outdated());
-        parts.extend(offline.map(|names| format!("offline, to follow later: {names}")));
-        let skipped = self.names(|node| matches!(node.member.progress, Progress::Skipped(_)));
-        parts.extend(skipped.map(|names| format!("skipped: {names}")));
-        (Phase::Complete, parts.join("; "))
-    }
-
-    /// Returns whether an online node needs a wave or a window. Until the revision is stable, that includes a node that
-    /// started it in an abandoned rollout.
-    fn is_waiting(&self, node: &Node<'_>) -> bool {
-        self.is_pending(node) && (node.is_outdated() || !self.record.is_stable())
+    fn is_preferred(&self, node: &Node<'_>) -> bool {
+        self.record.preferred.iter().any(|site| *site == node.site)
     }
 
     fn is_named(&self, node: &Node<'_>) -> bool {

@@ -4,7 +4,8 @@ use dhow_api::Tree;
 use dhow_types::Time;
 use serde_json::json;
 
-use crate::waves::{Controls, Settings, Status, Window, agents};
+use crate::waves::config::{Tracking, Update};
+use crate::waves::{Controls, Rollout, Settings, Status, Window, agents};
 
 fn site(text: &str) -> Tree {
     let words: Vec<&str> = text.split(' ').collect();
@@ -51,7 +52,8 @@ fn an_invalid_window_names_its_field() {
 fn both_kinds_have_the_same_settings() {
     let set = json!({"metadata": {"annotations": {"dhow.dev/waves": "true", "dhow.dev/waves-first-size": "2",
         "dhow.dev/waves-first-sites": "a, node/b,\n", "dhow.dev/waves-batch-size": " 3", "dhow.dev/waves-pause": "1m",
-        "dhow.dev/waves-max-failures": "4", "dhow.dev/waves-timeout": "5s", "dhow.dev/waves-approval": "true"}}});
+        "dhow.dev/waves-max-failures": "4", "dhow.dev/waves-timeout": "5s", "dhow.dev/waves-approval": "true",
+        "dhow.dev/waves-nodes-per-site": "6"}}});
     let update = json!({"spec": {"version": "1.0.0", "nodesPerSite": 6, "waves": {"firstSites": ["a", "node/b"],
         "firstSize": 2, "batchSize": 3, "pause": "1m", "maxFailures": 4, "timeout": "5s", "approval": true}}});
     let expected = Settings {
@@ -65,7 +67,6 @@ fn both_kinds_have_the_same_settings() {
         approval: true,
     };
     assert_eq!(agents::Spec::of(&update).unwrap().settings, expected);
-    let expected = Settings { nodes_per_site: usize::MAX, ..expected };
     assert_eq!(Settings::of_daemon_set(&set, &mut Vec::new()), Some(expected));
 }
 
@@ -99,4 +100,40 @@ fn format_1_is_kept_and_others_are_ignored() {
         "accepted": ["n"], "excused": ["m"], "resumed": "6"});
     assert_eq!(json!(Status::of(&json!({"status": {"record": record}})).unwrap().record), record);
     assert_eq!(Status::of(&json!({"status": {"record": {"format": 2}}})), None);
+
+    let stored = Status::of(&json!({"status": {"record": record}})).unwrap().record;
+    let (settings, controls, windows) = (&Settings::default(), &Controls::default(), &[].into());
+    let now = Time::default();
+    let rollout = Rollout {
+        revision: "b",
+        scope: "x",
+        leader_since: now,
+        baseline: None,
+        settings,
+        controls,
+        members: &[],
+        windows,
+    };
+    let mut migrated = record;
+    (migrated["scope"], migrated["waves"]) = (json!("x"), json!([["s"]]));
+    assert_eq!(json!(stored.follow(&rollout, now)), migrated);
+}
+
+#[test]
+fn a_copy_follows_only_changes_that_come_without_a_template() {
+    // Each step: seconds, the revision's number, whether it has spread, and the source.
+    for (steps, expected) in [
+        (&[(10, 1, false, 2)][..], Update::Own),
+        (&[(10, 1, true, 2)], Update::None),
+        (&[(40, 1, false, 2), (69, 1, false, 2)], Update::None),
+        (&[(40, 1, false, 2), (70, 1, false, 2)], Update::Shared),
+        (&[(40, 1, true, 2), (69, 1, true, 3), (70, 1, true, 3)], Update::None),
+        (&[(40, 1, true, 2), (41, 3, true, 2), (99, 3, true, 2)], Update::None),
+        (&[(41, 3, true, 2), (50, 3, true, 4), (80, 3, true, 4)], Update::Shared),
+        (&[(41, 3, false, 2)], Update::Own),
+    ] {
+        let first = (Tracking::new(Time::default(), 1, 1), Update::None);
+        let last = steps.iter().fold(first, |(it, _), step| it.follow(Time::from_secs(step.0), step.1, step.2, step.3));
+        assert_eq!(last.1, expected, "{steps:?}");
+    }
 }

@@ -3,7 +3,7 @@
 //! Problems are summed per minute. Once they pass a threshold, the agent records an event and sets a condition. The
 //! condition stays true until several consecutive minutes were healthy, so an intermittent problem is reported once.
 
-use dhow_health::work::{self, Work};
+use dhow_health::work;
 use dhow_types::Time;
 
 use super::PodRun;

@@ -53,7 +53,7 @@ pub(super) async fn run(args: &Args, session: &Session) -> anyhow::Result<()> {
     let nodes = fleet.sites.iter().flat_map(|site| site.nodes.iter().map(move |node| (site, node)));
     if args.nodes || args.site.is_some() || args.node.is_some() {
         output::line("");
-        let heading = ["NODE", "SITE", "STATUS", "LAST CONTACT", "VERSION", "WANTED", "UPDATE"];
+        let heading = ["NODE", "SITE", "STATUS", "LAST CONTACT", "VERSION", "WANTED", "UPDATE", "KEYS"];
         table(heading, nodes.clone().map(|(site, node)| node_row(site, node, fleet.now)));
         nodes.for_each(|(_, node)| print_failure(node));
     } else {
@@ -129,7 +129,7 @@ fn site_row(site: &Site, now: Time) -> [String; 6] {
     ]
 }
 
-fn node_row(site: &Site, node: &Node, now: Time) -> [String; 7] {
+fn node_row(site: &Site, node: &Node, now: Time) -> [String; 8] {
     [
         node.name.clone(),
         site.name.clone(),
@@ -138,6 +138,7 @@ fn node_row(site: &Site, node: &Node, now: Time) -> [String; 7] {
         node.version.clone(),
         node.wanted.as_ref().map(ToString::to_string).unwrap_or_default(),
         format!("{:?}{}", node.state, node.unable.map(|why| format!(" (no updates: {why})")).unwrap_or_default()),
+        node.keys.join(","),
     ]
 }
 

@@ -67,6 +67,15 @@ pub(super) async fn run(args: &Args, client: &Client) -> anyhow::Result<()> {
     };
     let stored = stored.with_context(|| format!("agents/{name} was not changed"))?;
     output::line(format!("agents/{name} set to {}", args.release));
+    let minor = |version: &str| version.split('.').take(2).map(|part| part.parse::<u32>().ok()).collect::<Vec<_>>();
+    let server = client.get("/version").await.unwrap_or_default();
+    if let Some((_, own)) = meta::text(&server, "gitVersion").split_once("+dhow.")
+        && minor(args.release.as_str()) > minor(own)
+    {
+        output::note(format!(
+            "warning: the control nodes run {own}, and do not support newer agents; upgrade them first"
+        ));
+    }
     if meta::annotation(&stored, PAUSED) == Some("true") {
         output::note(format!("warning: it is paused; continue with `dhow fleet resume agents/{name}`"));
     }

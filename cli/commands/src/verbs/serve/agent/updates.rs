@@ -11,20 +11,22 @@ use dhow_node::update::{self, Role, StarterLink, Updates};
 
 /// Added to the grace period at a switch, for killing containers and writing their statuses.
 const LAST_WRITES: Duration = Duration::from_millis(400);
+/// A starter of 0.4 kills its agent 11 s after the request to stop, unless it has `--update-grace-seconds`.
+const OLD_STARTER_GRACE: Duration = Duration::from_secs(9);
 
 #[derive(clap::Args)]
 pub(super) struct UpdateArgs {
     /// Let the cluster restart this agent, and update it to releases signed by this public key (PEM); can be repeated
     #[arg(long = "update-key", value_name = "FILE")]
     update_keys: Vec<PathBuf>,
-    /// The longest time that containers get to exit when the cluster updates or restarts the agent
-    #[arg(long, value_name = "SECONDS", default_value_t = 1)]
-    update_grace_seconds: u32,
+    /// The longest time that containers get to exit when the cluster updates or restarts the agent [default: --shutdown-grace-seconds]
+    #[arg(long, value_name = "SECONDS")]
+    update_grace_seconds: Option<u32>,
 }
 
 impl UpdateArgs {
-    fn grace(&self) -> Duration {
-        Duration::from_secs(self.update_grace_seconds.into())
+    fn grace(&self, usual: Duration) -> Duration {
+        self.update_grace_seconds.map_or(usual, |seconds| Duration::from_secs(seconds.into()))
     }
 
     fn keys(&self) -> anyhow::Result<Vec<ReleaseKey>> {
@@ -32,14 +34,14 @@ impl UpdateArgs {
     }
 
     /// Returns the exit code of a starter or a description, or `None` if this process is to be the agent.
-    pub(super) fn run_other_role(&self, data_dir: &Path) -> anyhow::Result<Option<u8>> {
+    pub(super) fn run_other_role(&self, data_dir: &Path, grace: Duration) -> anyhow::Result<Option<u8>> {
         match Role::of_process() {
             _ if self.update_keys.is_empty() => Ok(None),
-            Role::Child => Ok(None),
+            Role::Child | Role::Probe => Ok(None),
             Role::Describe => update::describe().map(|()| Some(0)).context("describing this binary"),
             Role::First => {
                 self.keys()?;
-                update::run_starter(data_dir, self.grace())
+                update::run_starter(data_dir, self.grace(grace))
                     .with_context(|| format!("starting an agent in `{}`", data_dir.display()))
             }
         }
@@ -58,9 +60,11 @@ impl UpdateArgs {
         Ok((Updates::On(link.clone(), variant, self.keys()?), Some(link)))
     }
 
-    /// Stops the node for its successor. All Pods are down until the slowest has exited, so hooks get no extra time.
-    pub(super) async fn make_way(&self, node: Node) {
-        let _in_time = tokio::time::timeout(self.grace() + LAST_WRITES, node.stop_containers(self.grace())).await;
+    /// Stops the node for its successor, as a signal would, but does not wait for a lost control node.
+    pub(super) async fn make_way(&self, node: Node, link: Option<StarterLink>, usual: Duration) {
+        let is_old = link.is_some_and(|link| link.protocol() == 1);
+        let grace = self.grace(if is_old { usual.min(OLD_STARTER_GRACE) } else { usual });
+        let _in_time = tokio::time::timeout(grace + LAST_WRITES, node.stop_containers(grace)).await;
         node.stop_now().await;
     }
 }

@@ -2,10 +2,12 @@
 //!
 //! All AgentUpdates share one key, because they divide the nodes among them: a node follows the oldest that selects it.
 
+mod workloads;
+
 use crate::cache::{Cache, Seen};
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
-use crate::views::{ConditionStatus, Node, resource};
+use crate::views::{ConditionStatus, Node, Pod, resource};
 use crate::waves;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::agents::{self, Agent, Decision, Spec};
@@ -20,7 +22,7 @@ use std::sync::Arc;
 /// Writes to Nodes in one round. Each wakes the controller for the rest.
 const BURST_MAX: usize = 250;
 /// The estimated cost of one node in a decision.
-const NODE_COST_US: u64 = 3;
+const NODE_COST_US: u64 = 6;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "agent-update-controller", wakes, reconcile };
 
@@ -34,7 +36,15 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
         _ => true,
     };
     let is_used = || cache.everywhere_of(RESOURCE).next().is_some() || new.is_some_and(|it| it.agent.owner.is_some());
-    if seen.is(RESOURCE) || (has_changed && is_used()) {
+    let health = |pod: &Arc<Pod>| (pod.ready(), pod.is_failing, pod.restarts, pod.active());
+    let (old_pod, new_pod) = seen.views::<Pod>();
+    let affects_gate = old_pod.map(health) != new_pod.map(health)
+        || [resource::BUDGETS, resource::VOLUMES, resource::NAMESPACES].iter().any(|resource| seen.is(resource));
+    let is_running = |update: &Arc<Object>| update.text("status.phase").is_none_or(|phase| phase != br#""Complete""#);
+    if seen.is(RESOURCE)
+        || (has_changed && is_used())
+        || (affects_gate && cache.everywhere_of(RESOURCE).any(is_running))
+    {
         wake(Key::new(RESOURCE, "", ""));
     }
 }
@@ -79,7 +89,7 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     plan
 }
 
-fn decide(ctx: &Ctx<'_>, update: &Tree, nodes: &[&Node], stored: &Status) -> Decision {
+fn decide<'a>(ctx: &Ctx<'a>, update: &Tree, nodes: &[&'a Node], stored: &Status) -> Decision {
     let spec = match Spec::of(update) {
         Ok(spec) => spec,
         Err(faults) => {
@@ -88,9 +98,14 @@ fn decide(ctx: &Ctx<'_>, update: &Tree, nodes: &[&Node], stored: &Status) -> Dec
             return Decision { status, requests: vec![None; nodes.len()], wake: None };
         }
     };
+    let workloads = workloads::of(ctx, nodes.iter().map(|node| &*node.object.key.name));
     let members: Vec<Agent<'_>> = nodes
         .iter()
-        .map(|node| Agent {
+        .map(|node| (node, &workloads[&*node.object.key.name]))
+        .map(|(node, workloads)| Agent {
+            ailments: &workloads.ailments,
+            limits: &workloads.limits,
+            namespaces: workloads.namespaces.as_deref(),
             name: &node.object.key.name,
             site: waves::site_of(ctx.cache, node),
             is_online: node.ready == Some(ConditionStatus::True),
@@ -99,7 +114,7 @@ fn decide(ctx: &Ctx<'_>, update: &Tree, nodes: &[&Node], stored: &Status) -> Dec
             report: node.agent.report.as_ref(),
         })
         .collect();
-    agents::plan(ctx.now, &spec, &members, &waves::windows(ctx.cache), &stored.record)
+    agents::plan((ctx.now, ctx.cache.watched_since), &spec, &members, &waves::windows(ctx.cache), &stored.record)
 }
 
 fn with_status(ctx: &Ctx<'_>, update: &Tree, status: &Status) -> Tree {

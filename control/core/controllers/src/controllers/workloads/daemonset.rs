@@ -1,9 +1,10 @@
 //! DaemonSets: one Pod on each node that the scheduler would allow.
 //!
 //! `manage` creates missing Pods and deletes surplus ones, `update` replaces outdated Pods, `template` builds the Pod
-//! for a node, `prefetch` has new images fetched first, `waves` limits an update to some Sites, and `status` computes
-//! the status.
+//! for a node, `prefetch` has new images fetched first, `waves` limits an update to some Sites, `config` keeps each
+//! revision's configuration for that, and `status` computes the status.
 
+mod config;
 mod manage;
 mod prefetch;
 mod status;
@@ -51,6 +52,7 @@ impl Controls for DaemonSet {
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     wake_owners::<DaemonSet>(cache, seen, wake);
     history::wake_owner(cache, seen, resource::DAEMON_SETS, wake);
+    config::wake_users(cache, seen, wake);
     let rules = |node: &Arc<Node>| (node.taints.clone(), Arc::clone(&node.object.index.labels), node.ready);
     let (old, new) = seen.views::<Node>();
     if old.map(rules) != new.map(rules) || seen.is(resource::SITES) {
@@ -119,12 +121,19 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let Some(history) = history::of(ctx, &owner, &mut plan) else { return plan };
     let hash = history.present.object.index.label(REVISION_HASH).unwrap_or_default();
     let tree = set.object.tree();
-    let template = template::of(&tree, hash);
+    let mut template = template::of(&tree, hash);
     let mut round = Round::new(ctx, set, hash, &template, pods);
     round.plan_waves(&tree, &history, &mut plan);
     if round.waves.as_ref().is_some_and(Waves::must_store_first) {
         round.write_status(&mut plan);
         return plan;
+    }
+    round.keep_copies(&history, &mut plan);
+    if !plan.writes.is_empty() && ctx.history.failures == 0 {
+        return plan;
+    }
+    if round.waves.is_some() {
+        config::pin(ctx.cache, history.present, &mut template);
     }
     let mut changes = round.manage(&mut plan);
     if changes.start.is_empty() && changes.stop.is_empty() && !set.on_delete {

@@ -17,7 +17,8 @@ use dhow_state::{Expect, Key, Op};
 use dhow_types::Rng;
 
 /// Gives the Node that an agent creates the labels and taints of its token. An agent's update leaves those labels as they
-/// are: it sends its `--node-labels` at every start, and a refusal would keep it from running.
+/// are: it sends its `--node-labels` at every start, and a refusal would keep it from running. The same holds for the
+/// labels by which AgentUpdates select nodes, so that a device cannot choose its rollout.
 pub(crate) fn enroll(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     let Some(agent) = attributes.ctx.user.and_then(User::node) else { return Ok(()) };
     let enrollment = keys::enrollment(agent, attributes.ctx.view);
@@ -25,7 +26,12 @@ pub(crate) fn enroll(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -
         enrollment.apply(new);
         return Ok(());
     };
-    for key in enrollment.labels.keys() {
+    let has_changed = old["metadata"]["labels"] != new["metadata"]["labels"];
+    let updates = if has_changed { attributes.ctx.view.list(dhow_fleet::waves::RESOURCE) } else { Vec::new() };
+    let updates: Vec<Tree> = updates.iter().map(|update| update.tree()).collect();
+    for key in
+        enrollment.labels.keys().map(String::as_str).chain(updates.iter().flat_map(super::waves::selected_labels))
+    {
         if let Some(value) = meta::label(old, key) {
             meta::set_label(new, key, value);
         } else if let Some(Tree::Object(labels)) = meta::at_mut(new, "metadata.labels") {

@@ -6,9 +6,55 @@ use dhow_api::field::Faults;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta, site};
 use dhow_fleet::waves::{self, Controls, Settings, Window, agents};
+use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
 use dhow_state::Key;
+use dhow_types::Rng;
 
 pub(super) const RESOURCES: &[&str] = &[waves::RESOURCE, site::RESOURCE, "daemonsets.apps"];
+
+/// Another selector begins a new rollout, which needs its own approval.
+pub(super) fn withdraw_approval(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+    let is_rescoped = attributes.old.is_some_and(|old| {
+        old["spec"]["nodeSelector"] != new["spec"]["nodeSelector"]
+            && meta::annotation(old, waves::APPROVED) == meta::annotation(new, waves::APPROVED)
+    });
+    if let Some(Tree::Object(annotations)) = meta::at_mut(new, "metadata.annotations").filter(|_| is_rescoped) {
+        annotations.retain(|key, _| key != waves::APPROVED);
+    }
+    Ok(())
+}
+
+/// Returns the labels by which an AgentUpdate selects nodes.
+pub(super) fn selected_labels(update: &Tree) -> impl Iterator<Item = &str> {
+    let expressions = meta::list(update, "spec.nodeSelector.matchExpressions").iter().map(|it| meta::text(it, "key"));
+    meta::texts(update, "spec.nodeSelector.matchLabels").map(|(key, _)| key).chain(expressions)
+}
+
+/// Warns about what weakens the waves of a new or changed AgentUpdate.
+fn weaknesses(attributes: &Attributes<'_>, new: &Tree) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if attributes.old.is_some_and(|old| old["spec"]["nodeSelector"] != new["spec"]["nodeSelector"]) {
+        let text = "nodes that the new selector leaves out keep their version, also in an undo; give each group its own AgentUpdate";
+        warnings.push(text.to_owned());
+    }
+    let is_automatic = meta::list(new, "spec.waves.firstSites").is_empty();
+    if let Some(key) = selected_labels(new).find(|key| is_automatic && !super::node::is_reserved(key)) {
+        warnings.push(format!(
+            "a device can join with the label `{key}` and become the first wave; name the first Sites, or select by a \
+             label under `node-restriction.kubernetes.io/`"
+        ));
+    }
+    let namespaces = attributes.ctx.view.list("namespaces");
+    let mut isolated =
+        namespaces.iter().filter(|it| it.index.label(ISOLATION_LABEL) == Some(ISOLATION_STRICT)).peekable();
+    if isolated.peek().is_some() && isolated.all(|it| it.index.label(agents::GATES_LABEL).is_none()) {
+        warnings.push(format!(
+            "Pods of strictly isolated namespaces cannot stop this update; label those of your own applications `{}=true`",
+            agents::GATES_LABEL
+        ));
+    }
+    warnings
+}
 
 /// Refuses new faults, and warns about first Sites that do not exist.
 pub(super) fn admit(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
@@ -27,7 +73,9 @@ pub(super) fn admit(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<Strin
     let missing = settings.into_iter().flat_map(|settings| settings.first_sites).filter(|name| {
         !name.starts_with("node/") && attributes.ctx.view.get(&Key::new(site::RESOURCE, "", name.as_str())).is_none()
     });
-    Ok(missing.map(|name| format!("the first wave names the Site {name}, which does not exist")).collect())
+    let is_new = resource == waves::RESOURCE && attributes.old.is_none_or(|old| old["spec"] != new["spec"]);
+    let missing = missing.map(|name| format!("the first wave names the Site {name}, which does not exist"));
+    Ok(missing.chain(if is_new { weaknesses(attributes, new) } else { Vec::new() }).collect())
 }
 
 fn read(resource: &str, object: &Tree) -> (Option<Settings>, Faults) {

@@ -1,7 +1,7 @@
 //! Waves: limits a rolling update to the Sites whose turn it is. The other nodes follow the stable template, also for
 //! new Pods and for the choice of nodes.
 
-use super::{Fit, Placement, Round, Spot, is_unconfirmed, template};
+use super::{Fit, Placement, Round, Spot, config, is_unconfirmed, template};
 use crate::controllers::workloads::history::History;
 use crate::events::Note;
 use crate::plan::Plan;
@@ -45,7 +45,9 @@ impl Round<'_> {
         let stable = status.record.stable().filter(|stable| *stable != self.hash);
         let stable_template = stable.and_then(|hash| {
             let revision = history.revisions.iter().find(|it| it.object.index.label(REVISION_HASH) == Some(hash))?;
-            Some(template::labelled(revision.template_tree(), hash))
+            let mut template = template::labelled(revision.template_tree(), hash);
+            config::pin(self.ctx.cache, revision, &mut template);
+            Some(template)
         });
         if let (Some(hash), None) = (stable, &stable_template) {
             let why = format!("The ControllerRevision {hash} was deleted, so nodes get no new Pod before their wave");
@@ -93,12 +95,16 @@ impl Round<'_> {
                 site: node.and_then(|node| site_of(cache, node)),
                 is_online: node.is_some_and(|node| node.ready == Some(ConditionStatus::True)),
                 is_behind: !spot.pods.is_empty() && spot.pods.iter().all(|pod| is_older(pod)),
+                ailments: &[],
+                limits: &[],
                 heard: cache.renewed(spot.name),
                 progress: node.map_or(Progress::Exempt, |node| self.progress(spot, node, is_stable)),
             }
         });
         let rollout = Rollout {
             revision: self.hash,
+            scope: "",
+            leader_since: cache.watched_since,
             baseline: Some(baseline),
             settings: &settings,
             controls: &controls,
@@ -114,7 +120,7 @@ impl Round<'_> {
         if let Some(new) = spot.pods.iter().rev().find(|pod| self.is_present(pod)) {
             let serves = !new.deleting() && (self.is_available(new) || (spot.is_offline && is_unconfirmed(new)));
             // Once a template is stable, a crash in the past says little about it.
-            return match failure(new).filter(|_| !(is_stable && serves)) {
+            return match failure(new).filter(|_| !(is_stable && serves)).or_else(|| failing_work(new)) {
                 Some(cause) => Progress::Failed(cause),
                 None if serves => Progress::Updated,
                 None if spot.is_offline && new.created > node.ready_changed => Progress::Preparing,
@@ -133,6 +139,11 @@ impl Round<'_> {
             _ => Progress::Outdated,
         }
     }
+}
+
+fn failing_work(pod: &Pod) -> Option<String> {
+    let tree = (pod.is_failing && !pod.deleting()).then(|| pod.object.only("status"))?;
+    Some(format!("in Pod {}, {}", pod.object.key.name, meta::text(dhow_health::work::of_pod(&tree)?.2, "message")))
 }
 
 /// Describes why a Pod ended or one of its containers was restarted. A restart of the node does not count.

@@ -1,0 +1,211 @@
+//! Gives each revision of a set with waves its own copies of the ConfigMaps and Secrets that its Pods use.
+//!
+//! A copy belongs to its ControllerRevision. Pods name the copies, so agents need to know nothing about them.
+
+use super::Round;
+use crate::cache::{Cache, Seen};
+use crate::controllers::workloads::history::History;
+use crate::controllers::workloads::pods;
+use crate::events::Note;
+use crate::io::{Propagation, Write};
+use crate::plan::{Plan, Planned, delete, names_from};
+use crate::views::{REVISION_HASH, Revision, controller_ref, resource};
+use dhow_api::{Tree, meta};
+use dhow_fleet::waves::ENABLED;
+use dhow_fleet::waves::config::{Tracking, Update};
+use dhow_state::{Key, Object};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The annotations of a copy: the name of its source, and its [`Tracking`].
+const SOURCE: &str = "dhow.dev/copy-of";
+const TRACKING: &str = "dhow.dev/copy-state";
+const CONTENT: [&str; 2] = ["data", "binaryData"];
+/// Leaves room for the revision's hash.
+const NAME_CHARS_MAX: usize = 240;
+
+/// The places in a Pod's spec that name a ConfigMap, and a Secret. `*` stands for each item of a list.
+const REFERENCES: [[&str; 2]; 6] = [
+    ["volumes.*.configMap.name", "volumes.*.secret.secretName"],
+    ["volumes.*.projected.sources.*.configMap.name", "volumes.*.projected.sources.*.secret.name"],
+    ["containers.*.envFrom.*.configMapRef.name", "containers.*.envFrom.*.secretRef.name"],
+    ["containers.*.env.*.valueFrom.configMapKeyRef.name", "containers.*.env.*.valueFrom.secretKeyRef.name"],
+    ["initContainers.*.envFrom.*.configMapRef.name", "initContainers.*.envFrom.*.secretRef.name"],
+    ["initContainers.*.env.*.valueFrom.configMapKeyRef.name", "initContainers.*.env.*.valueFrom.secretKeyRef.name"],
+];
+const RESOURCES: [&str; 2] = [resource::CONFIG_MAPS, resource::SECRETS];
+
+/// Wakes the sets whose revisions may name a changed ConfigMap or Secret, or own it.
+pub(super) fn wake_users(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
+    if !RESOURCES.iter().any(|resource| seen.is(resource)) {
+        return;
+    }
+    let name = format!("\"{}\"", seen.key.name);
+    for revision in cache.all::<Revision>(&seen.key.namespace) {
+        let owner = revision.controller.as_ref().and_then(|uid| cache.by_uid(uid));
+        let Some(set) = owner.filter(|owner| *owner.key.resource == *resource::DAEMON_SETS) else { continue };
+        let is_named = || std::str::from_utf8(revision.object.json()).is_ok_and(|json| json.contains(&name));
+        if seen.key.name.ends_with(hash_of(revision)) || is_named() {
+            wake(set.key.clone());
+        }
+    }
+}
+
+/// Makes a template name the copies that its revision has.
+pub(super) fn pin(cache: &Cache, revision: &Revision, template: &mut Tree) {
+    each_reference(template, &mut |resource, name| {
+        if let Some(copy) = copy_of(cache, revision, resource, name) {
+            *name = copy.key.name.to_string();
+        }
+    });
+}
+
+impl Round<'_> {
+    /// Plans the writes to copies. Pods wait for them, unless they are refused.
+    pub(super) fn keep_copies(&self, history: &History<'_>, plan: &mut Plan) {
+        let (cache, record) = (self.ctx.cache, self.waves.as_ref().map(|waves| &waves.status.record));
+        let mut needed: BTreeSet<&str> = BTreeSet::new();
+        if history.revisions.iter().any(|revision| copies(cache, revision).next().is_some()) {
+            needed.extend(self.spots.iter().flat_map(|spot| &spot.pods).filter_map(|pod| pod.label(REVISION_HASH)));
+            // An undo can be repeated.
+            needed.extend(record.iter().flat_map(|it| it.completed.iter().map(String::as_str).chain([self.hash])));
+        }
+        for (revision, copy) in history.revisions.iter().flat_map(|it| copies(cache, it).map(move |copy| (it, copy))) {
+            let tree = copy.tree();
+            let name = meta::annotation(&tree, SOURCE).unwrap_or_default();
+            let source = cache.object(&Key::new(copy.key.resource.clone(), copy.key.namespace.clone(), name));
+            let Some(source) = source.map(|source| source.tree()).filter(|_| needed.contains(hash_of(revision))) else {
+                plan.writes.extend(
+                    (!needed.contains(hash_of(revision))).then(|| delete(copy, Propagation::Background).into()),
+                );
+                continue;
+            };
+            if record.is_none() || is_exempt(&source) {
+                replace(&tree, &source, None, plan);
+            } else if hash_of(revision) == self.hash {
+                self.follow(history, (copy, &tree), &source, plan);
+            }
+        }
+        if record.is_some() {
+            self.create_copies(history.present, plan);
+        }
+    }
+
+    fn create_copies(&self, revision: &Revision, plan: &mut Plan) {
+        let (cache, namespace, mut named) = (self.ctx.cache, &revision.object.key.namespace, BTreeSet::new());
+        each_reference(&mut revision.template_tree(), &mut |resource, name| _ = named.insert((resource, name.clone())));
+        for (resource, name) in named {
+            let key = copy_key(revision, resource, &name);
+            let source = cache.object(&Key::new(resource, namespace.clone(), name.as_str()));
+            let source = source.filter(|_| cache.object(&key).is_none()).map(|source| source.tree());
+            let Some(source) = source.filter(|source| !is_exempt(source)) else { continue };
+            let tracking = Tracking::new(self.ctx.now, revision.number, digest(&source));
+            let kind = if resource == resource::SECRETS { "Secret" } else { "ConfigMap" };
+            let empty = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": &*key.name,
+                "namespace": &**namespace, "annotations": {SOURCE: name},
+                "ownerReferences": [controller_ref(&revision.object)]}});
+            let why = format!("Changes to {kind} {name} reach all nodes at once, because it cannot be copied");
+            let refused = Some(Note::warning(&self.set.object, "ConfigurationNotCopied", why));
+            let write = Write::Create { tree: with_content(&empty, &source, Some(tracking)) };
+            plan.writes.push(Planned { write, done: None, refused });
+        }
+    }
+
+    /// Lets a copy of the wanted revision follow its source.
+    fn follow(&self, history: &History<'_>, (copy, tree): (&Object, &Tree), source: &Tree, plan: &mut Plan) {
+        let known: Tracking =
+            meta::annotation(tree, TRACKING).and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
+        let has_spread = self.waves.as_ref().is_some_and(|waves| waves.status.record.has_spread());
+        let (tracking, update) = known.follow(self.ctx.now, history.present.number, has_spread, digest(source));
+        tracking.due().into_iter().for_each(|at| plan.again_in(at.ms_since(self.ctx.now)));
+        let before = plan.writes.len();
+        // The others go first, because only the old content of this copy tells which they are.
+        for revision in history.revisions.iter().filter(|it| update == Update::Shared && hash_of(it) != self.hash) {
+            let other = copy_of(self.ctx.cache, revision, &copy.key.resource, meta::name(source)).map(|it| it.tree());
+            other.filter(|other| digest(other) == digest(tree)).inspect(|other| replace(other, source, None, plan));
+        }
+        if update == Update::None && known.number != tracking.number && digest(tree) != digest(source) {
+            let (kind, name) = (meta::kind(source), meta::name(source));
+            let what =
+                format!("Pods get the content that {kind} {name} had with this revision, until it changes again");
+            plan.notes.push(Note::normal(&self.set.object, "ConfigurationRestored", what));
+        }
+        if update == Update::Own && digest(tree) != digest(source) {
+            replace(tree, source, Some(tracking), plan);
+            let started = self.spots.iter().flat_map(|spot| &spot.pods).filter(|it| it.active() && self.is_present(it));
+            started.for_each(|pod| pods::remove(&self.set.object, pod, plan));
+        } else if plan.writes.len() == before {
+            replace(tree, if update == Update::None { tree } else { source }, Some(tracking), plan);
+        }
+    }
+}
+
+/// Returns whether the changes to a source are meant for all nodes at once.
+fn is_exempt(source: &Tree) -> bool {
+    meta::annotation(source, ENABLED) == Some("false")
+        || meta::name(source) == "kube-root-ca.crt"
+        || source["type"] == "kubernetes.io/service-account-token"
+}
+
+fn replace(copy: &Tree, source: &Tree, tracking: Option<Tracking>, plan: &mut Plan) {
+    let tree = with_content(copy, source, tracking);
+    if tree != *copy {
+        plan.write(Write::Update { tree });
+    }
+}
+
+fn with_content(copy: &Tree, source: &Tree, tracking: Option<Tracking>) -> Tree {
+    let mut tree = copy.clone();
+    for field in CONTENT {
+        match source.get(field) {
+            Some(content) => tree[field] = content.clone(),
+            None => _ = meta::remove(&mut tree, field),
+        }
+    }
+    tracking.inspect(|tracking| meta::set_annotation(&mut tree, TRACKING, &json!(tracking).to_string()));
+    tree
+}
+
+fn digest(object: &Tree) -> u64 {
+    let mut content = json!(CONTENT.map(|field| &object[field]));
+    content.sort_all_objects();
+    names_from(content.to_string().into_bytes().into_iter()).next_u64()
+}
+
+fn hash_of(revision: &Revision) -> &str {
+    revision.object.index.label(REVISION_HASH).unwrap_or_default()
+}
+
+fn copy_key(revision: &Revision, resource: &str, source: &str) -> Key {
+    let prefix: String = source.chars().take(NAME_CHARS_MAX).collect();
+    Key::new(resource, revision.object.key.namespace.clone(), format!("{prefix}-{}", hash_of(revision)))
+}
+
+fn copies<'a>(cache: &'a Cache, revision: &'a Revision) -> impl Iterator<Item = &'a Arc<Object>> {
+    let is_copy =
+        |it: &&Arc<Object>| RESOURCES.contains(&&*it.key.resource) && it.key.namespace == revision.object.key.namespace;
+    cache.dependents(&revision.object.index.uid).filter(move |it| is_copy(it) && !it.index.deleting)
+}
+
+fn copy_of<'a>(cache: &'a Cache, revision: &'a Revision, resource: &str, source: &str) -> Option<&'a Arc<Object>> {
+    let key = copy_key(revision, resource, source);
+    copies(cache, revision).find(|copy| copy.key == key && meta::annotation(&copy.metadata(), SOURCE) == Some(source))
+}
+
+fn each_reference(template: &mut Tree, visit: &mut dyn FnMut(&'static str, &mut String)) {
+    fn descend(tree: &mut Tree, path: &[&str], visit: &mut dyn FnMut(&mut String)) {
+        match (tree, path) {
+            (Tree::String(name), []) => visit(name),
+            (Tree::Array(items), ["*", rest @ ..]) => items.iter_mut().for_each(|item| descend(item, rest, visit)),
+            (Tree::Object(map), [key, rest @ ..]) => {
+                map.get_mut(*key).into_iter().for_each(|it| descend(it, rest, visit))
+            }
+            _ => {}
+        }
+    }
+    for (path, resource) in REFERENCES.into_iter().flat_map(|paths| paths.into_iter().zip(RESOURCES)) {
+        let path: Vec<&str> = ["spec"].into_iter().chain(path.split('.')).collect();
+        descend(template, &path, &mut |name| visit(resource, name));
+    }
+}
