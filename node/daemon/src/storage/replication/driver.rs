@@ -362,6 +362,12 @@ impl Driver {
                 return Err(std::io::Error::new(REPLACED, "its disk was mounted, unmounted or replaced").into());
             }
             Event::Inspected(found) => self.inspected(found),
+            Event::CopyFailed(stream, error) if self.lacks_room_beside(stream, &error) => {
+                // Only data that is set aside is listed, so that an administrator can remove it.
+                self.step(Some(In::Degraded(Content::Missing))).await?;
+                self.set_aside().await?;
+                None
+            }
             Event::CopyFailed(stream, error) => self.copy_failed(&error).or(Some(In::StreamClosed(stream))),
             Event::DirectoryFailed(why) => {
                 self.context.set_fault(Some(why));
@@ -379,6 +385,13 @@ impl Driver {
             self.step(Some(In::Created)).await?;
         }
         self.step(input).await
+    }
+
+    fn lacks_room_beside(&self, stream: StreamId, error: &CopyError) -> bool {
+        let is_full = |kind| matches!(kind, std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded);
+        self.receiving.as_ref().is_some_and(|one| one.id == stream && one.is_beside)
+            && self.context.paths.plain.exists()
+            && matches!(error, CopyError::Io(error) if is_full(error.kind()))
     }
 
     /// Keeps a stream until the member has decided on it.
