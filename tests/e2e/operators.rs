@@ -39,6 +39,14 @@ fn an_operator_keeps_its_objects_in_order() {
     let refusal = "User \"system:serviceaccount:default:website-operator\" cannot watch resource \"websites\" in API group \
                    \"web.example.com\" in the namespace \"default\"";
     says("deployment/website-operator", refusal);
+    eventually(|| {
+        let status = cluster.dhow(&["status", "deployment/website-operator"]);
+        if status.contains("Its outgoing requests fail") && status.contains("cannot watch") {
+            Ok(())
+        } else {
+            Err(status)
+        }
+    });
     says("mute", "the container has no service account token");
 
     cluster.dhow(&["apply", "-f", &manifest]);

@@ -80,6 +80,10 @@ impl Outgoing {
         Self { client, trace: Vec::new(), depth: 0 }
     }
 
+    pub(crate) fn report_api<T>(&self, result: &Result<T, crate::cluster_api::ApiFailure>) {
+        self.client.failures.report_api(result.as_ref().err());
+    }
+
     /// The guest begins to work on a request with these headers, and on nothing else.
     pub(crate) fn follow(&mut self, headers: &HeaderMap) {
         let own = |name: &HeaderName| Some((name.clone(), headers.get(name)?.clone()));

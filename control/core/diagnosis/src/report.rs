@@ -179,8 +179,12 @@ impl Report {
         };
         self.problems.retain(concerns);
         self.notes.retain(concerns);
-        if kind != "Site" && !KINDS.iter().any(|known| known.name == kind) {
-            let why = "no rule covers this kind, apart from its Warning events".to_owned();
+        // The problems of a missing key or a full quota are those of the workloads that need it.
+        let has_rules =
+            KINDS.iter().any(|known| known.name == kind && !known.needs_only_names()) && kind != "ResourceQuota";
+        if kind != "Site" && !has_rules {
+            let why =
+                "only its Warning events are checked; what it causes is reported on the objects that use it".to_owned();
             self.unchecked.push(Unchecked { what: object.to_string(), why });
         }
         self.verdict = Verdict::of(&self.problems, &self.unchecked);

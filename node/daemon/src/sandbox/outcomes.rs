@@ -45,7 +45,10 @@ impl OutcomeMeter {
             status => format!("the program responded with status {status}"),
         });
         let call = container.last_failed_call().filter(|_| calls.failed > 0);
-        let error = call.as_ref().map_or_else(|| error.clone(), |call| format!("{error}, after {call}"));
+        // A failed call explains the failed work only if there is one for each item.
+        let explains = calls.failed >= requests.failed + messages.failed;
+        let error =
+            call.as_ref().filter(|_| explains).map_or_else(|| error.clone(), |call| format!("{error}, after {call}"));
         let work = [
             (Work::Requests, requests, error.clone()),
             (Work::Messages, messages, error),

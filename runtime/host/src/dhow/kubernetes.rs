@@ -76,6 +76,7 @@ impl Guest {
             Some(caller) => caller.call(&kind, call).await,
             None => Err(no_token()),
         };
+        self.outgoing.report_api(&answer);
         Ok(answer.map_err(client::Error::from))
     }
 
@@ -157,6 +158,7 @@ impl client::HostApi for Guest {
 impl client::HostWatch for Guest {
     async fn next(&mut self, this: Resource<Watch>) -> wasmtime::Result<Result<client::Event, client::Error>> {
         let next = self.table().get_mut(&this)?.next().await;
+        self.outgoing.report_api(&next);
         Ok(next.map(client::Event::from).map_err(client::Error::from))
     }
 

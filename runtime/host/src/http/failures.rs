@@ -11,6 +11,8 @@ use http::{Request, StatusCode, Uri};
 use parking_lot::Mutex;
 use wasmtime_wasi_http::Error;
 
+use crate::cluster_api::ApiFailure;
+
 /// Maximum lines of one container per [`WINDOW`]. Further failures are counted, and the next line reports the count.
 const LINES_MAX: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(10);
@@ -45,6 +47,13 @@ impl FailureLog {
     /// Whether a failure has been logged.
     pub(crate) fn is_used(&self) -> bool {
         self.rate.lock().window_began.is_some()
+    }
+
+    /// Reports a call through `dhow:kubernetes`, whose errors the guest gets in full.
+    pub(super) fn report_api(&self, failure: Option<&ApiFailure>) {
+        let failure = failure.filter(|failure| work::is_failed_call(failure.code));
+        let describe = |failure: &ApiFailure| printable(work::failed_call("the Kubernetes API", &failure.message));
+        self.writer.get().inspect(|(_, observe)| observe(failure.map(describe)));
     }
 
     pub(super) fn report(&self, origin: &Origin, result: Result<StatusCode, &Error>) {
@@ -93,13 +102,17 @@ impl Rate {
 fn line(Origin(uri): &Origin, reason: &str, skipped: u32) -> String {
     let (scheme, host) = (uri.scheme_str().unwrap_or("http"), uri.host().unwrap_or_default());
     let port = uri.port_u16().map(|port| format!(":{port}")).unwrap_or_default();
-    let mut line = work::failed_call(&format!("{scheme}://{host}{port}"), reason);
-    line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
-    // The reason may quote the server's certificate.
-    line.retain(|c| !c.is_control());
+    let mut line = printable(work::failed_call(&format!("{scheme}://{host}{port}"), reason));
     if skipped > 0 {
         line.push_str(&format!(" ({skipped} earlier failures were not logged)"));
     }
+    line
+}
+
+/// A reason may quote the server's certificate, or a name that the guest has chosen.
+fn printable(mut line: String) -> String {
+    line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
+    line.retain(|c| !c.is_control());
     line
 }
 
@@ -112,6 +125,7 @@ fn reason(error: &Error) -> String {
         Error::DestinationIpProhibited => {
             "denied by a network policy, or the address is closed to Pods (loopback, link-local)".to_owned()
         }
+        Error::HttpRequestDenied => "denied by the component's `allowed_outbound_hosts`; add the host there".to_owned(),
         Error::Hyper(error) => error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}")),
         error => error.to_string(),
     }

@@ -3,6 +3,7 @@
 use crate::findings::Findings;
 use crate::report::{Problem, Ref, Severity};
 use crate::snapshot::Snapshot;
+use dhow_api::{Tree, meta};
 
 pub(super) fn check(_: &Snapshot, found: &mut Findings) {
     for (caller, code, service) in std::mem::take(&mut found.failed_calls) {
@@ -19,6 +20,23 @@ pub(super) fn check(_: &Snapshot, found: &mut Findings) {
         cause.effects.extend(effect.effects);
         cause.sites.extend(effect.sites);
     }
+}
+
+/// Returns the next step if a setting of the caller or of the Service can keep the two apart.
+pub(super) fn separation(cluster: &Snapshot, pod: &Tree, service: &Ref) -> Option<String> {
+    let (found, policy) = (cluster.find(service)?, meta::text(pod, "spec.dnsPolicy"));
+    if matches!(policy, "Default" | "None") {
+        return Some(format!(
+            "With `dnsPolicy: {policy}`, the Pod does not resolve the names of Services. Use `ClusterFirst`."
+        ));
+    }
+    let pods = cluster.observed.pods_behind(found).filter(|_| found["spec"]["internalTrafficPolicy"] == "Local")?;
+    let node = pod["spec"]["nodeName"].as_str();
+    pods.iter().all(|it| !it.is_ready() || it.object().index.field("spec.nodeName") != node).then(|| {
+        format!(
+            "{service} has `internalTrafficPolicy: Local`, and no ready Pod on this node. Remove that, or run one here."
+        )
+    })
 }
 
 /// Returns the Service that a host name stands for, if it is in this namespace. Each team keeps its own problems.

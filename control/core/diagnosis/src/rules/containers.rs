@@ -121,7 +121,7 @@ impl Container<'_> {
             (_, Some(PullReason::NotFound)) => &format!("Correct the image's name, or push it with {push}."),
             (_, Some(PullReason::Unauthorized)) => "Add the registry's credentials to `imagePullSecrets`.",
             (_, Some(PullReason::Unreachable)) => {
-                "Check the registry's name and the node's DNS, and that the node can reach the registry and trusts its certificate."
+                "Check the registry's name and the node's DNS, that the node can reach the registry and trusts its certificate, and the registry's rate limit."
             }
             (_, Some(PullReason::Unusable)) => &format!("Build the program for WebAssembly, and push it with {push}."),
             (_, Some(PullReason::Disk)) => "Check the disk of the node.",

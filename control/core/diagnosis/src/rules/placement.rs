@@ -50,6 +50,7 @@ pub(super) fn unscheduled(cluster: &Snapshot, pod: ObservedPod<'_>, verdict: &Tr
     let reasons = sentence(message(verdict).split("preemption:").next().unwrap_or_default());
     let problem = Problem::error("Unschedulable", "No node can run it").stated_in(verdict).cause(&reasons);
     let problem = problem.view(View::Scheduling).evidence(taints(cluster, verdict));
+    let pinned = pinning_claim(cluster, pod);
     let next = match reasons.split(", ").map(obstacle).min().unwrap_or(Obstacle::Room) {
         Obstacle::Resource(resource) => {
             let amount = match resource {
@@ -63,6 +64,7 @@ pub(super) fn unscheduled(cluster: &Snapshot, pod: ObservedPod<'_>, verdict: &Tr
         Obstacle::OtherPods | Obstacle::HostPort if cluster.workload_of(pod).is_some_and(is_surging) => {
             "The old Pods hold the places of the new ones. Set `strategy.rollingUpdate.maxUnavailable: 1`."
         }
+        Obstacle::Volume if pinned.is_some() => pinned.as_deref().unwrap_or_default(),
         Obstacle::Volume => "Check that the Pod's PersistentVolumeClaims exist and can be bound.",
         Obstacle::OtherPods => {
             "Add a node, lower the replicas, or make the anti-affinity preferred instead of required."
@@ -76,6 +78,16 @@ pub(super) fn unscheduled(cluster: &Snapshot, pod: ObservedPod<'_>, verdict: &Tr
         Obstacle::Room => "Add a node with `dhow agent`, or remove other Pods.",
     };
     problem.next(next)
+}
+
+/// Returns the next step for a Pod whose local volume ties it to one node.
+fn pinning_claim(cluster: &Snapshot, pod: ObservedPod<'_>) -> Option<String> {
+    let (spec, namespace) = (pod.object().only("spec"), &pod.object().key.namespace);
+    meta::list(&spec, "spec.volumes").iter().find_map(|volume| {
+        let name = volume["persistentVolumeClaim"]["claimName"].as_str()?;
+        let node = super::storage::only_node(cluster, cluster.get("PersistentVolumeClaim", namespace, name)?)?;
+        Some(format!("Claim `{name}` has its data on node `{node}`. Let the Pod run there, or use `dhow volume move`."))
+    })
 }
 
 fn is_surging(workload: &Tree) -> bool {

@@ -57,6 +57,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         let problem = blocked_update(cluster, view, &pod, problem).since(unready.or(meta::deletion_timestamp(&pod)));
         let state = work::of_pod(&pod).filter(|_| matches!(problem.code, "RequestsFailing" | "CallsFailing"));
         let callee = state.and_then(|(.., state)| calls::service(work::callee(message(state))?, &subject.namespace));
+        let step = callee.as_ref().and_then(|service| calls::separation(cluster, &pod, service));
+        let problem = Problem { next: step.unwrap_or(problem.next), ..problem };
         found.failed_calls.extend(callee.map(|service| (subject.clone(), problem.code, service)));
         let effects = node.map(Ref::of).into_iter().collect();
         found.add_to(
@@ -166,7 +168,7 @@ fn failing_work(pod: &Tree) -> Option<Problem> {
         Work::Calls => (
             "CallsFailing",
             "Its outgoing requests fail",
-            "Check the address and the server. For 401 or 403, check the credentials, or the role of the ServiceAccount.",
+            "Repair what the last error names: the address, the server or a grant. For 401 or 403, check the credentials, or the role of the ServiceAccount.",
         ),
         Work::Connections => (
             "ConnectionsRefused",

@@ -43,6 +43,15 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
         Problem::warning("ReadinessGate", "Held back by a readiness gate")
             .stated_in(gate)
             .next("Remove `spec.readinessGates`, or check the controller that sets the condition.")
+    } else if let Some(name) = outlasting(pod) {
+        Problem::warning("NotReady", "One container keeps the Pod from finishing")
+            .cause(format!("Container `{name}` still runs, although another has completed."))
+            .next("If it is a sidecar, move it to `initContainers` with `restartPolicy: Always`.")
+    } else if is_running && containers::specs(pod).any(|spec| spec["readinessProbe"]["exec"].is_object()) {
+        Problem::warning("NotReady", "Running, but not ready").cause(cause).next(
+            "Check what the probe's command needs. If Pods wait for each other's names, set \
+             `publishNotReadyAddresses` in their Service.",
+        )
     } else if is_running {
         Problem::warning("NotReady", "Running, but not ready").cause(cause).next(
             "Check that the probe's port and path match the program, and read its log. If it starts slowly, add a \
@@ -58,6 +67,14 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
         Problem::warning("SlowStart", "Still starting").cause(cause).next("Read the Pod's events.")
     };
     Some(problem.view(View::Events))
+}
+
+/// Returns a container that runs after another has completed for good.
+fn outlasting(pod: &Tree) -> Option<&str> {
+    let statuses = || meta::list(pod, "status.containerStatuses").iter();
+    let has_completed = statuses().any(|status| status["state"]["terminated"]["exitCode"] == 0);
+    let running = statuses().find(|status| status["state"]["running"].is_object())?;
+    running["name"].as_str().filter(|_| has_completed && pod["spec"]["restartPolicy"] != "Always")
 }
 
 fn probes_undeclared_port(container: &Tree) -> bool {

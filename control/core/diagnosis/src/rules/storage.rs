@@ -61,7 +61,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 }
 
 /// Returns the node of a claim's local volume.
-fn only_node<'a>(cluster: &'a Snapshot, claim: &Tree) -> Option<&'a str> {
+pub(super) fn only_node<'a>(cluster: &'a Snapshot, claim: &Tree) -> Option<&'a str> {
     let volume = cluster.get("PersistentVolume", "", meta::text(claim, "spec.volumeName"))?;
     let term = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0];
     term["matchExpressions"][0]["values"][0].as_str().filter(|_| volume["spec"]["csi"]["driver"] == "dhow.dev/local")

@@ -2,7 +2,7 @@
 
 use crate::findings::Findings;
 use crate::kinds::KINDS;
-use crate::report::{Problem, Ref, View};
+use crate::report::{Problem, Ref, Severity, View};
 use crate::snapshot::{Snapshot, event_time, is_about, message};
 use dhow_api::meta;
 
@@ -26,6 +26,13 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             let is_settled = uid.is_some_and(|uid| !is_about(event, uid) || has_rule(cluster, &about.kind, reason))
                 || (reason == "ControlNodeLost" && cluster.control.is_ok());
             if is_settled || found.of(&subject).iter().any(|problem| problem.mentions(message(event))) {
+                continue;
+            }
+            let name = &about.name;
+            if let Some(own) =
+                found.of(&subject).iter_mut().find(|it| it.severity == Severity::Error && it.pods.contains(name))
+            {
+                own.note(message(event));
                 continue;
             }
             let problem = Problem::warning("WarningEvent", format!("Warning event {reason}"))

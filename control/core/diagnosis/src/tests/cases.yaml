@@ -426,3 +426,24 @@ a namespace waits for the finalizer of its object:
   ConfigMap: [{metadata: {deletionTimestamp: "2026-01-01T11:50:00Z", finalizers: [example.com/x]}}]
   codes: [DeletionStuck]
   says: ["affects: Namespace a"]
+a setting keeps a caller from its Service:
+  Service: [{metadata: {name: db}, spec: {selector: {app: db}, internalTrafficPolicy: Local}}]
+  Pod:
+    - {metadata: {name: db, labels: {app: db}}, spec: {nodeName: n2}, status: {phase: Running, conditions: [*serves]}}
+    - {metadata: {name: far}, status: {phase: Running, conditions: [*serves, *calls_db]}}
+    - {metadata: {name: lost}, spec: {dnsPolicy: Default}, status: {phase: Running, conditions: [*serves, *calls_db]}}
+  codes: [RequestsFailing, RequestsFailing]
+  says: ["`internalTrafficPolicy: Local`", "Use `ClusterFirst`"]
+a sidecar outlasts its Job's work:
+  Pod:
+    - spec: {restartPolicy: Never}
+      status: {phase: Running, containerStatuses: [{state: {terminated: {exitCode: 0}}}, {name: proxy, state: {running: {}}}]}
+  codes: [NotReady]
+  says: [Container `proxy` still runs]
+a bound claim ties a Pod to its node:
+  Node: [{metadata: {name: n1}, spec: *range, status: {conditions: [*serves]}}]
+  PersistentVolume: *local
+  PersistentVolumeClaim: *on_n1
+  Pod: *unplaced
+  codes: [Unschedulable]
+  says: [has its data on node `n1`]

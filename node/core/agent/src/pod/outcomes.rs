@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dhow_health::Health;
-use dhow_health::work::{Judge, Outcomes, Work};
+use dhow_health::work::{Judge, Outcomes, Work, callee};
 use dhow_types::Time;
 
 use super::PodRun;
@@ -17,9 +17,13 @@ pub(crate) struct WatchedWork {
     work: Work,
     judge: Judge,
     last_error: String,
-    /// The counts and the error at the last change of the verdict.
+    /// The counts and the error at the last change of the verdict or of the failing callee, and the time of that.
     message: String,
+    told_at: Time,
 }
+
+/// The shortest time between two writes that only name another callee.
+const RETELL_MS: u64 = 30_000;
 
 impl WatchedWork {
     fn health(&self) -> Health {
@@ -43,7 +47,7 @@ impl PodRun {
         }
         let known = known.unwrap_or_else(|| {
             let (container, (judge, last_error, message)) = (container.clone(), Default::default());
-            self.watched.push(WatchedWork { container, work, judge, last_error, message });
+            self.watched.push(WatchedWork { container, work, judge, last_error, message, told_at: now });
             self.watched.len() - 1
         });
         let watched = &mut self.watched[known];
@@ -52,7 +56,11 @@ impl PodRun {
         }
         let before = watched.judge.health();
         watched.judge.add(now, outcomes);
-        if watched.judge.health() != before {
+        let is_outdated = before != Health::Good
+            && callee(&watched.message) != callee(&watched.last_error)
+            && now.ms_since(watched.told_at) >= RETELL_MS;
+        if watched.judge.health() != before || is_outdated {
+            watched.told_at = now;
             let (recent, error) = (watched.judge.recent(), &watched.last_error);
             let (share, noun) = (format!("{} of {}", recent.failed, recent.total()), work.noun());
             watched.message = match work {

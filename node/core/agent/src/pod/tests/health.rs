@@ -155,6 +155,19 @@ fn failing_work_is_written_only_when_its_verdict_changes() {
 }
 
 #[test]
+fn a_verdict_stops_blaming_a_callee_that_works_again() {
+    let mut sim = running();
+    for error in ["500, after an outgoing request to http://db failed", "500"] {
+        for _ in 0..7 {
+            let outcomes = Outcomes { succeeded: 0, failed: 9 };
+            sim.strain(Degradation::Worked { work: Work::Requests, outcomes, error: error.into() });
+            sim.pass(LOOK_MS);
+        }
+        assert!(sim.told(CONDITION).unwrap().ends_with(error));
+    }
+}
+
+#[test]
 fn outgoing_requests_fail_only_while_none_succeeds() {
     let mut sim = running();
     for (succeeded, is_failing) in [(0, false), (0, false), (1, false), (0, false), (0, false), (0, true), (1, false)] {
