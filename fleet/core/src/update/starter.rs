@@ -284,6 +284,12 @@ impl Starter {
     fn handle_saved(&mut self, now: Time, result: Result<(), String>, out: &mut Vec<Out>) {
         self.save_at = result.is_err().then(|| now + SAVE_DELAY_MS);
         let result = result.map_err(|message| Problem { reason: Reason::Disk, message });
+        // A full disk must not keep a device on a version that is being undone. A power cut only repeats the undo.
+        let is_older = |binary: &Binary| self.record.current.as_ref().is_some_and(|it| binary.version < it.version);
+        let result = match &self.state {
+            State::Announcing(Trial { binary, .. }) | State::Committing(binary) if is_older(binary) => Ok(()),
+            _ => result,
+        };
         match (std::mem::replace(&mut self.state, State::Ended), result) {
             (State::Announcing(trial), Ok(())) => self.stop_agent(now, State::Replacing(Some(trial)), out),
             (State::Finalizing { since }, result) => {

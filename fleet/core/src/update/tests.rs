@@ -138,9 +138,15 @@ fn a_commit_that_cannot_be_stored_is_taken_back() {
     device.wake();
     assert_eq!(device.shown(), ("0.6.0", Some((Reason::Disk, true))));
     for _ in 0..2 * TRIES_MAX {
-        device.feed(starter::In::Message(Message::Switch(trial(binary(5)))));
-        assert_eq!(device.shown(), ("0.6.0", Some((Reason::Disk, true))), "an undo waits for room");
+        device.feed(starter::In::Message(Message::Switch(trial(binary(7)))));
+        assert_eq!(device.shown(), ("0.6.0", Some((Reason::Disk, true))), "an update waits for room");
     }
+    device.switch(binary(5));
+    device.feed(starter::In::Message(Message::Commit));
+    assert_eq!(device.shown(), ("0.5.0", None), "an undo does not");
+    device.is_full = false;
+    device.wake();
+    assert_eq!(device.stored.current, Some(binary(5)));
 }
 
 #[test]

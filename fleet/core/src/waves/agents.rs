@@ -175,7 +175,7 @@ fn progress(agent: &Agent<'_>, wanted: &Version, stored: &Record) -> Progress {
     let failure = report.failure.as_ref().filter(|failure| failure.version == *version);
     // A device that gives up a committed version names the attempt in which it got it.
     let has_relapsed = failure.is_some_and(|it| matches!(it.reason, Reason::CrashLoop | Reason::LostContact))
-        && report.phase == Phase::Idle
+        && agent.request.zip(failure).is_some_and(|(request, it)| it.ends(&request.version, request.attempt))
         && !stored.accepted.contains(agent.name);
     let is_asked = agent.request.is_some_and(|it| it.version == *version && it.attempt == attempt && it.may_switch);
     match (report.progress(version, attempt), report.unable) {

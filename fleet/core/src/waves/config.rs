@@ -17,9 +17,10 @@ pub struct Tracking {
     pub number: i64,
     /// When the copy was made for a new revision.
     pub since: Time,
-    /// The content of the source that needs no action.
-    pub seen: u64,
-    /// A newer content, and when it appeared.
+    /// True if the revision has returned, and the source has not. It may hold what was undone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_held: bool,
+    /// Another content of the source, and when it appeared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changed: Option<(u64, Time)>,
 }
@@ -35,19 +36,17 @@ pub enum Update {
 }
 
 impl Tracking {
-    pub fn new(now: Time, number: i64, source: u64) -> Self {
-        Self { number, since: now, seen: source, changed: None }
+    pub fn new(now: Time, number: i64) -> Self {
+        Self { number, since: now, is_held: false, changed: None }
     }
 
     /// Returns the next state of the wanted revision's copy. Call it again at [`Self::due`]. `has_spread` is
     /// [`Record::has_spread`](super::Record::has_spread).
-    pub fn follow(self, now: Time, number: i64, has_spread: bool, source: u64) -> (Self, Update) {
-        let current = Self { number, seen: source, changed: None, ..self };
+    pub fn follow(self, now: Time, number: i64, has_spread: bool, (own, source): (u64, u64)) -> (Self, Update) {
+        let current = Self { number, is_held: false, changed: None, ..self };
         match self.changed.filter(|(content, _)| *content == source) {
-            // A revision that has worked returns with its own configuration.
-            _ if number != self.number && has_spread => (current, Update::None),
-            _ if number != self.number => (Self::new(now, number, source), Update::Own),
-            _ if source == self.seen => (current, Update::None),
+            _ if source == own => (current, Update::None),
+            _ if number != self.number || self.is_held => (Self { is_held: true, ..current }, Update::None),
             _ if !has_spread && now < self.since + DELAY_MS => (current, Update::Own),
             None => (Self { changed: Some((source, now)), ..self }, Update::None),
             Some((_, at)) if now < at + DELAY_MS => (self, Update::None),

@@ -112,9 +112,9 @@ impl App {
 
     /// Keeps the copy of the wanted revision, and returns when to do so again.
     fn follow(&mut self, devices: &mut [Device], cx: &Context) -> Option<Time> {
-        let new = (self.source, Tracking::new(cx.now, self.number, self.source));
+        let new = (self.source, Tracking::new(cx.now, self.number));
         let (old, known) = *self.copies.entry(self.revision).or_insert(new);
-        let (tracking, update) = known.follow(cx.now, self.number, self.status.record.has_spread(), self.source);
+        let (tracking, update) = known.follow(cx.now, self.number, self.status.record.has_spread(), (old, self.source));
         for (content, _) in self.copies.values_mut().filter(|it| update == Update::Shared && it.0 == old) {
             *content = self.source;
         }

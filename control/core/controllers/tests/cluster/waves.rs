@@ -226,20 +226,24 @@ fn a_daemon_set_updates_site_by_site() {
 
 #[test]
 fn a_revision_keeps_its_configuration() {
-    // The first letters of the ConfigMap and the Secret that a node's Pod would read at its next start.
+    // The first letters of the ConfigMap and the Secret that a node's Pod would read at its next start, and `!` for a warning.
     let show = |world: &World, node: &Tree| {
         let pod = world.pods().into_iter().find(|pod| pod["spec"]["nodeName"] == meta::name(node)).unwrap();
         let from = &pod["spec"]["containers"][0]["envFrom"];
+        let mark =
+            if Status::of(&world.get(SET.0, SET.1, SET.2).unwrap()).unwrap().warnings.is_empty() { "" } else { "!" };
         let read = |resource, name: &Tree| world.get(resource, "default", name.as_str().unwrap());
         let both =
             [read("configmaps", &from[0]["configMapRef"]["name"]), read("secrets", &from[1]["secretRef"]["name"])];
-        both.map(|it| it.map_or("-".to_owned(), |it| meta::text(&it, "data.key")[..1].to_owned())).concat()
+        both.map(|it| it.map_or("-".to_owned(), |it| meta::text(&it, "data.key")[..1].to_owned())).concat() + mark
     };
     let scripts: [Script<'_>; 3] = [
         &[
             ("config=b checksum=2 seconds=60 evict=b1", "AwaitingApproval bp bp ap ap"),
             ("password=q seconds=30", "AwaitingApproval bq bq aq aq"),
-            ("undo seconds=60", "Complete aq aq aq aq"),
+            ("undo seconds=60", "Complete aq! aq! aq! aq!"),
+            ("config=c seconds=30", "Complete aq! aq! aq! aq!"),
+            ("config=a", "Complete aq aq aq aq"),
             ("config=c seconds=30", "Complete cq cq cq cq"),
         ],
         &[
@@ -253,13 +257,13 @@ fn a_revision_keeps_its_configuration() {
     ];
     for (seed, script) in (1..).zip(scripts) {
         let mut world = tills(seed, &json!({"maxUnavailable": 2}));
+        // The template comes before its configuration.
+        ["checksum=1", "seconds=5"].into_iter().for_each(|event| apply(&mut world, SET, event));
         for (kind, text) in [("ConfigMap", "a"), ("Secret", "pAAA")] {
             let metadata = json!({"name": "till", "namespace": "default"});
             world.create(json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "data": {"key": text}}));
         }
-        ["checksum=1", "seconds=100", "waves-approval=true"]
-            .into_iter()
-            .for_each(|event| apply(&mut world, SET, event));
+        ["seconds=100", "waves-approval=true"].into_iter().for_each(|event| apply(&mut world, SET, event));
         check(&mut world, SET, script, show);
         assert!(world.list("secrets").iter().filter(|it| meta::name(it).starts_with("till-")).count() <= 2);
     }

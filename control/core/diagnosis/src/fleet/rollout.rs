@@ -60,6 +60,8 @@ pub struct Rollout {
     pub undo_to: Option<String>,
     #[serde(skip)]
     pub(crate) is_stable: bool,
+    #[serde(skip)]
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Rollout {
@@ -82,12 +84,13 @@ impl Rollout {
         let containers = meta::list(object, "spec.template.spec.containers");
         let images: Vec<&str> = containers.iter().map(|container| meta::text(container, "image")).collect();
         let namespace = (!is_agents).then(|| meta::namespace(object).to_owned());
-        let Status { phase, message, nodes, updated, offline, failed, skipped, record, .. } = status;
+        let Status { phase, message, nodes, updated, offline, failed, skipped, record, warnings, .. } = status;
         Some(Self {
             kind: meta::kind(object).to_owned(),
             name: RolloutName { namespace, name: meta::name(object).to_owned() },
             target: if is_agents { meta::text(object, "spec.version").to_owned() } else { images.join(", ") },
             undo_to: record.undo_target().map(str::to_owned),
+            warnings,
             is_stable: record.is_stable(),
             revision: record.revision,
             waves: record.waves.into_iter().filter(|wave| !wave.is_empty()).collect(),

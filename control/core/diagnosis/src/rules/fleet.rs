@@ -14,8 +14,16 @@ const LOG_LINES: usize = 5;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for (object, rollout) in Rollout::all(cluster) {
+        for warning in &rollout.warnings {
+            let (cause, next) = warning.split_once(". ").unwrap_or((warning, ""));
+            let problem = Problem::warning("ConfigurationDiffers", "Its configuration is not that of its revision");
+            found.add(object, problem.cause(cause).next(next).view(View::Yaml));
+        }
         // A Pod that fails long after its rollout is one problem.
-        if rollout.is_stable && rollout.phase == Phase::Halted && found.explaining(&Ref::of(object)).is_some() {
+        if rollout.is_stable
+            && rollout.phase == Phase::Halted
+            && found.explaining(&Ref::of(object)).is_some_and(|it| !it.pods.is_empty())
+        {
             continue;
         }
         if let Some(problem) = stopped(&rollout, meta::annotation(object, RESTORED).is_some()) {
@@ -39,8 +47,8 @@ fn stopped(rollout: &Rollout, is_restored: bool) -> Option<Problem> {
         Phase::Blocked => Problem::warning("RolloutBlocked", "The rollout cannot continue").next(next),
         Phase::Paused if is_restored => Problem::warning("RolloutPaused", "The rollout is paused after a restore")
             .next(format!(
-                "Check that {} is still wanted, or set what is. Then run `dhow fleet resume {name}`.",
-                rollout.target
+                "Check that revision {} is still wanted, or set what is. Then run `dhow fleet resume {name}`.",
+                rollout.revision
             )),
         Phase::Paused => Problem::warning("RolloutPaused", "The rollout is paused")
             .next(format!("Resume it with `dhow fleet resume {name}`.")),

@@ -5,6 +5,7 @@ use crate::findings::Findings;
 use crate::report::{Problem, Ref, View};
 use crate::snapshot::Snapshot;
 use dhow_api::{Tree, meta};
+use dhow_fleet::waves::Status;
 
 /// The fields of volumes, projections and variables that refer to an object, with its kind.
 const FIELDS: [(&str, &str); 6] = [
@@ -20,9 +21,17 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     check_bindings(cluster, found);
     for workload in workloads::all(cluster).filter(|one| meta::kind(one) != "Job" && workloads::desired(one) > 0) {
         check_ignored(cluster, found, workload);
+        let waves = (meta::kind(workload) == "DaemonSet").then(|| Status::of(workload)).flatten();
+        let revision = waves.map(|status| status.record.revision);
         for (kind, name) in required(workloads::template(workload)) {
-            if found.lacks(cluster, kind, meta::namespace(workload), name)
-                && !found.of(&Ref::of(workload)).iter().any(|problem| problem.mentions(&format!("\"{name}\"")))
+            // A DaemonSet with waves keeps a copy for its revision.
+            let copy = revision.as_ref().map(|revision| format!("{name}-{revision}"));
+            let names = || [name].into_iter().chain(copy.as_deref());
+            if names().all(|name| found.lacks(cluster, kind, meta::namespace(workload), name))
+                && !found
+                    .of(&Ref::of(workload))
+                    .iter()
+                    .any(|problem| names().any(|name| problem.mentions(&format!("\"{name}\""))))
             {
                 let problem = Problem::warning("MissingReference", "New Pods will not start")
                     .cause(format!("Its template needs {kind} `{name}`, which does not exist."))

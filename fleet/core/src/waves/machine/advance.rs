@@ -144,6 +144,14 @@ fn leave_first_wave(round: &mut Round<'_>) -> Stop {
 
 fn begin_wave(round: &mut Round<'_>) -> Stop {
     let sites = round.next_sites(round.rollout.settings.batch_size, Round::is_due);
+    let is_stable = round.record.is_stable();
+    let works = |node: &Node<'_>| round.is_evidence(node) || (is_stable && round.is_healthy(node));
+    let is_at_stake = if is_stable { !sites.is_empty() } else { !round.record.waves.is_empty() };
+    let has_tried = |node: &Node<'_>| node.takes_part() && (!node.is_outdated() || (!is_stable && node.wave.is_some()));
+    let names = round.names(has_tried).filter(|_| is_at_stake);
+    if let Some(names) = names.filter(|_| !round.nodes.iter().any(works)) {
+        return Some((Phase::Blocked, format!("{} is not known to work on any of {names}", round.record.revision)));
+    }
     round.start(round.record.waves.len(), sites)
 }
 

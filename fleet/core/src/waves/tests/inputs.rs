@@ -121,7 +121,7 @@ fn format_1_is_kept_and_others_are_ignored() {
 
 #[test]
 fn a_copy_follows_only_changes_that_come_without_a_template() {
-    // Each step: seconds, the revision's number, whether it has spread, and the source.
+    // Each step: seconds, the revision's number, whether it has spread, and the source. The copy has 1.
     for (steps, expected) in [
         (&[(10, 1, false, 2)][..], Update::Own),
         (&[(10, 1, true, 2)], Update::None),
@@ -129,11 +129,13 @@ fn a_copy_follows_only_changes_that_come_without_a_template() {
         (&[(40, 1, false, 2), (70, 1, false, 2)], Update::Shared),
         (&[(40, 1, true, 2), (69, 1, true, 3), (70, 1, true, 3)], Update::None),
         (&[(40, 1, true, 2), (41, 3, true, 2), (99, 3, true, 2)], Update::None),
-        (&[(41, 3, true, 2), (50, 3, true, 4), (80, 3, true, 4)], Update::Shared),
-        (&[(41, 3, false, 2)], Update::Own),
+        (&[(41, 3, true, 2), (50, 3, true, 4), (80, 3, true, 4)], Update::None),
+        (&[(41, 3, true, 2), (45, 3, true, 1), (50, 3, true, 4), (80, 3, true, 4)], Update::Shared),
+        (&[(10, 3, false, 2), (11, 3, false, 2)], Update::None),
     ] {
-        let first = (Tracking::new(Time::default(), 1, 1), Update::None);
-        let last = steps.iter().fold(first, |(it, _), step| it.follow(Time::from_secs(step.0), step.1, step.2, step.3));
+        let first = (Tracking::new(Time::default(), 1), Update::None);
+        let last =
+            steps.iter().fold(first, |(it, _), step| it.follow(Time::from_secs(step.0), step.1, step.2, (1, step.3)));
         assert_eq!(last.1, expected, "{steps:?}");
     }
 }

@@ -73,7 +73,10 @@ pub(super) fn admit(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<Strin
     let missing = settings.into_iter().flat_map(|settings| settings.first_sites).filter(|name| {
         !name.starts_with("node/") && attributes.ctx.view.get(&Key::new(site::RESOURCE, "", name.as_str())).is_none()
     });
-    let is_new = resource == waves::RESOURCE && attributes.old.is_none_or(|old| old["spec"] != new["spec"]);
+    let is_new = resource == waves::RESOURCE
+        && attributes.old.is_none_or(|old| {
+            old["spec"] != new["spec"] && meta::annotation(old, waves::UNDONE) == meta::annotation(new, waves::UNDONE)
+        });
     let missing = missing.map(|name| format!("the first wave names the Site {name}, which does not exist"));
     Ok(missing.chain(if is_new { weaknesses(attributes, new) } else { Vec::new() }).collect())
 }

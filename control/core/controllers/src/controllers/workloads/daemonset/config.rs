@@ -21,7 +21,10 @@ use std::sync::Arc;
 /// The annotations of a copy: the name of its source, and its [`Tracking`].
 const SOURCE: &str = "dhow.dev/copy-of";
 const TRACKING: &str = "dhow.dev/copy-state";
+const WARNINGS_MAX: usize = 3;
 const CONTENT: [&str; 2] = ["data", "binaryData"];
+/// It must follow a rotation of the CA at once.
+const ROOT_CA: &str = "kube-root-ca.crt";
 /// Leaves room for the revision's hash.
 const NAME_CHARS_MAX: usize = 240;
 
@@ -52,18 +55,20 @@ pub(super) fn wake_users(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) 
     }
 }
 
-/// Makes a template name the copies that its revision has.
+/// Makes a template name the copies that its revision has, or will have when their sources appear.
 pub(super) fn pin(cache: &Cache, revision: &Revision, template: &mut Tree) {
     each_reference(template, &mut |resource, name| {
-        if let Some(copy) = copy_of(cache, revision, resource, name) {
-            *name = copy.key.name.to_string();
+        let (key, source) = (copy_key(revision, resource, name), source_key(revision, resource, name));
+        let is_awaited = name != ROOT_CA && cache.object(&key).or(cache.object(&source)).is_none();
+        if is_awaited || copy_of(cache, revision, resource, name).is_some() {
+            *name = key.name.to_string();
         }
     });
 }
 
 impl Round<'_> {
     /// Plans the writes to copies. Pods wait for them, unless they are refused.
-    pub(super) fn keep_copies(&self, history: &History<'_>, plan: &mut Plan) {
+    pub(super) fn keep_copies(&mut self, history: &History<'_>, plan: &mut Plan) {
         let (cache, record) = (self.ctx.cache, self.waves.as_ref().map(|waves| &waves.status.record));
         let mut needed: BTreeSet<&str> = BTreeSet::new();
         if history.revisions.iter().any(|revision| copies(cache, revision).next().is_some()) {
@@ -74,7 +79,7 @@ impl Round<'_> {
         for (revision, copy) in history.revisions.iter().flat_map(|it| copies(cache, it).map(move |copy| (it, copy))) {
             let tree = copy.tree();
             let name = meta::annotation(&tree, SOURCE).unwrap_or_default();
-            let source = cache.object(&Key::new(copy.key.resource.clone(), copy.key.namespace.clone(), name));
+            let source = cache.object(&source_key(revision, &copy.key.resource, name));
             let Some(source) = source.map(|source| source.tree()).filter(|_| needed.contains(hash_of(revision))) else {
                 plan.writes.extend(
                     (!needed.contains(hash_of(revision))).then(|| delete(copy, Propagation::Background).into()),
@@ -82,30 +87,58 @@ impl Round<'_> {
                 continue;
             };
             if record.is_none() || is_exempt(&source) {
-                replace(&tree, &source, None, plan);
+                replace(&tree, &source, Some(Tracking { number: revision.number, ..Tracking::default() }), plan);
             } else if hash_of(revision) == self.hash {
                 self.follow(history, (copy, &tree), &source, plan);
             }
         }
-        if record.is_some() {
-            self.create_copies(history.present, plan);
-        }
+        let Some(record) = record else { return };
+        let is_used = |it: &&&Arc<Revision>| [Some(self.hash), record.stable()].contains(&Some(hash_of(it)));
+        history.revisions.iter().filter(is_used).for_each(|revision| self.create_copies(revision, plan));
+        let warnings = self.warnings(history.present);
+        self.waves.iter_mut().for_each(|waves| waves.status.warnings.clone_from(&warnings));
+    }
+
+    /// Describes the first few sources that the Pods of the wanted revision do not get as they should.
+    fn warnings(&self, revision: &Revision) -> Vec<String> {
+        let cache = self.ctx.cache;
+        let pods = self.spots.iter().flat_map(|spot| &spot.pods).filter(|pod| pod.active() && self.is_present(pod));
+        let oldest = pods.min_by_key(|pod| pod.created).map(|pod| references(&mut pod.object.only("spec")));
+        let named = references(&mut revision.template_tree());
+        let warnings = named.into_iter().filter_map(|(resource, name)| {
+            cache.object(&source_key(revision, resource, &name))?;
+            let what = format!("{} {name}", kind_of(resource));
+            let Some(copy) = copy_of(cache, revision, resource, &name) else {
+                return Some(format!(
+                    "{what} has no copy, so its changes skip the waves. Check the namespace's quota."
+                ));
+            };
+            if tracking_of(&copy.metadata()).is_held {
+                return Some(format!(
+                    "{what} differs from the copy that came back with this revision, which the Pods keep. Restore the \
+                     original, or roll its content out with `dhow rollout restart`."
+                ));
+            }
+            oldest.as_ref().filter(|used| used.contains(&(resource, name))).map(|_| {
+                format!(
+                    "Pods use {what} itself, so its changes skip the waves. Replace them with `dhow rollout restart`."
+                )
+            })
+        });
+        warnings.take(WARNINGS_MAX).collect()
     }
 
     fn create_copies(&self, revision: &Revision, plan: &mut Plan) {
-        let (cache, namespace, mut named) = (self.ctx.cache, &revision.object.key.namespace, BTreeSet::new());
-        each_reference(&mut revision.template_tree(), &mut |resource, name| _ = named.insert((resource, name.clone())));
-        for (resource, name) in named {
-            let key = copy_key(revision, resource, &name);
-            let source = cache.object(&Key::new(resource, namespace.clone(), name.as_str()));
-            let source = source.filter(|_| cache.object(&key).is_none()).map(|source| source.tree());
-            let Some(source) = source.filter(|source| !is_exempt(source)) else { continue };
-            let tracking = Tracking::new(self.ctx.now, revision.number, digest(&source));
-            let kind = if resource == resource::SECRETS { "Secret" } else { "ConfigMap" };
+        let (cache, namespace) = (self.ctx.cache, &revision.object.key.namespace);
+        for (resource, name) in references(&mut revision.template_tree()) {
+            let (key, source) =
+                (copy_key(revision, resource, &name), cache.object(&source_key(revision, resource, &name)));
+            let Some(source) = source.filter(|_| cache.object(&key).is_none()).map(|it| it.tree()) else { continue };
+            let (tracking, kind) = (Tracking::new(self.ctx.now, revision.number), kind_of(resource));
             let empty = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": &*key.name,
                 "namespace": &**namespace, "annotations": {SOURCE: name},
                 "ownerReferences": [controller_ref(&revision.object)]}});
-            let why = format!("Changes to {kind} {name} reach all nodes at once, because it cannot be copied");
+            let why = format!("Changes to {kind} {name} reach all nodes at once, because it cannot be copied: ");
             let refused = Some(Note::warning(&self.set.object, "ConfigurationNotCopied", why));
             let write = Write::Create { tree: with_content(&empty, &source, Some(tracking)) };
             plan.writes.push(Planned { write, done: None, refused });
@@ -114,10 +147,10 @@ impl Round<'_> {
 
     /// Lets a copy of the wanted revision follow its source.
     fn follow(&self, history: &History<'_>, (copy, tree): (&Object, &Tree), source: &Tree, plan: &mut Plan) {
-        let known: Tracking =
-            meta::annotation(tree, TRACKING).and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
+        let known = tracking_of(tree);
         let has_spread = self.waves.as_ref().is_some_and(|waves| waves.status.record.has_spread());
-        let (tracking, update) = known.follow(self.ctx.now, history.present.number, has_spread, digest(source));
+        let (tracking, update) =
+            known.follow(self.ctx.now, history.present.number, has_spread, (digest(tree), digest(source)));
         tracking.due().into_iter().for_each(|at| plan.again_in(at.ms_since(self.ctx.now)));
         let before = plan.writes.len();
         // The others go first, because only the old content of this copy tells which they are.
@@ -125,13 +158,7 @@ impl Round<'_> {
             let other = copy_of(self.ctx.cache, revision, &copy.key.resource, meta::name(source)).map(|it| it.tree());
             other.filter(|other| digest(other) == digest(tree)).inspect(|other| replace(other, source, None, plan));
         }
-        if update == Update::None && known.number != tracking.number && digest(tree) != digest(source) {
-            let (kind, name) = (meta::kind(source), meta::name(source));
-            let what =
-                format!("Pods get the content that {kind} {name} had with this revision, until it changes again");
-            plan.notes.push(Note::normal(&self.set.object, "ConfigurationRestored", what));
-        }
-        if update == Update::Own && digest(tree) != digest(source) {
+        if update == Update::Own {
             replace(tree, source, Some(tracking), plan);
             let started = self.spots.iter().flat_map(|spot| &spot.pods).filter(|it| it.active() && self.is_present(it));
             started.for_each(|pod| pods::remove(&self.set.object, pod, plan));
@@ -143,9 +170,7 @@ impl Round<'_> {
 
 /// Returns whether the changes to a source are meant for all nodes at once.
 fn is_exempt(source: &Tree) -> bool {
-    meta::annotation(source, ENABLED) == Some("false")
-        || meta::name(source) == "kube-root-ca.crt"
-        || source["type"] == "kubernetes.io/service-account-token"
+    meta::annotation(source, ENABLED) == Some("false") || source["type"] == "kubernetes.io/service-account-token"
 }
 
 fn replace(copy: &Tree, source: &Tree, tracking: Option<Tracking>, plan: &mut Plan) {
@@ -171,6 +196,24 @@ fn digest(object: &Tree) -> u64 {
     let mut content = json!(CONTENT.map(|field| &object[field]));
     content.sort_all_objects();
     names_from(content.to_string().into_bytes().into_iter()).next_u64()
+}
+
+fn tracking_of(copy: &Tree) -> Tracking {
+    meta::annotation(copy, TRACKING).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+}
+
+fn kind_of(resource: &str) -> &'static str {
+    if resource == resource::SECRETS { "Secret" } else { "ConfigMap" }
+}
+
+fn source_key(revision: &Revision, resource: &str, name: &str) -> Key {
+    Key::new(resource, revision.object.key.namespace.clone(), name)
+}
+
+fn references(template: &mut Tree) -> BTreeSet<(&'static str, String)> {
+    let mut named = BTreeSet::new();
+    each_reference(template, &mut |resource, name| named.extend((name != ROOT_CA).then(|| (resource, name.clone()))));
+    named
 }
 
 fn hash_of(revision: &Revision) -> &str {

@@ -112,6 +112,7 @@ impl Round<'_> {
             windows: &windows(cache),
         };
         let mut decision = waves::plan(self.ctx.now, &rollout, &stored.record);
+        decision.status.warnings.clone_from(&stored.warnings);
         report_faults(&mut decision.status, &faults);
         Some((stored, decision))
     }
