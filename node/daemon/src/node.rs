@@ -4,8 +4,6 @@ mod resources;
 mod start_up;
 mod wiring;
 
-pub(crate) use resources::api_client;
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +17,11 @@ use tokio::sync::watch;
 use crate::config::Config;
 use crate::config::options::StartOptions;
 use crate::error::NodeError;
+use crate::layout::Layout;
 use crate::logs::LogConfig;
 use crate::pods::Pods;
 use crate::pods::runner::Drain;
+use crate::update::contact::reaches;
 use crate::volumes::shares::Shares;
 use resources::{ControlPlane, Network};
 
@@ -134,6 +134,14 @@ impl Node {
     /// Lets this node's Pods reach these TCP ports of the machine's loopback as `host.dhow.internal`.
     pub fn allow_loopback_ports(&self, ports: &[u16]) {
         self.network.switch.allow_loopback_ports(ports);
+    }
+
+    /// For a starter's probe: returns whether this binary reaches a control node as this node. It starts nothing.
+    #[doc(hidden)]
+    pub async fn probe(config: &Config) -> bool {
+        let Ok((client, _)) = resources::api_client(config, &Layout::new(&config.data_dir)) else { return false };
+        // The first attempt may only find out that its server is gone.
+        reaches(&client, &config.name).await || reaches(&client, &config.name).await
     }
 
     /// For `dhow up`: opens the loopback ports that `dhow dev` and `dhow compose` ask for.

@@ -5,7 +5,7 @@
 
 mod channel;
 mod child;
-mod contact;
+pub(crate) mod contact;
 pub(crate) mod driver;
 mod link;
 pub(crate) mod prepare;
@@ -16,7 +16,6 @@ use dhow_fleet::update::{Binary, Description};
 use dhow_fleet::{Report, Unable, Version};
 use dhow_image::release::{ReleaseKey, Variant};
 
-pub use contact::probe;
 pub use link::{StarterLink, describe};
 pub use starter::run_starter;
 
@@ -43,7 +42,7 @@ pub enum Role {
     Child,
     /// It must only call [`describe`].
     Describe,
-    /// It must only call [`probe`].
+    /// It must only try to reach a control node.
     Probe,
 }
 

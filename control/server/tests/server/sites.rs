@@ -138,6 +138,21 @@ async fn a_node_keeps_the_site_labels_and_taints_of_its_token() {
     plain.create(NODES, &json!({"metadata": {"name": "n2"}})).await.unwrap();
     assert_eq!(request(&plain, Method::PATCH, &format!("{NODES}/n2"), Some(moved)).await.0, 403);
 
+    // Nor can it choose its rollout, and another selector needs another approval.
+    let (updates, approved) = ("/apis/dhow.dev/v1alpha1/agentupdates", json!({"dhow.dev/rollout-approved": "1.0.0"}));
+    let spec = |role| json!({"version": "1.0.0", "nodeSelector": {"matchLabels": {"role": role}}});
+    let update = json!({"apiVersion": "dhow.dev/v1alpha1", "kind": "AgentUpdate",
+        "metadata": {"name": "x", "annotations": approved}, "spec": spec("gateway")});
+    admin.create(updates, &update).await.unwrap();
+    let labels = json!({"metadata": {"labels": {"role": "gateway", "own": "1"}}});
+    let (_, stored) = request(&plain, Method::PATCH, &format!("{NODES}/n2"), Some(labels)).await;
+    assert_eq!(stored["metadata"]["labels"], json!({"own": "1"}));
+    for (role, is_approved) in [("gateway", true), ("till", false)] {
+        let (_, stored) =
+            request(&admin, Method::PATCH, &format!("{updates}/x"), Some(json!({"spec": spec(role)}))).await;
+        assert_eq!(stored["metadata"]["annotations"] == approved, is_approved, "{stored}");
+    }
+
     let broken = join_as(&joiner(&server, json!({NODE_TAINTS: "edge"})).await, "n3").await.unwrap_err();
     assert!(broken.is(400) && broken.to_string().contains("invalid node taint `edge`"), "{broken}");
     server.stop().await;

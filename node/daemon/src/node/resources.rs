@@ -92,7 +92,7 @@ impl ControlPlane {
 }
 
 /// Returns a client of all control nodes that the last start knew.
-pub(crate) fn api_client(config: &Config, layout: &Layout) -> Result<(Client, ControlNodes), NodeError> {
+pub(super) fn api_client(config: &Config, layout: &Layout) -> Result<(Client, ControlNodes), NodeError> {
     let joined = JoinedServer { url: config.client.server.clone(), quic: config.control_quic.clone() };
     let nodes = ControlNodes::new(config.name.clone(), joined, &layout.servers());
     let client = Client::new(config.client.clone())?;

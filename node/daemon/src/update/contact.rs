@@ -5,25 +5,16 @@ use std::time::Duration;
 use dhow_client::{Client, Method, resource_path};
 use dhow_types::NodeName;
 
-use crate::Config;
 use crate::cluster::register::ONLY_METADATA;
-use crate::layout::Layout;
-use crate::node::api_client;
 
 /// A handshake and a response take 10 s at 9 kbit/s.
 const RESPONSE_MAX: Duration = Duration::from_secs(20);
 
-pub(super) async fn reaches(client: &Client, node: &NodeName) -> bool {
+pub(crate) async fn reaches(client: &Client, node: &NodeName) -> bool {
     let path = resource_path("", "v1", "nodes", None, Some(node.as_str()));
     let response = tokio::time::timeout(RESPONSE_MAX, client.request(Method::GET, &path, ONLY_METADATA, None)).await;
     if response.is_err() {
         client.check_server().await;
     }
     matches!(response, Ok(Ok(response)) if response.status.is_success())
-}
-
-/// Returns whether this binary reaches a control node as the node of `config`. It starts nothing.
-pub async fn probe(config: &Config) -> bool {
-    let Ok((client, _)) = api_client(config, &Layout::new(&config.data_dir)) else { return false };
-    reaches(&client, &config.name).await || reaches(&client, &config.name).await
 }

@@ -252,7 +252,7 @@ async fn probe(args: &Args) -> anyhow::Result<bool> {
     let name = first_start::name(args.name.as_deref(), &data_dir)?;
     let joined = dhow_node::join(&args.server, None, &name, &data_dir).await?;
     let config = dhow_node::Config::new(&name, joined, data_dir, std::net::Ipv4Addr::UNSPECIFIED.into());
-    Ok(dhow_node::update::probe(&config).await)
+    Ok(Node::probe(&config).await)
 }
 
 /// Stops nodes, and gives their containers time to exit unless another signal arrives.

@@ -5,6 +5,9 @@ use crate::report::{Problem, Ref, Severity};
 use crate::snapshot::Snapshot;
 use dhow_api::{Tree, meta};
 
+/// The Pods of a Service that are read for one caller.
+const PODS_MAX: usize = 16;
+
 pub(super) fn check(_: &Snapshot, found: &mut Findings) {
     for (caller, code, service) in std::mem::take(&mut found.failed_calls) {
         let cause = found.culprits.get(&service).cloned().unwrap_or(service);
@@ -31,8 +34,9 @@ pub(super) fn separation(cluster: &Snapshot, pod: &Tree, service: &Ref) -> Optio
         ));
     }
     let pods = cluster.observed.pods_behind(found).filter(|_| found["spec"]["internalTrafficPolicy"] == "Local")?;
-    let node = pod["spec"]["nodeName"].as_str();
-    pods.iter().all(|it| !it.is_ready() || it.object().index.field("spec.nodeName") != node).then(|| {
+    let node = &pod["spec"]["nodeName"];
+    (pods.len() <= PODS_MAX).then_some(())?;
+    pods.iter().all(|it| !it.is_ready() || it.object().only("spec")["spec"]["nodeName"] != *node).then(|| {
         format!(
             "{service} has `internalTrafficPolicy: Local`, and no ready Pod on this node. Remove that, or run one here."
         )
