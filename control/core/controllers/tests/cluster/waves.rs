@@ -102,6 +102,13 @@ fn apply(world: &mut World, (resource, namespace, name): (&str, &str, &str), eve
             world.edit(resource, "till", |it| it["data"] = json!({"key": text}));
         }
         "urgent" => world.edit("secrets", "till", |it| meta::set_annotation(it, waves::ENABLED, "false")),
+        "optional" => world.edit(resource, name, |set| {
+            set["spec"]["template"]["spec"]["containers"][0]["envFrom"][0]["configMapRef"]["optional"] = true.into();
+        }),
+        "create" => {
+            _ = world.create(json!({"apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": "till", "namespace": "default"}, "data": {"key": value}}))
+        }
         "prune" => world.delete("configmaps", "default", "till", Propagation::Background),
         "checksum" => world.edit(resource, name, |set| {
             let from = json!([{"configMapRef": {"name": "till"}}, {"secretRef": {"name": "till"}}]);
@@ -175,7 +182,12 @@ fn tills(seed: u64, rolling_update: &Tree) -> World {
 
 #[test]
 fn a_daemon_set_updates_site_by_site() {
-    let scripts: [Script<'_>; 8] = [
+    let scripts: [Script<'_>; 9] = [
+        &[
+            ("image=v2", "Observing v2 v2 v1 v1"),
+            ("crash=a1 crash=a2", "Halted v2 v2 v1 v1"),
+            ("resume", "Observing v2 v2 v1 v1"),
+        ],
         &[("image=v2", "Observing v2 v2 v1 v1"), ("errors=a2 seconds=60", "Halted v2 v2 v1 v1")],
         &[
             ("window=c off=c1 seconds=60 image=v2 seconds=80", "Complete v2 v2 v2 v1"),
@@ -235,9 +247,16 @@ fn a_revision_keeps_its_configuration() {
         let read = |resource, name: &Tree| world.get(resource, "default", name.as_str().unwrap());
         let both =
             [read("configmaps", &from[0]["configMapRef"]["name"]), read("secrets", &from[1]["secretRef"]["name"])];
-        both.map(|it| it.map_or("-".to_owned(), |it| meta::text(&it, "data.key")[..1].to_owned())).concat() + mark
+        both.map(|it| it.map_or("-".to_owned(), |it| it["data"]["key"].as_str().unwrap_or("_")[..1].to_owned()))
+            .concat()
+            + mark
     };
-    let scripts: [Script<'_>; 3] = [
+    let scripts: [Script<'_>; 4] = [
+        &[
+            ("prune optional seconds=40 approve seconds=60", "Complete _p _p _p _p"),
+            ("create=b checksum=2 seconds=60", "AwaitingApproval bp bp _p _p"),
+            ("undo seconds=60", "Complete _p! _p! _p! _p!"),
+        ],
         &[
             ("config=b checksum=2 seconds=60 evict=b1", "AwaitingApproval bp bp ap ap"),
             ("password=q seconds=30", "AwaitingApproval bq bq aq aq"),

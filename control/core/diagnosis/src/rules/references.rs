@@ -28,10 +28,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             let copy = revision.as_ref().map(|revision| format!("{name}-{revision}"));
             let names = || [name].into_iter().chain(copy.as_deref());
             if names().all(|name| found.lacks(cluster, kind, meta::namespace(workload), name))
-                && !found
-                    .of(&Ref::of(workload))
-                    .iter()
-                    .any(|problem| names().any(|name| problem.mentions(&format!("\"{name}\""))))
+                && !found.of(&Ref::of(workload)).iter().any(|problem| problem.mentions(&format!("\"{name}\"")))
             {
                 let problem = Problem::warning("MissingReference", "New Pods will not start")
                     .cause(format!("Its template needs {kind} `{name}`, which does not exist."))

@@ -15,7 +15,7 @@ use dhow_fleet::waves::ENABLED;
 use dhow_fleet::waves::config::{Tracking, Update};
 use dhow_state::{Key, Object};
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The annotations of a copy: the name of its source, and its [`Tracking`].
@@ -57,7 +57,7 @@ pub(super) fn wake_users(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) 
 
 /// Makes a template name the copies that its revision has, or will have when their sources appear.
 pub(super) fn pin(cache: &Cache, revision: &Revision, template: &mut Tree) {
-    each_reference(template, &mut |resource, name| {
+    each_reference(template, &mut |resource, name, _| {
         let (key, source) = (copy_key(revision, resource, name), source_key(revision, resource, name));
         let is_awaited = name != ROOT_CA && cache.object(&key).or(cache.object(&source)).is_none();
         if is_awaited || copy_of(cache, revision, resource, name).is_some() {
@@ -105,7 +105,7 @@ impl Round<'_> {
         let pods = self.spots.iter().flat_map(|spot| &spot.pods).filter(|pod| pod.active() && self.is_present(pod));
         let oldest = pods.min_by_key(|pod| pod.created).map(|pod| references(&mut pod.object.only("spec")));
         let named = references(&mut revision.template_tree());
-        let warnings = named.into_iter().filter_map(|(resource, name)| {
+        let warnings = named.into_keys().filter_map(|(resource, name)| {
             cache.object(&source_key(revision, resource, &name))?;
             let what = format!("{} {name}", kind_of(resource));
             let Some(copy) = copy_of(cache, revision, resource, &name) else {
@@ -119,7 +119,7 @@ impl Round<'_> {
                      original, or roll its content out with `dhow rollout restart`."
                 ));
             }
-            oldest.as_ref().filter(|used| used.contains(&(resource, name))).map(|_| {
+            oldest.as_ref().filter(|used| used.contains_key(&(resource, name))).map(|_| {
                 format!(
                     "Pods use {what} itself, so its changes skip the waves. Replace them with `dhow rollout restart`."
                 )
@@ -130,10 +130,12 @@ impl Round<'_> {
 
     fn create_copies(&self, revision: &Revision, plan: &mut Plan) {
         let (cache, namespace) = (self.ctx.cache, &revision.object.key.namespace);
-        for (resource, name) in references(&mut revision.template_tree()) {
+        for ((resource, name), is_optional) in references(&mut revision.template_tree()) {
             let (key, source) =
                 (copy_key(revision, resource, &name), cache.object(&source_key(revision, resource, &name)));
-            let Some(source) = source.filter(|_| cache.object(&key).is_none()).map(|it| it.tree()) else { continue };
+            // An empty copy stands for a missing optional source, whose arrival is then a change like any other.
+            let source = source.map(|source| source.tree()).or_else(|| is_optional.then(|| json!({})));
+            let Some(source) = source.filter(|_| cache.object(&key).is_none()) else { continue };
             let (tracking, kind) = (Tracking::new(self.ctx.now, revision.number), kind_of(resource));
             let empty = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": &*key.name,
                 "namespace": &**namespace, "annotations": {SOURCE: name},
@@ -210,9 +212,14 @@ fn source_key(revision: &Revision, resource: &str, name: &str) -> Key {
     Key::new(resource, revision.object.key.namespace.clone(), name)
 }
 
-fn references(template: &mut Tree) -> BTreeSet<(&'static str, String)> {
-    let mut named = BTreeSet::new();
-    each_reference(template, &mut |resource, name| named.extend((name != ROOT_CA).then(|| (resource, name.clone()))));
+/// Returns what a template names, and whether its Pods start without it.
+fn references(template: &mut Tree) -> BTreeMap<(&'static str, String), bool> {
+    let mut named = BTreeMap::new();
+    each_reference(template, &mut |resource, name, is_optional| {
+        if name != ROOT_CA {
+            *named.entry((resource, name.clone())).or_insert(true) &= is_optional;
+        }
+    });
     named
 }
 
@@ -236,10 +243,15 @@ fn copy_of<'a>(cache: &'a Cache, revision: &'a Revision, resource: &str, source:
     copies(cache, revision).find(|copy| copy.key == key && meta::annotation(&copy.metadata(), SOURCE) == Some(source))
 }
 
-fn each_reference(template: &mut Tree, visit: &mut dyn FnMut(&'static str, &mut String)) {
-    fn descend(tree: &mut Tree, path: &[&str], visit: &mut dyn FnMut(&mut String)) {
+fn each_reference(template: &mut Tree, visit: &mut dyn FnMut(&'static str, &mut String, bool)) {
+    fn descend(tree: &mut Tree, path: &[&str], visit: &mut dyn FnMut(&mut String, bool)) {
         match (tree, path) {
-            (Tree::String(name), []) => visit(name),
+            (Tree::Object(map), [key]) => {
+                let is_optional = map.get("optional").is_some_and(|it| it == true);
+                if let Some(Tree::String(name)) = map.get_mut(*key) {
+                    visit(name, is_optional);
+                }
+            }
             (Tree::Array(items), ["*", rest @ ..]) => items.iter_mut().for_each(|item| descend(item, rest, visit)),
             (Tree::Object(map), [key, rest @ ..]) => {
                 map.get_mut(*key).into_iter().for_each(|it| descend(it, rest, visit))
@@ -249,6 +261,6 @@ fn each_reference(template: &mut Tree, visit: &mut dyn FnMut(&'static str, &mut 
     }
     for (path, resource) in REFERENCES.into_iter().flat_map(|paths| paths.into_iter().zip(RESOURCES)) {
         let path: Vec<&str> = ["spec"].into_iter().chain(path.split('.')).collect();
-        descend(template, &path, &mut |name| visit(resource, name));
+        descend(template, &path, &mut |name, is_optional| visit(resource, name, is_optional));
     }
 }

@@ -10,6 +10,7 @@ use crate::waves::{report_faults, site_of, windows};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::{self, Controls, Decision, Member, Order, Progress, Rollout, Settings, Status};
+use dhow_types::Time;
 use std::collections::BTreeSet;
 
 /// Part of the message of a container that ended with its agent. Its exit code is the same as after a failed probe.
@@ -88,6 +89,7 @@ impl Round<'_> {
         let older = stored.record.completed.split(|hash| hash == self.hash).next().unwrap_or_default();
         let is_older = |pod: &Pod| older.iter().any(|hash| pod.label(REVISION_HASH) == Some(hash.as_str()));
         let cache = self.ctx.cache;
+        let resumed_at = Time::default() + stored.record.attempt;
         let members = self.spots.iter().map(|spot| {
             let node = cache.named::<Node>(spot.name);
             Member {
@@ -98,7 +100,7 @@ impl Round<'_> {
                 ailments: &[],
                 limits: &[],
                 heard: cache.renewed(spot.name),
-                progress: node.map_or(Progress::Exempt, |node| self.progress(spot, node, is_stable)),
+                progress: node.map_or(Progress::Exempt, |node| self.progress(spot, node, is_stable, resumed_at)),
             }
         });
         let rollout = Rollout {
@@ -117,11 +119,14 @@ impl Round<'_> {
         Some((stored, decision))
     }
 
-    fn progress(&self, spot: &Spot<'_>, node: &Node, is_stable: bool) -> Progress {
+    fn progress(&self, spot: &Spot<'_>, node: &Node, is_stable: bool, resumed_at: Time) -> Progress {
         if let Some(new) = spot.pods.iter().rev().find(|pod| self.is_present(pod)) {
             let serves = !new.deleting() && (self.is_available(new) || (spot.is_offline && is_unconfirmed(new)));
-            // Once a template is stable, a crash in the past says little about it.
-            return match failure(new).filter(|_| !(is_stable && serves)).or_else(|| failing_work(new)) {
+            // A crash in the past says little once the template is stable, or an administrator has resumed since.
+            // Timestamps are rounded down to seconds.
+            let has_recovered = new.created + 1_000 < resumed_at && new.ready_since < Some(resumed_at);
+            let is_past = serves && (is_stable || has_recovered);
+            return match failure(new).filter(|_| !is_past).or_else(|| failing_work(new)) {
                 Some(cause) => Progress::Failed(cause),
                 None if serves => Progress::Updated,
                 None if spot.is_offline && new.created > node.ready_changed => Progress::Preparing,
