@@ -106,8 +106,9 @@ fn apply(world: &mut World, (resource, namespace, name): (&str, &str, &str), eve
             set["spec"]["template"]["spec"]["containers"][0]["envFrom"][0]["configMapRef"]["optional"] = true.into();
         }),
         "create" => {
-            _ = world.create(json!({"apiVersion": "v1", "kind": "ConfigMap",
-            "metadata": {"name": "till", "namespace": "default"}, "data": {"key": value}}))
+            let metadata = json!({"name": "till", "namespace": "default"});
+            world
+                .create(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"key": value}}));
         }
         "prune" => world.delete("configmaps", "default", "till", Propagation::Background),
         "checksum" => world.edit(resource, name, |set| {
