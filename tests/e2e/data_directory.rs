@@ -106,13 +106,17 @@ fn a_device_joins_late_and_starts_offline_with_any_file_damaged() {
 
     // Without `--name` from here on: the hostname is not `device`.
     for group in [Group::Originals, Group::Copies, Group::Programs] {
-        for halves in [Some(0), Some(1), None] {
+        // A file that keeps both halves gets a flipped bit.
+        for halves in [Some(2), Some(0), Some(1), None] {
             let mut files = files_below(&data);
             files.retain(|file, _| group_of(file) == group);
             assert!(files.len() >= 2, "{group:?}");
             for (file, bytes) in &files {
                 fs::remove_file(file).unwrap();
-                halves.inspect(|halves| fs::write(file, &bytes[..bytes.len() / 2 * halves]).unwrap());
+                let Some(halves) = halves else { continue };
+                let mut left = bytes[..bytes.len() * halves / 2].to_vec();
+                left.iter_mut().skip(bytes.len() / 2).take(1).for_each(|byte| *byte ^= 1);
+                fs::write(file, left).unwrap();
             }
             let (device, case) = (boot(&[]), format!("{group:?} with {halves:?} halves left"));
             for file in files.keys() {
