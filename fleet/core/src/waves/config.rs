@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The longest time between the two writes.
 pub const DELAY_MS: u64 = 30_000;
 
-/// What the copy of the wanted revision knows about its source. Contents are given as hashes.
+/// Tracks changes to the source of the wanted revision's copy. Contents are stored as hashes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tracking {

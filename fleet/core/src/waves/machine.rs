@@ -25,7 +25,7 @@ const LIMITS: &str = "limits";
 #[derive(Clone, Copy, Debug)]
 pub struct Rollout<'a> {
     pub revision: &'a str,
-    /// What selects the nodes. Another value begins a new rollout of the same revision.
+    /// Identifies the node selector. A different value starts a new rollout of the same revision.
     pub scope: &'a str,
     /// Since when the caller has watched the nodes without interruption.
     pub leader_since: Time,

@@ -45,7 +45,7 @@ pub struct Record {
     /// The failed nodes, with the causes of the first few.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<String, String>,
-    /// What does not stop the rollout: the failure of a node, and as `NODE/WHAT`, its workloads or limits.
+    /// Problems that do not stop the rollout: `NODE` for a failed node, `NODE/WHAT` for a workload or limit.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted: BTreeSet<String>,
     /// The nodes whose silence does not stop it.

@@ -66,7 +66,7 @@ pub struct Status {
     /// The number of nodes that cannot follow, by cause.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub skipped: BTreeMap<String, usize>,
-    /// How the configuration of a DaemonSet's Pods differs from what its template says.
+    /// Warnings about differences between the configuration of a DaemonSet's Pods and its template.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     pub record: Record,

@@ -1,4 +1,4 @@
-//! What the Pods and volumes of a node mean for the update of its agent.
+//! Determines how a node's Pods and volumes affect the update of its agent.
 
 use crate::cache::Cache;
 use crate::plan::Ctx;
