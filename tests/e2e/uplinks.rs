@@ -168,9 +168,13 @@ fn every_control_node_behind_a_load_balancer_reaches_every_node() {
         if page.contains("dhow_") && !page.contains("path=\"relayed\"") { Ok(()) } else { Err(page) }
     });
 
-    println!("the control node that has a node's link is lost");
-    cluster.servers[1] = None;
+    println!("the control node that has a node's link is cut off from the others, and then lost");
+    let rules = "iifname lo ip saddr 172.31.0.2 drop; iifname lo ip daddr 172.31.0.2 drop;";
+    internet
+        .filter(&format!("table ip cut {{\nchain in {{ type filter hook input priority 0; {rules} }}\n}}\n"))
+        .unwrap();
     control.wait_for_streams();
+    cluster.servers[1] = None;
     control.call_from("n2", "again");
 
     println!("a copy of a data directory connects to another control node");

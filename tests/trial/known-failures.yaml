@@ -7,17 +7,3 @@
 #   saying: a part of its text
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
-
-- name: link-stays-with-lost-control-node
-  issue: 88
-  fault: Behind a load balancer, a device keeps its only link to a control node that is out of service.
-  patterns:
-    - broken: serving|honest management|readings
-      after: [partition|full-disk|clock control-1|control-2|control-3]
-  replay: |
-    shops 1
-    +0s partition control-1 servers both for 70s
-    +0s check
-    +0s partition control-2 servers both for 70s
-    +0s check
-    +0s partition control-3 servers both for 70s

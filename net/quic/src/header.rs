@@ -68,7 +68,8 @@ pub enum StreamHeader {
         /// The volume's handle, of at most 255 bytes.
         handle: String,
     },
-    /// From an agent to a control node. Nothing follows.
+    /// From an agent to a control node, which answers with a byte at once and at each change: 1 if it is out of service,
+    /// and otherwise 0.
     Hello {
         /// A random number that tells this agent from another with the same key.
         agent: u64,

@@ -98,6 +98,14 @@ mod tests {
     }
 
     #[test]
+    fn the_replays_of_fixed_faults_are_valid() {
+        for file in std::fs::read_dir(crate::cargo::root().unwrap().join("tests/trial/replays")).unwrap() {
+            let path = file.unwrap().path();
+            assert!(!Script::parse(&std::fs::read_to_string(&path).unwrap()).unwrap().events.is_empty(), "{path:?}");
+        }
+    }
+
+    #[test]
     fn each_replay_is_valid_and_has_the_events_of_its_first_pattern() {
         for failure in parse(&std::fs::read_to_string(crate::cargo::root().unwrap().join(FILE)).unwrap()).unwrap() {
             let events = Script::parse(&failure.replay).unwrap().events;

@@ -239,11 +239,11 @@ async fn serve(
             links.accepted(connection);
         }
     };
+    let (on_heartbeat, outage) = (heartbeats::handler(app.membership.clone()), app.store.health.outage.subscribe());
     let accepting = app.streams.nodes.clone().accept(
         endpoint.clone(),
-        holders,
+        crate::streams::nodes::LinkParts { holders, on_heartbeat, outage },
         on_member,
-        heartbeats::handler(app.membership.clone()),
         link_tasks.clone(),
         link_tasks.stop_token(),
     );

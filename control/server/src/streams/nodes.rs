@@ -24,7 +24,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::{Notify, watch};
 use tracing::{debug, info};
 
 /// How long a stream to a node may take to open: a node that is alive answers within one round trip.
@@ -36,6 +37,15 @@ const CONNECTIONS_MAX: usize = 8;
 
 /// Handles a healthy node's heartbeat, given the node's name and the heartbeat's interval.
 pub(crate) type OnHeartbeat = Arc<dyn Fn(String, Duration) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// The parts of this control node that a link uses.
+#[derive(Clone)]
+pub(crate) struct LinkParts {
+    pub(crate) holders: Arc<Holders>,
+    pub(crate) on_heartbeat: OnHeartbeat,
+    /// The reason, while this control node is out of service.
+    pub(crate) outage: watch::Receiver<Option<String>>,
+}
 
 /// The connections of all nodes.
 #[derive(Clone, Default)]
@@ -149,9 +159,8 @@ impl Nodes {
     pub(crate) async fn accept(
         self,
         endpoint: Endpoint,
-        holders: Arc<Holders>,
+        parts: LinkParts,
         on_member: impl Fn(Connection),
-        on_heartbeat: OnHeartbeat,
         tasks: Tasks,
         stop: Stop,
     ) {
@@ -168,16 +177,15 @@ impl Nodes {
             }
             let node = connection.peer().strip_prefix(NODE_USER_PREFIX).filter(|_| connection.is_in(NODES));
             // Agents do not dial witnesses, which cannot tell whether a node was removed.
-            let Some(node) = node.filter(|_| !holders.is_witness).map(str::to_owned) else {
+            let Some(node) = node.filter(|_| !parts.holders.is_witness).map(str::to_owned) else {
                 debug!(peer = connection.peer(), "closed a connection from a peer that is not served here");
                 connection.close();
                 continue;
             };
             next_id += 1;
-            let (id, nodes, holders, stop) = (next_id, self.clone(), holders.clone(), stop.clone());
-            let on_heartbeat = on_heartbeat.clone();
+            let (id, nodes, parts, stop) = (next_id, self.clone(), parts.clone(), stop.clone());
             tasks.spawn("node connection", async move {
-                stop.or(nodes.serve(&node, id, &connection, &holders, &on_heartbeat)).await;
+                stop.or(nodes.serve(&node, id, &connection, parts)).await;
                 connection.close();
                 nodes.lock().own.remove(&node, id);
                 nodes.own_links_changed(&node);
@@ -186,7 +194,8 @@ impl Nodes {
     }
 
     /// Offers a node's connection for streams and relays its packets, until it ends or its key is revoked.
-    async fn serve(&self, node: &str, id: u64, connection: &Connection, holders: &Holders, on_heartbeat: &OnHeartbeat) {
+    async fn serve(&self, node: &str, id: u64, connection: &Connection, parts: LinkParts) {
+        let LinkParts { holders, on_heartbeat, outage } = parts;
         let credential = Credential::of_node(node, connection.key().clone());
         let revoked = holders.revocation(credential.clone());
         if let Err(error) = holders.check(&credential).await {
@@ -213,9 +222,23 @@ impl Nodes {
         tokio::select! {
             // It ends only with the connection.
             () = listen => {}
-            _never = futures_util::future::join(self.read_hello(node, &link), self.watch_rivals(node, &link)) => {}
+            _never = futures_util::future::join(self.answer_hello(node, &link, outage), self.watch_rivals(node, &link)) => {}
             () = revoked => info!(node, "disconnected a node whose key was revoked"),
             why = self.relay.serve(connection) => info!(node, %why, "node disconnected"),
+        }
+    }
+
+    /// Records the agent's ID, and keeps telling the agent whether this control node is out of service. The link stays
+    /// meanwhile: if no control node is in service, it still relays the packets of running Pods.
+    async fn answer_hello(&self, node: &str, link: &Link, mut outage: watch::Receiver<Option<String>>) {
+        let Ok((StreamHeader::Hello { agent }, mut stream)) = link.connection.accept().await else { return };
+        link.agent.store(agent, Ordering::Relaxed);
+        self.own_links_changed(node);
+        loop {
+            let is_out = outage.borrow_and_update().is_some();
+            if stream.write_u8(is_out.into()).await.is_err() || outage.changed().await.is_err() {
+                return;
+            }
         }
     }
 

@@ -81,6 +81,12 @@ impl Known {
         self.ranked(node).into_iter().next().filter(|_| members.len() > 1 && !members.is_disjoint(resolved))
     }
 
+    /// Returns true if a link's address may lead to any of several members, as a load balancer's does.
+    fn is_shared(&self, control: &str) -> bool {
+        let members = self.members();
+        members.len() > 1 && !control.parse().is_ok_and(|address| members.contains(&address))
+    }
+
     /// Whom to keep a link to. Where the node joined is one of the members under another name, unless none of them can
     /// be reached by the addresses that they give.
     fn links(&self, resolved: &BTreeSet<SocketAddr>) -> BTreeSet<String> {
@@ -362,10 +368,12 @@ mod tests {
         let mut known = Known { joined: joined(), ..Known::default() };
         let links = |known: &Known, resolved: &[&str]| known.links(&set(resolved)).into_iter().collect::<Vec<_>>();
         assert_eq!(links(&known, &["192.0.2.1:6443"]), ["dhow.example:6443"]);
+        assert!(!known.is_shared("dhow.example:6443"));
         known.slices.insert("a".to_owned(), set(&["192.0.2.1:6443", "192.0.2.2:6443"]));
         assert_eq!(links(&known, &["192.0.2.1:6443"]), ["192.0.2.1:6443", "192.0.2.2:6443"]);
         // Behind an address translation, or when the name leads nowhere.
         assert_eq!(links(&known, &["203.0.113.1:6443"]).len(), 3);
+        assert!(known.is_shared("dhow.example:6443") && !known.is_shared("192.0.2.1:6443"));
         let many: Vec<_> = (1..=40).map(|n| format!("192.0.2.{n}:6443")).collect();
         let many: Vec<_> = many.iter().map(String::as_str).collect();
         known.slices.insert("a".to_owned(), set(&many));

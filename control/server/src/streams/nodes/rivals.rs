@@ -19,14 +19,6 @@ const CONFIRM_AFTER: Duration = Duration::from_secs(6);
 const REPEAT_AFTER: Duration = Duration::from_secs(15);
 
 impl Nodes {
-    /// Records the agent's ID when it arrives.
-    pub(super) async fn read_hello(&self, node: &str, link: &Link) {
-        if let Ok((StreamHeader::Hello { agent }, _)) = link.connection.accept().await {
-            link.agent.store(agent, Ordering::Relaxed);
-            self.own_links_changed(node);
-        }
-    }
-
     /// Never returns.
     pub(super) async fn watch_rivals(&self, node: &str, link: &Link) {
         loop {

@@ -91,7 +91,7 @@ impl Dialer {
         })
     }
 
-    async fn over_tcp(&self) -> Result<Link, String> {
+    pub(super) async fn over_tcp(&self) -> Result<Link, String> {
         let opened = self.client.tunnel(&format!("https://{}", self.control), TUNNEL_PROTOCOL).await;
         let (stream, peer) = opened.map_err(|err| Chain(&err).to_string())?;
         let dialed = self.endpoint.connect_through(stream, peer, CONTROL_NAME, self.timing).await;

@@ -2,6 +2,8 @@
 //!
 //! A link that is silent, or that uses TCP, stays until a better one is up and its own streams have ended. So a short
 //! outage ends no `exec` session, and neither does the return to UDP.
+//!
+//! Behind a load balancer, a link to a control node that is out of service gets a second one beside it.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -16,7 +18,7 @@ use dhow_switch::Switch;
 use dhow_tasks::{boxed, now};
 use dhow_types::{Backoff, Chain};
 use parking_lot::Mutex;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -43,6 +45,10 @@ const SITE_UDP_RETRY: Backoff = Backoff::from_ms(2_000, 3_600_000);
 const UDP_ATTEMPT: Duration = Duration::from_secs(4);
 /// A replaced link is closed when it has had no stream for this long.
 const RETIRE_AFTER: Duration = Duration::from_secs(2);
+/// Delays before the attempts to get a second link.
+const SECOND_RETRY: Backoff = Backoff::from_ms(1_000, 30_000);
+/// The time that a second link outlasts the outage, in which the control nodes find each other's links again.
+const SECOND_LINGER: Duration = Duration::from_secs(30);
 const ROUTE_CHECK: Duration = Duration::from_secs(1);
 /// The time after the last report at which a duplicate agent counts as gone.
 const DUPLICATE_EXPIRY: Duration = Duration::from_secs(60);
@@ -63,6 +69,9 @@ pub(crate) struct LinkParts {
     pub(crate) route_change: Arc<Mutex<Option<(IpAddr, IpAddr)>>>,
 }
 
+/// True while the control node of a link is out of service.
+type Outage = watch::Sender<bool>;
+
 /// The timing of a link whose node is in a Site.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Quiet {
@@ -77,28 +86,40 @@ impl Quiet {
             idle: Duration::from_millis(profile.grace_ms()),
         })
     }
+
+    fn timing(quiet: Option<Self>) -> Timing {
+        quiet.map_or(Timing::Usual, |quiet| Timing::Quiet(quiet.idle))
+    }
 }
 
 impl LinkParts {
     /// Keeps a connection to one control node, for ever.
     pub(super) async fn stay_connected(self, control: String, nodes: ControlNodes) {
-        let up = &nodes.links;
+        let dialer = Dialer::new(control, self.endpoint.clone(), self.client.clone(), nodes.links());
+        let outage = Outage::default();
+        tokio::join!(self.keep_first(dialer.clone(), &outage, &nodes), self.keep_second(dialer, &outage, &nodes));
+    }
+
+    async fn keep_first(&self, mut dialer: Dialer, outage: &Outage, nodes: &ControlNodes) {
+        let (control, up) = (dialer.control.clone(), &nodes.links);
         let (mut profile, mut links) = (self.site.profile(), up.subscribe());
         let mut members_changed = nodes.members_changed.subscribe();
         let (mut backoff, mut spare_backoff) = (RETRY, SPARE_RETRY);
-        let mut dialer = Dialer::new(control.clone(), self.endpoint.clone(), self.client.clone(), up.subscribe());
         loop {
             let quiet = Quiet::of(profile.borrow().as_ref());
-            dialer.timing = quiet.map_or(Timing::Usual, |quiet| Timing::Quiet(quiet.idle));
+            dialer.timing = Quiet::timing(quiet);
             // The idle timeout is fixed by the handshake, so another timing needs another link.
             let outdated = async { profile.wait_for(|now| Quiet::of(now.as_ref()) != quiet).await.is_ok() };
             let attempt = async {
                 match dialer.dial().await {
                     Ok(link) => {
                         let began = tokio::time::Instant::now();
-                        self.hold(&mut dialer, link, quiet, &nodes).await;
+                        self.hold(&mut dialer, link, quiet, outage, nodes).await;
                         if began.elapsed() > RETRY_MAX {
                             (backoff, spare_backoff) = (RETRY, SPARE_RETRY);
+                        } else {
+                            // A control node with a wrong clock or old keys refuses a link just after its handshake.
+                            outage.send_replace(true);
                         }
                     }
                     Err(why) => {
@@ -127,15 +148,59 @@ impl LinkParts {
         }
     }
 
+    /// Keeps a second link through a load balancer during an outage of the first link's control node. It uses TCP,
+    /// because a balancer sends this node's one UDP port to the same control node again.
+    async fn keep_second(&self, mut dialer: Dialer, first: &Outage, nodes: &ControlNodes) {
+        let (mut backoff, mut served) = (SECOND_RETRY, JoinSet::new());
+        loop {
+            if !*first.borrow() {
+                backoff.reset();
+                until(first, true).await;
+            }
+            sleep(jitter(backoff.next_delay())).await;
+            if !*first.borrow() || !nodes.known.borrow().is_shared(&dialer.control) {
+                continue;
+            }
+            let quiet = Quiet::of(self.site.profile().borrow().as_ref());
+            dialer.timing = Quiet::timing(quiet);
+            let Ok(link) = dialer.over_tcp().await else { continue };
+            tracing::info!(control = dialer.control, "opened a second link, because a control node is out of service");
+            let (connection, second, (_current, replaced)) =
+                (link.connection.clone(), Outage::default(), oneshot::channel());
+            let up = Up::new(link, nodes.links.clone(), self.switch.clone());
+            served.spawn(boxed(self.clone().serve(up, quiet, second.clone(), nodes.clone(), replaced)));
+            while served.try_join_next().is_some() {}
+            let recovered = async {
+                until(first, false).await;
+                while timeout(SECOND_LINGER, until(first, true)).await.is_ok() {
+                    until(first, false).await;
+                }
+            };
+            tokio::select! {
+                () = recovered => {}
+                () = until(&second, true) => {}
+                () = connection.until_silent() => {}
+                _why = connection.closed() => {}
+            }
+        }
+    }
+
     /// Serves a link and those that replace it, until the latest ends. Dropping the future closes them.
-    async fn hold(&self, dialer: &mut Dialer, mut link: Link, quiet: Option<Quiet>, nodes: &ControlNodes) {
+    async fn hold(
+        &self,
+        dialer: &mut Dialer,
+        mut link: Link,
+        quiet: Option<Quiet>,
+        outage: &Outage,
+        nodes: &ControlNodes,
+    ) {
         let (control, mut served, mut _current) = (dialer.control.clone(), JoinSet::new(), None);
         let why = loop {
             let connection = link.connection.clone();
             tracing::info!(control, over_tcp = connection.is_tunneled(), "connected to the control node");
             let (current, replaced) = oneshot::channel();
             let up = Up::new(link, nodes.links.clone(), self.switch.clone());
-            served.spawn(boxed(self.clone().serve(up, quiet, nodes.clone(), replaced)));
+            served.spawn(boxed(self.clone().serve(up, quiet, outage.clone(), nodes.clone(), replaced)));
             _current = Some(current);
             while served.try_join_next().is_some() {}
             let udp = dialer.clone();
@@ -156,15 +221,21 @@ impl LinkParts {
     }
 
     /// Serves a link until it ends, or until it is unused after the sender of `replaced` was dropped.
-    async fn serve(self, up: Up, quiet: Option<Quiet>, nodes: ControlNodes, replaced: oneshot::Receiver<()>) {
+    async fn serve(
+        self,
+        up: Up,
+        quiet: Option<Quiet>,
+        outage: Outage,
+        nodes: ControlNodes,
+        replaced: oneshot::Receiver<()>,
+    ) {
         let connection = up.link.connection.clone();
         let retired = async {
-            if let Ok(mut hello) = connection.open(&StreamHeader::Hello { agent: self.agent_id }).await
-                && let Err(error) = hello.shutdown().await
-            {
-                tracing::debug!(%error, "sending this agent's ID failed");
+            tokio::select! {
+                biased;
+                _dropped = replaced => {}
+                never = self.greet(&connection, &outage) => match never {},
             }
-            let _dropped = replaced.await;
             connection.until_unused(RETIRE_AFTER).await;
         };
         let heartbeats = async {
@@ -190,6 +261,18 @@ impl LinkParts {
             () = heartbeats => {}
             () = checks => {}
         }
+    }
+
+    /// Sends this agent's ID, and follows the control node's reports of its outages.
+    async fn greet(&self, connection: &Connection, outage: &Outage) -> Infallible {
+        if let Ok(mut hello) = connection.open(&StreamHeader::Hello { agent: self.agent_id }).await
+            && hello.shutdown().await.is_ok()
+        {
+            while let Ok(report) = hello.read_u8().await {
+                outage.send_replace(report == 1);
+            }
+        }
+        pending().await
     }
 
     async fn return_to_udp(&self, dialer: &Dialer) -> Link {
@@ -255,6 +338,10 @@ impl LinkParts {
             while matches!(timeout(DUPLICATE_EXPIRY, reports.changed()).await, Ok(Ok(()))) {}
         }
     }
+}
+
+async fn until(outage: &Outage, is_out: bool) {
+    outage.subscribe().wait_for(|now| *now == is_out).await.expect("the sender is borrowed");
 }
 
 /// Dials while a link is silent, and returns the new link unless the old one recovers first.
