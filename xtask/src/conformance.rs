@@ -81,10 +81,19 @@ pub struct Options {
     record: bool,
 }
 
+/// Builds the test program unless it is there, and returns its path.
+pub(crate) fn build_suite(say: &impl Fn(&str)) -> anyhow::Result<PathBuf> {
+    suite::build(&home()?, say)
+}
+
+fn home() -> anyhow::Result<PathBuf> {
+    Ok(cargo::target_dir()?.join("conformance"))
+}
+
 /// Runs the tests.
 pub fn run(options: &Options, say: impl Fn(&str) + Sync) -> anyhow::Result<String> {
-    let (record, home) = (cargo::root()?.join(RECORD), cargo::target_dir()?.join("conformance"));
-    let program = suite::build(&home, &say)?;
+    let (record, home) = (cargo::root()?.join(RECORD), home()?);
+    let program = build_suite(&say)?;
     let catalog = Catalog::read(&program, &home)?;
     let mut recorded = Results::read(&record)?;
     catalog.others().for_each(|name| recorded.add(catalog::OTHER_CLASS, name));

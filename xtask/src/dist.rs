@@ -5,9 +5,11 @@
 
 mod archive;
 mod binary;
+mod builds;
 mod chart;
 mod deb;
 mod folder;
+mod meter;
 mod oci;
 mod pack;
 mod sign;
@@ -24,8 +26,10 @@ use anyhow::{Context as _, ensure};
 use crate::cargo;
 use archive::Parts;
 use binary::{Arch, Binary, Build, Variant};
+use builds::Builds;
 use folder::Folder;
 use pack::Effort;
+pub(crate) use pack::digest;
 use sign::Key;
 
 /// The version of the workspace, which this crate shares.
@@ -95,8 +99,20 @@ enum Only {
     Agent,
 }
 
-/// Makes the release. Tools, the key and all other inputs are checked before the first build.
+/// Makes the release, and continues with the binaries that earlier runs have built from the same sources.
 pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
+    if options.to_compile().is_empty() {
+        return make(options, None, &say);
+    }
+    let kept = Builds::open(cargo::root()?, &cargo::target_dir()?.join("dist"))?;
+    let (made, seconds) = meter::measure(&kept.dir.join("processor-seconds"), || make(options, Some(&kept), &say))?;
+    let (minutes, dir) = (seconds as f64 / 60.0, kept.dir.display());
+    say(&format!("all runs on these sources took {minutes:.1} processor minutes; the finished binaries stay in {dir}"));
+    made
+}
+
+/// Checks the tools, the key and all other inputs before the first build.
+fn make(options: &Options, kept: Option<&Builds>, say: &impl Fn(&str)) -> anyhow::Result<String> {
     let mut binaries = options.prebuilt()?;
     let to_compile = options.to_compile();
     let builds: Vec<Build> = binaries.iter().map(|binary| binary.build).chain(to_compile.iter().copied()).collect();
@@ -124,16 +140,22 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
         folder.add(&format!("dhow-{VERSION}.tgz"), &chart::package(&cargo::root()?.join("deploy/chart"))?)?;
     }
 
-    for build in to_compile {
-        say(&format!("building {build}"));
-        binaries.push(options.inspect(&zig::compile(build)?, build.variant)?);
+    if let Some(kept) = kept {
+        for build in to_compile {
+            let path = kept.get(build, || {
+                say(&format!("building {build}"));
+                zig::compile(build)
+            })?;
+            say(&format!("{build} is {}", path.display()));
+            binaries.push(options.inspect(&path, build.variant)?);
+        }
     }
     binaries.sort_unstable_by_key(|binary| binary.build);
     for binary in binaries.iter().filter(|binary| options.packs(binary.build.variant)) {
         say(&format!("packing {}", binary.build));
         let archive = add_packages(binary, options, &mut folder, image.as_mut())?;
         if !options.no_test {
-            smoke::test(&archive, binary, &binaries, &say).with_context(|| format!("testing {}", binary.build))?;
+            smoke::test(&archive, binary, &binaries, say).with_context(|| format!("testing {}", binary.build))?;
         }
     }
     if let Some(image) = image {
@@ -147,7 +169,7 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
         folder.add("PARTIAL.txt", format!("This release lacks {missing}.\n").as_bytes())?;
         summary = format!("PARTIAL {summary}; it lacks {missing}");
     }
-    folder.finish(key.as_ref(), &say)?;
+    folder.finish(key.as_ref(), say)?;
     Ok(summary)
 }
 
@@ -228,12 +250,12 @@ fn check_size(file: &Path, bytes_max: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     fs::read(path).with_context(|| format!("reading `{}`", path.display()))
 }
 
 /// Returns the names in a directory, sorted.
-fn list(dir: &Path) -> anyhow::Result<Vec<String>> {
+pub(crate) fn list(dir: &Path) -> anyhow::Result<Vec<String>> {
     let names = fs::read_dir(dir)
         .and_then(|entries| entries.map(|entry| Ok(entry?.file_name().display().to_string())).collect());
     let mut names: Vec<String> = names.with_context(|| format!("listing `{}`", dir.display()))?;

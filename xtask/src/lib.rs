@@ -4,6 +4,7 @@
 //! ordinary test can compare the committed table with a fresh one. [`docs`] and [`dist`] get the reference, manual
 //! pages and completions from the built binary. [`conformance`] runs the Kubernetes conformance tests,
 //! and [`gateway`] those of the Gateway API. [`trial`] runs a deployment under faults, and [`mod@test`] the tests.
+//! [`release_check`] calls the long ones on a release.
 
 mod cargo;
 mod cluster;
@@ -12,6 +13,7 @@ pub mod demo;
 pub mod dist;
 pub mod docs;
 pub mod gateway;
+pub mod release_check;
 pub mod samples;
 pub mod schema;
 pub mod test;

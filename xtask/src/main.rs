@@ -42,6 +42,8 @@ enum Task {
     },
     /// Makes a release for x86-64 and AArch64: archives, Debian packages, an image, the chart and signed checksums.
     Dist(xtask::dist::Options),
+    /// Runs the trial, the outside suites and the README's benchmarks on a release, and prints one table.
+    ReleaseCheck(xtask::release_check::Options),
     /// Runs the Kubernetes conformance tests and compares the results with the recorded ones.
     Conformance(xtask::conformance::Options),
     /// Runs the Gateway API conformance tests and compares the results with the recorded ones.
@@ -72,6 +74,7 @@ fn main() -> ExitCode {
         Task::Docs { check } => xtask::docs::reference(check),
         Task::Man { dir } => xtask::docs::manual(&dir),
         Task::Dist(options) => xtask::dist::run(&options, say),
+        Task::ReleaseCheck(options) => xtask::release_check::run(&options, say),
         Task::Conformance(options) => xtask::conformance::run(&options, say),
         Task::GatewayConformance(options) => xtask::gateway::run(&options, say),
         Task::Trial(options) => xtask::trial::run(&options, say),

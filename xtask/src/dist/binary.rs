@@ -101,8 +101,9 @@ impl Variant {
 }
 
 impl Build {
+    /// In the order of their builds. Those for x86-64 can be tested while the others are missing.
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        Variant::ALL.into_iter().flat_map(|variant| Arch::ALL.map(|arch| Self { variant, arch }))
+        Arch::ALL.into_iter().flat_map(|arch| Variant::ALL.map(|variant| Self { variant, arch }))
     }
 
     /// The name of the archive's only directory. The install script and updating agents depend on it.

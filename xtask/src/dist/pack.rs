@@ -88,6 +88,6 @@ pub(super) fn xz(bytes: &[u8], effort: Effort) -> anyhow::Result<Vec<u8>> {
     crate::docs::output(command.stdin(input)).context("compressing with `xz` (Debian's package xz-utils)")
 }
 
-pub(super) fn digest(bytes: &[u8]) -> String {
+pub(crate) fn digest(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }

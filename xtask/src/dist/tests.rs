@@ -78,6 +78,43 @@ fn only_what_is_not_given_is_compiled() {
 }
 
 #[test]
+fn a_binary_is_built_once_for_each_state_of_the_sources() {
+    let (root, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let git = |args: &[&str]| cargo::check(Command::new("git").args(args).current_dir(&root)).unwrap();
+    git(&["init", "--quiet"]);
+    fs::create_dir_all(root.path().join("xtask/src/dist")).unwrap();
+    let (output, count) = (home.path().join("dhow"), std::cell::Cell::new(0));
+    let compile = |text: String| {
+        count.set(count.get() + 1);
+        Ok(fs::write(&output, text).map(|()| output.clone())?)
+    };
+    for (file, text, wanted, built, state) in [
+        ("main.rs", "1", 3, 3, "1"),
+        ("main.rs", "1", 6, 3, "1"),
+        ("xtask/src/dist.rs", "limit", 6, 0, "1"),
+        ("main.rs", "2", 2, 2, "2"),
+        ("main.rs", "1", 6, 0, "1"),
+        ("xtask/src/dist/zig.rs", "flag", 1, 1, "flag"),
+    ] {
+        git(&["add", "--all"]);
+        fs::write(root.path().join(file), text).unwrap();
+        let kept = Builds::open(root.path(), home.path()).unwrap();
+        let get = |build| (build, kept.get(build, || compile(format!("{build} {text}"))).unwrap());
+        for (build, path) in Build::all().take(wanted).map(get).collect::<Vec<_>>() {
+            assert_eq!(fs::read_to_string(path).unwrap(), format!("{build} {state}"));
+        }
+        let first = fs::read_to_string(home.path().join("bin/x86_64-full")).unwrap();
+        assert_eq!((count.take(), first), (built, format!("the full binary for x86_64 {state}")), "{file} {text}");
+        assert_eq!(home.path().join("bin/aarch64-full").exists(), wanted > 3);
+    }
+    let kept = Builds::open(root.path(), home.path()).unwrap();
+    assert!(Builds::open(root.path(), home.path()).is_err());
+    let edit = || fs::write(root.path().join("main.rs"), "3").map_err(Into::into).and_then(|()| compile(String::new()));
+    let error = kept.get(Build::all().last().unwrap(), edit).unwrap_err().to_string();
+    assert!(error.contains("have changed") && !kept.dir.join("aarch64-slim").exists(), "{error}");
+}
+
+#[test]
 fn bad_input_is_refused_before_any_work() {
     let (Some(_), Some(xz)) = (find_program("openssl"), find_program("xz")) else { return };
     let dir = tempfile::tempdir().unwrap();

@@ -1,0 +1,222 @@
+//! Runs the trial, the outside suites and the README's benchmarks on the x86-64 files of a release.
+//!
+//! Each run leaves its log in a folder that is named after the binary's digest, and [`table`] adds the logs up.
+
+mod table;
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, ensure};
+use dhow_testing::in_new_network;
+use parking_lot::Mutex;
+
+use crate::dist::{digest, list, read};
+use crate::{cargo, conformance};
+use table::{BENCHMARKS, Record, SEEDS_MIN, SUITES};
+
+/// The classes of upstream's conformance list.
+const CLASSES: &str = "A1,A2,B1,B2,B3,B4,BX,C";
+/// Some conformance tests need an address that is not a loopback one. It exists only in their network namespace.
+const ADDRESS: &str = "192.0.2.7";
+
+/// The options of `cargo xtask release-check`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// The folder of a release.
+    release: PathBuf,
+    /// Runs only these parts; `table` runs none.
+    #[arg(value_parser = parts())]
+    parts: Vec<String>,
+    /// The seeds of the trial. Odd ones run under systemd [default: six, derived from the binary's digest]
+    #[arg(long, value_name = "N", value_delimiter = ',')]
+    seeds: Vec<u64>,
+    /// The `--minutes` of each seed.
+    #[arg(long, value_name = "M", default_value_t = 25)]
+    minutes: u64,
+    /// A binary of the previous release. Seeds that are divisible by 3 upgrade from it.
+    #[arg(long, value_name = "BINARY")]
+    from: Option<PathBuf>,
+    /// The number of seeds that run side by side.
+    #[arg(long, default_value = "2")]
+    jobs: NonZeroUsize,
+    /// Uses this `dhow-benches` instead of building it with the profile `release`.
+    #[arg(long, value_name = "FILE")]
+    harness: Option<PathBuf>,
+}
+
+fn parts() -> Vec<&'static str> {
+    [&["trial"][..], &SUITES.map(|(name, _)| name), &["benchmarks"], &BENCHMARKS.map(|it| it.name), &["table"]].concat()
+}
+
+/// The binary under test, and its results.
+struct Check<'a> {
+    options: &'a Options,
+    xtask: PathBuf,
+    dir: PathBuf,
+    binary: PathBuf,
+    say: &'a (dyn Fn(&str) + Sync),
+}
+
+/// Runs the selected parts that have no result yet, and returns the table. Fails unless all parts have passed.
+pub fn run(options: &Options, say: impl Fn(&str) + Sync) -> anyhow::Result<String> {
+    let home = cargo::target_dir()?.join("release-check");
+    let (dir, digest) = unpack(&options.release, &home)?;
+    let check = Check { options, xtask: std::env::current_exe()?, binary: dir.join("dhow"), dir, say: &say };
+    let is_selected = |part: &str| options.parts.is_empty() || options.parts.iter().any(|it| it == part);
+    let records = check.records()?;
+    let is_open = |name: &str| !records.iter().any(|record| record.name == name && record.is_final());
+    // Benchmarks have this lock alone, and all other parts share it.
+    let lock = File::open(&home)?;
+
+    if is_selected("trial") {
+        let first = u64::from_str_radix(&digest[..6], 16)?;
+        let seeds = if options.seeds.is_empty() { (first..).take(SEEDS_MIN).collect() } else { options.seeds.clone() };
+        let is_new = |seed: &u64| is_open(&format!("trial-{seed}"));
+        lock.lock_shared()?;
+        check.trial(seeds.into_iter().filter(is_new).collect())?;
+    }
+    for (name, _) in SUITES.into_iter().filter(|(name, _)| is_selected(name) && is_open(name)) {
+        lock.lock_shared()?;
+        check.record(name, check.suite(name)?)?;
+    }
+    let wanted = BENCHMARKS.iter().filter(|it| (is_selected("benchmarks") || is_selected(it.name)) && is_open(it.name));
+    let wanted: Vec<_> = wanted.collect();
+    if !wanted.is_empty() {
+        say("waiting until no other part runs");
+        lock.unlock().and_then(|()| lock.lock())?;
+        let harness = check.harness()?;
+        for benchmark in wanted {
+            let mut command = cargo::command(&harness)?;
+            command.arg(benchmark.name).args(benchmark.arguments).env("HANDLERS", "rust,axum,hono");
+            check.record(benchmark.name, command)?;
+        }
+    }
+    let (table, has_passed) = table::render(&check.records()?);
+    let text = format!("{table}\nthe binary has the SHA-256 {digest}, and the logs are in {}", check.dir.display());
+    ensure!(has_passed, "{text}\nthe release has not passed every part");
+    Ok(text)
+}
+
+/// Unpacks the full binary into the folder of its results, and returns that folder and the binary's digest.
+fn unpack(release: &Path, home: &Path) -> anyhow::Result<(PathBuf, String)> {
+    let name = format!("dhow-{}-x86_64-linux", env!("CARGO_PKG_VERSION"));
+    let archive = release.join(format!("{name}.tar.xz"));
+    ensure!(archive.is_file(), "`{}` does not exist\nhint: pass the folder from `cargo xtask dist`", archive.display());
+    fs::create_dir_all(home).with_context(|| format!("creating `{}`", home.display()))?;
+    let (scratch, member) = (tempfile::tempdir_in(home)?, format!("{name}/dhow"));
+    cargo::check(Command::new("tar").arg("-xJf").arg(archive).arg("-C").arg(scratch.path()).arg(&member))?;
+    let unpacked = scratch.path().join(member);
+    let digest = digest(&read(&unpacked)?);
+    let dir = home.join(&digest[..12]);
+    if !dir.join("dhow").exists() {
+        let moved = fs::create_dir_all(&dir).and_then(|()| fs::rename(unpacked, dir.join("dhow")));
+        moved.with_context(|| format!("writing to `{}`", dir.display()))?;
+    }
+    Ok((dir, digest))
+}
+
+impl Check<'_> {
+    fn trial(&self, seeds: BTreeSet<u64>) -> anyhow::Result<()> {
+        let seeds = Mutex::new(seeds);
+        let next = || seeds.lock().pop_first();
+        let work = || {
+            while let Some(seed) = next() {
+                let mut trial = Command::new(&self.xtask);
+                trial.args(["trial", "--seed", &seed.to_string(), "--minutes", &self.options.minutes.to_string()]);
+                trial.arg("--binary").arg(&self.binary).args((seed % 2 == 1).then_some("--systemd"));
+                if let Some(from) = self.options.from.as_ref().filter(|_| seed.is_multiple_of(3)) {
+                    trial.arg("--from").arg(from);
+                }
+                self.record(&format!("trial-{seed}"), trial)?;
+            }
+            Ok(())
+        };
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..self.options.jobs.get()).map(|_| scope.spawn(work)).collect();
+            threads.into_iter().try_for_each(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        })
+    }
+
+    fn suite(&self, name: &str) -> anyhow::Result<Command> {
+        let mut command;
+        match name {
+            "conformance" => {
+                // Its build needs the network.
+                conformance::build_suite(&self.say)?;
+                command = in_new_network("sh");
+                command
+                    .args(["-ec", &format!(r#"ip address add {ADDRESS}/32 dev lo; exec "$0" "$@""#)])
+                    .arg(&self.xtask);
+                command.args(["conformance", "--class", CLASSES, "--bind", &format!("{ADDRESS}:0"), "--binary"]);
+                command.arg(&self.binary);
+            }
+            "gateway" => {
+                command = Command::new(&self.xtask);
+                command.args(["gateway-conformance", "--binary"]).arg(&self.binary);
+            }
+            _ => {
+                command = cargo::command(cargo::root()?.join("tests/release/run.sh"))?;
+                let steps = release_steps().filter(|step| (*step == "cargo") == (name == "cargo-install"));
+                command.arg(std::path::absolute(&self.options.release)?).args(steps);
+            }
+        }
+        Ok(command)
+    }
+
+    /// Copies `dhow-benches` next to the binary, because it measures the one in its own folder.
+    fn harness(&self) -> anyhow::Result<PathBuf> {
+        let built = if let Some(harness) = &self.options.harness {
+            harness.clone()
+        } else {
+            cargo::check(cargo::cargo()?.args(["build", "--release", "--locked", "--package", "dhow-benches"]))?;
+            cargo::target_dir()?.join("release/dhow-benches")
+        };
+        let (draft, copy) = (self.dir.join("dhow-benches.new"), self.dir.join("dhow-benches"));
+        let copied = fs::copy(&built, &draft).and_then(|_| fs::rename(&draft, &copy));
+        copied.with_context(|| format!("copying `{}`", built.display()))?;
+        Ok(copy)
+    }
+
+    /// Runs a command, and keeps its command line and output as `NAME.passed` or `NAME.failed`.
+    fn record(&self, name: &str, mut command: Command) -> anyhow::Result<()> {
+        let path = self.dir.join(format!("{name}.running"));
+        let opened = File::options().create(true).append(true).open(&path);
+        let mut log = opened.with_context(|| format!("creating `{}`", path.display()))?;
+        log.try_lock().with_context(|| format!("`{name}` is running already"))?;
+        log.set_len(0)?;
+        writeln!(log, "{command:?}")?;
+        (self.say)(&format!("running {name}; its log is {}", path.display()));
+        let status = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?).status();
+        let outcome =
+            if status.with_context(|| format!("running {command:?}"))?.success() { "passed" } else { "failed" };
+        for earlier in ["passed", "failed"].map(|it| path.with_extension(it)).iter().filter(|it| it.exists()) {
+            fs::remove_file(earlier).with_context(|| format!("removing `{}`", earlier.display()))?;
+        }
+        fs::rename(&path, path.with_extension(outcome)).with_context(|| format!("renaming `{}`", path.display()))
+    }
+
+    fn records(&self) -> anyhow::Result<Vec<Record>> {
+        let mut records = Vec::new();
+        for file in list(&self.dir)? {
+            if let Some((name, outcome @ ("passed" | "failed"))) = file.rsplit_once('.') {
+                let log = String::from_utf8_lossy(&read(&self.dir.join(&file))?).into_owned();
+                records.push(Record { name: name.to_owned(), has_succeeded: outcome == "passed", log });
+            }
+        }
+        Ok(records)
+    }
+}
+
+/// The steps of `tests/release/run.sh`.
+fn release_steps() -> impl Iterator<Item = &'static str> {
+    let mut lines = include_str!("../../tests/release/lib/common.sh").lines();
+    lines
+        .find_map(|line| line.strip_prefix("STEPS=(")?.strip_suffix(')'))
+        .expect("the script lists its steps")
+        .split(' ')
+}
