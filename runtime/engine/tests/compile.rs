@@ -63,6 +63,7 @@ fn main() -> ExitCode {
         versions::code_for_another_version_stays_until_the_update_ends("here"),
         versions::code_for_another_version_stays_until_the_update_ends("remote"),
         versions::prepared_code_is_loaded_without_a_compiler(),
+        versions::an_upgraded_agent_starts_offline_with_its_earlier_code(),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }

@@ -70,14 +70,20 @@ impl Cache {
         Ok(Self { dir, linkers, compiler, codes, refusals: Refusals::default(), whole: Mutex::default() })
     }
 
-    /// Removes code of another version, or of other settings.
+    /// Removes code of another version, or of other settings, unless [`Self::find_earlier`] may need it.
     pub(crate) fn remove_outdated(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.dir)? {
             let name = entry?.file_name().into_string().unwrap_or_default();
             let family = EngineFamily::ALL.into_iter().find(|family| name.ends_with(&format!(".{}", family.suffix())));
             let (Some(family), Some((digest, _))) = (family, name.split_once('.')) else { continue };
-            let own = beginning(digest, &family.code.settings());
-            if code_of(&name, &own, family).is_some() {
+            let own = family.code.settings();
+            let is_for = |settings: &CodeSettings| code_of(&name, &beginning(digest, settings), family).is_some();
+            let is_fallback = || {
+                matches!(self.compiler, Compiler::Remote(_))
+                    && own.of_every_patch().iter().any(is_for)
+                    && !self.has(digest, std::slice::from_ref(&own))
+            };
+            if is_for(&own) || is_fallback() {
                 continue;
             }
             match fs::remove_file(self.dir.join(name)) {
@@ -146,20 +152,28 @@ impl Cache {
 
     /// The program under this digest, if it has been compiled before. Fails if it was refused lately.
     pub(crate) fn find(&self, digest: &str) -> Result<Option<Linked>, LoadError> {
+        match self.find_with(digest, |own| vec![own]) {
+            None => self.refusals.find(digest, Instant::now()).map_or(Ok(None), Err),
+            found => Ok(found),
+        }
+    }
+
+    /// Finds code that an earlier patch of Wasmtime has compiled, with which an upgraded agent can start offline.
+    pub(crate) fn find_earlier(&self, digest: &str) -> Option<Linked> {
+        self.find_with(digest, |own| own.of_every_patch())
+    }
+
+    fn find_with(&self, digest: &str, accepted: fn(CodeSettings) -> Vec<CodeSettings>) -> Option<Linked> {
         let names = self.names(digest).unwrap_or_default();
         let families =
             self.codes.iter().flat_map(|code| EngineFamily::ALL.into_iter().filter(|family| family.code == *code));
-        let found =
-            families.flat_map(|family| names.iter().map(move |name| (name, family))).find_map(|(name, family)| {
-                let code = code_of(name, &beginning(digest, &family.code.settings()), family)?;
-                // Without an engine, good code would count as unusable and be removed.
-                self.linker(family).ok()?;
-                self.open_whole(name, code, digest, family)
-            });
-        if found.is_some() {
-            return Ok(found);
-        }
-        self.refusals.find(digest, Instant::now()).map_or(Ok(None), Err)
+        families.flat_map(|family| names.iter().map(move |name| (name, family))).find_map(|(name, family)| {
+            let accepted = accepted(family.code.settings());
+            let code = accepted.iter().find_map(|settings| code_of(name, &beginning(digest, settings), family))?;
+            // Without an engine, good code would count as unusable and be removed.
+            self.linker(family).ok()?;
+            self.open_whole(name, code, digest, family)
+        })
     }
 
     /// Remembers why a program was not compiled, if that would be so again.

@@ -32,6 +32,8 @@ const OPTIMIZE_AFTER: Duration = Duration::from_secs(2);
 /// Maximum failures of an optimization for reasons outside the program, such as a full disk. After that the program
 /// keeps its quick code until it is loaded again.
 const OPTIMIZE_FAILURES_MAX: u32 = 3;
+/// The longest wait for new code if the cache has that of an earlier patch of Wasmtime.
+const USE_EARLIER_AFTER: Duration = Duration::from_secs(3);
 /// Programs that are read from the cache on disk at a time, each on one of the guests' file threads. Others wait.
 const READS_MAX: usize = 8;
 
@@ -231,7 +233,15 @@ impl Loader {
         progress: &Progress,
     ) -> Result<Program, LoadError> {
         if let Compiler::Remote(remote) = self.cache.compiler() {
-            let fetched = self.fetch(remote, source, progress).await;
+            let earlier = self.blocking(source, |cache, source| Ok(cache.find_earlier(&source.digest))).await?;
+            let fetch = self.fetch(remote, source, progress);
+            let fetched = match earlier {
+                Some(earlier) => match tokio::time::timeout(USE_EARLIER_AFTER, fetch).await {
+                    Ok(Ok(linked)) => Ok(linked),
+                    _ => Ok(earlier),
+                },
+                None => fetch.await,
+            };
             return fetched.map(Program::of).inspect_err(|error| self.cache.note_refusal(&source.digest, error));
         }
         progress.report(CompileStage::Compiling);

@@ -139,6 +139,13 @@ pub struct CodeSettings {
 }
 
 impl CodeSettings {
+    /// Returns these settings for each patch of Wasmtime whose code this release can run, the newest first.
+    pub(crate) fn of_every_patch(&self) -> Vec<Self> {
+        let mut all = Vec::from_iter(CodeFormat::CURRENT.names().map(|version| Self { version, ..self.clone() }));
+        all.reverse();
+        all
+    }
+
     /// Returns the target, or an explanation for the agent. Each target has a few names, so a node cannot multiply a control
     /// node's work or files by inventing settings.
     pub(crate) fn target(&self) -> Result<Target, String> {

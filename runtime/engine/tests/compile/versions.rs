@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use dhow_engine::{
-    Code, CodeNeeds, CodeRequest, CompileLimits, CompiledCode, Compiler, Config, Engine, RemoteCompiler, Worker,
+    Code, CodeNeeds, CodeRequest, CompileLimits, CompiledCode, Compiler, Config, Engine, NotCompiled, RemoteCompiler,
+    Worker,
 };
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -115,4 +116,35 @@ pub(crate) async fn prepared_code_is_loaded_without_a_compiler() {
     assert!(new.load(&wasm, "sha256:a").await.is_err());
     old.prepare_for(&binary, &needs, &none).await.unwrap();
     new.load(&wasm, "sha256:a").await.unwrap();
+}
+
+pub(crate) async fn an_upgraded_agent_starts_offline_with_its_earlier_code() {
+    let agent = |dir: &Path, is_online: bool| {
+        let fetch = move |wanted: CodeRequest| {
+            let compile = || Compiler::InProcess.compile_for(&wanted.settings[0], &wanted.wasm, &wanted.to).unwrap();
+            let code = is_online.then(|| CompiledCode { kind: compile() });
+            std::future::ready(code.ok_or_else(|| NotCompiled::Failed("offline".to_owned())))
+        };
+        // SAFETY: the code comes from `compile_for`.
+        open(dir, Compiler::Remote(unsafe { RemoteCompiler::new(fetch) }), false)
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, wasm) = (dir.path(), file(dir.path(), "x.wasm", &wat::parse_str(MODULE).unwrap()));
+    let engine = agent(dir, true);
+    let running = engine.load(&wasm, "sha256:a").await.unwrap();
+    let current = compiled(dir);
+    let need = |target: &str| json!({"settings": format!("48.0.11-2-{target}"), "target": target});
+    let released = json!({"native": need(std::env::consts::ARCH), "pulley": need("pulley64")});
+    engine
+        .prepare_for(Path::new("/missing"), &serde_json::from_value(released).unwrap(), &BTreeSet::new())
+        .await
+        .unwrap();
+    drop((running, engine));
+    tokio::fs::remove_file(dir.join("compiled").join(&current[0])).await.unwrap();
+
+    agent(dir, false).load(&wasm, "sha256:a").await.unwrap();
+    assert_ne!(compiled(dir), current);
+    agent(dir, true).load(&wasm, "sha256:a").await.unwrap();
+    agent(dir, false).load(&wasm, "sha256:a").await.unwrap();
+    assert_eq!(compiled(dir), current);
 }
