@@ -230,6 +230,12 @@ pub fn time(tree: &Tree, path: &str) -> Option<Time> {
     Time::parse(text(tree, path)).ok()
 }
 
+/// Returns the name of an Event about an object, whose own name is shortened if the result would be too long.
+pub fn event_name(object: &str, suffix: u64) -> String {
+    let start = &object[..object.floor_char_boundary(253 - 17)];
+    format!("{}.{suffix:016x}", start.trim_end_matches(['.', '-']))
+}
+
 /// Sets `metadata.name`.
 pub fn set_name(tree: &mut Tree, name: &str) {
     set(tree, "metadata.name", name);
@@ -280,6 +286,13 @@ fn set_entry(tree: &mut Tree, field: &str, key: &str, value: &str) {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn the_name_of_an_event_is_valid_for_the_longest_name() {
+        assert_eq!(event_name("web", 10), "web.000000000000000a");
+        assert_eq!(event_name(&"a".repeat(253), 0).len(), 253);
+        assert!(event_name(&format!("{}-b", "a".repeat(235)), 0).ends_with("a.0000000000000000"));
+    }
 
     #[test]
     fn readers_take_what_is_there_and_nothing_else() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{EventKind, PodEvent, PodRef};
 use dhow_api::Tree;
+use dhow_api::meta::event_name;
 use dhow_client::{Client, ClientError, PatchType, resource_path};
 use dhow_tasks::{FairQueue, Tasks, now};
 use dhow_types::{Chain, NodeName, Time, Uid};
@@ -142,7 +143,7 @@ impl Writer {
             return;
         }
         self.serial += 1;
-        let name = format!("{}.{:016x}", event.pod.name, mark(event.at, self.serial));
+        let name = event_name(&event.pod.name, mark(event.at, self.serial));
         let mut object = object(&event, &name, &self.node);
         if !self.is_connected() || !self.create(&object).await {
             object["message"] = json!(event.message[..event.message.floor_char_boundary(BACKLOG_MESSAGE_BYTES_MAX)]);
@@ -273,7 +274,7 @@ fn node_event(node: &NodeName, kind: EventKind, reason: &str, message: &str, now
     json!({
         "apiVersion": "v1",
         "kind": "Event",
-        "metadata": {"name": format!("{node}.{:x}", now.as_ms()), "namespace": "default"},
+        "metadata": {"name": event_name(node.as_str(), now.as_ms().unsigned_abs()), "namespace": "default"},
         "involvedObject": {"kind": "Node", "name": node.as_str(), "uid": node.as_str(), "apiVersion": "v1"},
         "reason": reason,
         "message": message,

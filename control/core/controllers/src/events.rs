@@ -159,7 +159,7 @@ impl Events {
             // Unique in this process by the counter, and among others by the time and where they began to count. Nodes
             // have the upper half of a millisecond's numbers.
             let unique = (now.as_ms().unsigned_abs() << 20) | (*made & 0x7_ffff);
-            Recorded { name: format!("{}.{unique:016x}", note.about.key.name), count: 0, first: now, last: now }
+            Recorded { name: dhow_api::meta::event_name(&note.about.key.name, unique), count: 0, first: now, last: now }
         });
         recorded.count += 1;
         recorded.last = now;

@@ -248,12 +248,12 @@ impl Fault {
         let Fault { owner: Owner { api_version, kind, name, uid }, reason, message } = self;
         // One for each hour that it lasts.
         let text = format!("{kind} {name} {uid} {reason} {message} {}", at.as_ms() / 3_600_000);
-        let mark = hex::encode(&Sha256::digest(text)[..8]);
+        let mark = Sha256::digest(text)[..8].iter().fold(0, |mark, byte| mark << 8 | u64::from(*byte));
         let at = at.to_rfc3339();
         json!({
             "apiVersion": "v1",
             "kind": "Event",
-            "metadata": {"name": format!("{}.{mark}", name.name), "namespace": &*name.namespace},
+            "metadata": {"name": dhow_api::meta::event_name(&name.name, mark), "namespace": &*name.namespace},
             "involvedObject": {"apiVersion": api_version, "kind": kind, "namespace": &*name.namespace,
                 "name": &*name.name, "uid": uid},
             "reason": reason,
