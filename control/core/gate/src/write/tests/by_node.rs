@@ -302,3 +302,13 @@ fn a_selector_that_lets_a_device_become_the_first_wave_gets_a_warning() {
         assert_eq!(warnings.iter().any(|text| text.contains("the label `role`")), is_warned, "{warnings:?}");
     }
 }
+
+#[test]
+fn a_node_cannot_use_server_side_apply() {
+    let config = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": OWN}});
+    let kind = Kinds::built_in().by_kind("v1", "Node").unwrap();
+    let apply = Apply { config: &config, manager: "m", force: true, of: Part::Main };
+    let error =
+        world().run(|ctx| super::super::apply(ctx, kind, Name { namespace: "", name: OWN }, apply)).unwrap_err();
+    assert!(error.to_string().contains("server-side apply"), "{error}");
+}
