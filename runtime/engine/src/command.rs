@@ -57,8 +57,7 @@ pub(crate) async fn run(
             (result, store)
         }
     };
-    let mut guest =
-        Metered::new(owner.scope(guest), shared.cpu().clone(), engine.ticker().clone(), engine.lane().clone());
+    let mut guest = Metered::new(owner.scope(guest), engine.meter(shared.cpu()));
     tokio::select! {
         biased;
         desired = its_end(&mut desired_state, imports_lifecycle.then(|| template.stop_notice())) => {

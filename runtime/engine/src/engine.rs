@@ -28,7 +28,7 @@ use crate::compile::target::Code;
 use crate::container::{self, Container, EnvBlocks, Io};
 use crate::cpu::balance::Balance;
 use crate::cpu::lane::Lane;
-use crate::cpu::meter::Cpu;
+use crate::cpu::meter::{Cpu, Meter};
 use crate::cpu::pods::Pods;
 use crate::cpu::priority::request_short_slices;
 use crate::cpu::ticker::Ticker;
@@ -235,7 +235,7 @@ impl Engine {
                 runtime,
             }),
         };
-        engine.runtime().spawn(keep_balance(Arc::downgrade(&engine.inner), engine.ticker().clone()));
+        engine.runtime().spawn(keep_balance(Arc::downgrade(&engine.inner), engine.inner.ticker.clone()));
         Ok(engine)
     }
 
@@ -414,16 +414,12 @@ impl Engine {
         self.inner.buckets.as_ref()
     }
 
-    pub(crate) fn ticker(&self) -> &Arc<Ticker> {
-        &self.inner.ticker
+    pub(crate) fn meter(&self, cpu: &Arc<Cpu>) -> Arc<Meter> {
+        Arc::new(Meter { cpu: cpu.clone(), ticker: self.inner.ticker.clone(), lane: self.inner.lane.clone() })
     }
 
     pub(crate) fn spans(&self) -> &Tracer {
         &self.inner.spans
-    }
-
-    pub(crate) fn lane(&self) -> &Arc<Lane> {
-        &self.inner.lane
     }
 
     pub(crate) fn instance_slots(&self) -> &InstanceSlots {

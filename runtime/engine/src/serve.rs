@@ -51,9 +51,7 @@ use wasmtime_wasi_http::WasiBody;
 
 use crate::compile::program::Pre;
 use crate::container::{DesiredState, End, Routed, Shared, killed, stop_requested};
-use crate::cpu::lane::Lane;
-use crate::cpu::meter::Metered;
-use crate::cpu::ticker::Ticker;
+use crate::cpu::meter::{Meter, Metered};
 use crate::engine::Engine;
 use crate::host_file_threads::FileThreads;
 use crate::io::output::Sink;
@@ -354,8 +352,7 @@ struct Server {
     stall_limit: StallLimit,
     shared: Arc<Shared>,
     spans: Tracer,
-    ticker: Arc<Ticker>,
-    lane: Arc<Lane>,
+    meter: Arc<Meter>,
     /// Places for streams of HTTP/2.
     streams: Arc<Semaphore>,
     /// Connections poll the response bodies that guests pass on, and those hold timers of this runtime.
@@ -384,8 +381,7 @@ impl Server {
             stall_limit: StallLimit::new(Some(instances.memory().clone()), engine.stall_grace()),
             shared: shared.clone(),
             spans: engine.spans().clone(),
-            ticker: engine.ticker().clone(),
-            lane: engine.lane().clone(),
+            meter: engine.meter(shared.cpu()),
             #[expect(clippy::disallowed_methods, reason = "one for each container")]
             streams: Arc::new(Semaphore::new(http2::STREAMS_MAX)),
             _file_threads: shared.cpu().file_threads(),
@@ -630,7 +626,7 @@ impl Server {
     }
 
     fn metered<F: Future<Output = ()> + Send + 'static>(&self, guest: F) -> Metered<F> {
-        Metered::new(guest, self.shared.cpu().clone(), self.ticker.clone(), self.lane.clone())
+        Metered::new(guest, self.meter.clone())
     }
 }
 

@@ -154,8 +154,7 @@ async fn dispatch(
             Some(ended) = running.join_next() => report_panic(ended),
             event = source.next(), if running.len() < calls.concurrency(concurrency) => {
                 let Some(event) = event else { break };
-                let (cpu, call) = (calls.cpu().clone(), calls.clone().handle(event));
-                running.spawn(Metered::new(call, cpu, engine.ticker().clone(), engine.lane().clone()));
+                running.spawn(Metered::new(calls.clone().handle(event), engine.meter(calls.cpu())));
             }
         }
     }

@@ -385,9 +385,7 @@ pub(crate) fn slice<F: Future>(
 
 /// A guest's future: each poll is metered, and none happens while the container has to pause.
 pub(crate) struct Metered<F: Future> {
-    cpu: Arc<Cpu>,
-    ticker: Arc<Ticker>,
-    lane: Arc<Lane>,
+    meter: Arc<Meter>,
     /// Its container pauses.
     pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// It was cut, and its container had so much to forget then.
@@ -395,6 +393,13 @@ pub(crate) struct Metered<F: Future> {
     /// It was cut and goes on for now, although its container has to pause.
     overdraws: bool,
     place: Place<F>,
+}
+
+/// What meters a container's guests. One reference count covers it, because all threads contend for each one.
+pub(crate) struct Meter {
+    pub(crate) cpu: Arc<Cpu>,
+    pub(crate) ticker: Arc<Ticker>,
+    pub(crate) lane: Arc<Lane>,
 }
 
 enum Place<F: Future> {
@@ -411,19 +416,19 @@ where
     F: Future + Send + 'static,
     F::Output: Send,
 {
-    pub(crate) fn new(guest: F, cpu: Arc<Cpu>, ticker: Arc<Ticker>, lane: Arc<Lane>) -> Self {
-        Self { cpu, ticker, lane, pause: None, cut: None, overdraws: false, place: Place::Here(Box::pin(guest)) }
+    pub(crate) fn new(guest: F, meter: Arc<Meter>) -> Self {
+        Self { meter, pause: None, cut: None, overdraws: false, place: Place::Here(Box::pin(guest)) }
     }
 
     /// Ready when the container need not pause (any more).
     fn poll_paid(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let pause = match &mut self.pause {
             Some(pause) => pause,
-            None if self.cpu.debt(clock_ns).is_none() && self.cpu.turns.available_permits() > 0 => {
+            None if self.meter.cpu.debt(clock_ns).is_none() && self.meter.cpu.turns.available_permits() > 0 => {
                 return Poll::Ready(());
             }
             none => {
-                let cpu = self.cpu.clone();
+                let cpu = self.meter.cpu.clone();
                 none.insert(Box::pin(async move { cpu.pay().await }))
             }
         };
@@ -468,8 +473,8 @@ where
                         this.place = Place::Here(guest);
                         return Poll::Pending;
                     }
-                    if this.cpu.is_hot(clock_ns) {
-                        this.place = Place::Lane(this.lane.enter(guest, &this.cpu, &this.ticker, cx));
+                    if this.meter.cpu.is_hot(clock_ns) {
+                        this.place = Place::Lane(this.meter.lane.enter(guest, &this.meter.cpu, &this.meter.ticker, cx));
                         continue;
                     }
                     if let Some(done) = slice_here(guest, this, cx) {
@@ -488,19 +493,19 @@ where
     F::Output: Send,
 {
     if let Some(left) = this.cut.take() {
-        this.cpu.keep_heat(left, clock_ns());
+        this.meter.cpu.keep_heat(left, clock_ns());
     }
-    let Slice { result, pause, cut, .. } = slice(guest.as_mut(), TURN_NS, &this.cpu, &this.ticker, cx);
+    let Slice { result, pause, cut, .. } = slice(guest.as_mut(), TURN_NS, &this.meter.cpu, &this.meter.ticker, cx);
     if result.is_ready() {
         return Some(result);
     }
-    let pauses = this.cpu.pauses(pause, cut);
-    this.cut = (cut && !pauses).then(|| this.cpu.heat_left(clock_ns()));
+    let pauses = this.meter.cpu.pauses(pause, cut);
+    this.cut = (cut && !pauses).then(|| this.meter.cpu.heat_left(clock_ns()));
     this.overdraws = cut && pause.is_some() && !pauses;
     this.place = Place::Here(guest);
     // A guest that was cut has woken this task already, and goes on in its own turn, or in the lane. One that waits is
     // woken by what it waits for; its pause is looked at then.
-    if cut && (pauses || this.cpu.is_hot(clock_ns)) { None } else { Some(Poll::Pending) }
+    if cut && (pauses || this.meter.cpu.is_hot(clock_ns)) { None } else { Some(Poll::Pending) }
 }
 
 /// Nanoseconds since this process first asked; never 0.

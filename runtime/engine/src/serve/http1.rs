@@ -32,17 +32,16 @@ pub(super) async fn serve_connection(
     caller: Arc<Caller>,
     mut desired_state: watch::Receiver<DesiredState>,
 ) {
-    let guests = Arc::<Mutex<Guests>>::default();
+    let guests = Mutex::<Guests>::default();
     let (sends, unread) = (stream.sends().clone(), Unread::new(stream.sends().clone()));
     // Each response reads the state itself: this task can go from one request to the next without waiting, and so
     // without noticing a stop below.
-    let state = Arc::new(desired_state.clone());
+    let state = desired_state.clone();
     let service = service_fn(|request: Request<Incoming>| {
         let request = unread.watch(request);
-        let (server, guests, unread, state) = (server.clone(), guests.clone(), unread.clone(), state.clone());
-        let caller = caller.clone();
+        let (server, caller, guests, unread, state) = (&server, &caller, &guests, &unread, &state);
         async move {
-            let mut response = server.answer(request, &caller, &guests).await;
+            let mut response = server.answer(request, caller, guests).await;
             if unread.ends_connection() || *state.borrow() != DesiredState::Run {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
