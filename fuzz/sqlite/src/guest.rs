@@ -83,6 +83,7 @@ pub(crate) fn container(root: &Path, volumes: &[&str], timeout: &str) -> Templat
         guest: format!("/{name}"),
         read_only: false,
         volume: Some((*name).to_owned()),
+        is_persistent: false,
     };
     let files = FileAccount::new(&Quotas::default(), &[(root.join(LABEL), VOLUME_BYTES)]);
     Template::new(Setup {

@@ -235,7 +235,7 @@ pub(crate) fn mount(volume: &VolumeDir, plan: &MountPlan, private: &AttemptDir) 
         below.push(&plan.sub_path);
     }
     let (guest, read_only) = (plan.guest.clone(), plan.read_only);
-    Ok(Mount { host, below, guest, read_only, volume: Some(plan.volume.clone()) })
+    Ok(Mount { host, below, guest, read_only, volume: Some(plan.volume.clone()), is_persistent: plan.is_persistent })
 }
 
 /// Gives a new volume the permissions that it has in Kubernetes; programs learn them by `dhow:pod/files`. Nobody else comes
@@ -365,7 +365,8 @@ mod tests {
         let open = |attempt: &str, sub_path: &str| {
             let (volume_name, guest) = ("v".to_owned(), format!("/{sub_path}"));
             let sub_path = sub_path.to_owned();
-            let plan = MountPlan { volume: volume_name, sub_path, guest, read_only: true, frozen: true };
+            let plan =
+                MountPlan { volume: volume_name, sub_path, guest, read_only: true, frozen: true, is_persistent: false };
             let Mount { host, below, .. } = mount(&volume, &plan, &root.path().join(attempt).into()).unwrap();
             Found::open(&host, &below).unwrap()
         };
@@ -400,6 +401,7 @@ mod tests {
             guest: "/data".into(),
             read_only: false,
             frozen: false,
+            is_persistent: false,
         };
         let made = mount(&volume, &plan("a/b")).unwrap();
         assert!(made.host == volume && made.below == Path::new("a/b") && volume.join("a/b").is_dir());

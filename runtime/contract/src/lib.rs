@@ -128,6 +128,8 @@ pub struct Mount {
     pub read_only: bool,
     /// The Pod's name for the volume, if it is one.
     pub volume: Option<String>,
+    /// Whether its files can outlive the Pod: it is a claim or a `hostPath`.
+    pub is_persistent: bool,
 }
 
 /// How the instances of an HTTP container are used. By default each request gets an instance of its own.

@@ -175,6 +175,7 @@ impl Late {
             guest: scratch.guest.clone(),
             read_only: scratch.read_only,
             volume: None,
+            is_persistent: false,
         };
         match open(&self.scratch.iter().map(mount).collect::<Vec<_>>()) {
             Ok(opened) => Some(opened),
@@ -238,8 +239,14 @@ mod tests {
     #[test]
     fn a_mount_must_be_a_directory_and_the_message_does_not_name_the_hosts_path() {
         let below = PathBuf::new;
-        let mount =
-            |host: &str| Mount { host: host.into(), below: below(), guest: "/x".into(), read_only: true, volume: None };
+        let mount = |host: &str| Mount {
+            host: host.into(),
+            below: below(),
+            guest: "/x".into(),
+            read_only: true,
+            volume: None,
+            is_persistent: false,
+        };
         assert!(open(&[mount("/")]).is_ok());
         for host in ["/does/not/exist", "/dev/null"] {
             let Err(error) = open(&[mount(host)]) else { panic!("{host} was mounted") };
@@ -257,8 +264,14 @@ mod tests {
         std::fs::set_permissions(volume.join("key"), std::fs::Permissions::from_mode(0o400)).unwrap();
         std::os::unix::fs::symlink("key", volume.join("link")).unwrap();
         std::os::unix::fs::symlink("/etc/passwd", volume.join("out")).unwrap();
-        let mount =
-            Mount { host: volume, below: PathBuf::new(), guest: "/etc/keys".into(), read_only: true, volume: None };
+        let mount = Mount {
+            host: volume,
+            below: PathBuf::new(),
+            guest: "/etc/keys".into(),
+            read_only: true,
+            volume: None,
+            is_persistent: false,
+        };
         let files = vec![("hosts".to_owned(), String::new())];
         let scratch = Scratch { host: own, guest: "/etc".into(), files, read_only: false };
         let files = Files::open(vec![mount], vec![scratch], None).unwrap();

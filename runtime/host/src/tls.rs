@@ -220,6 +220,7 @@ gVA=
             guest: guest.to_owned(),
             read_only: true,
             volume: None,
+            is_persistent: false,
         };
         let elsewhere = tempfile::tempdir().unwrap();
         let mounts = [mount("/", elsewhere.path()), mount("/etc/ca", dir.path())];

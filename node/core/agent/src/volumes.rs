@@ -100,6 +100,8 @@ pub struct MountPlan {
     pub read_only: bool,
     /// Whether the container keeps what is there when it starts: a part of a volume whose files are replaced together.
     pub frozen: bool,
+    /// Whether its files can outlive the Pod: it is a claim or a `hostPath`.
+    pub is_persistent: bool,
 }
 
 /// Why a volume cannot be made.
@@ -241,7 +243,15 @@ pub fn mounts(pod: &Pod, container: &Container, env: &[(String, String)]) -> Res
         let claimed = volume.persistent_volume_claim.as_ref().is_some_and(|source| source.read_only == Some(true));
         let read_only = files || claimed || m.read_only == Some(true);
         let frozen = files && !sub_path.is_empty();
-        Ok(MountPlan { volume: m.name.clone(), sub_path, guest: absolute(&m.mount_path), read_only, frozen })
+        let is_persistent = !files && volume.empty_dir.is_none();
+        Ok(MountPlan {
+            volume: m.name.clone(),
+            sub_path,
+            guest: absolute(&m.mount_path),
+            read_only,
+            frozen,
+            is_persistent,
+        })
     };
     mounts.iter().map(mount).collect()
 }

@@ -172,7 +172,8 @@ mod tests {
     #[test]
     fn the_first_word_says_which_program_is_meant() {
         let (host, below) = ("/host".into(), "".into());
-        let mount = Mount { host, below, guest: "/data".to_owned(), read_only: false, volume: None };
+        let mount =
+            Mount { host, below, guest: "/data".to_owned(), read_only: false, volume: None, is_persistent: false };
         let view = ContainerFiles { mounts: vec![mount], ..ContainerFiles::default() };
         for (line, expected) in [
             ("/data/x.wasm a", "file"),

@@ -57,7 +57,7 @@ pub(super) async fn assign(home: MqttHome, main: &mut ContainerSpec, others: &mu
 pub(super) async fn mount(home: MqttHome) -> Option<Mount> {
     let (host, guest) = (home.set_aside(), MqttHome::SET_ASIDE_PATH.to_owned());
     tokio::fs::metadata(&host).await.ok()?;
-    Some(Mount { host, below: PathBuf::new(), guest, read_only: false, volume: None })
+    Some(Mount { host, below: PathBuf::new(), guest, read_only: false, volume: None, is_persistent: false })
 }
 
 #[cfg(test)]

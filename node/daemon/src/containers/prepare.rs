@@ -309,7 +309,8 @@ mod tests {
         let volumes = PodVolumes::from(BTreeMap::from([("v".to_owned(), place)]));
         let private = layout.private(&uid, "c", 0).unwrap();
         let (volume, sub_path, guest) = ("v".to_owned(), String::new(), "/data".to_owned());
-        let plan = volumes::MountPlan { volume, sub_path, guest, read_only: false, frozen: false };
+        let plan =
+            volumes::MountPlan { volume, sub_path, guest, read_only: false, frozen: false, is_persistent: false };
         let made = || {
             look(&private, &volumes, std::slice::from_ref(&plan), Vec::new(), None).unwrap();
             dir.path().join("pods/u1").exists()

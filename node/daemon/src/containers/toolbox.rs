@@ -101,6 +101,7 @@ async fn tell(containers: &Containers, at: &ContainerRef, attempt: u32) -> Optio
         guest: dhow_toolbox::STATE_DIR.to_owned(),
         read_only: true,
         volume: None,
+        is_persistent: false,
     })
 }
 

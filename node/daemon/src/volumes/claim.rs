@@ -49,7 +49,7 @@ impl MountedClaim {
             *self.bypass.lock() = Some(bypass);
         }
         let (guest, read_only, volume) = (plan.guest.clone(), plan.read_only, Some(plan.volume.clone()));
-        Ok(Mount { host: host.to_owned(), below: below.to_owned(), guest, read_only, volume })
+        Ok(Mount { host: host.to_owned(), below: below.to_owned(), guest, read_only, volume, is_persistent: true })
     }
 }
 
@@ -60,7 +60,14 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     fn plan(sub_path: &str, read_only: bool) -> MountPlan {
-        MountPlan { volume: "v".into(), sub_path: sub_path.into(), guest: "/data".into(), read_only, frozen: false }
+        MountPlan {
+            volume: "v".into(),
+            sub_path: sub_path.into(),
+            guest: "/data".into(),
+            read_only,
+            frozen: false,
+            is_persistent: false,
+        }
     }
 
     #[test]

@@ -100,6 +100,7 @@ impl ContainerFiles {
                 guest: "/".to_owned(),
                 read_only: true,
                 volume: None,
+                is_persistent: false,
             });
         }
         Ok(view)
@@ -331,7 +332,14 @@ fn group(
             _ => failed(error),
         })?;
     }
-    Ok(Mount { host: dir, below: PathBuf::new(), guest: parent.to_owned(), read_only, volume: None })
+    Ok(Mount {
+        host: dir,
+        below: PathBuf::new(),
+        guest: parent.to_owned(),
+        read_only,
+        volume: None,
+        is_persistent: false,
+    })
 }
 
 /// `/etc/app/x.conf` → `/etc/app`, `x.conf`.

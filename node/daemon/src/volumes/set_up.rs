@@ -386,6 +386,7 @@ mod tests {
             guest: "/v".to_owned(),
             read_only: false,
             frozen: false,
+            is_persistent: false,
         };
         for in_memory in [false, true] {
             let Ok(place) = disk.prepare(&uid, "v", &VolumeContent::Empty { in_memory }) else { continue };
@@ -416,6 +417,7 @@ mod tests {
             guest: "/v".to_owned(),
             read_only: false,
             frozen: false,
+            is_persistent: false,
         };
         let private = layout.private(&uid, "c", 0).unwrap();
         assert!(volumes.mount(&plan, &private).is_ok());
@@ -480,7 +482,12 @@ mod tests {
         volumes.replace_files(all.into()).unwrap();
         let mount = |volume: &str, sub_path: &str, guest: &str| {
             let (volume, sub_path, guest) = (volume.to_owned(), sub_path.to_owned(), guest.to_owned());
-            volumes.mount(&MountPlan { volume, sub_path, guest, read_only: true, frozen: true }, &private).unwrap()
+            volumes
+                .mount(
+                    &MountPlan { volume, sub_path, guest, read_only: true, frozen: true, is_persistent: false },
+                    &private,
+                )
+                .unwrap()
         };
         let mounted = vec![
             mount("secret", "a", "/etc/word"),

@@ -274,12 +274,19 @@ impl Packable for (String, String) {
 
 impl Packable for Mount {
     fn pack(&self, out: &mut Writer) {
-        let Self { host, below, guest, read_only, volume } = self;
-        out.put(host).put(below).put(guest).put(read_only).put(volume);
+        let Self { host, below, guest, read_only, volume, is_persistent } = self;
+        out.put(host).put(below).put(guest).put(read_only).put(volume).put(is_persistent);
     }
 
     fn unpack(from: &mut Reader<'_>) -> Self {
-        Self { host: from.take(), below: from.take(), guest: from.take(), read_only: from.take(), volume: from.take() }
+        Self {
+            host: from.take(),
+            below: from.take(),
+            guest: from.take(),
+            read_only: from.take(),
+            volume: from.take(),
+            is_persistent: from.take(),
+        }
     }
 }
 
@@ -311,6 +318,7 @@ mod tests {
             guest: "/data".to_owned(),
             read_only: volume.is_none(),
             volume: volume.map(str::to_owned),
+            is_persistent: volume.is_some(),
         };
         let files = [0, 127, 128, 16_383, 16_384].map(|length| pair("hosts", &"x".repeat(length))).to_vec();
         let spec = GuestSpec {

@@ -310,7 +310,14 @@ async fn a_database_is_closed_while_dormant_and_migrated_only_at_the_start() {
     fs::create_dir(&host).unwrap();
     fs::write(host.join("1.sql"), "CREATE TABLE rows (id INTEGER PRIMARY KEY, data); INSERT INTO rows VALUES (1, 0)")
         .unwrap();
-    let mount = Mount { host: host.clone(), below: "".into(), guest: "/m".to_owned(), read_only: true, volume };
+    let mount = Mount {
+        host: host.clone(),
+        below: "".into(),
+        guest: "/m".to_owned(),
+        read_only: true,
+        volume,
+        is_persistent: false,
+    };
     let spec = ContainerSpec { mounts: vec![mount], stores: Some(dir.path().join("own")), ..spec(&[]) };
     let container = start(&load("ledger").await, spec, net.pod(2)).await;
     assert_eq!(get(&net, "/append/2").await.0, 200);

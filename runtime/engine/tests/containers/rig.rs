@@ -191,8 +191,14 @@ pub(crate) fn cpu_limit(milli: u32) -> Bounds {
 /// A container that sees `host` as `/data`.
 pub(crate) fn with_data(host: &Path, read_only: bool, args: &[&str]) -> ContainerSpec {
     let volume = Some("data".to_owned());
-    let mounts =
-        vec![Mount { host: host.to_owned(), below: Default::default(), guest: "/data".to_owned(), read_only, volume }];
+    let mounts = vec![Mount {
+        host: host.to_owned(),
+        below: Default::default(),
+        guest: "/data".to_owned(),
+        read_only,
+        volume,
+        is_persistent: false,
+    }];
     ContainerSpec { mounts, ..spec(args) }
 }
 

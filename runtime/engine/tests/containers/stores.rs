@@ -16,7 +16,14 @@ use crate::rig::{Net, load, output, run, serve, spec};
 fn with(root: &Path, volume: &str, read_only: bool, args: &[&str]) -> ContainerSpec {
     let (host, guest) = (root.join(volume), format!("/{volume}"));
     std::fs::create_dir_all(&host).unwrap();
-    let mounts = vec![Mount { host, below: Default::default(), guest, read_only, volume: Some(volume.to_owned()) }];
+    let mounts = vec![Mount {
+        host,
+        below: Default::default(),
+        guest,
+        read_only,
+        volume: Some(volume.to_owned()),
+        is_persistent: false,
+    }];
     ContainerSpec { mounts, stores: Some(root.join("own")), ..spec(args) }
 }
 

@@ -96,9 +96,10 @@ async fn starts_in_the_root(program: &Program) {
     for (existing, path, working_dir, expected) in [
         ("other", "data/note", None, Ok("/  <nil>")),
         ("other", "new", None, Ok("/  <nil>")),
-        ("claim", "new", None, Err("`/new` is in no volume")),
-        ("claim", ".", None, Err("lists `/`")),
-        ("claim", "/root/new", None, Ok("/  <nil>")),
+        ("kept", "new", None, Err("`/new` is in no volume")),
+        ("kept", ".", None, Err("lists `/`")),
+        ("kept", "/root/new", None, Ok("/  <nil>")),
+        ("var/kept", "var/new", None, Err("`/var/new` is in no volume")),
         ("note", "/data/note", None, Ok("/ old <nil>")),
         ("note", "note", Some("/data"), Ok("/data old <nil>")),
         ("note", "note", Some("/"), Ok("/  <nil>")),
@@ -111,8 +112,8 @@ async fn starts_in_the_root(program: &Program) {
         let file = volume.path().join(existing);
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
         std::fs::write(file, "old").unwrap();
-        let _claim = (existing == "claim").then(|| crate::rig::rig().engine.volumes().open(volume.path()));
         let mut spec = with_data(volume.path(), false, &["go", "append", path]);
+        spec.mounts[0].is_persistent = existing.ends_with("kept");
         spec.scratch =
             vec![Scratch { host: root.path().join("root"), guest: "/".into(), files: Vec::new(), read_only: false }];
         spec.env = working_dir.iter().map(|dir: &&str| ("PWD".to_owned(), (*dir).to_owned())).collect();

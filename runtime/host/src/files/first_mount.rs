@@ -24,7 +24,6 @@ pub(crate) struct FirstMount {
     files: Files,
     /// Its path in the guest, without a trailing slash.
     dir: String,
-    is_writable: bool,
     /// Top-level names that it did not have when the program first used them.
     absent: Mutex<BTreeSet<String>>,
     notes: Notes,
@@ -51,8 +50,8 @@ impl FirstMount {
     pub(crate) fn of(files: &Files, notes: Notes) -> Option<Arc<Self>> {
         let first = files.mounts.first()?;
         let dir = first.guest.trim_end_matches('/').to_owned();
-        let (is_writable, absent, has_warned) = (!first.read_only, Mutex::default(), AtomicBool::new(false));
-        (!dir.is_empty()).then(|| Arc::new(Self { files: files.clone(), dir, is_writable, absent, notes, has_warned }))
+        let (absent, has_warned) = (Mutex::default(), AtomicBool::new(false));
+        (!dir.is_empty()).then(|| Arc::new(Self { files: files.clone(), dir, absent, notes, has_warned }))
     }
 
     async fn exists(&self, path: String) -> bool {
@@ -122,20 +121,29 @@ impl PathCheck {
         let Some((_, preopen)) = self.preopens.iter().find(|(known, _)| *known == fd) else { return Ok(()) };
         let (base, path) = (preopen.trim_end_matches('/'), if path == "." { "" } else { path });
         let actual = format!("{base}/{path}");
-        let is_claim = self.mount.files.claims().first().is_some_and(Option::is_some);
+        let first = &self.mount.files.mounts[0];
         self.mount.check(actual.trim_matches('/'), &actual).await?;
         if !base.is_empty() && !path.is_empty() {
             // Go matches preopens by any prefix, so it also sends `database.db` to `/data`, as `base.db`.
             self.mount.check(format!("{base}{path}").trim_matches('/'), &actual).await?;
-        } else if actual == "/" && usage == PathUse::Open && is_claim {
+        }
+        let name = actual.split('/').nth(1).unwrap_or_default();
+        if actual == "/" && usage == PathUse::Open && first.is_persistent {
             wasmtime::bail!("the program lists `/`: {}", self.mount.advice());
-        } else if base.is_empty() && usage == PathUse::Create && self.mount.is_writable {
-            let fact = format!("`{actual}` is in no volume and ends with the container");
-            // A relative path used to create a new top-level name in the claim, where it was kept.
-            if is_claim && !self.mount.exists(format!("/{}", path.split('/').next().unwrap_or_default())).await {
-                wasmtime::bail!("{fact}: {}", self.mount.advice());
-            }
-            self.mount.warn(format_args!("{fact}"));
+        }
+        if usage != PathUse::Create || first.read_only {
+            return Ok(());
+        }
+        let fact = || format!("`{actual}` is in no volume and ends with the container");
+        // A relative path used to create a new top-level name in the mount, or a file in one of its directories.
+        if base.is_empty() {
+            let was_kept = first.is_persistent
+                && (self.mount.has_name(name).await || !self.mount.exists(format!("/{name}")).await);
+            wasmtime::ensure!(!was_kept, "{}: {}", fact(), self.mount.advice());
+            self.mount.warn(format_args!("{}", fact()));
+        } else if base == "/tmp" && self.mount.has_name(name).await {
+            // Libraries use the absolute path, and nobody expects temporary files to last.
+            self.mount.warn(format_args!("the program uses `{actual}`, not `{}{actual}`", self.mount.dir));
         }
         Ok(())
     }

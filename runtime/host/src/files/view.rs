@@ -534,7 +534,14 @@ mod tests {
         let mount = |name: &str| {
             let host = root.path().join(name);
             std::fs::create_dir(&host).unwrap();
-            Mount { host, below: PathBuf::new(), guest: name.to_owned(), read_only: false, volume: None }
+            Mount {
+                host,
+                below: PathBuf::new(),
+                guest: name.to_owned(),
+                read_only: false,
+                volume: None,
+                is_persistent: false,
+            }
         };
         let mounts = ["a", "b", "c"].map(mount).into();
         std::fs::write(root.path().join("a/f"), "text").unwrap();
@@ -574,7 +581,14 @@ mod tests {
             let host = root.path().to_owned();
             let volume = dhow_volume::Volumes::default().open_replicated(&host, Default::default()).unwrap();
             let account = Arc::new(FileAccount::new(&Quotas::default(), &[(host.clone(), SIZE)]));
-            let mount = Mount { host, below: PathBuf::new(), guest: "x".to_owned(), read_only: false, volume: None };
+            let mount = Mount {
+                host,
+                below: PathBuf::new(),
+                guest: "x".to_owned(),
+                read_only: false,
+                volume: None,
+                is_persistent: false,
+            };
             let (mut ctx, mut table) =
                 (Files::open(vec![mount], Vec::new(), None).unwrap().mounted(), ResourceTable::new());
             let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
@@ -626,6 +640,7 @@ mod tests {
             guest: "x".to_owned(),
             read_only: false,
             volume: None,
+            is_persistent: false,
         };
         let mounts = dirs.iter().map(mount).collect();
         let (mut ctx, mut table) = (Files::open(mounts, Vec::new(), None).unwrap().mounted(), ResourceTable::new());

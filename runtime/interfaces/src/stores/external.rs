@@ -53,6 +53,7 @@ mod tests {
             guest: format!("/{name}"),
             read_only: true,
             volume: Some(name.to_owned()),
+            is_persistent: false,
         };
         let stores = Stores::new([(&mount("data"), None), (&mount("my-cache"), None)], None, Arc::default());
         let variables = [("URL", "all"), ("URL_MY_CACHE", " one\n"), ("URL_BLANK", ""), ("URLS", "no")];

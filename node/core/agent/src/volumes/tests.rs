@@ -150,6 +150,7 @@ fn mounts_name_volume_part_and_place() {
         guest: guest.into(),
         read_only,
         frozen,
+        is_persistent: false,
     };
     let expected = [
         mount("e", "web/x", "/data", (false, false)),

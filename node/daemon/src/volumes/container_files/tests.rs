@@ -9,7 +9,14 @@ fn own() -> Vec<(String, String)> {
 }
 
 fn mount(host: &Path, guest: &str, read_only: bool) -> Mount {
-    Mount { host: host.to_owned(), below: PathBuf::new(), guest: guest.to_owned(), read_only, volume: None }
+    Mount {
+        host: host.to_owned(),
+        below: PathBuf::new(),
+        guest: guest.to_owned(),
+        read_only,
+        volume: None,
+        is_persistent: false,
+    }
 }
 
 /// Where the guest sees directories of the container's own, and the files in them.

@@ -49,6 +49,7 @@ impl Instance {
             guest: "/data".into(),
             read_only,
             volume: None,
+            is_persistent: false,
         };
         let ip = IpAddr::from([127, 0, 0, 1]);
         let [namespace, name, hostname, service_account] = ["default"; 4].map(str::to_owned);

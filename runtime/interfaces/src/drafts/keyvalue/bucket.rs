@@ -330,6 +330,7 @@ mod tests {
             guest: "/x".into(),
             read_only,
             volume: Some("data".into()),
+            is_persistent: false,
         };
         Arc::new(Stores::new([(&mount, None)], None, Arc::default()))
     }
