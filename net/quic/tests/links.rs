@@ -628,7 +628,8 @@ async fn strangers_are_refused() {
     let forger = Endpoint::bind(at("127.0.0.1:0"), &forged).unwrap();
     // The client's side of the handshake is done before the server has judged it; a stream is never answered.
     if let Ok(link) = forger.connect(server.local_addr(), "n2").await {
-        assert!(matches!(link.closed().await, QuicError::Lost(_)));
+        let closed = tokio::time::timeout(NOTICED * 6, link.closed()).await.expect("the server refuses the link");
+        assert!(matches!(closed, QuicError::Lost(_)));
     }
     server.strangers().wait_for(|count| *count == 2).await.unwrap();
     // The right CA, the wrong name.

@@ -104,9 +104,21 @@ async fn only_a_signed_and_intact_release_is_installed() {
     // A signed release cannot pass for another version under a different tag.
     let tags = root.path().join("registry/repositories/kube-system/dhow-release/_tags");
     fs::copy(tags.join(&build.version), tags.join("2.0.0")).unwrap();
-    let other = Build { version: "2.0.0".to_owned(), ..build };
+    let other = Build { version: "2.0.0".to_owned(), ..build.clone() };
     let error = fetch(&store, &client, &keys, &other, &to).await.unwrap_err();
     assert!(error.to_string().contains("has no `dhow-agent-2.0.0-"), "{error}");
+
+    // Signed checksums do not cover another archive that has the same name.
+    let (path, mut manifests) = ("/v2/kube-system/dhow-release/manifests/1.0.0-rc.1", Vec::new());
+    for (signer, bytes) in [(&signer, good), (&stranger, archive(BINARY, &binary[..100], 100, 1))] {
+        Release::read(&folder(root.path(), signer, &[(ARCHIVE, &bytes)])).unwrap().push(&client).await.unwrap();
+        manifests.push(client.get(path).await.unwrap());
+    }
+    manifests[0]["layers"][2] = manifests[1]["layers"][2].clone();
+    let mixed = Some(("application/vnd.oci.image.manifest.v1+json", manifests[0].to_string().into()));
+    assert_eq!(client.request(http::Method::PUT, path, "*/*", mixed).await.unwrap().status, 201);
+    let error = fetch(&store, &client, &keys, &build, &to).await.unwrap_err();
+    assert!(error.to_string().contains(&format!("has no `{ARCHIVE}`")), "{error}");
     serving.abort();
 }
 
