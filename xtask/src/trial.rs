@@ -42,7 +42,7 @@ use std::time::{Duration, Instant};
 use crate::{cargo, trial_release};
 pub use api::{Api, CONFIG_MAPS, MEMBERS};
 pub use event::{Action, Direction, Peers};
-use event::{Event, Script};
+use event::{Event, Release, Script};
 pub use host::{Host, SERVERS, Target, WORKERS};
 use journal::Journal;
 use known::KnownFailure;
@@ -217,6 +217,12 @@ fn play(mut program: Program, conditions: &Conditions, say: Say) -> anyhow::Resu
             say(&format!("warning: {reason}, so this run has no `clock` events"));
             program.script.events.retain(|event| !matches!(event.action, Action::Clock { .. }));
         }
+    }
+    if from.is_some() {
+        say("warning: a run with `--from` has no gateways");
+        program.script.events.retain(|event| {
+            !matches!(event.action, Action::Release { release: Release::Gateway | Release::GatewayNewTrigger })
+        });
     }
     let runs = cargo::target_dir()?.join("trial");
     fs::create_dir_all(&runs).with_context(|| format!("creating `{}`", runs.display()))?;

@@ -140,6 +140,7 @@ fn trial(records: &[Record]) -> (Outcome, Vec<String>) {
     let systemd = list("with systemd", &|run| run.has_option("--systemd"));
     let upgrades = list("with an upgrade", &|run| run.has_option("--from"));
     list("without `clock` events", &|run| run.log.contains("has no `clock` events"));
+    list("without gateways", &|run| run.log.contains("has no gateways"));
     let failures = list("failed", &|run| !run.has_succeeded || run.trial_figures().is_none());
     let needs = [
         (hours < HOURS_MIN, format!("{HOURS_MIN} hours in all")),

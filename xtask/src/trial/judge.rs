@@ -87,11 +87,8 @@ struct Record {
 }
 
 impl Judge {
-    pub(super) fn new(shops: &[Shop]) -> Self {
-        Self {
-            clients: Client::all(shops).into_iter().map(|client| (client, Record::default())).collect(),
-            ..Self::default()
-        }
+    pub(super) fn new(clients: Vec<Client>) -> Self {
+        Self { clients: clients.into_iter().map(|client| (client, Record::default())).collect(), ..Self::default() }
     }
 
     /// Ends the installation, during which clients may fail.

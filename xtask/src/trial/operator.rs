@@ -57,7 +57,7 @@ impl Trial<'_> {
         if testbed.has_systemd {
             testbed.releases.pack(&testbed.releases.first)?;
         }
-        if !testbed.shops.is_empty() {
+        if testbed.has_gateways() {
             testbed.build_gateway()?;
         }
         testbed.start_control_plane(None)?;
@@ -68,7 +68,6 @@ impl Trial<'_> {
         let letters: Vec<String> = testbed.shops.iter().map(|shop| shop.0.to_string()).collect();
         let in_shops = format!("--namespace shops --create-namespace --set shops={{{}}}", letters.join(","));
         if !letters.is_empty() {
-            self.insist(|| testbed.push_gateway(0, Triggers::Readings))?;
             // Tokens need the Sites.
             self.command(&format!("helm upgrade --install shops chart {in_shops}"))?;
         }
@@ -81,6 +80,9 @@ impl Trial<'_> {
         self.command("helm upgrade --install cloud chart")?;
         if !letters.is_empty() {
             self.command(&format!("helm upgrade --install checkout chart {in_shops}"))?;
+        }
+        if testbed.has_gateways() {
+            self.insist(|| testbed.push_gateway(0, Triggers::Readings))?;
             let values = format!("--values {} --set image=gateway:0", gateway::VALUES);
             self.command(&format!("helm upgrade --install gateway chart {in_shops} {values}"))?;
         }

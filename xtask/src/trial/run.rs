@@ -51,7 +51,7 @@ pub(super) struct Trial<'a> {
 impl<'a> Trial<'a> {
     pub(super) fn new(testbed: Testbed, journal: &'a Journal<'a>) -> Self {
         Self {
-            judge: Mutex::new(Judge::new(testbed.shops)),
+            judge: Mutex::new(Judge::new(testbed.clients())),
             writes: Store::all(testbed.shops).into_iter().map(|store| (store, Writes::default())).collect(),
             operator: Mutex::new(Operator::new(&testbed)),
             rounds: Mutex::new(vec![Vec::new()]),
@@ -87,10 +87,10 @@ impl<'a> Trial<'a> {
 
     fn open<'s>(&'s self, scope: &'s Scope<'s, '_>) -> anyhow::Result<()> {
         self.install()?;
-        for client in Client::all(self.testbed.shops) {
+        for client in self.testbed.clients() {
             scope.spawn(move || self.serve(client));
         }
-        for &shop in self.testbed.shops {
+        for &shop in self.testbed.shops.iter().filter(|_| self.testbed.has_gateways()) {
             scope.spawn(move || self.publish(shop));
         }
         let unserved = self.wait_for_service(self.journal.now(), Some(2 * RECOVERY))?;

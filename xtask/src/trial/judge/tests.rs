@@ -7,7 +7,7 @@ type Failure = (&'static str, std::ops::Range<u64>);
 
 /// Plays events for 15 minutes, with an attempt of each client in each second, and returns the violations.
 fn judge(events: &str, failures: &[Failure], errors: &[&str]) -> String {
-    let (mut judge, mut begin, mut ends) = (Judge::new(&SHOPS), 0, Vec::new());
+    let (mut judge, mut begin, mut ends) = (Judge::new(Client::all(&SHOPS)), 0, Vec::new());
     let events = Script::parse(&events.replace("; ", "\n")).unwrap().events;
     let begins: Vec<u64> = events
         .iter()
@@ -137,7 +137,7 @@ fn only_growth_beyond_the_allowance_counts() {
 
 #[test]
 fn a_check_awaits_every_client_and_then_ends_the_excuses() {
-    let (mut judge, at, worker) = (Judge::new(&[]), Duration::from_secs, Host::Worker(1));
+    let (mut judge, at, worker) = (Judge::new(Client::all(&[])), Duration::from_secs, Host::Worker(1));
     let attempt = |judge: &mut Judge, client, second, outcome: Result<(), &str>| {
         judge.attempt(client, Period { begin: at(second), end: at(second) }, outcome.map_err(str::to_owned));
     };
