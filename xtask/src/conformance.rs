@@ -213,6 +213,7 @@ fn start_cluster(
     let (bind, registries) = (bind.to_string(), cargo::root()?.join(REGISTRIES).display().to_string());
     let mut args = vec!["--bind", &bind, "--nodes", "2", "--ingress-http-port", "0", "--ingress-https-port", "0"];
     args.extend(["--allow-host-path", HOST_PATH, "--registry-config", &registries]);
+    args.extend(dhow_testing::ON_FULL_DISKS);
     let cluster = Cluster::start(dhow, &data, &args, say)?;
     images::push(&cluster, home)?;
     images::compile(&cluster, home, &cache)?;

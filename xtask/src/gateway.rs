@@ -10,7 +10,7 @@ mod programs;
 mod results;
 
 use anyhow::{Context as _, bail, ensure};
-use dhow_testing::in_new_network;
+use dhow_testing::{ON_FULL_DISKS, in_new_network};
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
@@ -121,7 +121,8 @@ fn start_cluster(
     say: &impl Fn(&str),
 ) -> anyhow::Result<Cluster> {
     // One test has a listener on 6443, the default port of the API.
-    let cluster = Cluster::start(dhow, data, &["--bind", "127.0.0.1:0", "--gateway-address-pool", POOL], say)?;
+    let flags = [&["--bind", "127.0.0.1:0", "--gateway-address-pool", POOL][..], &ON_FULL_DISKS].concat();
+    let cluster = Cluster::start(dhow, data, &flags, say)?;
     cluster.client(&["push", &programs.echo().to_string_lossy(), "echo:1"])?;
     cluster.client(&["apply", "-f", &format!("{DIR}/images.yaml")])?;
     if let Some(definitions) = &options.definitions {

@@ -105,7 +105,7 @@ pub enum SiteFault {
 }
 
 pub(super) enum Preset {
-    /// `upgrades` adds an upgrade, before which no agent is updated.
+    /// `upgrades` begins with an upgrade. Events before it would find the faults of the earlier release.
     Whole {
         upgrades: bool,
     },
@@ -130,7 +130,7 @@ impl Preset {
     pub(super) fn plan(&self, seed: u64) -> Plan {
         let mut random = Random(seed);
         let (shops, required, templates): (usize, usize, Vec<String>) = match self {
-            Preset::Whole { upgrades } => (SHOPS.len(), if *upgrades { 3 } else { 1 }, whole(&mut random, *upgrades)),
+            Preset::Whole { upgrades } => (SHOPS.len(), 1, whole(&mut random, *upgrades)),
             Preset::Cloud => {
                 let opening = SERVERS.map(|server| format!("0s partition {server} servers both until served"));
                 let rest = (0..ROUNDS).map(|_| random.some(&CLOUD_FAULTS, &[1, 1, 1, 2]).join("; "));
@@ -159,7 +159,7 @@ fn whole(random: &mut Random, upgrades: bool) -> Vec<String> {
     let (mut rounds, mut updates) = (Vec::new(), 0);
     while rounds.len() < ROUNDS {
         let parts = match random.below(6) {
-            _ if upgrades && rounds.len() == 2 => vec!["0s upgrade"],
+            _ if upgrades && rounds.is_empty() => vec!["0s upgrade"],
             0 => random.some(&LONE_OPERATIONS, &[1]),
             _ => {
                 let operation = random.some(&OPERATIONS, &[0, 1, 1, 1]);
@@ -169,7 +169,7 @@ fn whole(random: &mut Random, upgrades: bool) -> Vec<String> {
         };
         let round = parts.join("; ");
         if round.contains("update-agents") {
-            if updates == AGENT_UPDATES_MAX || (upgrades && rounds.len() < 2) {
+            if updates == AGENT_UPDATES_MAX {
                 continue;
             }
             updates += 1;
