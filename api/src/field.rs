@@ -85,8 +85,6 @@ pub enum FaultKind {
     NotFound,
     /// The value is of another type.
     TypeInvalid,
-    /// We could not find out.
-    Internal,
 }
 
 impl FaultKind {
@@ -102,7 +100,6 @@ impl FaultKind {
             FaultKind::Duplicate => "FieldValueDuplicate",
             FaultKind::NotFound => "FieldValueNotFound",
             FaultKind::TypeInvalid => "FieldValueTypeInvalid",
-            FaultKind::Internal => "InternalError",
         }
     }
 
@@ -116,12 +113,11 @@ impl FaultKind {
             FaultKind::Forbidden => "Forbidden",
             FaultKind::Duplicate => "Duplicate value",
             FaultKind::NotFound => "Not found",
-            FaultKind::Internal => "Internal error",
         }
     }
 
     fn shows_value(self) -> bool {
-        !matches!(self, FaultKind::Required | FaultKind::Forbidden | FaultKind::TooLong | FaultKind::Internal)
+        !matches!(self, FaultKind::Required | FaultKind::Forbidden | FaultKind::TooLong)
     }
 }
 

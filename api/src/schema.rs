@@ -266,14 +266,6 @@ impl Field {
 }
 
 impl FieldType {
-    /// The type of a list's or map's entries; itself for all others.
-    pub fn entry(&self) -> &FieldType {
-        match self {
-            FieldType::List(inner) | FieldType::Map(inner) => inner,
-            other => other,
-        }
-    }
-
     /// The name of the object type here or in the entries.
     pub fn object(&self) -> Option<&'static str> {
         match self {

@@ -374,11 +374,6 @@ impl FieldSelector {
         FieldSelector::default()
     }
 
-    /// Whether it asks for nothing in particular.
-    pub fn is_everything(&self) -> bool {
-        self.terms.is_empty()
-    }
-
     /// Whether it asks for a field that not every object has.
     pub fn is_beyond_metadata(&self) -> bool {
         self.terms.iter().any(|term| !term.label.starts_with("metadata."))
@@ -406,11 +401,6 @@ impl FieldSelector {
     /// Whether an object with these field values is wanted; a field that is not there counts as empty.
     pub fn matches<'a>(&self, value: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.terms.iter().all(|term| (value(&term.label).unwrap_or("") == term.value) == term.equal)
-    }
-
-    /// The value that a field must have, if the selector asks for exactly one: the way to an index.
-    pub fn exact(&self, label: &str) -> Option<&str> {
-        self.terms.iter().find(|term| term.equal && term.label == label).map(|term| term.value.as_str())
     }
 }
 
@@ -549,6 +539,5 @@ mod tests {
             matches("spec.nodeName").unwrap_err().message,
             "invalid selector: 'spec.nodeName'; can't understand 'spec.nodeName'"
         );
-        assert_eq!(FieldSelector::parse("spec.nodeName=n1", &POD).unwrap().exact("spec.nodeName"), Some("n1"));
     }
 }

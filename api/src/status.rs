@@ -376,11 +376,6 @@ impl ApiError {
             .with_details(Details { causes: vec![cause], retry_after_seconds: Some(1), ..Details::default() })
     }
 
-    /// 410
-    pub fn gone(message: impl Into<String>) -> ApiError {
-        ApiError::new(410, Reason::Gone, message)
-    }
-
     /// 413
     pub fn too_large(bytes_max: usize) -> ApiError {
         let message = format!("Request entity too large: limit is {bytes_max}");

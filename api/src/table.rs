@@ -21,18 +21,6 @@ pub enum Include {
     Object,
 }
 
-impl Include {
-    /// Reads the query parameter; empty means metadata.
-    pub fn parse(text: &str) -> Option<Include> {
-        match text {
-            "None" => Some(Include::None),
-            "" | "Metadata" => Some(Include::Metadata),
-            "Object" => Some(Include::Object),
-            _ => None,
-        }
-    }
-}
-
 /// A table of objects in their stored form. `list_meta` becomes its metadata (`resourceVersion`, `continue`, …); a watch sends the columns
 /// with its first event only.
 pub fn table(kind: &Kind, items: &[&Tree], list_meta: &Tree, include: Include, now: Time, with_columns: bool) -> Tree {

@@ -558,11 +558,6 @@ impl Definition {
         self.is_terminating
     }
 
-    /// The definition as JSON text.
-    pub fn text(&self) -> &Bytes {
-        &self.text
-    }
-
     /// A text that is another one as soon as the schemas are.
     pub(crate) fn content(&self) -> String {
         let (uid, generation) = &self.content;

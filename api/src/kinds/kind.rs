@@ -426,11 +426,6 @@ impl Kind {
         }
     }
 
-    /// Refuses a new status whose object has any fault outside of the `spec`, which it leaves as it was.
-    pub fn check_status(&self, new: &Tree, old: &Tree) -> Result<(), ApiError> {
-        self.verdict(new, &self.status_faults(new, old))
-    }
-
     /// The faults of a new status.
     pub fn status_faults(&self, new: &Tree, old: &Tree) -> Faults {
         let mut faults = Faults::new();

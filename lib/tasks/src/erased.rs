@@ -35,13 +35,6 @@ fn spawn_erased(work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOu
     tokio::task::spawn_blocking(move || unsafe { dhow_heap::with_owner(owner.as_ref(), work) })
 }
 
-impl<T> Blocking<T> {
-    /// Cancels the work if it has not started.
-    pub fn abort(&self) {
-        self.handle.abort();
-    }
-}
-
 impl<T: 'static> Future for Blocking<T> {
     type Output = Result<T, JoinError>;
 

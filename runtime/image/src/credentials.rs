@@ -125,11 +125,6 @@ impl Keyring {
         Err(InvalidKeyring(format!("the `auth` of {} is not base64-encoded `user:password`", bad.join(", "))))
     }
 
-    /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-
     /// The credentials that are meant for a repository at a registry, the most particular ones first.
     pub(crate) fn matching(&self, authority: &str, repository: &str) -> Vec<&Credential> {
         let (host, port) = split_port(authority);

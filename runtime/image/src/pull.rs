@@ -131,18 +131,6 @@ pub enum PullError {
     },
 }
 
-impl PullError {
-    /// The `reason` of a container that waits for this image.
-    pub fn reason(&self) -> &'static str {
-        match self {
-            Self::InvalidName { .. } => "InvalidImageName",
-            Self::NotPresent { .. } => "ErrImageNeverPull",
-            Self::Unsigned { .. } => "SignatureValidationFailed",
-            _ => "ErrImagePull",
-        }
-    }
-}
-
 impl From<InvalidReference> for PullError {
     fn from(error: InvalidReference) -> Self {
         Self::InvalidName { name: error.name, why: error.why.to_owned() }

@@ -161,11 +161,6 @@ impl HeaderEdits {
             headers.append(name, value.clone());
         }
     }
-
-    /// Whether nothing changes.
-    pub fn is_empty(&self) -> bool {
-        self.remove.is_empty() && self.set.is_empty() && self.add.is_empty()
-    }
 }
 
 /// Another path for a request.

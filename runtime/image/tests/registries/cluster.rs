@@ -87,7 +87,7 @@ async fn what_is_pushed_is_pulled_once_and_kept() {
     let store = Store::open(dir.path().join("images")).unwrap();
     let pull = |name: &'static str, policy| get(&store, name, policy, &client, false);
     let missing = pull("team/hello:1.0", PullPolicy::Never).await.unwrap_err();
-    assert_eq!(missing.reason(), "ErrImageNeverPull");
+    assert!(matches!(missing, PullError::NotPresent { .. }), "{missing}");
     let image = pull("team/hello:1.0", PullPolicy::IfNotPresent).await.unwrap();
     assert!(!image.already_present);
     assert_eq!((std::fs::read(&image.path).unwrap().as_slice(), image.size), (WASM, WASM.len() as u64));
@@ -108,7 +108,6 @@ async fn what_is_pushed_is_pulled_once_and_kept() {
 
     let unknown = pull("team/other", PullPolicy::IfNotPresent).await.unwrap_err();
     assert!(matches!(unknown, PullError::NotFound { .. }), "{unknown}");
-    assert_eq!(unknown.reason(), "ErrImagePull");
     serving.abort();
 
     // What the node has survives the registry and a restart; what was damaged meanwhile is found out.
@@ -143,14 +142,14 @@ async fn names_and_registries_that_cannot_be_used_say_so() {
     let dir = tempfile::tempdir().unwrap();
     let (client, serving) = registry(&dir.path().join("registry")).await;
     let store = Store::open(dir.path().join("images")).unwrap();
-    for (name, reason, part) in [
-        ("Not A Name", "InvalidImageName", "is not a valid image name"),
-        ("127.0.0.1:1/library/nginx", "ErrImagePull", "the registry `127.0.0.1:1`: connecting"),
-        ("file:///somewhere/x.wasm", "ErrImagePull", "does not allow"),
-        ("file://x.wasm", "InvalidImageName", "absolute path"),
+    for (name, is_invalid, part) in [
+        ("Not A Name", true, "is not a valid image name"),
+        ("127.0.0.1:1/library/nginx", false, "the registry `127.0.0.1:1`: connecting"),
+        ("file:///somewhere/x.wasm", false, "does not allow"),
+        ("file://x.wasm", true, "absolute path"),
     ] {
         let error = get(&store, name, PullPolicy::IfNotPresent, &client, false).await.unwrap_err();
-        assert_eq!(error.reason(), reason, "{error}");
+        assert_eq!(matches!(error, PullError::InvalidName { .. }), is_invalid, "{error}");
         assert!(error.to_string().contains(part), "{error}");
     }
     let text = push(&client, b"text".to_vec(), &Reference::parse("x").unwrap()).await.unwrap_err();
@@ -170,7 +169,7 @@ async fn a_file_on_the_node_is_copied_and_read_again_when_it_changes() {
     let name = format!("file://{}", file.display());
     let pull = || get(&store, &name, PullPolicy::Always, &client, true);
     let missing = pull().await.unwrap_err();
-    assert!(matches!(missing, PullError::NoSuchFile { .. }) && missing.reason() == "ErrImagePull", "{missing}");
+    assert!(matches!(missing, PullError::NoSuchFile { .. }), "{missing}");
     std::fs::write(&file, "a private key").unwrap();
     assert_eq!(pull().await.unwrap_err().to_string(), missing.to_string(), "other files look like missing ones");
     assert_eq!(std::fs::read_dir(dir.path().join("images/sha256")).unwrap().count(), 0, "and are not copied");

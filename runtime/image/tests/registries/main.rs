@@ -445,7 +445,7 @@ async fn an_image_is_taken_only_with_a_signature_where_the_node_wants_one() {
         node.pull(&name).await.unwrap();
         node.told(&json!([{"prefix": host, "plainHttp": true}, {"prefix": "*", "signatureKeys": [key]}]));
         let unsigned = node.pull(&name).await.unwrap_err();
-        assert_eq!(unsigned.reason(), "SignatureValidationFailed");
+        assert!(matches!(unsigned, PullError::Unsigned { .. }), "{unsigned}");
         assert!(unsigned.to_string().contains("it has no signature"), "{unsigned}");
         stranger.sign(registry, "signed", &digest).await;
         let refused = node.refusal(&name).await;
