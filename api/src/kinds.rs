@@ -180,8 +180,6 @@ pub struct Rules {
     kind: &'static str,
     /// `deployments`
     plural: &'static str,
-    /// `deployment`
-    singular: &'static str,
     /// `deploy`
     short_names: &'static [&'static str],
     /// `all`
@@ -291,7 +289,6 @@ const fn plain() -> Rules {
         version: "v1",
         kind: "",
         plural: "",
-        singular: "",
         short_names: &[],
         categories: &[],
         namespaced: true,

@@ -45,7 +45,6 @@ const PARAM_KIND: Column = Column::new("ParamKind", "The kind of the policy's pa
 pub(super) static VALIDATING_ADMISSION_POLICY: Kind = Kind::BuiltIn(&Rules {
     kind: "ValidatingAdmissionPolicy",
     plural: "validatingadmissionpolicies",
-    singular: "validatingadmissionpolicy",
     schema: "io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicy",
     subresources: &[Subresource::Status],
     validate: |tree, faults| {
@@ -66,7 +65,6 @@ pub(super) static VALIDATING_ADMISSION_POLICY: Kind = Kind::BuiltIn(&Rules {
 pub(super) static MUTATING_ADMISSION_POLICY: Kind = Kind::BuiltIn(&Rules {
     kind: "MutatingAdmissionPolicy",
     plural: "mutatingadmissionpolicies",
-    singular: "mutatingadmissionpolicy",
     schema: "io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicy",
     validate: |tree, faults| {
         validate_policy(tree, faults);

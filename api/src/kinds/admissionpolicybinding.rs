@@ -21,7 +21,6 @@ const COLUMNS: &[Column] = &[
 pub(super) static VALIDATING_ADMISSION_POLICY_BINDING: Kind = Kind::BuiltIn(&Rules {
     kind: "ValidatingAdmissionPolicyBinding",
     plural: "validatingadmissionpolicybindings",
-    singular: "validatingadmissionpolicybinding",
     schema: "io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyBinding",
     validate: |tree, faults| {
         validate_binding(tree, faults);
@@ -34,7 +33,6 @@ pub(super) static VALIDATING_ADMISSION_POLICY_BINDING: Kind = Kind::BuiltIn(&Rul
 pub(super) static MUTATING_ADMISSION_POLICY_BINDING: Kind = Kind::BuiltIn(&Rules {
     kind: "MutatingAdmissionPolicyBinding",
     plural: "mutatingadmissionpolicybindings",
-    singular: "mutatingadmissionpolicybinding",
     schema: "io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicyBinding",
     validate: |tree, faults| {
         validate_binding(tree, faults);

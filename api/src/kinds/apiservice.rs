@@ -15,7 +15,6 @@ pub static API_SERVICE: Kind = Kind::BuiltIn(&Rules {
     group: "apiregistration.k8s.io",
     kind: "APIService",
     plural: "apiservices",
-    singular: "apiservice",
     categories: &["api-extensions"],
     namespaced: false,
     schema: "io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService",

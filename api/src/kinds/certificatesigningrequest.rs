@@ -50,7 +50,6 @@ pub(super) static CERTIFICATE_SIGNING_REQUEST: Kind = Kind::BuiltIn(&Rules {
     group: "certificates.k8s.io",
     kind: "CertificateSigningRequest",
     plural: "certificatesigningrequests",
-    singular: "certificatesigningrequest",
     short_names: &["csr"],
     namespaced: false,
     schema: "io.k8s.api.certificates.v1.CertificateSigningRequest",

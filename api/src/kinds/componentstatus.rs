@@ -7,7 +7,6 @@ use crate::{Tree, meta};
 pub static COMPONENT_STATUS: Kind = Kind::BuiltIn(&Rules {
     kind: "ComponentStatus",
     plural: "componentstatuses",
-    singular: "componentstatus",
     short_names: &["cs"],
     namespaced: false,
     schema: "io.k8s.api.core.v1.ComponentStatus",

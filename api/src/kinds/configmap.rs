@@ -9,7 +9,6 @@ use crate::{Tree, meta, validate};
 pub static CONFIG_MAP: Kind = Kind::BuiltIn(&Rules {
     kind: "ConfigMap",
     plural: "configmaps",
-    singular: "configmap",
     short_names: &["cm"],
     schema: "io.k8s.api.core.v1.ConfigMap",
     validate: validate_data,

@@ -9,7 +9,6 @@ pub(super) static CONTROLLER_REVISION: Kind = Kind::BuiltIn(&Rules {
     group: "apps",
     kind: "ControllerRevision",
     plural: "controllerrevisions",
-    singular: "controllerrevision",
     schema: "io.k8s.api.apps.v1.ControllerRevision",
     validate: |tree, faults| {
         validate::not_negative(&Path::root("revision"), meta::int(tree, "revision"), faults);

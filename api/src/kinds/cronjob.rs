@@ -16,7 +16,6 @@ pub(super) static CRON_JOB: Kind = Kind::BuiltIn(&Rules {
     group: "batch",
     kind: "CronJob",
     plural: "cronjobs",
-    singular: "cronjob",
     short_names: &["cj"],
     categories: &["all"],
     schema: "io.k8s.api.batch.v1.CronJob",

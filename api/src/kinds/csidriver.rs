@@ -19,7 +19,6 @@ pub(super) static CSI_DRIVER: Kind = Kind::BuiltIn(&Rules {
     group: "storage.k8s.io",
     kind: "CSIDriver",
     plural: "csidrivers",
-    singular: "csidriver",
     namespaced: false,
     schema: "io.k8s.api.storage.v1.CSIDriver",
     allow_unconditional_update: false,

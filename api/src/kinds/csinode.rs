@@ -16,7 +16,6 @@ pub(super) static CSI_NODE: Kind = Kind::BuiltIn(&Rules {
     group: "storage.k8s.io",
     kind: "CSINode",
     plural: "csinodes",
-    singular: "csinode",
     namespaced: false,
     schema: "io.k8s.api.storage.v1.CSINode",
     allow_unconditional_update: false,

@@ -9,7 +9,6 @@ pub(super) static CSI_STORAGE_CAPACITY: Kind = Kind::BuiltIn(&Rules {
     group: "storage.k8s.io",
     kind: "CSIStorageCapacity",
     plural: "csistoragecapacities",
-    singular: "csistoragecapacity",
     schema: "io.k8s.api.storage.v1.CSIStorageCapacity",
     allow_unconditional_update: false,
     default: |tree| {

@@ -17,7 +17,6 @@ pub(super) static CUSTOM_RESOURCE_DEFINITION: Kind = Kind::BuiltIn(&Rules {
     group: "apiextensions.k8s.io",
     kind: "CustomResourceDefinition",
     plural: "customresourcedefinitions",
-    singular: "customresourcedefinition",
     short_names: &["crd", "crds"],
     categories: &["api-extensions"],
     namespaced: false,

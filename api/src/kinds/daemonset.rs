@@ -14,7 +14,6 @@ pub(super) static DAEMON_SET: Kind = Kind::BuiltIn(&Rules {
     group: "apps",
     kind: "DaemonSet",
     plural: "daemonsets",
-    singular: "daemonset",
     short_names: &["ds"],
     categories: &["all"],
     schema: "io.k8s.api.apps.v1.DaemonSet",

@@ -12,7 +12,6 @@ pub(super) static DEPLOYMENT: Kind = Kind::BuiltIn(&Rules {
     group: "apps",
     kind: "Deployment",
     plural: "deployments",
-    singular: "deployment",
     short_names: &["deploy"],
     categories: &["all"],
     schema: "io.k8s.api.apps.v1.Deployment",

@@ -9,7 +9,6 @@ pub(super) static DEVICE_CLASS: Kind = Kind::BuiltIn(&Rules {
     group: "resource.k8s.io",
     kind: "DeviceClass",
     plural: "deviceclasses",
-    singular: "deviceclass",
     namespaced: false,
     schema: "io.k8s.api.resource.v1.DeviceClass",
     has_generation: true,

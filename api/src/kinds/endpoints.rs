@@ -9,7 +9,6 @@ use crate::{Tree, meta, validate};
 pub(super) static ENDPOINTS: Kind = Kind::BuiltIn(&Rules {
     kind: "Endpoints",
     plural: "endpoints",
-    singular: "endpoints",
     short_names: &["ep"],
     schema: "io.k8s.api.core.v1.Endpoints",
     allow_create_on_update: true,

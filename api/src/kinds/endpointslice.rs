@@ -19,7 +19,6 @@ pub static ENDPOINT_SLICE: Kind = Kind::BuiltIn(&Rules {
     group: "discovery.k8s.io",
     kind: "EndpointSlice",
     plural: "endpointslices",
-    singular: "endpointslice",
     schema: "io.k8s.api.discovery.v1.EndpointSlice",
     has_generation: true,
     default: |tree| {

@@ -15,7 +15,6 @@ const KEPT_MS: u64 = 3600 * 1000;
 pub static EVENT: Kind = Kind::BuiltIn(&Rules {
     kind: "Event",
     plural: "events",
-    singular: "event",
     short_names: &["ev"],
     schema: "io.k8s.api.core.v1.Event",
     allow_create_on_update: true,
@@ -58,7 +57,6 @@ pub(super) static EVENT_V1: Kind = Kind::BuiltIn(&Rules {
     group: "events.k8s.io",
     kind: "Event",
     plural: "events",
-    singular: "event",
     short_names: &["ev"],
     schema: "io.k8s.api.events.v1.Event",
     form: Some(Form {

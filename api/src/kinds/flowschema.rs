@@ -13,7 +13,6 @@ pub(super) static FLOW_SCHEMA: Kind = Kind::BuiltIn(&Rules {
     group: "flowcontrol.apiserver.k8s.io",
     kind: "FlowSchema",
     plural: "flowschemas",
-    singular: "flowschema",
     namespaced: false,
     schema: "io.k8s.api.flowcontrol.v1.FlowSchema",
     subresources: &[Subresource::Status],

@@ -75,7 +75,6 @@ const fn of_both() -> Rules {
         group: "autoscaling",
         kind: "HorizontalPodAutoscaler",
         plural: "horizontalpodautoscalers",
-        singular: "horizontalpodautoscaler",
         short_names: &["hpa"],
         categories: &["all"],
         subresources: &[Subresource::Status],

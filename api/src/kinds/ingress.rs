@@ -20,7 +20,6 @@ pub(super) static INGRESS: Kind = Kind::BuiltIn(&Rules {
     group: "networking.k8s.io",
     kind: "Ingress",
     plural: "ingresses",
-    singular: "ingress",
     short_names: &["ing"],
     schema: "io.k8s.api.networking.v1.Ingress",
     subresources: &[Subresource::Status],

@@ -14,7 +14,6 @@ pub(super) static INGRESS_CLASS: Kind = Kind::BuiltIn(&Rules {
     group: "networking.k8s.io",
     kind: "IngressClass",
     plural: "ingressclasses",
-    singular: "ingressclass",
     namespaced: false,
     schema: "io.k8s.api.networking.v1.IngressClass",
     has_generation: true,

@@ -9,7 +9,6 @@ pub(super) static IP_ADDRESS: Kind = Kind::BuiltIn(&Rules {
     group: "networking.k8s.io",
     kind: "IPAddress",
     plural: "ipaddresses",
-    singular: "ipaddress",
     short_names: &["ip"],
     namespaced: false,
     schema: "io.k8s.api.networking.v1.IPAddress",

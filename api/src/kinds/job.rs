@@ -36,7 +36,6 @@ pub(super) static JOB: Kind = Kind::BuiltIn(&Rules {
     group: "batch",
     kind: "Job",
     plural: "jobs",
-    singular: "job",
     categories: &["all"],
     schema: "io.k8s.api.batch.v1.Job",
     subresources: &[Subresource::Status],

@@ -58,10 +58,10 @@ impl Kind {
     }
 
     /// `deployment`
-    pub fn singular(&self) -> &str {
+    pub fn singular(&self) -> String {
         match self {
-            Kind::BuiltIn(rules) => rules.singular,
-            Kind::Custom(custom) => &custom.names().singular,
+            Kind::BuiltIn(rules) => rules.kind.to_ascii_lowercase(),
+            Kind::Custom(custom) => custom.names().singular.clone(),
         }
     }
 

@@ -9,7 +9,6 @@ pub(super) static LEASE: Kind = Kind::BuiltIn(&Rules {
     group: "coordination.k8s.io",
     kind: "Lease",
     plural: "leases",
-    singular: "lease",
     schema: "io.k8s.api.coordination.v1.Lease",
     // Leases are used as locks, which nobody may overwrite unread.
     allow_unconditional_update: false,

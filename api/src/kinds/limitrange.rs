@@ -12,7 +12,6 @@ use crate::{Tree, meta, validate};
 pub(super) static LIMIT_RANGE: Kind = Kind::BuiltIn(&Rules {
     kind: "LimitRange",
     plural: "limitranges",
-    singular: "limitrange",
     short_names: &["limits"],
     schema: "io.k8s.api.core.v1.LimitRange",
     allow_create_on_update: true,

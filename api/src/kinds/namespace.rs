@@ -17,7 +17,6 @@ const KEPT: [&str; 3] = ["default", "kube-system", "kube-public"];
 pub(super) static NAMESPACE: Kind = Kind::BuiltIn(&Rules {
     kind: "Namespace",
     plural: "namespaces",
-    singular: "namespace",
     short_names: &["ns"],
     namespaced: false,
     schema: "io.k8s.api.core.v1.Namespace",

@@ -14,7 +14,6 @@ pub(super) static NETWORK_POLICY: Kind = Kind::BuiltIn(&Rules {
     group: "networking.k8s.io",
     kind: "NetworkPolicy",
     plural: "networkpolicies",
-    singular: "networkpolicy",
     short_names: &["netpol"],
     schema: "io.k8s.api.networking.v1.NetworkPolicy",
     has_generation: true,

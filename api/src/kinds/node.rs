@@ -13,7 +13,6 @@ const ROLE_LABEL: &str = "kubernetes.io/role";
 pub static NODE: Kind = Kind::BuiltIn(&Rules {
     kind: "Node",
     plural: "nodes",
-    singular: "node",
     short_names: &["no"],
     namespaced: false,
     schema: "io.k8s.api.core.v1.Node",

@@ -39,7 +39,6 @@ const SOURCES: &[&str] = &[
 pub(super) static PERSISTENT_VOLUME: Kind = Kind::BuiltIn(&Rules {
     kind: "PersistentVolume",
     plural: "persistentvolumes",
-    singular: "persistentvolume",
     short_names: &["pv"],
     namespaced: false,
     schema: "io.k8s.api.core.v1.PersistentVolume",

@@ -14,7 +14,6 @@ const FINALIZER: &str = "kubernetes.io/pvc-protection";
 pub(super) static PERSISTENT_VOLUME_CLAIM: Kind = Kind::BuiltIn(&Rules {
     kind: "PersistentVolumeClaim",
     plural: "persistentvolumeclaims",
-    singular: "persistentvolumeclaim",
     short_names: &["pvc"],
     schema: "io.k8s.api.core.v1.PersistentVolumeClaim",
     subresources: &[Subresource::Status],

@@ -34,7 +34,6 @@ pub(super) use volumes::host_path;
 pub static POD: Kind = Kind::BuiltIn(&Rules {
     kind: "Pod",
     plural: "pods",
-    singular: "pod",
     short_names: &["po"],
     categories: &["all"],
     schema: "io.k8s.api.core.v1.Pod",

@@ -11,7 +11,6 @@ pub(super) static POD_DISRUPTION_BUDGET: Kind = Kind::BuiltIn(&Rules {
     group: "policy",
     kind: "PodDisruptionBudget",
     plural: "poddisruptionbudgets",
-    singular: "poddisruptionbudget",
     short_names: &["pdb"],
     schema: "io.k8s.api.policy.v1.PodDisruptionBudget",
     subresources: &[Subresource::Status],

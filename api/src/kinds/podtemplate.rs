@@ -8,7 +8,6 @@ use crate::{Tree, meta};
 pub(super) static POD_TEMPLATE: Kind = Kind::BuiltIn(&Rules {
     kind: "PodTemplate",
     plural: "podtemplates",
-    singular: "podtemplate",
     schema: "io.k8s.api.core.v1.PodTemplate",
     has_generation: true,
     returns_deleted: true,

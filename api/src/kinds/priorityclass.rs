@@ -28,7 +28,6 @@ pub(super) static PRIORITY_CLASS: Kind = Kind::BuiltIn(&Rules {
     group: "scheduling.k8s.io",
     kind: "PriorityClass",
     plural: "priorityclasses",
-    singular: "priorityclass",
     short_names: &["pc"],
     namespaced: false,
     schema: "io.k8s.api.scheduling.v1.PriorityClass",

@@ -12,7 +12,6 @@ pub(super) static PRIORITY_LEVEL_CONFIGURATION: Kind = Kind::BuiltIn(&Rules {
     group: "flowcontrol.apiserver.k8s.io",
     kind: "PriorityLevelConfiguration",
     plural: "prioritylevelconfigurations",
-    singular: "prioritylevelconfiguration",
     namespaced: false,
     schema: "io.k8s.api.flowcontrol.v1.PriorityLevelConfiguration",
     subresources: &[Subresource::Status],

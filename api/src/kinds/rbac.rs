@@ -11,7 +11,6 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 pub(super) static ROLE: Kind = Kind::BuiltIn(&Rules {
     kind: "Role",
     plural: "roles",
-    singular: "role",
     schema: "io.k8s.api.rbac.v1.Role",
     validate: |tree, faults| rules(tree, true, faults),
     ..of_all()
@@ -21,7 +20,6 @@ pub(super) static ROLE: Kind = Kind::BuiltIn(&Rules {
 pub(super) static CLUSTER_ROLE: Kind = Kind::BuiltIn(&Rules {
     kind: "ClusterRole",
     plural: "clusterroles",
-    singular: "clusterrole",
     namespaced: false,
     schema: "io.k8s.api.rbac.v1.ClusterRole",
     validate: |tree, faults| {
@@ -35,7 +33,6 @@ pub(super) static CLUSTER_ROLE: Kind = Kind::BuiltIn(&Rules {
 pub(super) static ROLE_BINDING: Kind = Kind::BuiltIn(&Rules {
     kind: "RoleBinding",
     plural: "rolebindings",
-    singular: "rolebinding",
     schema: "io.k8s.api.rbac.v1.RoleBinding",
     validate: |tree, faults| binding(tree, &["ClusterRole", "Role"], faults),
     ..of_bindings()
@@ -45,7 +42,6 @@ pub(super) static ROLE_BINDING: Kind = Kind::BuiltIn(&Rules {
 pub(super) static CLUSTER_ROLE_BINDING: Kind = Kind::BuiltIn(&Rules {
     kind: "ClusterRoleBinding",
     plural: "clusterrolebindings",
-    singular: "clusterrolebinding",
     namespaced: false,
     schema: "io.k8s.api.rbac.v1.ClusterRoleBinding",
     validate: |tree, faults| binding(tree, &["ClusterRole"], faults),

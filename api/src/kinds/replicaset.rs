@@ -11,7 +11,6 @@ pub(super) static REPLICA_SET: Kind = Kind::BuiltIn(&Rules {
     group: "apps",
     kind: "ReplicaSet",
     plural: "replicasets",
-    singular: "replicaset",
     short_names: &["rs"],
     categories: &["all"],
     schema: "io.k8s.api.apps.v1.ReplicaSet",

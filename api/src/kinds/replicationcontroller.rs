@@ -10,7 +10,6 @@ use crate::{Tree, meta, validate};
 pub(super) static REPLICATION_CONTROLLER: Kind = Kind::BuiltIn(&Rules {
     kind: "ReplicationController",
     plural: "replicationcontrollers",
-    singular: "replicationcontroller",
     short_names: &["rc"],
     categories: &["all"],
     schema: "io.k8s.api.core.v1.ReplicationController",

@@ -11,7 +11,6 @@ pub(super) static RESOURCE_CLAIM: Kind = Kind::BuiltIn(&Rules {
     group: "resource.k8s.io",
     kind: "ResourceClaim",
     plural: "resourceclaims",
-    singular: "resourceclaim",
     schema: "io.k8s.api.resource.v1.ResourceClaim",
     subresources: &[Subresource::Status],
     returns_deleted: true,

@@ -12,7 +12,6 @@ pub(super) static RESOURCE_CLAIM_TEMPLATE: Kind = Kind::BuiltIn(&Rules {
     group: "resource.k8s.io",
     kind: "ResourceClaimTemplate",
     plural: "resourceclaimtemplates",
-    singular: "resourceclaimtemplate",
     schema: "io.k8s.api.resource.v1.ResourceClaimTemplate",
     returns_deleted: true,
     default: |tree| resourceclaim::default_requests(tree, REQUESTS),

@@ -42,7 +42,6 @@ const CONFLICTS: [[&str; 2]; 2] = [["BestEffort", "NotBestEffort"], ["Terminatin
 pub(super) static RESOURCE_QUOTA: Kind = Kind::BuiltIn(&Rules {
     kind: "ResourceQuota",
     plural: "resourcequotas",
-    singular: "resourcequota",
     short_names: &["quota"],
     schema: "io.k8s.api.core.v1.ResourceQuota",
     subresources: &[Subresource::Status],

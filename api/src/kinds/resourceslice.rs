@@ -14,7 +14,6 @@ pub(super) static RESOURCE_SLICE: Kind = Kind::BuiltIn(&Rules {
     group: "resource.k8s.io",
     kind: "ResourceSlice",
     plural: "resourceslices",
-    singular: "resourceslice",
     namespaced: false,
     schema: "io.k8s.api.resource.v1.ResourceSlice",
     has_generation: true,

@@ -11,7 +11,6 @@ pub(super) static RUNTIME_CLASS: Kind = Kind::BuiltIn(&Rules {
     group: "node.k8s.io",
     kind: "RuntimeClass",
     plural: "runtimeclasses",
-    singular: "runtimeclass",
     namespaced: false,
     schema: "io.k8s.api.node.v1.RuntimeClass",
     allow_unconditional_update: false,

@@ -14,7 +14,6 @@ const ACCOUNT_ANNOTATION: &str = "kubernetes.io/service-account.name";
 pub static SECRET: Kind = Kind::BuiltIn(&Rules {
     kind: "Secret",
     plural: "secrets",
-    singular: "secret",
     schema: "io.k8s.api.core.v1.Secret",
     default,
     validate: validate_data,

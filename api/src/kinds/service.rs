@@ -26,7 +26,6 @@ const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"
 pub(super) static SERVICE: Kind = Kind::BuiltIn(&Rules {
     kind: "Service",
     plural: "services",
-    singular: "service",
     short_names: &["svc"],
     categories: &["all"],
     schema: "io.k8s.api.core.v1.Service",

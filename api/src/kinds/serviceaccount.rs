@@ -7,7 +7,6 @@ use crate::meta;
 pub(super) static SERVICE_ACCOUNT: Kind = Kind::BuiltIn(&Rules {
     kind: "ServiceAccount",
     plural: "serviceaccounts",
-    singular: "serviceaccount",
     short_names: &["sa"],
     schema: "io.k8s.api.core.v1.ServiceAccount",
     subresources: &[Subresource::Token],

@@ -13,7 +13,6 @@ pub(super) static SERVICE_CIDR: Kind = Kind::BuiltIn(&Rules {
     group: "networking.k8s.io",
     kind: "ServiceCIDR",
     plural: "servicecidrs",
-    singular: "servicecidr",
     namespaced: false,
     schema: "io.k8s.api.networking.v1.ServiceCIDR",
     subresources: &[Subresource::Status],

@@ -11,7 +11,6 @@ pub(super) static STATEFUL_SET: Kind = Kind::BuiltIn(&Rules {
     group: "apps",
     kind: "StatefulSet",
     plural: "statefulsets",
-    singular: "statefulset",
     short_names: &["sts"],
     categories: &["all"],
     schema: "io.k8s.api.apps.v1.StatefulSet",

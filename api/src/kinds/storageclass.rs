@@ -14,7 +14,6 @@ pub(super) static STORAGE_CLASS: Kind = Kind::BuiltIn(&Rules {
     group: "storage.k8s.io",
     kind: "StorageClass",
     plural: "storageclasses",
-    singular: "storageclass",
     short_names: &["sc"],
     namespaced: false,
     schema: "io.k8s.api.storage.v1.StorageClass",

@@ -9,7 +9,6 @@ pub(super) static VOLUME_ATTACHMENT: Kind = Kind::BuiltIn(&Rules {
     group: "storage.k8s.io",
     kind: "VolumeAttachment",
     plural: "volumeattachments",
-    singular: "volumeattachment",
     namespaced: false,
     schema: "io.k8s.api.storage.v1.VolumeAttachment",
     subresources: &[Subresource::Status],

@@ -13,7 +13,6 @@ pub(super) static VOLUME_ATTRIBUTES_CLASS: Kind = Kind::BuiltIn(&Rules {
     group: "storage.k8s.io",
     kind: "VolumeAttributesClass",
     plural: "volumeattributesclasses",
-    singular: "volumeattributesclass",
     short_names: &["vac"],
     namespaced: false,
     schema: "io.k8s.api.storage.v1.VolumeAttributesClass",

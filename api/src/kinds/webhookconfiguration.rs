@@ -20,7 +20,6 @@ const COLUMNS: &[Column] =
 pub(super) static MUTATING_WEBHOOK_CONFIGURATION: Kind = Kind::BuiltIn(&Rules {
     kind: "MutatingWebhookConfiguration",
     plural: "mutatingwebhookconfigurations",
-    singular: "mutatingwebhookconfiguration",
     schema: "io.k8s.api.admissionregistration.v1.MutatingWebhookConfiguration",
     default: |tree| {
         default(tree);
@@ -33,7 +32,6 @@ pub(super) static MUTATING_WEBHOOK_CONFIGURATION: Kind = Kind::BuiltIn(&Rules {
 pub(super) static VALIDATING_WEBHOOK_CONFIGURATION: Kind = Kind::BuiltIn(&Rules {
     kind: "ValidatingWebhookConfiguration",
     plural: "validatingwebhookconfigurations",
-    singular: "validatingwebhookconfiguration",
     schema: "io.k8s.api.admissionregistration.v1.ValidatingWebhookConfiguration",
     default,
     ..of_both()

@@ -9,7 +9,6 @@ pub(super) static GADGET: Kind = Kind::BuiltIn(&Rules {
     group: "example.org",
     kind: "Gadget",
     plural: "gadgets",
-    singular: "gadget",
     short_names: &["gg"],
     schema: "io.k8s.api.core.v1.ConfigMap",
     validate: |tree, faults| {
