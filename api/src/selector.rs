@@ -158,7 +158,7 @@ impl fmt::Display for Requirement {
     }
 }
 
-/// Finds the faults of a `LabelSelector` object.
+/// Finds the faults of a `LabelSelector` object. A missing one (`null`) has none.
 pub fn validate(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
     validate::labels(&path.field("matchLabels"), meta::at(tree, "matchLabels"), faults);
     let list = path.field("matchExpressions");

@@ -234,6 +234,29 @@ pub fn one_of(path: &Path<'_>, value: &str, supported: &[&str], faults: &mut Fau
     }
 }
 
+/// A text field of `tree` that must not be empty. `path` is the path of `tree`.
+pub fn required(path: &Path<'_>, tree: &Tree, field: &str, faults: &mut Faults) {
+    if meta::text(tree, field).is_empty() {
+        faults.push(Fault::required(path.field(field), ""));
+    }
+}
+
+/// A text that must not be empty, and must be one of the supported ones.
+pub fn required_one_of(path: &Path<'_>, value: &str, supported: &[&str], faults: &mut Faults) {
+    match value {
+        "" => faults.push(Fault::required(path, "")),
+        value => one_of(path, value, supported, faults),
+    }
+}
+
+/// A text that must not be empty, and must satisfy a rule such as [`dns1123_label`].
+pub fn required_name(path: &Path<'_>, name: &str, rule: fn(&str) -> Vec<String>, faults: &mut Faults) {
+    match name {
+        "" => faults.push(Fault::required(path, "")),
+        name => push_all(path, name, rule(name), faults),
+    }
+}
+
 /// A number that must not be below zero.
 pub fn not_negative(path: &Path<'_>, value: Option<i64>, faults: &mut Faults) {
     if let Some(value) = value.filter(|value| *value < 0) {

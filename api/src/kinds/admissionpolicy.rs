@@ -202,9 +202,7 @@ fn validate_param_kind(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
 pub(super) fn validate_match(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
     validate::one_of(&path.field("matchPolicy"), meta::text(tree, "matchPolicy"), &["Equivalent", "Exact"], faults);
     for field in ["namespaceSelector", "objectSelector"] {
-        if let Some(tree) = meta::at(tree, field) {
-            selector::validate(&path.field(field), tree, faults);
-        }
+        selector::validate(&path.field(field), &tree[field], faults);
     }
     for field in ["resourceRules", "excludeResourceRules"] {
         let path = path.field(field);
@@ -312,8 +310,5 @@ fn validate_mutations(tree: &Tree, faults: &mut Faults) {
         }
     }
     let (path, again) = (spec.field("reinvocationPolicy"), meta::text(tree, "spec.reinvocationPolicy"));
-    if again.is_empty() {
-        faults.push(Fault::required(path, ""));
-    }
-    validate::one_of(&path, again, &["IfNeeded", "Never"], faults);
+    validate::required_one_of(&path, again, &["IfNeeded", "Never"], faults);
 }

@@ -69,11 +69,7 @@ fn params(tree: &Tree) -> String {
 fn validate_binding(tree: &Tree, faults: &mut Faults) {
     let spec = Path::root("spec");
     let (path, policy) = (spec.field("policyName"), meta::text(tree, "spec.policyName"));
-    if policy.is_empty() {
-        faults.push(Fault::required(path, ""));
-    } else {
-        validate::push_all(&path, policy, validate::dns1123_subdomain(policy), faults);
-    }
+    validate::required_name(&path, policy, validate::dns1123_subdomain, faults);
     if let Some(params) = meta::at(tree, "spec.paramRef") {
         validate_params(&spec.field("paramRef"), params, faults);
     }
@@ -97,10 +93,7 @@ fn validate_params(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
         _ => faults.extend(["name", "selector"].map(|field| Fault::forbidden(path.field(field), WORDS))),
     }
     let (path, action) = (path.field("parameterNotFoundAction"), meta::text(tree, "parameterNotFoundAction"));
-    if action.is_empty() {
-        faults.push(Fault::required(path, ""));
-    }
-    validate::one_of(&path, action, &["Deny", "Allow"], faults);
+    validate::required_one_of(&path, action, &["Deny", "Allow"], faults);
 }
 
 fn validate_actions(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {

@@ -112,9 +112,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
     };
     let at = path.field("service");
     for field in ["namespace", "name"] {
-        if meta::text(service, field).is_empty() {
-            faults.push(Fault::required(at.field(field), ""));
-        }
+        validate::required(&at, service, field, faults);
     }
     let port = meta::int(service, "port").unwrap_or(PORT);
     if let Some(why) = validate::port(port).first() {

@@ -225,10 +225,7 @@ fn conditions(new: &Tree, faults: &mut Faults) {
         }
         let known: &[&str] =
             if matches!(ty, "Approved" | "Denied" | "Failed") { &["True"] } else { &["False", "True", "Unknown"] };
-        match meta::text(condition, "status") {
-            "" => faults.push(Fault::required(path.field("status"), "")),
-            status => validate::one_of(&path.field("status"), status, known, faults),
-        }
+        validate::required_one_of(&path.field("status"), meta::text(condition, "status"), known, faults);
         if !seen.insert(ty) {
             faults.push(Fault::duplicate(path.field("type"), ty));
         }

@@ -148,10 +148,7 @@ pub(in crate::kinds) fn reference(path: &Path<'_>, tree: &Tree, faults: &mut Fau
         validate::push_all(&path.field("apiGroup"), group, validate::dns1123_subdomain(group), faults);
     }
     for field in ["kind", "name"] {
-        match meta::text(tree, field) {
-            "" => faults.push(Fault::required(path.field(field), "")),
-            text => validate::push_all(&path.field(field), text, path_segment(text), faults),
-        }
+        validate::required_name(&path.field(field), meta::text(tree, field), path_segment, faults);
     }
 }
 

@@ -105,10 +105,12 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
     if let Some(zone) = meta::at(tree, "spec.timeZone").and_then(Tree::as_str) {
         time_zone(&path.field("timeZone"), zone, faults);
     }
-    match meta::text(tree, "spec.concurrencyPolicy") {
-        "" => faults.push(Fault::required(path.field("concurrencyPolicy"), "")),
-        other => validate::one_of(&path.field("concurrencyPolicy"), other, &["Allow", "Forbid", "Replace"], faults),
-    }
+    validate::required_one_of(
+        &path.field("concurrencyPolicy"),
+        meta::text(tree, "spec.concurrencyPolicy"),
+        &["Allow", "Forbid", "Replace"],
+        faults,
+    );
     let path = path.field("jobTemplate.spec");
     let spec = meta::at(tree, "spec.jobTemplate.spec").unwrap_or(&Tree::Null);
     job::spec(&path, spec, faults);

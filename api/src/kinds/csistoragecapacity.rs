@@ -17,9 +17,7 @@ pub(super) static CSI_STORAGE_CAPACITY: Kind = Kind::BuiltIn(&Rules {
         }
     },
     validate: |tree, faults| {
-        if let Some(topology) = meta::at(tree, "nodeTopology") {
-            selector::validate(&Path::root("nodeTopology"), topology, faults);
-        }
+        selector::validate(&Path::root("nodeTopology"), &tree["nodeTopology"], faults);
         let class = meta::text(tree, "storageClassName");
         validate::push_all(&Path::root("storageClassName"), class, validate::dns1123_subdomain(class), faults);
         let capacity = meta::at(tree, "capacity");

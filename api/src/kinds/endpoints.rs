@@ -58,10 +58,7 @@ fn endpoint_port(path: &Path<'_>, port: &Tree, needs_name: bool, faults: &mut Fa
     }
     let number = meta::int(port, "port").unwrap_or(0);
     validate::push_all(&path.field("port"), number, validate::port(number), faults);
-    match meta::text(port, "protocol") {
-        "" => faults.push(Fault::required(path.field("protocol"), "")),
-        protocol => validate::one_of(&path.field("protocol"), protocol, &["SCTP", "TCP", "UDP"], faults),
-    }
+    validate::required_one_of(&path.field("protocol"), meta::text(port, "protocol"), &["SCTP", "TCP", "UDP"], faults);
 }
 
 fn shown(tree: &Tree) -> String {

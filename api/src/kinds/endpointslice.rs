@@ -74,10 +74,7 @@ fn port_text(port: &Tree) -> String {
 
 fn validate_slice(tree: &Tree, faults: &mut Faults) {
     let address_type = meta::text(tree, "addressType");
-    if address_type.is_empty() {
-        faults.push(Fault::required("addressType", ""));
-    }
-    validate::one_of(&Path::root("addressType"), address_type, &["FQDN", "IPv4", "IPv6"], faults);
+    validate::required_one_of(&Path::root("addressType"), address_type, &["FQDN", "IPv4", "IPv6"], faults);
     let endpoints = meta::list(tree, "endpoints");
     let path = Path::root("endpoints");
     if endpoints.len() > ENDPOINTS_MAX {
@@ -130,9 +127,11 @@ fn ports(path: &Path<'_>, ports: &[Tree], faults: &mut Faults) {
         if let Some(number) = meta::int(port, "port") {
             validate::push_all(&path.field("port"), number, validate::port(number), faults);
         }
-        match meta::text(port, "protocol") {
-            "" => faults.push(Fault::required(path.field("protocol"), "")),
-            protocol => validate::one_of(&path.field("protocol"), protocol, &["SCTP", "TCP", "UDP"], faults),
-        }
+        validate::required_one_of(
+            &path.field("protocol"),
+            meta::text(port, "protocol"),
+            &["SCTP", "TCP", "UDP"],
+            faults,
+        );
     }
 }

@@ -158,9 +158,7 @@ fn subject(path: &Path<'_>, subject: &Tree, faults: &mut Faults) {
                 faults.push(Fault::required(path, format!("{field} is required when subject kind is '{other}'")));
             }
             Some(who) => {
-                if meta::text(who, "name").is_empty() {
-                    faults.push(Fault::required(path.field("name"), ""));
-                }
+                validate::required(&path, who, "name", faults);
                 if other == "ServiceAccount" && meta::text(who, "namespace").is_empty() {
                     let words = "must specify namespace for service account";
                     faults.push(Fault::required(path.field("namespace"), words));

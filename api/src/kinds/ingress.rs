@@ -187,10 +187,7 @@ fn backend(path: &Path<'_>, backend: &Tree, faults: &mut Faults) {
             return;
         }
     };
-    match meta::text(service, "name") {
-        "" => faults.push(Fault::required(path.field("service.name"), "")),
-        name => validate::push_all(&path.field("service.name"), name, validate::dns1123_label(name), faults),
-    }
+    validate::required_name(&path.field("service.name"), meta::text(service, "name"), validate::dns1123_label, faults);
     match (meta::text(service, "port.name"), meta::int(service, "port.number").unwrap_or(0)) {
         ("", 0) => faults.push(Fault::required(path, "port name or number is required")),
         ("", number) => {

@@ -49,9 +49,7 @@ fn default(tree: &mut Tree) {
 
 fn validate_spec(tree: &Tree, faults: &mut Faults) {
     let path = Path::root("spec");
-    if let Some(wanted) = meta::at(tree, "spec.podSelector") {
-        selector::validate(&path.field("podSelector"), wanted, faults);
-    }
+    selector::validate(&path.field("podSelector"), &tree["spec"]["podSelector"], faults);
     for (direction, peers) in DIRECTIONS {
         let path = path.field(direction);
         for (i, rule) in meta::list(tree, &format!("spec.{direction}")).iter().enumerate() {

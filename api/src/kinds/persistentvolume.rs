@@ -156,9 +156,7 @@ fn source(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
         }
         "csi" => {
             for field in ["driver", "volumeHandle"] {
-                if meta::text(source, field).is_empty() {
-                    faults.push(Fault::required(at.field(field), ""));
-                }
+                validate::required(&at, source, field, faults);
             }
         }
         _ => {}

@@ -71,9 +71,7 @@ pub(super) fn default(tree: &mut Tree) {
 
 /// Finds the faults of a claim's spec.
 pub(super) fn validate_spec(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
-    if let Some(wanted) = meta::at(spec, "selector") {
-        selector::validate(&path.field("selector"), wanted, faults);
-    }
+    selector::validate(&path.field("selector"), &spec["selector"], faults);
     volumes::validate_modes(path, spec, faults);
     let resources = path.field("resources");
     let size = resources.key("storage");

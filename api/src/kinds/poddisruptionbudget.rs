@@ -58,9 +58,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
     for (field, value) in bounds.into_iter().zip(given) {
         workload::share(&path.field(field), value, faults);
     }
-    if let Some(wanted) = meta::at(tree, "spec.selector") {
-        selector::validate(&path.field("selector"), wanted, faults);
-    }
+    selector::validate(&path.field("selector"), &tree["spec"]["selector"], faults);
     let policy = meta::text(tree, "spec.unhealthyPodEvictionPolicy");
     let supported = &["AlwaysAllow", "IfHealthyBudget"];
     validate::one_of(&path.field("unhealthyPodEvictionPolicy"), policy, supported, faults);

@@ -155,10 +155,7 @@ fn binding(tree: &Tree, roles: &[&str], faults: &mut Faults) {
     if !roles.contains(&kind) {
         faults.push(Fault::not_supported(path.field("kind"), kind, roles));
     }
-    match name {
-        "" => faults.push(Fault::required(path.field("name"), "")),
-        name => validate::push_all(&path.field("name"), name, common::path_segment(name), faults),
-    }
+    validate::required_name(&path.field("name"), name, common::path_segment, faults);
     let path = Path::root("subjects");
     for (i, one) in meta::list(tree, "subjects").iter().enumerate() {
         subject(&path.index(i), one, roles.len() == 1, faults);

@@ -68,10 +68,7 @@ pub(super) fn requests(at: &Path<'_>, tree: &Tree, path: &str, faults: &mut Faul
 
 fn class(at: &Path<'_>, request: &Tree, faults: &mut Faults) {
     let at = at.field("deviceClassName");
-    match meta::text(request, "deviceClassName") {
-        "" => faults.push(Fault::required(at, "")),
-        name => validate::push_all(&at, name, validate::dns1123_subdomain(name), faults),
-    }
+    validate::required_name(&at, meta::text(request, "deviceClassName"), validate::dns1123_subdomain, faults);
 }
 
 fn state(tree: &Tree) -> String {

@@ -26,10 +26,7 @@ pub(super) static RUNTIME_CLASS: Kind = Kind::BuiltIn(&Rules {
 });
 
 fn validate_class(tree: &Tree, faults: &mut Faults) {
-    match meta::text(tree, "handler") {
-        "" => faults.push(Fault::required("handler", "")),
-        handler => validate::push_all(&Path::root("handler"), handler, validate::dns1123_label(handler), faults),
-    }
+    validate::required_name(&Path::root("handler"), meta::text(tree, "handler"), validate::dns1123_label, faults);
     pod::amounts(&Path::root("overhead"), meta::map(tree, "overhead.podFixed"), faults);
     let Some(scheduling) = meta::at(tree, "scheduling") else { return };
     let path = Path::root("scheduling");

@@ -190,10 +190,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
     check_ports(&path.field("ports"), ports, ty, faults);
     validate::labels(&path.field("selector"), spec.get("selector"), faults);
     affinity(&path, spec, faults);
-    match ty {
-        "" => faults.push(Fault::required(path.field("type"), "")),
-        ty => validate::one_of(&path.field("type"), ty, TYPES, faults),
-    }
+    validate::required_one_of(&path.field("type"), ty, TYPES, faults);
     if ty != "ExternalName" {
         addresses::check(&path, spec, faults);
     }
@@ -229,10 +226,12 @@ fn external_name(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
             faults.push(Fault::forbidden(path.field(fields[0]), "may not be set for ExternalName services"));
         }
     }
-    match meta::text(spec, "externalName").trim_end_matches('.') {
-        "" => faults.push(Fault::required(path.field("externalName"), "")),
-        name => validate::push_all(&path.field("externalName"), name, validate::dns1123_subdomain(name), faults),
-    }
+    validate::required_name(
+        &path.field("externalName"),
+        meta::text(spec, "externalName").trim_end_matches('.'),
+        validate::dns1123_subdomain,
+        faults,
+    );
 }
 
 fn check_ports(path: &Path<'_>, ports: &[Tree], ty: &str, faults: &mut Faults) {
@@ -253,10 +252,7 @@ fn check_ports(path: &Path<'_>, ports: &[Tree], ty: &str, faults: &mut Faults) {
         let number = meta::int(port, "port").unwrap_or(0);
         validate::push_all(&path.field("port"), number, validate::port(number), faults);
         let protocol = meta::text(port, "protocol");
-        if protocol.is_empty() {
-            faults.push(Fault::required(path.field("protocol"), ""));
-        }
-        validate::one_of(&path.field("protocol"), protocol, &["SCTP", "TCP", "UDP"], faults);
+        validate::required_one_of(&path.field("protocol"), protocol, &["SCTP", "TCP", "UDP"], faults);
         if port.get("targetPort").is_some_and(|target| !target.is_null()) || ty != "ExternalName" {
             super::pod::port_or_name(&path.field("targetPort"), port.get("targetPort"), faults);
         }
@@ -277,10 +273,12 @@ fn check_ports(path: &Path<'_>, ports: &[Tree], ty: &str, faults: &mut Faults) {
 }
 
 fn affinity(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
-    match meta::text(spec, "sessionAffinity") {
-        "" => faults.push(Fault::required(path.field("sessionAffinity"), "")),
-        affinity => validate::one_of(&path.field("sessionAffinity"), affinity, &["ClientIP", "None"], faults),
-    }
+    validate::required_one_of(
+        &path.field("sessionAffinity"),
+        meta::text(spec, "sessionAffinity"),
+        &["ClientIP", "None"],
+        faults,
+    );
     let at = "sessionAffinityConfig.clientIP.timeoutSeconds";
     if let Some(seconds) = meta::int(spec, at).filter(|seconds| !(1..=AFFINITY_SECONDS_MAX).contains(seconds)) {
         let words = format!("must be greater than 0 and less than {AFFINITY_SECONDS_MAX}");

@@ -49,9 +49,7 @@ fn validate_url(path: &Path<'_>, url: &str, faults: &mut Faults) {
 
 fn validate_service(path: &Path<'_>, service: &Tree, faults: &mut Faults) {
     for field in ["name", "namespace"] {
-        if meta::text(service, field).is_empty() {
-            faults.push(Fault::required(path.field(field), ""));
-        }
+        validate::required(path, service, field, faults);
     }
     let port = meta::int(service, "port").unwrap_or(PORT);
     if let Some(why) = validate::port(port).first() {

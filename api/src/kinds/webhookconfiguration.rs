@@ -112,9 +112,7 @@ fn validate_webhook(path: &Path<'_>, webhook: &Tree, faults: &mut Faults) {
         faults.push(Fault::invalid(path.field("timeoutSeconds"), timeout, words));
     }
     for field in ["namespaceSelector", "objectSelector"] {
-        if let Some(tree) = meta::at(webhook, field) {
-            selector::validate(&path.field(field), tree, faults);
-        }
+        selector::validate(&path.field(field), &webhook[field], faults);
     }
     let none = Tree::Null;
     let config = meta::at(webhook, "clientConfig").unwrap_or(&none);

@@ -38,10 +38,7 @@ pub(super) fn check(tree: &Tree, faults: &mut Faults) {
     } else if !group.contains('.') {
         faults.push(Fault::invalid(path.field("group"), group, "should be a domain with at least one dot"));
     }
-    match meta::text(tree, "spec.scope") {
-        "" => faults.push(Fault::required(path.field("scope"), "")),
-        scope => validate::one_of(&path.field("scope"), scope, &["Cluster", "Namespaced"], faults),
-    }
+    validate::required_one_of(&path.field("scope"), meta::text(tree, "spec.scope"), &["Cluster", "Namespaced"], faults);
     check_versions(&path.field("versions"), meta::list(tree, "spec.versions"), faults);
     let names = path.field("names");
     for field in ["plural", "singular", "kind", "listKind"] {
@@ -162,9 +159,7 @@ fn check_scale(path: &Path<'_>, version: &Tree, faults: &mut Faults) {
 }
 
 fn check_column(path: &Path<'_>, column: &Tree, faults: &mut Faults) {
-    if meta::text(column, "name").is_empty() {
-        faults.push(Fault::required(path.field("name"), ""));
-    }
+    validate::required(path, column, "name", faults);
     let one_of = |supported: &[&str]| format!("must be one of {}", supported.join(","));
     match meta::text(column, "type") {
         "" => faults.push(Fault::required(path.field("type"), one_of(COLUMN_TYPES))),
@@ -334,9 +329,7 @@ fn check_url(path: &Path<'_>, url: &str, faults: &mut Faults) {
 
 fn check_service(path: &Path<'_>, service: &Tree, faults: &mut Faults) {
     for field in ["name", "namespace"] {
-        if meta::text(service, field).is_empty() {
-            faults.push(Fault::required(path.field(field), ""));
-        }
+        validate::required(path, service, field, faults);
     }
     let port = meta::int(service, "port").unwrap_or(443);
     let words = validate::port(port);

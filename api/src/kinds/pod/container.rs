@@ -124,10 +124,12 @@ fn ports(path: &Path<'_>, container: &Tree, faults: &mut Faults) {
             0 => {}
             number => validate::push_all(&path.field("hostPort"), number, validate::port(number), faults),
         }
-        match meta::text(port, "protocol") {
-            "" => faults.push(Fault::required(path.field("protocol"), "")),
-            protocol => validate::one_of(&path.field("protocol"), protocol, &["SCTP", "TCP", "UDP"], faults),
-        }
+        validate::required_one_of(
+            &path.field("protocol"),
+            meta::text(port, "protocol"),
+            &["SCTP", "TCP", "UDP"],
+            faults,
+        );
     }
 }
 
@@ -153,11 +155,7 @@ fn environment(path: &Path<'_>, container: &Tree, faults: &mut Faults) {
     for (i, variable) in meta::list(container, "env").iter().enumerate() {
         let path = path.index(i);
         let name = meta::text(variable, "name");
-        if name.is_empty() {
-            faults.push(Fault::required(path.field("name"), ""));
-        } else {
-            validate::push_all(&path.field("name"), name, validate::env_var_name(name), faults);
-        }
+        validate::required_name(&path.field("name"), name, validate::env_var_name, faults);
         if let Some(from) = meta::at(variable, "valueFrom") {
             value_from(&path.field("valueFrom"), variable, from, faults);
         }
@@ -223,13 +221,8 @@ pub(super) fn resource_ref(path: &Path<'_>, source: &Tree, faults: &mut Faults) 
 }
 
 fn key_ref(path: &Path<'_>, source: &Tree, faults: &mut Faults) {
-    if meta::text(source, "name").is_empty() {
-        faults.push(Fault::required(path.field("name"), ""));
-    }
-    match meta::text(source, "key") {
-        "" => faults.push(Fault::required(path.field("key"), "")),
-        key => validate::push_all(&path.field("key"), key, validate::config_key(key), faults),
-    }
+    validate::required(path, source, "name", faults);
+    validate::required_name(&path.field("key"), meta::text(source, "key"), validate::config_key, faults);
 }
 
 fn environment_sources(path: &Path<'_>, container: &Tree, faults: &mut Faults) {
@@ -491,9 +484,7 @@ fn handler(path: &Path<'_>, tree: &Tree, kinds: &[&str], faults: &mut Faults) {
 }
 
 fn http_get(path: &Path<'_>, action: &Tree, faults: &mut Faults) {
-    if meta::text(action, "path").is_empty() {
-        faults.push(Fault::required(path.field("path"), ""));
-    }
+    validate::required(path, action, "path", faults);
     port_or_name(&path.field("port"), action.get("port"), faults);
     validate::one_of(&path.field("scheme"), meta::text(action, "scheme"), &["HTTP", "HTTPS"], faults);
     let headers = path.field("httpHeaders");

@@ -8,10 +8,7 @@ pub(super) fn reference(path: &Path<'_>, source: &Tree, faults: &mut Faults) {
     type Rule = fn(&str) -> Vec<String>;
     let rules: [(&str, Rule); 2] = [("key", validate::env_var_name), ("volumeName", validate::dns1123_label)];
     for (field, rule) in rules {
-        match meta::text(source, field) {
-            "" => faults.push(Fault::required(path.field(field), "")),
-            text => validate::push_all(&path.field(field), text, rule(text), faults),
-        }
+        validate::required_name(&path.field(field), meta::text(source, field), rule, faults);
     }
     super::volumes::file_path(&path.field("path"), meta::text(source, "path"), faults);
 }

@@ -92,9 +92,7 @@ fn pod_affinity(path: &Path<'_>, affinity: &Tree, faults: &mut Faults) {
 
 fn pod_term(path: &Path<'_>, term: &Tree, faults: &mut Faults) {
     for field in ["labelSelector", "namespaceSelector"] {
-        if let Some(wanted) = meta::at(term, field) {
-            selector::validate(&path.field(field), wanted, faults);
-        }
+        selector::validate(&path.field(field), &term[field], faults);
     }
     for name in meta::list(term, "namespaces").iter().filter_map(Tree::as_str) {
         validate::push_all(&path.field("namespace"), name, validate::dns1123_label(name), faults);
@@ -157,8 +155,6 @@ fn spread(path: &Path<'_>, constraints: &[Tree], faults: &mut Faults) {
             validate::one_of(&path.field(field), meta::text(constraint, field), &["Honor", "Ignore"], faults);
         }
         label_keys(&path, constraint, &["matchLabelKeys"], faults);
-        if let Some(wanted) = meta::at(constraint, "labelSelector") {
-            selector::validate(&path.field("labelSelector"), wanted, faults);
-        }
+        selector::validate(&path.field("labelSelector"), &constraint["labelSelector"], faults);
     }
 }

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::defaults::qos_class;
-use super::validate::require_one_of;
 use crate::field::{Fault, Faults, Path};
 use crate::kinds::common::{entries, restore};
-use crate::{Tree, meta};
+use crate::{Tree, meta, validate};
 
 /// What may be asked for in another amount.
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
@@ -23,8 +22,8 @@ pub(super) fn policies(path: &Path<'_>, container: &Tree, spec: &Tree, faults: &
         if !named.insert(resource) {
             faults.push(Fault::duplicate(path.index(i), resource));
         }
-        require_one_of(&path, entry, "resourceName", &RESIZABLE, faults);
-        require_one_of(&path, entry, "restartPolicy", &POLICIES, faults);
+        validate::required_one_of(&path, meta::text(entry, "resourceName"), &RESIZABLE, faults);
+        validate::required_one_of(&path, meta::text(entry, "restartPolicy"), &POLICIES, faults);
         let policy = meta::text(entry, "restartPolicy");
         if meta::text(spec, "restartPolicy") == "Never" && policy != "NotRequired" {
             let words = "must be 'NotRequired' when `restartPolicy` is 'Never'";

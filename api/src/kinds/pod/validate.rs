@@ -30,9 +30,14 @@ pub(super) fn spec(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
     container::all(path, spec, &volumes, faults);
     pod_level::validate(path, spec, faults);
     env_files::volumes(path, spec, faults);
-    require_one_of(&path.field("restartPolicy"), spec, "restartPolicy", &["Always", "OnFailure", "Never"], faults);
+    validate::required_one_of(
+        &path.field("restartPolicy"),
+        meta::text(spec, "restartPolicy"),
+        &["Always", "OnFailure", "Never"],
+        faults,
+    );
     let dns = &["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"];
-    require_one_of(&path.field("dnsPolicy"), spec, "dnsPolicy", dns, faults);
+    validate::required_one_of(&path.field("dnsPolicy"), meta::text(spec, "dnsPolicy"), dns, faults);
     validate::labels(&path.field("nodeSelector"), meta::at(spec, "nodeSelector"), faults);
     names(path, spec, faults);
     hostname_override(path, spec, faults);
@@ -41,14 +46,6 @@ pub(super) fn spec(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
     host_aliases(&path.field("hostAliases"), spec, faults);
     sysctls(&path.field("securityContext").field("sysctls"), spec, faults);
     placement::validate(path, spec, faults);
-}
-
-/// A text that has to be there, and to be one of these.
-pub(super) fn require_one_of(path: &Path<'_>, tree: &Tree, field: &str, supported: &[&str], faults: &mut Faults) {
-    match meta::text(tree, field) {
-        "" => faults.push(Fault::required(path, "")),
-        value => validate::one_of(path, value, supported, faults),
-    }
 }
 
 fn names(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {

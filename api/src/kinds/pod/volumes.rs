@@ -16,11 +16,7 @@ pub(super) fn validate<'a>(path: &Path<'_>, spec: &'a Tree, faults: &mut Faults)
         let path = path.index(i);
         let name = meta::text(volume, "name");
         let before = faults.len();
-        if name.is_empty() {
-            faults.push(Fault::required(path.field("name"), ""));
-        } else {
-            validate::push_all(&path.field("name"), name, validate::dns1123_label(name), faults);
-        }
+        validate::required_name(&path.field("name"), name, validate::dns1123_label, faults);
         if names.contains(name) {
             faults.push(Fault::duplicate(path.field("name"), name));
         }
@@ -49,19 +45,13 @@ fn source(path: &Path<'_>, volume: &Tree, faults: &mut Faults) {
             "configMap" => files(&path, source, "name", faults),
             "downwardAPI" => downward(&path, source, faults),
             "projected" => projected(&path, source, faults),
-            "persistentVolumeClaim" => required(&path, source, "claimName", faults),
-            "image" => required(&path, source, "reference", faults),
+            "persistentVolumeClaim" => validate::required(&path, source, "claimName", faults),
+            "image" => validate::required(&path, source, "reference", faults),
             _ => {}
         }
     }
     if count == 0 {
         faults.push(Fault::required(path, "must specify a volume type"));
-    }
-}
-
-fn required(path: &Path<'_>, source: &Tree, field: &str, faults: &mut Faults) {
-    if meta::text(source, field).is_empty() {
-        faults.push(Fault::required(path.field(field), ""));
     }
 }
 
@@ -85,7 +75,7 @@ pub(in crate::kinds) fn host_path(path: &Path<'_>, source: &Tree, faults: &mut F
 }
 
 fn files(path: &Path<'_>, source: &Tree, name: &str, faults: &mut Faults) {
-    required(path, source, name, faults);
+    validate::required(path, source, name, faults);
     mode(&path.field("defaultMode"), meta::int(source, "defaultMode"), faults);
     key_paths(&path.field("items"), source, faults);
 }
@@ -93,7 +83,7 @@ fn files(path: &Path<'_>, source: &Tree, name: &str, faults: &mut Faults) {
 fn key_paths(path: &Path<'_>, source: &Tree, faults: &mut Faults) {
     for (i, item) in meta::list(source, "items").iter().enumerate() {
         let path = path.index(i);
-        required(&path, item, "key", faults);
+        validate::required(&path, item, "key", faults);
         file_path(&path.field("path"), meta::text(item, "path"), faults);
         mode(&path.field("mode"), meta::int(item, "mode"), faults);
     }
@@ -147,7 +137,7 @@ fn downward(path: &Path<'_>, source: &Tree, faults: &mut Faults) {
             (None, Some(reference)) => {
                 let path = path.field("resourceFieldRef");
                 // A variable means its own container; a volume is of all of them.
-                required(&path, reference, "containerName", faults);
+                validate::required(&path, reference, "containerName", faults);
                 super::container::resource_ref(&path, reference, faults);
             }
             (None, None) => faults.push(Fault::required(path, "one of fieldRef and resourceFieldRef is required")),
