@@ -2,8 +2,9 @@
 
 use crate::disk::{Digest, Disk};
 use crate::route::{self, Reference};
-use crate::sweep::{digest_of, names_in, present};
+use crate::sweep::{digest_of, names_in};
 use crate::{PIECE_BYTES, Registry};
+use dhow_files::if_found;
 use dhow_files::{Access, NewFile};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
@@ -52,7 +53,7 @@ impl Registry {
             let mut named = BTreeSet::new();
             for tag in names_in(&self.disk.tags_dir(&name))? {
                 // It may have been removed meanwhile.
-                let Some(digest) = present(fs::read(self.disk.tags_dir(&name).join(&tag)))? else { continue };
+                let Some(digest) = if_found(fs::read(self.disk.tags_dir(&name).join(&tag)))? else { continue };
                 let hex = String::from_utf8_lossy(&digest).replace("sha256:", "");
                 if manifests.contains(&hex) && !broken.contains(&hex) {
                     archive.files.push(format!("repositories/{name}/_tags/{tag}"));
@@ -77,7 +78,7 @@ impl Disk {
     /// A blob that cannot be read because of a bad sector is not intact either.
     fn is_intact(&self, hex: &str) -> io::Result<bool> {
         let Ok(digest) = format!("sha256:{hex}").parse::<Digest>() else { return Ok(false) };
-        let Some(file) = present(fs::File::open(self.blob_path(&digest)))? else { return Ok(false) };
+        let Some(file) = if_found(fs::File::open(self.blob_path(&digest)))? else { return Ok(false) };
         Ok(verify(&format!("blobs/{hex}"), file).is_ok())
     }
 

@@ -3,7 +3,8 @@
 
 use crate::disk::{Digest, Disk};
 use crate::route::namespace_of;
-use crate::sweep::{digest_of, names_in, present};
+use crate::sweep::{digest_of, names_in};
+use dhow_files::if_found;
 use parking_lot::MutexGuard;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::{fs, io};
@@ -66,7 +67,7 @@ impl Disk {
             return Ok(true);
         }
         for hex in manifests {
-            let bytes = present(fs::read(self.root.join("blobs").join(hex)))?.unwrap_or_default();
+            let bytes = if_found(fs::read(self.root.join("blobs").join(hex)))?.unwrap_or_default();
             let tree: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
             let parts = [&tree["config"]].into_iter().chain(tree["layers"].as_array().into_iter().flatten());
             if parts.filter_map(digest_of).any(|part| part == digest.hex()) {

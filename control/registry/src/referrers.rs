@@ -5,8 +5,9 @@
 
 use crate::disk::{Digest, Disk};
 use crate::route::query_value;
-use crate::sweep::{names_in, present};
+use crate::sweep::names_in;
 use crate::{RegistryBody, respond};
+use dhow_files::if_found;
 use http::header::{self, HeaderName};
 use http::{Response, StatusCode, Uri};
 use parking_lot::Mutex;
@@ -84,7 +85,7 @@ impl Disk {
         if let Some(known) = self.subjects.0.lock().get(hex) {
             return Ok(known.clone());
         }
-        let Some(bytes) = present(fs::read(self.root.join("blobs").join(hex)))? else { return Ok(None) };
+        let Some(bytes) = if_found(fs::read(self.root.join("blobs").join(hex)))? else { return Ok(None) };
         let subject = subject_of(&bytes);
         // A damaged file can be pushed again.
         if Digest::of(&bytes).hex() == hex {
@@ -102,8 +103,8 @@ impl Disk {
 
     /// Describes a manifest for the list, and returns its size; `None` if it has been removed meanwhile.
     fn descriptor(&self, name: &str, hex: &str) -> io::Result<Option<(Value, usize)>> {
-        let media_type = present(fs::read_to_string(self.manifests_dir(name).join(hex)))?;
-        let bytes = present(fs::read(self.root.join("blobs").join(hex)))?;
+        let media_type = if_found(fs::read_to_string(self.manifests_dir(name).join(hex)))?;
+        let bytes = if_found(fs::read(self.root.join("blobs").join(hex)))?;
         let Some((media_type, bytes)) = media_type.zip(bytes) else { return Ok(None) };
         let manifest: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let mut entry = json!({"mediaType": media_type, "digest": format!("sha256:{hex}"), "size": bytes.len()});

@@ -4,6 +4,7 @@ use crate::disk::{Digest, Disk, UPLOAD_IDLE_MAX};
 use crate::error::{Code, Refusal};
 use crate::route::namespace_of;
 use crate::{MANIFEST_BYTES_MAX, Registry};
+use dhow_files::if_found;
 use http::StatusCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -85,7 +86,7 @@ impl Disk {
     fn is_pushing(&self) -> io::Result<bool> {
         let uploads = self.root.join("uploads");
         for id in names_in(&uploads)? {
-            let modified = present(fs::metadata(uploads.join(id)))?.map(|found| found.modified()).transpose()?;
+            let modified = if_found(fs::metadata(uploads.join(id)))?.map(|found| found.modified()).transpose()?;
             if modified.is_some_and(|at| at.elapsed().is_ok_and(|age| age < UPLOAD_IDLE_MAX)) {
                 return Ok(true);
             }
@@ -96,11 +97,11 @@ impl Disk {
     /// Removes a file unless it was touched after `time` or an archive is being read; gives its length.
     fn remove_older(&self, path: &Path, time: SystemTime) -> io::Result<Option<u64>> {
         let archives = self.lock();
-        let Some(found) = present(fs::metadata(path))? else { return Ok(None) };
+        let Some(found) = if_found(fs::metadata(path))? else { return Ok(None) };
         if *archives > 0 || found.modified()? > time {
             return Ok(None);
         }
-        Ok(present(fs::remove_file(path))?.map(|()| found.len()))
+        Ok(if_found(fs::remove_file(path))?.map(|()| found.len()))
     }
 
     /// Returns the content that a repository's tags need, the digests in `used`, and the manifests that were touched after
@@ -113,11 +114,11 @@ impl Disk {
     ) -> io::Result<ReferencedContent> {
         let mut roots = Vec::new();
         for tag in names_in(&self.tags_dir(name))? {
-            let digest = present(fs::read(self.tags_dir(name).join(tag)))?.unwrap_or_default();
+            let digest = if_found(fs::read(self.tags_dir(name).join(tag)))?.unwrap_or_default();
             roots.extend(String::from_utf8_lossy(&digest).strip_prefix("sha256:").map(str::to_owned));
         }
         for hex in names_in(&self.manifests_dir(name))? {
-            let touched = present(fs::metadata(self.manifests_dir(name).join(&hex)))?;
+            let touched = if_found(fs::metadata(self.manifests_dir(name).join(&hex)))?;
             let touched = touched.map(|found| found.modified()).transpose()?;
             if used.contains(&format!("sha256:{hex}")) || young.is_some_and(|young| touched > Some(young)) {
                 roots.push(hex);
@@ -131,8 +132,8 @@ impl Disk {
             }
             // An index can list any blob, including a huge layer.
             let path = self.root.join("blobs").join(&hex);
-            let is_small = present(fs::metadata(&path))?.is_some_and(|found| found.len() <= MANIFEST_BYTES_MAX as u64);
-            let bytes = if is_small { present(fs::read(path))?.unwrap_or_default() } else { Vec::new() };
+            let is_small = if_found(fs::metadata(&path))?.is_some_and(|found| found.len() <= MANIFEST_BYTES_MAX as u64);
+            let bytes = if is_small { if_found(fs::read(path))?.unwrap_or_default() } else { Vec::new() };
             roots.extend(referrers.remove(&hex).unwrap_or_default());
             needed.blobs.insert(hex);
             let tree: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
@@ -163,7 +164,7 @@ impl Disk {
             }
         }
         let _removing = self.lock();
-        present(fs::remove_file(self.blob_path(digest)))?.ok_or_else(|| Refusal::blob_unknown(digest.as_str()))
+        if_found(fs::remove_file(self.blob_path(digest)))?.ok_or_else(|| Refusal::blob_unknown(digest.as_str()))
     }
 }
 
@@ -174,15 +175,6 @@ pub(crate) fn digest_of(part: &serde_json::Value) -> Option<String> {
 
 /// The names of a directory's entries; none if there is no such directory.
 pub(crate) fn names_in(dir: &Path) -> io::Result<BTreeSet<String>> {
-    let Some(entries) = present(fs::read_dir(dir))? else { return Ok(BTreeSet::new()) };
+    let Some(entries) = if_found(fs::read_dir(dir))? else { return Ok(BTreeSet::new()) };
     entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-}
-
-/// `None` for a file that is not there: others work beside a sweep.
-pub(crate) fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
 }

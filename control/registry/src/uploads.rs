@@ -2,7 +2,7 @@
 
 use crate::disk::{Disk, UPLOAD_IDLE_MAX, UPLOADS_MAX, new_upload_id, upload_unknown};
 use crate::error::{Code, Refusal};
-use crate::sweep::present;
+use dhow_files::if_found;
 use dhow_tasks::{Share, Shares};
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -61,7 +61,7 @@ impl Disk {
 
     /// Ends an upload, and removes its file unless that has become a blob.
     pub(crate) fn close(&self, upload: &OpenUpload) -> io::Result<()> {
-        present(fs::remove_file(&upload.path))?;
+        if_found(fs::remove_file(&upload.path))?;
         self.uploads.open.lock().remove(&upload.id);
         self.usage.release(&upload.repository, &upload.path);
         Ok(())
@@ -72,7 +72,7 @@ impl Disk {
         let describe = |upload: &Arc<OpenUpload>| (upload.repository.clone(), upload.id.clone(), upload.path.clone());
         let all: Vec<_> = self.uploads.open.lock().values().map(describe).collect();
         for (repository, id, path) in all {
-            let modified = present(fs::metadata(path).and_then(|found| found.modified()))?;
+            let modified = if_found(fs::metadata(path).and_then(|found| found.modified()))?;
             if modified.is_none_or(|at| at.elapsed().is_ok_and(|age| age > UPLOAD_IDLE_MAX))
                 && let Ok(upload) = self.claim(&repository, &id)
             {

@@ -7,7 +7,8 @@
 use crate::disk::Disk;
 use crate::error::{Code, Refusal};
 use crate::route::namespace_of;
-use crate::sweep::{names_in, present};
+use crate::sweep::names_in;
+use dhow_files::if_found;
 use http::StatusCode;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,7 +123,7 @@ impl Disk {
                 paths.extend(self.directories(&dir).map(Path::to_owned));
             }
             for path in paths {
-                let Some(found) = present(fs::metadata(&path))? else { continue };
+                let Some(found) = if_found(fs::metadata(&path))? else { continue };
                 self.usage.edit(namespace, |account| account.set(&path, found.len()));
             }
         }

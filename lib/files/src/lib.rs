@@ -115,10 +115,7 @@ impl NewFile {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let temporary = directory(path).join(format!(".{}.{}.{number}", name.to_string_lossy(), std::process::id()));
         // What a killed process of the same number left: its access rights may be others.
-        match std::fs::remove_file(&temporary) {
-            Err(err) if err.kind() != io::ErrorKind::NotFound => return Err(err),
-            _ => {}
-        }
+        if_found(std::fs::remove_file(&temporary))?;
         let file = OpenOptions::new().write(true).create_new(true).mode(access.mode()).open(&temporary)?;
         Ok(Self { file, temporary: Some(temporary), path: path.to_owned() })
     }
@@ -193,6 +190,14 @@ fn is_temporary(name: &str) -> bool {
     let mut parts = name.rsplitn(3, '.');
     let numbered = [parts.next(), parts.next()].into_iter().all(|part| part.is_some_and(number));
     numbered && parts.next().is_some_and(|rest| rest.len() > 1 && rest.starts_with('.'))
+}
+
+/// Turns the error for a missing file into `None`.
+pub fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// Makes names in a directory last: those that were added, and those that were removed.

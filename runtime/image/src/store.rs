@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use dhow_files::if_found;
 use dhow_files::{Access, mirrored};
 use dhow_runtime_contract::PullPolicy;
 use dhow_tasks::BoxFuture;
@@ -131,10 +132,7 @@ impl Store {
         let dir = dir.as_ref().to_owned();
         let blobs = dir.join(BLOBS);
         fs::create_dir_all(&blobs).and_then(|()| dhow_files::remove_unfinished(&blobs)).map_err(io_at(&blobs))?;
-        match fs::remove_dir_all(dir.join(SCRATCH)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_at(&dir)(error)),
-            _ => {}
-        }
+        if_found(fs::remove_dir_all(dir.join(SCRATCH))).map_err(io_at(&dir))?;
         let names = dir.join(NAMES);
         let names = match mirrored::read(&names, Access::Public, |text| {
             serde_json::from_slice::<BTreeMap<String, Record>>(text).is_ok()
@@ -366,10 +364,8 @@ impl Store {
             return Ok(Some(meta.len()));
         }
         let (read, expected) = (path.clone(), digest.to_owned());
-        let found = blocking(move || match fs::read(&read) {
-            Ok(bytes) => Ok(Some((digest_of(&bytes) == expected, bytes.len() as u64))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
+        let found = blocking(move || {
+            if_found(fs::read(&read).map(|bytes| (digest_of(&bytes) == expected, bytes.len() as u64)))
         })
         .await
         .map_err(io_at(&path))?;

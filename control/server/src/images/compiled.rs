@@ -13,6 +13,7 @@ use crate::protocol::body::RequestBody;
 use crate::protocol::response::{self, ApiResponse, BodyError};
 use bytes::{Bytes, BytesMut};
 use dhow_api::status::{ApiError, Reason};
+use dhow_files::if_found;
 use dhow_files::{Access, NewFile};
 use dhow_gate::{Query, User};
 use dhow_pki::CodeStatement;
@@ -193,9 +194,9 @@ impl Compiled {
             let Some([program, settings, kind, code]) = name.to_str().and_then(parts) else { continue };
             if [program, settings] == [hex(&wanted.program), &wanted.settings] {
                 let path = entry.path();
-                if if_there(dhow_files::sha256(&path))?.is_none_or(|found| found != code) {
+                if if_found(dhow_files::sha256(&path))?.is_none_or(|found| found != code) {
                     warn!(path = %path.display(), "compiled code is corrupt and will be recompiled");
-                    if_there(fs::remove_file(&path))?;
+                    if_found(fs::remove_file(&path))?;
                     continue;
                 }
                 let (kind, digest) = (kind.to_owned(), format!("sha256:{code}"));
@@ -455,14 +456,6 @@ async fn send(
         }
     }
     Ok(answer)
-}
-
-/// `None` for what another request has removed meanwhile.
-fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 async fn blocking<T: Send + 'static>(

@@ -7,6 +7,7 @@
 //! oldest. A follower that is so slow that it still misses a file gets a line that reports the gap. When the node
 //! removes the whole log, it hands the last files to the follower.
 
+use dhow_files::if_found;
 use std::cmp::Reverse;
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -334,18 +335,14 @@ pub(crate) fn files_of(path: &Path) -> io::Result<Vec<File>> {
     }
 }
 
-fn if_there<T>(found: io::Result<T>) -> io::Result<Option<T>> {
-    found.map(Some).or_else(|err| if err.kind() == io::ErrorKind::NotFound { Ok(None) } else { Err(err) })
-}
-
 fn look_for_files(path: &Path) -> io::Result<Vec<File>> {
     let (dir, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
-    let Some(entries) = if_there(std::fs::read_dir(dir))? else { return Ok(Vec::new()) };
+    let Some(entries) = if_found(std::fs::read_dir(dir))? else { return Ok(Vec::new()) };
     let number = |file: &str| file.strip_prefix(&*name)?.strip_prefix('.')?.parse::<u32>().ok();
     let mut numbers: Vec<_> = entries.flatten().filter_map(|entry| number(entry.file_name().to_str()?)).collect();
     numbers.sort_unstable_by_key(|&number| Reverse(number));
     let rotated = numbers.into_iter().map(|number| path.with_file_name(format!("{name}.{number}")));
-    let files = rotated.chain([path.to_owned()]).map(|file| if_there(File::open(file)));
+    let files = rotated.chain([path.to_owned()]).map(|file| if_found(File::open(file)));
     files.filter_map(Result::transpose).collect()
 }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use dhow_files::Access;
+use dhow_files::if_found;
 use dhow_tasks::BoxFuture;
 
 use super::{BLOBS, NAMES, Record, Store, blocking, hex, io_at};
@@ -76,11 +77,8 @@ impl Store {
             else {
                 continue;
             };
-            let meta = match entry.metadata() {
-                // It went meanwhile.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                meta => meta?,
-            };
+            // The entry may have been removed meanwhile.
+            let Some(meta) = if_found(entry.metadata())? else { continue };
             found.push((format!("sha256:{hex}"), meta.len(), meta.modified().unwrap_or(SystemTime::UNIX_EPOCH)));
         }
         let state = self.inner.state.lock();
@@ -112,18 +110,12 @@ impl Store {
                 if state.used.get(&digest).is_some_and(|later| *later > used) {
                     return Ok(false);
                 }
-                match fs::remove_file(&target) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                    _ => {}
-                }
+                if_found(fs::remove_file(&target))?;
                 let before = files_of(&state.names);
                 state.names.retain(|_, record| !record.parts.kept().contains_key(digest.as_str()));
                 // Each in one step, so that none is ever there in part.
                 for files in before.difference(&files_of(&state.names)) {
-                    match fs::rename(store.files_at(files), unnamed.path().join(hex(files))) {
-                        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                        _ => {}
-                    }
+                    if_found(fs::rename(store.files_at(files), unnamed.path().join(hex(files))))?;
                     state.used.remove(files);
                 }
                 state.files.retain(|_, seen| seen.digest != digest);

@@ -9,6 +9,7 @@
 //! * A record that playback would reach is never overwritten.
 //! * The length in the header is at least that of the database after each commit.
 
+use dhow_files::if_found;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _};
@@ -340,20 +341,14 @@ pub(super) fn discard(dir: &Dir) -> io::Result<()> {
 
 /// Opens the journal if it is a log, and returns it with its header.
 fn open(dir: &Dir) -> io::Result<Option<(File, [u8; 36])>> {
-    let file = match open_regular(dir, JOURNAL, OFlags::RDONLY) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file?,
-    };
+    let Some(file) = if_found(open_regular(dir, JOURNAL, OFlags::RDONLY))? else { return Ok(None) };
     let mut header = [0; 36];
     let is_log = file.read_exact_at(&mut header, 0).is_ok() && header.ends_with(TAG);
     Ok(is_log.then_some((file, header)))
 }
 
 fn remove(dir: &Dir) -> io::Result<()> {
-    match dir.volume.remove_file(dir, path(JOURNAL)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    if_found(dir.volume.remove_file(dir, path(JOURNAL))).map(drop)
 }
 
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
