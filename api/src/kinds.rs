@@ -84,6 +84,7 @@ pub use kind::Kind;
 pub use set::Kinds;
 pub use subresource::Subresource;
 
+pub use admissionpolicy::RESERVED as CEL_RESERVED;
 pub use apiservice::API_SERVICE;
 pub use certificatesigningrequest::CLUSTER_SIGNERS;
 pub use componentstatus::COMPONENT_STATUS;
@@ -98,6 +99,7 @@ pub use pod::{
 pub use priorityclass::SYSTEM_CLASSES as SYSTEM_PRIORITY_CLASSES;
 pub use priorityclass::system_classes as system_priority_classes;
 pub use secret::SECRET;
+pub use service::{needs_health_port, needs_node_ports};
 pub use storageclass::is_default as is_default_class;
 pub use workload::VERTICAL_SCALING;
 

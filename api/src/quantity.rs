@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::ops::{Add, Sub};
 
+use crate::Tree;
+
 /// Most digits in a text: upstream caps values at 2^63 and so do we, but a longer text is not even read.
 const DIGITS_MAX: usize = 36;
 /// Nothing is finer than a nano.
@@ -54,6 +56,15 @@ impl Quantity {
     /// A whole number that is written with binary suffixes.
     pub const fn from_bytes(bytes: i64) -> Quantity {
         Quantity { nanos: bytes as i128 * NANO, form: Form::Binary }
+    }
+
+    /// Reads a JSON string or number.
+    pub fn from_tree(value: &Tree) -> Option<Quantity> {
+        match value {
+            Tree::String(text) => Quantity::parse(text).ok(),
+            Tree::Number(number) => Quantity::parse(&number.to_string()).ok(),
+            _ => None,
+        }
     }
 
     /// Reads any of the three forms. Digits finer than a nano are rounded up, away from zero.

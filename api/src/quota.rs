@@ -80,15 +80,7 @@ fn is_over(pod: &Tree, now: Time) -> bool {
 
 fn amounts(tree: &Tree, path: &str) -> Usage {
     let amounts = meta::map(tree, path).into_iter().flatten();
-    amounts.filter_map(|(name, value)| Some((name.clone(), read(value)?))).collect()
-}
-
-fn read(value: &Tree) -> Option<Quantity> {
-    match value {
-        Tree::String(text) => Quantity::parse(text).ok(),
-        Tree::Number(number) => Quantity::parse(&number.to_string()).ok(),
-        _ => None,
-    }
+    amounts.filter_map(|(name, value)| Some((name.clone(), Quantity::from_tree(value)?))).collect()
 }
 
 /// The requests or limits of all containers, or those that the pod has for them together, and its overhead.
@@ -132,7 +124,7 @@ fn of_device_claim(claim: &Tree) -> Usage {
             let devices = if is_all {
                 count(DEVICES_MAX)
             } else {
-                choice.get("count").and_then(read).unwrap_or_else(one).max(one())
+                choice.get("count").and_then(Quantity::from_tree).unwrap_or_else(one).max(one())
             };
             largest.at_least(&[(format!("{}{DEVICES_SUFFIX}", meta::text(choice, "deviceClassName")), devices)].into());
         }

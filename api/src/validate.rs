@@ -402,7 +402,7 @@ pub fn object_meta_update(new: &Tree, old: &Tree, faults: &mut Faults) {
 }
 
 /// A name prefix is judged as if something followed its last dash.
-fn without_trailing_dash(prefix: &str) -> String {
+pub fn without_trailing_dash(prefix: &str) -> String {
     match prefix.strip_suffix('-') {
         Some(rest) if !rest.is_empty() => format!("{rest}a"),
         _ => prefix.to_owned(),

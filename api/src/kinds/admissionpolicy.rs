@@ -15,7 +15,7 @@ const REASONS: [&str; 3] = ["Forbidden", "Invalid", "RequestEntityTooLarge"];
 /// What may be mutated: an object that goes has nothing to change.
 const MUTATED: [&str; 4] = ["*", "CONNECT", "CREATE", "UPDATE"];
 /// Words that are no names in CEL.
-const RESERVED: [&str; 21] = [
+pub const RESERVED: [&str; 21] = [
     "as",
     "break",
     "const",

@@ -1,7 +1,8 @@
 //! CSIStorageCapacity: a driver's capacity for a StorageClass in one topology segment.
 
-use super::{Column, Kind, Rules, common, plain, pod};
+use super::{Column, Kind, Rules, common, plain};
 use crate::field::{Fault, Path};
+use crate::quantity::Quantity;
 use crate::{Tree, meta, selector, validate};
 
 /// CSIStorageCapacity.
@@ -21,7 +22,9 @@ pub(super) static CSI_STORAGE_CAPACITY: Kind = Kind::BuiltIn(&Rules {
         let class = meta::text(tree, "storageClassName");
         validate::push_all(&Path::root("storageClassName"), class, validate::dns1123_subdomain(class), faults);
         let capacity = meta::at(tree, "capacity");
-        if let Some(value) = capacity.filter(|value| pod::amount(value).is_some_and(|amount| amount.is_negative())) {
+        if let Some(value) =
+            capacity.filter(|value| Quantity::from_tree(value).is_some_and(|amount| amount.is_negative()))
+        {
             faults.push(Fault::invalid("capacity", value.clone(), "must be greater than or equal to 0"));
         }
     },

@@ -3,8 +3,9 @@
 
 use serde_json::json;
 
-use super::{Column, Form, Kind, Rules, Subresource, common, plain, pod};
+use super::{Column, Form, Kind, Rules, Subresource, common, plain};
 use crate::field::{Fault, Faults, Path};
+use crate::quantity::Quantity;
 use crate::{Tree, meta, validate};
 
 mod v1;
@@ -292,7 +293,7 @@ fn validate_target(path: &Path<'_>, target: &Tree, faults: &mut Faults) {
         faults.push(Fault::invalid(path.field("type"), ty, words));
     }
     for field in ["value", "averageValue"] {
-        let amount = meta::at(target, field).and_then(pod::amount);
+        let amount = meta::at(target, field).and_then(Quantity::from_tree);
         if let Some(amount) = amount.filter(|amount| amount.is_negative() || amount.is_zero()) {
             faults.push(Fault::invalid(path.field(field), amount.to_canonical(), "must be positive"));
         }
@@ -335,7 +336,7 @@ fn validate_rules(path: &Path<'_>, rules: &Tree, faults: &mut Faults) {
             faults.push(Fault::invalid(path.field("periodSeconds"), period, words));
         }
     }
-    let tolerance = meta::at(rules, "tolerance").and_then(pod::amount);
+    let tolerance = meta::at(rules, "tolerance").and_then(Quantity::from_tree);
     if let Some(tolerance) = tolerance.filter(|tolerance| tolerance.is_negative()) {
         let words = "must be greater than or equal to 0";
         faults.push(Fault::invalid(path.field("tolerance"), tolerance.to_canonical(), words));

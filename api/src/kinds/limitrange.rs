@@ -70,7 +70,7 @@ fn limits(path: &Path<'_>, item: &Tree, faults: &mut Faults) {
             pod::amounts(&path, meta::map(item, map), faults);
         }
     }
-    let amount = |map: &str, name: &str| pod::amount(meta::map(item, map)?.get(name)?);
+    let amount = |map: &str, name: &str| Quantity::from_tree(meta::map(item, map)?.get(name)?);
     if ty == "PersistentVolumeClaim" && amount("min", "storage").is_none() && amount("max", "storage").is_none() {
         let words = "either minimum or maximum storage value is required, but neither was provided";
         faults.push(Fault::required(path.field("limits"), words));

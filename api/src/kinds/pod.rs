@@ -25,7 +25,7 @@ mod volumes;
 pub(super) mod warnings;
 
 use annotations::KEYVALUE;
-pub(super) use container::{amount, amounts, port_or_name};
+pub(super) use container::{amounts, port_or_name};
 use defaults::qos_class;
 pub(super) use validate::{template, tolerations};
 pub(super) use volumes::host_path;

@@ -6,6 +6,17 @@ use super::{Column, Kind, Rules, Subresource, common, plain, pod, workload};
 use crate::field::{Faults, Path};
 use crate::{Tree, meta, validate};
 
+pub(super) const COLUMNS: &[Column<'static>] = &[
+    Column::name(),
+    Column::new("Desired", "The desired number of Pods.").integer(),
+    Column::new("Current", "The current number of Pods.").integer(),
+    Column::new("Ready", "The number of ready Pods.").integer(),
+    Column::age(),
+    Column::new("Containers", "The names of the containers in the template.").wide(),
+    Column::new("Images", "The images in the template.").wide(),
+    Column::new("Selector", "The label selector for the Pods.").wide(),
+];
+
 /// ReplicaSet.
 pub(super) static REPLICA_SET: Kind = Kind::BuiltIn(&Rules {
     group: "apps",
@@ -28,16 +39,7 @@ pub(super) static REPLICA_SET: Kind = Kind::BuiltIn(&Rules {
     validate: validate_spec,
     warnings: workload::warnings,
     validate_update: workload::selector_is_kept,
-    columns: &[
-        Column::name(),
-        Column::new("Desired", "The desired number of Pods.").integer(),
-        Column::new("Current", "The current number of Pods.").integer(),
-        Column::new("Ready", "The number of ready Pods.").integer(),
-        Column::age(),
-        Column::new("Containers", "The names of the containers in the template.").wide(),
-        Column::new("Images", "The images in the template.").wide(),
-        Column::new("Selector", "The label selector for the Pods.").wide(),
-    ],
+    columns: COLUMNS,
     cells: |tree, now| {
         let count = |field: &str| meta::int(tree, field).unwrap_or(0);
         let mut cells = vec![

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Column, Kind, Rules, Subresource, common, plain, pod, workload};
+use super::{Kind, Rules, Subresource, common, plain, pod, replicaset, workload};
 use crate::field::{Fault, Faults, Path};
 use crate::{Tree, meta, validate};
 
@@ -34,16 +34,7 @@ pub(super) static REPLICATION_CONTROLLER: Kind = Kind::BuiltIn(&Rules {
     prepare_update: common::keep_status,
     validate: validate_spec,
     warnings: |tree| [workload::name_warnings(tree), workload::warnings(tree)].concat(),
-    columns: &[
-        Column::name(),
-        Column::new("Desired", "The desired number of Pods.").integer(),
-        Column::new("Current", "The current number of Pods.").integer(),
-        Column::new("Ready", "The number of ready Pods.").integer(),
-        Column::age(),
-        Column::new("Containers", "The names of the containers in the template.").wide(),
-        Column::new("Images", "The images in the template.").wide(),
-        Column::new("Selector", "The label selector for the Pods.").wide(),
-    ],
+    columns: replicaset::COLUMNS,
     cells: |tree, now| {
         let counts = ["spec.replicas", "status.replicas", "status.readyReplicas"];
         let mut cells = vec![meta::name(tree).into()];

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use dhow_types::ColdSort as _;
 use serde_json::json;
 
-use super::{Column, Kind, Rules, Subresource, common, plain, pod};
+use super::{Column, Kind, Rules, Subresource, common, plain};
 use crate::field::{Fault, Faults, Path};
+use crate::quantity::Quantity;
 use crate::{Tree, meta, validate};
 
 /// What a quota counts by a short name. Everything else has a domain in front: `count/jobs.batch`.
@@ -102,7 +103,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
             faults.push(Fault::invalid(path, name.as_str(), "must be a standard resource type or fully qualified"));
             faults.push(Fault::invalid(path, name.as_str(), "must be a standard resource for quota"));
         }
-        let Some(amount) = pod::amount(value) else { continue };
+        let Some(amount) = Quantity::from_tree(value) else { continue };
         if amount.is_negative() {
             let words = "must be greater than or equal to 0";
             faults.push(Fault::invalid(path, amount.to_canonical(), words));

@@ -344,7 +344,7 @@ fn shown_selector(tree: &Tree) -> String {
 }
 
 /// Whether the ports of the service are opened on nodes.
-fn needs_node_ports(tree: &Tree) -> bool {
+pub fn needs_node_ports(tree: &Tree) -> bool {
     match service_type(tree) {
         "NodePort" => true,
         "LoadBalancer" => meta::at(tree, "spec.allocateLoadBalancerNodePorts") != Some(&Tree::Bool(false)),
@@ -353,6 +353,6 @@ fn needs_node_ports(tree: &Tree) -> bool {
 }
 
 /// Whether load balancers are to ask each node if it has endpoints.
-fn needs_health_port(tree: &Tree) -> bool {
+pub fn needs_health_port(tree: &Tree) -> bool {
     service_type(tree) == "LoadBalancer" && meta::text(tree, "spec.externalTrafficPolicy") == "Local"
 }

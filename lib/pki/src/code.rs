@@ -42,15 +42,8 @@ impl Ca {
 
 /// Checks that a CA of the bundle has signed compiled code.
 pub fn verify_code(ca_pem: &str, statement: &CodeStatement<'_>, signature: &str) -> Result<(), PkiError> {
-    let signature = from_hex(signature).ok_or(PkiError::Signature)?;
+    let signature = hex::decode(signature).map_err(|_| PkiError::Signature)?;
     bundle::verify(ca_pem, statement.to_string().as_bytes(), &signature)
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits: Vec<u8> =
-        text.chars().map(|c| c.to_digit(16).and_then(|d| u8::try_from(d).ok())).collect::<Option<_>>()?;
-    let (pairs, []) = digits.as_chunks::<2>() else { return None };
-    Some(pairs.iter().map(|[high, low]| high << 4 | low).collect())
 }
 
 #[cfg(test)]

@@ -309,20 +309,12 @@ pub(super) fn resources(path: &Path<'_>, container: &Tree, faults: &mut Faults) 
     let requests = meta::map(container, "resources.requests");
     amounts(&path.field("requests"), requests, faults);
     for (name, request) in requests.into_iter().flatten() {
-        let limit = limits.and_then(|limits| limits.get(name)).and_then(amount);
-        let (Some(request), Some(limit)) = (amount(request), limit) else { continue };
+        let limit = limits.and_then(|limits| limits.get(name)).and_then(Quantity::from_tree);
+        let (Some(request), Some(limit)) = (Quantity::from_tree(request), limit) else { continue };
         if request > limit {
             let words = format!("must be less than or equal to {name} limit of {limit}");
             faults.push(Fault::invalid(path.field("requests"), request.to_canonical(), words));
         }
-    }
-}
-
-pub(in crate::kinds) fn amount(value: &Tree) -> Option<Quantity> {
-    match value {
-        Tree::String(text) => Quantity::parse(text).ok(),
-        Tree::Number(number) => Quantity::parse(&number.to_string()).ok(),
-        _ => None,
     }
 }
 
@@ -338,7 +330,7 @@ pub(in crate::kinds) fn amounts(path: &Path<'_>, map: Option<&serde_json::Map<St
             faults.push(Fault::invalid(path, name.as_str(), "must be a standard resource type or fully qualified"));
             faults.push(Fault::invalid(path, name.as_str(), "must be a standard resource for containers"));
         }
-        match amount(value) {
+        match Quantity::from_tree(value) {
             Some(quantity) if quantity.is_negative() => {
                 let words = "must be greater than or equal to 0";
                 faults.push(Fault::invalid(path, quantity.to_canonical(), words));

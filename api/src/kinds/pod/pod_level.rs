@@ -1,6 +1,6 @@
 //! Pod-level resources, which the containers share.
 
-use super::container::{self, amount};
+use super::container;
 use super::requests;
 use crate::field::{Fault, Faults, Path};
 use crate::quantity::Quantity;
@@ -31,7 +31,7 @@ pub(super) fn default(spec: &mut Tree) {
 
 /// What the containers request together, if one of them does.
 fn requested(spec: &Tree, name: &str) -> Option<Quantity> {
-    let of = |container: &Tree| amount(meta::map(container, "resources.requests")?.get(name)?);
+    let of = |container: &Tree| Quantity::from_tree(meta::map(container, "resources.requests")?.get(name)?);
     let inits = meta::list(spec, "initContainers").iter();
     let inits = inits.map(|container| (Some(meta::text(container, "restartPolicy")), of(container)));
     requests::effective(inits, meta::list(spec, "containers").iter().map(of))
@@ -54,7 +54,7 @@ pub(super) fn validate(at: &Path<'_>, spec: &Tree, faults: &mut Faults) {
         }
     }
     for name in NAMES {
-        let of = |tree, map| amount(meta::map(tree, map)?.get(name)?);
+        let of = |tree, map| Quantity::from_tree(meta::map(tree, map)?.get(name)?);
         let requests = path.field("requests");
         if let (Some(asked), Some(sum)) = (of(spec, "resources.requests"), requested(spec, name))
             && sum > asked

@@ -1,7 +1,8 @@
 //! Warnings about Pod settings that are valid but probably unintended.
 
-use super::{annotations, container};
+use super::annotations;
 use crate::field::{Path, quote};
+use crate::quantity::Quantity;
 use crate::{Tree, meta};
 
 /// What to tell whoever writes a pod or a template, `tree`; its parts lie at these paths.
@@ -22,7 +23,7 @@ fn fractions(path: &Path<'_>, container: &Tree, words: &mut Vec<String>) {
     for map in ["resources.limits", "resources.requests"] {
         let path = path.field(map);
         for name in ["memory", "ephemeral-storage"] {
-            let amount = meta::map(container, map).and_then(|map| container::amount(map.get(name)?));
+            let amount = meta::map(container, map).and_then(|map| Quantity::from_tree(map.get(name)?));
             if let Some(amount) = amount.filter(|amount| !amount.is_whole()) {
                 let (path, amount) = (path.key(name), quote(&amount.to_canonical()));
                 words.push(format!("{path}: fractional byte value {amount} is invalid, must be an integer"));

@@ -6,37 +6,13 @@ mod text;
 
 use crate::ast::{Entry, Expr, HEIGHT_MAX, Item, Kind, Literal, Select, SelectMode};
 use crate::issue::{Issue, Issues};
+use dhow_api::kinds::CEL_RESERVED;
 use lex::{PositionedToken, Token};
 
 /// Longer texts are refused, in characters.
 const TEXT_MAX: usize = 100_000;
 /// Brackets within brackets beyond these are refused: each costs stack.
 const NESTING_MAX: u16 = 100;
-
-/// Words that are no names.
-pub(crate) const RESERVED: [&str; 21] = [
-    "as",
-    "break",
-    "const",
-    "continue",
-    "else",
-    "false",
-    "for",
-    "function",
-    "if",
-    "import",
-    "in",
-    "let",
-    "loop",
-    "package",
-    "namespace",
-    "null",
-    "return",
-    "true",
-    "var",
-    "void",
-    "while",
-];
 
 /// What an expression may begin with.
 const BEGINNINGS: &str = "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, \
@@ -277,7 +253,7 @@ impl Parser {
     }
 
     fn name(&mut self, at: u32, name: &str) -> Parsed {
-        if RESERVED.contains(&name) {
+        if CEL_RESERVED.contains(&name) {
             return Err(Issue { at: Some(at), message: format!("reserved identifier: {name}") });
         }
         self.advance();

@@ -72,7 +72,7 @@ impl PartialEq for ObjectType {
 
 /// Field names that are words of the language may be written with underscores around them.
 pub(crate) fn is_reserved(name: &str) -> bool {
-    name == "in" || crate::parse::RESERVED.contains(&name)
+    name == "in" || dhow_api::kinds::CEL_RESERVED.contains(&name)
 }
 
 impl ObjectType {

@@ -7,6 +7,7 @@ use crate::{Error, failed, no_overload};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use dhow_api::quantity::Quantity;
 use dhow_api::validate;
+use dhow_api::validate::without_trailing_dash;
 use semver::Version;
 use std::cmp::Ordering;
 
@@ -159,13 +160,17 @@ static FORMATS: [Format; 13] = [
     Format { name: "dns1123Subdomain", pattern_size: 60, faults: validate::dns1123_subdomain },
     Format { name: "dns1035Label", pattern_size: 30, faults: dns1035_label },
     Format { name: "qualifiedName", pattern_size: 60, faults: validate::qualified_name },
-    Format { name: "dns1123LabelPrefix", pattern_size: 30, faults: |text| validate::dns1123_label(&whole_name(text)) },
+    Format {
+        name: "dns1123LabelPrefix",
+        pattern_size: 30,
+        faults: |text| validate::dns1123_label(&without_trailing_dash(text)),
+    },
     Format {
         name: "dns1123SubdomainPrefix",
         pattern_size: 60,
-        faults: |text| validate::dns1123_subdomain(&whole_name(text)),
+        faults: |text| validate::dns1123_subdomain(&without_trailing_dash(text)),
     },
-    Format { name: "dns1035LabelPrefix", pattern_size: 30, faults: |text| dns1035_label(&whole_name(text)) },
+    Format { name: "dns1035LabelPrefix", pattern_size: 30, faults: |text| dns1035_label(&without_trailing_dash(text)) },
     Format { name: "labelValue", pattern_size: 40, faults: validate::label_value },
     Format {
         name: "uri",
@@ -192,14 +197,6 @@ static FORMATS: [Format; 13] = [
 
 fn fault(fits: bool, otherwise: &str) -> Vec<String> {
     if fits { Vec::new() } else { vec![otherwise.to_owned()] }
-}
-
-/// The beginning of a name may end with a dash, since more follows.
-fn whole_name(prefix: &str) -> String {
-    match prefix.strip_suffix('-') {
-        Some(rest) if !rest.is_empty() => format!("{rest}a"),
-        _ => prefix.to_owned(),
-    }
 }
 
 fn dns1035_label(text: &str) -> Vec<String> {

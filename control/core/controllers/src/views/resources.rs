@@ -99,18 +99,10 @@ impl Amounts for Resources {
     }
 }
 
-fn quantity(amount: &Tree) -> Option<Quantity> {
-    match amount {
-        Tree::String(text) => Quantity::parse(text).ok(),
-        Tree::Number(number) => Quantity::parse(&number.to_string()).ok(),
-        _ => None,
-    }
-}
-
 pub(super) fn whole(amount: &Tree) -> i64 {
-    quantity(amount).map_or(0, |q| i64::try_from(q.value()).unwrap_or(i64::MAX))
+    Quantity::from_tree(amount).map_or(0, |q| i64::try_from(q.value()).unwrap_or(i64::MAX))
 }
 
 fn milli(amount: &Tree) -> i64 {
-    quantity(amount).map_or(0, |q| i64::try_from(q.milli()).unwrap_or(i64::MAX))
+    Quantity::from_tree(amount).map_or(0, |q| i64::try_from(q.milli()).unwrap_or(i64::MAX))
 }

@@ -53,10 +53,10 @@ pub(crate) async fn check(
 
 /// One message, uncompressed.
 fn question(service: &str) -> Bytes {
-    let mut message = BytesMut::new();
+    let mut message = Vec::new();
     if !service.is_empty() {
         message.put_u8(0x0a);
-        put_length(&mut message, service.len());
+        dhow_types::put_varint(&mut message, service.len() as u64);
         message.put_slice(service.as_bytes());
     }
     let mut framed = BytesMut::with_capacity(message.len() + 5);
@@ -64,14 +64,6 @@ fn question(service: &str) -> Bytes {
     framed.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));
     framed.put_slice(&message);
     framed.freeze()
-}
-
-fn put_length(out: &mut BytesMut, mut length: usize) {
-    while length >= 0x80 {
-        out.put_u8((length & 0x7f) as u8 | 0x80);
-        length >>= 7;
-    }
-    out.put_u8(length as u8);
 }
 
 /// The status in an answer; `None` if there is none that can be read. One that is not named is 0.

@@ -9,6 +9,7 @@ use crate::write::{Context, ServiceRanges, claims};
 use dhow_api::Tree;
 use dhow_api::field::{Fault, Faults};
 use dhow_api::kinds::Kind;
+use dhow_api::kinds::{needs_health_port, needs_node_ports};
 use dhow_api::meta;
 use dhow_api::status::ApiError;
 use dhow_net_types::{Proto, TrafficPolicy};
@@ -67,7 +68,7 @@ fn check_unallocated(ranges: &ServiceRanges, tree: &Tree, old: Option<&Tree>, fa
     let had: BTreeSet<i64> = old.into_iter().flat_map(|old| meta::list(old, "spec.ports")).map(node_port).collect();
     let range = i64::from(ranges.node_port_min)..=i64::from(ranges.node_port_max);
     for (at, number) in meta::list(tree, "spec.ports").iter().map(node_port).enumerate() {
-        if number != 0 && !range.contains(&number) && !had.contains(&number) && !wants_node_ports(tree) {
+        if number != 0 && !range.contains(&number) && !had.contains(&number) && !needs_node_ports(tree) {
             faults.push(out_of_range(ranges, format!("spec.ports[{at}].nodePort"), number));
         }
     }
@@ -114,12 +115,12 @@ fn settle_families(ctx: &Context<'_>, tree: &mut Tree, old: Option<&Tree>, fault
 
 /// Whether anything has to be given out or checked: not when addresses and ports are those of before.
 fn needs_look(tree: &Tree, old: Option<&Tree>) -> bool {
-    let Some(old) = old else { return wants_address(tree) || wants_node_ports(tree) };
+    let Some(old) = old else { return wants_address(tree) || needs_node_ports(tree) };
     let ports = |tree: &Tree| meta::list(tree, "spec.ports").iter().map(node_port).collect::<Vec<_>>();
     let ips = |tree: &Tree| texts(tree, "spec.clusterIPs").map(str::to_owned).collect::<Vec<_>>();
     (wants_address(tree) && (ips(tree).len() < texts(tree, "spec.ipFamilies").count() || ips(tree) != ips(old)))
-        || (wants_node_ports(tree) && (ports(tree).contains(&0) || ports(tree) != ports(old)))
-        || (wants_health_port(tree) && (health_port(tree) == 0 || health_port(tree) != health_port(old)))
+        || (needs_node_ports(tree) && (ports(tree).contains(&0) || ports(tree) != ports(old)))
+        || (needs_health_port(tree) && (health_port(tree) == 0 || health_port(tree) != health_port(old)))
 }
 
 /// What of a Service no other may have, as names of claims.
@@ -128,11 +129,11 @@ fn needs(tree: &Tree) -> BTreeSet<String> {
     if wants_address(tree) {
         needs.extend(addresses(tree).map(address_claim));
     }
-    if wants_node_ports(tree) {
+    if needs_node_ports(tree) {
         let ports = meta::list(tree, "spec.ports").iter().filter(|port| node_port(port) != 0);
         needs.extend(ports.map(|port| port_claim(protocol(port), node_port(port))));
     }
-    if wants_health_port(tree) && health_port(tree) != 0 {
+    if needs_health_port(tree) && health_port(tree) != 0 {
         needs.insert(port_claim(HEALTH_PROTOCOL, health_port(tree)));
     }
     needs
@@ -167,21 +168,8 @@ fn wants_address(tree: &Tree) -> bool {
     service_type(tree) != "ExternalName" && !is_headless(tree)
 }
 
-/// Whether load balancers are to ask each node if it has endpoints.
-fn wants_health_port(tree: &Tree) -> bool {
-    service_type(tree) == "LoadBalancer" && meta::text(tree, "spec.externalTrafficPolicy") == "Local"
-}
-
 fn health_port(tree: &Tree) -> i64 {
     meta::int(tree, HEALTH_PORT).unwrap_or(0)
-}
-
-fn wants_node_ports(tree: &Tree) -> bool {
-    match service_type(tree) {
-        "NodePort" => true,
-        "LoadBalancer" => meta::at(tree, "spec.allocateLoadBalancerNodePorts") != Some(&Tree::Bool(false)),
-        _ => false,
-    }
 }
 
 fn node_port(port: &Tree) -> i64 {
@@ -282,7 +270,7 @@ fn allocate_node_ports(
     rng: &mut Rng,
     faults: &mut Faults,
 ) {
-    let (wants_ports, wants_health, health) = (wants_node_ports(tree), wants_health_port(tree), health_port(tree));
+    let (wants_ports, wants_health, health) = (needs_node_ports(tree), needs_health_port(tree), health_port(tree));
     if !wants_ports && !wants_health {
         return;
     }
