@@ -15,6 +15,7 @@ use crate::openapi::{Documents, v2};
 #[derive(Clone)]
 pub struct Kinds(Arc<Set>);
 
+#[derive(Default)]
 struct Set {
     /// Those of the binary, in discovery's order.
     built_in: Arc<[Kind]>,
@@ -51,14 +52,7 @@ impl Kinds {
     }
 
     pub(super) fn of(built_in: Vec<Kind>) -> Kinds {
-        Kinds(Arc::new(Set {
-            built_in: built_in.into(),
-            built_in_parts: Arc::default(),
-            custom: BTreeMap::new(),
-            lists: OnceLock::new(),
-            documents: OnceLock::new(),
-            earlier: Arc::default(),
-        }))
+        Kinds(Arc::new(Set { built_in: built_in.into(), ..Set::default() }))
     }
 
     /// The same set with other definitions.

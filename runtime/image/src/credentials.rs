@@ -83,17 +83,13 @@ struct Document {
     auths: BTreeMap<String, Auth>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Auth {
-    #[serde(default)]
     auth: String,
-    #[serde(default)]
     username: String,
-    #[serde(default)]
     password: String,
-    #[serde(default)]
     identitytoken: String,
-    #[serde(default)]
     registrytoken: String,
 }
 

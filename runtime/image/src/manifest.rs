@@ -77,10 +77,9 @@ pub(crate) struct IndexEntry {
 }
 
 #[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 pub(crate) struct Platform {
-    #[serde(default)]
     pub(crate) architecture: String,
-    #[serde(default)]
     pub(crate) os: String,
 }
 
@@ -178,11 +177,10 @@ impl Index {
 
 /// What an image of files says about how it is started.
 #[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 pub(crate) struct ImageConfig {
-    #[serde(default)]
     config: Option<Start>,
     /// Absent in images that only tools for WebAssembly have made.
-    #[serde(default)]
     rootfs: RootFs,
 }
 

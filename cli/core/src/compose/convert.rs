@@ -28,7 +28,7 @@ pub struct Selection<'a> {
 }
 
 /// The objects of a project.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Plan {
     /// All objects except [`Service::objects`]: Services, claims, Secrets, ConfigMaps and NetworkPolicies.
     pub objects: Vec<Tree>,
@@ -149,15 +149,10 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
     let (defined, enabled) = (&defined[..], &enabled[..]);
     let context = Context { project, read, selection, root: root.clone(), defined, enabled, used: RefCell::default() };
     let mut plan = Plan {
-        objects: Vec::new(),
-        spare_policies: Vec::new(),
-        services: Vec::new(),
         selected: services.iter().map(|service| service.name.to_owned()).collect(),
         defined: root.get("services").entries().iter().map(|(name, _)| (*name).to_owned()).collect(),
-        required: Vec::new(),
-        shared: BTreeSet::new(),
         host_ports: network::all_host_ports(&context),
-        warnings: Vec::new(),
+        ..Plan::default()
     };
     let (external, inside): (Vec<_>, Vec<_>) = services.iter().partition(|it| it.node.get(EXTERNAL_KEY).is_set());
     let mut hosts = Vec::new();

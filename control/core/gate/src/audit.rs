@@ -84,14 +84,11 @@ struct Rule {
     omit_managed_fields: Option<bool>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 struct GroupResources {
-    #[serde(default)]
     group: String,
-    #[serde(default)]
     resources: Vec<String>,
-    #[serde(default)]
     resource_names: Vec<String>,
 }
 
