@@ -72,16 +72,24 @@ pub fn list<'a>(tree: &'a Tree, path: &str) -> &'a [Tree] {
     at(tree, path).and_then(Tree::as_array).unwrap_or(&NO_ITEMS)
 }
 
+/// The strings of the list at a path.
+pub fn strings<'a>(tree: &'a Tree, path: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    list(tree, path).iter().filter_map(Tree::as_str)
+}
+
 /// Returns the first condition of this type in the object's status.
 pub fn condition<'a>(tree: &'a Tree, kind: &str) -> Option<&'a Tree> {
     list(tree, "status.conditions").iter().find(|condition| condition["type"] == kind)
 }
 
+/// Checks that the object has a condition of this type with the status `True`.
+pub fn has_condition(tree: &Tree, kind: &str) -> bool {
+    list(tree, "status.conditions").iter().any(|condition| condition["type"] == kind && condition["status"] == "True")
+}
+
 /// Checks that a Pod or Node has the condition `Ready` with the status `True`.
 pub fn is_ready(tree: &Tree) -> bool {
-    list(tree, "status.conditions")
-        .iter()
-        .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+    has_condition(tree, "Ready")
 }
 
 /// The map at a path.
@@ -108,6 +116,19 @@ pub fn set_default(tree: &mut Tree, path: &str, value: impl Into<Tree>) {
     if at(tree, path).is_none_or(|value| value.as_str() == Some("")) {
         set(tree, path, value);
     }
+}
+
+/// Puts a value at a path, or removes what is there if there is no value.
+pub fn set_or_remove(tree: &mut Tree, path: &str, value: Option<impl Into<Tree>>) {
+    match value {
+        Some(value) => set(tree, path, value),
+        None => drop(remove(tree, path)),
+    }
+}
+
+/// Gives `tree` the value that `source` has at a path, or none if `source` has none.
+pub fn copy(tree: &mut Tree, source: &Tree, path: &str) {
+    set_or_remove(tree, path, at(source, path).cloned());
 }
 
 /// Takes the value at a path out, keeping the order of what stays.

@@ -188,7 +188,7 @@ pub fn unnamed(names: &BTreeSet<&str>, pod: &Tree) -> Vec<String> {
 
 /// Whether a quota counts an object: each of its scopes has to mean the object.
 pub fn counts(quota: &Tree, resource: &str, tree: &Tree) -> bool {
-    let scopes = meta::list(quota, "spec.scopes").iter().filter_map(Tree::as_str);
+    let scopes = meta::strings(quota, "spec.scopes");
     let terms = meta::list(quota, "spec.scopeSelector.matchExpressions").iter();
     let terms =
         terms.map(|term| (meta::text(term, "scopeName"), meta::text(term, "operator"), meta::list(term, "values")));

@@ -84,8 +84,7 @@ impl LabelSelector {
             requirements.push(Requirement { key: key.to_owned(), op: Op::In(vec![value.to_owned()]) });
         }
         for expression in meta::list(tree, "matchExpressions") {
-            let values =
-                || meta::list(expression, "values").iter().filter_map(Tree::as_str).map(str::to_owned).collect();
+            let values = || meta::strings(expression, "values").map(str::to_owned).collect();
             let op = match meta::text(expression, "operator") {
                 "In" => Op::In(values()),
                 "NotIn" => Op::NotIn(values()),

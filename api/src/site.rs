@@ -76,7 +76,7 @@ impl Profile {
             let ms = dhow_types::duration_ms(meta::text(site, path))?;
             Some(ms.clamp(valid_s.start() * 1000, valid_s.end() * 1000))
         };
-        let shared = meta::list(site, "spec.sharedServices").iter().filter_map(Tree::as_str);
+        let shared = meta::strings(site, "spec.sharedServices");
         Self {
             replace_pods_after_ms: match meta::at(site, "spec.replacePodsAfter") {
                 None => default.replace_pods_after_ms,

@@ -209,7 +209,7 @@ pub(super) fn validate_match(path: &Path<'_>, tree: &Tree, faults: &mut Faults) 
         for (i, rule) in meta::list(tree, field).iter().enumerate() {
             let (path, mut seen) = (path.index(i), BTreeSet::new());
             let names = path.field("resourceNames");
-            for (i, name) in meta::list(rule, "resourceNames").iter().filter_map(Tree::as_str).enumerate() {
+            for (i, name) in meta::strings(rule, "resourceNames").enumerate() {
                 let path = names.index(i);
                 validate::push_all(&path, name, common::path_segment(name), faults);
                 if !seen.insert(name) {
@@ -226,7 +226,7 @@ pub(super) fn validate_operations(path: &Path<'_>, tree: &Tree, at: &str, faults
     let path = path.field("resourceRules");
     let path = path.field("operations");
     for rule in meta::list(tree, &format!("{at}.resourceRules")) {
-        for operation in meta::list(rule, "operations").iter().filter_map(Tree::as_str) {
+        for operation in meta::strings(rule, "operations") {
             validate::one_of(&path, operation, &MUTATED, faults);
         }
     }

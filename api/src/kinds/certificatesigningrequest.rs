@@ -111,10 +111,7 @@ fn keep_all_but_conditions(new: &mut Tree, old: &Tree) {
     common::restore(new, old, "spec");
     let conditions = meta::at(new, "status.conditions").cloned();
     common::restore(new, old, "status");
-    match conditions {
-        Some(conditions) => meta::set(new, "status.conditions", conditions),
-        None => drop(meta::remove(new, "status.conditions")),
-    }
+    meta::set_or_remove(new, "status.conditions", conditions);
 }
 
 fn validate_spec(tree: &Tree, faults: &mut Faults) {

@@ -82,10 +82,7 @@ pub(in crate::kinds) fn status_only(new: &mut Tree, old: &Tree) {
     }
     for field in ["generation", "ownerReferences"] {
         let path = format!("metadata.{field}");
-        match meta::at(old, &path) {
-            Some(value) => meta::set(new, &path, value.clone()),
-            None => drop(meta::remove(new, &path)),
-        }
+        meta::copy(new, old, &path);
     }
 }
 
@@ -95,10 +92,7 @@ fn kept_by_status(field: &str) -> bool {
 
 /// Makes a top-level field as it was.
 pub(in crate::kinds) fn restore(new: &mut Tree, old: &Tree, field: &str) {
-    match old.get(field) {
-        Some(value) => meta::set(new, field, value.clone()),
-        None => drop(meta::remove(new, field)),
-    }
+    meta::set_or_remove(new, field, old.get(field).cloned());
 }
 
 // -------------------------------------------------------------------------------------------------------------- checks

@@ -111,7 +111,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
         };
         faults.push(Fault::invalid(path.field("expirationSeconds"), seconds, words));
     }
-    for mode in meta::list(tree, "spec.volumeLifecycleModes").iter().filter_map(Tree::as_str) {
+    for mode in meta::strings(tree, "spec.volumeLifecycleModes") {
         validate::one_of(&path.field("volumeLifecycleModes"), mode, &["Persistent", "Ephemeral"], faults);
     }
     let seconds = meta::int(tree, "spec.nodeAllocatableUpdatePeriodSeconds");

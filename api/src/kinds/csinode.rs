@@ -77,7 +77,7 @@ fn driver(path: &Path<'_>, driver: &Tree, faults: &mut Faults) {
     }
     validate::not_negative(&path.field("allocatable.count"), meta::int(driver, "allocatable.count"), faults);
     let mut keys = BTreeSet::new();
-    for key in meta::list(driver, "topologyKeys").iter().filter_map(Tree::as_str) {
+    for key in meta::strings(driver, "topologyKeys") {
         if !keys.insert(key) {
             faults.push(Fault::duplicate(path, key));
         }

@@ -706,10 +706,7 @@ const fn of_all() -> Rules {
             let (status, entries) = (new.get("status").cloned(), meta::at(new, "metadata.managedFields").cloned());
             *new = old.clone();
             for (path, value) in [("status", status), ("metadata.managedFields", entries)] {
-                match value {
-                    Some(value) => meta::set(new, path, value),
-                    None => drop(meta::remove(new, path)),
-                }
+                meta::set_or_remove(new, path, value);
             }
         },
         ..plain()

@@ -96,11 +96,6 @@ fn set_condition(tree: &mut Tree, now: &str, (ty, status, reason): (&str, bool, 
     meta::set(tree, "status.conditions", conditions);
 }
 
-fn is_true(tree: &Tree, ty: &str) -> bool {
-    let mut conditions = meta::list(tree, "status.conditions").iter();
-    conditions.any(|condition| meta::text(condition, "type") == ty && meta::text(condition, "status") == "True")
-}
-
 /// Says how far the deletion of a definition's objects is.
 pub fn set_terminating(definition: &mut Tree, is_under_way: bool, reason: &str, message: &str, now: Time) {
     set_condition(definition, &now.to_rfc3339(), ("Terminating", is_under_way, reason), message);
@@ -164,7 +159,7 @@ pub fn accept_names(definition: &mut Tree, kinds: &Kinds, now: Time) {
     let (reason, message) = refusal.unwrap_or(("NoConflicts", "no conflicts found".to_owned()));
     set_condition(definition, &now, ("NamesAccepted", is_accepted, reason), &message);
     // Once it is served, it stays so with the names that it has.
-    if !is_true(definition, "Established") {
+    if !meta::has_condition(definition, "Established") {
         let (reason, message) = match is_accepted {
             true => ("InitialNamesAccepted", "the initial names have been accepted"),
             false => ("NotAccepted", "not all names are accepted"),

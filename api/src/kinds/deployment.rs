@@ -25,10 +25,7 @@ pub(super) static DEPLOYMENT: Kind = Kind::BuiltIn(&Rules {
     prepare_update,
     prepare_status: |new, old| {
         common::status_only(new, old);
-        match meta::at(old, "metadata.labels") {
-            Some(labels) => meta::set(new, "metadata.labels", labels.clone()),
-            None => drop(meta::remove(new, "metadata.labels")),
-        }
+        meta::copy(new, old, "metadata.labels");
     },
     validate: validate_spec,
     warnings: workload::scaled_warnings,

@@ -110,7 +110,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
     for (i, tls) in meta::list(tree, "spec.tls").iter().enumerate() {
         let path = at.index(i);
         let hosts = path.field("hosts");
-        for (j, name) in meta::list(tls, "hosts").iter().filter_map(Tree::as_str).enumerate() {
+        for (j, name) in meta::strings(tls, "hosts").enumerate() {
             dns_name(&hosts.index(j), name, faults);
         }
         let secret = meta::text(tls, "secretName");

@@ -436,9 +436,7 @@ fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
         faults.push(Fault::invalid(path.field("completions"), value, words));
     }
     let mut before = old.clone();
-    let is_suspended = |condition: &Tree| condition["type"] == "Suspended" && condition["status"] == "True";
-    let is_idle = meta::list(old, "status.conditions").iter().any(is_suspended)
-        && meta::int(old, "status.active").unwrap_or(0) == 0;
+    let is_idle = meta::has_condition(old, "Suspended") && meta::int(old, "status.active").unwrap_or(0) == 0;
     if meta::truth(old, "spec.suspend") && (is_idle || meta::at(old, "status.startTime").is_none()) {
         take_over_scheduling(&mut before, new);
         take_over_resources(&mut before, new);
@@ -456,10 +454,7 @@ fn take_over_resources(before: &mut Tree, new: &Tree) {
     for list in ["spec.template.spec.containers", "spec.template.spec.initContainers"] {
         let containers = meta::at_mut(before, list).and_then(Tree::as_array_mut).into_iter().flatten();
         for (container, changed) in containers.zip(meta::list(new, list)) {
-            match changed.get("resources") {
-                Some(resources) => meta::set(container, "resources", resources.clone()),
-                None => drop(meta::remove(container, "resources")),
-            }
+            meta::set_or_remove(container, "resources", changed.get("resources").cloned());
         }
     }
 }
@@ -476,10 +471,7 @@ fn take_over_scheduling(before: &mut Tree, new: &Tree) {
     ];
     for field in MAY_CHANGE {
         let path = format!("spec.template.{field}");
-        match meta::at(new, &path) {
-            Some(value) => meta::set(before, &path, value.clone()),
-            None => drop(meta::remove(before, &path)),
-        }
+        meta::copy(before, new, &path);
     }
     let affinity = "spec.template.spec.affinity";
     if meta::at(new, affinity).is_none() && meta::map(before, affinity).is_some_and(serde_json::Map::is_empty) {
@@ -487,13 +479,8 @@ fn take_over_scheduling(before: &mut Tree, new: &Tree) {
     }
 }
 
-fn has_condition(tree: &Tree, ty: &str) -> bool {
-    let mut conditions = meta::list(tree, "status.conditions").iter();
-    conditions.any(|condition| meta::text(condition, "type") == ty && meta::text(condition, "status") == "True")
-}
-
 fn status(tree: &Tree) -> &'static str {
-    let first_of = |types: &[&'static str]| types.iter().copied().find(|ty| has_condition(tree, ty));
+    let first_of = |types: &[&'static str]| types.iter().copied().find(|ty| meta::has_condition(tree, ty));
     match first_of(&["Complete", "Failed"]) {
         Some(ended) => ended,
         None if meta::is_deleting(tree) => "Terminating",

@@ -44,7 +44,7 @@ pub(super) static NAMESPACE: Kind = Kind::BuiltIn(&Rules {
     },
     validate: |tree, faults| {
         let path = Path::root("spec.finalizers");
-        for finalizer in meta::list(tree, "spec.finalizers").iter().filter_map(Tree::as_str) {
+        for finalizer in meta::strings(tree, "spec.finalizers") {
             validate::push_all(&path, finalizer, validate::qualified_name(finalizer), faults);
         }
     },

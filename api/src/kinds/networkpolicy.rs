@@ -129,7 +129,7 @@ fn ip_block(path: &Path<'_>, block: &Tree, faults: &mut Faults) {
     }
     let Some(range) = common::cidr(&path.field("cidr"), text, faults) else { return };
     let path = path.field("except");
-    for (i, text) in meta::list(block, "except").iter().filter_map(Tree::as_str).enumerate() {
+    for (i, text) in meta::strings(block, "except").enumerate() {
         let path = path.index(i);
         let Some(except) = common::cidr(&path, text, faults) else { continue };
         if !range.contains(&except) || except.prefix_len() == range.prefix_len() {

@@ -130,10 +130,7 @@ fn prepare_status(new: &mut Tree, old: &Tree) {
     common::status_only(new, old);
     let (now, before) = (meta::annotation(new, KEYVALUE), meta::annotation(old, KEYVALUE));
     if now != before {
-        match meta::at(old, "metadata.annotations") {
-            Some(annotations) => meta::set(new, "metadata.annotations", annotations.clone()),
-            None => drop(meta::remove(new, "metadata.annotations")),
-        }
+        meta::copy(new, old, "metadata.annotations");
     }
     if let Some(qos) = meta::at(old, "status.qosClass") {
         meta::set(new, "status.qosClass", qos.clone());

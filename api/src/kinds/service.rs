@@ -194,7 +194,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
     if ty != "ExternalName" {
         addresses::check(&path, spec, faults);
     }
-    for (i, ip) in meta::list(spec, "externalIPs").iter().filter_map(Tree::as_str).enumerate() {
+    for (i, ip) in meta::strings(spec, "externalIPs").enumerate() {
         validate::push_all(&path.field("externalIPs").index(i), ip, validate::ip(ip), faults);
     }
     let outside = ty == "NodePort" || ty == "LoadBalancer";
@@ -301,7 +301,7 @@ fn shown_ip(tree: &Tree) -> &str {
 }
 
 fn shown_external(tree: &Tree) -> String {
-    let given: Vec<&str> = meta::list(tree, "spec.externalIPs").iter().filter_map(Tree::as_str).collect();
+    let given: Vec<&str> = meta::strings(tree, "spec.externalIPs").collect();
     let given = given.join(",");
     match service_type(tree) {
         "ClusterIP" | "NodePort" if given.is_empty() => "<none>".to_owned(),

@@ -33,7 +33,7 @@ pub(super) static SERVICE_CIDR: Kind = Kind::BuiltIn(&Rules {
     },
     columns: &[Column::name(), Column::new("CIDRs", "The CIDRs, at most one per IP family."), Column::age()],
     cells: |tree, now| {
-        let ranges: Vec<&str> = meta::list(tree, CIDRS).iter().filter_map(Tree::as_str).collect();
+        let ranges: Vec<&str> = meta::strings(tree, CIDRS).collect();
         vec![meta::name(tree).into(), ranges.join(",").into(), crate::table::age(tree, now)]
     },
     ..plain()

@@ -80,7 +80,7 @@ impl Reader {
     }
 
     fn names(&mut self, schema: &Tree, key: &str) -> Box<[Arc<str>]> {
-        meta::list(schema, key).iter().filter_map(Tree::as_str).map(|name| self.name(name)).collect()
+        meta::strings(schema, key).map(|name| self.name(name)).collect()
     }
 
     fn nodes(&mut self, schema: &Tree, key: &str) -> Vec<Shared> {

@@ -58,7 +58,7 @@ pub(super) fn check(tree: &Tree, faults: &mut Faults) {
 
 pub(super) fn check_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     let mut fixed = vec!["spec.group", "spec.names.plural"];
-    if super::is_true(old, "Established") {
+    if meta::has_condition(old, "Established") {
         fixed.extend(["spec.scope", "spec.names.kind"]);
     }
     for path in fixed {

@@ -75,8 +75,5 @@ pub(super) fn prepare(new: &mut Tree, old: &Tree) {
     let version = meta::resource_version(new).to_owned();
     *new = old.clone();
     meta::set_resource_version(new, &version);
-    match containers {
-        Some(containers) => meta::set(new, FIELD, containers),
-        None => drop(meta::remove(new, FIELD)),
-    }
+    meta::set_or_remove(new, FIELD, containers);
 }

@@ -94,7 +94,7 @@ fn pod_term(path: &Path<'_>, term: &Tree, faults: &mut Faults) {
     for field in ["labelSelector", "namespaceSelector"] {
         selector::validate(&path.field(field), &term[field], faults);
     }
-    for name in meta::list(term, "namespaces").iter().filter_map(Tree::as_str) {
+    for name in meta::strings(term, "namespaces") {
         validate::push_all(&path.field("namespace"), name, validate::dns1123_label(name), faults);
     }
     label_keys(path, term, &["matchLabelKeys", "mismatchLabelKeys"], faults);

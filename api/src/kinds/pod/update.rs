@@ -105,39 +105,29 @@ fn masked(new: &Tree, old: &Tree) -> Tree {
     for list in ["spec.containers", "spec.initContainers"] {
         let images: Vec<Option<Tree>> = meta::list(old, list).iter().map(|entry| entry.get("image").cloned()).collect();
         for (container, image) in common::entries(&mut tree, list).zip(images) {
-            match image {
-                Some(image) => meta::set(container, "image", image),
-                None => drop(meta::remove(container, "image")),
-            }
+            meta::set_or_remove(container, "image", image);
         }
     }
     for field in ["activeDeadlineSeconds", "tolerations"] {
-        put_back(&mut tree, old, &format!("spec.{field}"));
+        meta::copy(&mut tree, old, &format!("spec.{field}"));
     }
     let grace = "spec.terminationGracePeriodSeconds";
     if meta::int(old, grace).is_some_and(|old| old < 0) && meta::int(new, grace) == Some(1) {
-        put_back(&mut tree, old, grace);
+        meta::copy(&mut tree, old, grace);
     }
     // Gates may be taken away, one after the other.
     let gates = "spec.schedulingGates";
     if meta::list(new, gates).iter().all(|gate| meta::list(old, gates).contains(gate)) {
-        put_back(&mut tree, old, gates);
+        meta::copy(&mut tree, old, gates);
     }
     if is_gated(old) {
-        put_back(&mut tree, old, "spec.nodeSelector");
-        put_back(&mut tree, old, "spec.affinity.nodeAffinity");
+        meta::copy(&mut tree, old, "spec.nodeSelector");
+        meta::copy(&mut tree, old, "spec.affinity.nodeAffinity");
         if meta::map(&tree, "spec.affinity").is_some_and(|map| map.is_empty()) {
-            put_back(&mut tree, old, "spec.affinity");
+            meta::copy(&mut tree, old, "spec.affinity");
         }
     }
     meta::remove(&mut tree, "spec").unwrap_or(Tree::Null)
-}
-
-fn put_back(tree: &mut Tree, old: &Tree, path: &str) {
-    match meta::at(old, path) {
-        Some(value) => meta::set(tree, path, value.clone()),
-        None => drop(meta::remove(tree, path)),
-    }
 }
 
 fn changed_fields(new: &Tree, old: &Tree) -> Vec<String> {

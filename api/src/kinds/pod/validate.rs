@@ -131,7 +131,7 @@ fn host_aliases(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
         let ip = meta::text(alias, "ip");
         validate::push_all(&path.field("ip"), ip, validate::ip(ip), faults);
         let hostnames = path.field("hostnames");
-        for (j, hostname) in meta::list(alias, "hostnames").iter().filter_map(Tree::as_str).enumerate() {
+        for (j, hostname) in meta::strings(alias, "hostnames").enumerate() {
             validate::push_all(&hostnames.index(j), hostname, validate::dns1123_subdomain(hostname), faults);
         }
     }

@@ -20,7 +20,7 @@ fn family(ip: IpAddr) -> &'static str {
 }
 
 fn texts<'a>(tree: &'a Tree, path: &str) -> Vec<&'a str> {
-    meta::list(tree, path).iter().filter_map(Tree::as_str).collect()
+    meta::strings(tree, path).collect()
 }
 
 fn is_headless(tree: &Tree) -> bool {

@@ -245,10 +245,6 @@ pub(crate) fn without_finalizer(object: &Object, finalizer: &str) -> Tree {
     let mut tree = object.tree();
     let mut kept = meta::list(&tree, "metadata.finalizers").to_vec();
     kept.retain(|entry| entry != finalizer);
-    if kept.is_empty() {
-        meta::remove(&mut tree, "metadata.finalizers");
-    } else {
-        meta::set(&mut tree, "metadata.finalizers", kept);
-    }
+    meta::set_or_remove(&mut tree, "metadata.finalizers", (!kept.is_empty()).then_some(kept));
     tree
 }

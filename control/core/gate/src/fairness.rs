@@ -111,7 +111,7 @@ impl Names {
 }
 
 fn texts(tree: &Tree, field: &str) -> Vec<String> {
-    meta::list(tree, field).iter().filter_map(Tree::as_str).map(str::to_owned).collect()
+    meta::strings(tree, field).map(str::to_owned).collect()
 }
 
 /// Where a request belongs.

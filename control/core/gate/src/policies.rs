@@ -107,7 +107,7 @@ impl Policy {
 
 impl Binding {
     fn read(tree: &Tree) -> Binding {
-        let actions = meta::list(tree, "spec.validationActions").iter().filter_map(Tree::as_str);
+        let actions = meta::strings(tree, "spec.validationActions");
         Binding {
             name: meta::name(tree).to_owned(),
             matches: meta::at(tree, "spec.matchResources").map(Matches::read),

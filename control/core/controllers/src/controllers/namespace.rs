@@ -70,11 +70,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         }
         let kept: Vec<Tree> = finalizers.iter().filter(|finalizer| *finalizer != FINALIZER).cloned().collect();
         let mut tree = tree;
-        if kept.is_empty() {
-            meta::remove(&mut tree, "spec.finalizers");
-        } else {
-            meta::set(&mut tree, "spec.finalizers", kept);
-        }
+        meta::set_or_remove(&mut tree, "spec.finalizers", (!kept.is_empty()).then_some(kept));
         plan.write(Write::Finalize { tree });
         return plan;
     }

@@ -48,10 +48,7 @@ impl Scheduler {
             return;
         }
         let mut tree = pod.object.tree();
-        match node {
-            Some(node) => meta::set(&mut tree, "status.nominatedNodeName", node),
-            None => drop(meta::remove(&mut tree, "status.nominatedNodeName")),
-        }
+        meta::set_or_remove(&mut tree, "status.nominatedNodeName", node);
         let condition = json!({"type": "PodScheduled", "status": "False", "lastProbeTime": null,
             "lastTransitionTime": self.now.to_rfc3339(), "reason": "Unschedulable", "message": why,
             "observedGeneration": meta::generation(&tree)});

@@ -108,7 +108,7 @@ pub(super) fn neighbours(object: &Object, affinity: Option<&Tree>, spread: &[Tre
 }
 
 fn pod_term(object: &Object, term: &Tree) -> PodTerm {
-    let names = meta::list(term, "namespaces").iter().filter_map(Tree::as_str).map(str::to_owned);
+    let names = meta::strings(term, "namespaces").map(str::to_owned);
     let mut namespaces: Vec<String> = names.collect();
     let namespace_selector = meta::at(term, "namespaceSelector").map(selector);
     if namespaces.is_empty() && namespace_selector.is_none() {
@@ -146,7 +146,7 @@ fn own_selector(object: &Object, rule: &Tree) -> LabelSelector {
     let Some(given) = meta::at(rule, "labelSelector") else { return LabelSelector::nothing() };
     let mut expressions = meta::list(given, "matchExpressions").to_vec();
     for (field, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
-        for key in meta::list(rule, field).iter().filter_map(Tree::as_str) {
+        for key in meta::strings(rule, field) {
             if let Some(value) = object.index.label(key) {
                 expressions.push(json!({"key": key, "operator": operator, "values": [value]}));
             }

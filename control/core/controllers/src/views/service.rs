@@ -81,7 +81,7 @@ impl Service {
                 target,
             }
         };
-        let texts = |path| meta::list(&tree, path).iter().filter_map(Tree::as_str);
+        let texts = |path| meta::strings(&tree, path);
         // Older releases stored other families than those of the addresses.
         let ips = texts("spec.clusterIPs").filter(|ip| *ip != "None");
         let mut families: Vec<_> = ips.map(|ip| FAMILIES[usize::from(ip.contains(':'))]).collect();

@@ -292,7 +292,7 @@ fn texts(tree: &Tree, path: &str) -> BTreeMap<String, String> {
 
 fn storage(tree: &Tree, amounts: &str) -> Storage {
     let bytes = Quantity::parse(meta::text(tree, &format!("{amounts}.storage"))).map_or(0, |bytes| bytes.value());
-    let modes = meta::list(tree, "spec.accessModes").iter().filter_map(Tree::as_str).map(str::to_owned).collect();
+    let modes = meta::strings(tree, "spec.accessModes").map(str::to_owned).collect();
     let class = meta::annotation(tree, OLD_CLASS).unwrap_or_else(|| meta::text(tree, "spec.storageClassName"));
     Storage {
         class: class.to_owned(),

@@ -108,7 +108,7 @@ pub(crate) fn check_node_subject(node: &str, request: &SigningRequest) -> Option
 
 /// What the key of a request may be used for, or why its signer refuses it.
 pub fn uses(tree: &Tree, request: &SigningRequest) -> Result<Vec<KeyUse>, String> {
-    let usages: Vec<&str> = meta::list(tree, "spec.usages").iter().filter_map(Tree::as_str).collect();
+    let usages: Vec<&str> = meta::strings(tree, "spec.usages").collect();
     match meta::text(tree, "spec.signerName") {
         CLIENT => client_usages(&usages)?,
         NODE_CLIENT => {

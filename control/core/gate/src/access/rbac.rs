@@ -32,7 +32,7 @@ fn is_expired(user: &User) -> bool {
 /// [`allows`] for a path, counting only the URLs of rules that start with `root`.
 pub(super) fn allows_below(user: &User, info: &RequestInfo, root: &str, view: &dyn View) -> bool {
     let narrowed = |rule: &Tree| {
-        let urls = meta::list(rule, "nonResourceURLs").iter().filter_map(Tree::as_str);
+        let urls = meta::strings(rule, "nonResourceURLs");
         let urls: Tree = urls.filter(|url| url.starts_with(root)).collect();
         Tree::from_iter([("verbs", rule["verbs"].clone()), ("nonResourceURLs", urls)])
     };
@@ -94,12 +94,12 @@ fn covers(rule: &Tree, info: &RequestInfo) -> bool {
 }
 
 fn has_url(rule: &Tree, path: &str) -> bool {
-    let mut urls = meta::list(rule, "nonResourceURLs").iter().filter_map(Tree::as_str);
+    let mut urls = meta::strings(rule, "nonResourceURLs");
     urls.any(|url| url == path || url.strip_suffix('*').is_some_and(|begin| path.starts_with(begin)))
 }
 
 fn has_resource(rule: &Tree, (resource, sub): (&str, &str)) -> bool {
-    meta::list(rule, "resources").iter().filter_map(Tree::as_str).any(|one| match one.split_once('/') {
+    meta::strings(rule, "resources").any(|one| match one.split_once('/') {
         _ if one == "*" => true,
         Some((of, named)) => named == sub && !sub.is_empty() && (of == "*" || of == resource),
         None => one == resource && sub.is_empty(),

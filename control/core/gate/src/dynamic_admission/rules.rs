@@ -57,9 +57,7 @@ fn has(list: &[String], wanted: &str) -> bool {
 
 impl Rule {
     pub(crate) fn read(tree: &Tree) -> Rule {
-        let texts = |field| -> Vec<String> {
-            meta::list(tree, field).iter().filter_map(Tree::as_str).map(str::to_owned).collect()
-        };
+        let texts = |field| -> Vec<String> { meta::strings(tree, field).map(str::to_owned).collect() };
         let resources = texts("resources").into_iter().map(|entry| match entry.split_once('/') {
             Some((resource, below)) => (resource.to_owned(), below.to_owned()),
             None => (entry, String::new()),

@@ -30,7 +30,7 @@ impl Matches {
         let rules = |field| -> Vec<Named> {
             let read = |tree: &Tree| Named {
                 rule: Rule::read(tree),
-                names: meta::list(tree, "resourceNames").iter().filter_map(Tree::as_str).map(str::to_owned).collect(),
+                names: meta::strings(tree, "resourceNames").map(str::to_owned).collect(),
             };
             meta::list(tree, field).iter().map(read).collect()
         };

@@ -56,7 +56,7 @@ pub(super) fn answer(tree: &Tree, version: &str, uid: &str, webhook_type: Webhoo
         allowed,
         status: response.get("status").cloned().unwrap_or_default(),
         patch: patch(response, is_strict, webhook_type)?,
-        warnings: meta::list(response, "warnings").iter().filter_map(Tree::as_str).map(str::to_owned).collect(),
+        warnings: meta::strings(response, "warnings").map(str::to_owned).collect(),
         annotations: meta::texts(response, "auditAnnotations").map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
     })
 }

@@ -45,10 +45,11 @@ pub(super) fn check(
         return check_status(ctx, kind, object, old, new);
     }
     let (old, resource) = (old.map(|(_, tree)| tree), kind.resource());
-    match old.and_then(|old| meta::at(old, "metadata.managedFields")) {
-        Some(managers) => meta::set(new, "metadata.managedFields", managers.clone()),
-        None => drop(meta::remove(new, "metadata.managedFields")),
-    }
+    meta::set_or_remove(
+        new,
+        "metadata.managedFields",
+        old.and_then(|old| meta::at(old, "metadata.managedFields")).cloned(),
+    );
     let shape: &[Field] = match (resource.as_str(), old) {
         ("nodes", _) => &fields::NODE,
         ("leases.coordination.k8s.io", _) => &fields::LEASE,

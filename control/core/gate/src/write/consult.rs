@@ -185,10 +185,7 @@ const STATUS_FIELDS: [&str; 2] = ["metadata", "status"];
 fn with_status(stored: &Tree, new: &Tree) -> Tree {
     let mut whole = stored.clone();
     for field in STATUS_FIELDS {
-        match new.get(field) {
-            Some(value) => meta::set(&mut whole, field, value.clone()),
-            None => drop(meta::remove(&mut whole, field)),
-        }
+        meta::set_or_remove(&mut whole, field, new.get(field).cloned());
     }
     whole
 }
@@ -223,10 +220,7 @@ fn take_over(draft: &mut Draft, mut object: Tree) {
     }
     let own = ["uid", "creationTimestamp", "resourceVersion", "generation", "deletionTimestamp"];
     for field in own.map(|field| format!("metadata.{field}")) {
-        match meta::at(new, &field) {
-            Some(value) => meta::set(&mut object, &field, value.clone()),
-            None => drop(meta::remove(&mut object, &field)),
-        }
+        meta::copy(&mut object, new, &field);
     }
     if old.is_none() && meta::name(&object).is_empty() {
         meta::set_name(&mut object, meta::name(new));

@@ -30,10 +30,7 @@ pub(super) fn track(ctx: &Context<'_>, served: &Kind, old: Option<&Tree>, new: &
     }
     let (old, mut tracked) = (old.map(|old| super::shown(served, old)), super::shown(served, new));
     owners::track(served, old.as_ref(), &mut tracked, by, ctx.conversions);
-    match meta::remove(&mut tracked, MANAGED_FIELDS) {
-        Some(entries) => meta::set(new, MANAGED_FIELDS, entries),
-        None => drop(meta::remove(new, MANAGED_FIELDS)),
-    }
+    meta::set_or_remove(new, MANAGED_FIELDS, meta::remove(&mut tracked, MANAGED_FIELDS));
 }
 
 /// Renames the entries of earlier releases. Only for an object that is stored anyway: a no-op write must stay one.

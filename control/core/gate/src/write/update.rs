@@ -260,7 +260,7 @@ pub(super) fn fill(ctx: &Context<'_>, served: &Kind, old: Old, mut new: Tree, pa
     for field in ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"] {
         inherit(&mut new, &old.tree, &format!("metadata.{field}"));
     }
-    inherit_always(&mut new, &old.tree, "metadata.generation");
+    meta::copy(&mut new, &old.tree, "metadata.generation");
     by_node::check(ctx, kind, Some((&old.object, &old.tree)), &mut new, part)?;
     match part {
         Part::Main => {
@@ -309,7 +309,7 @@ pub(super) fn plan(
             }
             admission::node_key::pin(&attributes, &mut new);
             match ctx.by {
-                By::Cluster => inherit_always(&mut new, old_tree, "metadata.managedFields"),
+                By::Cluster => meta::copy(&mut new, old_tree, "metadata.managedFields"),
                 _ => track(ctx, served, Some(old_tree), &mut new, "status"),
             }
             let warnings = rules::check_status(kind, &new, old_tree)?;
@@ -341,10 +341,7 @@ pub(super) fn plan(
         Part::Finalize => {
             let finalizers = meta::at(&new, "spec.finalizers").cloned();
             new = old_tree.clone();
-            match finalizers {
-                Some(finalizers) => meta::set(&mut new, "spec.finalizers", finalizers),
-                None => drop(meta::remove(&mut new, "spec.finalizers")),
-            }
+            meta::set_or_remove(&mut new, "spec.finalizers", finalizers);
         }
     }
     consult::validate(ctx, served, Some(old), &new, part)?;
@@ -413,14 +410,7 @@ fn store(
 /// Takes an old value over where the new object has none.
 fn inherit(new: &mut Tree, old: &Tree, path: &str) {
     if meta::at(new, path).is_none() {
-        inherit_always(new, old, path);
-    }
-}
-
-fn inherit_always(new: &mut Tree, old: &Tree, path: &str) {
-    match meta::at(old, path) {
-        Some(value) => meta::set(new, path, value.clone()),
-        None => drop(meta::remove(new, path)),
+        meta::copy(new, old, path);
     }
 }
 
@@ -434,7 +424,7 @@ pub(super) fn store_changed(
     code: u16,
 ) -> Result<Plan, ApiError> {
     let old_tree = tree_of(kind, old);
-    inherit_always(&mut new, &old_tree, "metadata.generation");
+    meta::copy(&mut new, &old_tree, "metadata.generation");
     track(ctx, kind, Some(&old_tree), &mut new, Subresource::Scale.name());
     kind.prepare_update(&mut new, &old_tree);
     let warnings = rules::check_update(kind, &new, &old_tree)?;

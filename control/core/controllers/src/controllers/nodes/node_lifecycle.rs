@@ -102,11 +102,7 @@ fn retainted(node: &Node, now: Time) -> Option<Tree> {
 
 /// A node with exactly these taints.
 pub(super) fn with_taints(mut tree: Tree, taints: Vec<Tree>) -> Tree {
-    if taints.is_empty() {
-        meta::remove(&mut tree, "spec.taints");
-    } else {
-        meta::set(&mut tree, "spec.taints", taints);
-    }
+    meta::set_or_remove(&mut tree, "spec.taints", (!taints.is_empty()).then_some(taints));
     tree
 }
 

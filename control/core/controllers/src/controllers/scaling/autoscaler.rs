@@ -347,10 +347,7 @@ impl Round<'_> {
         if let Some(desired) = desired {
             meta::set(&mut self.tree, "status.desiredReplicas", desired);
         }
-        match metrics.filter(|metrics| !metrics.is_empty()) {
-            Some(metrics) => meta::set(&mut self.tree, "status.currentMetrics", metrics),
-            None => drop(meta::remove(&mut self.tree, "status.currentMetrics")),
-        }
+        meta::set_or_remove(&mut self.tree, "status.currentMetrics", metrics.filter(|metrics| !metrics.is_empty()));
     }
 }
 

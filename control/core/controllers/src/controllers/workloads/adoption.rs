@@ -92,10 +92,6 @@ pub(crate) fn released(object: &Object, owner_uid: &str) -> Tree {
     let mut tree = object.tree();
     let mut owners = meta::list(&tree, "metadata.ownerReferences").to_vec();
     owners.retain(|entry| meta::text(entry, "uid") != owner_uid);
-    if owners.is_empty() {
-        meta::remove(&mut tree, "metadata.ownerReferences");
-    } else {
-        meta::set(&mut tree, "metadata.ownerReferences", owners);
-    }
+    meta::set_or_remove(&mut tree, "metadata.ownerReferences", (!owners.is_empty()).then_some(owners));
     tree
 }

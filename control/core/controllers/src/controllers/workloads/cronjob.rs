@@ -110,11 +110,7 @@ fn update_status(ctx: &Ctx<'_>, cron: &CronJob, jobs: &[&Arc<Job>], tree: &mut T
         }
     }
     let is_changed = active != listed || scheduled != cron.last_schedule || succeeded != stored_success;
-    if active.is_empty() {
-        meta::remove(tree, "status.active");
-    } else {
-        meta::set(tree, "status.active", active);
-    }
+    meta::set_or_remove(tree, "status.active", (!active.is_empty()).then_some(active));
     for (path, time) in [("status.lastScheduleTime", scheduled), ("status.lastSuccessfulTime", succeeded)] {
         if let Some(time) = time {
             meta::set(tree, path, time.to_rfc3339());

@@ -233,11 +233,7 @@ fn with_status(mut tree: Tree, counts: Counts, failure: Option<Failure>) -> Tree
         ("status.availableReplicas", counts.available),
         ("status.observedGeneration", counts.observed),
     ] {
-        if number == 0 {
-            meta::remove(&mut tree, field);
-        } else {
-            meta::set(&mut tree, field, number);
-        }
+        meta::set_or_remove(&mut tree, field, (number != 0).then_some(number));
     }
     if let Some(terminating) = counts.terminating {
         meta::set(&mut tree, "status.terminatingReplicas", terminating);

@@ -194,10 +194,7 @@ fn with_status(
         ("status.deploymentName", deployment.map(meta::name)),
         ("status.serviceName", service.map(meta::name)),
     ] {
-        match name {
-            Some(name) => meta::set(&mut tree, path, name),
-            None => drop(meta::remove(&mut tree, path)),
-        }
+        meta::set_or_remove(&mut tree, path, name);
     }
     let mut put = |kind: &str, [status, reason, message]: [&str; 3]| {
         let same = condition(app, kind).filter(|old| meta::text(old, "status") == status);

@@ -76,9 +76,9 @@ impl Search<'_> {
     }
 
     fn urls(&mut self, rule: &Tree, held: &[&Tree]) -> Result<(), Stop> {
-        for url in texts(rule, "nonResourceURLs") {
+        for url in meta::strings(rule, "nonResourceURLs") {
             let held = self.narrow(held, "nonResourceURLs", url, has_url)?;
-            for verb in texts(rule, "verbs") {
+            for verb in meta::strings(rule, "verbs") {
                 if self.narrow(&held, "verbs", verb, |rule, verb| has(rule, "verbs", verb))?.is_empty() {
                     let (method, target) = (verb.to_owned(), Target::Path(url.to_owned()));
                     let line = format!("{{NonResourceURLs:[{:?}], Verbs:[{:?}]}}", shown(url), shown(verb));
@@ -90,14 +90,14 @@ impl Search<'_> {
     }
 
     fn resources(&mut self, rule: &Tree, held: &[&Tree]) -> Result<(), Stop> {
-        let names: Vec<&str> = texts(rule, "resourceNames").collect();
+        let names: Vec<&str> = meta::strings(rule, "resourceNames").collect();
         let names = if names.is_empty() { vec![""] } else { names };
-        for group in texts(rule, "apiGroups") {
+        for group in meta::strings(rule, "apiGroups") {
             let held = self.narrow(held, "apiGroups", group, |rule, group| has(rule, "apiGroups", group))?;
-            for resource in texts(rule, "resources") {
+            for resource in meta::strings(rule, "resources") {
                 let parts = resource.split_once('/').unwrap_or((resource, ""));
                 let held = self.narrow(&held, "resources", resource, |rule, _| has_resource(rule, parts))?;
-                for verb in texts(rule, "verbs") {
+                for verb in meta::strings(rule, "verbs") {
                     let held = self.narrow(&held, "verbs", verb, |rule, verb| has(rule, "verbs", verb))?;
                     for name in &names {
                         if self.narrow(&held, "resourceNames", name, has_name)?.is_empty() {
@@ -144,11 +144,7 @@ impl Search<'_> {
 
 /// The cost of searching one field of a rule.
 fn steps_of(rule: &Tree, field: &str) -> usize {
-    FIELD_STEPS + texts(rule, field).map(|entry| 1 + entry.len() / STEP_BYTES).sum::<usize>()
-}
-
-fn texts<'a>(rule: &'a Tree, field: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    meta::list(rule, field).iter().filter_map(Tree::as_str)
+    FIELD_STEPS + meta::strings(rule, field).map(|entry| 1 + entry.len() / STEP_BYTES).sum::<usize>()
 }
 
 fn describe(parts: [&str; 4]) -> String {

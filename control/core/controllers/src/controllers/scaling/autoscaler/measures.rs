@@ -192,7 +192,7 @@ fn selector_words(selector: Option<&Tree>) -> String {
         meta::texts(selector, "matchLabels").map(|(key, value)| format!("{key}: {value},")).collect();
     labels.cold_sort();
     let expression = |expression: &Tree| {
-        let values: Vec<&str> = meta::list(expression, "values").iter().filter_map(Tree::as_str).collect();
+        let values: Vec<&str> = meta::strings(expression, "values").collect();
         let (key, operator) = (meta::text(expression, "key"), meta::text(expression, "operator"));
         format!("LabelSelectorRequirement{{Key:{key},Operator:{operator},Values:[{}],}},", values.join(" "))
     };

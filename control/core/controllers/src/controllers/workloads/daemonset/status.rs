@@ -43,11 +43,7 @@ impl Round<'_> {
             ("status.numberAvailable", available),
             ("status.numberUnavailable", self.desired - available),
         ] {
-            if number == 0 {
-                meta::remove(&mut tree, field);
-            } else {
-                meta::set(&mut tree, field, number);
-            }
+            meta::set_or_remove(&mut tree, field, (number != 0).then_some(number));
         }
         self.set_wave_conditions(&mut tree);
         if tree == old {

@@ -226,8 +226,5 @@ fn write_counts(tree: &mut Tree, counts: &Counts) {
             meta::set(tree, field, number);
         }
     }
-    match counts.terminating {
-        Some(terminating) => meta::set(tree, "status.terminatingReplicas", terminating),
-        None => drop(meta::remove(tree, "status.terminatingReplicas")),
-    }
+    meta::set_or_remove(tree, "status.terminatingReplicas", counts.terminating);
 }

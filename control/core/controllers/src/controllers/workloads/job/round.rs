@@ -43,9 +43,7 @@ pub(super) struct Round<'a> {
 impl<'a> Round<'a> {
     pub(super) fn new(ctx: &'a Ctx<'a>, job: &'a Job, pods: Vec<&'a Arc<Pod>>) -> Self {
         let tree = job.object.tree();
-        let uids = |path: &str| -> BTreeSet<String> {
-            meta::list(&tree, path).iter().filter_map(Tree::as_str).map(str::to_owned).collect()
-        };
+        let uids = |path: &str| -> BTreeSet<String> { meta::strings(&tree, path).map(str::to_owned).collect() };
         let uncounted_successes = uids("status.uncountedTerminatedPods.succeeded");
         let uncounted_failures = uids("status.uncountedTerminatedPods.failed");
         let told = Indexes::parse(meta::text(&tree, "status.completedIndexes"), job.completions.unwrap_or(0));

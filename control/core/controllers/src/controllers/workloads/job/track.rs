@@ -161,11 +161,7 @@ fn write_counts(round: &mut Round<'_>, ledger: &Ledger<'_>, (successes, failures
 fn write_pods(round: &mut Round<'_>) {
     let ready = length(round.active.iter().filter(|pod| pod.ready()).count());
     let (active, tree) = (length(round.active.len()), &mut round.tree);
-    if active == 0 {
-        meta::remove(tree, "status.active");
-    } else {
-        meta::set(tree, "status.active", active);
-    }
+    meta::set_or_remove(tree, "status.active", (active != 0).then_some(active));
     meta::set(tree, "status.ready", ready);
     meta::set(tree, "status.terminating", round.terminating);
     if round.job.started.is_none() && !round.job.suspended {

@@ -99,11 +99,7 @@ pub(super) fn own(round: &Round<'_>, pod: &Pod, plan: &mut Plan) {
         let mut owners: Vec<Tree> = old.iter().filter(foreign).cloned().collect();
         owners.extend(owner.filter(|_| !is_foreign).map(|owner| controller_ref(owner)));
         let mut tree = claim.tree();
-        if owners.is_empty() {
-            meta::remove(&mut tree, "metadata.ownerReferences");
-        } else {
-            meta::set(&mut tree, "metadata.ownerReferences", owners);
-        }
+        meta::set_or_remove(&mut tree, "metadata.ownerReferences", (!owners.is_empty()).then_some(owners));
         let refused =
             Note::warning(&set.object, "FailedUpdate", format!("updating the owner of claim {}: ", meta::name(&tree)));
         plan.writes.push(Planned { write: Write::Update { tree }, done: None, refused: Some(refused) });

@@ -28,11 +28,7 @@ impl Round<'_> {
             ("status.currentReplicas", current),
             ("status.updatedReplicas", updated),
         ] {
-            if number == 0 {
-                meta::remove(&mut tree, field);
-            } else {
-                meta::set(&mut tree, field, number);
-            }
+            meta::set_or_remove(&mut tree, field, (number != 0).then_some(number));
         }
         meta::set(&mut tree, "status.replicas", replicas);
         meta::set(&mut tree, "status.availableReplicas", available);

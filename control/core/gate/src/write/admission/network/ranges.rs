@@ -92,7 +92,7 @@ impl ServiceRanges {
             return Some(AddressRange(self.first));
         }
         let tree = view.get(&Key::new(SERVICE_CIDRS, "", DEFAULT_SERVICE_CIDR))?.tree();
-        let ranges = meta::list(&tree, "spec.cidrs").iter().filter_map(Tree::as_str);
+        let ranges = meta::strings(&tree, "spec.cidrs");
         ranges.filter_map(second_range).map(AddressRange).next()
     }
 

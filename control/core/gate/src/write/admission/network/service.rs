@@ -87,7 +87,7 @@ fn out_of_range(ranges: &ServiceRanges, path: String, number: i64) -> Fault {
 /// about them keeps what it has got, whatever the cluster has got since.
 fn settle_families(ctx: &Context<'_>, tree: &mut Tree, old: Option<&Tree>, faults: &mut Faults) {
     let policy = meta::text(tree, "spec.ipFamilyPolicy");
-    let families: Vec<&str> = texts(tree, "spec.ipFamilies").collect();
+    let families: Vec<&str> = meta::strings(tree, "spec.ipFamilies").collect();
     let is_plain = policy == "SingleStack" && families == ["IPv4"];
     // Whose endpoints somebody else writes.
     let is_open = is_headless(tree) && meta::map(tree, "spec.selector").is_none_or(|selector| selector.is_empty());
@@ -117,8 +117,8 @@ fn settle_families(ctx: &Context<'_>, tree: &mut Tree, old: Option<&Tree>, fault
 fn needs_look(tree: &Tree, old: Option<&Tree>) -> bool {
     let Some(old) = old else { return wants_address(tree) || needs_node_ports(tree) };
     let ports = |tree: &Tree| meta::list(tree, "spec.ports").iter().map(node_port).collect::<Vec<_>>();
-    let ips = |tree: &Tree| texts(tree, "spec.clusterIPs").map(str::to_owned).collect::<Vec<_>>();
-    (wants_address(tree) && (ips(tree).len() < texts(tree, "spec.ipFamilies").count() || ips(tree) != ips(old)))
+    let ips = |tree: &Tree| meta::strings(tree, "spec.clusterIPs").map(str::to_owned).collect::<Vec<_>>();
+    (wants_address(tree) && (ips(tree).len() < meta::strings(tree, "spec.ipFamilies").count() || ips(tree) != ips(old)))
         || (needs_node_ports(tree) && (ports(tree).contains(&0) || ports(tree) != ports(old)))
         || (needs_health_port(tree) && (health_port(tree) == 0 || health_port(tree) != health_port(old)))
 }
@@ -147,13 +147,9 @@ fn port_claim(protocol: &str, number: i64) -> String {
     format!("node-port-{}-{number}", protocol.to_ascii_lowercase())
 }
 
-fn texts<'a>(tree: &'a Tree, path: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    meta::list(tree, path).iter().filter_map(Tree::as_str)
-}
-
 /// The addresses that a Service has.
 fn addresses(tree: &Tree) -> impl Iterator<Item = IpAddr> {
-    texts(tree, "spec.clusterIPs").chain([meta::text(tree, "spec.clusterIP")]).filter_map(|ip| ip.parse().ok())
+    meta::strings(tree, "spec.clusterIPs").chain([meta::text(tree, "spec.clusterIP")]).filter_map(|ip| ip.parse().ok())
 }
 
 fn service_type(tree: &Tree) -> &str {
@@ -198,13 +194,13 @@ fn allocate_addresses(
         let name = (meta::namespace(tree), meta::name(tree));
         (ip == api && name != ("default", "kubernetes")) || (ip == dns && name.0 != "kube-system")
     };
-    let mut ips: Vec<String> = texts(tree, "spec.clusterIPs").map(str::to_owned).collect();
-    for (at, family) in texts(tree, "spec.ipFamilies").enumerate() {
+    let mut ips: Vec<String> = meta::strings(tree, "spec.clusterIPs").map(str::to_owned).collect();
+    for (at, family) in meta::strings(tree, "spec.ipFamilies").enumerate() {
         let ranges = ctx.services.allocatable(family, ctx.view);
         if ranges.is_empty() {
             continue;
         }
-        let had = |asked: &str| old.is_some_and(|old| texts(old, "spec.clusterIPs").any(|had| had == asked));
+        let had = |asked: &str| old.is_some_and(|old| meta::strings(old, "spec.clusterIPs").any(|had| had == asked));
         let given = match ips.get(at).filter(|ip| !ip.is_empty()) {
             // Its range may be terminating.
             Some(asked) if had(asked) => Ok(asked.clone()),

@@ -162,7 +162,7 @@ fn added_capabilities(pod: &Pod<'_>) -> Found {
 }
 
 fn forbidden_capabilities(pod: &Pod<'_>, is_bad: impl Fn(&str) -> bool) -> Option<String> {
-    let adds = |container: &Tree| meta::list(container, ADDED).iter().filter_map(Tree::as_str).any(&is_bad);
+    let adds = |container: &Tree| meta::strings(container, ADDED).any(&is_bad);
     let setters = pod.bad(adds)?;
     Some(format!("{setters} must not include {} in {ADDED}", quoted(&texts(pod, ADDED, &is_bad))))
 }
