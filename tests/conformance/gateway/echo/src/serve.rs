@@ -1,7 +1,8 @@
 //! Listening sockets, TLS, HTTP/1.1 and HTTP/2.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsRawFd, FromRawFd};
 use std::sync::Arc;
 
 use base64ct::{Base64, Encoding};
@@ -17,8 +18,8 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::io::{AsyncRead, AsyncWrite, Interest};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use crate::variable;
@@ -77,11 +78,18 @@ pub async fn listen<F>(port: u16, tls: Option<TlsAcceptor>, handle: fn(Stream, L
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let listener = TcpListener::bind(SocketAddr::from(([0; 4], port))).await?;
+    // Tokio's listener calls `fcntl` on each connection, which fails with the C library of Rust 1.95.
+    let listener: &TcpListener = Box::leak(Box::new(TcpListener::bind(SocketAddr::from(([0; 4], port)))?));
+    listener.set_nonblocking(true)?;
+    // SAFETY: the listener is never dropped, so only this stream, which reports its readiness, can close the socket.
+    let readiness = TcpStream::from_std(unsafe { std::net::TcpStream::from_raw_fd(listener.as_raw_fd()) })?;
     println!("listening on port {port}");
     tokio::spawn(async move {
         loop {
-            let Ok((stream, peer)) = listener.accept().await else { continue };
+            let Ok((stream, peer)) = readiness.async_io(Interest::READABLE, || listener.accept()).await else {
+                continue;
+            };
+            let Ok(stream) = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream)) else { continue };
             let tls = tls.clone();
             tokio::spawn(async move {
                 let Some(tls) = tls else { return handle(Box::new(stream), Link { peer, port, tls: None }).await };
