@@ -1,12 +1,12 @@
 //! TLS configuration for third-party servers: webhooks and API servers behind a Service.
 
-use crate::tls::{client_as, provider};
-use crate::{Identity, PkiError, certificate_info};
+use crate::tls::{AcceptAny, client_as, provider};
+use crate::{Identity, PkiError, certificate_info, verify_handshake_signatures};
 use dhow_types::Time;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub fn foreign_client_config(
     };
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?.dangerous();
     let builder = match trust {
-        Trust::Anybody => builder.with_custom_certificate_verifier(crate::tls::accept_any()),
+        Trust::Anybody => builder.with_custom_certificate_verifier(Arc::new(AcceptAny)),
         _ => {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(trusted.iter().cloned());
@@ -79,27 +79,7 @@ impl ServerCertVerifier for Pinned {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.authorities.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.authorities.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.authorities.supported_verify_schemes()
-    }
+    verify_handshake_signatures!();
 }
 
 #[cfg(test)]

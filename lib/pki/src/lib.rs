@@ -12,6 +12,7 @@ mod ca;
 mod code;
 mod description;
 mod foreign;
+mod handshake;
 mod jwk;
 mod jwt;
 mod key_id;
@@ -29,6 +30,7 @@ pub use ca::{
 pub use code::{CodeStatement, verify_code};
 pub use description::description_of;
 pub use foreign::{Trust, foreign_client_config};
+pub use handshake::PROVIDER;
 pub use jwk::{KeySet, TOKEN_ALGORITHMS, unverified_claims};
 pub use jwt::{PublicKey, TokenKey};
 pub use key_id::{KEY_ANNOTATION, KeyId, NO_KEY};

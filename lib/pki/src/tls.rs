@@ -1,16 +1,14 @@
 //! Builds rustls configurations from PEM.
 
-use crate::{Identity, PkiError, certificate_info};
+use crate::{Identity, PkiError, Trust, certificate_info, foreign_client_config, verify_handshake_signatures};
 use parking_lot::RwLock;
 use rustls::client::WantsClientCert;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::CryptoProvider;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::{
-    ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig, SignatureScheme,
-};
+use rustls::{ClientConfig, ConfigBuilder, DistinguishedName, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::sync::Arc;
@@ -122,27 +120,7 @@ impl ClientCertVerifier for TolerantOfAge {
         }
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.strict.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.strict.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.strict.supported_verify_schemes()
-    }
+    verify_handshake_signatures!();
 }
 
 /// Settings for a client that trusts `ca_pem` alone and shows `identity` if it has one.
@@ -174,17 +152,11 @@ pub(crate) fn client_as(
 /// and no secret may be sent. The caller fetches the CA and compares it with its token by
 /// [`JoinToken::accepts`](crate::token::JoinToken::accepts).
 pub fn pinned_client_config(alpn: &[&str]) -> Result<ClientConfig, PkiError> {
-    let mut config = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()?
-        .dangerous()
-        .with_custom_certificate_verifier(accept_any())
-        .with_no_client_auth();
-    config.alpn_protocols = protocols(alpn);
-    Ok(config)
+    foreign_client_config(Trust::Anybody, None, alpn)
 }
 
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    crate::PROVIDER.clone()
 }
 
 fn protocols(alpn: &[&str]) -> Vec<Vec<u8>> {
@@ -208,14 +180,9 @@ fn chain_and_key(identity: &Identity) -> Result<(Vec<CertificateDer<'static>>, P
     Ok((chain, key))
 }
 
-/// Whoever the server is.
-pub(crate) fn accept_any() -> Arc<dyn ServerCertVerifier> {
-    Arc::new(AcceptAny(provider()))
-}
-
 /// Accepts every server certificate, but checks that the server holds its key.
 #[derive(Debug)]
-struct AcceptAny(Arc<CryptoProvider>);
+pub(crate) struct AcceptAny;
 
 impl ServerCertVerifier for AcceptAny {
     fn verify_server_cert(
@@ -229,27 +196,7 @@ impl ServerCertVerifier for AcceptAny {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+    verify_handshake_signatures!();
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! CA certificates from ConfigMaps and Secrets.
 
-use crate::tls::keys::PROVIDER;
+use dhow_pki::PROVIDER;
 use dhow_routes::Source;
 use rustls::RootCertStore;
 use rustls::server::WebPkiClientVerifier;
@@ -63,41 +63,3 @@ pub(crate) fn find(all: &BTreeMap<Source, Arc<Authorities>>, sources: &[Source])
 pub(crate) fn merged(all: &[Arc<Authorities>]) -> RootCertStore {
     all.iter().flat_map(|one| one.roots.roots.iter().cloned()).collect()
 }
-
-/// Implements the methods that rustls' two verifier traits share, which check the signatures of the handshake.
-macro_rules! verify_handshake_signatures {
-    () => {
-        fn verify_tls12_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signed: &rustls::DigitallySignedStruct,
-        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-            rustls::crypto::verify_tls12_signature(
-                message,
-                certificate,
-                signed,
-                &PROVIDER.signature_verification_algorithms,
-            )
-        }
-
-        fn verify_tls13_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signed: &rustls::DigitallySignedStruct,
-        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-            rustls::crypto::verify_tls13_signature(
-                message,
-                certificate,
-                signed,
-                &PROVIDER.signature_verification_algorithms,
-            )
-        }
-
-        fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-            PROVIDER.signature_verification_algorithms.supported_schemes()
-        }
-    };
-}
-pub(crate) use verify_handshake_signatures;

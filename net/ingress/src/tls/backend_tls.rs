@@ -1,8 +1,9 @@
 //! TLS to endpoints: the verification of their certificates, and the certificate that the proxy presents.
 
 use crate::proxy::Routes;
-use crate::tls::authorities::{self, Authorities, verify_handshake_signatures};
-use crate::tls::keys::{Key, PROVIDER};
+use crate::tls::authorities::{self, Authorities};
+use crate::tls::keys::Key;
+use dhow_pki::{PROVIDER, verify_handshake_signatures};
 use dhow_routes::{AltName, Host, ObjectName, ServerCheck};
 use dhow_switch::Stream;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};

@@ -2,8 +2,9 @@
 
 use crate::downstream::client::{Client, ClientOrigin};
 use crate::proxy::Routes;
-use crate::tls::authorities::{self, Authorities, verify_handshake_signatures};
-use crate::tls::keys::{Key, PROVIDER};
+use crate::tls::authorities::{self, Authorities};
+use crate::tls::keys::Key;
+use dhow_pki::{PROVIDER, verify_handshake_signatures};
 use dhow_routes::{ClientCheck, ClientMode};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};

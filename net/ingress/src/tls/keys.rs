@@ -1,18 +1,15 @@
 //! TLS certificates and keys, selected by server name.
 
 use crate::proxy::Routes;
+use dhow_pki::PROVIDER;
 use dhow_routes::ObjectName;
 use rustls::client::verify_server_name;
-use rustls::crypto::CryptoProvider;
 use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use std::fmt;
-use std::sync::{Arc, LazyLock};
-
-pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+use std::sync::Arc;
 
 /// A key with its certificates.
 #[derive(Clone)]
