@@ -3,6 +3,8 @@
 //! The knowledge about each language is data in `cli/applications`. Nothing is built or run.
 
 mod files;
+mod mounts;
+mod paths;
 mod rules;
 mod sources;
 #[cfg(test)]
@@ -181,16 +183,8 @@ impl<'a> Application<'a> {
         let ports = self.hits(&rules.port).into_iter();
         let port = ports.filter_map(|hit| Some((hit.value.parse().ok().filter(|port| *port != 0)?, hit.place))).next();
         let (port, origin) = port.unwrap_or((PORT_DEFAULT, "the default".to_owned()));
-        let mut include = self.values(&rules.include);
-        for Hit { value: path, .. } in self.data_files() {
-            if !include.iter().any(|it| it.strip_suffix("**/*").is_some_and(|folder| path.starts_with(folder))) {
-                include.push(path);
-            }
-        }
-        include.retain(|pattern| {
-            glob::Pattern::new(pattern).is_ok_and(|pattern| self.folder.paths.iter().any(|path| pattern.matches(path)))
-        });
         let (sqlite, folders, database) = (self.first(&rules.sqlite), self.folders(), self.first(&rules.postgres));
+        let include = self.outside_of(&folders, self.wanted_files());
         let migration = self.first(&rules.migration);
         let migration = migration.map(|hit| Hit { value: hit.value.replace("{entry}", entry), ..hit });
         let mut facts = vec![

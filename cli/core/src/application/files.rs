@@ -1,104 +1,232 @@
-//! Finds the folders that an application creates, and the data files that it uses.
+//! Finds the files and databases that an application uses, and judges whether they would be there and last.
 
 use super::Application;
-use super::rules::{Hit, code_lines, regex};
+use super::mounts::Container;
+use super::paths::{Known, absolute, first_argument};
+use super::rules::{Hit, regex};
 use super::sources::is_within;
 use super::verdict::Level;
 use crate::project::recipe::Language;
 use dhow_types::ColdSort;
 
-/// The start of an expression for a path: calls that join or format, and then strings or a variable's name.
-const PATH: &str = r#"^(?:(?:[\w.]*(?:[jJ]oin|Path|Sprintf)|str)?\(\s*)*(?:f?((?:["'][^"']*["']\)?\s*[,/]?\s*)+)(\+?)|(\w{1,64})\s*(?:[,)/]|$))"#;
+/// The folder whose files are not meant to last.
+const TEMPORARY: &str = "/tmp";
+/// The folders that get no mount.
+const SYSTEM: [&str; 5] = [TEMPORARY, "/dev", "/etc", "/proc", "/sys"];
+
+/// The ending of a database's file.
+const DATABASE_FILE: &str = r#"\.(db|sqlite3?)(["']|$)"#;
+/// A word in the name of a database's variable.
+const DATABASE_WORD: &str = "(^|[^a-zA-Z])db|(^|[^A-Z])D[bB]|(?i:database|sqlite)";
+
+type Finding = (Level, String);
 
 impl Application<'_> {
-    /// The mount paths for the folders that the program creates. None is inside another.
+    /// The default working directory, where the project's files appear.
+    pub(super) fn home(&self) -> &'static str {
+        if self.language == Language::Python { "/app" } else { "" }
+    }
+
+    /// The mount paths for the folders that the program creates or writes into. None is inside another.
     pub(super) fn folders(&self) -> Vec<Hit> {
-        let created = self.hits(&self.rules.folder).into_iter();
-        let mut found: Vec<_> = created
-            .filter_map(|hit| Some(Hit { value: self.mount_path(&self.path_of(&hit.value)?)?, ..hit }))
-            .collect();
+        let mount = |(hit, known): (Hit, Option<Known>)| {
+            let known = known.filter(|known| !self.is_project_file(known))?;
+            let folder = if known.is_whole { known.path.rsplit_once('/')?.0 } else { &known.path };
+            Some(Hit { value: self.mount_path(folder)?, ..hit })
+        };
+        let mut found: Vec<_> = self.targets().into_iter().filter_map(mount).collect();
         found.cold_sort_by(|a, b| a.value.split('/').cmp(b.value.split('/')));
         found.dedup_by(|inner, outer| is_within(&inner.value, &outer.value));
         found
     }
 
-    /// The project's files that the program reads and does not write.
-    pub(super) fn data_files(&self) -> Vec<Hit> {
-        let written = self.values(&self.rules.writes);
-        let mut read = self.hits(&self.rules.reads);
-        read.retain(|hit| !written.contains(&hit.value) && (self.folder.read)(&hit.value).is_some());
-        read
+    /// The patterns for the project's files that the program reads.
+    pub(super) fn wanted_files(&self) -> Vec<String> {
+        let mut patterns = self.values(&self.rules.include);
+        for Hit { value: path, .. } in self.data_files() {
+            if !patterns.iter().any(|it| it.strip_suffix("**/*").is_some_and(|folder| path.starts_with(folder))) {
+                patterns.push(path);
+            }
+        }
+        patterns.retain(|pattern| self.folder.paths.iter().any(|path| matches(pattern, path)));
+        patterns
     }
 
-    /// Reports the files that the program would miss or lose.
-    pub(super) fn file_findings(&self) -> Vec<(Level, String)> {
-        let mut findings = Vec::new();
-        let mut add = |level, hit: &Hit, text: &str| findings.push((level, format!("{}: {text}", hit.place)));
-        let is_included = |path: &str| {
-            let mut patterns = self.include.iter().map(|it| it.trim_start_matches("./").trim_end_matches('/'));
-            patterns.any(|it| is_within(path, it) || glob::Pattern::new(it).is_ok_and(|it| it.matches(path)))
-        };
-        for hit in self.hits(&self.rules.folder).iter().filter(|hit| self.path_of(&hit.value).is_none()) {
-            add(Level::Note, hit, "this folder's path is computed. Its files last only if you mount a volume there");
+    /// Narrows the patterns so that they match nothing below a mount, not even files that Git ignores.
+    pub(super) fn outside_of(&self, mounts: &[Hit], patterns: Vec<String>) -> Vec<String> {
+        // Python's packed files stay visible below a mount.
+        if self.language != Language::Go {
+            return patterns;
         }
-        for hit in self.data_files().iter().filter(|hit| self.is_adopted && !is_included(&hit.value)) {
-            add(
-                Level::Unchecked,
-                hit,
-                &format!("`{}` is not in the image. Add it to `include`, or mount it", hit.value),
-            );
-        }
-        // Python's packed files stay visible below a mount, and it can write beside them.
-        if self.language == Language::Go && !self.include.is_empty() {
-            let folders = self.folders();
-            for hit in &folders {
-                if self.folder.paths.iter().any(|path| is_within(path, &hit.value[1..]) && is_included(path)) {
-                    add(Level::Unchecked, hit, &format!("a volume at `{}` hides the included files there", hit.value));
+        let has_mount = |folder: &str| mounts.iter().any(|mount| is_within(&mount.value[1..], folder));
+        let mut narrowed = Vec::new();
+        for pattern in &patterns {
+            for path in self.folder.paths.iter().filter(|path| matches(pattern, path)) {
+                let mut folders = path.match_indices('/').map(|(end, _)| &path[..end]);
+                let pattern = match pattern.strip_suffix("/**/*").is_some_and(has_mount) {
+                    true if is_hidden(path) => continue,
+                    true => match folders.find(|folder| !has_mount(folder)) {
+                        Some(folder) => format!("{}/**/*", glob::Pattern::escape(folder)),
+                        None => glob::Pattern::escape(path),
+                    },
+                    false => pattern.clone(),
+                };
+                if !mounts.iter().any(|mount| is_within(path, &mount.value[1..])) && !narrowed.contains(&pattern) {
+                    narrowed.push(pattern);
                 }
             }
-            let is_writable =
-                |path: &str| is_within(path, "tmp") || folders.iter().any(|it| is_within(path, &it.value[1..]));
-            for hit in self.hits(&self.rules.writes).iter().filter(|hit| !is_writable(&hit.value)) {
-                add(Level::Unchecked, hit, &format!("with `include`, `{}` can be written only in a volume", hit.value));
+        }
+        narrowed
+    }
+
+    /// Reports the files and databases that the program would miss or lose.
+    pub(super) fn file_findings(&self) -> Vec<Finding> {
+        let containers = self.containers();
+        let mut findings = self.read_findings(&containers);
+        for container in &containers {
+            findings.extend(self.write_findings(container));
+            findings.extend(self.database_findings(container));
+        }
+        findings
+    }
+
+    fn read_findings(&self, containers: &[Container]) -> Vec<Finding> {
+        let is_in = |patterns: &[String], path: &str| patterns.iter().any(|pattern| matches(pattern, path));
+        let mut findings = Vec::new();
+        for hit in self.data_files().iter().filter(|hit| self.is_adopted && !is_in(&self.include, &hit.value)) {
+            let text = format!("`{}` is not in the image. Add it to `include`, or mount it", hit.value);
+            findings.push(finding(Level::Unchecked, hit, &text));
+        }
+        if self.language == Language::Go {
+            let wanted = [self.wanted_files(), self.include.clone()].concat();
+            for (_, mount) in containers.iter().flat_map(|container| &container.mounts) {
+                let mut paths = self.folder.paths.iter().filter(|path| is_within(&absolute("", path), mount));
+                findings.extend(paths.find(|path| is_in(&wanted, path) && !is_hidden(path)).map(|path| {
+                    let advice = "Copy them into the volume, or let the program write to another folder";
+                    (
+                        Level::Unchecked,
+                        format!("{path}: the volume at `{mount}` hides the files of this folder. {advice}"),
+                    )
+                }));
             }
         }
         findings
     }
 
-    /// Returns the constant start of a path. It follows a variable to its only assignment.
-    fn path_of(&self, expression: &str) -> Option<String> {
-        let pattern = regex(PATH);
-        let mut groups = pattern.captures(expression)?;
-        if let Some(name) = groups.get(3).map(|name| name.as_str()) {
-            let assignment = regex(&format!(r"^\s*(?:const |var )?{name}(?::? \w+)?\s*:?=\s*(.*)"));
-            let lines = self.sources.files.iter().flat_map(|(_, text)| code_lines(text));
-            let mut values =
-                lines.filter(|(_, it)| it.contains(name)).filter_map(|(_, it)| assignment.captures(it)?.get(1));
-            groups = pattern.captures(values.next().filter(|_| values.next().is_none())?.as_str())?;
+    /// Every write is reported, unless its target is known to be in a claim or to be temporary.
+    fn write_findings(&self, container: &Container) -> Vec<Finding> {
+        let full = |known: &Known| absolute(&container.directory, &known.path);
+        let mut findings = Vec::new();
+        for (hit, known) in self.targets() {
+            let text = match known {
+                None => "the path that is written here is computed. Check that it is in a mounted claim, or else its \
+                         files are lost or refused"
+                    .to_owned(),
+                Some(known) if self.is_project_file(&known) => format!(
+                    "`{}` is a file of the project, which the program cannot change. Write into a mounted claim",
+                    known.path
+                ),
+                Some(known) if container.keeps(&known.path) || is_within(&full(&known), TEMPORARY) => continue,
+                Some(known) => format!(
+                    "`{}` is in no claim that `k8s` mounts, so its data is lost or refused. Write to a folder, and \
+                     mount a claim there",
+                    full(&known)
+                ),
+            };
+            findings.push(finding(Level::Unchecked, &hit, &text));
         }
-        let path = groups.get(1)?.as_str().split(['"', '\'']).skip(1).step_by(2).collect::<Vec<_>>().join("/");
-        // The last name is incomplete if a placeholder or another string continues it.
-        let end = path.find(|it: char| !it.is_ascii_alphanumeric() && !"_-./".contains(it));
-        let path = match end.or((&groups[2] == "+").then_some(path.len())) {
-            Some(end) => path[..end].rsplit_once('/')?.0,
-            None => &path,
-        };
-        let is_plain = !path.trim_matches(['.', '/']).is_empty() && !path.contains("..");
-        is_plain.then(|| path.to_owned())
+        for hit in self.hits(&self.rules.removes) {
+            let Some(path) = self.path_of(&hit.value).filter(|it| it.is_whole).map(|it| full(&it)) else { continue };
+            if container.mounts.iter().any(|(_, mount)| is_within(mount, &path)) {
+                let text = format!("`{path}` has a mount and cannot be removed. Remove the files in it instead");
+                findings.push(finding(Level::Change, &hit, &text));
+            }
+        }
+        findings
+    }
+
+    fn database_findings(&self, container: &Container) -> Vec<Finding> {
+        let Some(sqlite) = self.first(&self.rules.sqlite) else { return Vec::new() };
+        let opened = self.values(&self.rules.database);
+        let paths: Vec<_> = opened.iter().map(|text| self.path_of(text)).collect();
+        let mut findings = Vec::new();
+        let is_kept = |known: &Option<Known>| known.as_ref().is_some_and(|it| container.keeps(&it.path));
+        let has_default = container.mounts.iter().any(|(name, _)| name == "default");
+        if !has_default && (paths.is_empty() || !paths.iter().all(is_kept)) {
+            let text = "SQLite's databases are lost with the Pod, unless a claim is mounted above their paths. In \
+                        `k8s`, mount one as the volume `default`";
+            findings.push(finding(Level::Unchecked, &sqlite, text));
+        }
+        let [file, word, folder] = [DATABASE_FILE, DATABASE_WORD, "(?i)dir|folder"].map(regex);
+        for hit in self.hits(&self.rules.inspects) {
+            let (text, known) = (first_argument(&hit.value), self.path_of(&hit.value));
+            let is_opened = opened.iter().any(|it| first_argument(it) == text);
+            let level = match &known {
+                _ if is_opened || file.is_match(text) => Level::Change,
+                Some(it) if it.is_whole && (file.is_match(&it.path) || paths.contains(&known)) => Level::Change,
+                None if word.is_match(text) && !folder.is_match(text) => Level::Change,
+                None if !text.contains(['"', '\'']) => Level::Unchecked,
+                _ => continue,
+            };
+            let text = format!(
+                "there is no file at a database's path, even if it has tables. If `{text}` is one, use SQL instead, \
+                 such as `CREATE TABLE IF NOT EXISTS`"
+            );
+            findings.push(finding(level, &hit, &text));
+        }
+        findings
+    }
+
+    /// The places that create a folder or write a file, with their paths.
+    fn targets(&self) -> Vec<(Hit, Option<Known>)> {
+        let mut targets: Vec<(Hit, _)> = Vec::new();
+        for (rules, is_file) in [(&self.rules.folder, false), (&self.rules.writes, true)] {
+            let earlier = targets.len();
+            for hit in self.hits(rules) {
+                let known = self.path_of(&hit.value).map(|it| Known { is_whole: it.is_whole && is_file, ..it });
+                // A rule for folders has understood the line.
+                if known.is_some() || targets[..earlier].iter().all(|(other, _)| other.place != hit.place) {
+                    targets.push((hit, known));
+                }
+            }
+        }
+        targets
+    }
+
+    fn is_project_file(&self, known: &Known) -> bool {
+        known.is_whole && self.folder.paths.iter().any(|path| path == known.path.trim_start_matches("./"))
+    }
+
+    /// The project's files that the program reads and does not write.
+    fn data_files(&self) -> Vec<Hit> {
+        let written: Vec<_> = self.targets().into_iter().filter_map(|(_, known)| known).collect();
+        let is_written = |path: &str| written.iter().any(|it| it.path.trim_start_matches("./") == path);
+        let mut read = self.hits(&self.rules.reads);
+        read.retain(|hit| !is_written(&hit.value) && (self.folder.read)(&hit.value).is_some());
+        read
     }
 
     /// A relative path is mounted at its outermost folder that has none of the project's files.
     fn mount_path(&self, path: &str) -> Option<String> {
-        let home = if self.language == Language::Python { "/app" } else { "" };
-        let names: Vec<_> = path.split('/').filter(|name| !matches!(*name, "" | ".")).collect();
-        let is_new = |folder: &String| !self.folder.paths.iter().any(|path| is_within(path, folder));
-        let mount = match path.starts_with('/') {
-            true => format!("/{}", names.join("/")),
-            false => {
-                let outermost = (1..names.len()).map(|count| names[..count].join("/")).find(is_new);
-                format!("{home}/{}", outermost.unwrap_or_else(|| names.join("/")))
-            }
-        };
-        (names.first() != Some(&"tmp") && mount != home).then_some(mount)
+        let is_new = |folder: &&str| !self.folder.paths.iter().any(|path| is_within(path, folder));
+        let path = path.trim_start_matches("./");
+        let mut outer = path.match_indices('/').map(|(end, _)| &path[..end]).filter(|_| !path.starts_with('/'));
+        let mount = absolute(self.home(), outer.find(is_new).unwrap_or(path));
+        (!path.is_empty() && mount != self.home() && !SYSTEM.iter().any(|it| is_within(&mount, it))).then_some(mount)
     }
+}
+
+/// Applies a pattern of `include`, which may also name a folder.
+fn matches(pattern: &str, path: &str) -> bool {
+    let pattern = pattern.trim_start_matches("./").trim_end_matches('/');
+    is_within(path, pattern) || glob::Pattern::new(pattern).is_ok_and(|it| it.matches(path))
+}
+
+/// A pattern for a folder leaves out hidden files, such as `.gitkeep`.
+fn is_hidden(path: &str) -> bool {
+    path.contains("/.")
+}
+
+fn finding(level: Level, hit: &Hit, text: &str) -> Finding {
+    (level, format!("{}: {text}", hit.place))
 }

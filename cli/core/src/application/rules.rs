@@ -27,12 +27,20 @@ pub(super) struct Rules {
     /// Relative paths of files that the program reads.
     #[serde(default)]
     pub(super) reads: Vec<Rule>,
-    /// Relative paths of files that the program writes.
+    /// Source text that starts with the path of a file that the program writes. Other text counts as a computed path.
     #[serde(default)]
     pub(super) writes: Vec<Rule>,
     /// Source text that starts with the path of a folder that the program creates.
     #[serde(default)]
     pub(super) folder: Vec<Rule>,
+    /// Likewise, of a folder that it removes.
+    #[serde(default)]
+    pub(super) removes: Vec<Rule>,
+    /// Likewise, of a file that it looks for or removes.
+    #[serde(default)]
+    pub(super) inspects: Vec<Rule>,
+    /// Likewise, of a SQLite database that it opens.
+    pub(super) database: Vec<Rule>,
     pub(super) sqlite: Vec<Rule>,
     pub(super) postgres: Vec<Rule>,
     /// The command of a Job.

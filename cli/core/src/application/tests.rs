@@ -32,11 +32,16 @@ fn adopt(files: Files<'_>) -> Adoption {
 /// Checks the findings after `dhow init`.
 #[track_caller]
 fn check(files: Files<'_>, verdict: Level, says: &str) {
-    let settings = adopt(files).settings.text;
-    let findings = examine(&[files, &[(SETTINGS, &settings)]].concat(), |found| found.findings()).unwrap();
+    assert_eq!(mismatch(files, verdict, says), None);
+}
+
+fn mismatch(files: Files<'_>, verdict: Level, says: &str) -> Option<String> {
+    let Adoption { settings, manifests, .. } = adopt(files);
+    let written: Vec<_> = manifests.iter().chain([&settings]).map(|file| (file.path, file.text.as_str())).collect();
+    let findings = examine(&[files, &written].concat(), |found| found.findings()).unwrap();
     let heaviest = findings.last().map_or(Level::Ok, |(level, _)| *level);
     let is_said = says.is_empty() || findings.iter().any(|(level, text)| *level == verdict && text.contains(says));
-    assert!(heaviest == verdict && is_said, "{files:?}: {findings:?}");
+    (heaviest != verdict || !is_said).then(|| format!("{files:?}: {findings:?}"))
 }
 
 #[test]
@@ -126,6 +131,10 @@ fn databases_and_each_created_folder_have_their_own_mount() {
         (Python, "Path('a').mkdir()\nB = Path('static') / 'b'\nB.mkdir()", Some("/app/a /app/static/b")),
         (Python, "os.makedirs(f'a/{id}')\napp.config['UPLOAD_FOLDER'] = './b'", Some("/app/a /app/b")),
         (Python, media, Some("/app/media")),
+        (Go, "os.Create(filepath.Join(\"up\", name))\nos.WriteFile(\"a/b\", c, 0)", Some("/a /up")),
+        (Go, "os.Create(\"a\")\nos.Create(\"/dev/null\")\nos.Create(\"static/a.css\")", None),
+        (Python, "import os, sqlite3", Some("")),
+        (Python, "f.save(os.path.join('up', name))\nopen('tmp/a', 'w')", Some("/app/tmp /app/up")),
         (Python, "os.makedirs('/app')\nos.makedirs(os.path.join(here, 'a'))", None),
     ] {
         let manifests = with_source(language, text, adopt).manifests;
@@ -147,15 +156,9 @@ fn files_and_addresses_that_would_fail_are_reported() {
     use Language::{Go, Python};
     for (language, text, verdict, says) in [
         (Go, "os.ReadFile(\"./config.json\")\nos.Open(\"absent\")", Level::Ok, ""),
-        (Go, "os.Open(\"config.json\")\nos.Create(\"a.log\")", Unchecked, "`a.log` can be written only"),
-        (Go, "os.Open(\"config.json\")\nos.Create(\"config.json\")", Level::Note, "it writes files"),
-        (Go, "os.Open(\"config.json\")\nos.Mkdir(\"a\", 0)\nos.Create(\"a/b\")", Level::Note, "it writes files"),
-        (Go, "http.Dir(\"static\")\nos.Mkdir(\"static\", 0)", Unchecked, "`/static` hides"),
-        (Go, "os.MkdirAll(config.Dir, 0)", Level::Note, "is computed"),
         (Go, "s := &http.Server{Addr: \"localhost:8000\"}", Unchecked, "only its own Pod"),
         (Go, "s := &http.Server{\n\tAddr:  \"127.0.0.1:8000\",\n}", Unchecked, "only its own Pod"),
         (Python, "open('config.json')", Level::Ok, ""),
-        (Python, "a = models.FileField()", Level::Note, "`MEDIA_ROOT`"),
         (Python, "'HOST': 'localhost',", Unchecked, "the Pod itself"),
     ] {
         with_source(language, text, |files| check(files, verdict, says));
@@ -170,6 +173,87 @@ fn files_and_addresses_that_would_fail_are_reported() {
         let facts = adopt(&[GO_MOD, ("main.go", &format!("func main() {{\n{server}"))]).facts;
         assert!(facts.iter().any(|(label, value)| *label == "port" && value.starts_with("8000")), "{facts:?}");
     }
+}
+
+#[test]
+fn a_program_runs_only_if_its_writes_are_known_to_last() {
+    use Language::{Go, Python};
+    let (lost, computed, absent) = ("is in no claim", "is computed", "no file at a database's path");
+    let upload = "app.config['UPLOAD_FOLDER'] = 'a'\nb = os.path.join(app.config['UPLOAD_FOLDER'], c)\nf.save(b)";
+    let media = "BASE_DIR = Path(__file__).resolve().parent.parent\nMEDIA_ROOT = BASE_DIR / 'a'\nmodels.FileField()";
+    let driver = "import _ \"modernc.org/sqlite\"\n";
+    let rows = [
+        (Go, "os.Create(\"a.log\")", Unchecked, "main.go:4: `/a.log` is in no claim"),
+        (Go, "os.Create(\"config.json\")", Unchecked, "a file of the project"),
+        (Go, "os.Create(\"a/b\")\nos.WriteFile(\"/tmp/a\", b, 0)\nos.CreateTemp(\"\", \"a\")", Level::Ok, ""),
+        (Go, "os.OpenFile(a, os.O_RDONLY, 0)\nos.Stat(a)", Level::Ok, ""),
+        (Go, "os.MkdirAll(config.Dir, 0)", Unchecked, computed),
+        (Go, "os.OpenFile(\na, flags, 0)", Unchecked, computed),
+        (Go, "os.Rename(f(a, \"b/c\"), \"d\")", Unchecked, "`/d` is in no claim"),
+        (Go, "c.SaveUploadedFile(file, name)", Unchecked, computed),
+        (Go, "a := \"b/c\"\nfunc save(a string) {\nos.Create(a)", Unchecked, computed),
+        (Go, "os.Create(filepath.Join(\"a\", b, \"..\"))", Unchecked, computed),
+        (Go, "http.Dir(\"static\")\nos.Create(\"static/\" + a)", Unchecked, "`/static` hides"),
+        (Go, "http.Dir(\"static\")\nos.Create(\"static/up/\" + a)", Level::Ok, ""),
+        (Go, "os.Mkdir(\"a\", 0)\nos.RemoveAll(\"a\")", Change, "cannot be removed"),
+        (Go, &format!("{driver}const p = \"a.db\"\nos.Stat(p)"), Change, absent),
+        (Go, &format!("{driver}sql.Open(\"sqlite\", c.Path)\nos.Stat(c.Path)"), Change, absent),
+        (Go, &format!("{driver}os.Stat(c.Path)"), Unchecked, absent),
+        (Python, upload, Level::Ok, ""),
+        (Python, media, Level::Ok, ""),
+        (Python, "a.save()\nb.save(commit=False)\nsuper().save(*args)\nopen(a, 'rb')", Level::Ok, ""),
+        (Python, "open('a.txt', 'w')", Unchecked, "`/app/a.txt` is in no claim"),
+        (Python, "logging.FileHandler('a.log')", Unchecked, lost),
+        (Python, "shutil.copy('a/b', 'c')", Unchecked, lost),
+        (Python, "open('static/a.css', mode='a')", Unchecked, "a file of the project"),
+        (Python, "with open(name, 'wb') as f:", Unchecked, computed),
+        (Python, "with name.open('w') as f:", Unchecked, computed),
+        (Python, "(a / b).write_text(c)", Unchecked, computed),
+        (Python, "open(name, how)", Unchecked, computed),
+        (Python, "open(os.path.join(a, 'words'))\nopen(os.path.join(a, b), encoding=c)", Level::Ok, ""),
+        (Python, "f.save(name)", Unchecked, computed),
+        (Python, "MEDIA_ROOT = env('A')", Unchecked, computed),
+        (Python, "a = models.FileField()", Unchecked, "`MEDIA_ROOT`"),
+        (Python, "os.mkdir('a')\nshutil.rmtree('a')", Change, "cannot be removed"),
+        (Python, "os.mkdir('a')\nshutil.rmtree(os.path.join('a', b))", Level::Ok, ""),
+        (Python, "import sqlite3\nif not os.path.exists(DB):", Change, absent),
+        (Python, "sqlite3.connect('a')\nif not Path('a').is_file():", Change, absent),
+        (Python, "import sqlite3\nos.path.exists('.env')\nA.objects.filter(db=1).exists()", Level::Ok, ""),
+        (Python, "import sqlite3\nDB_DIR = 'a'\nos.path.exists(DB_DIR)", Level::Ok, ""),
+    ];
+    let wrong = rows.map(|(language, text, level, says)| with_source(language, text, |it| mismatch(it, level, says)));
+    assert_eq!(wrong.into_iter().flatten().collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn the_projects_own_manifests_decide_what_lasts() {
+    let (claim, database) = ("persistentVolumeClaim: {claimName: a}", "sqlite3.connect('data/a.db')");
+    for (text, name, at, source, verdict) in [
+        (database, "default", "/a", "emptyDir: {}", Unchecked),
+        (database, "other", "/a", claim, Unchecked),
+        (database, "other", "/app/data/", claim, Level::Ok),
+        ("os.mkdir('data')", "default", "/data", claim, Unchecked),
+        ("os.mkdir('data')", "other", "/app/data, readOnly: true", claim, Unchecked),
+    ] {
+        let container = format!("{{image: 'my-folder:1', volumeMounts: [{{name: {name}, mountPath: {at}}}]}}");
+        let pod = format!("spec: {{containers: [{container}], volumes: [{{name: {name}, {source}}}]}}");
+        with_source(Language::Python, text, |it| check(&[it, &[("k8s/deployment.yaml", &pod)]].concat(), verdict, ""));
+    }
+    let own = [("package.json", "{}"), HONO, ("src/a.ts", "import 'better-sqlite3'"), ("k8s/deployment.yaml", "")];
+    check(&own, Unchecked, "src/a.ts:1: SQLite's databases are lost");
+}
+
+#[test]
+fn go_includes_nothing_that_a_volume_hides() {
+    for (created, expected) in [("static", ""), ("static/a/up", "static/a/b/**/* static/a.css")] {
+        let text = format!("http.Dir(\"static\")\nos.MkdirAll(\"{created}\", 0)");
+        let more = [("static/a/b/c", ""), ("static/a/b/d", ""), ("static/a/up/e", ""), ("static/.env", "")];
+        let facts = with_source(Language::Go, &text, |files| adopt(&[&more, files].concat())).facts;
+        let include: Vec<_> = facts.into_iter().filter(|(label, _)| *label == "include").map(|(_, it)| it).collect();
+        assert_eq!(include.join(" "), expected);
+    }
+    let uploads = "http.Dir(\"up\")\nos.Create(filepath.Join(\"up\", name))";
+    with_source(Language::Go, uploads, |files| check(&[files, &[("up/.gitkeep", "")]].concat(), Level::Ok, ""));
 }
 
 #[test]

@@ -87,9 +87,11 @@ def check_uploads() -> dict[str, bool]:
     Path("uploads/a").write_text("saved")
     os.makedirs(current_app.instance_path, exist_ok=True)
     Path(current_app.instance_path, "a").write_text("saved")
+    Path("static/new").write_text("saved")
     send = send_from_directory
     return {
         "instance": os.listdir(current_app.instance_path) == ["a"],
+        "new and packed files": {"new", "page.css"} <= set(os.listdir("static")),
         "upload": b"".join(send("uploads", "a").iter_encoded()) == b"saved",
         "outside the project": raises(NotFound, "", send, ".", "etc/hosts"),
     }

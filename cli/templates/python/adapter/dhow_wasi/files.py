@@ -282,7 +282,8 @@ def _listdir(path: str) -> list[str]:
     if _absolute(path) in _files:
         raise OSError(errno.ENOTDIR, "Not a directory", path)
     names = _directories[_absolute(path)]
-    if is_mounted and is_in_project(path + "/") and _is_in_container(path):
+    is_shared = is_mounted and is_in_project(os.path.abspath(path) + "/")
+    if is_shared and _is_in_container(path):
         names = names.union(cast(_Overlay, os.listdir).real(path))
     return sorted(names)
 
