@@ -102,6 +102,15 @@ impl Config {
     }
 }
 
+/// Removes the file's text from an error, because it may be a key or a token.
+fn without_text(error: serde_yaml::Error) -> serde_yaml::Error {
+    let message = error.to_string();
+    match message.split_once(" \"").and_then(|(before, rest)| Some((before, rest.rsplit_once('"')?.1))) {
+        Some((before, after)) => serde::de::Error::custom(format_args!("{before}{after}")),
+        None => error,
+    }
+}
+
 impl Kubeconfig {
     /// Reads one file.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
@@ -148,8 +157,8 @@ impl Kubeconfig {
     }
 
     fn with(mut self, path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let file: Option<File> =
-            serde_yaml::from_str(text).map_err(|source| ConfigError::Parse { path: path.to_owned(), source })?;
+        let file: Option<File> = serde_yaml::from_str(text)
+            .map_err(|error| ConfigError::Parse { path: path.to_owned(), source: without_text(error) })?;
         let file = file.unwrap_or_default();
         if self.current_context.is_empty() {
             self.current_context = file.current_context.unwrap_or_default();
@@ -271,6 +280,14 @@ clusters: [{name: c, cluster: {server: 'https://127.0.0.1:6443/', certificate-au
 contexts: [{name: dhow, context: {cluster: c, user: u, namespace: shop}}]
 users: [{name: u, user: {token: t}}]
 ";
+
+    #[test]
+    fn an_error_does_not_quote_the_file() {
+        for text in ["-----BEGIN PRIVATE KEY-----\nsecret", "users: [{name: u, user: secret}]"] {
+            let message = dhow_types::Chain(&parse(text).unwrap_err()).to_string();
+            assert!(message.contains("invalid type: string, expected") && !message.contains("secret"), "{message}");
+        }
+    }
 
     fn parse(text: &str) -> Result<Config, ConfigError> {
         Ok(Kubeconfig::default().with(Path::new("k"), text)?.select(None)?.config)
