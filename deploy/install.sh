@@ -463,7 +463,7 @@ finish() {
     if [ "$variant" = full ] && [ -z "$root" ]; then
         [ "$(command -v dhow)" = "$binary" ] || say "Put it on your path: export PATH=\"$prefix/bin:\$PATH\""
         [ "$services" ] ||
-            say "Try it: dhow up -d && dhow run hello --image \"$prefix/share/dhow-samples/hello-http/hello-http.wasm\""
+            say "Try it: dhow up -d && dhow run sample --image \"$prefix/share/dhow-samples/hello-http/hello-http.wasm\""
     fi
 }
 
