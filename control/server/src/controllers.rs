@@ -222,7 +222,9 @@ impl Run {
         }
         for wish in std::mem::take(&mut self.wishes) {
             match wish {
-                Out::Write { id, by, owner, write } => self.start_write(executor.clone(), owner, id, by, write),
+                Out::Write { id, by, owner, weight, write } => {
+                    self.start_write(executor.clone(), (owner, weight), id, by, write)
+                }
                 Out::Measure { owner, question } => self.start_measure(executor.clone(), owner, question),
             }
         }
@@ -242,14 +244,24 @@ impl Run {
         });
     }
 
-    fn start_write(&mut self, executor: Arc<Executor>, owner: Arc<str>, id: WriteId, by: &'static str, write: Write) {
+    fn start_write(
+        &mut self,
+        executor: Arc<Executor>,
+        (owner, weight): (Arc<str>, usize),
+        id: WriteId,
+        by: &'static str,
+        write: Write,
+    ) {
         let has_webhooks = executor.store.webhooks.now().is_some();
         let places = if has_webhooks { &self.asked_write_places } else { &self.write_places }.clone();
+        // A large write takes the same part of either pool, and fits beside one busy namespace.
+        let all = if has_webhooks { ASKED_WRITES_MAX } else { WRITES_MAX };
+        let amount = (1 + (weight - 1) * (all / WRITES_MAX)).min(all / 4);
         self.writes.spawn(async move {
             if matches!(write, Write::Event { .. }) {
                 tokio::time::sleep(EVENT_REST).await;
             }
-            let _place = places.wait(&owner).await;
+            let _place = places.wait_many(&owner, amount).await;
             // The future is large, so a write that still waits does not have one.
             Box::pin(webhooks::as_controller(by, async move {
                 // The controller retries this write like any that failed, and the others go on.

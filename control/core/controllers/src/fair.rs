@@ -8,7 +8,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 /// Writes of one owner that wait for their result: enough to fill many group commits. At the limit, its keys wait. One
-/// key can exceed it by the size of its plan.
+/// key can exceed it by the size of its plan. A write counts with its [weight](crate::weight).
 pub(crate) const OWNER_WRITES_MAX: usize = 1024;
 /// The same for all owners together.
 const WRITES_MAX: usize = 16 * OWNER_WRITES_MAX;
@@ -87,10 +87,10 @@ impl Writes {
         *held += count;
     }
 
-    pub(crate) fn end_one(&mut self, owner: &str) {
+    pub(crate) fn end(&mut self, owner: &str, weight: usize) {
         let Some(count) = self.by_owner.get_mut(owner) else { return };
-        *count -= 1;
-        self.total -= usize::from(*count < OWNER_WRITES_MAX);
+        self.total -= (*count).min(OWNER_WRITES_MAX) - (*count - weight).min(OWNER_WRITES_MAX);
+        *count -= weight;
         if *count == 0 {
             self.by_owner.remove(owner);
         }
@@ -115,7 +115,7 @@ mod tests {
         let mut writes = Writes::default();
         writes.begin(&"a".into(), WRITES_MAX);
         assert!(!writes.has_room("a") && writes.has_room("b"));
-        (0..WRITES_MAX).for_each(|_| writes.end_one("a"));
+        (0..WRITES_MAX / 2048).for_each(|_| [1, 2047].into_iter().for_each(|weight| writes.end("a", weight)));
         assert_eq!((writes.total, writes.by_owner.len()), (0, 0));
     }
 }

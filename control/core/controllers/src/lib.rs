@@ -39,6 +39,7 @@ mod queue;
 mod scheduler;
 mod views;
 mod waves;
+mod weight;
 
 pub use config::Config;
 pub use controllers::{

@@ -42,7 +42,7 @@ const PANIC_COST_US: u64 = 1_000_000;
 /// The requester of a write.
 #[derive(Debug)]
 enum By {
-    Job { job: Job, key: Option<Key>, done: Option<Note>, refused: Option<Note> },
+    Job { job: Job, key: Option<Key>, weight: usize, done: Option<Note>, refused: Option<Note> },
     Scheduler(Attempt),
     Events,
 }
@@ -184,7 +184,7 @@ impl Controllers {
                 let note = self.scheduler.written(now, &attempt, result);
                 self.note(now, scheduler::NAME, note);
             }
-            Some(By::Job { job, key, done, refused }) => {
+            Some(By::Job { job, key, weight, done, refused }) => {
                 let name = self.table[job.0.0].name;
                 let result = match result {
                     Ok(revision) => {
@@ -201,7 +201,7 @@ impl Controllers {
                         Err(fault)
                     }
                 };
-                self.queue.written(&job, result, &self.cache, now);
+                self.queue.written(&job, weight, result, &self.cache, now);
             }
         }
     }
@@ -235,13 +235,20 @@ impl Controllers {
     fn send(&mut self, by: &'static str, write: Write, answer: By, out: &mut Vec<Out>) {
         self.last_id += 1;
         let id = WriteId(self.last_id);
-        let owner = match &answer {
-            By::Job { job, .. } => owner_of(&job.1).clone(),
-            By::Scheduler(_) => SCHEDULER.into(),
-            By::Events => EVENTS.into(),
+        let (owner, weight) = match &answer {
+            By::Job { job, weight, .. } => (owner_of(&job.1).clone(), *weight),
+            By::Scheduler(_) => (SCHEDULER.into(), self.weigh(&write).1),
+            By::Events => (EVENTS.into(), 1),
         };
         self.in_flight.insert(id, answer);
-        out.push(Out::Write { id, by, owner, write });
+        out.push(Out::Write { id, by, owner, weight, write });
+    }
+
+    /// Returns the target of a write, and its weight.
+    fn weigh(&self, write: &Write) -> (Option<Key>, usize) {
+        let key = target(self.cache.kinds(), write);
+        let weight = crate::weight::of_write(&self.cache, key.as_ref(), write);
+        (key, weight)
     }
 
     fn run_jobs(&mut self, now: Time, out: &mut Vec<Out>) {
@@ -264,7 +271,8 @@ impl Controllers {
             // A controller only reads the state, so its panic leaves the other keys unaffected.
             let plan = catch_unwind(AssertUnwindSafe(|| (controller.reconcile)(&ctx, &job.1)));
             let plan = plan.unwrap_or_else(|_| self.plan_after_panic(&job.1));
-            self.queue.ran(&job, u32::try_from(plan.writes.len()).unwrap_or(u32::MAX), plan.cost_us, now);
+            let weighed: Vec<_> = plan.writes.iter().map(|planned| self.weigh(&planned.write)).collect();
+            self.queue.ran(&job, weighed.iter().map(|(_, weight)| weight).sum(), plan.cost_us, now);
             if let Some(ms) = plan.again_in_ms {
                 self.queue.add(job.clone(), now + ms);
             }
@@ -280,8 +288,8 @@ impl Controllers {
                     out.push(Out::Measure { owner: owner_of(&job.1).clone(), question });
                 }
             }
-            for Planned { write, done, refused } in plan.writes {
-                let answer = By::Job { job: job.clone(), key: target(self.cache.kinds(), &write), done, refused };
+            for (Planned { write, done, refused }, (key, weight)) in plan.writes.into_iter().zip(weighed) {
+                let answer = By::Job { job: job.clone(), key, weight, done, refused };
                 self.send(controller.name, write, answer, out);
             }
             for note in plan.notes {
@@ -449,6 +457,56 @@ mod tests {
         let mut controllers = Controllers::new(Config::default());
         controllers.scheduler.deciding = Some("a".to_owned());
         assert_eq!(first_events(controllers.restart().restart(), &["a", "b"]), ["FailedScheduling b"]);
+    }
+
+    #[test]
+    fn large_templates_put_few_pods_under_way() {
+        use serde_json::json;
+        let labels = json!({"a": "b"});
+        let container = json!({"name": "c", "image": "i", "args": vec!["a"; 60_000]});
+        let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [container]}});
+        for (resource, kind, mode) in [
+            ("replicasets.apps", "ReplicaSet", ""),
+            ("jobs.batch", "Job", "NonIndexed"),
+            ("jobs.batch", "Job", "Indexed"),
+            ("statefulsets.apps", "StatefulSet", ""),
+            ("daemonsets.apps", "DaemonSet", ""),
+        ] {
+            let (mut controllers, now, mut out) = (Controllers::new(Config::default()), Time::from_secs(1), Vec::new());
+            let mut revision = 0;
+            let mut store = |controllers: &mut Controllers, key: Key, mut tree: serde_json::Value| {
+                revision += 1;
+                tree["metadata"]["uid"] = revision.to_string().into();
+                let last = Arc::new(Object::restore(key.clone(), Revision(revision), tree.to_string().into()).unwrap());
+                let change = Change { revision: last.revision, key, old: None, new: Some(last.clone()), last };
+                controllers.handle(now, In::Changed(Arc::new(change)), &mut Vec::new());
+            };
+            for name in (0..50).map(|number| format!("n{number}")) {
+                store(&mut controllers, Key::new("nodes", "", &*name), json!({"metadata": {"name": name}}));
+            }
+            let spec = json!({"replicas": 50, "parallelism": 50, "completions": 50, "completionMode": mode,
+                "podManagementPolicy": "Parallel", "selector": {"matchLabels": labels}, "template": template});
+            let set = json!({"kind": kind, "metadata": {"name": "s", "namespace": "d"}, "spec": spec});
+            store(&mut controllers, Key::new(resource, "d", "s"), set);
+            controllers.handle(now, In::Synced, &mut out);
+            let mut pods = Vec::new();
+            // The first round of two kinds stores a revision.
+            for _ in 0..2 {
+                controllers.wake(now, &mut out);
+                for wish in std::mem::take(&mut out) {
+                    let Out::Write { id, weight, write, .. } = wish else { continue };
+                    match (target(controllers.cache.kinds(), &write), write) {
+                        (Some(key), _) if &*key.resource == "pods" => pods.push(weight),
+                        (Some(key), Write::Create { tree }) => {
+                            store(&mut controllers, key, tree);
+                            controllers.handle(now, In::Written { id, result: Ok(None) }, &mut out);
+                        }
+                        _ => controllers.handle(now, In::Written { id, result: Ok(None) }, &mut out),
+                    }
+                }
+            }
+            assert_eq!(pods, [63; 7], "{kind} {mode}");
+        }
     }
 
     #[test]

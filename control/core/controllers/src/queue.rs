@@ -29,7 +29,7 @@ pub(crate) type Job = (ControllerId, Key);
 struct Entry {
     /// When it is to run; `None` if no run was requested.
     due: Option<Time>,
-    in_flight: u32,
+    in_flight: usize,
     /// Own writes that the cache has not shown yet.
     unseen: Vec<(Key, Revision)>,
     unseen_since: Time,
@@ -135,7 +135,7 @@ impl Queue {
     ///
     /// A key that is expensive to look at rests for a multiple of that, so that a burst of changes below it is looked
     /// at a few times, not once a change.
-    pub(crate) fn ran(&mut self, job: &Job, writes: u32, cost_us: u64, now: Time) {
+    pub(crate) fn ran(&mut self, job: &Job, writes: usize, cost_us: u64, now: Time) {
         let Some(entry) = self.entries.get_mut(job) else { return };
         entry.rested = now + (cost_us.saturating_mul(REST_FACTOR) / 1000).min(REST_MAX_MS);
         if writes == 0 {
@@ -152,24 +152,25 @@ impl Queue {
             return;
         }
         entry.in_flight = writes;
-        self.writes.begin(owner_of(&job.1), writes as usize);
+        self.writes.begin(owner_of(&job.1), writes);
         entry.last_write = Some(now);
         if let Some(due) = entry.due {
             self.order.remove(&(due, job.clone()));
         }
     }
 
-    /// Takes the result of one write; `at` is what it wrote.
+    /// Takes the result of one write, whose weight was part of the `writes` of [`Self::ran`]; `at` is what it wrote.
     pub(crate) fn written(
         &mut self,
         job: &Job,
+        weight: usize,
         at: Result<Option<(Key, Revision)>, WriteFault>,
         cache: &Cache,
         now: Time,
     ) {
         let Some(entry) = self.entries.get_mut(job) else { return };
-        entry.in_flight = entry.in_flight.saturating_sub(1);
-        self.writes.end_one(owner_of(&job.1));
+        entry.in_flight = entry.in_flight.saturating_sub(weight);
+        self.writes.end(owner_of(&job.1), weight);
         match at {
             Ok(Some((key, revision))) if !cache.holds(&key, revision) => {
                 entry.unseen.push((key, revision));
@@ -303,7 +304,7 @@ mod tests {
         queue.ran(&job(), 1, 0, at(0));
         queue.add(job(), at(1));
         assert!(queue.pop(at(1)).is_none(), "its write is in flight");
-        queue.written(&job(), Ok(Some((job().1, Revision(6)))), &behind, at(2));
+        queue.written(&job(), 1, Ok(Some((job().1, Revision(6)))), &behind, at(2));
         queue.settle(&behind, at(3));
         assert!(queue.pop(at(3)).is_none(), "its write has not come back");
         let sibling = cache_at(6, "sibling");
@@ -322,7 +323,7 @@ mod tests {
         queue.add(job(), at(0));
         queue.pop(at(0)).unwrap();
         queue.ran(&job(), 1, 0, at(0));
-        queue.written(&job(), Ok(Some((job().1, Revision(6)))), &behind, at(0));
+        queue.written(&job(), 1, Ok(Some((job().1, Revision(6)))), &behind, at(0));
         queue.add(job(), at(0));
         let overdue = queue.next().unwrap();
         assert_eq!(overdue, at(0) + OWN_WRITE_WAIT_MAX_MS);
@@ -342,7 +343,7 @@ mod tests {
             queue.ran(&job(), 2, 0, now);
             // Two refusals of one round count once.
             for _ in 0..2 {
-                queue.written(&job(), Err(WriteFault::Invalid("no".into())), &cache, now);
+                queue.written(&job(), 1, Err(WriteFault::Invalid("no".into())), &cache, now);
             }
             assert_eq!(queue.next(), Some(now + wait));
             now = now + wait;
@@ -350,7 +351,7 @@ mod tests {
         let (_, history) = queue.pop(now).unwrap();
         assert_eq!(history.failures, 4);
         queue.ran(&job(), 1, 0, now);
-        queue.written(&job(), Ok(None), &cache, now);
+        queue.written(&job(), 1, Ok(None), &cache, now);
         queue.add(job(), now);
         let (_, history) = queue.pop(now).unwrap();
         assert_eq!((history.failures, history.last_fault), (0, None));
@@ -380,7 +381,7 @@ mod tests {
             queue.ran(&job(), 1, 0, at(0));
             queue.forget(at(0) + FADE_MS);
             assert_eq!(queue.entries.len(), 1, "its write is in flight");
-            queue.written(&job(), result.clone(), &seen, at(6_000));
+            queue.written(&job(), 1, result.clone(), &seen, at(6_000));
             if result.is_err() {
                 let again = queue.next().unwrap();
                 queue.pop(again).unwrap();
@@ -405,7 +406,7 @@ mod tests {
         }
         assert_eq!(served.join(" "), "busy quiet busy quiet quiet quiet quiet");
         assert_eq!(queue.next(), None, "a namespace that must wait does not wake the machine");
-        queue.written(&job("busy", 0), Ok(None), &Cache::default(), at(2));
+        queue.written(&job("busy", 0), 1, Ok(None), &Cache::default(), at(2));
         assert_eq!(queue.next(), Some(at(0)));
         assert_eq!(queue.pop(at(2)).unwrap().0, job("busy", 2));
     }

@@ -40,5 +40,5 @@ pub use object::{Malformed, OBJECT_BYTES_MAX, Object};
 pub use readable::{OBJECT_DEPTH_MAX, Unreadable};
 pub use state::State;
 pub use txn::{Applied, Expect, Op, Prepared, Rejected, Txn};
-pub use usage::{AGENT_COMPONENTS, NoRoom};
+pub use usage::{AGENT_COMPONENTS, NoRoom, VALUE_BYTES, parsed_bytes};
 pub use wire::DecodeError;

@@ -17,7 +17,7 @@ const OBJECT_BYTES: usize = 400;
 const LABEL_BYTES: usize = 50;
 /// The overhead of a value in the controllers' parsed copies. Without it, a long list of short values would use ten
 /// times its counted size.
-const VALUE_BYTES: usize = 16;
+pub const VALUE_BYTES: usize = 16;
 /// The most that a small change adds, such as a binding, a label or a new number of replicas.
 const SMALL_BYTES: usize = 4 << 10;
 /// A node gets at most this fraction of the pool.
@@ -151,7 +151,7 @@ impl State {
 fn is_status_write(old: &Object, new: &[u8], growth: usize) -> bool {
     let (before, after) = (old.text("status").unwrap_or_default(), text(new, "status"));
     before != after
-        && growth <= after.len().saturating_sub(before.len()) + SMALL_BYTES
+        && growth <= parsed_bytes(after).saturating_sub(parsed_bytes(before)) + SMALL_BYTES
         && Kinds::built_in().by_group_resource(&old.key.resource).is_some()
 }
 
@@ -166,12 +166,16 @@ fn cost(key: &Key, json: &[u8], index: &Index) -> (Owner, usize) {
         _ => Owner::Namespace(key.namespace.clone()),
     };
     let labels: usize = index.labels.iter().map(|(name, value)| LABEL_BYTES + name.len() + value.len()).sum();
-    // Commas in strings count too, because finding the strings would cost more. Nothing keeps the files of these two.
-    let values = match &*key.resource {
-        "configmaps" | "secrets" => 0,
-        _ => json.chunks(128).map(|chunk| usize::from(chunk.iter().map(starts_value).sum::<u8>())).sum(),
-    };
-    (owner, OBJECT_BYTES + json.len() + labels + values * VALUE_BYTES)
+    // Nothing keeps a parsed copy of the files of these two.
+    let is_plain = matches!(&*key.resource, "configmaps" | "secrets");
+    (owner, OBJECT_BYTES + labels + if is_plain { json.len() } else { parsed_bytes(json) })
+}
+
+/// Estimates the memory of a JSON text with its parsed values.
+pub fn parsed_bytes(json: &[u8]) -> usize {
+    // Commas in strings count too, because finding the strings would cost more.
+    let values: usize = json.chunks(128).map(|chunk| usize::from(chunk.iter().map(starts_value).sum::<u8>())).sum();
+    json.len() + values * VALUE_BYTES
 }
 
 fn starts_value(byte: &u8) -> u8 {
@@ -252,6 +256,7 @@ mod tests {
                 ("pods/a/p", 9, json!({}), false),
                 ("pods/a/p", 1, deleting.clone(), true),
                 ("pods/a/p", 1, status.clone(), true),
+                ("pods/a/p", 1, json!({"status": {"containerStatuses": vec![0; 1000]}}), true),
                 ("pods/a/p", 9, status.clone(), false),
                 ("things.example.com/a/t", 1, status.clone(), false),
                 ("events/a/e", 1, json!({}), has_reserve),

@@ -230,8 +230,11 @@ impl<'a> Round<'a> {
         let burst = if self.ctx.history.failures > 0 { 1 } else { BURST_MAX };
         let mut names = Names::new(self.ctx, &self.set.object);
         let prefix = format!("{}-", self.set.object.key.name);
-        for node in changes.start.iter().take(burst) {
+        for (started, node) in changes.start.iter().take(burst).enumerate() {
             let template = self.chooser_for(choosers, node).template_for(node);
+            if started >= crate::weight::pods_max(&template) {
+                break;
+            }
             let mut pod = pods::from_template(&self.set.object, &template);
             meta::set_name(&mut pod, &names.next(&prefix));
             template::bind_to(&mut pod, node);

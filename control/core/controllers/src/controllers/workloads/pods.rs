@@ -83,6 +83,7 @@ pub(super) fn create(owner: &Arc<Object>, tree: Tree, plan: &mut Plan) {
 
 /// Plans the creation of pods that differ in nothing but their names.
 pub(super) fn create_many(ctx: &Ctx<'_>, owner: &Arc<Object>, tree: Tree, count: usize, plan: &mut Plan) {
+    let count = count.min(crate::weight::pods_max(&tree));
     let series = Arc::new(Series { tree, first: OnceLock::new() });
     let mut names = Names::new(ctx, owner);
     let prefix = format!("{}-", owner.key.name);

@@ -111,7 +111,7 @@ fn start(round: &Round<'_>, count: usize, plan: &mut Plan) {
     }
     name_index_in_environment(&mut template);
     let mut names = Names::new(round.ctx, &job.object);
-    for index in free_indexes(round, count) {
+    for index in free_indexes(round, count.min(crate::weight::pods_max(&template))) {
         let before = round.predecessor(index);
         let wait_ms = before
             .map_or(0, |pod| left_ms(failures_before(pod) + ignored_before(pod) + 1, pod.finished, round.ctx.now));

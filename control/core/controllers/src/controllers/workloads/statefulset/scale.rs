@@ -23,7 +23,11 @@ impl Round<'_> {
         // Before any wait: a claim that is to be kept would otherwise be deleted with a Pod that is terminating.
         let kept = self.condemned.iter().filter(|_| !self.set.deletes_claims_scaled);
         self.replicas.iter().flatten().chain(kept).for_each(|pod| claims::own(self, pod, plan));
+        let writes_max = plan.writes.len().saturating_add(crate::weight::pods_max(&self.set.object.part("spec")));
         for place in 0..self.replicas.len() {
+            if plan.writes.len() >= writes_max {
+                return false;
+            }
             if self.settle(place, plan) == Next::Wait && !self.set.parallel {
                 self.report_blocked_update(place, plan);
                 return false;
