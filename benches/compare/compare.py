@@ -49,8 +49,8 @@ def manifests() -> Iterator[Any]:
         yield manifest("v1", "ConfigMap", f"map-{number}", data={"v": "x" * 1000})
 
 
-def start(stack: contextlib.ExitStack, binary: str) -> dict[str, list[str]]:
-    """Starts a cluster, and returns the arguments of `wrk` for each case."""
+def start(stack: contextlib.ExitStack, binary: str) -> tuple[int, dict[str, list[str]]]:
+    """Starts a cluster, and returns its process ID and the arguments of `wrk` for each case."""
     home, api, ingress = Path(stack.enter_context(tempfile.TemporaryDirectory())), free_port(), free_port()
     token = os.urandom(16).hex()
     (home / "tokens").write_text(f'{token},admin,1,"system:masters"\n')
@@ -74,7 +74,7 @@ def start(stack: contextlib.ExitStack, binary: str) -> dict[str, list[str]]:
         ports[name] = json.loads(dhow("get", "service", name, "-o", "json"))["spec"]["ports"][0]["nodePort"]
     login, url = f"-HAuthorization: Bearer {token}", f"https://127.0.0.1:{api}/api/v1/namespaces/default/configmaps"
     cases = {"get": [login, f"{url}/map-0"], "list": [login, url], "create": [login, f"-s{home}/create.lua", url]}
-    return cases | {name: [f"http://127.0.0.1:{port}/"] for name, port in ports.items()}
+    return child.pid, cases | {name: [f"http://127.0.0.1:{port}/"] for name, port in ports.items()}
 
 
 def rate(arguments: list[str]) -> float:
@@ -92,7 +92,7 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=CASES, default=CASES)
     args = parser.parse_args()
     with contextlib.ExitStack() as stack:
-        clusters = [start(stack, binary) for binary in args.binaries]
+        clusters = [start(stack, binary)[1] for binary in args.binaries]
         for case in args.only:
             orders = [(number % 2, 1 - number % 2) for number in range(args.rounds)]
             rounds = [{side: rate(clusters[side][case]) for side in order} for order in orders]

@@ -16,7 +16,7 @@ use crate::docs;
 /// Paths that no binary depends on, so that a new size limit or page costs no build.
 const IGNORED: [&str; 6] = ["docs/", "tests/", "benches/", "xtask/", "README.md", "ARCHITECTURE.md"];
 /// The exceptions, which choose the compiler and its flags.
-const TOOLS: [&str; 2] = ["xtask/src/dist/zig.rs", "xtask/release-tools.txt"];
+const TOOLS: [&str; 3] = ["xtask/src/dist/zig.rs", "xtask/release-tools.txt", super::zig::HOT_FUNCTIONS];
 
 /// The binaries of one state of the sources.
 pub(super) struct Builds {

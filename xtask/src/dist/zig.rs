@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 
 use super::binary::{Arch, Build, Variant};
+use super::{digest, read};
 use crate::cargo::{self, check};
 use crate::docs;
 
@@ -19,6 +20,8 @@ const SMALLER: [&str; 2] = ["--icf=all", "-zpack-relative-relocs"];
 /// Keeps the largest binary within its size limit. Link-time optimization inlines functions of other crates up to this
 /// many instructions. The default of 100 adds about 4 MB, and 20 costs 4 % of the HTTP rate.
 const LESS_INLINING: &str = "-Cllvm-args=-import-instr-limit=30";
+/// The linker script for [`order_functions`].
+pub(super) const HOT_FUNCTIONS: &str = "xtask/hot-functions.ld";
 
 /// Fails with a list of all missing tools.
 pub(super) fn check_tools(builds: &[Build]) -> anyhow::Result<()> {
@@ -54,10 +57,20 @@ pub(super) fn compile(build: Build) -> anyhow::Result<PathBuf> {
         // Many boards have this processor, which can compute a wrong address in a rare sequence of instructions.
         command.arg("-Clink-arg=--fix-cortex-a53-843419");
     } else if build.variant == Variant::Full {
-        command.arg(LESS_INLINING).args(compile_copy_functions(&out.join("zig"))?);
+        command.arg(LESS_INLINING).args(compile_copy_functions(&out.join("zig"))?).args(order_functions(&out)?);
     }
     check(&mut command)?;
     Ok(out.join(profile).join("dhow"))
+}
+
+/// Returns the flags that place the functions of a request next to each other, and that write the map from which their
+/// list is made. Spread over the whole binary, they cost about 5 % of the HTTP rate.
+fn order_functions(dir: &Path) -> anyhow::Result<[String; 2]> {
+    let script = read(&cargo::root()?.join(HOT_FUNCTIONS))?;
+    // Cargo links again only if a flag has changed.
+    let copy = dir.join(format!("hot-{}.ld", &digest(&script)[..12]));
+    fs::write(&copy, script).with_context(|| format!("writing `{}`", copy.display()))?;
+    Ok([format!("-Clink-arg=--script={}", copy.display()), format!("-Clink-arg=-Map={}/dhow.map", dir.display())])
 }
 
 /// Compiles Zig's `memcpy` and `memmove` for x86-64, and returns the flags that link them in place of musl's. Those are
