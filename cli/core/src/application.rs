@@ -5,6 +5,7 @@
 mod files;
 mod mounts;
 mod paths;
+mod reads;
 mod rules;
 mod sources;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::project::recipe::Language;
 use dhow_types::ColdSort;
 
 /// The folder whose files are not meant to last.
-const TEMPORARY: &str = "/tmp";
+pub(super) const TEMPORARY: &str = "/tmp";
 /// The folders that get no mount.
 const SYSTEM: [&str; 5] = [TEMPORARY, "/dev", "/etc", "/proc", "/sys"];
 
@@ -19,7 +19,8 @@ const DATABASE_FILE: &str = r#"\.(db|sqlite3?)(["']|$)"#;
 /// A word in the name of a database's variable.
 const DATABASE_WORD: &str = "(^|[^a-zA-Z])db|(^|[^A-Z])D[bB]|(?i:database|sqlite)";
 
-type Finding = (Level, String);
+/// A level, a place and a text.
+pub(super) type Finding = (Level, String, String);
 
 impl Application<'_> {
     /// The default working directory, where the project's files appear.
@@ -40,18 +41,6 @@ impl Application<'_> {
         found
     }
 
-    /// The patterns for the project's files that the program reads.
-    pub(super) fn wanted_files(&self) -> Vec<String> {
-        let mut patterns = self.values(&self.rules.include);
-        for Hit { value: path, .. } in self.data_files() {
-            if !patterns.iter().any(|it| it.strip_suffix("**/*").is_some_and(|folder| path.starts_with(folder))) {
-                patterns.push(path);
-            }
-        }
-        patterns.retain(|pattern| self.folder.paths.iter().any(|path| matches(pattern, path)));
-        patterns
-    }
-
     /// Narrows the patterns so that they match nothing below a mount, not even files that Git ignores.
     pub(super) fn outside_of(&self, mounts: &[Hit], patterns: Vec<String>) -> Vec<String> {
         // Python's packed files stay visible below a mount.
@@ -61,6 +50,12 @@ impl Application<'_> {
         let has_mount = |folder: &str| mounts.iter().any(|mount| is_within(&mount.value[1..], folder));
         let mut narrowed = Vec::new();
         for pattern in &patterns {
+            // Such a folder is kept even if Git ignores all of its files.
+            let is_apart = |it: &str| !has_mount(it) && !mounts.iter().any(|mount| is_within(it, &mount.value[1..]));
+            if pattern.strip_suffix("/**/*").is_some_and(is_apart) {
+                narrowed.push(pattern.clone());
+                continue;
+            }
             for path in self.folder.paths.iter().filter(|path| matches(pattern, path)) {
                 let mut folders = path.match_indices('/').map(|(end, _)| &path[..end]);
                 let pattern = match pattern.strip_suffix("/**/*").is_some_and(has_mount) {
@@ -82,21 +77,18 @@ impl Application<'_> {
     /// Reports the files and databases that the program would miss or lose.
     pub(super) fn file_findings(&self) -> Vec<Finding> {
         let containers = self.containers();
-        let mut findings = self.read_findings(&containers);
+        let mut findings = self.mount_findings(&containers);
         for container in &containers {
+            findings.extend(self.read_findings(container));
             findings.extend(self.write_findings(container));
             findings.extend(self.database_findings(container));
         }
         findings
     }
 
-    fn read_findings(&self, containers: &[Container]) -> Vec<Finding> {
+    fn mount_findings(&self, containers: &[Container]) -> Vec<Finding> {
         let is_in = |patterns: &[String], path: &str| patterns.iter().any(|pattern| matches(pattern, path));
         let mut findings = Vec::new();
-        for hit in self.data_files().iter().filter(|hit| self.is_adopted && !is_in(&self.include, &hit.value)) {
-            let text = format!("`{}` is not in the image. Add it to `include`, or mount it", hit.value);
-            findings.push(finding(Level::Unchecked, hit, &text));
-        }
         if self.language == Language::Go {
             let wanted = [self.wanted_files(), self.include.clone()].concat();
             for (_, mount) in containers.iter().flat_map(|container| &container.mounts) {
@@ -105,7 +97,8 @@ impl Application<'_> {
                     let advice = "Copy them into the volume, or let the program write to another folder";
                     (
                         Level::Unchecked,
-                        format!("{path}: the volume at `{mount}` hides the files of this folder. {advice}"),
+                        path.clone(),
+                        format!("the volume at `{mount}` hides the files of this folder. {advice}"),
                     )
                 }));
             }
@@ -178,7 +171,7 @@ impl Application<'_> {
     }
 
     /// The places that create a folder or write a file, with their paths.
-    fn targets(&self) -> Vec<(Hit, Option<Known>)> {
+    pub(super) fn targets(&self) -> Vec<(Hit, Option<Known>)> {
         let mut targets: Vec<(Hit, _)> = Vec::new();
         for (rules, is_file) in [(&self.rules.folder, false), (&self.rules.writes, true)] {
             let earlier = targets.len();
@@ -197,15 +190,6 @@ impl Application<'_> {
         known.is_whole && self.folder.paths.iter().any(|path| path == known.path.trim_start_matches("./"))
     }
 
-    /// The project's files that the program reads and does not write.
-    fn data_files(&self) -> Vec<Hit> {
-        let written: Vec<_> = self.targets().into_iter().filter_map(|(_, known)| known).collect();
-        let is_written = |path: &str| written.iter().any(|it| it.path.trim_start_matches("./") == path);
-        let mut read = self.hits(&self.rules.reads);
-        read.retain(|hit| !is_written(&hit.value) && (self.folder.read)(&hit.value).is_some());
-        read
-    }
-
     /// A relative path is mounted at its outermost folder that has none of the project's files.
     fn mount_path(&self, path: &str) -> Option<String> {
         let is_new = |folder: &&str| !self.folder.paths.iter().any(|path| is_within(path, folder));
@@ -217,16 +201,16 @@ impl Application<'_> {
 }
 
 /// Applies a pattern of `include`, which may also name a folder.
-fn matches(pattern: &str, path: &str) -> bool {
+pub(super) fn matches(pattern: &str, path: &str) -> bool {
     let pattern = pattern.trim_start_matches("./").trim_end_matches('/');
     is_within(path, pattern) || glob::Pattern::new(pattern).is_ok_and(|it| it.matches(path))
 }
 
 /// A pattern for a folder leaves out hidden files, such as `.gitkeep`.
-fn is_hidden(path: &str) -> bool {
+pub(super) fn is_hidden(path: &str) -> bool {
     path.contains("/.")
 }
 
-fn finding(level: Level, hit: &Hit, text: &str) -> Finding {
-    (level, format!("{}: {text}", hit.place))
+pub(super) fn finding(level: Level, hit: &Hit, text: &str) -> Finding {
+    (level, hit.place.clone(), text.to_owned())
 }

@@ -13,6 +13,8 @@ pub(super) struct Container {
     pub(super) directory: String,
     /// The names and paths of its writable mounts that outlive the Pod.
     pub(super) mounts: Vec<(String, String)>,
+    /// The paths of all its mounts, including those of Secrets.
+    pub(super) volumes: Vec<String>,
 }
 
 impl Container {
@@ -40,15 +42,17 @@ impl Application<'_> {
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             found.extend(items(&pod["containers"]).filter(|it| is_own(&it["image"])).map(|container| {
                 let mounts = items(&container["volumeMounts"]);
+                let paths = items(&container["volumeMounts"]).map(|it| absolute("", &text(&it["mountPath"])));
                 let mounts = mounts.filter(|it| lasting.contains(&&it["name"]) && it["readOnly"] != true);
                 Container {
                     directory: container["workingDir"].as_str().unwrap_or(self.home()).to_owned(),
                     mounts: mounts.map(|it| (text(&it["name"]), absolute("", &text(&it["mountPath"])))).collect(),
+                    volumes: paths.collect(),
                 }
             }));
         }
         if found.is_empty() {
-            found.push(Container { directory: self.home().to_owned(), mounts: Vec::new() });
+            found.push(Container { directory: self.home().to_owned(), mounts: Vec::new(), volumes: Vec::new() });
         }
         found
     }

@@ -1,10 +1,16 @@
 //! Reads the constant part of a path from source text.
 
 use super::Application;
-use super::rules::{code_lines, regex};
+use super::rules::{Hit, code_lines, regex};
 
 /// The start of an expression for a path: calls that join or format, and then strings, a variable or a setting.
 const PATH: &str = r#"^(?:(?:[\w.]*(?:[jJ]oin|Path|Sprintf)|str)?\(\s*)*(?:f?((?:["'][^"']*["']\)?\s*[,/]?\s*)+)(\+?)|(?:[\w.]+\[["'])?(\w{1,64})(?:["']\])?[\s)]*([,/]|\+\s*["']/|$))"#;
+
+/// The variable at the start of a path in Python.
+const VARIABLE: &str = r"^(?:[\w.]*\(\s*)*((?:settings\.)?(\w{1,64}))\s*(?:[,/)]|\.parent\b|$)";
+
+/// A folder above a Python module. Each `parent` or `dirname` is one level.
+const MODULE_FOLDER: &str = r"[\w.]*Path\(__file__\)(?:\.(?:resolve\(\)|absolute\(\)|parent\b))+|(?:[\w.]*(?:dirname|abspath|realpath)\()+__file__\)+";
 
 /// The assignments that are followed for one path. A path behind more counts as computed.
 const ASSIGNMENTS_MAX: usize = 3;
@@ -25,7 +31,7 @@ impl Application<'_> {
             let groups = pattern.captures(expression).filter(|_| !expression.contains(".."))?;
             if let Some(name) = groups.get(3) {
                 is_whole &= groups[4].is_empty();
-                expression = first_argument(self.only_value(name.as_str())?);
+                expression = first_argument(self.only_value(name.as_str())?.1);
                 continue;
             }
             let path = groups[1].split(['"', '\'']).skip(1).step_by(2).collect::<Vec<_>>().join("/");
@@ -34,8 +40,10 @@ impl Application<'_> {
             let (path, is_whole) = match end.or((&groups[2] == "+").then_some(path.len())) {
                 Some(end) => (path[..end].rsplit_once('/')?.0, false),
                 None if groups[1].trim_end().ends_with([',', '/']) => (path.as_str(), false),
-                // A condition may choose another path.
-                None if expression[groups[0].len()..].starts_with(char::is_alphabetic) => return None,
+                // A condition or a method may choose another path.
+                None if expression[groups[0].len()..].starts_with(|it: char| it.is_alphabetic() || it == '.') => {
+                    return None;
+                }
                 None => (path.as_str(), is_whole),
             };
             return (!path.trim_matches(['.', '/']).is_empty()).then(|| Known { path: path.to_owned(), is_whole });
@@ -43,16 +51,38 @@ impl Application<'_> {
         None
     }
 
-    /// Returns the text that is assigned to a variable or setting, unless the name is also bound elsewhere.
-    fn only_value(&self, name: &str) -> Option<&str> {
+    /// Reads a path that starts from Python's `__file__`, also through variables such as `BASE_DIR`.
+    pub(super) fn path_from_module(&self, hit: &Hit) -> Option<Known> {
+        let (mut file, mut text) = (hit.place.rsplit_once(':')?.0, first_argument(&hit.value).to_owned());
+        let [variable, module_folder] = [VARIABLE, MODULE_FOLDER].map(regex);
+        for _ in 0..=ASSIGNMENTS_MAX {
+            if let Some(found) = module_folder.find(&text).map(|it| first_argument(it.as_str())) {
+                let levels = found.matches("parent").chain(found.matches("dirname")).count();
+                let module = absolute(self.home(), file);
+                let folder = module.rsplitn(levels + 1, '/').nth(levels)?;
+                return self.path_of(&text.replacen(found, &format!("'{folder}'"), 1));
+            }
+            let groups = variable.captures(&text)?;
+            let (range, (origin, value)) = (groups.get(1)?.range(), self.only_value(&groups[2])?);
+            text.replace_range(range, first_argument(value));
+            file = origin;
+        }
+        None
+    }
+
+    /// Returns the file and the text that assign a variable or setting, unless the name is also bound elsewhere.
+    fn only_value(&self, name: &str) -> Option<(&str, &str)> {
         let assigned = format!(r#"^\s*(?:const |var |[\w.]+\[["'])?{name}(?:["']\]|:? \w+)?\s*:?=\s*(.*)"#);
         let bound = format!(
-            r"\b(?:def|func)\b[^{{]*[(,]\s*{name}\b|\b(?:as|for) (?:\w+, )*{name}\b|^\s*(?:if )?(?:\w+, )*{name}(?:, \w+)*\s*[:+/]?="
+            r"&(?:\w+\.)?{name}\b|^\s*\w+\.{name}\s*\+?=|\b(?:def|func)\b[^{{]*[(,]\s*{name}\b|\b(?:as|for) (?:\w+, )*{name}\b|^\s*(?:if )?(?:\w+, )*{name}(?:, \w+)*\s*[:+/]?="
         );
         let binding = regex(&format!("{assigned}|{bound}"));
-        let lines = self.sources.files.iter().flat_map(|(_, text)| code_lines(text));
-        let mut found = lines.filter(|(_, it)| it.contains(name)).filter_map(|(_, it)| binding.captures(it));
-        Some(found.next().filter(|_| found.next().is_none())?.get(1)?.as_str())
+        let files = self.sources.files.iter().filter(|(_, text)| text.contains(name));
+        let lines = files.flat_map(|(file, text)| code_lines(text).map(move |(_, line)| (file, line)));
+        let mut found =
+            lines.filter(|(_, it)| it.contains(name)).filter_map(|(file, it)| Some((file, binding.captures(it)?)));
+        let (file, groups) = found.next().filter(|_| found.next().is_none())?;
+        Some((file, groups.get(1)?.as_str()))
     }
 }
 

@@ -24,9 +24,17 @@ pub(super) struct Rules {
     pub(super) framework: Vec<Rule>,
     pub(super) port: Vec<Rule>,
     pub(super) include: Vec<Rule>,
-    /// Relative paths of files that the program reads.
+    /// A regular expression for the paths that the build packs without `include`.
+    pub(super) packed: Option<String>,
+    /// Source text that starts with the path of a file or folder that the program reads.
     #[serde(default)]
     pub(super) reads: Vec<Rule>,
+    /// Likewise, with a list of such paths.
+    #[serde(default)]
+    pub(super) reads_each: Vec<Rule>,
+    /// Relative paths that a computed read may use, such as the defaults of flags.
+    #[serde(default)]
+    pub(super) defaults: Vec<Rule>,
     /// Source text that starts with the path of a file that the program writes. Other text counts as a computed path.
     #[serde(default)]
     pub(super) writes: Vec<Rule>,
@@ -111,14 +119,14 @@ pub(super) fn hits(rules: &[Rule], folder: Folder<'_>, sources: &Sources) -> Vec
         });
         let is_wanted = |text: &str| rule.text.is_empty() || has(text, &rule.text);
         for (path, text) in named.as_ref().unwrap_or(&sources.files).iter().filter(|(_, text)| is_wanted(text)) {
-            let mut add = |value: &str, place: String| {
-                let value = with_file(value, path);
+            let template = with_file(&rule.value, path);
+            let mut add = |value: String, place: String| {
                 if hits.iter().all(|hit| hit.value != value) {
                     hits.push(Hit { value, place });
                 }
             };
             if rule.text.is_empty() && pattern.is_none() {
-                add(&rule.value, path.clone());
+                add(template, path.clone());
                 continue;
             }
             for (number, line) in code_lines(text).filter(|(_, line)| is_wanted(line)) {
@@ -126,11 +134,11 @@ pub(super) fn hits(rules: &[Rule], folder: Folder<'_>, sources: &Sources) -> Vec
                 let mut value = String::new();
                 match pattern.as_ref().map(|pattern| pattern.captures(&line)) {
                     _ if !is_wanted(&line) => continue,
-                    Some(Some(groups)) => groups.expand(&rule.value, &mut value),
+                    Some(Some(groups)) => groups.expand(&template, &mut value),
                     Some(None) => continue,
-                    None => value.clone_from(&rule.value),
+                    None => value.clone_from(&template),
                 }
-                add(&value, format!("{path}:{number}"));
+                add(value, format!("{path}:{number}"));
             }
         }
     }

@@ -155,7 +155,16 @@ fn databases_and_each_created_folder_have_their_own_mount() {
 fn files_and_addresses_that_would_fail_are_reported() {
     use Language::{Go, Python};
     for (language, text, verdict, says) in [
-        (Go, "os.ReadFile(\"./config.json\")\nos.Open(\"absent\")", Level::Ok, ""),
+        (Go, "os.ReadFile(\"./config.json\")\nos.Open(\"/tmp/a\")", Level::Ok, ""),
+        (Go, "os.Open(\"absent\")", Unchecked, "`absent` is not in the image"),
+        (Go, "os.ReadFile(\"/etc/a\")", Unchecked, "`/etc/a` is not in the image"),
+        (Go, "os.Mkdir(\"a\", 0)\nos.ReadDir(\"a\")\nos.Open(\"a/\" + b)", Level::Ok, ""),
+        (Go, "os.Open(a)\nos.Open(b)\nos.Open(c)\nos.Open(d)", Unchecked, "main.go:5, main.go:6 and 1 more: the"),
+        (Go, "user.Current()", Unchecked, "`HOME`"),
+        (Go, "os.UserHomeDir()", Unchecked, "`HOME`"),
+        (Go, "os.Pipe()", Unchecked, "`os.Pipe`"),
+        (Python, "Path.home()", Unchecked, "`HOME`"),
+        (Python, "os.pipe()", Unchecked, "`os.pipe`"),
         (Go, "s := &http.Server{Addr: \"localhost:8000\"}", Unchecked, "only its own Pod"),
         (Go, "s := &http.Server{\n\tAddr:  \"127.0.0.1:8000\",\n}", Unchecked, "only its own Pod"),
         (Python, "open('config.json')", Level::Ok, ""),
@@ -186,7 +195,12 @@ fn a_program_runs_only_if_its_writes_are_known_to_last() {
         (Go, "os.Create(\"a.log\")", Unchecked, "main.go:4: `/a.log` is in no claim"),
         (Go, "os.Create(\"config.json\")", Unchecked, "a file of the project"),
         (Go, "os.Create(\"a/b\")\nos.WriteFile(\"/tmp/a\", b, 0)\nos.CreateTemp(\"\", \"a\")", Level::Ok, ""),
-        (Go, "os.OpenFile(a, os.O_RDONLY, 0)\nos.Stat(a)", Level::Ok, ""),
+        (Go, "os.OpenFile(\"config.json\", os.O_RDONLY, 0)\nos.Stat(a)", Level::Ok, ""),
+        (Go, "r, _ := os.OpenRoot(\".\")\nr.WriteFile(\"a\", b, 0)", Unchecked, "`os.Root`"),
+        (Go, "var a = \"b\"\nflag.StringVar(&a, \"a\", \"/c\", \"\")\nos.Create(a + \"/d\")", Unchecked, computed),
+        (Python, "tempfile.NamedTemporaryFile(dir='.')", Unchecked, computed),
+        (Python, "tempfile.NamedTemporaryFile()\nf.write('a')", Level::Ok, ""),
+        (Python, "E.ElementTree(a).write('s.xml')", Unchecked, lost),
         (Go, "os.MkdirAll(config.Dir, 0)", Unchecked, computed),
         (Go, "os.OpenFile(\na, flags, 0)", Unchecked, computed),
         (Go, "os.Rename(f(a, \"b/c\"), \"d\")", Unchecked, "`/d` is in no claim"),
@@ -201,7 +215,7 @@ fn a_program_runs_only_if_its_writes_are_known_to_last() {
         (Go, &format!("{driver}os.Stat(c.Path)"), Unchecked, absent),
         (Python, upload, Level::Ok, ""),
         (Python, media, Level::Ok, ""),
-        (Python, "a.save()\nb.save(commit=False)\nsuper().save(*args)\nopen(a, 'rb')", Level::Ok, ""),
+        (Python, "a.save()\nb.save(commit=False)\nsuper().save(*args)\nopen('config.json', 'rb')", Level::Ok, ""),
         (Python, "open('a.txt', 'w')", Unchecked, "`/app/a.txt` is in no claim"),
         (Python, "logging.FileHandler('a.log')", Unchecked, lost),
         (Python, "shutil.copy('a/b', 'c')", Unchecked, lost),
@@ -210,7 +224,7 @@ fn a_program_runs_only_if_its_writes_are_known_to_last() {
         (Python, "with name.open('w') as f:", Unchecked, computed),
         (Python, "(a / b).write_text(c)", Unchecked, computed),
         (Python, "open(name, how)", Unchecked, computed),
-        (Python, "open(os.path.join(a, 'words'))\nopen(os.path.join(a, b), encoding=c)", Level::Ok, ""),
+        (Python, "open(os.path.join('static', 'a.css'))\nopen(os.path.join('static', b), encoding=c)", Level::Ok, ""),
         (Python, "f.save(name)", Unchecked, computed),
         (Python, "MEDIA_ROOT = env('A')", Unchecked, computed),
         (Python, "a = models.FileField()", Unchecked, "`MEDIA_ROOT`"),
@@ -223,6 +237,65 @@ fn a_program_runs_only_if_its_writes_are_known_to_last() {
     ];
     let wrong = rows.map(|(language, text, level, says)| with_source(language, text, |it| mismatch(it, level, says)));
     assert_eq!(wrong.into_iter().flatten().collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn a_program_runs_only_if_the_files_that_it_reads_are_included() {
+    use Language::{Go, Python};
+    let more = [
+        "web/a",
+        "web/a.js",
+        "web/.env",
+        "shop/a.json",
+        "mixed/a",
+        "mixed/tls.key",
+        "mixed/a.db",
+        ".env",
+        "secrets.json",
+    ];
+    let base = "BASE_DIR = Path(__file__).resolve().parent.parent\n(BASE_DIR/'web'/'a').read_text()";
+    let rows = [
+        (Go, "os.ReadDir(\"web\")", "web/**/*", Level::Ok),
+        (Go, "const file = \"config.json\"\nos.ReadFile(file)", "config.json", Level::Ok),
+        (Go, "os.Open(\"web/a\")\nfilepath.Glob(\"./web/*\")", "web/**/*", Level::Ok),
+        (Go, "t.ParseFiles(\"web/a\", \"static/a.css\")", "static/a.css web/a", Level::Ok),
+        (Go, "t.ParseFiles(\"web/a\", page)", "web/a", Unchecked),
+        (Go, "a := flag.String(\"static\", \"./web\", \"\")\nhttp.Dir(*a)", "web/**/*", Unchecked),
+        (Go, "flag.StringVar(&b.Root, \"a\", \"web\",\nos.OpenRoot(Root)", "web/**/*", Unchecked),
+        (Go, "File = \"web/a\"\nzip.OpenReader(path)", "web/a", Unchecked),
+        (Go, "File = \"web/a\"", "", Level::Ok),
+        (Go, "http.Dir(\".\")", "", Unchecked),
+        (Go, "http.Dir(\"mixed\")", "mixed/a", Unchecked),
+        (Go, "os.Open(\".env\")\nos.Open(\"secrets.json\")\nos.Open(\"mixed/a.db\")", "", Unchecked),
+        (Go, "http.Dir(\"web\")\nos.Open(\"web/.env\")", "web/**/*", Unchecked),
+        (Python, base, "web/a", Level::Ok),
+        (Python, "(Path(__file__).parent / 'a.json').read_text()", "shop/a.json", Level::Ok),
+        (Python, "open(os.path.join(os.path.dirname(__file__), 'a.json'))", "shop/a.json", Level::Ok),
+        (Python, "json.loads(Path('config.json').read_text())", "config.json", Level::Ok),
+        (Python, "os.listdir('web')\nopen('static/a.css')", "web/**/*", Level::Ok),
+        (Python, "for a in Path('web').iterdir():\n  a.read_text()", "web/**/*", Level::Ok),
+        (Go, "dir = \"./mixed\"\nfile = \"config.json\"\nos.Open(a)", "", Unchecked),
+        (Python, "open(name)", "", Unchecked),
+    ];
+    let wrong = rows.map(|(language, text, expected, verdict)| {
+        with_source(language, text, |files| {
+            let files = [files, &more.map(|path| (path, ""))].concat();
+            let facts = adopt(&files).facts.into_iter().filter(|(label, _)| *label == "include");
+            let include = facts.map(|(_, it)| it).collect::<Vec<_>>().join(" ");
+            (include != expected).then(|| format!("{text}: {include}")).or_else(|| mismatch(&files, verdict, ""))
+        })
+    });
+    assert_eq!(wrong.into_iter().flatten().collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn the_templates_read_only_files_that_they_include() {
+    for (kind, language) in templates::combinations() {
+        let project = templates::project(templates::Request { name: "shop", language, kind }).unwrap();
+        let files: Vec<_> = project.files.iter().map(|file| (file.path, file.text.as_str())).collect();
+        let findings = examine(&files, |found| found.read_findings(&found.containers()[0])).unwrap_or_default();
+        assert!(findings.is_empty(), "{kind} {language:?}: {findings:?}");
+    }
 }
 
 #[test]

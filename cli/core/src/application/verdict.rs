@@ -1,10 +1,14 @@
 //! Decides whether an application runs on Dhow.
 
 use super::Application;
+use super::files::{Finding, finding};
 use super::sources::is_within;
 use crate::libraries::{self, Status};
 use crate::project::recipe::Language;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The places that one finding names, so that it stays a line or two. Further ones are counted.
+const PLACES_MAX: usize = 3;
 
 /// The weight of a finding. The heaviest one is the verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,20 +44,20 @@ impl Level {
 impl Application<'_> {
     /// Returns the findings, the lightest first.
     pub fn findings(&self) -> BTreeSet<(Level, String)> {
-        let (rules, mut findings) = (&self.rules, BTreeSet::new());
+        let (rules, mut placed) = (&self.rules, self.file_findings());
         for (level, rules) in [
             (Level::Fails, &rules.fails),
             (Level::Change, &rules.change),
             (Level::Unchecked, &rules.unchecked),
             (Level::Note, &rules.note),
         ] {
-            findings.extend(self.hits(rules).into_iter().map(|hit| (level, format!("{}: {}", hit.place, hit.value))));
+            placed.extend(self.hits(rules).iter().map(|hit| finding(level, hit, &hit.value)));
         }
-        findings.extend(self.file_findings());
         for path in &self.sources.unported {
             let text = "it is not built for WebAssembly. If its package needs it, add a file with `//go:build wasip1`";
-            findings.insert((Level::Unchecked, format!("{path}: {text}")));
+            placed.push((Level::Unchecked, path.clone(), text.to_owned()));
         }
+        let mut findings = fold(placed);
         match (&self.entry, self.is_adopted) {
             (None, _) => findings.insert((Level::Change, self.entry_advice())),
             (Some(_), false) => {
@@ -124,4 +128,20 @@ impl Application<'_> {
             _ => declared,
         })
     }
+}
+
+/// Merges the findings that differ only in their place.
+fn fold(findings: Vec<Finding>) -> BTreeSet<(Level, String)> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (level, place, text) in findings {
+        let places = groups.entry((level, text)).or_default();
+        if !places.contains(&place) {
+            places.push(place);
+        }
+    }
+    let line = |places: &[String], text: &str| match places.len().saturating_sub(PLACES_MAX) {
+        0 => format!("{}: {text}", places.join(", ")),
+        more => format!("{} and {more} more: {text}", places[..PLACES_MAX].join(", ")),
+    };
+    groups.into_iter().map(|((level, text), places)| (level, line(&places, &text))).collect()
 }

@@ -1,0 +1,140 @@
+//! Finds the files that an application reads, and judges whether they would be in its image.
+
+use super::Application;
+use super::files::{Finding, TEMPORARY, finding, is_hidden, matches};
+use super::mounts::Container;
+use super::paths::{Known, absolute, first_argument};
+use super::rules::{Hit, regex};
+use super::sources::is_within;
+use super::verdict::Level;
+use crate::project::recipe::Language;
+use std::collections::BTreeSet;
+
+/// The paths that `dhow init` never includes: hidden files, likely secrets, databases and manifests.
+const PRIVATE: &str = r"(?i)(^|/)(\.|id_[a-z\d]+$|(certs?|keys?|private|secrets?|ssl|tls|k8s[\w.]*)/)|\.(env|jks|key|keystore|p8|p12|pem|pfx|(db|sqlite3?)(-\w+)?)$|(^|[/_.-])(credential|(api|priv|private)?key|(ht)?passw(or)?d|secret|service.?account|token)s?([_-][\w-]*)?(\.(conf|ini|json|toml|txt|ya?ml))?$";
+
+/// The folders that tend to hold private files that Git ignores, which a pattern would match too.
+const MIXED: &str = r"(?i)(^|/)(conf\w*|data|db|etc|instance|storage|uploads?|var)$";
+
+/// The files that mark a folder of pages or assets.
+const ASSET: &str = r"\.(css|gohtml|html|js|sql|tmpl|tpl)$";
+
+/// The files that may hold passwords, and that are included only if they are known to be read.
+const CONFIGURATION: &str = r"(?i)conf|settings|users|\.(cfg|ini|toml|ya?ml)$";
+
+impl Application<'_> {
+    /// The patterns for the project's files that the program reads and does not write.
+    pub(super) fn wanted_files(&self) -> Vec<String> {
+        let mut read: Vec<_> = self.reads().into_iter().map(|(_, known)| known).collect();
+        if read.contains(&None) {
+            read.extend(self.likely_read().into_iter().map(|path| Some(Known { path, is_whole: true })));
+        }
+        let in_project = |known: Known| self.in_project(self.home(), &known.path);
+        let read: BTreeSet<_> = read.into_iter().flatten().filter_map(in_project).collect();
+        let written: Vec<_> = self.targets().into_iter().filter_map(|(_, known)| in_project(known?)).collect();
+        let [private, mixed] = [PRIVATE, MIXED].map(regex);
+        let mut patterns = self.values(&self.rules.include);
+        for path in read.iter().filter(|path| !self.has_sources(path)) {
+            let mut files = self.files_at(path, &patterns).unwrap_or_default();
+            let count = files.len();
+            files.retain(|file| !private.is_match(file) && !written.contains(file));
+            if count > 0 && files.len() == count && !files.contains(path) && !mixed.is_match(path) {
+                patterns.push(format!("{path}/**/*"));
+            } else {
+                patterns.extend(files.iter().map(|file| glob::Pattern::escape(file)));
+            }
+        }
+        patterns
+    }
+
+    /// Every read is reported, unless its path is known to be in the image, in a volume or temporary.
+    pub(super) fn read_findings(&self, container: &Container) -> Vec<Finding> {
+        let include = if self.is_adopted { self.include.clone() } else { self.wanted_files() };
+        let mut findings = Vec::new();
+        for (hit, known) in self.reads() {
+            let Some(Known { path, .. }) = known else {
+                let text = "the path that is read here is computed. Check that its files are in `include` or mounted";
+                findings.push(finding(Level::Unchecked, &hit, text));
+                continue;
+            };
+            let (full, own) = (absolute(&container.directory, &path), self.in_project(&container.directory, &path));
+            let missing = match own.as_ref().and_then(|own| self.files_at(own, &include)) {
+                _ if is_within(&full, TEMPORARY) || container.volumes.iter().any(|it| is_within(&full, it)) => None,
+                Some(files) => files.into_iter().next(),
+                // Hidden and ignored files are not listed.
+                None if own.is_some_and(|own| include.iter().any(|it| is_within(it, &own))) => None,
+                None => Some(path),
+            };
+            let text = missing.map(|path| format!("`{path}` is not in the image. Add it to `include`, or mount it"));
+            findings.extend(text.map(|text| finding(Level::Unchecked, &hit, &text)));
+        }
+        findings
+    }
+
+    /// The places that read a file or a folder, with their paths.
+    fn reads(&self) -> Vec<(Hit, Option<Known>)> {
+        let mut hits = self.hits(&self.rules.reads);
+        for Hit { value, place } in self.hits(&self.rules.reads_each) {
+            let arguments = std::iter::successors(Some(value.trim_start()), |rest| {
+                Some(rest[first_argument(rest).len()..].strip_prefix(',')?.trim_start())
+            });
+            hits.extend(arguments.map(|text| Hit { value: text.to_owned(), place: place.clone() }));
+        }
+        // A folder of code says nothing about which of its files are read.
+        let is_data = |it: &Known| self.in_project(self.home(), &it.path).is_none_or(|it| !self.has_sources(&it));
+        let with_path = |hit: Hit| {
+            let known = self.path_of(&hit.value).or_else(|| self.path_from_module(&hit));
+            (hit, known.filter(is_data))
+        };
+        hits.into_iter().filter(|hit| !self.is_listed(hit)).map(with_path).collect()
+    }
+
+    /// Checks for the variable of a Python loop over a folder. The loop's own line is judged instead.
+    fn is_listed(&self, hit: &Hit) -> bool {
+        let name = first_argument(&hit.value);
+        let nearest_binding = || {
+            let (file, number) = hit.place.rsplit_once(':')?;
+            let (_, text) = self.sources.files.iter().find(|(path, _)| path == file)?;
+            let signs = [format!("for {name} in "), format!("{name} = "), "def ".to_owned()];
+            let lines = text.lines().take(number.parse().ok()?);
+            lines.filter(|line| signs.iter().any(|it| line.contains(it))).last().filter(|it| it.contains(&signs[0]))
+        };
+        self.language == Language::Python
+            && nearest_binding().is_some_and(|line| line.contains("glob(") || line.contains(".iterdir("))
+    }
+
+    /// The paths that a computed read may use. As guesses, they leave out configuration and folders without assets.
+    fn likely_read(&self) -> Vec<String> {
+        let [asset, configuration] = [ASSET, CONFIGURATION].map(regex);
+        let mut paths = self.values(&self.rules.defaults);
+        paths.retain(|path| {
+            let path = path.trim_start_matches("./").trim_end_matches('/');
+            let files = self.files_at(path, &[]).unwrap_or_default();
+            !configuration.is_match(path) && files.iter().any(|file| file == path || asset.is_match(file))
+        });
+        paths
+    }
+
+    /// Resolves a path from a working directory, and makes it relative to the project.
+    fn in_project(&self, directory: &str, path: &str) -> Option<String> {
+        let full = absolute(directory, path);
+        is_within(&full, self.home()).then(|| full[self.home().len()..].trim_start_matches('/').to_owned())
+    }
+
+    fn has_sources(&self, folder: &str) -> bool {
+        folder.is_empty() || self.sources.files.iter().any(|(path, _)| path != folder && is_within(path, folder))
+    }
+
+    /// The files at or below a path that a build with these patterns leaves out, or `None` if the project has none.
+    fn files_at(&self, path: &str, include: &[String]) -> Option<Vec<String>> {
+        let listed = self.folder.paths.iter().filter(|it| is_within(it, path) && !is_hidden(it));
+        let mut files: Vec<_> = listed.cloned().collect();
+        if files.is_empty() {
+            // Git usually ignores a built front end.
+            files.push(Some(format!("{path}/index.html")).filter(|page| (self.folder.read)(page).is_some())?);
+        }
+        let packed = regex(self.rules.packed.as_deref().unwrap_or("^$"));
+        files.retain(|file| !packed.is_match(file) && !include.iter().any(|pattern| matches(pattern, file)));
+        Some(files)
+    }
+}
