@@ -3,6 +3,7 @@
 use crate::bucket::PART_BYTES;
 use crate::{Bucket, Sender, Sent};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -139,6 +140,23 @@ async fn a_listing_with_endless_attributes_or_nesting_is_refused_at_once() {
         let error = bucket.list("", 1).await.unwrap_err().to_string();
         assert!(error.contains(want), "{error:.200}");
     }
+}
+
+#[tokio::test]
+async fn a_listing_is_parsed_only_by_its_sender() {
+    struct Canceling;
+    impl Sender for Canceling {
+        fn send(&self, _: Request<Bytes>, _: usize) -> Sent<'_> {
+            Box::pin(async { Ok(response(200, &[], "<ListBucketResult/>")) })
+        }
+
+        fn compute(&self, _: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()> {
+            Box::pin(async {})
+        }
+    }
+    let bucket = Bucket::with_sender("http://s3.test/b/p", env, Arc::new(Canceling)).unwrap();
+    let error = bucket.list("", 1).await.unwrap_err().to_string();
+    assert!(error.contains("parsing the response was canceled"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

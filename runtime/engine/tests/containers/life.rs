@@ -175,7 +175,9 @@ async fn memory_has_a_limit() {
     let limited = |bytes| ContainerSpec { bounds: memory_limit(bytes), ..spec(&["tool", "hog"]) };
     let (exit, _) = run(&load("tool").await, limited(16 << 20)).await;
     assert_eq!((exit.code, exit.reason), (137, ExitReason::OomKilled), "{exit:?}");
-    assert!(exit.message.contains("memory limit of 16777216 bytes"), "{}", exit.message);
+    let (_, rest) = exit.message.split_once("memory limit of 16777216 bytes reached: ").expect(&exit.message);
+    let held: u64 = rest.split(' ').next().unwrap().parse().unwrap();
+    assert!((12 << 20..=16 << 20).contains(&held), "{}", exit.message);
     let (exit, _) = run(&load("tool").await, limited(64 << 10)).await;
     assert_eq!((exit.code, exit.reason), (137, ExitReason::OomKilled), "{exit:?}");
 }
