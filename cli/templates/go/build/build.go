@@ -39,6 +39,7 @@ var patches = []struct{ files, old, new string }{
 	{"net/interface_stub.go", "func interfaceAddrTable(", "func noAddresses("},
 	{"net/sockopt_fake.go", "syscall.ENOPROTOOPT", "ignoreOption(syscall.ENOPROTOOPT)"},
 	{"net/tcpsockopt_stub.go", "syscall.ENOPROTOOPT", "ignoreOption(syscall.ENOPROTOOPT)"},
+	{"net/http/transport_default_wasm.go", "return nil", "return dialer.DialContext"},
 	{"os/signal/signal.go", "\tsignalWaitUntilIdle()", "\t"},
 	{"os/signal/signal_unix.go", "watchSignalLoop = loop", "watchStopNotice()"},
 	{"os/signal/signal_unix.go", "signal_enable(uint32(sig))", "ignored[sig] = false"},
@@ -61,9 +62,10 @@ var drivers = map[string]string{
 	"modernc.org/sqlite/lib":        "modernc", // A project can vendor this package without the one above it.
 }
 
-// portableFiles work in WebAssembly, but their build constraints exclude it. Many servers use these terminal libraries.
+// portableFiles work in WebAssembly, but their build constraints exclude it. Many servers use these libraries.
 var portableFiles = map[string][]string{
 	"github.com/charmbracelet/bubbletea": {"signals_unix.go", "tty_unix.go"},
+	"github.com/lib/pq":                  {"user_other.go"},
 	"github.com/muesli/termenv":          {"termenv_other.go"},
 }
 

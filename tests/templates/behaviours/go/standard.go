@@ -11,6 +11,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	_ "github.com/lib/pq" // This version does not compile for WASI by itself.
 )
 
 // Zones must load before main.
@@ -69,10 +71,13 @@ func describePod(http.ResponseWriter, *http.Request) any {
 	// The volume at /data must not get this file.
 	check(os.WriteFile("/database", nil, 0o666))
 	_, misplaced := os.Stat("/data/base")
+	// Libraries wrap this function.
+	check(must(http.DefaultTransport.(*http.Transport).DialContext(context.Background(), "tcp", "go-app:80")).Close())
 	return object{
 		"service":    must(http.Get("http://go-app/healthz")).StatusCode == http.StatusOK,
 		"dns":        missing.(*net.DNSError).IsNotFound && records[0].Port == 80,
 		"interfaces": slices.ContainsFunc(must(net.InterfaceAddrs()), func(a net.Addr) bool { return a.(*net.IPNet).IP.Equal(own) }),
+		"locks":      syscall.Flock(0, syscall.LOCK_EX|syscall.LOCK_NB) == syscall.ENOSYS,
 		"paths":      os.IsNotExist(misplaced),
 	}
 }

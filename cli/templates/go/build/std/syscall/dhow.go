@@ -21,6 +21,22 @@ func Kill(pid int, signal Signal) error {
 	return terminate(pid, signal)
 }
 
+// The operations of Flock.
+const (
+	LOCK_SH = 1 << iota
+	LOCK_EX
+	LOCK_NB
+	LOCK_UN
+)
+
+// EWOULDBLOCK is the same error as EAGAIN, as on Linux.
+const EWOULDBLOCK = EAGAIN
+
+// Flock always fails, because WASI has no file locks. It exists so that programs with optional locks compile.
+func Flock(fd, how int) error {
+	return ENOSYS
+}
+
 func hostname() string {
 	if name, _ := Getenv("HOSTNAME"); name != "" {
 		return name
