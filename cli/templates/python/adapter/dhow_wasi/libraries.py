@@ -5,6 +5,7 @@ import contextlib
 import contextvars
 import importlib
 import os
+import shutil
 import sys
 from collections.abc import Callable, Iterator
 from types import ModuleType
@@ -47,6 +48,8 @@ def adapt(module: Any) -> None:
     match module.__name__:
         case "anyio.to_thread":
             module.run_sync = _run_without_thread
+        case "django.core.files.storage.filesystem":
+            module.file_move_safe = _move_by_copying
         case "django.db.backends.sqlite3.operations" if files.IS_STAGED:
             django_sqlite.adapt(module.DatabaseOperations)
         case "django.db.models.functions.math" if files.IS_STAGED:
@@ -66,6 +69,16 @@ def adapt(module: Any) -> None:
             _defer_url_builders(module.Rule)
         case "werkzeug.utils" if not files.IS_STAGED:
             _send_saved_files(module)
+
+
+def _move_by_copying(old: str, new: str, allow_overwrite: bool = False) -> None:
+    """Renaming an open upload from /tmp into a claim would block the claim's backups."""
+    if os.path.exists(new) and os.path.samefile(old, new):
+        return
+    mode = "wb" if allow_overwrite else "xb"
+    with open(old, "rb") as source, open(new, mode) as target:
+        shutil.copyfileobj(source, target)
+    os.remove(old)
 
 
 def _copy_context(context: Any) -> Any:

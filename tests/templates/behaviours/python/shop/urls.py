@@ -5,6 +5,8 @@ from decimal import Decimal
 from typing import Any
 
 from django.conf import settings
+from django.core.files.storage import FileSystemStorage
+from django.core.files.uploadedfile import TemporaryUploadedFile
 from django.db import IntegrityError, connection, transaction
 from django.db.models import F, Sum
 from django.db.models.functions import Extract, Trunc, TruncTime
@@ -44,6 +46,7 @@ def orders(_: HttpRequest) -> HttpResponse:
         "sum": found.aggregate(it=Sum("price"))["it"] == VALUES["price"],
         "random order": len(found.order_by("?")) == 1,
         "rollback": is_rolled_back(),
+        "upload": is_upload_copied(),
         "parts": {part: value(Extract("at", part)) for part in PARTS} == PARTS,
         "starts": {value(Trunc("at", part)) for part in ("quarter", "week", "hour")}
         == {july},
@@ -53,6 +56,18 @@ def orders(_: HttpRequest) -> HttpResponse:
     }
     failed = [name for name, passed in checks.items() if not passed]
     return HttpResponse(f"{connection.vendor} {failed}")
+
+
+def is_upload_copied() -> bool:
+    """A write to the temporary file must not reach the claim."""
+    storage, content = FileSystemStorage("/data"), b"0123456789" * 300_000
+    with TemporaryUploadedFile("large", "text/plain", len(content), None) as upload:
+        upload.write(content)
+        upload.flush()
+        name = storage.save("large", upload)
+        upload.write(b"late")
+    with storage.open(name) as saved:
+        return bool(saved.read() == content)
 
 
 def is_rolled_back() -> bool:
