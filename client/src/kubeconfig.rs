@@ -103,7 +103,7 @@ impl Config {
 }
 
 /// Removes the file's text from an error, because it may be a key or a token.
-fn without_text(error: serde_yaml::Error) -> serde_yaml::Error {
+pub fn without_text(error: serde_yaml::Error) -> serde_yaml::Error {
     let message = error.to_string();
     match message.split_once(" \"").and_then(|(before, rest)| Some((before, rest.rsplit_once('"')?.1))) {
         Some((before, after)) => serde::de::Error::custom(format_args!("{before}{after}")),

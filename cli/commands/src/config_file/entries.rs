@@ -43,7 +43,10 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Entry>, Fault> {
     let pass = |shapes| {
         serde_yaml::Deserializer::from_str(&text).deserialize_map(Pairs(shapes)).map_err(|err| Fault {
             line: err.location().map_or_else(|| second_document(&text), |location| location.line()),
-            why: format!("{err}\nhint: write one `key: value` on each line, with quotes around special characters"),
+            why: format!(
+                "{}\nhint: write one `key: value` on each line, with quotes around special characters",
+                dhow_client::without_text(err)
+            ),
         })
     };
     let shapes = pass(&[])?;
