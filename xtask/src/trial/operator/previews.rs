@@ -1,7 +1,7 @@
 //! The second team, whose namespaces come and go, and the rule "steady".
 
 use anyhow::{Context as _, ensure};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -94,10 +94,16 @@ impl Trial<'_> {
             files += fs::read_dir(format!("/proc/{id}/fd"))?.count() as u64;
         }
         let metrics = match host {
-            Host::Server(_) => api.at(host).text("GET", "/metrics", None)?,
+            // Each kind of request adds series, and the balancer decides which control node has seen it so far.
+            Host::Server(_) => Host::cloud()
+                .filter(|it| matches!(it, Host::Server(_)))
+                .map(|it| api.at(it).text("GET", "/metrics", None))
+                .collect::<Result<String, _>>()?,
             _ => api.text("GET", &format!("{NODES}/{host}/proxy/metrics"), None)?,
         };
-        let series = metrics.lines().filter(|line| !line.starts_with('#')).count() as u64;
-        Ok((processes, [memory, files, machine.disk_bytes()?, series]))
+        let samples = metrics.lines().filter(|line| !line.starts_with('#'));
+        let series: BTreeSet<_> = samples.filter_map(|line| Some(line.rsplit_once(' ')?.0)).collect();
+        fs::write(self.testbed.dir.join(format!("{host}.metrics")), &metrics)?;
+        Ok((processes, [memory, files, machine.disk_bytes()?, series.len() as u64]))
     }
 }
