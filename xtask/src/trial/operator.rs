@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 pub(super) use backups::Backup;
 
 use super::api::Printed;
-use super::event::{Action, AgentVersion, Event, Key, Length};
+use super::event::{Action, AgentVersion, Change, Event, Key, Length};
 use super::expectation::{Client, RECOVERY};
 use super::gateway::{self, Triggers};
 use super::host::{Host, SERVERS, Target, WORKERS};
@@ -249,6 +249,7 @@ impl Trial<'_> {
             return Ok(());
         }
         let update = Action::UpdateAgents { version: AgentVersion::Good };
-        self.during(&update, || self.roll_out_agents(operator, &releases.tested.version))
+        self.during(&update, || self.roll_out_agents(operator, &releases.tested.version))?;
+        self.during(&Action::Configure { change: Change::Checkout }, || self.restart_checkout())
     }
 }

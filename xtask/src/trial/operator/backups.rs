@@ -14,6 +14,9 @@ use crate::trial::run::Trial;
 use crate::trial::setup::poll;
 use crate::trial::writes::Store;
 
+/// The pause after a failed backup. The S3 server frees deleted objects late, so quick attempts would fill it.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+
 pub(in crate::trial) struct Backup {
     /// A file in the run's directory, or an object in S3.
     pub(in crate::trial) location: String,
@@ -34,6 +37,7 @@ impl Trial<'_> {
         if made.is_err() {
             // An incomplete backup would stay, and the next attempt follows soon.
             let _removed = self.testbed.network.hub.enter(|| s3.curl(&key, &["--request", "DELETE"]));
+            self.sleep(RETRY_PAUSE)?;
         }
         made?;
         let content = self.testbed.network.hub.enter(|| s3.curl(&key, &[]))?.map_err(anyhow::Error::msg);

@@ -56,6 +56,12 @@ impl Trial<'_> {
         self.insist_for(ROLLOUT, || self.rollout_status("deployment/web"))
     }
 
+    /// Gives the Pods of release 0.4 their own configuration, as "Upgrade Dhow" says.
+    pub(super) fn restart_checkout(&self) -> anyhow::Result<()> {
+        self.command("dhow rollout restart daemonset/checkout -n shops")?;
+        self.insist_for(ROLLOUT, || self.rollout_status("daemonset/checkout -n shops"))
+    }
+
     /// Rolls out a change, takes a defective one back, and waits until each till answers with the right version.
     fn change_checkout(
         &self,
