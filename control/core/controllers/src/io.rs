@@ -83,7 +83,7 @@ pub enum Out {
         by: &'static str,
         /// Whose share of the concurrent writes it uses: a namespace, the cluster (empty), the scheduler or the events.
         owner: Arc<str>,
-        /// How many ordinary writes it counts as, by the size of its object.
+        /// The number of ordinary writes that it counts as, based on the size of its object.
         weight: usize,
         /// The write.
         write: Write,
