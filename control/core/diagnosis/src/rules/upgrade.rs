@@ -1,10 +1,13 @@
-//! Objects of an older cluster that an upgrade to this release affects. `docs/upgrade.md` has the same list.
+//! Objects of an older cluster that an upgrade to this release affects, and devices whose upgrade is incomplete.
+//! `docs/upgrade.md` has the same list.
 
-use super::control::releases;
+use super::control::{release, releases};
 use crate::findings::Findings;
-use crate::report::Problem;
+use crate::report::{Problem, Ref};
 use crate::snapshot::Snapshot;
+use crate::text::{count, some};
 use dhow_api::{Tree, meta};
+use dhow_fleet::Report;
 
 struct Change {
     /// The first release with the change.
@@ -96,6 +99,7 @@ const CHANGES: [Change; 6] = [
 ];
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    check_starters(cluster, found);
     let Some(oldest) = cluster.control.iter().flat_map(releases).min() else { return };
     for change in CHANGES.iter().filter(|change| oldest < change.since) {
         for object in change.kinds.iter().flat_map(|kind| cluster.all(kind)) {
@@ -106,4 +110,18 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             }
         }
     }
+}
+
+/// An update does not replace the installed binary, so the node's version alone would suggest that it is protected.
+fn check_starters(cluster: &Snapshot, found: &mut Findings) {
+    let is_old =
+        |report: Report| report.installed < report.version && release(report.installed.as_str()) < Some((0, 5));
+    let nodes: Vec<&Tree> = cluster.all("Node").filter(|node| Report::of(node).is_some_and(is_old)).collect();
+    let Some((first, others)) = nodes.split_first() else { return };
+    let (number, names) = (count(nodes.len(), "node"), some(nodes.iter().map(|node| meta::name(node))));
+    let mut problem = Problem::expected("OldStarter", "The installed binary is older than 0.5")
+        .cause(format!("{number} ({names}) cannot go back from an agent update that loses contact after its trial."))
+        .next("Install the current release on each machine before the next update.");
+    problem.affects.extend(others.iter().map(|node| Ref::of(node)));
+    found.add(first, problem);
 }

@@ -310,6 +310,14 @@ an embedded node is out of date:
       status: *agent
   codes: [AgentOutOfDate]
   says: [embedded in another program]
+an updated agent with an installed binary of 0.4 is a note:
+  Node:
+    - {metadata: {name: a, annotations: &old-starter {dhow.dev/agent-status: '{"version": "0.5.0", "installed": "0.4.0"}'}}, spec: *range, status: *agent}
+    - {metadata: {name: b, annotations: {dhow.dev/agent-status: '{"version": "0.5.1", "installed": "0.5.0"}'}}, spec: *range, status: *agent}
+    - {metadata: {name: c, annotations: {dhow.dev/agent-status: '{"version": "0.4.0", "installed": "0.4.0"}'}}, spec: *range, status: *agent}
+    - {metadata: {name: d, annotations: *old-starter}, spec: *range, status: *agent}
+  codes: []
+  says: ["2 nodes (a, d) cannot go back"]
 a user of one namespace sees a blocked DaemonSet:
   namespace: a
   AgentUpdate: forbidden
