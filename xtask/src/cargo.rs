@@ -27,6 +27,14 @@ pub(crate) fn build(profile: &str) -> anyhow::Result<PathBuf> {
     Ok(target_dir()?.join(dir).join("dhow"))
 }
 
+/// Returns the command that compiles a Go package's tests into a program. Its flags are those of
+/// `tests/guests/toolchain.sh`, which compile faster, and let Go reuse the packages of the tests' other tools.
+pub(crate) fn compile_go_tests(dir: &Path, program: &Path) -> Command {
+    let mut go = Command::new("go");
+    go.current_dir(dir).args(["test", "-c", "-vet=off", "-gcflags=all=-l -dwarf=false", "-o"]).arg(program);
+    go
+}
+
 /// Runs a command, which has to succeed.
 pub(crate) fn check(command: &mut Command) -> anyhow::Result<()> {
     let status = command.status().with_context(|| format!("running {command:?}"))?;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::VERSION;
-use crate::cargo::check;
+use crate::cargo::{check, compile_go_tests};
 
 /// Returns the program, and builds it if it is not there: some 15 minutes on two cores.
 pub(super) fn build(home: &Path, say: &impl Fn(&str)) -> anyhow::Result<PathBuf> {
@@ -26,9 +26,7 @@ pub(super) fn build(home: &Path, say: &impl Fn(&str)) -> anyhow::Result<PathBuf>
     let manifest = sources.join("go.mod");
     let text = std::fs::read_to_string(&manifest).with_context(|| format!("reading `{}`", manifest.display()))?;
     std::fs::write(&manifest, with_released_modules(&text))?;
-    let mut go = Command::new("go");
-    go.current_dir(&sources).env("GOFLAGS", "-mod=mod").args(["test", "-c", "-o"]).arg(&program).arg("./test/e2e");
-    check(&mut go)?;
+    check(compile_go_tests(&sources, &program).args(["-mod=mod", "./test/e2e"]))?;
     std::fs::remove_dir_all(&sources).with_context(|| format!("removing `{}`", sources.display()))?;
     Ok(program)
 }

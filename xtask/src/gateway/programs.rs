@@ -3,7 +3,6 @@
 use anyhow::Context as _;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use super::DIR;
 use crate::cargo::{self, check};
@@ -33,7 +32,7 @@ impl Programs {
         // `go test -c` would link the program again on every run.
         if is_outdated(&self.suite(), &sources.join("suite"))? {
             say("building the Gateway API tests (takes a few minutes and requires Go)");
-            check(Command::new("go").current_dir(sources.join("suite")).args(["test", "-c", "-o"]).arg(self.suite()))?;
+            check(&mut cargo::compile_go_tests(&sources.join("suite"), &self.suite()))?;
         }
         Ok(())
     }
