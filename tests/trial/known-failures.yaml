@@ -7,21 +7,3 @@
 #   saying: a part of its text
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
-
-- name: installed-starter-of-0-4
-  issue: 88
-  fault: >-
-    With `--from` a binary of 0.4, a device keeps a version that has lost contact. After a visit it runs 0.4 for some
-    minutes, and a power cut then loses a confirmed commit. No pattern covers that loss, so that it hides no other.
-  patterns:
-    - broken: contained visit
-      after: [update-agents late]
-      since: [upgrade]
-  replay: |
-    shops 3
-    systemd
-    +0s upgrade
-    +0s check
-    +0s update-agents late for 400s
-    +0s check
-    +0s power-cut all for 3s

@@ -6,12 +6,13 @@ mod rollouts;
 
 use anyhow::{Context as _, bail};
 use dhow_testing::Seaweed;
+use serde_json::Value;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 pub(super) use backups::Backup;
 
-use super::api::Printed;
+use super::api::{Printed, list};
 use super::event::{Action, AgentVersion, Change, Event, Key, Length};
 use super::expectation::{Client, RECOVERY};
 use super::gateway::{self, Triggers};
@@ -236,20 +237,33 @@ impl Trial<'_> {
     fn upgrade(&self, operator: &mut Operator) -> anyhow::Result<()> {
         let (releases, testbed) = (&self.testbed.releases, &self.testbed);
         releases.pack(&releases.tested)?;
-        for host in SERVERS.into_iter().chain(WORKERS) {
-            let mut service = testbed.machine(host).service()?;
-            service.build = releases.tested.clone();
-            self.during(&Action::Night { target: Target::Host(host) }, || {
-                self.insist(|| testbed.machine(host).install(service.clone()))?;
-                self.insist(|| testbed.check_members())
-            })?;
-            self.wait_for_calm()?;
-        }
+        SERVERS.into_iter().chain(WORKERS).try_for_each(|host| self.install_tested(host))?;
         if testbed.shops.is_empty() {
             return Ok(());
         }
         let update = Action::UpdateAgents { version: AgentVersion::Good };
         self.during(&update, || self.roll_out_agents(operator, &releases.tested.version))?;
         self.during(&Action::Configure { change: Change::Checkout }, || self.restart_checkout())
+    }
+
+    /// Installs the tested release on the devices for which `dhow status` asks for that.
+    fn replace_old_starters(&self) -> anyhow::Result<()> {
+        let status: Value = serde_json::from_str(&self.command("dhow status -o json")?.output)?;
+        let notes = list(&status["notes"]).filter(|note| note["code"] == "OldStarter");
+        let nodes: Vec<&Value> = notes.flat_map(|note| list(&note["affects"]).chain([&note["object"]])).collect();
+        let mut hosts = self.testbed.hosts().filter(|host| nodes.iter().any(|node| node["name"] == host.to_string()));
+        hosts.try_for_each(|host| self.install_tested(host))
+    }
+
+    fn install_tested(&self, host: Host) -> anyhow::Result<()> {
+        let machine = self.testbed.machine(host);
+        let mut service = machine.service()?;
+        service.build = self.testbed.releases.tested.clone();
+        self.journal.record(&format!("  installing {} on {host}", service.build.version));
+        self.during(&Action::Night { target: Target::Host(host) }, || {
+            self.insist(|| machine.install(service.clone()))?;
+            self.insist(|| self.testbed.check_members())
+        })?;
+        self.wait_for_calm()
     }
 }

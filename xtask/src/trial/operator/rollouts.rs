@@ -127,6 +127,10 @@ impl Trial<'_> {
         kind: AgentVersion,
         length: Length,
     ) -> anyhow::Result<()> {
+        // An earlier release's starter must handle the other kinds.
+        if kind == AgentVersion::Late {
+            self.replace_old_starters()?;
+        }
         operator.latest = self.testbed.releases.pack_successor(&operator.latest, kind)?;
         let version = operator.latest.version.clone();
         if kind == AgentVersion::Good {
