@@ -8,8 +8,8 @@ use bytes::Bytes;
 use dhow_mesh::{CallGuard, LoadGuard};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -26,6 +26,19 @@ pub(crate) enum BodyError {
     Silent,
     #[error("the mirrored request failed")]
     Forsaken,
+}
+
+/// A client's fault in the body of its request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum UploadFault {
+    TooLong,
+    Incomplete,
+}
+
+impl From<&BodyError> for UploadFault {
+    fn from(error: &BodyError) -> Self {
+        if matches!(error, BodyError::TooLong) { Self::TooLong } else { Self::Incomplete }
+    }
 }
 
 /// The body of a request.
@@ -47,11 +60,18 @@ pub(crate) struct Progress {
     given_ms: AtomicU64,
     /// Whether the endpoint waits for the client.
     is_awaited: AtomicBool,
+    /// Recorded here, because an HTTP/2 connection reports a failed body only as a reset stream.
+    fault: OnceLock<UploadFault>,
 }
 
 impl Progress {
     fn begin() -> Arc<Self> {
-        Arc::new(Self { began: Instant::now(), given_ms: AtomicU64::new(0), is_awaited: AtomicBool::new(false) })
+        Arc::new(Self {
+            began: Instant::now(),
+            given_ms: AtomicU64::new(0),
+            is_awaited: AtomicBool::new(false),
+            fault: OnceLock::new(),
+        })
     }
 
     fn note(&self, is_given: bool) {
@@ -70,6 +90,10 @@ impl Progress {
     /// Whether the endpoint waits for the client.
     pub(crate) fn is_awaited(&self) -> bool {
         self.is_awaited.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn fault(&self) -> Option<UploadFault> {
+        self.fault.get().copied()
     }
 }
 
@@ -151,6 +175,9 @@ impl Body for RequestBody {
         let part = self.poll_part(cx);
         if let Some(progress) = &self.progress {
             progress.note(part.is_ready());
+            if let Poll::Ready(Some(Err(error))) = &part {
+                progress.fault.get_or_init(|| error.into());
+            }
         }
         part
     }

@@ -2,7 +2,7 @@
 
 use crate::downstream::client::Client;
 use crate::proxy::Routing;
-use crate::request::body::{BodyError, RequestBody, ResponseBody};
+use crate::request::body::{RequestBody, ResponseBody, UploadFault};
 use crate::upstream::{AttemptTimeouts, SelectedEndpoint, Upstream, UpstreamError};
 use bytes::Bytes;
 use dhow_mesh::{Attempts, CallGuard, KEPT_BODY_MAX, Outcome};
@@ -11,7 +11,6 @@ use dhow_switch::ServiceWatch;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::BodyExt;
 use hyper::body::Body;
-use std::error::Error as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -75,6 +74,7 @@ impl ProxiedRequest<'_> {
             // One that cannot be followed by another may take all the time that there is.
             let times_now = times.of_attempt(kept.as_ref().map(|(rule, _)| *rule));
             let own = self.client.own_peer(&peer);
+            let progress = request.body().progress();
             let sent = chosen.through(own.as_ref()).send(switch, request, times_now).await;
             let (outcome, answer) = match sent {
                 Ok(mut response) => {
@@ -89,16 +89,11 @@ impl ProxiedRequest<'_> {
                     continue;
                 }
                 Err(UpstreamError::Broken(error)) => {
-                    let of_client = error.source().and_then(|source| source.downcast_ref());
-                    if matches!(of_client, Some(BodyError::TooLong)) {
-                        return Err((StatusCode::PAYLOAD_TOO_LARGE, TOO_LONG));
+                    if let Some(fault) = progress.and_then(|progress| progress.fault()) {
+                        return Err(refusal(fault));
                     }
                     tracing::debug!(%error, addr = %peer.addr(), route = %self.rule.origin, "endpoint did not respond");
-                    let answer = (StatusCode::BAD_GATEWAY, "the endpoint did not respond\n");
-                    if of_client.is_some() {
-                        return Err(answer);
-                    }
-                    (Outcome::Broken, Err(answer))
+                    (Outcome::Broken, Err((StatusCode::BAD_GATEWAY, "the endpoint did not respond\n")))
                 }
                 // These say nothing about the endpoint to other routes and callers.
                 Err(UpstreamError::Untrusted) => {
@@ -159,6 +154,13 @@ impl ProxiedRequest<'_> {
     }
 }
 
+fn refusal(fault: UploadFault) -> Own {
+    match fault {
+        UploadFault::TooLong => (StatusCode::PAYLOAD_TOO_LARGE, TOO_LONG),
+        UploadFault::Incomplete => (StatusCode::BAD_REQUEST, "the request ended prematurely\n"),
+    }
+}
+
 /// A request that can be sent again.
 struct Kept {
     method: Method,
@@ -176,11 +178,7 @@ impl Kept {
         }
         let body = std::mem::replace(request.body_mut(), RequestBody::empty()).collect();
         let body = timeout(times.head, body).await.map_err(|_| STALLED)?;
-        let body = body.map_err(|error| match error {
-            BodyError::TooLong => (StatusCode::PAYLOAD_TOO_LARGE, TOO_LONG),
-            _ => (StatusCode::BAD_REQUEST, "the request ended prematurely\n"),
-        });
-        let body = body?.to_bytes();
+        let body = body.map_err(|error| refusal(UploadFault::from(&error)))?.to_bytes();
         *request.body_mut() = RequestBody::kept(body.clone());
         let (method, uri, headers) = (request.method().clone(), request.uri().clone(), request.headers().clone());
         Ok(Some(Self { method, uri, headers, body }))

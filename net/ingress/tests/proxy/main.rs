@@ -217,6 +217,32 @@ async fn an_upload_may_take_longer_than_an_answer() {
 }
 
 #[tokio::test]
+async fn a_failed_upload_is_not_blamed_on_the_endpoint() {
+    let mut statuses = Vec::new();
+    for (service, protocol) in [("shop", "HTTP"), ("grpc", "GRPC")] {
+        let world = World::new(&[service]).await;
+        let mut rules = ingress(&[("", "/", service)]);
+        rules["metadata"]["annotations"] = note(&[("backend-protocol", protocol), ("proxy-body-size", "10")]);
+        let port = world.serve(&[rules]).await;
+        for (rest, leaves) in [
+            ("Content-Length: 9\r\n\r\nabc", true),
+            ("Transfer-Encoding: chunked\r\n\r\n2\r\nab\r\nzz\r\n", false),
+            ("Transfer-Encoding: chunked\r\n\r\nb\r\nabcdefghijk\r\n0\r\n\r\n", false),
+        ] {
+            let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+            socket.write_all(format!("POST / HTTP/1.1\r\nHost: a\r\n{rest}").as_bytes()).await.unwrap();
+            if leaves {
+                socket.shutdown().await.unwrap();
+            }
+            let mut start = [0; 12];
+            socket.read_exact(&mut start).await.unwrap();
+            statuses.push(String::from_utf8_lossy(&start[9..]).into_owned());
+        }
+    }
+    assert_eq!(statuses, ["400", "400", "413"].repeat(2));
+}
+
+#[tokio::test]
 async fn only_a_request_that_can_be_sent_again_is_cut_short() {
     let world = World::new(&["shop"]).await;
     let times = json!({"retry.linkerd.io/http": "5xx", "retry.linkerd.io/timeout": "20ms", "timeout.linkerd.io/request": "400ms"});
