@@ -281,7 +281,9 @@ choose_key() {
     fi
     openssl ec -pubin -in "$work/given.pem" -passin pass: -pubout -out "$work/key.pem" 2>/dev/null ||
         die "${key:-this script} holds no ECDSA public key in PEM format"
-    fingerprint=$(sha256 "$work/key.pem")
+    # `dhow fleet status --nodes` shows the digest of this form.
+    openssl pkey -pubin -in "$work/key.pem" -outform DER -out "$work/key.der"
+    fingerprint=$(sha256 "$work/key.der")
 }
 
 sha256() { openssl dgst -sha256 <"$1" | sed 's/.* //'; }

@@ -89,6 +89,15 @@ fn bad_input_leaves_the_installation_as_it_was() {
 }
 
 #[test]
+fn the_key_has_the_fingerprint_that_agents_report() {
+    for machine in Machine::all() {
+        machine.succeeds("openssl pkey -pubin -in v9/release.pem -outform DER -out key.der");
+        let (printed, der) = (machine.succeeds(JOIN), read(&machine.path("key.der")).unwrap());
+        assert!(printed.contains(&format!("(SHA-256 {})", digest(&der))), "{printed}");
+    }
+}
+
+#[test]
 fn later_runs_change_only_what_they_name() {
     for machine in Machine::all() {
         assert!(!machine.succeeds(JOIN).contains("secret"));
