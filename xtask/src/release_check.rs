@@ -59,22 +59,25 @@ struct Check<'a> {
     xtask: PathBuf,
     dir: PathBuf,
     binary: PathBuf,
+    /// The digest of `SHA256SUMS`, which covers the release's other files.
+    release: String,
     say: &'a (dyn Fn(&str) + Sync),
 }
 
 /// Runs the selected parts that have no result yet, and returns the table. Fails unless all parts have passed.
 pub fn run(options: &Options, say: impl Fn(&str) + Sync) -> anyhow::Result<String> {
     let home = cargo::target_dir()?.join("release-check");
-    let (dir, digest) = unpack(&options.release, &home)?;
-    let check = Check { options, xtask: std::env::current_exe()?, binary: dir.join("dhow"), dir, say: &say };
+    let (dir, binary_digest) = unpack(&options.release, &home)?;
+    let release = digest(&read(&options.release.join("SHA256SUMS"))?);
+    let check = Check { options, xtask: std::env::current_exe()?, binary: dir.join("dhow"), dir, release, say: &say };
     let is_selected = |part: &str| options.parts.is_empty() || options.parts.iter().any(|it| it == part);
-    let records = check.records()?;
+    let records = read_records(&check.dir, &check.release)?;
     let is_open = |name: &str| !records.iter().any(|record| record.name == name && record.is_final());
     // Benchmarks have this lock alone, and all other parts share it.
     let lock = File::open(&home)?;
 
     if is_selected("trial") {
-        let first = u64::from_str_radix(&digest[..6], 16)?;
+        let first = u64::from_str_radix(&binary_digest[..6], 16)?;
         let seeds = if options.seeds.is_empty() { (first..).take(SEEDS_MIN).collect() } else { options.seeds.clone() };
         let is_new = |seed: &u64| is_open(&format!("trial-{seed}"));
         lock.lock_shared()?;
@@ -96,8 +99,9 @@ pub fn run(options: &Options, say: impl Fn(&str) + Sync) -> anyhow::Result<Strin
             check.record(benchmark.name, command)?;
         }
     }
-    let (table, has_passed) = table::render(&check.records()?);
-    let text = format!("{table}\nthe binary has the SHA-256 {digest}, and the logs are in {}", check.dir.display());
+    let (table, has_passed) = table::render(&read_records(&check.dir, &check.release)?);
+    let text =
+        format!("{table}\nthe binary has the SHA-256 {binary_digest}, and the logs are in {}", check.dir.display());
     ensure!(has_passed, "{text}\nthe release has not passed every part");
     Ok(text)
 }
@@ -188,28 +192,31 @@ impl Check<'_> {
         let opened = File::options().create(true).append(true).open(&path);
         let mut log = opened.with_context(|| format!("creating `{}`", path.display()))?;
         log.try_lock().with_context(|| format!("`{name}` is running already"))?;
+        for earlier in ["passed", "failed"].map(|it| path.with_extension(it)).iter().filter(|it| it.exists()) {
+            fs::remove_file(earlier).with_context(|| format!("removing `{}`", earlier.display()))?;
+        }
         log.set_len(0)?;
-        writeln!(log, "{command:?}")?;
+        writeln!(log, "{command:?}\nrelease {}", self.release)?;
         (self.say)(&format!("running {name}; its log is {}", path.display()));
         let status = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?).status();
         let outcome =
             if status.with_context(|| format!("running {command:?}"))?.success() { "passed" } else { "failed" };
-        for earlier in ["passed", "failed"].map(|it| path.with_extension(it)).iter().filter(|it| it.exists()) {
-            fs::remove_file(earlier).with_context(|| format!("removing `{}`", earlier.display()))?;
-        }
         fs::rename(&path, path.with_extension(outcome)).with_context(|| format!("renaming `{}`", path.display()))
     }
+}
 
-    fn records(&self) -> anyhow::Result<Vec<Record>> {
-        let mut records = Vec::new();
-        for file in list(&self.dir)? {
-            if let Some((name, outcome @ ("passed" | "failed"))) = file.rsplit_once('.') {
-                let log = String::from_utf8_lossy(&read(&self.dir.join(&file))?).into_owned();
+/// Reads the logs in `dir`. An unfinished run has not succeeded, and `install` counts only for the files that it tested.
+fn read_records(dir: &Path, release: &str) -> anyhow::Result<Vec<Record>> {
+    let mut records = Vec::new();
+    for file in list(dir)? {
+        if let Some((name, outcome @ ("passed" | "failed" | "running"))) = file.rsplit_once('.') {
+            let log = String::from_utf8_lossy(&read(&dir.join(&file))?).into_owned();
+            if name != "install" || log.contains(release) {
                 records.push(Record { name: name.to_owned(), has_succeeded: outcome == "passed", log });
             }
         }
-        Ok(records)
     }
+    Ok(records)
 }
 
 /// The steps of `tests/release/run.sh`.
@@ -219,4 +226,24 @@ fn release_steps() -> impl Iterator<Item = &'static str> {
         .find_map(|line| line.strip_prefix("STEPS=(")?.strip_suffix(')'))
         .expect("the script lists its steps")
         .split(' ')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unfinished_runs_count_and_installations_of_other_files_do_not() {
+        let dir = tempfile::tempdir().unwrap();
+        for file in ["dhow", "gateway.passed", "install.passed", "trial-7.running"] {
+            fs::write(dir.path().join(file), "release 1111").unwrap();
+        }
+        for (release, expected) in
+            [("1111", "gateway true, install true, trial-7 false"), ("2222", "gateway true, trial-7 false")]
+        {
+            let records = read_records(dir.path(), release).unwrap();
+            let found: Vec<_> = records.iter().map(|it| format!("{} {}", it.name, it.has_succeeded)).collect();
+            assert_eq!(found.join(", "), expected);
+        }
+    }
 }

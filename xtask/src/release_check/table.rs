@@ -26,7 +26,7 @@ pub(super) const BENCHMARKS: [Benchmark; 6] = [
     Benchmark { name: "languages", arguments: &["--seconds", "2"], shown: ", wasmtime serve   " },
 ];
 
-/// A finished run.
+/// A run of one part.
 pub(super) struct Record {
     pub(super) name: String,
     /// By its exit status.
@@ -38,7 +38,18 @@ pub(super) struct Record {
 impl Record {
     /// Returns true if it is not run again. A repeated seed could hide what the trial has found.
     pub(super) fn is_final(&self) -> bool {
-        self.trial_figures().is_some() || (self.has_succeeded && self.skips().next().is_none())
+        let is_complete = !self.figures().is_empty() && self.skips().next().is_none();
+        self.trial_figures().is_some() || (self.has_succeeded && is_complete)
+    }
+
+    /// Returns the lines that the table shows for a suite or a benchmark.
+    fn figures(&self) -> Vec<String> {
+        if let Some(benchmark) = BENCHMARKS.iter().find(|it| it.name == self.name) {
+            return self.log.lines().filter(|line| line.contains(benchmark.shown)).map(figure).collect();
+        }
+        let count = SUITES.iter().find(|(name, _)| *name == self.name).and_then(|(_, label)| self.count(*label));
+        let left_out = self.log.lines().filter(|line| line.contains(" of these were not run"));
+        count.into_iter().chain(left_out.map(str::to_owned)).collect()
     }
 
     /// Returns the minutes, events, confirmed writes, lost writes and minutes with a wrong status.
@@ -80,25 +91,22 @@ enum Outcome {
 
 /// Returns the table in Markdown, and whether every part has passed.
 pub(super) fn render(records: &[Record]) -> (String, bool) {
-    let row = |name: &'static str, figures: &dyn Fn(&Record) -> Vec<String>| {
+    let row = |name: &'static str| {
         let Some(record) = records.iter().find(|record| record.name == name) else {
             return (name, (Outcome::NotRun, Vec::new()));
         };
-        let figures = figures(record);
         let outcome = if !record.has_succeeded {
             Outcome::Failed
-        } else if figures.is_empty() || !record.is_final() {
-            Outcome::Incomplete
-        } else {
+        } else if record.is_final() {
             Outcome::Passed
+        } else {
+            Outcome::Incomplete
         };
-        (name, (outcome, figures.into_iter().chain(record.skips().map(str::to_owned)).collect()))
+        (name, (outcome, record.figures().into_iter().chain(record.skips().map(str::to_owned)).collect()))
     };
     let mut rows = vec![("trial", trial(records))];
-    rows.extend(SUITES.map(|(name, label)| row(name, &|record| Vec::from_iter(record.count(label)))));
-    rows.extend(BENCHMARKS.map(|Benchmark { name, shown, .. }| {
-        row(name, &|record| record.log.lines().filter(|line| line.contains(shown)).map(figure).collect())
-    }));
+    rows.extend(SUITES.map(|(name, _)| row(name)));
+    rows.extend(BENCHMARKS.map(|benchmark| row(benchmark.name)));
 
     let mut table = "| Part | Outcome | Result |\n|---|---|---|".to_owned();
     for (name, (outcome, figures)) in &rows {
@@ -141,7 +149,8 @@ fn trial(records: &[Record]) -> (Outcome, Vec<String>) {
     let upgrades = list("with an upgrade", &|run| run.has_option("--from"));
     list("without `clock` events", &|run| run.log.contains("has no `clock` events"));
     list("without gateways", &|run| run.log.contains("has no gateways"));
-    let failures = list("failed", &|run| !run.has_succeeded || run.trial_figures().is_none());
+    let failures = list("failed or unfinished", &|run| !run.has_succeeded || run.trial_figures().is_none())
+        + list("with a known failure", &|run| run.log.contains("\n- known failure "));
     let needs = [
         (hours < HOURS_MIN, format!("{HOURS_MIN} hours in all")),
         (seeds < SEEDS_MIN, format!("{SEEDS_MIN} seeds")),
@@ -190,6 +199,7 @@ mod tests {
         for expected in [
             "| trial | passed | 3.00 hours, 240 events, 6000 confirmed writes, 0 lost, 3.0 minutes with a wrong status |",
             "| | | with systemd: 1 |\n| | | with an upgrade: 3 |\n| conformance | passed | 439 of 446 pass |",
+            "| | | 7 of these were not run |",
             "| gateway | passed | 4 of 5 pass |\n| install | passed | 1 of 1 steps pass |",
             "| api | passed | creates: 5 ms, ratio 2 |\n| languages",
         ] {
@@ -214,7 +224,8 @@ mod tests {
                 true,
                 "| trial | FAILED | 3.00 hours, 240 events, 6000 confirmed writes, 2 lost",
             ),
-            ("trial-7", Some((false, "the trial cannot run")), false, "| failed: 7 |"),
+            ("trial-7", Some((false, "the trial cannot run")), false, "| failed or unfinished: 7 |"),
+            ("trial-2", Some((true, &format!("{SEED}\n- known failure cut"))), true, "| with a known failure: 2 |"),
             ("conformance", Some((false, "all\t438 of 446 pass")), false, "| FAILED | 438 of 446 pass |"),
             ("install", Some((false, steps)), false, "| FAILED | 1 of 3 steps pass |"),
             (
@@ -223,7 +234,7 @@ mod tests {
                 false,
                 "| incomplete | creates: 9/s |\n| | | SKIPPED: etcd",
             ),
-            ("startup", Some((true, "")), true, "| startup | incomplete |"),
+            ("startup", Some((true, "")), false, "| startup | incomplete |"),
         ] {
             let run = run.map(|(has_succeeded, log)| record(name, has_succeeded, log));
             assert_eq!(run.as_ref().is_some_and(Record::is_final), is_final, "{expected}");
