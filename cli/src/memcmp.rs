@@ -16,13 +16,16 @@ unsafe extern "C" fn memcmp(left: *const c_void, right: *const c_void, len: usiz
     unsafe { compare(left.cast(), right.cast(), len) }
 }
 
+/// The body must differ from that of [`memcmp`]. LLVM would otherwise make one an alias of the other, and with fat
+/// link-time optimization it crashes when it emits a call of an aliased `memcmp`.
+///
 /// # Safety
 ///
 /// As for [`memcmp`].
 #[cfg_attr(target_env = "musl", unsafe(no_mangle))]
 unsafe extern "C" fn bcmp(left: *const c_void, right: *const c_void, len: usize) -> c_int {
     // SAFETY: the caller makes the same promise.
-    unsafe { compare(left.cast(), right.cast(), len) }
+    c_int::from(unsafe { compare(left.cast(), right.cast(), len) } != 0)
 }
 
 #[inline]
@@ -56,7 +59,7 @@ mod tests {
             (high[at], high[at + 1]) = (0xff, 0);
             let (high, low) = (high.as_ptr().cast(), low.as_ptr().cast());
             // SAFETY: both arrays are longer than `len`.
-            let found = unsafe { [memcmp(high, low, len), -memcmp(low, high, len), bcmp(low, high, len).abs()] };
+            let found = unsafe { [memcmp(high, low, len), -memcmp(low, high, len), bcmp(low, high, len)] };
             assert_eq!(found.map(c_int::signum), [c_int::from(at < len); 3], "{len} bytes that differ at {at}");
         }
     }

@@ -201,3 +201,16 @@ fn dpkg_takes_the_package() {
     let fields = String::from_utf8(dpkg(&["--field"]).unwrap().stdout).unwrap();
     assert!(fields.contains("Architecture: arm64\n") && !fields.contains("Depends"), "{fields}");
 }
+
+/// An alias crashes LLVM in the builds of the small and slim agents.
+#[test]
+fn our_memcmp_is_not_an_alias() {
+    let dir = tempfile::tempdir().unwrap();
+    let source = fs::read_to_string(cargo::root().unwrap().join("cli/src/memcmp.rs")).unwrap();
+    fs::write(dir.path().join("static.rs"), source.replace(r#"target_env = "musl""#, "all()")).unwrap();
+    let mut rustc = Command::new("rustc");
+    rustc.args(["--edition=2024", "--crate-type=lib", "-Copt-level=z", "--emit=llvm-ir", "--out-dir"]).arg(dir.path());
+    cargo::check(rustc.arg(dir.path().join("static.rs"))).unwrap();
+    let code = fs::read_to_string(dir.path().join("static.ll")).unwrap();
+    assert!(code.contains(" @memcmp(") && !code.contains(" alias "), "{code}");
+}
