@@ -251,10 +251,15 @@ pub fn time(tree: &Tree, path: &str) -> Option<Time> {
     Time::parse(text(tree, path)).ok()
 }
 
-/// Returns the name of an Event about an object, whose own name is shortened if the result would be too long.
+/// Returns the name of an Event about an object.
 pub fn event_name(object: &str, suffix: u64) -> String {
-    let start = &object[..object.floor_char_boundary(253 - 17)];
-    format!("{}.{suffix:016x}", start.trim_end_matches(['.', '-']))
+    derived_name(object, &format!(".{suffix:016x}"))
+}
+
+/// Appends a suffix to an object's name, which is shortened if the result would be too long.
+pub fn derived_name(object: &str, suffix: &str) -> String {
+    let start = &object[..object.floor_char_boundary(253_usize.saturating_sub(suffix.len()))];
+    format!("{}{suffix}", start.trim_end_matches(['.', '-']))
 }
 
 /// Sets `metadata.name`.

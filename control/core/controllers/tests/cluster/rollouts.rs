@@ -162,6 +162,17 @@ fn recreate_never_has_two_templates_at_once() {
 }
 
 #[test]
+fn a_deployment_with_the_longest_name_gets_its_pods() {
+    let mut world = World::new(1, &["n1"]);
+    let mut tree = deployment("web", 2, "web:1", json!({}));
+    meta::set_name(&mut tree, &"a".repeat(253));
+    world.create(tree);
+    world.settle();
+    assert_eq!(meta::name(&world.list("replicasets.apps")[0]).len(), 253);
+    assert_eq!(Vec::from_iter(world.pods().iter().map(|pod| meta::generate_name(pod).len())), [253; 2]);
+}
+
+#[test]
 fn a_paused_deployment_scales_and_does_not_roll() {
     let mut world = World::new(5, &["n1"]);
     world.create(deployment("web", 3, "web:1", json!({})));

@@ -30,7 +30,7 @@ pub(crate) fn cost_us(objects: usize) -> u64 {
 /// A pod of `owner` from a template, without a name.
 pub(crate) fn from_template(owner: &Object, template: &Tree) -> Tree {
     let mut metadata = json!({"name": "", "namespace": &*owner.key.namespace});
-    metadata["generateName"] = format!("{}-", owner.key.name).into();
+    metadata["generateName"] = meta::derived_name(&owner.key.name, "-").into();
     for field in ["labels", "annotations", "finalizers"] {
         if let Some(value) = meta::at(template, "metadata").and_then(|metadata| meta::at(metadata, field)) {
             metadata[field] = value.clone();
@@ -62,8 +62,9 @@ impl<'a> Names<'a> {
         Self { ctx, owner, rng, taken: BTreeSet::new() }
     }
 
-    /// A free name that begins with `prefix`.
+    /// A free name that begins with as much of `prefix` as fits.
     pub(super) fn next(&mut self, prefix: &str) -> String {
+        let prefix = &prefix[..prefix.floor_char_boundary(253 - 5)];
         loop {
             let name = format!("{prefix}{}", self.rng.name_suffix(5));
             let key = Key::new(resource::PODS, Arc::clone(&self.owner.key.namespace), name.as_str());

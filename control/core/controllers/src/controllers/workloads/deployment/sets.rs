@@ -98,7 +98,7 @@ impl Rollout<'_> {
     fn create_set(&mut self, revision: i64) {
         let deployment = self.deployment;
         let hash = deployment.template.hash(deployment.collisions);
-        let name = format!("{}-{hash}", deployment.object.key.name);
+        let name = meta::derived_name(&deployment.object.key.name, &format!("-{hash}"));
         let key = Key::new(resource::REPLICA_SETS, &*deployment.object.key.namespace, name.as_str());
         if self.ctx.cache.object(&key).is_some() {
             // Another template with this hash (or a set that is not ours): status carries the way out of it.
