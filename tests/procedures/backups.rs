@@ -90,7 +90,8 @@ fn backups_survive_rotations_of_a_separate_key_file() {
     assert_eq!(std::fs::read_to_string(&key).unwrap().matches("\n# retired: ").count(), 2);
 
     for (name, backup) in [("from-before", &before), ("from-after", &after)] {
-        assert!(a.try_dhow(&["backup", "verify", backup]).unwrap_err().contains("encrypted with the key"));
+        let error = a.try_dhow(&["backup", "verify", backup]).unwrap_err();
+        assert!(error.contains("encrypted with the key") && error.contains(with_key[0]), "{error}");
         a.dhow(&[&["backup", "verify", backup][..], &with_key].concat());
         let restored = Machine::server(dir.path(), name, &with_key);
         restored.dhow(&[&["restore", backup, "--data-dir", restored.dir()][..], &with_key].concat());

@@ -100,7 +100,7 @@ pub enum ImageError {
     Newer { found: u32 },
     /// The backup's key was kept apart, and is not the one that was given.
     #[error(
-        "its Secrets are encrypted with the key {0}, which is not included: specify the file that contains the key"
+        "its Secrets are encrypted with the key {0}, which is not included: specify its file with --encryption-key-file"
     )]
     NoKey(DataKeyId),
     /// It ends in the middle.
