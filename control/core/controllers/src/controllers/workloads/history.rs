@@ -65,7 +65,7 @@ fn create(ctx: &Ctx<'_>, owner: &Owner<'_>, number: i64, plan: &mut Plan) {
     let object = owner.object;
     let hash = owner.template.hash(owner.collisions);
     let prefix: String = object.key.name.chars().take(OWNER_NAME_MAX).collect();
-    let name = format!("{prefix}-{hash}");
+    let name = meta::derived_name(&prefix, &format!("-{hash}"));
     let key = Key::new(resource::REVISIONS, Arc::clone(&object.key.namespace), name.as_str());
     let owner_tree = object.tree();
     if ctx.cache.object(&key).is_some() {
