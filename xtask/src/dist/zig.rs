@@ -20,6 +20,12 @@ const SMALLER: [&str; 2] = ["--icf=all", "-zpack-relative-relocs"];
 /// Keeps the largest binary within its size limit. Link-time optimization inlines functions of other crates up to this
 /// many instructions. The default of 100 adds about 4 MB, and 20 costs 4 % of the HTTP rate.
 const LESS_INLINING: &str = "-Cllvm-args=-import-instr-limit=30";
+/// When it optimizes AArch64 code for size, LLVM moves repeated instructions into new functions, but ignores the 28 bytes
+/// of unwind tables that each one needs. Counting them makes an agent about 3 % smaller.
+const LESS_OUTLINING: &str = "-Cllvm-args=-outliner-benefit-threshold=28";
+/// Keeps the archive of the slim x86-64 agent within its size limit. It turns off the late pass that moves constants
+/// and addresses out of loops.
+const LESS_HOISTING: &str = "-Cllvm-args=-disable-machine-licm";
 /// The linker script for [`order_functions`].
 pub(super) const HOT_FUNCTIONS: &str = "xtask/hot-functions.ld";
 
@@ -56,8 +62,11 @@ pub(super) fn compile(build: Build) -> anyhow::Result<PathBuf> {
     if build.arch == Arch::Aarch64 {
         // Many boards have this processor, which can compute a wrong address in a rare sequence of instructions.
         command.arg("-Clink-arg=--fix-cortex-a53-843419");
+        command.args((build.variant != Variant::Full).then_some(LESS_OUTLINING));
     } else if build.variant == Variant::Full {
         command.arg(LESS_INLINING).args(compile_copy_functions(&out.join("zig"))?).args(order_functions(&out)?);
+    } else if build.variant == Variant::Slim {
+        command.arg(LESS_HOISTING);
     }
     check(&mut command)?;
     Ok(out.join(profile).join("dhow"))
