@@ -72,6 +72,17 @@ fn an_update_keeps_as_many_pods_as_it_must() {
 }
 
 #[test]
+fn a_revision_name_is_not_cut_after_a_dot() {
+    let mut world = World::new(1, &["n1"]);
+    let (mut tree, start) = (set(json!({})), "a".repeat(222));
+    meta::set_name(&mut tree, &format!("{start}.b"));
+    world.create(tree);
+    world.settle();
+    assert!(meta::name(&world.list("controllerrevisions.apps")[0]).starts_with(&format!("{start}-")));
+    assert_eq!(nodes(&world), ["n1"]);
+}
+
+#[test]
 fn on_delete_waits_for_the_user() {
     let mut world = World::new(3, &["n1"]);
     world.create(set(json!({"updateStrategy": {"type": "OnDelete"}})));

@@ -170,6 +170,7 @@ fn a_deployment_with_the_longest_name_gets_its_pods() {
     world.settle();
     assert_eq!(meta::name(&world.list("replicasets.apps")[0]).len(), 253);
     assert_eq!(Vec::from_iter(world.pods().iter().map(|pod| meta::generate_name(pod).len())), [253; 2]);
+    assert_eq!(Vec::from_iter(world.pods().iter().map(|pod| meta::name(pod).len())), [63; 2]);
 }
 
 #[test]

@@ -62,9 +62,9 @@ impl<'a> Names<'a> {
         Self { ctx, owner, rng, taken: BTreeSet::new() }
     }
 
-    /// A free name that begins with as much of `prefix` as fits.
+    /// A free name that begins with `prefix`, within 63 characters, so that the names of its claims fit too.
     pub(super) fn next(&mut self, prefix: &str) -> String {
-        let prefix = &prefix[..prefix.floor_char_boundary(253 - 5)];
+        let prefix = &prefix[..prefix.floor_char_boundary(63 - 5)];
         loop {
             let name = format!("{prefix}{}", self.rng.name_suffix(5));
             let key = Key::new(resource::PODS, Arc::clone(&self.owner.key.namespace), name.as_str());

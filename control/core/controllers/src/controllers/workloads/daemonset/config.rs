@@ -238,7 +238,7 @@ fn copy_key(revision: &Revision, resource: &str, source: &str) -> Key {
 
 pub(super) fn copy_name(source: &str, hash: &str) -> String {
     let prefix: String = source.chars().take(NAME_CHARS_MAX).collect();
-    format!("{prefix}-{hash}")
+    format!("{}-{hash}", prefix.trim_end_matches('.'))
 }
 
 fn copies<'a>(cache: &'a Cache, revision: &'a Revision) -> impl Iterator<Item = &'a Arc<Object>> {
@@ -250,4 +250,17 @@ fn copies<'a>(cache: &'a Cache, revision: &'a Revision) -> impl Iterator<Item = 
 fn copy_of<'a>(cache: &'a Cache, revision: &'a Revision, resource: &str, source: &str) -> Option<&'a Arc<Object>> {
     let key = copy_key(revision, resource, source);
     copies(cache, revision).find(|copy| copy.key == key && meta::annotation(&copy.metadata(), SOURCE) == Some(source))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shortened_name_loses_a_final_dot_and_keeps_a_final_hyphen() {
+        let start = "x".repeat(NAME_CHARS_MAX - 1);
+        assert_eq!(copy_name(&format!("{start}.b"), "h"), format!("{start}-h"));
+        // Copies are found by name, and existing ones have this form.
+        assert_eq!(copy_name(&format!("{start}-b"), "h"), format!("{start}--h"));
+    }
 }
