@@ -42,7 +42,7 @@ pub enum OpenError {
         known: u32,
     },
     /// The data may be good.
-    #[error("`{}` was encrypted with the key {key}, which is not available: start with the file that contains it", path.display())]
+    #[error("`{}` was encrypted with the key {key}, which is not available: specify its file with --encryption-key-file", path.display())]
     NoKey { path: PathBuf, key: DataKeyId },
     /// The directory belongs to another member.
     #[error("data directory `{}` belongs to member {found}, not to member {wanted}", dir.display())]

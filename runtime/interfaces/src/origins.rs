@@ -125,7 +125,8 @@ pub(crate) fn is_linked_by_spin(import: &str) -> bool {
 pub fn origin_of(import: &str) -> Option<String> {
     let matches = |prefixes: &[&str]| prefixes.iter().any(|prefix| import.starts_with(prefix));
     if !cfg!(feature = "services") && matches(SERVICES) {
-        return Some("this build of Dhow lacks the Cargo feature `services`; use a node that has it".to_owned());
+        let why = "this build of Dhow lacks the Cargo feature `services`, as the slim agent does; use another node";
+        return Some(why.to_owned());
     }
     let origin = if import.starts_with("wasi:") && import.contains("@0.2.0-rc-2023") {
         "from a release candidate of WASI 0.2, as in Spin 2.0 and 2.1; rebuild with a current SDK"
