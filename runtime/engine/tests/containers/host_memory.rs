@@ -335,7 +335,8 @@ async fn run_triggers(rig: &Rig) {
     until(|| {
         (grown, shown) =
             (grown.max(resident_bytes().saturating_sub(before)), shown.max(container.usage().memory_bytes));
-        grown > 4 * LIMIT || output(&container).matches("memory limit").count() >= 20
+        // Messages alone stay below the limit, and the refusals can all come before the first handler has started.
+        grown > 4 * LIMIT || (shown >= LIMIT && output(&container).matches("memory limit").count() >= 20)
     })
     .await;
     eprintln!("{TRIGGERS}: grew by {} MiB, showed {} MiB: {:.500}", grown >> 20, shown >> 20, output(&container));
