@@ -6,6 +6,7 @@ use crate::profile::Profile;
 use crate::target::{Server, Target, TargetSnapshot, Tls};
 use crate::{ClientError, Config};
 use bytes::Bytes;
+use dhow_http::Guarded;
 use dhow_pki::Identity;
 use dhow_types::Time;
 use futures_util::future::BoxFuture;
@@ -60,7 +61,7 @@ struct Bearer {
 /// An open connection.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    pub(crate) sender: http2::SendRequest<Full<Bytes>>,
+    pub(crate) sender: Guarded<http2::SendRequest<Full<Bytes>>>,
     /// Aborting it fails all requests on the connection.
     pub(crate) task: AbortHandle,
     pub(crate) server: Arc<Server>,
@@ -284,7 +285,7 @@ impl Client {
         };
         let mut request = request.body(Full::new(bytes))?;
         let note_status = self.sign(request.headers_mut());
-        let answer = sender.send_request(request).await;
+        let answer = sender.with(|it| it.send_request(request)).await;
         // A member that breaks off, or is cut off from the others: it may be long until it can serve again. Bearers do not
         // decide that for the client: they may ask for what is never served.
         if self.bearer.is_none()

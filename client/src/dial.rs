@@ -6,6 +6,7 @@ use crate::error::{http_error, refusal};
 use crate::profile::{Profile, Stream};
 use crate::target::{Server, TargetSnapshot};
 use bytes::Bytes;
+use dhow_http::Guarded;
 use dhow_outbound::{DIRECT_HEAD_START, Proxies, Proxy, prefer};
 use dhow_types::Time;
 use dhow_write_batching::{Gather, InlineExecutor};
@@ -132,6 +133,7 @@ fn handshake<'a>(
             .keep_alive_timeout(ping_timeout)
             .handshake(TokioIo::new(tokio::io::join(Counted(io.clone(), received.clone()), io.clone())));
         let (sender, connection) = handshake.await.map_err(|source| http_error(server, source))?;
+        let (sender, connection) = Guarded::new(sender, Box::pin(connection));
         // The connection's task ends by itself when the last sender, kept by the client and by requests, is gone.
         let url = server.url.clone();
         let task = tokio::spawn(async move {

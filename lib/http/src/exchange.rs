@@ -1,6 +1,6 @@
 //! Requests over a stream that is already connected.
 
-use crate::Error;
+use crate::{Error, Guarded};
 use bytes::Bytes;
 use http::header::HOST;
 use http::{HeaderValue, Request, Response, Uri};
@@ -23,7 +23,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Sends requests over one connection.
 #[derive(Debug)]
-pub struct Sender(http1::SendRequest<UnsyncBoxBody<Bytes, BoxError>>);
+pub struct Sender(Guarded<http1::SendRequest<UnsyncBoxBody<Bytes, BoxError>>>);
 
 impl Sender {
     /// Sends a request and waits for the head of its response.
@@ -35,12 +35,12 @@ impl Sender {
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: Into<BoxError>,
     {
-        self.0.send_request(request.map(|body| body.map_err(Into::into).boxed_unsync()))
+        self.0.with(|it| it.send_request(request.map(|body| body.map_err(Into::into).boxed_unsync())))
     }
 
     /// Waits until the connection can take a request. Fails if it is closed.
     pub async fn ready(&mut self) -> hyper::Result<()> {
-        self.0.ready().await
+        self.0.with(http1::SendRequest::ready).await
     }
 
     /// Returns whether the connection can take a request now.
@@ -91,7 +91,7 @@ pub fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -
 fn handshake_erased(stream: Box<dyn Stream>) -> Handshake {
     Box::pin(async move {
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        let connection: Connection = Box::pin(connection.with_upgrades());
+        let (sender, connection) = Guarded::new(sender, Box::pin(connection.with_upgrades()));
         Ok((Sender(sender), connection))
     })
 }

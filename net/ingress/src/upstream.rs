@@ -422,7 +422,7 @@ async fn over_http2(
     *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
     *request.version_mut() = Version::HTTP_2;
     let progress = request.body().progress();
-    let sent = connection.sender.try_send_request(request);
+    let sent = connection.sender.with(|it| it.try_send_request(request));
     // Others may use it meanwhile.
     drop(peer.shared.push(connection));
     match in_time(sent, progress, times).await? {

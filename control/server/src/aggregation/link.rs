@@ -7,8 +7,8 @@ use crate::protocol::response::{Body, BodyError};
 use crate::streams::service;
 use bytes::Bytes;
 use dhow_gate::aggregation::Remote;
+use dhow_http::Guarded;
 use dhow_pki::Trust;
-use futures_util::FutureExt;
 use http::{Request, Response, Version};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -32,12 +32,14 @@ where
     body.map_err(Into::into).boxed_unsync()
 }
 
+type Sender = Guarded<http2::SendRequest<Body>>;
+
 /// The HTTP/2 connections by the names of their APIServices, with what they were made for.
 #[derive(Default)]
-pub(super) struct Links(Mutex<BTreeMap<String, (Remote, http2::SendRequest<Body>)>>);
+pub(super) struct Links(Mutex<BTreeMap<String, (Remote, Sender)>>);
 
 impl Links {
-    fn find(&self, remote: &Remote) -> Option<http2::SendRequest<Body>> {
+    fn find(&self, remote: &Remote) -> Option<Sender> {
         let links = self.0.lock();
         let (made_for, sender) = links.get(&remote.name)?;
         (made_for.is_same_server(remote) && !sender.is_closed()).then(|| sender.clone())
@@ -53,7 +55,7 @@ pub(super) async fn send(
 ) -> Result<Response<Incoming>, String> {
     if let Some(mut sender) = aggregation.links.find(remote).filter(|_| !is_upgrade) {
         *request.version_mut() = Version::HTTP_2;
-        return sender.send_request(request).await.map_err(|error| chain(&error));
+        return sender.with(|it| it.send_request(request)).await.map_err(|error| chain(&error));
     }
     let connecting = connect(aggregation, remote, is_upgrade);
     let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_| "connection timed out")??;
@@ -62,8 +64,8 @@ pub(super) async fn send(
     if is_h2 {
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).keep_alive_interval(Duration::from_secs(30));
-        let (mut sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(|error| chain(&error))?;
-        let connection = connection.boxed();
+        let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(|error| chain(&error))?;
+        let (mut sender, connection) = Guarded::new(sender, Box::pin(connection));
         aggregation.streams.tasks.spawn("connection to an aggregated server", async move {
             if let Some(Err(error)) = stop.or(connection).await {
                 tracing::debug!(%error, "a connection to an aggregated server ended");
@@ -72,7 +74,7 @@ pub(super) async fn send(
         let kept = (remote.clone(), sender.clone());
         aggregation.links.0.lock().insert(remote.name.clone(), kept);
         *request.version_mut() = Version::HTTP_2;
-        return sender.send_request(request).await.map_err(|error| chain(&error));
+        return sender.with(|it| it.send_request(request)).await.map_err(|error| chain(&error));
     }
     let (mut sender, connection) = dhow_http::handshake(stream).await.map_err(|error| chain(&error))?;
 

@@ -2,6 +2,7 @@
 
 use crate::request::body::RequestBody;
 use crate::upstream::link::Link;
+use dhow_http::Guarded;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ const IDLE_SWEEPS_MAX: u32 = 30;
 /// A handle of one connection.
 #[derive(Clone)]
 pub(crate) struct Http2 {
-    pub(crate) sender: SendRequest<RequestBody>,
+    pub(crate) sender: Guarded<SendRequest<RequestBody>>,
     open: Arc<AtomicU32>,
     idle_sweeps: Arc<AtomicU32>,
 }
@@ -45,6 +46,7 @@ impl Http2 {
             .initial_connection_window_size(STREAMS_MAX * STREAM_BYTES)
             .handshake(TokioIo::new(link))
             .await?;
+        let (sender, connection) = Guarded::new(sender, Box::pin(connection));
         tokio::spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "connection to an endpoint failed");

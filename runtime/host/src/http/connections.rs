@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use wasmtime_wasi_http::{Error, WasiBody};
 
+use dhow_http::Guarded;
 use dhow_write_batching::InlineExecutor;
 
 /// How long a connection is kept without a request. Common servers close theirs after 5 s at the earliest, and a request that
@@ -96,9 +97,9 @@ struct Kept {
 /// The sending end of a connection.
 enum Connection {
     /// For one request at a time.
-    Http1(http1::SendRequest<WasiBody>),
+    Http1(Guarded<http1::SendRequest<WasiBody>>),
     /// With a handle for each request that it carries, and one more.
-    Http2(http2::SendRequest<WasiBody>, Arc<()>),
+    Http2(Guarded<http2::SendRequest<WasiBody>>, Arc<()>),
 }
 
 impl Kept {
@@ -167,6 +168,7 @@ impl Connections {
                 .max_send_buf_size(WINDOW_BYTES as usize)
                 .max_header_list_size(HEAD_BYTES_MAX);
             let (sender, driver) = builder.handshake(TokioIo::new(stream)).await?;
+            let (sender, driver) = Guarded::new(sender, Box::pin(driver));
             self.drive(crew.driving(driver));
             let streams = Arc::<()>::default();
             self.keep((to.clone(), endpoint), Connection::Http2(sender.clone(), streams.clone()));
@@ -174,6 +176,7 @@ impl Connections {
         } else {
             let (sender, driver) =
                 http1::Builder::new().max_buf_size(BUFFER_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
+            let (sender, driver) = Guarded::new(sender, Box::pin(driver));
             self.drive(driver);
             Connection::Http1(sender)
         };
@@ -260,12 +263,12 @@ impl Lease {
                 if has_unread_body(&request) {
                     self.connections.spawn(keep_open(std::mem::replace(request.body_mut(), no_body())));
                 }
-                sender.try_send_request(request).await
+                sender.with(|it| it.try_send_request(request)).await
             }
             Connection::Http2(sender, _) => {
                 // Here the URI names the host.
                 request.headers_mut().remove(header::HOST);
-                sender.try_send_request(request).await
+                sender.with(|it| it.try_send_request(request)).await
             }
         };
         sent.map_err(|failure| SendFailure::new(failure, uri, host))
