@@ -232,9 +232,12 @@ impl Connection {
         frames.stream + frames.ping + frames.immediate_ack
     }
 
-    /// Counts the peer's acknowledgements, which show that packets pass in both directions.
-    pub(crate) fn acknowledgements(&self) -> u64 {
-        self.0.connection.stats().frame_rx.acks
+    /// Returns a value that changes when the peer acknowledges a new packet, which shows that both directions work.
+    ///
+    /// It is the round-trip estimate, which has nanoseconds and takes a sample only then. The number of ACK frames
+    /// would not do: a peer that receives nothing repeats its last one with the data that it sends.
+    pub(crate) fn delivery_mark(&self) -> impl PartialEq + Copy + use<> {
+        self.0.connection.rtt()
     }
 
     pub(crate) fn sent_stream_frames(&self) -> u64 {

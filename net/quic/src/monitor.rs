@@ -20,11 +20,11 @@ const LOSS_WINDOWS: u32 = 3;
 impl Connection {
     /// Waits until something that this side has sent stays unacknowledged for about six seconds.
     pub async fn until_silent(&self) {
-        let (mut sent, mut answers, mut missed) = (self.sent_requests(), self.acknowledgements(), 0);
+        let (mut sent, mut answers, mut missed) = (self.sent_requests(), self.delivery_mark(), 0);
         while missed < MISSED.1 {
             sleep(LOOK_EVERY).await;
             let has_sent = std::mem::replace(&mut sent, self.sent_requests()) != sent;
-            let is_answered = std::mem::replace(&mut answers, self.acknowledgements()) != answers;
+            let is_answered = std::mem::replace(&mut answers, self.delivery_mark()) != answers;
             missed = if !is_answered && (has_sent || missed > 0) { missed + 1 } else { 0 };
             if missed == MISSED.0 {
                 self.ping();
@@ -32,10 +32,10 @@ impl Connection {
         }
     }
 
-    /// Waits for the peer's next acknowledgement.
+    /// Waits until the peer acknowledges a new packet.
     pub async fn until_answered(&self) {
-        let before = self.acknowledgements();
-        while self.acknowledgements() == before {
+        let before = self.delivery_mark();
+        while self.delivery_mark() == before {
             sleep(LOOK_EVERY).await;
         }
     }
@@ -98,6 +98,51 @@ mod tests {
         ] {
             let mut loss = Loss::default();
             assert_eq!(counters.into_iter().find_map(|now| loss.look(now, is_lossy)), expected, "{counters:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_link_is_silent_while_only_the_peers_packets_arrive() {
+        let (tls, is_cut) = (identity(), std::cell::Cell::new(false));
+        let [a, b] = [(); 2].map(|()| Endpoint::bind("127.0.0.1:0".parse().unwrap(), &tls).unwrap());
+        #[allow(clippy::disallowed_methods, reason = "it is not a socket of a node")]
+        let router = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let route = async {
+            let mut packet = vec![0; 65536];
+            loop {
+                let (length, from) = router.recv_from(&mut packet).await.unwrap();
+                let to = if from == a.local_addr() { b.local_addr() } else { a.local_addr() };
+                if to == a.local_addr() || !is_cut.get() {
+                    router.send_to(&packet[..length], to).await.unwrap();
+                }
+            }
+        };
+        let check = async {
+            let (here, there) = tokio::join!(a.connect(router.local_addr().unwrap(), "n"), b.accept());
+            let (here, there) = (here.unwrap(), there.unwrap());
+            let talk = async {
+                loop {
+                    here.ping();
+                    there.ping();
+                    sleep(LOOK_EVERY / 2).await;
+                }
+            };
+            let cut_and_repair = async {
+                here.until_answered().await;
+                is_cut.set(true);
+                here.until_silent().await;
+                is_cut.set(false);
+                here.until_answered().await;
+            };
+            tokio::select! {
+                () = cut_and_repair => {}
+                () = talk => {}
+                why = there.closed() => panic!("the peer gave up first: {why}"),
+            }
+        };
+        tokio::select! {
+            () = check => {}
+            () = route => {}
         }
     }
 

@@ -58,12 +58,12 @@ impl Fabric {
         let mut links = self.0.control_links.lock().clone();
         let has_remote = links.iter().any(|link| !link.is_local());
         links.retain(|link| !(has_remote && link.is_local()));
-        let count = || links.iter().map(Connection::acknowledgements).sum::<u64>();
-        let before = count();
+        let marks = || links.iter().map(Connection::delivery_mark).collect::<Vec<_>>();
+        let before = marks();
         links.iter().for_each(Connection::ping);
         for _ in 0..LOOKS.0 {
             tokio::time::sleep(LOOKS.1).await;
-            if count() > before {
+            if marks() != before {
                 return true;
             }
         }
