@@ -14,6 +14,8 @@ use crate::wire::printable;
 /// Failures that keep their cause, and its length. This bounds the status when a whole fleet fails.
 const CAUSES_MAX: usize = 20;
 const CAUSE_BYTES_MAX: usize = 256;
+/// Names in [`Record::silent`].
+const SILENT_MAX: usize = 20;
 /// Beyond this many excuses, a workload that failed before its node's update counts against the revision.
 const EXCUSES_MAX: usize = 2000;
 /// In [`Record::started`], for a node that may start but has not.
@@ -286,7 +288,10 @@ impl Round<'_> {
                 _ => status.offline += usize::from(!node.member.is_online),
             }
         }
-        Status { record: self.record, ..status }
+        let is_silenced = self.is_silenced();
+        let silent = self.nodes.iter().filter(|node| (is_silenced && self.is_silent(node)) || self.is_stranded(node));
+        let silent = silent.take(SILENT_MAX).map(|node| node.member.name.to_owned()).collect();
+        Status { record: Record { silent, ..self.record }, ..status }
     }
 
     /// Returns whether a time has come, and asks for a decision at that time if not.

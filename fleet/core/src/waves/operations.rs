@@ -41,7 +41,8 @@ pub enum OperationError {
 pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Result<Tree, OperationError> {
     let is_daemon_set = meta::at(object, "spec.template").is_some();
     let missing = if is_daemon_set { OperationError::NoWaves } else { OperationError::Outdated };
-    let Status { phase, failed, record, .. } = Status::of(object).ok_or(missing)?;
+    let status = Status::of(object).ok_or(missing)?;
+    let (phase, record) = (status.phase, &status.record);
     let is_current = meta::int(object, "status.observedGeneration").unwrap_or(0) >= meta::generation(object);
     let mut changed = object.clone();
     match operation {
@@ -51,7 +52,7 @@ pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Resul
             remove(&mut changed, &[PAUSED, RESTORED])
         }
         _ if !is_current => return Err(OperationError::Outdated),
-        Operation::Resume if failed > 0 || matches!(phase, Phase::Halted | Phase::Blocked) => {
+        Operation::Resume if status.can_resume() => {
             meta::set_annotation(&mut changed, RESUMED, &record.attempt.to_string());
         }
         Operation::Resume => return Err(OperationError::NotStopped(phase)),

@@ -51,6 +51,9 @@ pub struct Record {
     /// The nodes whose silence does not stop it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub excused: BTreeSet<String>,
+    /// The first few nodes whose silence stops it or its undo. Each decision derives them again.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub silent: Vec<String>,
     /// The last value of [`RESUMED`](super::RESUMED) that was seen.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resumed: Option<String>,

@@ -73,6 +73,11 @@ pub struct Status {
 }
 
 impl Status {
+    /// Returns whether a resumption has something to accept.
+    pub fn can_resume(&self) -> bool {
+        self.failed > 0 || !self.record.silent.is_empty() || matches!(self.phase, Phase::Halted | Phase::Blocked)
+    }
+
     /// Reads the status of an AgentUpdate or a DaemonSet. Returns `None` if it has no rollout in waves.
     pub fn of(object: &Tree) -> Option<Self> {
         let conditions = meta::list(object, "status.conditions");

@@ -137,3 +137,26 @@ fn rollouts_follow_their_scripts() {
         }
     }
 }
+
+#[test]
+fn the_record_names_the_offline_nodes_that_stop_the_rollout() {
+    for (steps, expected) in [
+        ("off=b1", ""),
+        ("ok=a; off=a1,b1", "a1"),
+        ("start=a2; off=a", "a2"),
+        ("ok=a; off=a; on=a1", "a2"),
+        ("ok=a; off=a1; resume", ""),
+        ("ok=a; off=a1; undo=v1 ok=a2,b,c,x,z old=a1", "a1"),
+        ("tolerate ok=a; minutes=60; off=a1", ""),
+        ("tolerate ok=a; minutes=60; off=a", "a1 a2"),
+    ] {
+        let mut fleet = Fleet::new();
+        for step in [""].into_iter().chain(steps.split(';')) {
+            step.split_whitespace().for_each(|event| fleet.apply(event));
+            fleet.settle();
+        }
+        assert_eq!(fleet.record.silent.join(" "), expected, "{steps}");
+        let object = json!({"metadata": {}, "status": {"phase": "Waiting", "record": fleet.record}});
+        assert_eq!(operate(Operation::Resume, &object, &[]).is_ok(), !expected.is_empty(), "{steps}");
+    }
+}

@@ -62,6 +62,8 @@ pub struct Rollout {
     pub(crate) is_stable: bool,
     #[serde(skip)]
     pub(crate) warnings: Vec<String>,
+    #[serde(skip)]
+    pub(crate) silent: Vec<String>,
 }
 
 impl Rollout {
@@ -95,6 +97,7 @@ impl Rollout {
             revision: record.revision,
             waves: record.waves.into_iter().filter(|wave| !wave.is_empty()).collect(),
             failures: record.failures,
+            silent: record.silent,
             phase,
             message,
             nodes,
@@ -123,7 +126,7 @@ fn is_useful(operation: Operation, object: &Tree, status: &Status) -> bool {
     match operation {
         Operation::Approve => phase == Phase::AwaitingApproval,
         Operation::Pause => !is_paused && !matches!(phase, Phase::Halted | Phase::Undoing | Phase::Complete),
-        Operation::Resume => is_paused || status.failed > 0 || matches!(phase, Phase::Halted | Phase::Blocked),
+        Operation::Resume => is_paused || status.can_resume(),
         Operation::Undo => !status.record.undoing && status.record.undo_target().is_some(),
     }
 }

@@ -4,10 +4,10 @@
 use crate::findings::Findings;
 use crate::fleet::{Node, Rollout, State};
 use crate::report::{Problem, Ref, View};
-use crate::snapshot::Snapshot;
-use crate::text::quoted;
-use dhow_api::meta;
-use dhow_fleet::waves::{Phase, RESTORED};
+use crate::snapshot::{Snapshot, condition};
+use crate::text::{quoted, some};
+use dhow_api::{Tree, meta, site};
+use dhow_fleet::waves::{KIND, Phase, RESTORED};
 
 /// Log lines of a failed version that a problem quotes.
 const LOG_LINES: usize = 5;
@@ -18,6 +18,9 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             let (cause, next) = warning.split_once(". ").unwrap_or((warning, ""));
             let problem = Problem::warning("ConfigurationDiffers", "Its configuration is not that of its revision");
             found.add(object, problem.cause(cause).next(next).view(View::Yaml));
+        }
+        if let Some(problem) = lost_agents(cluster, &rollout) {
+            found.add(object, problem);
         }
         // A Pod that fails long after its rollout is one problem.
         if rollout.is_stable
@@ -32,6 +35,30 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             found.add(object, problem.cause(cause).view(View::Events));
         }
     }
+}
+
+/// An offline Site is normally only a note, but an agent that loses its link looks the same.
+fn lost_agents(cluster: &Snapshot, rollout: &Rollout) -> Option<Problem> {
+    let silent = rollout.silent.iter().filter(|_| rollout.kind == KIND).filter_map(|it| cluster.get("Node", "", it));
+    let lost: Vec<&Tree> = silent.filter(|node| condition(node, "Ready", "Unknown").is_some()).collect();
+    let (name, names) = (&rollout.name, some(lost.iter().map(|node| meta::name(node))));
+    let undo = rollout
+        .operations
+        .contains(&"undo")
+        .then(|| format!(" If the version is at fault, run `dhow fleet undo {name}`."));
+    let resume =
+        (rollout.phase != Phase::Paused).then(|| format!(" To stop waiting for them, run `dhow fleet resume {name}`."));
+    let problem = Problem::error("RolloutBlocked", "Nodes went offline during the update")
+        .stated_in(condition(lost.first()?, "Ready", "Unknown")?)
+        .cause(format!("The rollout waits for {names}. The agent version that they got may be the cause."))
+        .next(format!(
+            "Check their power and uplink. A device with an installed binary of 0.5 or later leaves a version without \
+             contact by itself.{}{}",
+            undo.unwrap_or_default(),
+            resume.unwrap_or_default()
+        ));
+    let sites = lost.iter().filter_map(|node| site::of_node(node)).map(str::to_owned).collect();
+    Some(Problem { affects: lost.into_iter().map(Ref::of).collect(), sites, ..problem.view(View::Events) })
 }
 
 fn stopped(rollout: &Rollout, is_restored: bool) -> Option<Problem> {

@@ -2,12 +2,13 @@
 
 use super::{is_new, nodes};
 use crate::findings::Findings;
-use crate::report::{Problem, Ref, View};
+use crate::report::{Problem, Ref, Severity, View};
 use crate::snapshot::{Snapshot, condition, message};
 use crate::text::quoted;
 use dhow_api::{Tree, meta};
 use dhow_health::Health;
 use dhow_health::claim::{Usage, size_of};
+use dhow_replication::{RECORD_ANNOTATION, Record};
 use dhow_types::ColdSort as _;
 
 /// The reasons of `Replicated=False` with which a volume still takes writes.
@@ -34,7 +35,9 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         });
         let mut problems: Vec<Problem> =
             unbound(cluster, claim).or(lost).into_iter().chain(fullness(cluster, claim)).collect();
-        problems.extend(copies(claim));
+        let is_out_of_sight =
+            in_offline_site(cluster, found, claim).is_some_and(|node| found.fold(Ref::of(claim), &node).is_some());
+        problems.extend(copies(claim).filter(|problem| !is_out_of_sight || problem.code != "VolumeUnavailable"));
         problems.cold_sort_by_key(|problem| problem.severity);
         for mut problem in problems {
             problem.affects.extend(cluster.observed.pods_with(claim).into_iter().map(|pod| cluster.subject_of(pod)));
@@ -65,6 +68,18 @@ pub(super) fn only_node<'a>(cluster: &'a Snapshot, claim: &Tree) -> Option<&'a s
     let volume = cluster.get("PersistentVolume", "", meta::text(claim, "spec.volumeName"))?;
     let term = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0];
     term["matchExpressions"][0]["values"][0].as_str().filter(|_| volume["spec"]["csi"]["driver"] == "dhow.dev/local")
+}
+
+/// Returns a node of a replicated volume that seems to have no current copy only because its whole Site is offline. It
+/// may well be in use there.
+fn in_offline_site(cluster: &Snapshot, found: &mut Findings, claim: &Tree) -> Option<Ref> {
+    condition(claim, "Replicated", "False").filter(|state| state["reason"] == "NoCurrentCopy")?;
+    let volume = cluster.get("PersistentVolume", "", meta::text(claim, "spec.volumeName"))?;
+    let record = Record::parse(meta::annotation(volume, RECORD_ANNOTATION)?).ok()?;
+    let mut nodes = record.members.iter().map(|name| Ref::core("Node", "", name.as_str()));
+    let is_closed = |outage: &mut Problem| outage.code == "NodeOffline" && outage.severity == Severity::Note;
+    let primary = record.leader().filter(|_| nodes.all(|node| found.explaining(&node).is_some_and(is_closed)))?;
+    Some(Ref::core("Node", "", primary.as_str()))
 }
 
 /// Explains a `FailedMount` event about a local volume whose directory is gone, as on a replaced machine.

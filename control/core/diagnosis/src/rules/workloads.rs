@@ -7,10 +7,14 @@ use crate::snapshot::{Snapshot, condition, event_time, message};
 use crate::text::{advice, quoted};
 use dhow_api::cron::{Schedule, Zone};
 use dhow_api::{Tree, meta};
+use dhow_types::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A rollout is named if a problem began within this time after it.
 const AFTER_ROLLOUT_MS: u64 = 30 * 60_000;
+
+/// A Job is named after its minute, so a CronJob with a more frequent schedule may create only one in this time.
+const JOB_GAP_MS: u64 = 60_000;
 
 const REFUSAL_STEPS: [(&str, &str); 10] = [
     ("the store has no room", "Delete objects that are not needed, or give the control nodes more memory."),
@@ -218,17 +222,23 @@ fn awaits_node(cluster: &Snapshot, set: &Tree) -> bool {
 
 /// The controller records a skipped run only in a Normal event. A single one is what `Forbid` is for.
 fn skipped_runs(cluster: &Snapshot, cron: &Tree) -> Option<Problem> {
-    if cron["spec"]["concurrencyPolicy"] != "Forbid" || meta::truth(cron, "spec.suspend") {
+    let (kind, name, started, why) = if let Some((pod, started)) = run_on_node(cluster, cron) {
+        // An offline node cannot report the end of a run.
+        cluster.get("Node", "", meta::text(&pod, "spec.nodeName")).is_none_or(super::nodes::is_ready).then_some(())?;
+        ("Pod", meta::name(&pod).to_owned(), started, "runs on a node never overlap")
+    } else if cron["spec"]["concurrencyPolicy"] == "Forbid" && !meta::truth(cron, "spec.suspend") {
+        let name = meta::text(meta::list(cron, "status.active").first()?, "name");
+        let started = meta::creation_timestamp(cluster.get("Job", meta::namespace(cron), name)?)?;
+        ("Job", name.to_owned(), started, "`concurrencyPolicy` is `Forbid`")
+    } else {
         return None;
-    }
-    let name = meta::text(meta::list(cron, "status.active").first()?, "name");
-    let started = meta::creation_timestamp(cluster.get("Job", meta::namespace(cron), name)?)?;
+    };
     let schedule = Schedule::parse(meta::text(cron, "spec.schedule")).ok()?;
     let zone = Zone::named(meta::text(cron, "spec.timeZone"))?;
     (schedule.next(schedule.next(started, &zone)?, &zone)? < cluster.now).then(|| {
         Problem::warning("RunsSkipped", "Scheduled runs are skipped")
-            .cause(format!("Job `{name}` has run since {}, and `concurrencyPolicy` is `Forbid`.", started.to_rfc3339()))
-            .next("Delete the Job if it hangs, and set `activeDeadlineSeconds` in `jobTemplate`.")
+            .cause(format!("{kind} `{name}` has run since {}, and {why}.", started.to_rfc3339()))
+            .next(format!("Delete the {kind} if it hangs, and set `activeDeadlineSeconds` in `jobTemplate`."))
             .view(View::Logs)
     })
 }
@@ -242,13 +252,15 @@ fn lost_runs(cluster: &Snapshot, cron: &Tree) -> Option<Problem> {
     let first = schedule.next(success.or(meta::creation_timestamp(cron))?, &zone)?;
     let job = |active: &Tree| cluster.get("Job", meta::namespace(cron), meta::text(active, "name"));
     let active = meta::list(cron, "status.active");
+    // After an edit, such as a suspension, the earlier runs may never have been started.
+    let were_started = cron["metadata"]["generation"] == 1 || cron["spec"]["concurrencyPolicy"] == "Replace";
+    let has_lost_earlier = were_started && schedule.next(first, &zone)?.max(first + JOB_GAP_MS) < scheduled;
     let has_failed = if active.is_empty() {
-        success < Some(scheduled) && cluster.now.ms_since(scheduled) >= super::GRACE_MS
+        let is_overdue = has_lost_earlier || cluster.now.ms_since(scheduled) >= super::GRACE_MS;
+        success < Some(scheduled) && is_overdue && run_on_node(cluster, cron).is_none()
     } else {
-        // The earlier runs are over. After an edit, such as a suspension, they may never have been started.
         let is_latest = |active| job(active).is_some_and(|job| meta::creation_timestamp(job) >= Some(scheduled));
-        let were_started = cron["metadata"]["generation"] == 1 || cron["spec"]["concurrencyPolicy"] == "Replace";
-        were_started && schedule.next(first, &zone)? < scheduled && active.iter().all(is_latest)
+        has_lost_earlier && active.iter().all(is_latest)
     };
     (has_failed && cluster.gap("Job").is_none()).then(|| {
         let last = success.map_or_else(|| "No run has succeeded".to_owned(), |at| format!("The last success was at {}", at.to_rfc3339()));
@@ -258,6 +270,16 @@ fn lost_runs(cluster: &Snapshot, cron: &Tree) -> Option<Problem> {
             .next("Search the logs of its Pods with `dhow logs --search`. With `Replace`, a run must end before the next.")
             .view(View::Events)
     })
+}
+
+/// A CronJob that runs offline has a Pod instead of active Jobs. Returns it and the start of its current run, unless
+/// the run before has failed.
+fn run_on_node(cluster: &Snapshot, cron: &Tree) -> Option<(Tree, Time)> {
+    (meta::kind(cron) == "CronJob").then_some(())?;
+    let pod = cluster.observed.pods_of(cron).first()?.object().tree();
+    let container = &pod["status"]["containerStatuses"][0];
+    let started = meta::time(container, "state.running.startedAt")?;
+    (meta::int(container, "lastState.terminated.exitCode").unwrap_or(0) == 0).then_some((pod, started))
 }
 
 fn is_observed(workload: &Tree) -> bool {

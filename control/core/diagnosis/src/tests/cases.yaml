@@ -273,6 +273,31 @@ a device that is offline in an open Site is one warning:
   Pod: [{spec: {nodeName: x}}]
   codes: [NodeOffline]
   says: ["since: 2026-01-01T02:00:00Z", "affects: Pod a/x"]
+a replicated volume of a closed Site is no alarm:
+  Node: &closed-site [*closed, {metadata: {name: y, labels: {dhow.dev/site: shop}}, spec: *range, status: {conditions: [{type: Ready, status: Unknown, lastTransitionTime: "2026-01-01T02:00:00Z"}]}}]
+  PersistentVolume: &two-copies
+    - metadata: {annotations: {dhow.dev/replication: '{"version": 1, "epoch": 1, "primary": "y", "members": ["x", "y"], "inSync": ["x", "y"], "minCopies": 1, "created": true}'}}
+  PersistentVolumeClaim: &no-copy
+    - {spec: {volumeName: x}, status: {phase: Bound, conditions: [{type: Replicated, status: "False", reason: NoCurrentCopy}]}}
+  codes: []
+a replicated volume without its nodes is an error in an open Site:
+  Node: [*closed, {metadata: {name: y, labels: {dhow.dev/site: shop}}, spec: *range, status: {conditions: [*ready]}}]
+  PersistentVolume: *two-copies
+  PersistentVolumeClaim: *no-copy
+  codes: [VolumeUnavailable, NodeOffline]
+a closed Site does not hide that no copy has all data:
+  Node: *closed-site
+  PersistentVolume:
+    - metadata: {annotations: {dhow.dev/replication: '{"version": 1, "epoch": 1, "primary": "y", "members": ["x", "y"], "inSync": [], "minCopies": 1, "created": true}'}}
+  PersistentVolumeClaim: *no-copy
+  codes: [VolumeUnavailable]
+a Site that goes offline during an agent update is an error:
+  Node: [*closed]
+  AgentUpdate: &silenced [{status: {phase: Waiting, record: {format: 1, revision: 0.5.0, completed: [0.4.0], silent: [x]}}}]
+  codes: [RolloutBlocked]
+  says: ["error: AgentUpdate x", "affects: Node x", "`dhow fleet undo agents/x`", "`dhow fleet resume agents/x`"]
+an agent that has returned is no error:
+  {Node: [{spec: *range, status: {conditions: [*ready]}}], AgentUpdate: *silenced, codes: []}
 a wave that waits is no fault, nor is an older agent that waits for it:
   control: {leader: {}, members: [{version: 0.5.0}]}
   AgentUpdate:
@@ -453,9 +478,35 @@ a CronJob fails although its Jobs are gone:
       spec: {schedule: "* * * * *", concurrencyPolicy: Replace}
       status: &running {lastScheduleTime: *run, active: [{name: x}]}
     - {metadata: {name: resumed, generation: 3}, spec: *minutely, status: *running}
+    - metadata: {name: frequent, generation: 1}
+      spec: {schedule: "@every 10s"}
+      status: {lastScheduleTime: *run, lastSuccessfulTime: "2026-01-01T11:58:01Z", active: [{name: x}]}
   Job: [{metadata: {creationTimestamp: *run}}]
   codes: [JobFailed, JobFailed]
   says: [CronJob a/deleted, CronJob a/replaced]
+a long run of an offline CronJob is no failure:
+  CronJob:
+    - {metadata: {name: running, uid: "1"}, spec: *minutely, status: {lastScheduleTime: *run}}
+    - {metadata: {name: failing, uid: "2"}, spec: *minutely, status: {lastScheduleTime: *run}}
+  Pod:
+    - metadata: {name: running, ownerReferences: [{uid: "1", controller: true}]}
+      status: {conditions: [*ready], containerStatuses: [{state: {running: {startedAt: *run}}}]}
+    - metadata: {name: failing, ownerReferences: [{uid: "2", controller: true}]}
+      status: {conditions: [*ready], containerStatuses: [{state: {running: {startedAt: *run}}, lastState: {terminated: {exitCode: 1}}}]}
+  codes: [JobFailed]
+  says: [CronJob a/failing]
+a run of an offline CronJob hangs:
+  CronJob: &hanging [{metadata: {uid: cron}, spec: *minutely, status: {lastScheduleTime: &early "2026-01-01T11:51:00Z"}}]
+  Pod: &hung
+    - metadata: {ownerReferences: *cron}
+      spec: {nodeName: x}
+      status: {conditions: [*ready], containerStatuses: [{state: {running: {startedAt: *early}}}]}
+  codes: [RunsSkipped]
+  says: [Delete the Pod]
+a Site has gone offline during a run: {Node: [*closed], CronJob: *hanging, Pod: *hung, codes: []}
+a CronJob fails every few seconds:
+  CronJob: [{metadata: {generation: 1}, spec: {schedule: "@every 10s"}, status: {lastScheduleTime: "2026-01-01T11:59:55Z"}}]
+  codes: [JobFailed]
 a registry's name does not resolve:
   Pod: [{status: {containerStatuses: [{state: {waiting: {reason: ErrImagePull, message: "pulling: no name server responded for host `r` (RegistryUnreachable)"}}}]}}]
   codes: [ImagePullFailed]
