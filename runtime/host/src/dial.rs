@@ -5,6 +5,7 @@ pub(crate) mod route;
 
 use std::io;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -127,6 +128,11 @@ impl Dialer {
         let mut config = ClientConfig::clone(&*self.https_config().await?);
         config.alpn_protocols.clear();
         Ok(config)
+    }
+
+    /// The host's path to the key of the client certificate. Programs with the same path have the same identity.
+    pub fn client_key_file(&self) -> Option<PathBuf> {
+        self.certificate.as_ref()?.key_file()
     }
 
     /// Starts TLS on a connection, and verifies that the server's certificate is valid for `host`.

@@ -169,6 +169,10 @@ pub fn open_mqtt_sources<'a>(
             found.push((index, handlers.and_then(|handlers| handlers.get(Kind::Mqtt)).ok_or_else(missing)?));
             components.push((spin, template));
         }
+        if !components.is_empty() {
+            // Any program may publish after the triggers have stopped, and must still know their session then.
+            programs.iter().for_each(|(_, template, _)| drop(crate::services::mqtt::Clients::of(template.services())));
+        }
         let sources = crate::services::mqtt::trigger::subscribe(&components, log.clone()).await?;
         Ok(found.into_iter().zip(sources).map(|((index, handler), source)| (index, handler, source)).collect())
     })

@@ -1,5 +1,7 @@
 //! Spin's MQTT trigger, against a real Mosquitto.
 
+mod publishing;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;

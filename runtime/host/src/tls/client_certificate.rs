@@ -49,6 +49,10 @@ impl ClientCertificate {
         (chain.path.is_some() || key.path.is_some()).then(|| Arc::new(Self { chain, key, loaded: Mutex::new(None) }))
     }
 
+    pub(crate) fn key_file(&self) -> Option<PathBuf> {
+        self.key.location.as_ref().map(|(root, below)| root.join(below))
+    }
+
     /// Returns a copy of `base` that presents the certificate.
     pub(crate) async fn add_to(self: Arc<Self>, base: Arc<ClientConfig>) -> Result<Arc<ClientConfig>, String> {
         dhow_tasks::spawn_blocking(move || self.load(base)).await.unwrap_or_else(|error| Err(error.to_string()))

@@ -1,19 +1,22 @@
 //! Spin's MQTT interfaces: `fermyon:spin/mqtt@2.0.0` and `spin:mqtt/mqtt@3.0.0`.
 
 mod connection;
+mod link;
+mod publisher;
 pub(crate) mod trigger;
 
 use std::future::ready;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use dhow_host::{Guest, Services, Wasi};
-use parking_lot::Mutex;
+use dhow_host::{Guest, Wasi};
 use wasmtime::component::{ComponentType, Lift, Linker, Lower, Resource, ResourceType};
 
 use crate::row::Row;
-use crate::services::broker::{Budget, Charge, OverBudget, define};
-use crate::services::pool::{Exhausted, Pool};
-use connection::{Connection, Login, OpenArguments, Publication, TIMEOUT};
+use crate::services::broker::{OverBudget, define};
+use crate::services::pool::Exhausted;
+use connection::OpenArguments;
+pub(crate) use publisher::Clients;
+use publisher::Publisher;
 
 const BLOCKING: &str = "fermyon:spin/mqtt@2.0.0";
 const ASYNC: &str = "spin:mqtt/mqtt@3.0.0";
@@ -68,19 +71,6 @@ impl From<OverBudget> for Error {
     }
 }
 
-/// A guest's `connection`. Each message takes a connection from the pool.
-struct Publisher {
-    services: Arc<Services>,
-    login: Login,
-    /// A broker disconnects a client when another one connects with its ID, so publishers with one ID take turns.
-    turn: tokio::sync::Mutex<()>,
-    _charge: Charge,
-}
-
-/// The open publishers of a container that have a client ID.
-#[derive(Default)]
-struct Identified(Mutex<Vec<Weak<Publisher>>>);
-
 type Handle = Resource<Arc<Publisher>>;
 
 fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Result<()> {
@@ -110,42 +100,4 @@ fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Re
         },
         |_, result| Ok(result),
     )
-}
-
-impl Publisher {
-    /// Does not connect yet, as in Spin.
-    fn open(services: &Arc<Services>, arguments: OpenArguments) -> Result<Arc<Self>, Error> {
-        let address = arguments.address.clone();
-        let login = Login::new(arguments)?;
-        let checked = services.dialer.check(login.endpoint.scheme, &login.endpoint.host, login.endpoint.port);
-        // Spin's conformance tests expect these words.
-        checked.map_err(|_| Error::ConnectionFailed(format!("address {address} is not permitted")))?;
-        let _charge = Budget::of(services).charge(login.size())?;
-        let publisher = Arc::new(Self { services: services.clone(), login, turn: Default::default(), _charge });
-        if publisher.login.client_id.is_empty() {
-            return Ok(publisher);
-        }
-        let identified = services.state.get_or_init(Identified::default);
-        let mut open = identified.0.lock();
-        open.retain(|other| other.strong_count() > 0);
-        let same = open.iter().filter_map(Weak::upgrade).find(|other| other.login == publisher.login);
-        Ok(same.unwrap_or_else(|| {
-            open.push(Arc::downgrade(&publisher));
-            publisher
-        }))
-    }
-
-    async fn publish(self: Arc<Self>, topic: String, payload: Vec<u8>, qos: Qos) -> Result<(), Error> {
-        let Services { dialer, state, .. } = &*self.services;
-        let _charge = Budget::of(&self.services).charge(topic.len() + payload.len())?;
-        let publication = Publication::new(&topic, payload, qos)?;
-        self.login.check_size(&publication)?;
-        let busy = |_| Error::ConnectionFailed(format!("earlier messages took more than {} s", TIMEOUT.as_secs()));
-        let _turn = tokio::time::timeout(TIMEOUT, self.turn.lock()).await.map_err(busy)?;
-        let pool = state.get_or_init(Pool::<Connection>::default);
-        let mut lease = pool.get(&self.login, Connection::open(dialer, &self.login)).await?;
-        lease.publish(&publication).await?;
-        lease.release();
-        Ok(())
-    }
 }

@@ -1,11 +1,15 @@
 //! An MQTT 3.1.1 client that publishes one message at a time. [`subscriber`] adds the receiving side.
 
+mod inbox;
+pub(super) mod outbox;
 pub(super) mod subscriber;
 
 use std::io;
 use std::num::NonZeroU32;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use bytes::Bytes;
 use dhow_host::{Dialer, Route};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -47,14 +51,22 @@ const PUBREL: u8 = 0x62;
 const PUBCOMP: u8 = 0x70;
 const DISCONNECT: u8 = 0xe0;
 
-/// One message is in flight at a time, so all can have the same identifier.
-const PACKET_ID: [u8; 2] = [0, 1];
-const RELEASE: [u8; 4] = [PUBREL, 2, PACKET_ID[0], PACKET_ID[1]];
+/// The packet identifier of all messages of QoS 2, of which one is in flight at a time.
+const QOS_2_ID: u16 = 1;
+/// The first identifier for requests to subscribe and unsubscribe.
+const REQUEST_ID: u16 = 2;
+/// The first identifier for messages of QoS 1.
+const QOS_1_ID: u16 = 0x8000;
+/// Ends an exchange of QoS 2. It also precedes the first one in a resumed session: if the last connection broke during
+/// an exchange, the broker would take the message for a duplicate.
+const RELEASE: [u8; 4] = [PUBREL, 2, 0, QOS_2_ID as u8];
 
 /// Everything that a connection is opened with.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Login {
     pub(super) endpoint: Endpoint,
+    /// Identifies the client certificate, if the connection presents one.
+    pub(super) certificate: Option<PathBuf>,
     /// Empty if the broker assigns one.
     pub(super) client_id: String,
     keep_alive_secs: u16,
@@ -77,6 +89,7 @@ pub(super) struct OpenArguments {
 impl Login {
     pub(super) fn new(
         OpenArguments { address, user, password, keep_alive_secs }: OpenArguments,
+        certificate: Option<PathBuf>,
     ) -> Result<Self, Error> {
         let (mut endpoint, url) = Endpoint::parse(&address, SCHEMES).map_err(|_| Error::InvalidAddress)?;
         if !user.is_empty() {
@@ -102,9 +115,22 @@ impl Login {
             return Err(Error::Other("`clean_session=false` needs a `client_id`".to_owned()));
         }
         let keep_alive_secs = keep_alive_secs.try_into().unwrap_or(u16::MAX);
-        let login = Self { endpoint, client_id, keep_alive_secs, is_clean, attempts_max, packet_bytes_max };
+        let certificate = certificate.filter(|_| endpoint.is_tls);
+        let login =
+            Self { endpoint, certificate, client_id, keep_alive_secs, is_clean, attempts_max, packet_bytes_max };
         login.packet()?;
         Ok(login)
+    }
+
+    /// The same login with `clean_session=false`.
+    pub(super) fn persistent(&self) -> Self {
+        Self { is_clean: Some(false), ..self.clone() }
+    }
+
+    /// The same login without the options in which the users of one connection may differ.
+    pub(super) fn pool_key(&self) -> Self {
+        let is_clean = self.is_clean.or(Some(true));
+        Self { is_clean, keep_alive_secs: 0, attempts_max: None, packet_bytes_max: 0, ..self.clone() }
     }
 
     /// The memory that it holds.
@@ -149,21 +175,25 @@ impl Login {
 }
 
 /// A message whose topic is valid.
-pub(super) struct Publication {
+#[derive(Clone)]
+pub(crate) struct Publication {
+    /// It ends with the packet identifier, unless the QoS is 0.
     head: Vec<u8>,
-    payload: Vec<u8>,
-    qos: Qos,
+    payload: Bytes,
+    pub(super) qos: Qos,
 }
 
 impl Publication {
-    pub(super) fn new(topic: &str, payload: Vec<u8>, qos: Qos) -> Result<Self, Error> {
+    pub(super) fn new(topic: &str, payload: Bytes, qos: Qos) -> Result<Self, Error> {
         if topic.is_empty() || topic.contains(['+', '#', '\0']) {
             return Err(Error::Other("a topic must not be empty or contain wildcards".to_owned()));
         }
         let mut fields = Vec::new();
         put_text(&mut fields, topic)?;
-        if qos != Qos::AtMostOnce {
-            fields.extend(PACKET_ID);
+        match qos {
+            Qos::AtMostOnce => {}
+            Qos::AtLeastOnce => fields.extend(QOS_1_ID.to_be_bytes()),
+            Qos::ExactlyOnce => fields.extend(QOS_2_ID.to_be_bytes()),
         }
         let head = [header(PUBLISH | (qos as u8) << 1, fields.len() + payload.len()), fields].concat();
         Ok(Self { head, payload, qos })
@@ -175,6 +205,10 @@ pub(super) struct Connection {
     route: Route,
     keep_alive: Duration,
     last_sent: Instant,
+    /// Whether the broker had a session for the client ID.
+    pub(super) is_resumed: bool,
+    /// Whether it has sent [`RELEASE`].
+    has_released: bool,
 }
 
 impl pool::Connection for Connection {
@@ -186,39 +220,46 @@ impl pool::Connection for Connection {
         if is_alive && self.route.is_reusable() && is_quiet(&mut self.wire) {
             return true;
         }
-        // Otherwise the next connection could overtake unacknowledged messages, or cut them off by its client ID.
-        let _closed = timeout_at(self.last_sent + CLOSE_TIMEOUT, self.exchange(&[DISCONNECT, 0], DISCONNECT)).await;
+        self.close().await;
         false
     }
 }
 
 impl Connection {
-    pub(super) async fn open(dialer: &Dialer, login: &Login) -> Result<Self, Error> {
-        let (mut connection, [session, code]) = Self::log_in(dialer, login).await?;
-        if code != 0 {
-            return Err(Error::ConnectionFailed(login.refusal(code)));
-        }
-        if session != 0 {
-            // If the last connection broke during an exchange, the broker would take the next message for a duplicate.
-            limited(connection.exchange(&RELEASE, PUBCOMP)).await?;
-        }
-        Ok(connection)
+    fn new(wire: Wire, route: Route, keep_alive: Duration) -> Self {
+        Self { wire, route, keep_alive, last_sent: Instant::now(), is_resumed: false, has_released: false }
     }
 
-    /// Also returns the broker's answer: whether it has a session, and its return code.
-    async fn log_in(dialer: &Dialer, login: &Login) -> Result<(Self, [u8; 2]), Error> {
+    pub(super) async fn open(dialer: &Dialer, login: &Login) -> Result<Self, Error> {
+        match Self::log_in(dialer, login).await? {
+            (connection, 0) => Ok(connection),
+            (_, code) => Err(Error::ConnectionFailed(login.refusal(code))),
+        }
+    }
+
+    /// Without this, the next connection could overtake unacknowledged messages, or cut them off by its client ID.
+    pub(super) async fn close(&mut self) {
+        let _closed = timeout_at(self.last_sent + CLOSE_TIMEOUT, self.exchange(&[DISCONNECT, 0], DISCONNECT)).await;
+    }
+
+    /// Also returns the broker's return code.
+    async fn log_in(dialer: &Dialer, login: &Login) -> Result<(Self, u8), Error> {
         let (wire, route) =
             login.endpoint.connect(dialer).await.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
         let keep_alive = Duration::from_secs(login.keep_alive_secs.into());
-        let (mut connection, packet) = (Self { wire, route, keep_alive, last_sent: Instant::now() }, login.packet()?);
-        let answer = limited(connection.exchange(&packet, CONNACK)).await?;
-        Ok((connection, answer))
+        let (mut connection, packet) = (Self::new(wire, route, keep_alive), login.packet()?);
+        let [session, code] = limited(connection.exchange(&packet, CONNACK)).await?;
+        connection.is_resumed = session & 1 != 0;
+        Ok((connection, code))
     }
 
     /// Returns when the broker has acknowledged the message, as far as its QoS requires.
     pub(super) async fn publish(&mut self, Publication { head, payload, qos }: &Publication) -> Result<(), Error> {
         self.last_sent = Instant::now();
         limited(async {
+            if *qos == Qos::ExactlyOnce && self.is_resumed && !std::mem::replace(&mut self.has_released, true) {
+                self.exchange(&RELEASE, PUBCOMP).await?;
+            }
             self.wire.write_all(head).await?;
             self.wire.write_all(payload).await?;
             match qos {
@@ -269,9 +310,13 @@ async fn limited<T>(work: impl Future<Output = io::Result<T>>) -> Result<T, Erro
         Ok(Ok(done)) => return Ok(done),
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => "the broker closed the connection".to_owned(),
         Ok(Err(error)) => dhow_host::explain_tls(&error),
-        Err(_) => format!("the broker did not respond within {} s", TIMEOUT.as_secs()),
+        Err(_) => return Err(timed_out()),
     };
     Err(Error::ConnectionFailed(reason))
+}
+
+pub(super) fn timed_out() -> Error {
+    Error::ConnectionFailed(format!("the broker did not respond within {} s", TIMEOUT.as_secs()))
 }
 
 /// The fixed header. The memory budget keeps `length` below the protocol's limit of 256 MiB.
@@ -305,13 +350,9 @@ mod tests {
             let (client, mut broker) = tokio::io::duplex(1024);
             broker.write_all(answer).await.unwrap();
             let wire: Wire = BufReader::new(Box::new(client));
-            let mut connection = Connection {
-                wire,
-                route: crate::services::broker::direct_route(),
-                keep_alive: Duration::ZERO,
-                last_sent: Instant::now(),
-            };
-            let result = connection.publish(&Publication::new("a", vec![0; size], Qos::AtLeastOnce).unwrap()).await;
+            let mut connection = Connection::new(wire, crate::services::broker::direct_route(), Duration::ZERO);
+            let result =
+                connection.publish(&Publication::new("a", vec![0; size].into(), Qos::AtLeastOnce).unwrap()).await;
             assert!(format!("{result:?}").contains(expected), "{result:?}");
         }
     }

@@ -24,9 +24,10 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use wasmtime::component::{ComponentType, Lift, Lower};
 
-use super::Error;
 use super::connection::subscriber::Subscriber;
 use super::connection::{Login, OpenArguments};
+use super::link::Link;
+use super::{Clients, Error};
 use crate::events::{Export, Kind, Outage, Source, call_blocking, call_concurrent, typecheck};
 use handlers::{Handler, Handlers};
 use session::Session;
@@ -93,31 +94,34 @@ pub(crate) async fn subscribe(components: &[(&SpinComponent, &Template)], log: N
         queues.push((format!("MQTT topic `{}` at {}", topics.join("`, `"), login.endpoint), queue));
         handlers.push(Handler::new(spin.id.clone(), filters, events));
     }
-    let turn = turns::of(&trigger.home.dir, &login.client_id);
-    let held = turn.clone().try_lock_owned().ok();
-    let opened = match &held {
-        None => {
-            let spare = old_sessions.first().filter(|_| login.client_id == trigger.home.client_id);
-            check_login(template, &login, spare).await.map_err(failed)?;
-            None
-        }
-        Some(_) => match timeout(FIRST_LOGIN_MAX, Subscriber::open(&template.services().dialer, &login)).await {
-            Ok(Err(error @ Error::Other(_))) => return Err(failed(error)),
-            opened => opened.ok(),
-        },
-    };
     let name = format!("MQTT broker {}", login.endpoint);
     let outage = Outage::new(&name);
     let log: Notes = Arc::new(move |text| log(&format!("{name}: {text}")));
     let (home, handlers) = (trigger.home.clone(), Handlers::new(handlers, template.clone(), log.clone()));
     let (dialer, set_aside) = (template.services().dialer.clone(), SetAside::new(&home));
+    let link = Link::of(&home.dir, &login);
+    Clients::of(template.services()).add_trigger(template.container_name().to_string(), login.clone(), link.clone());
+    let turn = turns::of(&trigger.home.dir, &login.client_id);
+    let held = turn.clone().try_lock_owned().ok();
+    let opened = match &held {
+        None => {
+            let spare = old_sessions.first().filter(|_| login.client_id == trigger.home.client_id);
+            let _paused = link.pause().await;
+            check_login(template, &login, spare).await.map_err(failed)?;
+            None
+        }
+        Some(_) => match timeout(FIRST_LOGIN_MAX, link.open(&dialer, &login, &handlers.budget)).await {
+            Ok(Err(error @ Error::Other(_))) => return Err(failed(error)),
+            opened => opened.ok(),
+        },
+    };
     let pod = template.net().identity().uid.to_string();
     // The first source owns the task. The others end with it, because it holds their senders.
     let mut queues = queues.into_iter();
     let owner = queues.next().map(|(name, queue)| {
         let source = Source::new(name, 1, queue, |stop| {
             let (stop, outage) = (boxed(stop.requested()).shared(), outage.clone());
-            let session = Session { dialer, login, pod, home, handlers, set_aside, stop, log, outage };
+            let session = Session { dialer, login, link, pod, home, handlers, set_aside, stop, log, outage };
             session.run(held.ok_or(turn), opened, old_sessions)
         });
         source.with_outage(outage)
@@ -146,12 +150,13 @@ async fn check_login(template: &Template, login: &Login, spare: Option<&String>)
 
 fn login(template: &Template, trigger: &MqttTrigger) -> Result<Login, Error> {
     let resolve = |text: &str| template.resolve(text).map_err(|error| Error::Other(error.to_string()));
-    let mut login = Login::new(OpenArguments {
+    let arguments = OpenArguments {
         address: resolve(&trigger.address)?,
         user: resolve(&trigger.username)?,
         password: resolve(&trigger.password)?,
         keep_alive_secs: trigger.keep_alive_secs.into(),
-    })?;
+    };
+    let mut login = Login::new(arguments, template.services().dialer.client_key_file())?;
     login.is_clean.get_or_insert(false);
     Ok(login)
 }

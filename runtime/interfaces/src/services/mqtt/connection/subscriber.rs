@@ -1,25 +1,37 @@
 //! Receives the messages of a session. Those that wait stay at the broker, or in a small buffer.
+//!
+//! The connection also carries the messages of publishers, so its owner must wait for other work inside
+//! [`Subscriber::during`] or [`Subscriber::unless_lost`].
 
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::Bytes;
 use dhow_host::{Dialer, explain_tls};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::io::AsyncBufRead;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{CLOSE_TIMEOUT, Connection, DISCONNECT, Error, Login, PUBACK, PUBLISH, TIMEOUT, header, limited, put_text};
-use crate::services::broker::is_quiet;
+use super::inbox::Inbox;
+pub(crate) use super::inbox::{Head, Packet};
+use super::outbox::{Outbox, Request};
+use super::{
+    CLOSE_TIMEOUT, Connection, DISCONNECT, Error, Login, PUBACK, REQUEST_ID, TIMEOUT, header, put_text, timed_out,
+};
+use crate::services::broker::{Budget, is_quiet};
 
 const SUBSCRIBE: u8 = 0x82;
-const SUBACK: u8 = 0x90;
 const UNSUBSCRIBE: u8 = 0xa2;
-const UNSUBACK: u8 = 0xb0;
 const PINGREQ: u8 = 0xc0;
-const PINGRESP: u8 = 0xd0;
 /// The only return code of a refused login that is temporary.
 const UNAVAILABLE: u8 = 3;
 /// The time between pings if the keep-alive is off. They still detect a dead connection.
 const PING_INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
+/// The longest time between pings while a publisher waits.
+const PING_INTERVAL_WAITING: Duration = Duration::from_secs(10);
 /// Bytes read ahead while a handler runs, to see the connection's end behind the next messages. It holds the longest
 /// topic. With a full buffer, only a ping that cannot be sent shows the end.
 const READ_AHEAD_BYTES: usize = 128 << 10;
@@ -30,50 +42,45 @@ pub(crate) struct Subscriber {
     connection: Connection,
     /// Whether the broker had a session for the client ID.
     pub(crate) is_resumed: bool,
-    input: BytesMut,
-    unanswered_pings: u32,
+    inbox: Inbox,
+    outbox: Outbox,
     /// The first ping since the last input.
     pinged_at: Option<Instant>,
     /// Why the connection has ended.
     failure: Option<String>,
 }
 
-pub(crate) enum Packet {
-    /// The answer to [`Subscriber::subscribe`]. `qos` is `None` if the broker refuses.
-    Subscribed {
-        number: usize,
-        qos: Option<u8>,
-    },
-    Unsubscribed,
-    /// Its payload must be read or skipped next.
-    Message(Head),
-}
-
-pub(crate) struct Head {
-    pub(crate) topic: String,
-    /// `None` at QoS 0.
-    pub(crate) id: Option<u16>,
-    /// Whether the broker sends it because of a subscribe request, and not because it was just published.
-    pub(crate) is_retained: bool,
-    pub(crate) len: usize,
-}
-
 impl Subscriber {
     /// Logs in. [`Error::Other`] means that the settings are wrong.
     pub(crate) async fn open(dialer: &Dialer, login: &Login) -> Result<Self, Error> {
         match Connection::log_in(dialer, login).await? {
-            (connection, [session, 0]) => Ok(Self::new(connection, session)),
-            (_, [_, UNAVAILABLE]) => Err(Error::ConnectionFailed(login.refusal(UNAVAILABLE))),
-            (_, [_, code]) => Err(Error::Other(login.refusal(code))),
+            (connection, 0) => {
+                let mut subscriber = Self::new(connection);
+                subscriber.inbox.is_clean = login.is_clean != Some(false);
+                Ok(subscriber)
+            }
+            (_, UNAVAILABLE) => Err(Error::ConnectionFailed(login.refusal(UNAVAILABLE))),
+            (_, code) => Err(Error::Other(login.refusal(code))),
         }
     }
 
-    fn new(connection: Connection, session: u8) -> Self {
-        let (is_resumed, input) = (session & 1 != 0, BytesMut::new());
-        Self { connection, is_resumed, input, unanswered_pings: 0, pinged_at: None, failure: None }
+    fn new(connection: Connection) -> Self {
+        let (is_resumed, inbox, outbox) = (connection.is_resumed, Inbox::default(), Outbox::default());
+        Self { connection, is_resumed, inbox, outbox, pinged_at: None, failure: None }
     }
 
-    /// Sends a request. Requests that await their answers need different numbers, below 65,535.
+    /// Also sends the messages of publishers. `budget` pays for what arrives before their acknowledgments.
+    pub(crate) fn share(&mut self, requests: mpsc::Receiver<Request>, budget: Arc<Budget>) {
+        (self.outbox.requests, self.inbox.budget) = (Some(requests), Some(budget));
+        self.outbox.needs_release = self.connection.is_resumed;
+    }
+
+    /// Returns the number of messages of QoS 0 that found no memory since the last call.
+    pub(crate) fn take_dropped(&mut self) -> u64 {
+        std::mem::take(&mut self.inbox.dropped)
+    }
+
+    /// Sends a request. Requests that await their answers need different numbers, below 32,766.
     pub(crate) async fn subscribe(&mut self, number: usize, filter: &str, qos: u8) -> Result<(), Error> {
         self.request(SUBSCRIBE, number, filter, &[qos]).await
     }
@@ -83,9 +90,10 @@ impl Subscriber {
     }
 
     async fn request(&mut self, kind: u8, number: usize, filter: &str, options: &[u8]) -> Result<(), Error> {
-        let mut fields = (number as u16 + 1).to_be_bytes().to_vec();
+        let mut fields = (number as u16 + REQUEST_ID).to_be_bytes().to_vec();
         put_text(&mut fields, filter)?;
         fields.extend(options);
+        self.inbox.unanswered_requests += 1;
         self.send(&[header(kind, fields.len()), fields].concat()).await
     }
 
@@ -95,7 +103,7 @@ impl Subscriber {
             if let Some(packet) = self.parse()? {
                 return Ok(packet);
             }
-            self.fill().await?;
+            self.transfer().await?;
         }
     }
 
@@ -104,28 +112,23 @@ impl Subscriber {
         if let Ok(packet) = timeout(QUIET, self.next()).await {
             return packet.map(Some);
         }
-        self.ping().await?;
+        self.ping();
         loop {
             let packet = self.parse()?;
-            if packet.is_some() || self.unanswered_pings == 0 {
+            if packet.is_some() || self.inbox.unanswered_pings == 0 {
                 return Ok(packet);
             }
-            self.fill().await?;
+            self.transfer().await?;
         }
     }
 
     /// Reads a payload into `to`, or skips it. On a slow link, that may take any time as long as bytes arrive.
     pub(crate) async fn read_payload(&mut self, mut len: usize, mut to: Option<&mut Vec<u8>>) -> Result<(), Error> {
         while len > 0 {
-            if self.input.is_empty() {
-                self.fill().await?;
+            if self.inbox.input.is_empty() {
+                self.transfer().await?;
             }
-            let count = self.input.len().min(len);
-            if let Some(to) = &mut to {
-                to.extend_from_slice(&self.input[..count]);
-            }
-            self.input.advance(count);
-            len -= count;
+            len -= self.inbox.take_payload(len, to.as_deref_mut());
         }
         Ok(())
     }
@@ -148,7 +151,8 @@ impl Subscriber {
     pub(crate) async fn unless_lost<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Error> {
         let lost = async {
             loop {
-                self.fill().await?;
+                self.read_ahead()?;
+                self.transfer().await?;
             }
         };
         tokio::select! {
@@ -158,8 +162,14 @@ impl Subscriber {
         }
     }
 
-    /// Lets the broker close first. Closing with unread messages is a reset, which could destroy the last acknowledgment.
+    /// Finishes the messages in flight, and lets the broker close first. Closing with unread messages is a reset,
+    /// which could destroy the last acknowledgment.
     pub(crate) async fn close(mut self) {
+        self.outbox.is_closing = true;
+        self.inbox.skip_all();
+        let finish =
+            async { while self.read_ahead().is_ok() && self.outbox.is_waiting() && self.transfer().await.is_ok() {} };
+        let _finished = timeout(TIMEOUT, finish).await;
         let close = async {
             self.send(&[DISCONNECT, 0]).await?;
             self.read_payload(usize::MAX, None).await
@@ -167,123 +177,110 @@ impl Subscriber {
         let _closed = timeout(CLOSE_TIMEOUT, close).await;
     }
 
-    /// Waits for more input, and pings meanwhile. Fails if no input follows a ping in time.
-    async fn fill(&mut self) -> Result<(), Error> {
+    /// Waits for progress in either direction, and pings meanwhile. Fails if no input follows a ping in time.
+    async fn transfer(&mut self) -> Result<(), Error> {
         // A connection between Pods never makes its reader yield.
         tokio::task::coop::consume_budget().await;
-        loop {
-            self.check()?;
-            let has_room = self.input.len() < READ_AHEAD_BYTES;
-            let answer_due = self.pinged_at.filter(|_| has_room).map(|at| at + TIMEOUT);
-            let due = answer_due.map_or(self.ping_due(), |at| at.min(self.ping_due()));
-            let wire = &mut self.connection.wire;
-            let input = tokio::select! {
-                biased;
-                () = sleep_until(due) => None,
-                input = wire.fill_buf(), if has_room => Some(input.map(<[u8]>::len)),
-            };
-            match input {
-                Some(Ok(0)) => self.failure = Some("the broker closed the connection".to_owned()),
-                Some(Ok(count)) => {
-                    self.input.extend_from_slice(wire.buffer());
-                    wire.consume(count);
-                    self.pinged_at = None;
-                    return Ok(());
-                }
-                Some(Err(error)) => self.failure = Some(explain_tls(&error)),
-                None if answer_due.is_none_or(|at| at > Instant::now()) => self.ping().await?,
-                None if is_quiet(wire) => self.failure = Some("the broker did not answer a ping".to_owned()),
-                None => self.pinged_at = None,
+        self.check()?;
+        if self.ping_due() <= Instant::now() {
+            self.ping();
+        }
+        let answer_due = self.pinged_at.filter(|_| self.has_room()).map(|at| at + TIMEOUT);
+        let due = [answer_due, self.outbox.flush_due].into_iter().flatten().fold(self.ping_due(), Instant::min);
+        let is_past = |due: Option<Instant>| due.is_some_and(|at| at <= Instant::now());
+        let progress = timeout_at(due, poll_fn(|cx| self.poll_transfer(cx))).await;
+        match progress {
+            Ok(result) => result.map_err(|reason| self.fail(&reason)),
+            Err(_) if is_past(self.outbox.flush_due) => Err(self.fail(&timed_out().to_string())),
+            Err(_) if is_past(answer_due) && is_quiet(&mut self.connection.wire) => {
+                Err(self.fail("the broker did not answer a ping"))
             }
+            Err(_) => Ok(()),
         }
     }
 
-    /// Takes the next packet from the input, if all but its payload has arrived.
+    /// Reads and writes at once, because a broker may stop reading while it cannot write.
+    fn poll_transfer(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), String>> {
+        let mut progress = Poll::Pending;
+        if self.has_room()
+            && let Poll::Ready(input) = Pin::new(&mut self.connection.wire).poll_fill_buf(cx)
+        {
+            let input = input.map_err(|error| explain_tls(&error))?;
+            let count = input.len();
+            if count == 0 {
+                return Poll::Ready(Err("the broker closed the connection".to_owned()));
+            }
+            self.inbox.input.extend_from_slice(input);
+            Pin::new(&mut self.connection.wire).consume(count);
+            (self.pinged_at, progress) = (None, Poll::Ready(Ok(())));
+        }
+        match self.outbox.poll(cx, &mut self.connection.wire) {
+            Poll::Ready(result) => Poll::Ready(result.map_err(|error| explain_tls(&error))),
+            Poll::Pending => progress,
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        self.inbox.input.len() < READ_AHEAD_BYTES
+    }
+
     fn parse(&mut self) -> Result<Option<Packet>, Error> {
-        while self.input.starts_with(&[PINGRESP, 0]) {
-            self.input.advance(2);
-            self.unanswered_pings = self.unanswered_pings.saturating_sub(1);
-        }
-        let mut rest = &self.input[..];
-        let packet = parse(&mut rest).transpose().map_err(|reason| Error::ConnectionFailed(reason.to_owned()))?;
-        if packet.is_some() {
-            self.input.advance(self.input.len() - rest.len());
-        }
-        Ok(packet)
+        self.inbox.next(&mut self.outbox).map_err(|reason| self.fail(reason))
+    }
+
+    fn read_ahead(&mut self) -> Result<(), Error> {
+        self.inbox.read_ahead(&mut self.outbox).map_err(|reason| self.fail(reason))
     }
 
     fn ping_due(&self) -> Instant {
         let Connection { last_sent, keep_alive, .. } = self.connection;
-        last_sent + if keep_alive.is_zero() { PING_INTERVAL_DEFAULT } else { keep_alive * 3 / 4 }
+        let interval = if keep_alive.is_zero() { PING_INTERVAL_DEFAULT } else { keep_alive * 3 / 4 };
+        last_sent + if self.outbox.is_waiting() { interval.min(PING_INTERVAL_WAITING) } else { interval }
     }
 
-    async fn ping(&mut self) -> Result<(), Error> {
-        self.unanswered_pings += 1;
+    fn ping(&mut self) {
+        self.inbox.unanswered_pings += 1;
         self.pinged_at.get_or_insert_with(Instant::now);
-        self.send(&[PINGREQ, 0]).await
+        self.push(&[PINGREQ, 0]);
     }
 
     fn check(&self) -> Result<(), Error> {
         self.failure.clone().map_or(Ok(()), |reason| Err(Error::ConnectionFailed(reason)))
     }
 
-    async fn send(&mut self, packet: &[u8]) -> Result<(), Error> {
-        self.check()?;
-        let Connection { wire, last_sent, .. } = &mut self.connection;
-        *last_sent = Instant::now();
-        let sent = limited(async {
-            wire.write_all(packet).await?;
-            wire.flush().await
-        });
-        sent.await.inspect_err(|error| self.failure = Some(error.to_string()))
+    fn fail(&mut self, reason: &str) -> Error {
+        self.outbox.fail(reason);
+        Error::ConnectionFailed(self.failure.insert(reason.to_owned()).clone())
     }
-}
 
-/// Returns `None` if more input is needed.
-fn parse(input: &mut &[u8]) -> Option<Result<Packet, &'static str>> {
-    const MALFORMED: &str = "the broker sent a malformed packet";
-    let (kind, mut length) = (input.try_get_u8().ok()?, 0);
-    for shift in [0, 7, 14, 21] {
-        let byte = input.try_get_u8().ok()?;
-        length |= usize::from(byte & 0x7f) << shift;
-        match (byte < 0x80, shift) {
-            (true, _) => break,
-            (false, 21) => return Some(Err(MALFORMED)),
-            (false, _) => {}
-        }
+    fn push(&mut self, packet: &[u8]) {
+        self.connection.last_sent = Instant::now();
+        self.outbox.push(Bytes::copy_from_slice(packet));
     }
-    Some(match (kind, length) {
-        (SUBACK, 3) => {
-            let (id, code) = (input.try_get_u16().ok()?, input.try_get_u8().ok()?);
-            Ok(Packet::Subscribed { number: id.wrapping_sub(1).into(), qos: (code <= 2).then_some(code) })
+
+    async fn send(&mut self, packet: &[u8]) -> Result<(), Error> {
+        self.push(packet);
+        while self.outbox.flush_due.is_some() {
+            self.transfer().await?;
         }
-        (UNSUBACK, 2) => input.try_get_u16().ok().map(|_| Ok(Packet::Unsubscribed))?,
-        // At QoS 0 or 1.
-        _ if kind & 0xf4 == PUBLISH => {
-            let (topic_len, has_id) = (usize::from(input.try_get_u16().ok()?), kind & 2 != 0);
-            let Some(len) = length.checked_sub(2 + topic_len + 2 * usize::from(has_id)) else {
-                return Some(Err(MALFORMED));
-            };
-            let topic = String::from_utf8_lossy(input.split_off(..topic_len)?).into_owned();
-            let id = if has_id { Some(input.try_get_u16().ok()?) } else { None };
-            Ok(Packet::Message(Head { topic, id, is_retained: kind & 1 != 0, len }))
-        }
-        _ => Err("the broker sent an unexpected packet; has another client used this client ID?"),
-    })
+        Ok(())
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, BufReader, DuplexStream};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
     use tokio::time::sleep;
 
+    use super::super::PUBLISH;
+    use super::super::inbox::PINGRESP;
     use super::*;
     use crate::services::broker::{Wire, direct_route};
 
     fn subscriber() -> (Subscriber, DuplexStream) {
         let (client, broker) = tokio::io::duplex(1 << 20);
         let (wire, keep_alive): (Wire, _) = (BufReader::new(Box::new(client)), Duration::from_secs(20));
-        (Subscriber::new(Connection { wire, route: direct_route(), keep_alive, last_sent: Instant::now() }, 0), broker)
+        (Subscriber::new(Connection::new(wire, direct_route(), keep_alive)), broker)
     }
 
     #[tokio::test(start_paused = true)]
@@ -307,7 +304,7 @@ mod tests {
         let ((mut subscriber, mut broker), mut sent) = (subscriber(), Vec::new());
         broker.write_all(&[0; 4 * READ_AHEAD_BYTES]).await.unwrap();
         subscriber.unless_lost(sleep(Duration::from_secs(100))).await.unwrap();
-        assert_eq!(subscriber.input.len(), READ_AHEAD_BYTES);
+        assert_eq!(subscriber.inbox.input.len(), READ_AHEAD_BYTES);
         drop(subscriber);
         broker.read_to_end(&mut sent).await.unwrap();
         assert_eq!(sent, [PINGREQ, 0].repeat(6));

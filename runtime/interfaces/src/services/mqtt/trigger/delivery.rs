@@ -26,6 +26,8 @@ pub(super) struct Delivery<'a> {
     pub(super) body: Option<Bytes>,
     /// Those that have not succeeded yet.
     pub(super) handlers: Vec<&'a Handler>,
+    /// The connections in a row that began with it, and ended after a publish and before its acknowledgment.
+    pub(super) interruptions: u32,
 }
 
 impl Session {
@@ -33,11 +35,19 @@ impl Session {
     pub(super) async fn deliver(&self, subscriber: &mut Subscriber, mut delivery: Delivery<'_>) -> Result<(), Error> {
         let dropped_after = if delivery.head.id.is_none() { Some(1) } else { self.login.attempts_max.map(u32::from) };
         let (began, mut backoff, topic) = (Instant::now(), RECONNECT, delivery.head.topic.clone());
-        let mut attempts = 0_u32;
+        // A broker refuses a publish by closing the connection, so such a handler can never acknowledge its message.
+        let is_stuck = delivery.interruptions >= dropped_after.unwrap_or(0).max(ATTEMPTS_MAX);
+        let mut attempts = if is_stuck { delivery.interruptions - 1 } else { 0 };
+        if is_stuck {
+            (self.log)(&format!(
+                "the connection keeps ending during a message of `{topic}`; check that the broker accepts what the \
+                 handler publishes, and that no publisher uses the client ID with another address or login"
+            ));
+        }
         while !delivery.handlers.is_empty() {
             attempts = attempts.saturating_add(1);
             self.read_body(subscriber, &mut delivery).await?;
-            if let Some(body) = &delivery.body {
+            if !is_stuck && let Some(body) = &delivery.body {
                 subscriber.during(self.handlers.call(&mut delivery.handlers, &topic, body)).await;
             }
             if delivery.handlers.is_empty() {
@@ -88,7 +98,7 @@ impl Session {
         subscriber: &mut Subscriber,
         delivery: &Delivery<'_>,
     ) -> Result<io::Result<String>, Error> {
-        let Delivery { head, body, handlers } = delivery;
+        let Delivery { head, body, handlers, .. } = delivery;
         let components: Vec<&str> = handlers.iter().map(|handler| &*handler.component).collect();
         let mut draft = match subscriber.during(self.set_aside.begin(&components, &head.topic, head.len)).await {
             Ok(draft) => draft,

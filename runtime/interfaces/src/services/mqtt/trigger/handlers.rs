@@ -1,6 +1,7 @@
 //! Calls the components whose topics match a message.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
@@ -25,7 +26,7 @@ pub(super) struct Handler {
 pub(super) struct Handlers {
     all: Vec<Handler>,
     template: Template,
-    budget: Budget,
+    pub(super) budget: Arc<Budget>,
     log: Notes,
 }
 
@@ -41,7 +42,8 @@ impl Handler {
 
 impl Handlers {
     pub(super) fn new(all: Vec<Handler>, template: Template, log: Notes) -> Self {
-        Self { all, budget: Budget::for_messages(BUDGET_BYTES, &template.services().memory), template, log }
+        let budget = Arc::new(Budget::for_messages(BUDGET_BYTES, &template.services().memory));
+        Self { all, budget, template, log }
     }
 
     /// Each filter once, with the highest QoS that a trigger asks for.

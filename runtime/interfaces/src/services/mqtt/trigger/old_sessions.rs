@@ -12,6 +12,7 @@ use super::session::Session;
 use super::{Error, Login, Subscriber};
 use crate::events::RECONNECT;
 use crate::services::mqtt::connection::subscriber::Packet;
+use crate::services::mqtt::link::{Sharing, ignores_client_ids};
 
 /// Attempts in a row that handle no message. Some brokers close the connection of a client ID that they do not expect.
 /// The next connection of the container's own session tries again.
@@ -63,20 +64,20 @@ impl Session {
 
     /// A stop leaves the rest to the next container.
     async fn drain(&self, login: &Login, failures: &mut usize) -> Result<Found, Error> {
+        // Until the broker is known to tell client IDs apart, each login may take over the current session.
+        let mut paused = self.unless_stopped(self.link.pause()).await;
+        if self.link.other_ids.get() == Some(&Sharing::Shared) {
+            return Ok(Found::OneSession);
+        }
         let Some(mut subscriber) = self.open(login).await? else { return Ok(Found::Nothing) };
         let mut count = 0;
         if subscriber.is_resumed {
             subscriber.close().await;
-            // No session can have this ID, unless the broker replaces IDs, as with Mosquitto's `use_username_as_clientid`.
-            let mut unused = login.clone();
-            unused.client_id = format!("{}.{}", login.client_id, dhow_tasks::now().as_ms());
-            let Some(control) = self.open(&unused).await? else { return Ok(Found::Nothing) };
-            let is_one_session = control.is_resumed;
-            control.close().await;
-            if is_one_session {
+            if self.unless_stopped(ignores_client_ids(&self.dialer, login)).await.transpose()? == Some(true) {
+                self.link.other_ids.get_or_init(|| Sharing::Shared);
                 return Ok(Found::OneSession);
             }
-            self.remove(&unused).await?;
+            drop(paused.take());
             let Some(again) = self.open(login).await? else { return Ok(Found::Nothing) };
             subscriber = again;
             // New messages go to the current session.
@@ -89,9 +90,9 @@ impl Session {
                     return Ok(Found::Nothing);
                 };
                 let Some(packet) = packet? else { break };
-                if let Packet::Message(head) = packet {
+                if let Packet::Message(head, body) = packet {
                     let handlers = self.handlers.matching(|filter| filter.matches(&head.topic));
-                    self.deliver(&mut subscriber, Delivery { head, body: None, handlers }).await?;
+                    self.deliver(&mut subscriber, Delivery { head, body, handlers, interruptions: 0 }).await?;
                     (count, *failures) = (count + 1, 0);
                 }
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dhow_host::{Dialer, Notes};
@@ -20,6 +21,7 @@ use super::turns::Turn;
 use super::{Error, Login, Subscriber};
 use crate::events::{Outage, RECONNECT};
 use crate::services::mqtt::connection::subscriber::{Head, Packet};
+use crate::services::mqtt::link::Link;
 
 /// A shorter connection does not reset the back-off. Two clients with one ID disconnect each other at once.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
@@ -33,6 +35,7 @@ const DRAIN_WAIT_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Session {
     pub(super) dialer: Dialer,
     pub(super) login: Login,
+    pub(super) link: Arc<Link>,
     /// The UID of the container's Pod.
     pub(super) pod: String,
     pub(super) home: MqttHome,
@@ -51,6 +54,10 @@ struct State {
     /// Whether the broker should have a session.
     has_subscribed: bool,
     has_logged_stray: bool,
+    /// Those of a connection that was closed to get skipped messages. Subscribing again would add the retained ones.
+    requests: Option<Requests>,
+    /// The first message of QoS 1 on the last connection that had one, and its [`Delivery::interruptions`].
+    first: Option<(Head, u32)>,
 }
 
 /// The progress of a connection's subscriptions.
@@ -89,7 +96,14 @@ impl Session {
         let subscriptions = Subscriptions::load(&self.home.dir, &self.login.client_id, &self.pod).await;
         let has_subscribed = !subscriptions.settled.is_empty();
         let (is_draining, mut requested) = watch::channel(false);
-        let state = State { subscriptions, is_draining: is_draining.clone(), has_subscribed, has_logged_stray: false };
+        let state = State {
+            subscriptions,
+            is_draining: is_draining.clone(),
+            has_subscribed,
+            has_logged_stray: false,
+            requests: None,
+            first: None,
+        };
         let drain = async {
             while self.unless_stopped(async { requested.wait_for(|is| *is).await.is_ok() }).await.is_some() {
                 self.drain_old_sessions(&mut old_sessions).await;
@@ -103,7 +117,7 @@ impl Session {
         let mut backoff = RECONNECT;
         loop {
             let opened = match first.take() {
-                None => self.unless_stopped(Subscriber::open(&self.dialer, &self.login)).await,
+                None => self.unless_stopped(self.link.open(&self.dialer, &self.login, &self.handlers.budget)).await,
                 opened => opened,
             };
             let error = match opened {
@@ -112,7 +126,8 @@ impl Session {
                 Some(Ok(mut subscriber)) => {
                     let began = Instant::now();
                     let Err(error) = self.serve(&mut subscriber, &mut state).await else {
-                        return subscriber.close().await;
+                        subscriber.close().await;
+                        continue;
                     };
                     if began.elapsed() >= STABLE_AFTER {
                         backoff.reset();
@@ -127,9 +142,13 @@ impl Session {
         }
     }
 
-    /// Handles messages until the container stops or the connection fails.
+    /// Handles messages until the container stops, or the connection fails or must be replaced.
     async fn serve(&self, subscriber: &mut Subscriber, state: &mut State) -> Result<(), Error> {
-        let mut requests = self.subscribe(subscriber, state).await?;
+        let mut requests = match state.requests.take().filter(|_| subscriber.is_resumed) {
+            Some(requests) => requests,
+            None => self.subscribe(subscriber, state).await?,
+        };
+        let mut is_first = true;
         while let Some(packet) = self.unless_stopped(requests.next(subscriber)).await {
             let (packet, was_waiting) = (packet?, requests.unanswered > 0);
             if requests.refused.is_empty() {
@@ -138,9 +157,19 @@ impl Session {
             }
             let has_caught_up = match packet {
                 None => true,
-                Some(Packet::Message(head)) => {
+                Some(Packet::Skipped) => {
+                    (self.log)("reconnecting for waiting messages that exceeded the memory limit during a publish");
+                    state.requests = Some(requests).filter(|requests| requests.unanswered == 0);
+                    return Ok(());
+                }
+                Some(Packet::Message(head, body)) => {
                     let is_new = !head.is_retained;
-                    self.receive(subscriber, head, state).await?;
+                    let interruptions = match head.id.is_some() && std::mem::take(&mut is_first) {
+                        true => self.count_interruptions(&head, state),
+                        false => 0,
+                    };
+                    let delivery = Delivery { head, body, handlers: Vec::new(), interruptions };
+                    self.receive(subscriber, delivery, state).await?;
                     is_new && requests.sent_at.elapsed() >= SETTLED_AFTER
                 }
                 Some(answer) => {
@@ -159,6 +188,11 @@ impl Session {
                 subscriber.unless_lost(self.unless_stopped(drained)).await?;
                 requests.sent_at = Instant::now();
             }
+            if let count @ 1.. = subscriber.take_dropped() {
+                self.report_loss(&format!(
+                    "dropped {count} messages of QoS 0 that exceeded the memory limit during a publish"
+                ));
+            }
             if has_caught_up && requests.unanswered == 0 && !std::mem::replace(&mut requests.is_settled, true) {
                 let granted = requests.filters.iter().enumerate().filter(|(at, _)| !requests.refused.contains(at));
                 self.save(state, granted.map(|(_, filter)| filter.clone()).collect()).await;
@@ -167,13 +201,24 @@ impl Session {
         Ok(())
     }
 
+    /// Notes the first message of a connection, and returns its [`Delivery::interruptions`].
+    fn count_interruptions(&self, head: &Head, state: &mut State) -> u32 {
+        let has_published = self.link.has_published.swap(false, Ordering::Relaxed);
+        let repeated = state.first.take().filter(|(first, _)| first == head);
+        let count = repeated.map_or(0, |(_, count)| count.saturating_add(has_published.into()));
+        state.first = Some((Head { is_duplicate: true, ..head.clone() }, count));
+        count
+    }
+
     /// Requests all subscriptions, and then ends those of earlier versions, so that a changed topic has no gap.
     async fn subscribe(&self, subscriber: &mut Subscriber, state: &mut State) -> Result<Requests, Error> {
         if !subscriber.is_resumed {
             if std::mem::take(&mut state.has_subscribed) && self.login.is_clean != Some(true) {
-                let lost = format!("the broker has lost the session `{}` and its messages", self.login.client_id);
-                (self.log)(&lost);
-                self.outage.note(&lost);
+                self.report_loss(&format!(
+                    "the broker has lost the session `{}` and its messages; check its persistence, and that no other \
+                     client uses this client ID or user",
+                    self.login.client_id
+                ));
             }
             self.save(state, Vec::new()).await;
         }
@@ -203,17 +248,22 @@ impl Session {
     }
 
     /// Delivers a message to the handlers that match it and have not had it before.
-    async fn receive(&self, subscriber: &mut Subscriber, head: Head, state: &mut State) -> Result<(), Error> {
+    async fn receive<'a>(
+        &'a self,
+        subscriber: &mut Subscriber,
+        mut delivery: Delivery<'a>,
+        state: &mut State,
+    ) -> Result<(), Error> {
         let State { subscriptions, has_logged_stray, .. } = state;
-        let handlers = self.handlers.matching(|filter| filter.matches(&head.topic));
+        let Delivery { head, handlers, .. } = &mut delivery;
+        *handlers = self.handlers.matching(|filter| filter.matches(&head.topic));
         if handlers.is_empty() && !std::mem::replace(has_logged_stray, true) {
             (self.log)(&format!("dropping messages that match no trigger, such as one of `{}`", head.topic));
         }
-        let mut delivery = Delivery { head, body: None, handlers };
         if delivery.head.id.is_none() {
             self.read_body(subscriber, &mut delivery).await?;
         }
-        let Delivery { head, body, handlers } = &mut delivery;
+        let Delivery { head, body, handlers, .. } = &mut delivery;
         let is_old =
             head.id.is_some() || body.as_ref().is_some_and(|body| subscriptions.is_repeated(&head.topic, body));
         if head.is_retained && is_old {
@@ -234,6 +284,11 @@ impl Session {
     pub(super) fn report(&self, reason: &str) {
         (self.log)(reason);
         self.outage.begin(&reason);
+    }
+
+    fn report_loss(&self, loss: &str) {
+        (self.log)(loss);
+        self.outage.note(loss);
     }
 
     pub(super) async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
