@@ -100,7 +100,7 @@ def check_uploads() -> dict[str, bool]:
 def check_sqlite() -> dict[str, bool]:
     values = (None, -(2**63), 1.5, "é", b"\0\xff")
     with closing(
-        sqlite3.connect("t.db", detect_types=sqlite3.PARSE_DECLTYPES)
+        sqlite3.connect("t.db", timeout=7, detect_types=sqlite3.PARSE_DECLTYPES)
     ) as connection:
         run, insert = connection.execute, "INSERT INTO t VALUES (?)"
         sqlite3.register_converter("tag", bytes.upper)
@@ -111,6 +111,8 @@ def check_sqlite() -> dict[str, bool]:
         return {
             "values": run("SELECT ?, ?, ?, ?, ?", values).fetchall() == [values],
             "named parameters": named.fetchone() == (2, ":a;", 1, 2),
+            "no foreign keys": run("PRAGMA foreign_keys").fetchone() == (0,),
+            "lock timeout": run("PRAGMA busy_timeout").fetchone() == (7000,),
             "row count": connection.executemany(insert, [[1], [2]]).rowcount == 2,
             "constraint": raises(sqlite3.IntegrityError, "UNIQUE", run, insert, [1]),
             "trigger": dict(named_rows.execute("SELECT * FROM u").fetchone())

@@ -93,6 +93,12 @@ class _Connection:
             self._database = node.Connection.open(name)
         except Err as error:
             raise _convert(error.value) from None
+        # Agents of 0.5 switch them on. A pragma that is set keeps a connection from the pool.
+        if self._run("PRAGMA foreign_keys").rows != [[node.Value_Integer(0)]]:
+            self._run("PRAGMA foreign_keys = OFF")
+        if "timeout" in options:
+            milliseconds = int(min(options["timeout"] * 1000, 2**31 - 1))
+            self._run(f"PRAGMA busy_timeout = {milliseconds}")
         self.isolation_level = options.get("isolation_level", "")
         self.autocommit = options.get("autocommit", -1)
 

@@ -40,6 +40,8 @@ class Connection:
             self._database: node.Connection | None = node.Connection.open(name)
         except Err as error:
             raise _convert(error.value) from None
+        # Unlike `sqlite3`, Spin's interface switches them on.
+        self._run("PRAGMA foreign_keys = OFF", ())
 
     def __enter__(self) -> Self:
         return self

@@ -83,6 +83,7 @@ async fn drivers_get_declared_types_error_codes_and_databases_by_path() {
     let spec = |name, all: &[&str]| with(root.path(), "data", false, &[&["x", "sql-drivers", name], all].concat());
     let cases = [
         ("CREATE TABLE t (at DateTime UNIQUE)", "[] [] [] 0 false"),
+        ("PRAGMA foreign_keys", "[[Value::Integer(0)]]"),
         ("BEGIN", "true"),
         ("INSERT INTO t VALUES (7)", "1 true"),
         ("SELECT at, 0 AS n FROM t", r#"["at", "n"] ["DateTime", ""] [[Value::Integer(7), Value::Integer(0)]]"#),
@@ -108,6 +109,7 @@ async fn sql_behaves_as_usual_and_a_pooled_connection_keeps_no_state() {
     let root = tempfile::tempdir().unwrap();
     let cases = [
         ("PRAGMA journal_mode = WAL", "[delete]"),
+        ("PRAGMA foreign_keys", "[1]"),
         ("CREATE TABLE t (n); DROP TABLE t", "[]"),
         ("INSERT INTO t VALUES (1), (2) RETURNING n", "[1 2]"),
         ("VACUUM", "[]"),
@@ -344,4 +346,48 @@ async fn twenty_pods_migrate_once_and_lose_no_write() {
         sql(root, &["SELECT n FROM counter", "SELECT name FROM _dhow_migrations"]).await,
         ["[40]", "[1.sql 2.sql]"]
     );
+}
+
+#[tokio::test]
+async fn a_migration_that_rebuilds_a_table_keeps_the_rows_that_refer_to_it() {
+    const REBUILD: &str = "CREATE TABLE new (id INTEGER PRIMARY KEY, name NOT NULL DEFAULT 'é;');
+        INSERT INTO new (id) SELECT id FROM customers; DROP TABLE customers; ALTER TABLE new RENAME TO customers;";
+    const DELETE: &str = "DELETE FROM customers WHERE id = 1";
+    let procedure = format!("PRAGMA foreign_keys=OFF; BEGIN; {REBUILD} COMMIT; PRAGMA foreign_keys=ON; -- end");
+    let dangling = Err("rows of `orders` would refer to missing rows");
+    for (action, scripts, expected) in [
+        ("CASCADE", &[&*procedure][..], Ok("[1 2 9]")),
+        ("NO ACTION", &[&procedure], Ok("[1 2 9]")),
+        ("CASCADE", &[REBUILD], Ok("[1 2 9]")),
+        ("SET NULL", &[REBUILD], Ok("[1 2 9]")),
+        ("CASCADE", &["PRAGMA foreign_keys = 0; REPLACE INTO customers VALUES (1)"], Ok("[1 2 9]")),
+        ("CASCADE", &[&format!("{REBUILD} {DELETE}")], Ok("[2 9]")),
+        ("CASCADE", &[&format!("{procedure}\n{DELETE}")], Ok("[2 9]")),
+        ("CASCADE", &["PRAGMA foreign_keys = OFF", DELETE], Ok("[2 9]")),
+        ("CASCADE", &[&format!("PRAGMA foreign_keys = OFF; {DELETE}")], dangling),
+        ("CASCADE", &["DROP TABLE customers"], dangling),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path();
+        // The database already has an order without a customer, and a key that cannot be checked.
+        let schema = [
+            "PRAGMA foreign_keys = OFF",
+            "CREATE TABLE customers (id INTEGER PRIMARY KEY)",
+            &format!("CREATE TABLE orders (customer REFERENCES customers ON DELETE {action})"),
+            "CREATE TABLE mismatched (a, b REFERENCES mismatched (a))",
+            "INSERT INTO customers VALUES (1), (2)",
+            "INSERT INTO orders VALUES (1), (2), (9)",
+        ];
+        assert_eq!(sql(root, &schema).await, ["[]"; 6]);
+        let mut spec = statements(root, &["SELECT * FROM orders"]);
+        spec.mounts.extend(with(root, "data-migrations", true, &[]).mounts);
+        for (number, script) in scripts.iter().enumerate() {
+            std::fs::write(root.join(format!("data-migrations/{number}.sql")), script).unwrap();
+        }
+        let (found, Ok(text) | Err(text)) = (lines("spin_stores", spec).await, expected);
+        assert!(found[0].contains(text), "{action} {scripts:?}: {found:?}");
+        if expected.is_err() {
+            assert_eq!(sql(root, &["SELECT * FROM customers", "SELECT * FROM orders"]).await, ["[1 2]", "[1 2 9]"]);
+        }
+    }
 }

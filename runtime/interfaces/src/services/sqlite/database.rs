@@ -12,7 +12,7 @@ use rusqlite::ffi::{self, SQLITE_OK, sqlite3, sqlite3_stmt};
 
 use super::file::DATABASE;
 use super::heap::EXPENSIVE_BYTES;
-use super::rules::Pragma;
+use super::rules::{ForeignKeys, KeyEffect, Pragma};
 use super::task::{Context, current};
 use super::{Error, QueryResult, RowResult, Value, functions, rules, vfs, wal};
 
@@ -48,6 +48,10 @@ pub(super) struct Raw {
 
 fn check(code: c_int) -> Result<(), c_int> {
     if code == SQLITE_OK { Ok(()) } else { Err(code) }
+}
+
+pub(super) fn c_string(sql: &str) -> Result<CString, Error> {
+    CString::new(sql).map_err(|_| Error::Io("the SQL contains a NUL character".to_owned()))
 }
 
 impl Raw {
@@ -197,9 +201,30 @@ impl Database {
             .map_err(|code| self.error(code))
     }
 
+    /// Unlike the pragma, this also works in a transaction, and leaves the connection fit for the pool.
+    pub(super) fn set_foreign_keys(&mut self, keys: ForeignKeys) -> Result<(), Error> {
+        let (option, value) = (ffi::SQLITE_DBCONFIG_ENABLE_FKEY, c_int::from(keys == ForeignKeys::On));
+        // SAFETY: the connection is open, and the call neither allocates nor reaches a file.
+        check(unsafe { ffi::sqlite3_db_config(self.raw.db, option, value, null_mut::<c_int>()) })
+            .map_err(|code| self.error(code))
+    }
+
+    /// Compiles the first statement of a script without running it. Returns its length and its effect.
+    pub(super) fn peek(&mut self, script: &CStr) -> Result<(usize, Option<KeyEffect>), Error> {
+        let (start, mut statement, mut rest) = (script.as_ptr(), null_mut(), script.as_ptr());
+        self.context.rules.key_effect.take();
+        // SAFETY: the connection is open, and the statement is live or null.
+        unsafe {
+            check(ffi::sqlite3_prepare_v3(self.raw.db, start, -1, 0, &raw mut statement, &raw mut rest))
+                .map_err(|code| self.error(code))?;
+            ffi::sqlite3_finalize(statement);
+        }
+        Ok((rest.addr() - start.addr(), self.context.rules.key_effect.take()))
+    }
+
     /// Runs any number of statements, and discards their rows.
     pub(super) fn execute_script(&mut self, sql: &str) -> Result<(), Error> {
-        let sql = CString::new(sql).map_err(|_| Error::Io("the SQL contains a NUL character".to_owned()))?;
+        let sql = c_string(sql)?;
         // SAFETY: the connection is open.
         let code = unsafe { ffi::sqlite3_exec(self.raw.db, sql.as_ptr(), None, null_mut(), null_mut()) };
         self.context.rules.pragma.take();

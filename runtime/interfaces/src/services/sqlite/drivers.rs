@@ -6,6 +6,7 @@ use dhow_host::Guest;
 use rusqlite::ffi;
 use wasmtime::component::{ComponentType, Linker, Lower, ResourceType};
 
+use super::rules::ForeignKeys;
 use super::session::{Name, Session};
 use super::{Error, Store, This, Value, session};
 use crate::calls::dropped;
@@ -46,8 +47,12 @@ pub(super) struct Outcome {
     pub(super) last_insert_rowid: i64,
 }
 
-pub(super) fn open(guest: &Guest, name: Name) -> impl Future<Output = Result<Arc<Session>, Failure>> + Send + use<> {
-    let opened = Session::open_named(guest, name);
+pub(super) fn open(
+    guest: &Guest,
+    name: Name,
+    keys: ForeignKeys,
+) -> impl Future<Output = Result<Arc<Session>, Failure>> + Send + use<> {
+    let opened = Session::open_named(guest, name, keys);
     async { opened.await.map_err(|error| Failure::new(error, ffi::SQLITE_CANTOPEN)) }
 }
 
@@ -69,7 +74,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
     l.resource("connection", ResourceType::host::<Arc<Session>>(), dropped::<Arc<Session>>)?;
     l.func_wrap_async("[static]connection.open", |mut store: Store<'_>, (name,): (String,)| {
         Box::new(async move {
-            Ok((match open(store.data(), Name::parse(name)).await {
+            Ok((match open(store.data(), Name::parse(name), ForeignKeys::Off).await {
                 Ok(session) => Ok(store.data_mut().table().push(session)?),
                 Err(failure) => Err(failure),
             },))

@@ -14,6 +14,7 @@ use wasmtime::component::Resource;
 use wasmtime::{Caller, Linker};
 
 use super::drivers::{self, Failure, Outcome};
+use super::rules::ForeignKeys;
 use super::session::{Name, Session};
 use super::{Error, Value};
 
@@ -41,8 +42,9 @@ pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
     for (function, is_detailed) in [(open, false), (connect, true)] {
         linker.func_wrap(DHOW_MODULE, function, move |mut caller: Caller<'_, Guest>, name: u32, len: u32| {
             let name = str::from_utf8(module_bytes(&mut caller, name, len)?)?.to_owned();
-            let name = if is_detailed { Name::parse(name) } else { Name::Label(name) };
-            let session = drivers::open(caller.data(), name).boxed().shared();
+            let (name, keys) =
+                if is_detailed { (Name::parse(name), ForeignKeys::Off) } else { (Name::Label(name), ForeignKeys::On) };
+            let session = drivers::open(caller.data(), name, keys).boxed().shared();
             wasmtime::error::Ok(caller.data_mut().table().push(Connection { session, is_detailed })?.rep())
         })?;
     }

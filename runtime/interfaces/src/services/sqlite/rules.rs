@@ -31,6 +31,32 @@ pub(super) struct Rules {
     pub(super) migrating: Cell<bool>,
     /// The statement sets a pragma that the connection has to follow up.
     pub(super) pragma: Cell<Option<Pragma>>,
+    /// The statement's effect on foreign keys, which a migration has to follow up.
+    pub(super) key_effect: Cell<Option<KeyEffect>>,
+}
+
+/// Whether a connection enforces foreign keys and runs their actions.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum ForeignKeys {
+    /// Spin's default.
+    On,
+    /// SQLite's default.
+    Off,
+}
+
+impl ForeignKeys {
+    /// Reads the pragma's value as SQLite does.
+    fn parse(value: &str) -> Self {
+        let is_nonzero = value.bytes().take_while(u8::is_ascii_digit).any(|digit| digit != b'0');
+        let is_on = is_nonzero || ["on", "yes", "true"].iter().any(|word| word.eq_ignore_ascii_case(value));
+        if is_on { Self::On } else { Self::Off }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum KeyEffect {
+    Sets(ForeignKeys),
+    DropsTable,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -110,7 +136,11 @@ pub(super) unsafe extern "C" fn authorize(
             return ffi::SQLITE_IGNORE;
         } else if is(action.first, "synchronous") {
             context.rules.pragma.set(Some(Pragma::Synchronous));
+        } else if is(action.first, "foreign_keys") {
+            context.rules.key_effect.set(action.second.map(ForeignKeys::parse).map(KeyEffect::Sets));
         }
+    } else if code == ffi::SQLITE_DROP_TABLE && action.database == Some("main") {
+        context.rules.key_effect.set(Some(KeyEffect::DropsTable));
     }
     match judge(action, context.rules.migrating.get()) {
         Verdict::Allow => ffi::SQLITE_OK,

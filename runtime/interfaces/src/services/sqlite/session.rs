@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::database::{Database, Effects, Rows};
 use super::file::Directory;
 use super::heap::Heap;
+use super::rules::ForeignKeys;
 use super::task::Connection;
 use super::threads::Threads;
 use super::{Error, Value, migrations, vfs};
@@ -133,12 +134,13 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn open(guest: &Guest, label: String) -> impl Future<Output = Result<Arc<Self>, Error>> + Send + use<> {
-        Self::open_named(guest, Name::Label(label))
+        Self::open_named(guest, Name::Label(label), ForeignKeys::On)
     }
 
     pub(super) fn open_named(
         guest: &Guest,
         name: Name,
+        keys: ForeignKeys,
     ) -> impl Future<Output = Result<Arc<Self>, Error>> + Send + use<> {
         let granted = guest.services.dialer.grants.allows(Grant::Database, name.text());
         let (databases, charge) = (guest.services.state.get_or_init(|| Databases::new(guest)), guest.memory.charge());
@@ -150,7 +152,9 @@ impl Session {
             let invalid = || Error::Io(format!("`{TIMEOUT_VARIABLE}` must be a duration between `1ms` and `24h`"));
             let timeout = databases.timeout.ok_or_else(invalid)?;
             let connect = databases.clone().connect(name.clone(), charge, timeout);
-            let lease = databases.pool.hold(&holder, &name, connect).await?;
+            let mut lease = databases.pool.hold(&holder, &name, connect).await?;
+            // Interfaces with different defaults share the pool.
+            lease.database().ok_or(Error::InvalidConnection)?.set_foreign_keys(keys)?;
             Ok(Arc::new(Self { lease: Some(lease).into(), effects: Mutex::default(), timeout }))
         }
     }

@@ -46,6 +46,8 @@ def orders(_: HttpRequest) -> HttpResponse:
         "sum": found.aggregate(it=Sum("price"))["it"] == VALUES["price"],
         "random order": len(found.order_by("?")) == 1,
         "rollback": is_rolled_back(),
+        "foreign keys": connection.vendor != "sqlite"
+        or connection.cursor().execute("PRAGMA foreign_keys").fetchone() == (1,),
         "upload": is_upload_copied(),
         "parts": {part: value(Extract("at", part)) for part in PARTS} == PARTS,
         "starts": {value(Trunc("at", part)) for part in ("quarter", "week", "hour")}

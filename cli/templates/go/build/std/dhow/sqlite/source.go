@@ -80,7 +80,7 @@ func (dialect Dialect) Parse(text string) (*Source, error) {
 			return nil, err
 		}
 	}
-	// Unlike the node, both drivers start without checks of foreign keys.
+	// Unlike an agent of 0.5, both drivers start without checks of foreign keys.
 	s := &Source{dialect: dialect, name: name, setup: []string{"foreign_keys = OFF"}, begin: "BEGIN " + options.Get("_txlock")}
 	for _, option := range slices.Sorted(maps.Keys(options)) {
 		if slices.Contains(unsupported, option) {
