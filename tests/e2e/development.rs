@@ -399,6 +399,40 @@ fn a_corrected_command_stops_the_build_and_a_site_publishes_no_ignored_file() {
 }
 
 #[test]
+fn a_build_packs_an_ignored_file_only_if_it_is_a_product_or_included() {
+    if !crate::harness::has_programs(&["git"]) {
+        return;
+    }
+    let (dir, cluster) = start_cluster();
+    let settings =
+        "app.include = ['public/asked.txt']\nbuild = {command = 'echo >public/built.txt', output = 'public'}";
+    let folder = Folder::new(dir.path(), &[("dhow.toml", settings), (".gitignore", "*.txt")]);
+    let packed = ["index.html", "asked.txt", "built.txt", "tracked.txt", "theme/a.txt"];
+    let omitted = ["key.txt", "local.pem", "theme/b.key"];
+    packed.iter().chain(&omitted).for_each(|file| folder.save(&format!("public/{file}"), "1"));
+    let script = "git init; git add -f public/tracked.txt; echo '*.pem' >.git/info/exclude
+        cd public/theme; git init; echo '*.key' >.gitignore";
+    let mut git = Command::new("sh");
+    git.args(["-ec", script]).current_dir(&folder.0).env_remove("GIT_DIR").env_remove("GIT_INDEX_FILE");
+    git.try_run().unwrap();
+    let dev = folder.dev(Some(&cluster), &[]);
+    dev.lines
+        .line_with(r#"`include = ["public/asked.txt", "public/key.txt", "public/local.pem", "public/theme/b.key"]`"#);
+    let mut browser = Browser::at(dev.ready());
+    assert_eq!(packed.map(|file| browser.get(&format!("/{file}")).0), [200; 5]);
+    assert_eq!(omitted.map(|file| browser.get(&format!("/{file}")).0), [404; 3]);
+    dev.interrupt();
+
+    folder.save_program("tests/guests/ledger.wasm", 1);
+    folder.save("dhow.toml", "");
+    let manifest = "spin_manifest_version = 2\napplication.name = 'a'\ntrigger.http = [{route = '/', component = 'a'}]
+        component.a = {source = 'src/app.wasm', files = ['public/theme/*']}";
+    folder.save("spin.toml", manifest);
+    let (is_built, report) = folder.run(None, &["build"]);
+    assert!(is_built && report.contains(r#"add "public/theme/b.key" to `files` in spin.toml"#), "{report}");
+}
+
+#[test]
 fn dev_starts_and_stops_a_cluster_and_can_keep_volumes() {
     let dir = tempfile::tempdir().unwrap();
     let folder = visits(dir.path());

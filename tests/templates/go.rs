@@ -94,7 +94,10 @@ fn go_servers_behave_as_natively() {
 fn go_handler() {
     let Some(project) = Project::new("go-handler", "--lang go --template handler", PROGRAMS) else { return };
     project.edit("app.go", "return mux", HANDLER_ROUTES);
+    project.run("mkdir data; touch data/a.txt data/key.pem; echo '*.pem' >>.gitignore");
+    project.edit("dhow.toml", "[app]", "[app]\ninclude = ['data']");
     deploy_http(&project);
+    assert_eq!(project.run("ls .dhow/image/data"), "a.txt\n");
     let relayed = project.request("/relay?a=1", "-d hello -H 'X-Twice: a' -H 'X-Twice: b'");
     assert_eq!(relayed, (200, "200 OK application/octet-stream [a b] a=1 true\nhello".into()));
     let (_, followed) = project.request("/follow", "");

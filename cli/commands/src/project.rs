@@ -3,6 +3,7 @@
 pub(crate) mod application;
 pub(crate) mod build;
 pub(crate) mod host_ports;
+mod ignored;
 pub(crate) mod image;
 pub(crate) mod local;
 pub(crate) mod rollout;

@@ -9,6 +9,7 @@ pub mod endpoint;
 pub mod host_ports;
 pub mod ignore;
 pub mod objects;
+pub mod packing;
 pub mod recipe;
 pub mod requirements;
 pub mod rollout;

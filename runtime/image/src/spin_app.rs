@@ -6,7 +6,7 @@ mod sources;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -50,6 +50,8 @@ pub struct SpinApp {
     pub serves_http: bool,
     /// Settings of the manifest that have no effect.
     pub warnings: Vec<String>,
+    /// The withheld files that the manifest selects.
+    pub omitted: Vec<PathBuf>,
     /// The media type and content of each layer.
     pub(crate) layers: Vec<(&'static str, Bytes)>,
 }
@@ -67,14 +69,16 @@ impl SpinApp {
     }
 
     /// Reads a manifest and everything that it refers to. The same files give the same image.
-    pub fn pack(manifest: &Path) -> BoxFuture<'_, Result<Self, SpinAppError>> {
+    ///
+    /// It leaves out the files in `withheld`, whose paths are relative to the manifest's directory.
+    pub fn pack<'a>(manifest: &'a Path, withheld: &'a BTreeSet<PathBuf>) -> BoxFuture<'a, Result<Self, SpinAppError>> {
         Box::pin(async move {
-            pack(manifest).await.map_err(|problem| SpinAppError { manifest: manifest.to_owned(), problem })
+            pack(manifest, withheld).await.map_err(|problem| SpinAppError { manifest: manifest.to_owned(), problem })
         })
     }
 }
 
-async fn pack(path: &Path) -> Result<SpinApp, String> {
+async fn pack(path: &Path, withheld: &BTreeSet<PathBuf>) -> Result<SpinApp, String> {
     let text = read(path, MANIFEST_BYTES_MAX as u64).map_err(|error| error.to_string())?;
     let text = std::str::from_utf8(&text).map_err(|_| "it is not UTF-8 text; save it with that encoding")?;
     let manifest = AppManifest::parse(text)?;
@@ -83,13 +87,15 @@ async fn pack(path: &Path) -> Result<SpinApp, String> {
     // Mistakes in the manifest are reported before anything is downloaded.
     let used = check(&lock)?;
     let (mut programs, mut contents, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut room, mut directories) = (IMAGE_BYTES_MAX, Vec::new());
+    let (mut room, mut directories, mut omitted) = (IMAGE_BYTES_MAX, Vec::new(), Vec::new());
     for (id, component) in manifest.components.iter().filter(|(id, _)| used.contains(id)) {
         let in_component = |problem| format!("component `{id}`: {problem}");
         programs.push((id.clone(), sources::program(root, component, &manifest).await.map_err(in_component)?));
         let mut warn = |warning| warnings.push(in_component(warning));
-        let found = files::find(root, &component.files, &component.exclude_files, &mut warn).map_err(in_component)?;
+        let found =
+            files::find(root, &component.files, &component.exclude_files, withheld, &mut warn).map_err(in_component)?;
         contents.push(read_files(found.files, &mut room).map_err(in_component)?);
+        omitted.extend(found.omitted);
         directories.push(found.directories);
     }
     let count: usize = contents.iter().map(Contents::len).sum();
@@ -112,7 +118,7 @@ async fn pack(path: &Path) -> Result<SpinApp, String> {
     }
     let mut layers = layers(&programs, &contents)?;
     layers.push((SPIN_APPLICATION, lock.clone()));
-    Ok(SpinApp { programs, digest: digest_of(&lock), serves_http, warnings, layers })
+    Ok(SpinApp { programs, digest: digest_of(&lock), serves_http, warnings, omitted, layers })
 }
 
 /// Applies a node's checks to a lock file, and returns the IDs of the components that would run.

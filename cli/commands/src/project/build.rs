@@ -1,16 +1,20 @@
 //! Runs the build commands of a component, and finds their result.
 
+use super::ignored::{Ignored, is_of_tool};
 use super::image::Image;
-use super::{Component, DEVELOPMENT_MANIFESTS, MANIFEST_PATTERNS, MANIFESTS, with_gitignore};
+use super::{Component, DEVELOPMENT_MANIFESTS, MANIFEST_PATTERNS, MANIFESTS};
 use crate::verbs::develop::site;
 use crate::{output, signals};
 use anyhow::{Context as _, anyhow, bail};
 use dhow_cli_core::project::ignore::Rules;
-use dhow_cli_core::project::recipe::{BUILD_DIRECTORY, Output, SETTINGS, Step};
+use dhow_cli_core::project::packing::{Packer, is_hidden};
+use dhow_cli_core::project::recipe::{BUILD_DIRECTORY, GO_IMAGE, Output, SETTINGS, Step};
 use dhow_cli_core::project::tools::Tool;
 use dhow_cli_core::templates::File;
+use dhow_image::SpinApp;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value as Tree;
+use std::collections::BTreeSet;
 use std::io::{Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -57,42 +61,83 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
         output::note(format!("building {name}"));
         let began = Instant::now();
         let mut messages = tempfile::tempfile().context("creating a temporary file")?;
-        for step in &recipe.steps {
-            let stdout =
-                if recipe.output == Output::Cargo { messages.try_clone()?.into() } else { std::io::stderr().into() };
-            run(component, step, stdout).await?;
+        let ignored = Ignored::find(component);
+        add_files(&directory.join(BUILD_DIRECTORY), ignored.list().as_slice())?;
+        let ran = run_steps(component, &messages).await;
+        // A file that was left out may be the reason for a failure.
+        if ignored.packing.packer.embeds() {
+            ignored.report(ignored.packing.embedded(&ignored.withheld()));
         }
+        ran?;
         output::note(format!("built {name} in {:.1} s", began.elapsed().as_secs_f32()));
         let mut text = String::new();
         messages.rewind().and_then(|()| messages.read_to_string(&mut text)).context("reading Cargo's messages")?;
-        let result = locate(component, &text)?;
-        if result == *directory && site::is_site(directory) {
-            let published = tempfile::tempdir().context("creating a temporary folder")?;
-            // As in Git, the rules of a folder above the repository do not apply.
-            let inside = directory.ancestors().take(super::DEPTH_MAX).take_while(|it| !it.join(".git").exists());
-            let parents: Vec<&Path> = inside.filter_map(Path::parent).collect();
-            let inherited = parents.into_iter().rev().fold(Rules::default(), with_gitignore);
-            let rules = inherited.with(directory, MANIFEST_PATTERNS.into_iter().chain([SETTINGS]));
-            copy_site(directory, published.path(), rules).context("collecting the site's files")?;
-            if !site::is_site(published.path()) {
-                bail!(
-                    "a .gitignore excludes the site's index.html\nhint: run `git init` in its folder, or change the rule"
-                );
-            }
-            let mut image = Image::load(published.path()).await?;
-            image.path = result;
-            return Ok(image);
-        }
-        if result.join(MANIFESTS).is_dir() || result.join(DEVELOPMENT_MANIFESTS).is_dir() {
-            bail!(
-                "the image of `{}` would contain the manifests in it\nhint: set `output` under `[build]` in {SETTINGS} \
-                 to a folder of its own",
-                result.display()
-            );
-        }
-        Image::load(&result).await
+        let image = pack(directory, &locate(component, &text)?, &ignored).await?;
+        ignored.report(image.omitted.clone());
+        anyhow::Ok(image)
     };
     built.await.with_context(|| format!("building `{name}`"))
+}
+
+async fn run_steps(component: &Component, cargo_messages: &std::fs::File) -> anyhow::Result<()> {
+    for step in &component.recipe.steps {
+        let is_cargo = component.recipe.output == Output::Cargo;
+        let stdout = if is_cargo { cargo_messages.try_clone()?.into() } else { std::io::stderr().into() };
+        run(component, step, stdout).await?;
+    }
+    Ok(())
+}
+
+/// Loads the result of a build, without the ignored files.
+async fn pack(directory: &Path, result: &Path, ignored: &Ignored<'_>) -> anyhow::Result<Image> {
+    let (withheld, is_site) = (ignored.withheld(), site::is_site(result));
+    let is_own_source = is_site && result == directory;
+    if !is_own_source && (result.join(MANIFESTS).is_dir() || result.join(DEVELOPMENT_MANIFESTS).is_dir()) {
+        bail!(
+            "the image of `{}` would contain the manifests in it\nhint: set `output` under `[build]` in {SETTINGS} \
+             to a folder of its own",
+            result.display()
+        );
+    }
+    let inside = result.strip_prefix(directory).unwrap_or(result);
+    if let Some(manifest) = SpinApp::manifest_at(result) {
+        // The patterns of another manifest are not known.
+        let is_known = ignored.packing.packer == Packer::Spin && manifest == directory.join("spin.toml");
+        return Image::load_without(result, &if is_known { withheld } else { BTreeSet::new() }).await;
+    }
+    let mut omitted = Vec::new();
+    let mut image = if inside == Path::new(GO_IMAGE) {
+        omitted.extend(withheld.into_iter().filter(|file| result.join(file).is_file()));
+        for copy in omitted.iter().map(|file| result.join(file)) {
+            std::fs::remove_file(&copy).with_context(|| format!("removing `{}`", copy.display()))?;
+        }
+        Image::load(result).await?
+    } else if is_own_source || (result.is_dir() && withheld.iter().any(|file| file.starts_with(inside))) {
+        // A `.gitignore` can take back the default rules.
+        let own = std::fs::read_to_string(directory.join(".gitignore")).unwrap_or_default();
+        let lines = own.lines().filter(|line| line.starts_with('!')).chain(MANIFEST_PATTERNS).chain([SETTINGS]);
+        let rules = Rules::default().with(directory, lines);
+        let mut keeps = |path: &Path| {
+            let file = path.strip_prefix(directory).unwrap_or(path);
+            let is_unpublished = is_own_source && (rules.ignores(path, path.is_dir()) || is_of_tool(path));
+            if is_unpublished || (is_site && is_hidden(path.strip_prefix(result).unwrap_or(path))) {
+                return false;
+            }
+            omitted.extend(withheld.get(file).cloned());
+            !withheld.contains(file)
+        };
+        let published = tempfile::tempdir().context("creating a temporary folder")?;
+        copy(result, published.path(), &mut keeps).context("collecting the image's files")?;
+        if is_site && !site::is_site(published.path()) {
+            ignored.report(omitted);
+            bail!("Git ignores the site's index.html");
+        }
+        Image::load(published.path()).await?
+    } else {
+        Image::load(result).await?
+    };
+    (image.path, image.omitted) = (result.to_owned(), omitted);
+    Ok(image)
 }
 
 /// Writes the files that differ, into a folder that Git ignores.
@@ -109,18 +154,16 @@ fn add_files(directory: &Path, files: &[File]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Copies a site that is its own source folder, without ignored files, which may be secrets.
-fn copy_site(from: &Path, to: &Path, rules: Rules) -> std::io::Result<()> {
-    let rules = with_gitignore(rules, from);
+fn copy(from: &Path, to: &Path, keeps: &mut dyn FnMut(&Path) -> bool) -> std::io::Result<()> {
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;
         let (source, target, kind) = (entry.path(), to.join(entry.file_name()), entry.file_type()?);
-        if rules.ignores(&source, kind.is_dir()) {
+        if !keeps(&source) {
             continue;
         }
         if kind.is_dir() {
             std::fs::create_dir(&target)?;
-            copy_site(&source, &target, rules.clone())?;
+            copy(&source, &target, keeps)?;
         } else if kind.is_symlink() {
             std::os::unix::fs::symlink(source.read_link()?, target)?;
         } else if kind.is_file() {

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use dhow_client::resource_path;
 use dhow_image::{Reference, SpinApp, Upload};
 use dhow_runtime_contract::EntryPoint;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// A program, a Spin application or a static site that is ready to be pushed.
@@ -15,6 +16,8 @@ pub(crate) struct Image {
     pub(crate) entry: Option<EntryPoint>,
     /// The reason for which no Pod can run it as its only container.
     pub(crate) problem: Option<anyhow::Error>,
+    /// The files that were left out because Git ignores them.
+    pub(super) omitted: Vec<PathBuf>,
     content: Content,
 }
 
@@ -25,8 +28,13 @@ enum Content {
 
 impl Image {
     pub(crate) async fn load(path: &Path) -> anyhow::Result<Self> {
+        Self::load_without(path, &BTreeSet::new()).await
+    }
+
+    /// Leaves files out of a Spin application.
+    pub(super) async fn load_without(path: &Path, withheld: &BTreeSet<PathBuf>) -> anyhow::Result<Self> {
         let content = match SpinApp::manifest_at(path) {
-            Some(manifest) => Content::Spin(push::pack_spin_app(&manifest).await?),
+            Some(manifest) => Content::Spin(push::pack_spin_app(&manifest, withheld).await?),
             None => Content::Plain(match path.is_dir() {
                 true if site::is_site(path) => site::pack(path)?,
                 true => dhow_image::pack(path)?,
@@ -45,7 +53,8 @@ impl Image {
             entry = entry.filter(|entry| *entry == EntryPoint::Http).or(description.entry);
             problem = problem.or(run::runnable(&name, program).err());
         }
-        Ok(Self { path: path.to_owned(), entry, problem, content })
+        let omitted = if let Content::Spin(app) = &content { app.omitted.clone() } else { Vec::new() };
+        Ok(Self { path: path.to_owned(), entry, problem, omitted, content })
     }
 
     /// Pushes the image under a tag that depends on its content, and returns `REPOSITORY:TAG@DIGEST`.

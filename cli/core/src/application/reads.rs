@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// The paths that `dhow init` never includes: hidden files, likely secrets, databases and manifests.
 const PRIVATE: &str = r"(?i)(^|/)(\.|id_[a-z\d]+$|(certs?|keys?|private|secrets?|ssl|tls|k8s[\w.]*)/)|\.(env|jks|key|keystore|p8|p12|pem|pfx|(db|sqlite3?)(-\w+)?)$|(^|[/_.-])(credential|(api|priv|private)?key|(ht)?passw(or)?d|secret|service.?account|token)s?([_-][\w-]*)?(\.(conf|ini|json|toml|txt|ya?ml))?$";
 
-/// The folders that tend to hold private files that Git ignores, which a pattern would match too.
+/// The folders that tend to get private files later, which a pattern would match too.
 const MIXED: &str = r"(?i)(^|/)(conf\w*|data|db|etc|instance|storage|uploads?|var)$";
 
 /// The files that mark a folder of pages or assets.

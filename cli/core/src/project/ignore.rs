@@ -26,11 +26,14 @@ struct Rule {
 
 impl Default for Rules {
     fn default() -> Self {
-        Self(Vec::new()).with(Path::new(""), NEVER_SOURCES.split_whitespace())
+        Self::NONE.with(Path::new(""), NEVER_SOURCES.split_whitespace())
     }
 }
 
 impl Rules {
+    /// Ignores nothing.
+    pub const NONE: Self = Self(Vec::new());
+
     /// Adds the lines of a file in `directory`. Invalid patterns match nothing, as in Git.
     pub fn with<'a>(mut self, directory: &Path, lines: impl IntoIterator<Item = &'a str>) -> Self {
         let lines = lines.into_iter().map(|line| line.trim_start_matches('\u{feff}').trim_end());

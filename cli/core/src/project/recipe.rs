@@ -4,6 +4,7 @@ mod go;
 mod node;
 mod python;
 
+use super::packing::{Packer, Packing};
 use super::settings::Settings;
 use super::tools::Tool;
 use crate::templates::File;
@@ -16,6 +17,9 @@ pub const SETTINGS: &str = "dhow.toml";
 
 /// The folder in a component that holds what Dhow adds to its build, such as the language's adapter.
 pub const BUILD_DIRECTORY: &str = ".dhow";
+
+/// The folder to which Go's build copies the program and its files.
+pub const GO_IMAGE: &str = ".dhow/image";
 
 /// The files that make a folder a component, for messages.
 pub const MARKERS: &str =
@@ -96,6 +100,8 @@ pub struct Recipe {
     pub output: Output,
     /// The time limit of each command.
     pub timeout: Duration,
+    packer: Packer,
+    include: Vec<String>,
     watch: Vec<String>,
     ignore: Vec<String>,
     /// Tools beyond those that the commands name.
@@ -175,7 +181,7 @@ impl Recipe {
                 found = recognize(&text, &read, profile).map_err(|problem| RecipeError { file, problem })?;
             }
         }
-        let Some(Settings { name, build, .. }) = settings else { return Ok(found) };
+        let Some(Settings { name, app, build }) = settings else { return Ok(found) };
         if found.is_none() && build.command.is_none() && build.output.is_none() {
             return Err(in_settings("the folder has no known project file, so `[build]` needs a `command`".to_owned()));
         }
@@ -194,8 +200,19 @@ impl Recipe {
         }
         recipe.tools.extend(read("Makefile").filter(|text| text.contains("WASI_SDK_PATH")).map(|_| Tool::wasi_sdk()));
         recipe.ignore.extend(build.ignore);
+        recipe.include.extend(app.into_iter().flat_map(|app| app.include));
         let timeout = build.timeout_seconds.map_or(TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
         Ok(Some(Self { name, watch: build.watch, timeout, ..recipe }))
+    }
+
+    /// The files that get into the image beside the program.
+    pub fn packing(&self) -> Packing {
+        let outputs = match &self.output {
+            Output::Search => vec!["dist".to_owned(), "build".to_owned()],
+            Output::Path(path) if !path.ends_with(".wasm") && !path.ends_with(".toml") => vec![path.clone()],
+            Output::Path(_) | Output::Cargo => Vec::new(),
+        };
+        Packing { packer: self.packer, include: self.include.clone(), outputs }
     }
 
     /// The patterns of the files to watch. Empty means all that are not ignored.
@@ -216,7 +233,7 @@ impl Recipe {
             }
             Output::Path(_) | Output::Cargo => Vec::new(),
         };
-        let added = (!self.files.is_empty()).then(|| format!("/{BUILD_DIRECTORY}/"));
+        let added = (!self.files.is_empty() || self.packer.embeds()).then(|| format!("/{BUILD_DIRECTORY}/"));
         results.into_iter().chain(added).chain(self.ignore.iter().cloned()).collect()
     }
 
@@ -243,6 +260,8 @@ impl Recipe {
             setup: None,
             steps,
             output,
+            packer: Packer::Output,
+            include: vec![],
             watch: vec![],
             ignore: vec![],
             timeout: TIMEOUT,
@@ -268,7 +287,10 @@ fn spin(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String
         _ => Vec::new(),
     };
     let mut recipe = Recipe::new(&[], Output::Path("spin.toml".to_owned()));
+    recipe.packer = Packer::Spin;
     for component in components {
+        let files = component.get("files").and_then(Value::as_array).into_iter().flatten();
+        recipe.include.extend(files.filter_map(|it| it.get("source").unwrap_or(it).as_str()).map(str::to_owned));
         let Some(build) = component.get("build") else { continue };
         let commands = match build.get("command") {
             Some(Value::Array(commands)) => commands.iter().collect(),

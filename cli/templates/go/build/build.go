@@ -24,7 +24,6 @@ const (
 	home      = ".dhow/go"
 	generated = home + "/generated"
 	image     = ".dhow/image"
-	namedMax  = 10 // Further files in a note are only counted.
 )
 
 var supported = regexp.MustCompile(`^go1\.(26|27)\b`)
@@ -265,8 +264,8 @@ func explain(messages string, packages []listed) {
 }
 
 // include copies the data files into the image. A pattern that matches a folder includes all of it.
+// `dhow build` then removes those that must stay out because Git ignores them.
 func include(patterns []string) {
-	var included []string
 	wildcards := strings.NewReplacer(`\*\*/`, "(.*/)?", `\*\*`, ".*", `\*`, "[^/]*", `\?`, "[^/]")
 	for _, pattern := range patterns {
 		clean := filepath.Clean(pattern)
@@ -282,7 +281,6 @@ func include(patterns []string) {
 				match := matches.FindString(file)
 				isLeftOut := isHidden(file[len(match):]) || isHidden(match) && !isHidden(clean)
 				if match != "" && !isLeftOut && file != "app.wasm" {
-					included = append(included, file)
 					target := filepath.Join(image, file)
 					check(os.MkdirAll(filepath.Dir(target), 0o777))
 					check(os.WriteFile(target, must(os.ReadFile(file)), 0o666))
@@ -294,32 +292,10 @@ func include(patterns []string) {
 			fail("`%s` matches no file in the project\nhint: change `include` under `[app]` in dhow.toml", pattern)
 		}
 	}
-	nameIgnored(included)
 }
 
 func isHidden(path string) bool {
 	return strings.Contains("/"+path, "/.")
-}
-
-// nameIgnored names the included files that Git ignores, because they may hold secrets.
-func nameIgnored(included []string) {
-	if len(included) == 0 {
-		return
-	}
-	command := exec.Command("git", "check-ignore", "--stdin", "-z")
-	command.Stdin = strings.NewReader("dhow.toml\x00" + strings.Join(included, "\x00"))
-	found, err := command.Output()
-	ignored := strings.Split(strings.TrimSuffix(string(found), "\x00"), "\x00")
-	// With dhow.toml, the whole project is in an ignored directory.
-	if err != nil || ignored[0] == "dhow.toml" {
-		return
-	}
-	more := ""
-	if len(ignored) > namedMax {
-		ignored, more = ignored[:namedMax], fmt.Sprintf(" and %d more", len(ignored)-namedMax)
-	}
-	fmt.Fprintf(os.Stderr, "note: included, although Git ignores them: %s%s\n", strings.Join(ignored, ", "), more)
-	fmt.Fprintln(os.Stderr, "hint: whoever can pull the image can read them, so keep secrets in a Secret")
 }
 
 // files returns the files at or below a path, without those of Dhow and Git.

@@ -166,6 +166,12 @@ def stage(patterns: list[str]) -> None:
             # As in a shell, only a pattern that names a hidden file matches one.
             if "/." in f"/{Path(pattern)}" or "/." not in f"/{match}":
                 packed.update(walk(match) if match.is_dir() else [match])
+    # `dhow build` lists and reports them. One that has changed since is a build product.
+    times = json.loads((BUILD / "withheld.json").read_bytes())
+    withheld = {p for p in packed if times.get(str(p)) == p.lstat().st_mtime_ns}
+    packed -= withheld
+    # It does not know which SQL files are packed, so these are reported below.
+    present -= {path for path in withheld if path.suffix != ".sql"}
     sizes = {path: path.stat().st_size for path in packed}
     if sum(sizes.values()) > PACKED_MIB_MAX << 20:
         largest = max(sizes, key=sizes.__getitem__)
@@ -187,11 +193,6 @@ def stage(patterns: list[str]) -> None:
         [path for path in left if DATABASE_FILES.fullmatch(path)],
         "the program keeps its own in a volume; one in `include` would be read-only",
     )
-    remark(
-        "note: packed, although Git ignores them",
-        ignored_by_git(packed),
-        "whoever can pull the image can read them, so keep secrets in a Secret",
-    )
     for path in sorted(present):
         if path.suffix == ".po" and path.with_suffix(".mo") not in packed:
             print(f"warning: {path} is not compiled to a .mo file", file=sys.stderr)
@@ -202,20 +203,6 @@ def remark(fact: str, paths: list[str], hint: str) -> None:
         more = f" and {len(paths) - NAMED_MAX} more" if paths[NAMED_MAX:] else ""
         named = ", ".join(sorted(paths)[:NAMED_MAX])
         print(f"{fact}: {named}{more}\nhint: {hint}", file=sys.stderr)
-
-
-def ignored_by_git(paths: set[Path]) -> list[str]:
-    if not shutil.which("git"):
-        return []
-    found = subprocess.run(
-        ["git", "check-ignore", "--stdin", "-z"],
-        input=b"\0".join(map(os.fsencode, [Path("dhow.toml"), *paths])),
-        capture_output=True,
-        check=False,
-    )
-    ignored = os.fsdecode(found.stdout).split("\0")[:-1]
-    # Then the whole project is in an ignored directory.
-    return [] if "dhow.toml" in ignored else ignored
 
 
 def is_packed(path: Path) -> bool:

@@ -17,6 +17,7 @@ pub(super) struct Found {
     pub(super) files: BTreeMap<String, PathBuf>,
     /// The destinations of directories without a selected file. Spin creates these, but no empty directory below them.
     pub(super) directories: BTreeSet<String>,
+    pub(super) omitted: Vec<PathBuf>,
 }
 
 /// Applies the entries of `files`. A later entry replaces an earlier one.
@@ -24,6 +25,7 @@ pub(super) fn find(
     root: &Path,
     mounts: &[FileMount],
     excluded: &[String],
+    withheld: &BTreeSet<PathBuf>,
     warn: &mut dyn FnMut(String),
 ) -> Result<Found, String> {
     let root = root.canonicalize().map_err(|error| format!("reading `{}` failed: {error}", root.display()))?;
@@ -42,7 +44,13 @@ pub(super) fn find(
         } else if selected.is_empty() {
             warn(format!("`{source}` in `files` matches no file"));
         }
-        found.files.extend(selected);
+        for (guest, path) in selected {
+            if let Some(file) = path.strip_prefix(&root).ok().and_then(|file| withheld.get(file)) {
+                found.omitted.push(file.clone());
+            } else {
+                found.files.insert(guest, path);
+            }
+        }
     }
     Ok(found)
 }
@@ -179,7 +187,8 @@ mod tests {
                 std::fs::write(root.join(file), "").unwrap();
             }
             std::os::unix::fs::symlink(target, root.join("a/link")).unwrap();
-            let found = find(&root, &[FileMount::Pattern("a/**/*".into())], &[excluded.into()], &mut drop);
+            let found =
+                find(&root, &[FileMount::Pattern("a/**/*".into())], &[excluded.into()], &BTreeSet::new(), &mut drop);
             match (found.map(|found| found.files.into_keys().collect::<String>()), expected) {
                 (Err(problem), Err(expected)) => assert!(problem.contains(expected), "{problem}"),
                 (found, expected) => assert_eq!(found.as_deref().map_err(String::as_str), expected, "{target}"),

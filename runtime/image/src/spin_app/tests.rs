@@ -17,7 +17,7 @@ async fn packed(manifest: &str) -> Result<SpinApp, String> {
         fs::write(dir.path().join(name), name).unwrap();
     }
     fs::write(dir.path().join("spin.toml"), manifest).unwrap();
-    SpinApp::pack(&SpinApp::manifest_at(dir.path()).unwrap()).await.map_err(|error| error.problem)
+    SpinApp::pack(&SpinApp::manifest_at(dir.path()).unwrap(), &[].into()).await.map_err(|error| error.problem)
 }
 
 fn web(keys: &str) -> String {

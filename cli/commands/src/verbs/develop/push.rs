@@ -6,6 +6,7 @@ use crate::verbs::develop::site;
 use anyhow::{Context as _, bail};
 use dhow_engine::{Description, LoadError};
 use dhow_image::{IMAGE_BYTES_MAX, Reference, SpinApp, Upload};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     if let Some(manifest) = SpinApp::manifest_at(&args.file) {
-        let app = pack_spin_app(&manifest).await?;
+        let app = pack_spin_app(&manifest, &BTreeSet::new()).await?;
         for (id, program) in &app.programs {
             let description = dhow_engine::describe(program).with_context(|| format!("component `{id}`"))?;
             if let Some(warning) = warning(&description) {
@@ -77,8 +78,8 @@ pub(crate) async fn push(session: &Session, file: &Path, upload: Upload, name: &
 }
 
 /// Packs a Spin application and validates its programs.
-pub(crate) async fn pack_spin_app(manifest: &Path) -> anyhow::Result<SpinApp> {
-    let app = SpinApp::pack(manifest).await?;
+pub(crate) async fn pack_spin_app(manifest: &Path, withheld: &BTreeSet<PathBuf>) -> anyhow::Result<SpinApp> {
+    let app = SpinApp::pack(manifest, withheld).await?;
     for warning in &app.warnings {
         output::note(format!("warning: `{}`: {warning}", manifest.display()));
     }

@@ -2,7 +2,7 @@
 //!
 //! With `[app]`, a Go program runs the compiler, because the overlay depends on the toolchain's own files.
 
-use super::{Output, Profile, Read, Recipe, SETTINGS, Settings};
+use super::{GO_IMAGE, Output, Packer, Profile, Read, Recipe, SETTINGS, Settings};
 use crate::templates::File;
 use serde_json::json;
 
@@ -46,8 +46,9 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
             "with `[app]`, the `command` in {SETTINGS} must run `go run {PROGRAM}` instead of `go build`, with the same flags"
         ));
     }
-    let output = if app.include.is_empty() { ".dhow/image/app.wasm" } else { ".dhow/image" };
+    let output = if app.include.is_empty() { ".dhow/image/app.wasm" } else { GO_IMAGE };
     let mut recipe = Recipe::new(&[&format!("go run {PROGRAM}")], Output::Path(output.to_owned()));
+    recipe.packer = Packer::Go;
     // The program itself runs on this machine.
     recipe.steps[0].env = ["GOOS", "GOARCH"].map(|name| (name.to_owned(), String::new())).to_vec();
     let text = json!({"entry": app.entry.as_deref().unwrap_or("."), "include": app.include}).to_string();

@@ -17,8 +17,9 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
     let manager = managers.into_iter().find(|(lock, _)| read(lock).is_some()).map_or("npm", |(_, manager)| manager);
     // `Recipe::detect` has reported invalid settings.
     let mut recipe = match read(SETTINGS).and_then(|text| Settings::parse(&text).ok()?.app) {
-        Some(app) => with_adapter(app)?,
-        None => Recipe::new(&[&format!("{manager} run build")], Output::Search),
+        // `include` alone is for the files of a site.
+        Some(app) if app.entry.is_some() || !app.commands.is_empty() || app.include.is_empty() => with_adapter(app)?,
+        _ => Recipe::new(&[&format!("{manager} run build")], Output::Search),
     };
     recipe.setup = Some(Setup {
         step: Step { command: format!("{manager} install"), ..Step::default() },

@@ -1,6 +1,7 @@
 //! The build of a Python component.
 
-use super::{Output, Profile, Read, Recipe, SETTINGS, Setup, Step, table};
+use super::{Output, Packer, Profile, Read, Recipe, SETTINGS, Setup, Step, table};
+use crate::project::packing::WITHHELD;
 use crate::project::settings::Settings;
 use crate::project::tools::Tool;
 use crate::project::{fingerprint, requirements};
@@ -35,6 +36,11 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
         None => &["componentize-py -d wit -w wasi:http/proxy@0.2.12 componentize app -o app.wasm"],
     };
     let mut recipe = Recipe::new(steps, Output::Search);
+    if let Some(adapter) = read("dhow_wasi/files.py") {
+        recipe.packer = if adapter.contains(WITHHELD) { Packer::CopiedPython } else { Packer::OutdatedPython };
+        let include = manifest.get("tool").and_then(|tools| tools.get("dhow")?.get("include")?.as_array());
+        recipe.include = include.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+    }
     recipe.setup = Some(Setup {
         input: fingerprint(&command),
         step: Step { command, ..Step::default() },
@@ -48,6 +54,7 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
 /// The script installs the dependencies, chooses the files to pack, and runs the compiler.
 fn with_added_adapter(read: Read<'_>) -> Result<Recipe, String> {
     let mut recipe = Recipe::new(&["python3 -I .dhow/build.py"], Output::Path(".dhow/app.wasm".to_owned()));
+    recipe.packer = Packer::Python;
     recipe.files = python_build_files();
     recipe.files.push(File { path: "requirements.txt", text: requirements::python(read)?.join("\n") });
     recipe.tools.push(Tool::python_venv());

@@ -6,6 +6,7 @@ import errno
 import gc
 import glob
 import io
+import json
 import os
 import stat
 import sys
@@ -38,15 +39,25 @@ _directories: dict[str, set[str]] = {}
 missed: set[str] = set()
 # The paths of native extensions, without their suffixes.
 _native: set[str] = set()
+# The modification times of the files that stay out because Git ignores them.
+_withheld: dict[str, int] = {}
 
 
 def is_in_project(path: str) -> bool:
     return path.startswith(PROJECT + "/")
 
 
+def is_withheld(path: str) -> bool:
+    """A file that has changed since `dhow build` listed it is a build product."""
+    listed = _withheld.get(os.path.normpath(path).removeprefix(PROJECT + "/"))
+    return listed is not None and listed == os.lstat(path).st_mtime_ns
+
+
 def is_file(path: str) -> bool:
     """Like `os.path.isfile`, but adds nothing to `missed`."""
-    return path in _files if IS_STAGED and is_in_project(path) else os.path.isfile(path)
+    if IS_STAGED and is_in_project(path):
+        return path in _files
+    return os.path.isfile(path) and not is_withheld(path)
 
 
 def is_packed(path: str) -> bool:
@@ -109,6 +120,7 @@ def pack(patterns: list[str]) -> None:
         for match in found:
             for path in _walk(match, set()) if os.path.isdir(match) else [match]:
                 _add(path)
+    _withheld.clear()
 
 
 def mount() -> None:
@@ -130,6 +142,9 @@ def install(roots: list[str]) -> None:
             _add(path, path.removeprefix(ADAPTER))
         at = sys.path.index(ADAPTER) + 1
         sys.path[at:at] = [os.path.normpath(f"{PROJECT}/{root}") for root in roots]
+    elif os.path.exists(listing := f"{PROJECT}/.dhow/withheld.json"):
+        with open(listing, "rb") as file:
+            _withheld.update(json.load(file))
     overlays = {
         id(overlay.real): overlay
         for overlay in (
@@ -166,6 +181,8 @@ def _walk(
 
 
 def _add(source: str, target: str | None = None) -> None:
+    if is_withheld(source):
+        return
     path = os.path.normpath(target or source)
     with open(source, "rb", buffering=0) as file:
         content = file.read()

@@ -35,6 +35,8 @@ def install() -> None:
     def get_packed_code(loader: SourceFileLoader, name: str) -> CodeType | None:
         if name in SUBSTITUTES:
             loader = SourceFileLoader(name, SUBSTITUTES[name])
+        if files.is_withheld(loader.path):
+            raise ModuleNotFoundError(f"Git ignores the module `{name}`", name=name)
         code = _compiled.get(loader.path) or get_code(loader, name)
         if code and not files.is_mounted:
             # An instance may import the module again.

@@ -1,0 +1,205 @@
+//! Decides which of the files that Git ignores may get into an image. They may hold secrets.
+//!
+//! A pattern asks for ignored files only if it matches no other file. So `web/dist` and `local.json` do, but a folder of
+//! sources with one ignored key in it does not. All paths are relative to the component.
+
+use super::ignore::BY_SEGMENT;
+use glob::Pattern;
+use std::collections::BTreeSet;
+use std::path::{Component, Path, PathBuf};
+
+/// The file in the build directory that tells a packer which [embeds](Packer::embeds) what to leave out. It maps paths to
+/// modification times in nanoseconds.
+pub const WITHHELD: &str = "withheld.json";
+
+/// Further files in a warning are only counted, and its hint names their folders.
+const NAMED_MAX: usize = 10;
+
+/// The files that a build packs beside its program.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Packing {
+    /// The part of the build that collects them.
+    pub packer: Packer,
+    /// The user's patterns.
+    pub include: Vec<String>,
+    /// The patterns of the build's result, if that can be a folder.
+    pub outputs: Vec<String>,
+}
+
+/// The part of a build that collects files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Packer {
+    /// Dhow packs the result, if that is a folder.
+    #[default]
+    Output,
+    /// The build program copies the files to a folder.
+    Go,
+    /// The build script packs them into the program.
+    Python,
+    /// The project's own copy of the adapter does.
+    CopiedPython,
+    /// The same, but the copy cannot leave files out.
+    OutdatedPython,
+    /// Dhow packs the `files` of `spin.toml`.
+    Spin,
+}
+
+impl Packer {
+    /// Whether the files end up in the program, so that the build itself must leave them out.
+    pub fn embeds(self) -> bool {
+        !self.defaults().is_empty()
+    }
+
+    /// The patterns that it packs unasked.
+    fn defaults(self) -> &'static [&'static str] {
+        match self {
+            Self::Python => &["**/*.py", "**/alembic.ini", "**/fixtures", "**/migrations", "**/static", "**/templates"],
+            Self::CopiedPython | Self::OutdatedPython => &["**/*.py", "**/migrations", "**/static", "**/templates"],
+            Self::Output | Self::Go | Self::Spin => &[],
+        }
+    }
+
+    /// The patterns of what tools have generated before the build.
+    fn products(self) -> &'static [&'static str] {
+        match self {
+            Self::Python => &["**/*.wasm", "**/*.mo", "**/staticfiles"],
+            Self::CopiedPython | Self::OutdatedPython => &["**/*.wasm", "**/*.mo", "dhow_wasi", "wit_world"],
+            Self::Output | Self::Go | Self::Spin => &["**/*.wasm"],
+        }
+    }
+}
+
+impl Packing {
+    /// Whether the image has only a program.
+    pub fn is_empty(&self) -> bool {
+        self.include.is_empty() && self.outputs.is_empty() && !self.packer.embeds()
+    }
+
+    /// Returns the ignored files that must stay out. `sources` are the files that Git does not ignore.
+    pub fn withheld(&self, sources: &BTreeSet<PathBuf>, mut ignored: Vec<PathBuf>) -> Vec<PathBuf> {
+        let given = self.include.iter().chain(&self.outputs).map(|text| Selector::new(text));
+        let mut allowed: Vec<_> = given.filter(|selector| !selector.matches_source(sources)).collect();
+        allowed.extend(self.packer.products().iter().map(|text| Selector::new(text)));
+        // A site whose front page is generated is a product as a whole, even with a source such as `CNAME` in it.
+        let outputs = self.outputs.iter().map(|text| Selector::new(text));
+        allowed.extend(outputs.filter(|output| ignored.contains(&output.path.join("index.html"))));
+        allowed.retain(|selector| selector.path != Path::new(""));
+        ignored.retain(|file| !allowed.iter().any(|selector| selector.matches(file)));
+        ignored
+    }
+
+    /// Returns the files that a packer which [embeds](Packer::embeds) would have taken.
+    pub fn embedded(&self, files: &BTreeSet<PathBuf>) -> Vec<PathBuf> {
+        let patterns = self.include.iter().map(String::as_str).chain(self.packer.defaults().iter().copied());
+        let selectors: Vec<_> = patterns.map(Selector::new).collect();
+        files.iter().filter(|file| !is_hidden(file) && selectors.iter().any(|it| it.matches(file))).cloned().collect()
+    }
+
+    /// Names the files that a build has left out, and the line that would pack them.
+    pub fn warning(&self, sources: &BTreeSet<PathBuf>, omitted: &BTreeSet<PathBuf>) -> Option<String> {
+        let named: Vec<_> = omitted.iter().take(NAMED_MAX).map(|file| file.to_string_lossy()).collect();
+        let more = omitted.len() - named.len();
+        let named = named.join(", ") + &if more > 0 { format!(" and {more} more") } else { String::new() };
+        let mixed: BTreeSet<_> = sources.iter().filter(|it| !is_hidden(it)).flat_map(|it| it.ancestors()).collect();
+        let pattern = |file: &PathBuf| {
+            let folders = file.ancestors().skip(1).take_while(|it| more > 0 && !mixed.contains(it));
+            let path = folders.last().map_or_else(|| file.clone(), |folder| folder.join("**/*"));
+            // Go's patterns have no escapes.
+            path.to_string_lossy().replace(['[', ']'], "?")
+        };
+        let added: BTreeSet<_> = omitted.iter().map(pattern).collect();
+        let kept = self.include.iter().filter(|_| self.packer != Packer::Spin);
+        let list: Vec<_> = kept.chain(&added).map(|text| serde_json::json!(text).to_string()).collect();
+        let list = list.join(", ");
+        let change = match self.packer {
+            _ if omitted.is_empty() => return None,
+            Packer::OutdatedPython => {
+                return Some(format!(
+                    "warning: packed, although Git ignores them: {named}\nhint: run `dhow refresh` to leave them out"
+                ));
+            }
+            Packer::Spin => format!("add {list} to `files` in spin.toml"),
+            Packer::CopiedPython => format!("set `include = [{list}]` under `[tool.dhow]` in pyproject.toml"),
+            Packer::Output | Packer::Go | Packer::Python => {
+                format!("set `include = [{list}]` under `[app]` in dhow.toml")
+            }
+        };
+        Some(format!(
+            "warning: left out, because Git ignores them: {named}\nhint: if they are needed and hold no secrets, {change}"
+        ))
+    }
+}
+
+/// Whether a file or one of its folders is a dot file that is never published.
+pub fn is_hidden(path: &Path) -> bool {
+    path.iter().any(|name| name.as_encoded_bytes().starts_with(b".") && name != ".well-known")
+}
+
+/// A path or a pattern, which also matches everything in a folder that it matches.
+struct Selector {
+    path: PathBuf,
+    pattern: Option<Pattern>,
+}
+
+impl Selector {
+    fn new(text: &str) -> Self {
+        let path: PathBuf = Path::new(text).components().filter(|part| *part != Component::CurDir).collect();
+        Self { pattern: Pattern::new(&path.to_string_lossy()).ok(), path }
+    }
+
+    fn matches(&self, file: &Path) -> bool {
+        let matches = |pattern: &Pattern| file.ancestors().any(|it| pattern.matches_path_with(it, BY_SEGMENT));
+        file.starts_with(&self.path) || self.pattern.as_ref().is_some_and(matches)
+    }
+
+    /// Files such as `.gitkeep` do not count.
+    fn matches_source(&self, sources: &BTreeSet<PathBuf>) -> bool {
+        let counts = |file: &&PathBuf| file.file_name().is_some_and(|name| !is_hidden(Path::new(name)));
+        sources.iter().filter(counts).any(|file| self.matches(file))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words<T: From<&'static str>, C: FromIterator<T>>(text: &'static str) -> C {
+        text.split_whitespace().map(T::from).collect()
+    }
+
+    fn sources() -> BTreeSet<PathBuf> {
+        words::<PathBuf, _>("main.py schema.sql conf/a.json public/CNAME web/app.ts web/dist/.gitkeep")
+    }
+
+    #[test]
+    fn an_ignored_file_is_packed_only_if_it_is_a_product_or_asked_for() {
+        for (packer, include, outputs, packed, withheld) in [
+            (Packer::Python, "", "", "staticfiles/a.css de/a.mo", "local_settings.py fixtures/key.json"),
+            (Packer::Python, "instance/a.txt **/*.sql", "", "instance/a.txt", "instance/config.py dump.sql"),
+            (Packer::Go, "conf conf/**/* conf/*.json web", "", "", "conf/key.json web/dist/a.js"),
+            (Packer::Go, "conf ./conf/b.json conf/*.css", "", "conf/b.json conf/a.css", "conf/key.json conf/x/a.css"),
+            (Packer::Go, "web/dist/", "", "web/dist/x/a.js", "web/distant"),
+            (Packer::Spin, "web/dist/**/*", "", "web/dist/a.js", "web/key"),
+            (Packer::Output, "", "dist public", "dist/a.js public/a.wasm", "public/key.pem"),
+            (Packer::Output, "", "public", "public/index.html public/a.js", ""),
+            (Packer::Output, "", ".", "", "index.html key.pem"),
+        ] {
+            let packing =
+                Packing { packer, include: words::<String, _>(include), outputs: words::<String, _>(outputs) };
+            let ignored = [packed, withheld].map(words::<PathBuf, Vec<_>>);
+            assert_eq!(packing.withheld(&sources(), ignored.concat()), ignored[1], "{packing:?}");
+        }
+    }
+
+    #[test]
+    fn the_line_of_the_hint_packs_the_files() {
+        let many = (0..=NAMED_MAX).map(|n| PathBuf::from(format!("web/dist/{n}/a.js"))).collect();
+        for (omitted, pattern) in [(vec![PathBuf::from("web/[id].js")], "web/?id?.js"), (many, "web/dist/**/*")] {
+            let mut packing = Packing { include: vec!["web".to_owned()], ..Packing::default() };
+            let warning = packing.warning(&sources(), &omitted.iter().cloned().collect()).unwrap();
+            assert!(warning.contains(&format!(r#"`include = ["web", "{pattern}"]`"#)), "{warning}");
+            packing.include.push(pattern.to_owned());
+            assert!(packing.withheld(&sources(), omitted).is_empty());
+        }
+    }
+}
