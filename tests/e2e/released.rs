@@ -2,10 +2,15 @@
 
 use crate::harness::{Cluster, DHOW, eventually, http_get, launcher};
 use dhow_testing::CommandExt as _;
+use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
-/// The commits of 0.3 and 0.4.
-const LATER_RELEASES: [&str; 2] = ["c112e4f", "cae00e0"];
+/// The commits of 0.3, 0.4 and 0.5.
+const LATER_RELEASES: [&str; 3] = ["c112e4f", "cae00e0", "448ede4"];
+
+/// The options of their clusters, and a retention that covers the fixtures' age.
+const OPTIONS: [&str; 4] =
+    ["--nodes=3", "--ingress-http-port=16680", "--ingress-https-port=16643", "--log-retention=87600h"];
 
 fn fixture(name: &str) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
@@ -79,6 +84,7 @@ fn check_second_release(cluster: &Cluster) {
         ("secret/pass", "{.data.k}", "czNjcmV0"),
         ("configmap/settings", "{.data.b}", "zwei ü"),
         ("note/first", "{..text}", "kept"),
+        ("note/first", "{.metadata.managedFields[0].manager}", "git"),
     ] {
         assert_eq!(cluster.dhow(&["get", object, "-n", "old", "-o", &format!("jsonpath={path}")]).trim(), expected);
     }
@@ -113,12 +119,18 @@ fn the_second_release_s_backups_are_restored() {
     }
 }
 
-/// Checks what the READMEs of the fixtures of 0.3 and 0.4 list, with the contents of all volumes.
-fn check_later_release(cluster: &Cluster, release: &str) {
+/// Checks what the READMEs of the fixtures since 0.3 list, with the contents of all volumes. `rows` are the ledgers'.
+fn check_later_release(cluster: &Cluster, release: &str, rows: &str) {
     let field = |object: &str, path: &str| cluster.dhow(&["get", object, "-o", &format!("jsonpath={path}")]);
     check_second_release(cluster);
     assert_eq!(field("site/shop", "{.spec.replacePodsAfter}").trim(), "Never");
-    assert!(http_get((cluster.address(), 16682).into(), "/x").contains("you asked for /x"));
+    for port in [16681, 16682] {
+        assert!(http_get((cluster.address(), port).into(), "/x").contains("you asked for /x"), "{port}");
+    }
+    eventually(|| {
+        let answer = ask_ingress(cluster).map_err(|error| error.to_string())?;
+        answer.contains("you asked for /x").then_some(()).ok_or(answer)
+    });
     assert_eq!([file_of(cluster, "db-0"), file_of(cluster, "copies-0")], ["kept", "replicated"]);
 
     let token = std::fs::read_to_string(fixture(&format!("{release}/reader.token"))).unwrap();
@@ -130,16 +142,46 @@ fn check_later_release(cluster: &Cluster, release: &str) {
     let kubeconfig = cluster.manifest("reader.kubeconfig", &reader.to_string());
     launcher().client(kubeconfig).args(["get", "configmap", "settings", "-n", "old"]).try_run().unwrap();
 
-    if release == "cae00e0" {
+    if release != "c112e4f" {
         for port in [30101, 30102] {
             // The body has one chunk.
-            assert_eq!(
-                http_get((cluster.address(), port).into(), "/rows").split("\r\n").nth(1),
-                Some("1 2 3"),
-                "{port}"
-            );
+            assert_eq!(http_get((cluster.address(), port).into(), "/rows").split("\r\n").nth(1), Some(rows), "{port}");
         }
         cluster.dhow(&["rollout", "status", "daemonset/till"]);
+    }
+    if release == "448ede4" {
+        check_databases_by_path(cluster);
+    }
+}
+
+fn ask_ingress(cluster: &Cluster) -> std::io::Result<String> {
+    let (mut stream, mut answer) = (std::net::TcpStream::connect((cluster.address(), 16680))?, String::new());
+    stream.set_read_timeout(Some(crate::harness::TIMEOUT))?;
+    stream.write_all(b"GET /x HTTP/1.1\r\nhost: ingress.test\r\nconnection: close\r\n\r\n")?;
+    stream.read_to_string(&mut answer)?;
+    Ok(answer)
+}
+
+/// Reads the databases of the claim `paths`, with the mounts that `dhow init` of 0.5 wrote.
+fn check_databases_by_path(cluster: &Cluster) {
+    for (name, path) in [("read-unmounted", "/app/db.sqlite3"), ("read-mounted", "/app/data/shop.db")] {
+        let container = serde_json::json!({
+            "name": "c", "image": "sql:1.0", "args": ["sql-drivers", path, "SELECT group_concat(id) FROM orders"],
+            "volumeMounts": [
+                {"name": "default", "mountPath": "/.claim"},
+                {"name": "default", "mountPath": "/app/data", "subPath": "files/app/data"},
+            ],
+        });
+        let claim = serde_json::json!({"name": "default", "persistentVolumeClaim": {"claimName": "paths"}});
+        let pod = serde_json::json!({
+            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name},
+            "spec": {"restartPolicy": "Never", "containers": [container], "volumes": [claim]},
+        });
+        cluster.dhow(&["apply", "-f", &cluster.manifest("pod.json", &pod.to_string())]);
+        eventually(|| {
+            let log = cluster.client().args(["logs", name]).try_run()?;
+            log.contains(r#"Text("1,2,3")"#).then_some(()).ok_or(format!("{path}: {log}"))
+        });
     }
 }
 
@@ -148,10 +190,15 @@ fn the_data_directories_of_later_releases_open_whole() {
     for release in LATER_RELEASES {
         let dir = tempfile::tempdir().unwrap();
         unpack(&format!("{release}/data.tar.zst"), dir.path());
-        let cluster = Cluster::start(&dir.path().join("data"), &["--nodes", "3"]);
-        check_later_release(&cluster, release);
+        let cluster = Cluster::start(&dir.path().join("data"), &OPTIONS);
+        // The cluster of 0.5 was killed, so its last row is only in the databases' logs.
+        check_later_release(&cluster, release, if release == "448ede4" { "1 2 3 4" } else { "1 2 3" });
         let snapshot = cluster.dhow(&["get", "volumesnapshot/before", "-o", "jsonpath={.status.readyToUse}"]);
         assert_eq!(snapshot.trim(), "true");
+        eventually(|| {
+            let log = cluster.client().args(["logs", "pod/gone", "-o", "json"]).try_run()?;
+            log.contains("last-words").then_some(()).ok_or(log)
+        });
         assert!(cluster.stop().success());
     }
 }
@@ -164,10 +211,10 @@ fn the_backups_of_later_releases_are_restored_with_their_volumes() {
         let (dir, backup) = (tempfile::tempdir().unwrap(), fixture(&format!("{release}/{name}.dhow-backup")));
         let restored = dhow_server::restore(&backup, &dir.path().join("server"), None).unwrap();
         assert_eq!(restored.missing_images.is_empty(), name != "no-images", "{release} {name}");
-        let cluster = Cluster::start(dir.path(), &["--nodes", "3"]);
+        let cluster = Cluster::start(dir.path(), &OPTIONS);
         if name == "volumes" {
             eventually(|| cluster.client().arg("restore").arg(&backup).arg("--volumes").try_run());
-            check_later_release(&cluster, release);
+            check_later_release(&cluster, release, "1 2 3");
         } else {
             check_second_release(&cluster);
         }
