@@ -40,6 +40,15 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{}', value: 1}]
 
+  - name: DhowAPIDown ignores an election, and a load balancer that still tries a stopped member
+    interval: 30s
+    input_series:
+      - {series: 'up{job="problems"}', values: 1 0 0 0 1 1 0 1 1 0 1 1 0 1 1}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="DhowAPIDown", alertstate="firing"}[10m])
+        eval_time: 7m
+        exp_samples: []
+
   - name: DhowMemberLagging
     interval: 1m
     input_series:

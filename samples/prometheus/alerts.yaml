@@ -12,13 +12,14 @@ groups:
           summary: "{{ $labels.kind }} {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.name }}: {{ $labels.code }}."
           fix: Run `dhow status`, which gives the cause and the next step. See docs/operate/troubleshooting.md.
 
+      # A control node without a leader fails the scrape, so this covers a lost majority. An election takes seconds.
       - alert: DhowAPIDown
         expr: absent(up{job="problems"} == 1)
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Prometheus gets no diagnosis from the API.
-          fix: Run `dhow status`. If it works, check Prometheus' address, token and CA. Otherwise see docs/operate/control-node-failures.md.
+          summary: The control nodes have lost their majority, or Prometheus cannot scrape them.
+          fix: Run `dhow status`. If it shows a leader, check Prometheus' address, token and CA. Otherwise see docs/operate/control-node-failures.md.
 
       - alert: DhowDiagnosisIncomplete
         expr: dhow_diagnosis_unchecked > 0

@@ -53,7 +53,7 @@ fn every_alert_passes_its_cases() {
 }
 
 #[test]
-fn prometheus_scrapes_a_cluster_and_notices_a_dead_control_node() {
+fn prometheus_scrapes_a_cluster_and_notices_dead_control_nodes() {
     if !has_prometheus() {
         return;
     }
@@ -61,7 +61,7 @@ fn prometheus_scrapes_a_cluster_and_notices_a_dead_control_node() {
     let first = Server::start(dir.path(), "a", &[]);
     let token = first.dhow(&["token", "create", "--control"]);
     let join = ["--join", &first.url, "--token", token.trim()];
-    let [_second, third] = ["b", "c"].map(|name| Server::start(dir.path(), name, &join));
+    let [second, third] = ["b", "c"].map(|name| Server::start(dir.path(), name, &join));
     let agent = launcher().agent(dir.path().join("edge"), &first.url).args(["--name", "edge", "--token", token.trim()]);
     let _agent = agent.args(ON_FULL_DISKS).stdout(Stdio::null()).spawn().unwrap();
     first.dhow(&["apply", "-f", &format!("{SAMPLE}/rbac.yaml")]);
@@ -92,6 +92,23 @@ fn prometheus_scrapes_a_cluster_and_notices_a_dead_control_node() {
     prometheus.wait_for(lost, 0);
     drop(third);
     prometheus.wait_for(lost, 1);
+    // One of the two is a follower.
+    for server in [&first, &second] {
+        eventually(|| {
+            let page = server.scrape(dir.path(), "/metrics/problems", &[])?;
+            let is_complete = page.contains("ControlNodeUnreachable") && page.contains("dhow_diagnosis_unchecked 0");
+            if is_complete { Ok(()) } else { Err(page) }
+        });
+    }
+
+    let down = r#"ALERTS{alertname="DhowAPIDown", alertstate="firing", severity="critical"}"#;
+    prometheus.wait_for(down, 0);
+    drop(second);
+    // Each of two scrapes fails, despite the cached page, and needs a new connection.
+    let options = ["--http1.1", "--write-out", "<%{http_code} %{num_connects}>"];
+    let responses = first.scrape(dir.path(), "/metrics/problems?[1-2]", &options).unwrap();
+    assert_eq!(responses.matches("<503 1>").count(), 2, "{responses}");
+    prometheus.wait_for(down, 1);
 }
 
 #[test]
@@ -161,12 +178,10 @@ fn rules_match_the_metrics(prometheus: &Prometheus) {
 }
 
 fn pages_pass_the_linter(dir: &Path, server: &Server) {
-    let (ca, token) = (dir.join("ca.crt"), fs::read_to_string(dir.join("token")).unwrap());
     let of_node = ["", "/cadvisor", "/resource", "/probes", "/slis"];
     let of_node = of_node.map(|page| format!("/api/v1/nodes/edge/proxy/metrics{page}"));
     for path in of_node.iter().map(String::as_str).chain(["/metrics", "/metrics/problems", "/metrics/slis"]) {
-        let options = ["--fail", "--cacert", ca.to_str().unwrap(), "--oauth2-bearer", &token];
-        let page = eventually(|| curl(&options, &format!("{}{path}", server.url)));
+        let page = eventually(|| server.scrape(dir, path, &["--fail"]));
         assert!(page.contains("# TYPE"), "{path}: {page}");
         let mut linter = Command::new(tool("promtool"));
         linter.args(["check", "metrics"]).stdin(fs::File::open(write(dir, "page.txt", &page)).unwrap());
@@ -228,6 +243,13 @@ impl Server {
         launcher().client(&self.kubeconfig).args(args).try_run()
     }
 
+    /// Requests a page with the credentials of the Prometheus in `dir`.
+    fn scrape(&self, dir: &Path, path: &str, options: &[&str]) -> Result<String, String> {
+        let (ca, token) = (dir.join("ca.crt"), fs::read_to_string(dir.join("token")).unwrap());
+        let credentials = ["--cacert", ca.to_str().unwrap(), "--oauth2-bearer", &token];
+        curl(&[&credentials[..], options].concat(), &format!("{}{path}", self.url))
+    }
+
     /// Retries, because a busy machine can cause an election.
     #[track_caller]
     fn dhow(&self, args: &[&str]) -> String {
@@ -252,7 +274,7 @@ impl Prometheus {
             });
             write(dir, key, &text(&value));
         }
-        write(dir, "alerts.yaml", &sample("alerts.yaml").replace("for: 3m", "for: 4s"));
+        write(dir, "alerts.yaml", &sample("alerts.yaml").replace("for: 3m", "for: 4s").replace("for: 2m", "for: 4s"));
         let config = sample("prometheus.yaml").replace(PLACEHOLDER, server.address()).replace(": 30s", ": 2s");
         let config = write(dir, "prometheus.yaml", &config);
         promtool(&["check", "config", &config]);

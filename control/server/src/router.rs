@@ -21,7 +21,7 @@ use crate::images::compiled::Compiled;
 use crate::images::{self, Images};
 use crate::membership::Membership;
 use crate::metrics::requests::RequestKind;
-use crate::metrics::{Metrics, usage};
+use crate::metrics::{Metrics, problems, usage};
 use crate::pki::certs::Certs;
 use crate::pki::holders::Holders;
 use crate::protocol::body::RequestBody;
@@ -144,6 +144,10 @@ pub(crate) async fn handle(
     .await;
     let mut answer = scope.answered(answer, has_panicked);
     headers::add(answer.headers_mut(), app.membership.generation);
+    if answer.status().is_server_error() && uri.path() == problems::PATH {
+        // Otherwise a scraper behind a load balancer would stay with the one member that is cut off.
+        connection.dismissed.notify_one();
+    }
     let (kind, is_served) = (observed.kind.into_inner().unwrap_or_default(), observed.is_served.into_inner());
     app.metrics.requests.count(kind, is_served, answer.status().as_u16(), began.elapsed());
     if let Some(traced) = traced {

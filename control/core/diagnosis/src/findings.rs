@@ -140,6 +140,7 @@ impl Findings {
             problems,
             notes,
             unchecked,
+            is_blind: cluster.gap("Pod").is_some() && cluster.gap("Node").is_some(),
             totals: self.totals,
             capacity,
         }

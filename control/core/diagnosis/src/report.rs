@@ -23,6 +23,9 @@ pub struct Report {
     /// Expected states, which are no alarm.
     pub notes: Vec<Problem>,
     pub unchecked: Vec<Unchecked>,
+    /// True if neither Pods nor Nodes could be read, so that the absence of problems means nothing.
+    #[serde(skip)]
+    pub is_blind: bool,
     pub totals: Totals,
     /// Empty unless the Pods of all namespaces were read.
     pub capacity: Vec<NodeCapacity>,

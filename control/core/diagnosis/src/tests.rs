@@ -53,7 +53,9 @@ fn a_cluster_is_healthy_only_if_every_kind_was_read() {
     for kind in KINDS {
         let report = report(&json!({kind.name: "forbidden"}));
         assert_eq!((report.verdict, report.unchecked[0].what.as_str()), (Verdict::Incomplete, kind.plural));
+        assert!(!report.is_blind);
     }
+    assert!(report(&json!({"Pod": "forbidden", "Node": "forbidden"})).is_blind);
 }
 
 #[test]

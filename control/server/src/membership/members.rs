@@ -72,13 +72,7 @@ pub(crate) async fn handle(
     let is_join = method == Method::POST && path == authorize::MEMBER_JOIN_PATH;
     let (body, is_direct) =
         if is_join { admit::attest(membership, user, &body)? } else { (body, user.member().is_none()) };
-    let patience = if method == Method::GET { LIST_WAIT } else { LEADER_WAIT };
-    membership.store.wait_for_leader(patience).await;
-    if membership.store.is_leader() && membership.store.replica.barrier().await.is_err() {
-        // It was deposed and has not heard of it yet, or nobody hears it: whoever leads now tells for all.
-        membership.store.wait_for_leader(patience).await;
-    }
-    if membership.store.is_leader() {
+    if leads(membership, method).await {
         return handle_as_leader(membership, method, path, &body).await;
     }
     // Whoever passed it on took this member for the leader: it looks again, or the two would ask each other for ever.
@@ -93,6 +87,28 @@ pub(crate) async fn handle(
         }
         other => other,
     }
+}
+
+/// The leader's response to `/dhow/v1/status`, for this member's own use.
+pub(crate) async fn leaders_status(membership: &Membership) -> Result<Tree, ApiError> {
+    if leads(membership, &Method::GET).await {
+        let status = membership.store.replica.status().await.map_err(unavailable)?;
+        return Ok(list(membership, &status, true).await);
+    }
+    let client = client_of(membership, &leader(membership)?).map_err(unavailable)?;
+    let asked = tokio::time::timeout(FORWARD, client.get(dhow_diagnosis::CONTROL_STATUS)).await;
+    asked.map_err(|_| no_leader())?.map_err(|error| unavailable(dhow_types::Chain(&error)))
+}
+
+/// Waits briefly for an election to end, and returns whether this member is the leader.
+async fn leads(membership: &Membership, method: &Method) -> bool {
+    let patience = if method == Method::GET { LIST_WAIT } else { LEADER_WAIT };
+    membership.store.wait_for_leader(patience).await;
+    if membership.store.is_leader() && membership.store.replica.barrier().await.is_err() {
+        // It was deposed and has not heard of it yet, or nobody hears it: whoever leads now tells for all.
+        membership.store.wait_for_leader(patience).await;
+    }
+    membership.store.is_leader()
 }
 
 async fn handle_as_leader(
@@ -149,18 +165,11 @@ pub(crate) fn client_at(membership: &Membership, server: String) -> Result<Clien
 }
 
 async fn forward(membership: &Membership, method: &Method, path: &str, body: &Bytes) -> Result<ApiResponse, ApiError> {
-    let none = || {
-        ApiError::unavailable(
-            "the control nodes have no leader: check that more than half of them are running and can reach \
-             each other; if they are lost, run `dhow recover` on a survivor",
-        )
-    };
-    let leader = membership.store.role.borrow().leader.ok_or_else(none)?;
-    let member = membership.known_members().into_iter().find(|member| member.id == leader).ok_or_else(none)?;
+    let member = leader(membership)?;
     let client = client_of(membership, &member).map_err(unavailable)?;
     let body = (!body.is_empty()).then(|| ("application/json", body.clone()));
     let asked = tokio::time::timeout(FORWARD, client.request(method.clone(), path, "application/json", body)).await;
-    let answered = asked.map_err(|_| none())?.map_err(|error| {
+    let answered = asked.map_err(|_| no_leader())?.map_err(|error| {
         ApiError::unavailable(format!(
             "forwarding the request to the leader `{}` failed: {}",
             member.name,
@@ -169,6 +178,18 @@ async fn forward(membership: &Membership, method: &Method, path: &str, body: &By
     })?;
     let code = answered.status.as_u16();
     Ok(response::new(code, "application/json", response::full(answered.body)))
+}
+
+fn leader(membership: &Membership) -> Result<Member, ApiError> {
+    let leader = membership.store.role.borrow().leader;
+    membership.known_members().into_iter().find(|member| Some(member.id) == leader).ok_or_else(no_leader)
+}
+
+fn no_leader() -> ApiError {
+    ApiError::unavailable(
+        "the control nodes have no leader: check that more than half of them are running and can reach each other; if \
+         they are lost, run `dhow recover` on a survivor",
+    )
 }
 
 /// POST `{name}`: a token with which the machine of that name may join, once, also in the place of a member that is

@@ -1,7 +1,10 @@
 //! Exports the diagnosis of `dhow status` as metrics. Every control node gives the same answer, so one address is enough.
+//!
+//! A member that cannot read the cluster fails the scrape. If it exported `NoLeader` instead, a load balancer that
+//! alternates between it and the lost members would keep resetting both that alert and the one on failed scrapes.
 
 use crate::membership::Membership;
-use crate::membership::members::client_at;
+use crate::membership::members::{client_at, leaders_status};
 use crate::metrics::Metrics;
 use crate::protocol::response::{self, ApiResponse};
 use dhow_api::status::ApiError;
@@ -13,27 +16,41 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+pub(crate) const PATH: &str = "/metrics/problems";
+
 /// The last page, with the time until which it is served. It is locked during an examination.
 pub(super) type Cache = Arc<tokio::sync::Mutex<Option<(Instant, String)>>>;
 
-/// GET `/metrics/problems`.
+/// GET [`PATH`].
 pub(crate) async fn page(membership: &Membership, metrics: &Metrics) -> Result<ApiResponse, ApiError> {
     let failed = |error: &dyn std::error::Error| ApiError::internal(error.to_string());
+    // Before the cache, whose page would outlive the majority by minutes.
+    membership.store.barrier().await?;
     let mut cache = metrics.problems.clone().lock_owned().await;
     if let Some((_, text)) = cache.as_ref().filter(|(until, _)| Instant::now() < *until) {
         return Ok(response::text(200, text.clone()));
     }
     let client = client_at(membership, metrics.url.clone()).map_err(|error| failed(&error))?;
+    let control = leaders_status(membership).await?;
     // In a task, so that the next scrape gets the result if this one times out.
     let (done, result) = tokio::sync::oneshot::channel();
     drop(tokio::spawn(boxed(async move {
-        let report = dhow_diagnosis::examine(&client, None).await;
-        let text = render(&report).text().map(|text| dhow_metrics::plain_text(&text));
+        let report = dhow_diagnosis::examine_with(&client, None, Ok(control)).await;
+        let text = text_of(&report);
         *cache = text.clone().ok().map(|text| (Instant::now() + lifetime(&report), text));
         drop(done.send(text));
     })));
-    let text = result.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
+    let text = result.await.map_err(|error| failed(&error))??;
     Ok(response::text(200, text))
+}
+
+fn text_of(report: &Report) -> Result<String, ApiError> {
+    if report.is_blind {
+        let why = report.unchecked.first().map_or("", |gap| &gap.why);
+        return Err(ApiError::unavailable(format!("the diagnosis cannot read the cluster: {why}")));
+    }
+    let text = render(report).text().map_err(|error| ApiError::internal(error.to_string()))?;
+    Ok(dhow_metrics::plain_text(&text))
 }
 
 /// Grows with the cost of an examination, to keep that below 2% of a core.

@@ -21,7 +21,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 /// Open connections, each with up to some hundred KiB of buffers. Five sixths can be reserved; the rest gives a new client
 /// time for its handshake.
@@ -53,6 +53,8 @@ pub(crate) struct Connection {
     id: u64,
     reservation: OnceLock<Share>,
     is_cut: AtomicBool,
+    /// Closes it gracefully.
+    pub(super) dismissed: Notify,
     /// The tasks that wait to read and to write.
     reader: AtomicWaker,
     writer: AtomicWaker,
@@ -84,8 +86,8 @@ impl Connections {
         table.last_id += 1;
         let id = table.last_id;
         table.edit(address, |own| own.insert(id, close));
-        let (reservation, is_cut, reader, writer) = Default::default();
-        Connection { all: self.clone(), address, id, reservation, is_cut, reader, writer }
+        let (reservation, is_cut, dismissed, reader, writer) = Default::default();
+        Connection { all: self.clone(), address, id, reservation, is_cut, dismissed, reader, writer }
     }
 }
 

@@ -6,7 +6,7 @@ use crate::audit::Peer;
 use crate::pki::certs::ActiveCa;
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
-use crate::router::connections::{Connections, Socket};
+use crate::router::connections::{Connection, Connections, Socket};
 use crate::streams::upgrade;
 use dhow_api::site::{self, Profile};
 use dhow_api::status::ApiError;
@@ -100,7 +100,7 @@ async fn connection(socket: Socket, dropped: oneshot::Receiver<()>, peer: Socket
     if let Some(shown) = &certificate {
         app.metrics.requests.count_certificate(shown.not_after.ms_since(crate::clock::now()));
     }
-    let closing = closing(&app, certificate.clone(), ca_changes, stop.clone());
+    let closing = closing(&app, connection.clone(), certificate.clone(), ca_changes, stop.clone());
     if is_tunnel {
         let tunnel = async {
             match super::tunnel::admit(&app, &connection, certificate.as_deref()).await {
@@ -205,6 +205,7 @@ async fn aside(handled: impl Future<Output = ApiResponse> + Send + 'static) -> A
 /// Waits until a connection must close, and returns how long its requests may continue.
 fn closing(
     app: &App,
+    connection: Arc<Connection>,
     certificate: Option<Arc<ClientCertificate>>,
     ca_changes: watch::Receiver<Arc<ActiveCa>>,
     stop: Stop,
@@ -222,6 +223,7 @@ fn closing(
         };
         tokio::select! {
             () = stop.stopped() => DRAIN,
+            () = connection.dismissed.notified() => DRAIN,
             Some(limit) = revoked => limit,
             Some(()) = retirement(certificate, ca_changes) => Duration::ZERO,
         }
