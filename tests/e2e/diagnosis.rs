@@ -1,7 +1,7 @@
 //! Breaks a healthy cluster in the ways of `diagnosis/faults.yaml`, one at a time. `dhow status` must name each cause,
 //! and report nothing after the repair.
 
-use crate::harness::{Cluster, DHOW, eventually, get_once, text};
+use crate::harness::{Cluster, DHOW, eventually, exchange, get_once, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::kinds::Kinds;
@@ -59,6 +59,42 @@ fn status_names_each_fault_and_nothing_after_its_repair() {
         get_once((shop.cluster.address(), u16::try_from(port).unwrap()).into(), "/")?;
         shop.check(&[&viewer], 5, &["app=wbe", "The proxy answered `503`", "affects: Ingress default/web"])
     });
+}
+
+#[test]
+fn refusals_count_only_after_a_server_has_started() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    cluster.dhow(&["push", "tests/guests/tool.wasm", "tool:1"]);
+    let start = |name: &str, listens_on: &str, probe: Tree| {
+        let at = std::net::SocketAddr::from((cluster.address(), cluster.free_port()));
+        let ports = json!([{"containerPort": 7000, "hostPort": at.port()}]);
+        // The hook delays the listener, while the first container is already probed.
+        let containers = json!([
+            {"name": "port", "image": "tool:1", "args": ["sleep"], "ports": ports, "readinessProbe": probe},
+            {"name": "delay", "image": "tool:1", "args": ["sleep"], "lifecycle": {"postStart": {"sleep": {"seconds": 1}}}},
+            {"name": "server", "image": "tool:1", "args": ["echo", listens_on]},
+        ]);
+        let spec = json!({"containers": containers, "terminationGracePeriodSeconds": 1});
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
+        cluster.dhow(&["apply", "-f", &cluster.manifest(name, &pod.to_string())]);
+        at
+    };
+    let conditions = |name: &str| cluster.dhow(&["get", "pod", name, "-o", "jsonpath={.status.conditions}"]);
+    let probe = |port: u16| json!({"tcpSocket": {"port": port}});
+    start("probed", "7000", probe(7000));
+    let called = start("called", "7000", Tree::Null);
+    eventually(|| if exchange(called, b"hello")?.is_empty() { Err("no reply".to_owned()) } else { Ok(()) });
+
+    // Its verdict also shows that the others have been sampled.
+    let deaf = start("deaf", "7001", probe(7001));
+    eventually(|| {
+        drop(exchange(deaf, b"hello"));
+        let status = cluster.dhow(&["status", "pod/deaf"]);
+        if status.contains("nothing listens on port 7000") { Ok(()) } else { Err(status) }
+    });
+    let healthy = ["probed", "called"].map(conditions);
+    assert!(!healthy.concat().contains("WorkFailing"), "{healthy:?}");
 }
 
 struct Shop {

@@ -257,7 +257,7 @@ impl Dial {
         };
         let ends = Ends { from, called: self.to, to: addr };
         let connect = || match &hop.target {
-            Target::Pod(pod) => pod.connect(ends),
+            Target::Pod(pod) => pod.connect(&self.switch, ends),
             _ => {
                 let (caller, server) = Stream::pair(ends);
                 let namespace = self.source.as_ref().map(|pod| pod.identity.namespace.clone()).unwrap_or_default();

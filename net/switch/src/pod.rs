@@ -10,7 +10,7 @@ use crate::edges::Edge;
 use crate::error::NetError;
 use crate::policy::Contact;
 use crate::stream::{Breaker, Ends, Stream};
-use crate::switch::{Connecting, NODE_PORTS, Resolving, Switch, connect_any};
+use crate::switch::{Connecting, Resolving, Switch, connect_any};
 use dhow_mesh::{Backends, Conversations, LoadGuard, Proto, Route, Workload};
 use dhow_types::{ColdSort as _, IpPair, Time, Uid};
 use listener::{HostIncoming, Incoming, Listener, Queue};
@@ -61,12 +61,14 @@ pub struct Traffic {
     pub tx_bytes: u64,
 }
 
-/// The TCP connections of others to a Pod.
+/// The TCP connections of clients to a Pod: not its own, and not the probes, hooks and scrapes of its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Connections {
     pub accepted: u32,
     /// Those for which nothing listened.
     pub refused: u32,
+    /// The time of the first of those.
+    pub first_refusal: Option<Time>,
     /// The port of the last of those.
     pub refused_port: u16,
     /// True if the Pod listened on that port, but only on its loopback address.
@@ -276,15 +278,15 @@ impl Pod {
     }
 
     /// Connects to whoever listens on `ends.to`, and gives the caller's end.
-    pub(crate) fn connect(self: &Arc<Self>, ends: Ends) -> Result<Stream, NetError> {
+    pub(crate) fn connect(self: &Arc<Self>, switch: &Switch, ends: Ends) -> Result<Stream, NetError> {
         let (caller, callee) = Stream::pair(ends);
-        self.offer(callee).map(|()| caller)
+        self.offer(switch, callee).map(|()| caller)
     }
 
     /// Passes the server's end of a connection to the listener on its local address.
-    pub(crate) fn offer(self: &Arc<Self>, callee: Stream) -> Result<(), NetError> {
+    pub(crate) fn offer(self: &Arc<Self>, switch: &Switch, callee: Stream) -> Result<(), NetError> {
         let (from, to) = (callee.peer_addr(), callee.local_addr());
-        let queue = self.queue(from, to)?;
+        let queue = self.queue((!switch.is_own_request(from)).then_some(from), to)?;
         let registration = self.register(callee.breaker(), Contact::from(from.ip(), to.port(), Proto::Tcp))?;
         let callee = callee.with_registration(registration);
         match queue.offer(Incoming::Ready(callee)) {
@@ -295,26 +297,30 @@ impl Pod {
 
     /// Gives a host's socket to whoever listens on its local address, or back.
     pub(crate) fn hand_over(&self, incoming: HostIncoming) -> Option<HostIncoming> {
-        let Ok(queue) = self.queue(incoming.peer, incoming.local) else { return Some(incoming) };
+        let Ok(queue) = self.queue(Some(incoming.peer), incoming.local) else { return Some(incoming) };
         match queue.offer(Incoming::Host(incoming)) {
             Some(Incoming::Host(back)) => Some(back),
             _ => None,
         }
     }
 
-    fn queue(&self, from: SocketAddr, to: SocketAddr) -> Result<Arc<Queue>, NetError> {
+    /// Finds the listener, and counts the connection if it is a client's.
+    fn queue(&self, client: Option<SocketAddr>, to: SocketAddr) -> Result<Arc<Queue>, NetError> {
         let mut sockets = self.sockets.lock();
         if !sockets.open {
             return Err(NetError::HostUnreachable);
         }
         let queue = sockets.tcp.find(to).and_then(Clone::clone);
-        if !to.ip().is_loopback() && !self.identity.ips.has(from.ip()) {
+        if !to.ip().is_loopback() && client.is_some_and(|from| !self.identity.ips.has(from.ip())) {
             let listens = queue.is_none()
                 && sockets.tcp.find_port(to.port()).any(|(at, queue)| at.ip().is_loopback() && queue.is_some());
-            let Connections { accepted, refused, refused_port, is_on_loopback } = &mut sockets.incoming;
+            let Connections { accepted, refused, first_refusal, refused_port, is_on_loopback } = &mut sockets.incoming;
             match queue {
                 Some(_) => *accepted = accepted.saturating_add(1),
-                None => (*refused, *refused_port, *is_on_loopback) = (refused.saturating_add(1), to.port(), listens),
+                None => {
+                    first_refusal.get_or_insert_with(dhow_tasks::now);
+                    (*refused, *refused_port, *is_on_loopback) = (refused.saturating_add(1), to.port(), listens);
+                }
             }
         }
         queue.ok_or(NetError::Refused)
@@ -452,8 +458,7 @@ impl PodNet {
     /// Whether the node itself is at the other end of a connection that came to the pod, as it is for probes; not one of its
     /// clients, as for an ingress.
     pub fn is_from_node(&self, stream: &Stream) -> bool {
-        let peer = stream.peer_addr();
-        stream.is_in_memory() && peer.ip() == self.switch.node_ip() && NODE_PORTS.contains(&peer.port())
+        stream.is_in_memory() && self.switch.is_own_request(stream.peer_addr())
     }
 
     /// Whether an incoming connection comes from the Ingress proxy of this node or another.

@@ -639,6 +639,11 @@ impl Switch {
         SocketAddr::new(self.node_ip(), port)
     }
 
+    /// Whether this is a source address of this node's own requests, such as probes.
+    pub(crate) fn is_own_request(&self, from: SocketAddr) -> bool {
+        NODE_PORTS.contains(&from.port()) && from.ip() == self.node_ip()
+    }
+
     /// Whether this is a source address of the Ingress proxy of any node.
     pub(crate) fn is_ingress(&self, from: SocketAddr) -> bool {
         INGRESS_PORTS.contains(&from.port()) && (from.ip() == self.node_ip() || self.tables().is_node(from.ip()))

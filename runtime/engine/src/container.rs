@@ -145,6 +145,8 @@ pub(crate) struct Requests {
     pub(crate) clients: ClientMeter,
     responses: OutcomeCounter,
     last_error_status: AtomicU16,
+    /// See [`Container::take_first_failure`].
+    first_failure: Mutex<Option<Time>>,
     pub(crate) events: OutcomeCounter,
     calls: OutcomeCounter,
     last_failed_call: Mutex<Option<Box<str>>>,
@@ -173,7 +175,7 @@ impl Requests {
     pub(crate) fn respond(&self, status: u16) {
         let has_failed = dhow_health::work::is_failure(status);
         if has_failed {
-            self.last_error_status.store(status, Ordering::Relaxed);
+            self.note_failure(status);
         }
         if status >= 500 {
             self.clients.fail();
@@ -185,9 +187,14 @@ impl Requests {
     pub(crate) fn abandon(&self) {
         let Finished { succeeded, failed } = self.responses.read();
         if self.clients.read().asked > succeeded + failed {
-            self.last_error_status.store(0, Ordering::Relaxed);
+            self.note_failure(0);
             self.responses.count(true);
         }
+    }
+
+    fn note_failure(&self, status: u16) {
+        self.last_error_status.store(status, Ordering::Relaxed);
+        self.first_failure.lock().get_or_insert_with(now);
     }
 
     fn called(&self, failure: Option<String>) {
@@ -355,6 +362,11 @@ impl Container {
     /// Why it did not answer the last request that it did not answer. May come a moment after that was counted.
     pub fn last_fault(&self) -> Option<RequestFault> {
         self.shared.requests.faults.lock().as_ref().map(|faults| faults.last.clone())
+    }
+
+    /// Returns when a client's request first failed since the previous call.
+    pub fn take_first_failure(&self) -> Option<Time> {
+        self.shared.requests.first_failure.lock().take()
     }
 
     /// Describes the last outgoing HTTP request that failed.

@@ -253,13 +253,11 @@ fn hand_over(net: &PodNet, socket: TcpStream, client: SocketAddr, target: u16) {
         return tcp::reset_on_drop(&socket);
     }
     let Ok(socket) = socket.into_std() else { return };
-    let mut incoming = Some(HostIncoming { socket, local: client, peer: client, load: None, permit: Some(permit) });
-    // A program may listen by IPv4 alone.
-    for ip in [net.ip_towards(client.ip()), net.ip()] {
-        let local = SocketAddr::new(ip, target);
-        incoming = incoming.and_then(|incoming| net.pod.hand_over(HostIncoming { local, ..incoming }));
-    }
-    if let Some(refused) = incoming {
+    // A program may listen by IPv4 alone. Trying both addresses would count a refusal that no client sees.
+    let [same_family, first] = [net.ip_towards(client.ip()), net.ip()].map(|ip| SocketAddr::new(ip, target));
+    let local = if net.pod.has_socket(same_family, Proto::Tcp) { same_family } else { first };
+    let incoming = HostIncoming { socket, local, peer: client, load: None, permit: Some(permit) };
+    if let Some(refused) = net.pod.hand_over(incoming) {
         tcp::reset_on_drop(&refused.socket);
     }
 }

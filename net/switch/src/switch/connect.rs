@@ -47,7 +47,7 @@ impl Switch {
     fn dial_pod_from(&self, ports: Range<u16>, uid: &Uid, port: u16) -> Result<Stream, NetError> {
         let pod = self.0.pods.read().by_uid.get(uid).cloned().ok_or(NetError::HostUnreachable)?;
         let to = pod.listening_on(port).ok_or(NetError::Refused)?;
-        pod.connect(Ends { from: self.node_source(ports), called: to, to })
+        pod.connect(self, Ends { from: self.node_source(ports), called: to, to })
     }
 
     /// Connects a caller on another node with a pod here. `peer` is the node that the caller's address is believed to
@@ -60,7 +60,7 @@ impl Switch {
         self.settle(&pod, &contact).await?;
         let stream = RemoteStream::new(self.runtime());
         let accepted = Accepted::new(stream.clone());
-        pod.offer(Stream::remote(stream, to, from))?;
+        pod.offer(self, Stream::remote(stream, to, from))?;
         // The policies may have changed since they were asked, when the connection was not there to be looked at.
         if version != self.policy_version() {
             self.settle(&pod, &contact).await?;

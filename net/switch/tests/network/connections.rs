@@ -47,6 +47,12 @@ async fn a_pod_tells_the_clients_of_an_ingress_from_probes() {
         let stream = listener.accept().await.unwrap();
         assert_eq!((server.is_from_node(&stream), server.is_from_ingress(&stream)), expected);
     }
+    let closed = at("10.64.0.2:81");
+    for call in [switch.dial(closed), switch.dial_for_client(closed), switch.dial_for_ingress(closed)] {
+        assert!(call.await.is_err());
+    }
+    let counted = server.take_connections();
+    assert_eq!((counted.accepted, counted.refused), (2, 2), "probes do not count");
 }
 
 #[tokio::test]

@@ -126,12 +126,15 @@ pub enum Degradation {
     Worked {
         work: Work,
         outcomes: Outcomes,
+        /// Known only for requests.
+        first_failure: Option<Time>,
         /// The reason of the last failure.
         error: String,
     },
     /// Its Pod has got connections, and has refused some lately.
     Connected {
         outcomes: Outcomes,
+        first_refusal: Option<Time>,
         /// The port of the last refusal.
         port: u16,
         /// True if the Pod listened on that port, but only on its loopback address.

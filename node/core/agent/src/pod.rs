@@ -138,6 +138,8 @@ pub(crate) struct PodRun {
     /// When the minute ends that troubles are counted in, while there are any.
     judged_at: Option<Time>,
     watched: Vec<outcomes::WatchedWork>,
+    /// Since when all its containers are ready, and none is being stopped.
+    serving_since: Option<Time>,
     deletion: Deletion,
     delete_backoff: Backoff,
     timetable: Option<Box<Timetable>>,
@@ -177,6 +179,7 @@ impl PodRun {
             amend_backoff: Backoff::writes(),
             judged_at: None,
             watched: Vec::new(),
+            serving_since: None,
             deletion: Deletion::Open { until: None },
             delete_backoff: Backoff::writes(),
             timetable: None,
@@ -349,6 +352,7 @@ impl PodRun {
                 self.run(now, out);
             }
         }
+        self.track_serving(now);
         self.write_status(now, config, others.waiting, out);
     }
 

@@ -50,14 +50,17 @@ impl OutcomeMeter {
         let error =
             call.as_ref().filter(|_| explains).map_or_else(|| error.clone(), |call| format!("{error}, after {call}"));
         let work = [
-            (Work::Requests, requests, error.clone()),
-            (Work::Messages, messages, error),
-            (Work::Calls, calls, call.unwrap_or_default()),
+            (Work::Requests, requests, container.take_first_failure(), error.clone()),
+            (Work::Messages, messages, None, error),
+            (Work::Calls, calls, None, call.unwrap_or_default()),
         ];
-        let work = work.into_iter().filter(|(_, outcomes, _)| outcomes.total() > 0);
-        let Connections { accepted, refused, refused_port: port, is_on_loopback } = connections;
+        let work = work.into_iter().filter(|(_, outcomes, ..)| outcomes.total() > 0);
+        let Connections { accepted, refused, first_refusal, refused_port: port, is_on_loopback } = connections;
         let outcomes = Outcomes { succeeded: accepted.into(), failed: refused.into() };
-        let connected = (outcomes.total() > 0).then_some(Degradation::Connected { outcomes, port, is_on_loopback });
-        work.map(|(work, outcomes, error)| Degradation::Worked { work, outcomes, error }).chain(connected).collect()
+        let connected =
+            (outcomes.total() > 0).then_some(Degradation::Connected { outcomes, first_refusal, port, is_on_loopback });
+        work.map(|(work, outcomes, first_failure, error)| Degradation::Worked { work, outcomes, first_failure, error })
+            .chain(connected)
+            .collect()
     }
 }

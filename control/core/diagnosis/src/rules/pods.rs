@@ -142,8 +142,7 @@ fn explain(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree) -> Option<Prob
     let events = cluster.warnings_of(pod);
     without_node(cluster, view, pod, &events)
         .or_else(|| containers::failure(pod, &events))
-        .or_else(|| failing_work(pod))
-        .or_else(|| containers::recent_restart(cluster, pod, &events))
+        .or_else(|| crash_or_failing_work(cluster, pod, &events))
         .or_else(|| set_aside(pod))
         .or_else(|| degraded(pod))
         .or_else(|| starts::not_ready(cluster, view, pod, &events))
@@ -167,6 +166,15 @@ fn without_node(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, events: &
         }
     };
     is_down.then(|| containers::node_down().evidence([format!("The Pod is on node `{name}`.")]))
+}
+
+/// A recent crash outranks the failing work that follows it, unless the node blames that on a callee.
+fn crash_or_failing_work(cluster: &Snapshot, pod: &Tree, events: &[&Tree]) -> Option<Problem> {
+    match (containers::recent_restart(cluster, pod, events), failing_work(pod)) {
+        (Some(crash), Some(failing)) if work::callee(&failing.cause).is_some() => Some(failing.evidence([crash.cause])),
+        (Some(crash), Some(failing)) => Some(Problem { severity: failing.severity, ..crash.evidence([failing.cause]) }),
+        (crash, failing) => crash.or(failing),
+    }
 }
 
 fn failing_work(pod: &Tree) -> Option<Problem> {

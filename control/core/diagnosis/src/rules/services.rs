@@ -85,9 +85,12 @@ fn blame(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workload
     }
 }
 
-/// Adds a Service to the failing work of a workload behind it.
+/// Adds a Service to the failing work or the crashes of a workload behind it.
 fn pass_on(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workload: Ref) {
-    let fails = |problem: &&mut Problem| matches!(problem.code, "RequestsFailing" | "ConnectionsRefused" | "ClaimFull");
+    let fails = |problem: &&mut Problem| {
+        let crashes = problem.severity == Severity::Error && problem.output.as_ref().is_some_and(|run| run.previous);
+        crashes || matches!(problem.code, "RequestsFailing" | "ConnectionsRefused" | "ClaimFull")
+    };
     if let Some(problem) = found.explaining(&workload).filter(fails) {
         problem.affects.extend(callers.iter().cloned().chain([Ref::of(service)]));
         found.culprits.insert(Ref::of(service), workload);

@@ -3,10 +3,11 @@
 //! Problems are summed per minute. Once they pass a threshold, the agent records an event and sets a condition. The
 //! condition stays true until several consecutive minutes were healthy, so an intermittent problem is reported once.
 
-use dhow_health::work;
+use dhow_health::work::{self, Work};
 use dhow_types::Time;
 
 use super::PodRun;
+use super::outcomes::Refusals;
 use crate::message::{ContainerRef, Degradation, EventKind, Out};
 use crate::status::ConditionReason;
 
@@ -89,11 +90,16 @@ impl PodRun {
         let Some(at) = self.find(at, |_| true).filter(|_| self.ending().is_none()) else { return };
         self.judged_at.get_or_insert(now + MINUTE_MS);
         let (condition, amount) = match &strain {
-            Degradation::Worked { work, outcomes, error } => {
+            Degradation::Worked { work: Work::Requests, outcomes, first_failure, .. }
+                if outcomes.failed > 0 && !self.had_served(0, *first_failure) =>
+            {
+                return;
+            }
+            Degradation::Worked { work, outcomes, error, .. } => {
                 return self.worked(now, at, *work, *outcomes, error.clone());
             }
-            Degradation::Connected { outcomes, port, is_on_loopback } => {
-                return self.connected(now, at, *outcomes, *port, *is_on_loopback);
+            &Degradation::Connected { outcomes, first_refusal, port, is_on_loopback } => {
+                return self.connected(now, at, outcomes, Refusals { first: first_refusal, port, is_on_loopback });
             }
             Degradation::Throttled { ms } => (THROTTLED, *ms),
             Degradation::Unanswered { requests, .. } => (FAILING, *requests),

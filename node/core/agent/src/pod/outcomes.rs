@@ -1,4 +1,7 @@
 //! Judges whether the work of a Pod succeeds. Its status is written only when the verdict changes.
+//!
+//! Requests and connections fail by a Pod's fault only while it is ready. A sample covers several seconds, so it is
+//! judged by the time of its first failure, not by the time of its arrival.
 
 use std::sync::Arc;
 
@@ -7,7 +10,8 @@ use dhow_health::work::{Judge, Outcomes, Work, callee};
 use dhow_types::Time;
 
 use super::PodRun;
-use crate::container::ContainerRun;
+use crate::container::{ContainerStep, Halt};
+use crate::k8s::Container;
 use crate::status::ConditionReason;
 
 /// One kind of work of one container, from a failure until the verdict expires.
@@ -22,6 +26,16 @@ pub(crate) struct WatchedWork {
     told_at: Time,
 }
 
+/// The refused connections of one sample. See [`crate::Degradation::Connected`].
+#[derive(Clone, Copy)]
+pub(super) struct Refusals {
+    pub(super) first: Option<Time>,
+    pub(super) port: u16,
+    pub(super) is_on_loopback: bool,
+}
+
+/// The time that a container has to begin listening if no probe tells when it is ready: what a default probe allows.
+const LISTEN_MS: u64 = 30_000;
 /// The shortest time between two writes that only name another callee.
 const RETELL_MS: u64 = 30_000;
 
@@ -36,7 +50,7 @@ impl PodRun {
     pub(super) fn worked(&mut self, now: Time, at: usize, work: Work, outcomes: Outcomes, error: String) {
         // A program that starts may wait for others.
         let outcomes = match work {
-            Work::Calls if outcomes.succeeded > 0 || !self.is_serving() => return self.forget_calls(now, at),
+            Work::Calls if outcomes.succeeded > 0 || self.serving_since.is_none() => return self.forget_calls(now, at),
             Work::Calls => Outcomes { succeeded: 0, failed: 1 },
             _ => outcomes,
         };
@@ -82,14 +96,15 @@ impl PodRun {
     }
 
     /// A refusal is the fault of a ready Pod that declares the port. One that declares none must at least listen on it.
-    pub(super) fn connected(&mut self, now: Time, at: usize, outcomes: Outcomes, port: u16, is_on_loopback: bool) {
-        let containers = self.pod.spec.iter().flat_map(|spec| &spec.containers);
-        let mut ports = containers.flat_map(|container| container.ports.iter().flatten()).peekable();
-        let is_offered = match ports.peek() {
-            None => is_on_loopback,
-            Some(_) => ports.any(|declared| declared.container_port == i32::from(port)),
-        };
-        if outcomes.failed == 0 || (is_offered && self.is_serving()) {
+    pub(super) fn connected(&mut self, now: Time, at: usize, outcomes: Outcomes, refusals: Refusals) {
+        let Refusals { first, port, is_on_loopback } = refusals;
+        let containers = || self.pod.spec.iter().flat_map(|spec| &spec.containers);
+        let owner = containers().find(|it| it.ports.iter().flatten().any(|it| it.container_port == i32::from(port)));
+        let declares_none = containers().all(|it| it.ports.iter().flatten().next().is_none());
+        let is_offered = owner.is_some() || (declares_none && is_on_loopback);
+        let is_probed = |it: &Container| it.readiness_probe.is_some() || it.startup_probe.is_some();
+        let grace_ms = if is_on_loopback || owner.is_some_and(is_probed) { 0 } else { LISTEN_MS };
+        if outcomes.failed == 0 || (is_offered && self.had_served(grace_ms, first)) {
             let error = match is_on_loopback {
                 true => format!("the program listens on port {port} only at its loopback address"),
                 false => format!("nothing listens on port {port}"),
@@ -98,8 +113,24 @@ impl PodRun {
         }
     }
 
-    fn is_serving(&self) -> bool {
-        self.serving().all(ContainerRun::ready)
+    /// Whether the Pod had been serving for more than `ms` at the time of a failure, and has been ever since.
+    pub(super) fn had_served(&self, ms: u64, failure: Option<Time>) -> bool {
+        self.serving_since.zip(failure).is_some_and(|(since, failure)| failure > since + ms)
+    }
+
+    /// Notes when the Pod begins and ceases to serve, and ends the verdicts on runs that are over.
+    pub(super) fn track_serving(&mut self, now: Time) {
+        let serves = self.all_ready()
+            && self.serving().all(|it| matches!(it.step, ContainerStep::Running { halt: Halt::No, .. }));
+        self.serving_since = serves.then(|| self.serving_since.unwrap_or(now));
+        let before = self.watched.len();
+        self.watched.retain(|watched| match watched.work {
+            Work::Connections => serves,
+            _ => self.containers.iter().any(|it| it.name == watched.container && it.exists()),
+        });
+        if self.watched.len() < before {
+            self.report.touch(now);
+        }
     }
 
     pub(super) fn expire_verdicts(&mut self, now: Time) {

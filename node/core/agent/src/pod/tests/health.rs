@@ -26,6 +26,10 @@ impl Sim {
         self.feed(In::Degraded { at: self.at("c"), strain });
     }
 
+    fn work(&mut self, work: Work, outcomes: Outcomes, error: &str) {
+        self.strain(Degradation::Worked { work, outcomes, first_failure: Some(self.now), error: error.into() });
+    }
+
     /// Is held back for so long of each five seconds, for so many minutes.
     fn throttle(&mut self, ms: u64, minutes: u64) {
         for _ in 0..minutes * 60_000 / LOOK_MS {
@@ -141,7 +145,7 @@ fn failing_work_is_written_only_when_its_verdict_changes() {
     let work = |sim: &mut Sim, succeeded, failed| {
         for _ in 0..100 {
             let outcomes = Outcomes { succeeded, failed };
-            sim.strain(Degradation::Worked { work: Work::Requests, outcomes, error: "status 500".into() });
+            sim.work(Work::Requests, outcomes, "status 500");
             sim.pass(LOOK_MS);
         }
         sim.told(CONDITION).unwrap()
@@ -160,7 +164,7 @@ fn a_verdict_stops_blaming_a_callee_that_works_again() {
     for error in ["500, after an outgoing request to http://db failed", "500"] {
         for _ in 0..7 {
             let outcomes = Outcomes { succeeded: 0, failed: 9 };
-            sim.strain(Degradation::Worked { work: Work::Requests, outcomes, error: error.into() });
+            sim.work(Work::Requests, outcomes, error);
             sim.pass(LOOK_MS);
         }
         assert!(sim.told(CONDITION).unwrap().ends_with(error));
@@ -172,7 +176,7 @@ fn outgoing_requests_fail_only_while_none_succeeds() {
     let mut sim = running();
     for (succeeded, is_failing) in [(0, false), (0, false), (1, false), (0, false), (0, false), (0, true), (1, false)] {
         let outcomes = Outcomes { succeeded, failed: 9 };
-        sim.strain(Degradation::Worked { work: Work::Calls, outcomes, error: "403".into() });
+        sim.work(Work::Calls, outcomes, "403");
         sim.pass(LOOK_MS);
         assert_eq!(sim.told(CONDITION).is_some_and(|it| it.starts_with("True CallsFailing All")), is_failing);
     }
@@ -188,8 +192,69 @@ fn only_refusals_on_a_port_that_the_pod_offers_count() {
         pod["spec"]["containers"][0]["ports"] = ports.clone();
         let mut sim = Sim::new(pod);
         sim.apply();
-        sim.pass(2_000);
-        sim.strain(Degradation::Connected { outcomes: Outcomes { succeeded: 0, failed: 5 }, port, is_on_loopback });
+        sim.pass(if is_on_loopback { 2_000 } else { 31_000 });
+        let (outcomes, first_refusal) = (Outcomes { succeeded: 0, failed: 5 }, Some(sim.now));
+        sim.strain(Degradation::Connected { outcomes, first_refusal, port, is_on_loopback });
         assert_eq!(sim.told(CONDITION).is_some_and(|it| it.starts_with("True ConnectionsFailing")), expected);
     }
+}
+
+#[test]
+fn failures_count_only_if_the_pod_was_serving_when_they_happened() {
+    // A number lets that many seconds pass. The probe fails until `up`. The verdicts are on connections and requests.
+    for (probe, script, expected) in [
+        ("readinessProbe", "1 fail sample", [false, false]),
+        ("readinessProbe", "1 fail up 3 sample", [false, false]),
+        ("readinessProbe", "1 up 3 fail sample", [true, true]),
+        ("readinessProbe", "up 60 down 4 fail up 2 sample", [false, false]),
+        ("readinessProbe", "up 60 crash fail 20 sample", [false, false]),
+        ("readinessProbe", "up 60 fail sample crash 20", [false, false]),
+        ("readinessProbe", "up 60 crash 20 fail sample", [true, true]),
+        ("readinessProbe", "up 60 delete 1 fail sample", [false, false]),
+        ("startupProbe", "1 fail up 3 sample", [false, false]),
+        ("startupProbe", "1 up 3 fail sample", [true, true]),
+        ("livenessProbe", "up 2 fail 3 sample", [false, true]),
+        ("livenessProbe", "up 60 down 4 fail sample", [false, false]),
+        ("", "2 fail 3 sample", [false, true]),
+        ("", "29 fail 4 sample", [false, true]),
+        ("", "31 fail sample", [true, true]),
+        ("", "60 crash 12 fail sample", [false, true]),
+        ("", "60 fail initialized 1 sample", [false, false]),
+        ("", "60 initialized 2 fail sample", [false, true]),
+    ] {
+        let mut pod = pod(json!({}));
+        pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80}]);
+        if !probe.is_empty() {
+            pod["spec"]["containers"][0][probe] = json!({"tcpSocket": {"port": 80}, "periodSeconds": 1});
+        }
+        if script.contains("initialized") {
+            pod["spec"]["initContainers"] = json!([{"name": "init", "image": "hello:1.0"}]);
+        }
+        let verdicts = [Work::Connections, Work::Requests].map(|work| fails_after(Sim::new(pod.clone()), work, script));
+        assert_eq!(verdicts, expected, "{probe}: {script}");
+    }
+}
+
+fn fails_after(mut sim: Sim, work: Work, script: &str) -> bool {
+    let (outcomes, mut first) = (Outcomes { succeeded: 0, failed: 9 }, None);
+    let down = || Some(ProbeOutcome::Failure("refused".into()));
+    sim.answer_probes = down();
+    sim.apply();
+    for step in script.split(' ') {
+        match step {
+            "up" => sim.answer_probes = Some(ProbeOutcome::Success),
+            "down" => sim.answer_probes = down(),
+            "initialized" => sim.exit("init", 0, 0),
+            "crash" => sim.exit("c", 0, 137),
+            "delete" => sim.delete(30),
+            "fail" => first = Some(sim.now),
+            "sample" if work == Work::Connections => {
+                sim.strain(Degradation::Connected { outcomes, first_refusal: first, port: 80, is_on_loopback: false });
+            }
+            "sample" => sim.strain(Degradation::Worked { work, outcomes, first_failure: first, error: "503".into() }),
+            seconds => sim.pass(seconds.parse::<u64>().unwrap() * 1000),
+        }
+    }
+    sim.pass(2_000);
+    sim.told(CONDITION).is_some_and(|it| it.starts_with("True"))
 }
