@@ -1,8 +1,8 @@
 //! Tests snapshots, clones, and backups with volumes.
 
-use crate::harness::{eventually, shared_code};
+use crate::harness::{eventually, launcher, shared_code, text};
 use crate::machine::{Machine, runtime};
-use dhow_testing::{Seaweed, SharedCode};
+use dhow_testing::{CommandExt as _, Seaweed, SharedCode};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use std::fs;
@@ -201,8 +201,19 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
         old.apply(&claim(name, class, Value::Null));
         run(&old, (name, node), &format!("echo {name} > /v/data; seq 450000 >> /v/data; sha256sum /v/data"))
     });
+    let plain = dir.path().join("plain").display().to_string();
+    let names_the_claims = |server: &Machine, args: &[&str]| {
+        let output = launcher().client(server.kubeconfig()).args(args).output_in_time().unwrap();
+        let warning = "omits the data of claim default/both; claim default/one; claim default/two; to include it";
+        assert!(output.status.success() && text(&output.stderr).contains(warning), "{args:?}: {output:?}");
+    };
+    names_the_claims(&old, &["backup", &plain]);
+    names_the_claims(&old, &["backup", "verify", &plain]);
+    assert!(old.shows(&["status"], "3 claims (default/both, default/one, default/two)").contains("--backup-volumes"));
+
     let url = format!("{}/prod/all.dhow-backup", s3.url());
     old.dhow(&["backup", &url, "--volumes"]);
+    eventually(|| old.try_dhow(&["status"]).and_then(|it| if it.contains("Backups omit") { Err(it) } else { Ok(()) }));
     assert_eq!(old.dhow(&["restore", &url, "--volumes"]).matches(": kept").count(), 3);
 
     // One volume cannot be read. The rest is kept, but replaces no earlier backup.
@@ -230,6 +241,8 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     let error = old.try_dhow(&["restore", &file, "--volumes"]).unwrap_err();
     assert!(error.contains("default/one: not restored: the backup skipped it"), "{error}");
 
+    old.shows(&["status"], "1 claim (default/one)");
+
     // An automatic backup says what it lacks, and keeps only the last backup with that volume.
     let uid = old.dhow(&["get", "namespace", "kube-system", "-o", "jsonpath={.metadata.uid}"]);
     let earlier = [(1, &whole), (2, &whole), (3, &file)].map(|(day, source)| {
@@ -237,9 +250,13 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
         s3.curl(&key, &["--upload-file", source]).unwrap();
         key
     });
+    old.kill();
+    names_the_claims(&old, &["backup", &plain, "--data-dir", old.dir()]);
+    fs::remove_file(old.data.join("server/backups/with-volumes.json")).unwrap();
     old.set_options(&["--backup-s3-url", &format!("{}/auto", s3.url()), "--backup-volumes", "--backups-kept", "1"]);
     old.start();
-    old.shows(&["status"], named);
+    let status = old.shows(&["status"], named);
+    assert!(status.contains("1 claim (default/one)") && status.contains("next automatic upload"), "{status}");
     let keys = s3.keys();
     assert_eq!((keys.len(), earlier.map(|key| keys.contains(&key))), (4, [false, true, false]));
     old.set_options(&[]);

@@ -4,6 +4,7 @@
 mod admitted;
 mod download;
 pub(crate) mod file;
+mod omitted;
 pub(crate) mod pieces;
 pub(crate) mod restore;
 mod retention;
@@ -42,12 +43,14 @@ pub struct BackupConfig {
     pub kept: usize,
     /// True if the uploads to a bucket include the volumes.
     pub volumes: bool,
+    /// Names the settings that enable such uploads, for `dhow status`. `None` if the program has none.
+    pub volume_options: Option<&'static str>,
 }
 
 impl Default for BackupConfig {
     /// One a day, for a week.
     fn default() -> Self {
-        Self { every: Some(Duration::from_secs(24 * 3600)), kept: 7, volumes: false }
+        Self { every: Some(Duration::from_secs(24 * 3600)), kept: 7, volumes: false, volume_options: None }
     }
 }
 
@@ -59,6 +62,9 @@ const FETCHED: &str = "fetched.json";
 /// The same for the last upload.
 const UPLOADED: &str = "uploaded.json";
 
+/// The same for the last download or upload with volumes.
+const WITH_VOLUMES: &str = "with-volumes.json";
+
 /// The backups on this member's disk, and when the last one was fetched from it.
 pub(crate) struct Backups {
     dir: PathBuf,
@@ -68,6 +74,8 @@ pub(crate) struct Backups {
     bucket: Option<dhow_s3::Bucket>,
     /// `{time, file, bytes}`, or null.
     uploaded: Mutex<Tree>,
+    /// `{format, time, lacking}`, or null.
+    with_volumes: Mutex<Tree>,
     /// A cache of what this process has read in the bucket.
     catalog: Mutex<retention::Catalog>,
 }
@@ -75,7 +83,7 @@ pub(crate) struct Backups {
 impl Backups {
     pub(crate) fn new(dir: PathBuf, config: BackupConfig, bucket: Option<dhow_s3::Bucket>) -> Backups {
         // They only inform: one that cannot be read is none.
-        let [fetched, uploaded] = [FETCHED, UPLOADED].map(|name| {
+        let [fetched, uploaded, with_volumes] = [FETCHED, UPLOADED, WITH_VOLUMES].map(|name| {
             Mutex::new(
                 std::fs::read(dir.join(name))
                     .ok()
@@ -83,7 +91,7 @@ impl Backups {
                     .unwrap_or_default(),
             )
         });
-        Backups { dir, config, fetched, bucket, uploaded, catalog: Mutex::default() }
+        Backups { dir, config, fetched, bucket, uploaded, with_volumes, catalog: Mutex::default() }
     }
 
     fn catalog(&self) -> MutexGuard<'_, retention::Catalog> {
@@ -94,7 +102,10 @@ impl Backups {
         let mut targets = vec![("disk", meta::time(&self.last_made(), "time"))];
         targets.extend(self.bucket.as_ref().map(|_| ("s3", meta::time(&self.last_uploaded(), "time"))));
         targets.retain(|_| self.config.every.is_some());
-        BackupStatus { last: self.last(), every: self.config.every, targets }
+        let last = Some(self.with_volumes.lock().clone());
+        let last = last.filter(|last| last["format"] == 1 && meta::time(last, "time").is_some_and(is_past));
+        let volumes = json!({"last": last, "automatic": self.config.volumes, "options": self.config.volume_options});
+        BackupStatus { last: self.last(), volumes, every: self.config.every, targets }
     }
 
     /// The last upload, if it went to the bucket that is configured now.
@@ -119,6 +130,12 @@ impl Backups {
 
     fn note_uploaded(&self, at: Time, url: &str, bytes: u64) {
         self.note(&self.uploaded, UPLOADED, json!({"time": at.to_rfc3339(), "file": url, "bytes": bytes}));
+    }
+
+    /// Notes a backup of the PersistentVolumes that existed when it `began`, except those that are `lacking`.
+    fn note_volumes(&self, began: Time, lacking: &[String]) {
+        let backup = json!({"format": 1, "time": began.to_rfc3339(), "lacking": lacking});
+        self.note(&self.with_volumes, WITH_VOLUMES, backup);
     }
 
     fn note(&self, latest: &Mutex<Tree>, name: &str, backup: Tree) {
@@ -192,7 +209,7 @@ mod tests {
         let config = Config::new(dir.path().join("store"));
         let opened = tokio::task::spawn_blocking(|| Replica::open(config, Arc::new(Alone))).await;
         let replica = opened.unwrap().unwrap();
-        let config = BackupConfig { every: Some(Duration::from_secs(60)), kept: 2, volumes: false };
+        let config = BackupConfig { every: Some(Duration::from_secs(60)), kept: 2, ..BackupConfig::default() };
         let backups = Backups::new(dir.path().join("backups"), config, None);
         assert_eq!(backups.last(), Tree::Null);
         let mut made = Vec::new();

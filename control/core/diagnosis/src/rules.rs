@@ -1,6 +1,7 @@
 //! The rules, with a file for each subject, and the order in which they run.
 
 mod admission;
+mod backups;
 mod calls;
 mod certificates;
 mod code;
@@ -39,7 +40,7 @@ use dhow_api::Tree;
 const GRACE_MS: u64 = 15_000;
 
 /// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
-const RULES: [fn(&Snapshot, &mut Findings); 20] = [
+const RULES: [fn(&Snapshot, &mut Findings); 21] = [
     control::check,
     nodes::check,
     storage::check,
@@ -58,6 +59,7 @@ const RULES: [fn(&Snapshot, &mut Findings); 20] = [
     traffic::check,
     deletions::check,
     images::check,
+    backups::check,
     warnings::check,
     upgrade::check,
 ];

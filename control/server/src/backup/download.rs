@@ -1,7 +1,7 @@
 //! Streams a backup to a client.
 
 use crate::backup::{
-    Backups, VolumeAccess, file,
+    Backups, VolumeAccess, file, omitted,
     volumes::{Found, describe_unavailable},
 };
 use crate::clock::now;
@@ -12,12 +12,13 @@ use dhow_api::status::{ApiError, Reason};
 use dhow_gate::Query;
 use dhow_registry::Archive;
 use dhow_store::Snapshot;
+use dhow_types::Time;
 use futures_util::Stream;
 use http::HeaderValue;
+use parking_lot::Mutex;
 use std::io::{self, Write};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use tokio::sync::mpsc;
 use tracing::warn;
@@ -41,6 +42,7 @@ pub(crate) async fn download(
 ) -> Result<ApiResponse, ApiError> {
     let query = Query::parse(query);
     images.store.barrier().await?;
+    let volumes_at = query.non_empty("volumes").map(|_| now());
     let found = match query.non_empty("volumes") {
         None => Found::default(),
         Some("all" | "available") => access.find().await,
@@ -51,7 +53,10 @@ pub(crate) async fn download(
         let message = format!("{}; fix that, or use --skip-unavailable", describe_unavailable(&unavailable));
         return Err(ApiError::new(409, Reason::Conflict, message));
     }
-    let mut warnings = Vec::from_iter(found.warning());
+    let mut warnings = match volumes_at {
+        Some(_) => Vec::from_iter(found.warning()),
+        None => omitted::in_state(&images.store.replica.state()),
+    };
     let snapshot = images.store.replica.snapshot().await;
     let (images, missing) = if query.get("images").is_none() || query.is_true("images") {
         let (images, missing) = images::archive(images).await?;
@@ -59,25 +64,28 @@ pub(crate) async fn download(
     } else {
         (None, Vec::new())
     };
-    let is_incomplete = Arc::default();
-    let archives = access.archives(found).into_iter().map(|(name, pieces)| (name, watched(pieces, &is_incomplete)));
+    let lacking = Arc::default();
+    let archives =
+        access.archives(found).into_iter().map(|(name, pieces)| (name.clone(), watched(name.volume, pieces, &lacking)));
     let pieces = stream(snapshot, images, file::Volumes { archives: archives.collect(), may_skip });
-    let download = Download { pieces, bytes: 0, is_incomplete, backups: Some(backups.clone()) };
+    let download = Download { pieces, bytes: 0, volumes_at, lacking, backups: Some(backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
     warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has an intact copy")));
     response::warn(&mut answer, &warnings);
-    if query.non_empty("volumes").is_some() {
+    if volumes_at.is_some() {
         // An earlier release ignores the parameter.
         answer.headers_mut().insert(VOLUMES_HEADER, HeaderValue::from_static("true"));
     }
     Ok(answer)
 }
 
-/// Sets the flag if a volume that still exists cannot be read.
-fn watched(pieces: file::Pieces, is_incomplete: &Arc<AtomicBool>) -> file::Pieces {
-    let flag = is_incomplete.clone();
+/// Adds a volume to `lacking` if it still exists and cannot be read.
+fn watched(volume: String, pieces: file::Pieces, lacking: &Arc<Mutex<Vec<String>>>) -> file::Pieces {
+    let lacking = lacking.clone();
     Box::new(pieces.inspect(move |piece| {
-        flag.fetch_or(piece.as_ref().is_err_and(|why| why != file::DELETED), Relaxed);
+        if piece.as_ref().is_err_and(|why| why != file::DELETED) {
+            lacking.lock().push(volume.clone());
+        }
     }))
 }
 
@@ -121,8 +129,10 @@ impl Write for Pieces {
 struct Download {
     pieces: mpsc::Receiver<io::Result<Bytes>>,
     bytes: u64,
+    /// When it began, if it includes volumes.
+    volumes_at: Option<Time>,
     /// A backup that lacks a volume does not count as the last backup.
-    is_incomplete: Arc<AtomicBool>,
+    lacking: Arc<Mutex<Vec<String>>>,
     /// Nothing once it is noted, or has failed.
     backups: Option<Arc<Backups>>,
 }
@@ -139,10 +149,17 @@ impl Stream for Download {
                 self.backups = None;
             }
             None => {
-                if let Some(backups) = self.backups.take().filter(|_| !self.is_incomplete.load(Relaxed)) {
-                    let bytes = self.bytes;
+                if let Some(backups) = self.backups.take() {
+                    let (bytes, volumes_at, lacking) = (self.bytes, self.volumes_at, self.lacking.lock().clone());
                     // It is written to the disk: not on a thread that answers requests.
-                    drop(dhow_tasks::spawn_blocking(move || backups.note_fetched(now(), bytes)));
+                    drop(dhow_tasks::spawn_blocking(move || {
+                        if let Some(began) = volumes_at {
+                            backups.note_volumes(began, &lacking);
+                        }
+                        if lacking.is_empty() {
+                            backups.note_fetched(now(), bytes);
+                        }
+                    }));
                 }
             }
         }

@@ -76,12 +76,13 @@ async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), St
         .await
         .map_err(|error| error.to_string())?;
     let file = written.map_err(|error| format!("`{}`: {}", backups.dir.display(), Chain(&error)))?;
-    info!(file = %file.display(), "wrote a backup of the state, without images");
+    info!(file = %file.display(), "wrote a backup of the state, without images and the data of claims");
     Ok(())
 }
 
 /// Fails only if it has left no new backup in the bucket: otherwise the retries would fill it.
 async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &VolumeAccess) -> Result<(), String> {
+    let began = now();
     // A node that is down must not prevent the backup of everything else.
     let found = if backups.config.volumes { find_patiently(access).await } else { Found::default() };
     let (at, snapshot) = (now(), images.store.replica.snapshot().await);
@@ -100,6 +101,10 @@ async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &Vo
     match s3::verify(&folder, &name, crc, images.membership.store_keys.encryption.clone()).await {
         Ok(volumes) => {
             info!(url, bytes, "uploaded a backup");
+            if backups.config.volumes {
+                let lacking: Vec<_> = volumes.lacking.iter().map(|(name, _)| name.volume.clone()).collect();
+                backups.note_volumes(began, &lacking);
+            }
             backups.note_uploaded(at, &url, bytes);
             if !volumes.lacking.is_empty() {
                 problems.push(format!(

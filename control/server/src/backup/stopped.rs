@@ -1,7 +1,7 @@
 //! Uses the data directory of a stopped control node, without a quorum: backs it up, or makes it a cluster of its own.
 
 use crate::backup::restore::unfinished;
-use crate::backup::{BackupConfig, Backups, file};
+use crate::backup::{BackupConfig, Backups, file, omitted};
 use crate::clock::now;
 use crate::error::ServerError;
 use crate::images::{self, IMAGES};
@@ -83,6 +83,11 @@ impl StoppedNode {
         images::missing_in(|file| self.dir.join("registry").join(file).exists(), &records)
     }
 
+    /// Warnings that name the claims whose data its backup omits.
+    pub fn omissions(&self) -> Vec<String> {
+        omitted::in_state(self.store.state())
+    }
+
     /// Writes a backup, and returns the images that it leaves out because they are damaged. Blocks.
     pub fn back_up(&self, mut out: &mut dyn Write, with_images: bool) -> std::io::Result<Vec<String>> {
         let archive = || Registry::open(self.dir.join("registry"))?.archive(&images::digests_of(self.store.state()));
@@ -94,8 +99,11 @@ impl StoppedNode {
     /// Makes this control node the only member of its cluster, from its next start on. Deletes nothing. Blocks.
     pub fn recover(self) -> Result<Recovered, ServerError> {
         let StoppedNode { dir, key_file, store, .. } = self;
-        let backups =
-            Backups::new(dir.join("backups"), BackupConfig { every: None, kept: usize::MAX, volumes: false }, None);
+        let backups = Backups::new(
+            dir.join("backups"),
+            BackupConfig { every: None, kept: usize::MAX, ..BackupConfig::default() },
+            None,
+        );
         let keys = StoreKeys::existing(&dir, key_file.as_deref())?;
         let backup = backups.write(store.snapshot(), now(), keys.clone()).map_err(failed(&backups.dir))?;
         let making = unfinished(&dir);

@@ -1,6 +1,7 @@
 //! Reads and checks a whole backup. Restores and verifications share this code, so a verified backup restores whole.
 
 use crate::backup::file::{Backup, REGISTRY, STATE, VolumeName, VolumePart, VolumeReader};
+use crate::backup::omitted;
 use crate::error::ServerError;
 use crate::images::{self, IMAGES};
 use crate::pki::StoreKeys;
@@ -21,6 +22,8 @@ pub struct Contents {
     /// The images, as `NAME:TAG`, that the cluster had and the backup does not.
     pub missing_images: Vec<String>,
     pub volumes: VolumeList,
+    /// For a backup without volumes, warnings that name its claims.
+    pub omissions: Vec<String>,
     /// The parts that a restore has left out, each with its damage.
     pub(super) damage: Vec<String>,
 }
@@ -96,7 +99,9 @@ pub(super) fn read(
     let records: Vec<_> = state.objects.iter().filter(|it| &*it.key.resource == IMAGES).map(|it| it.tree()).collect();
     let missing_images = images::missing_in(|file| tags.contains(file), &records);
     let (objects, revision) = (state.objects.len(), state.revision);
-    Ok((state, Contents { objects, revision, images: tags.len(), missing_images, volumes, damage }))
+    let has_volumes = volumes.restorable.len() + volumes.lacking.len() + volumes.deleted.len() > 0;
+    let omissions = if has_volumes { Vec::new() } else { omitted::among(state.objects.iter()) };
+    Ok((state, Contents { objects, revision, images: tags.len(), missing_images, volumes, omissions, damage }))
 }
 
 impl VolumeList {

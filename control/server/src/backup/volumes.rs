@@ -55,9 +55,12 @@ impl Found {
 
     /// Describes the volumes that no backup includes.
     pub(super) fn warning(&self) -> Option<String> {
-        (!self.external.is_empty())
-            .then(|| format!("only local and replicated volumes are included, not {}", listed(&self.external)))
+        describe_external(&self.external)
     }
+}
+
+pub(super) fn describe_external(claims: &[String]) -> Option<String> {
+    (!claims.is_empty()).then(|| format!("only local and replicated volumes can be included, not {}", listed(claims)))
 }
 
 /// Describes the volumes that cannot be read.
@@ -66,8 +69,8 @@ pub(super) fn describe_unavailable(volumes: &[(VolumeName, String)]) -> String {
     format!("{} of the volumes cannot be read: {}", volumes.len(), listed(&volumes))
 }
 
-fn listed(volumes: &[String]) -> String {
-    let more = if volumes.len() > LISTED_MAX { "; and more" } else { "" };
+pub(super) fn listed(volumes: &[String]) -> String {
+    let more = if volumes.len() > LISTED_MAX { &format!("; and {} more", volumes.len() - LISTED_MAX) } else { "" };
     format!("{}{more}", volumes[..volumes.len().min(LISTED_MAX)].join("; "))
 }
 

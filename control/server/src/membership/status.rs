@@ -22,6 +22,8 @@ const FREE_BYTES_MIN: u64 = 128 << 20;
 pub(crate) struct BackupStatus {
     /// `{time, file, bytes}` of the latest, or null.
     pub(crate) last: Tree,
+    /// `{last, automatic, options}`: the latest with volumes, whether uploads include them, and how to enable that.
+    pub(crate) volumes: Tree,
     /// The interval of the automatic ones.
     pub(crate) every: Option<Duration>,
     /// The places that automatic backups go to, each with the time of its latest.
@@ -65,9 +67,10 @@ pub(crate) fn problems(membership: &Membership, status: Option<&Status>) -> Vec<
 
 /// A member's report for the leader's list.
 pub(crate) async fn about_self(membership: &Membership) -> Tree {
+    let BackupStatus { last, volumes, .. } = (membership.backups)();
     let mut about = json!({
         "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),
-        "commit": membership.member.commit, "lastBackup": (membership.backups)().last, "hardening": true,
+        "commit": membership.member.commit, "lastBackup": last, "volumeBackups": volumes, "hardening": true,
         "revocation": true,
     });
     if !membership.member.witness {
@@ -122,7 +125,7 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
             "problems": if about.is_null() { clock_problem(membership, member) } else { about["problems"].clone() },
         });
         if whole {
-            for field in ["databaseBytes", "logBytes", "lastBackup", "compilesFor"] {
+            for field in ["databaseBytes", "logBytes", "lastBackup", "volumeBackups", "compilesFor"] {
                 row[field] = about[field].clone();
             }
             let time = |backup: &Tree| meta::text(backup, "time").to_owned();

@@ -252,6 +252,7 @@ fn back_up_stopped(args: &Args, data_dir: &Path) -> anyhow::Result<()> {
     if tokio::task::block_in_place(write).with_context(|| format!("writing `{}`", path.display()))? {
         output::line(format!("backup: {}, {}", path.display(), members::bytes(std::fs::metadata(path)?.len())));
     }
+    node.omissions().iter().for_each(|text| output::note(format!("warning: {text}")));
     if !args.no_images {
         super::recover::note_missing_images(&node);
     }

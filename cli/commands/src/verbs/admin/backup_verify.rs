@@ -11,7 +11,7 @@ use std::path::Path;
 pub(super) async fn run(place: &Path, key_file: Option<&Path>) -> anyhow::Result<VolumeList> {
     let (mut input, size) = backup_place::open(place).await?;
     let verified = tokio::task::block_in_place(|| dhow_server::verify(&mut input, key_file));
-    let Contents { objects, revision, images, missing_images, volumes, .. } =
+    let Contents { objects, revision, images, missing_images, volumes, omissions, .. } =
         verified.with_context(|| format!("verifying `{}`", place.display()))?;
     output::line(format!(
         "verified: {objects} objects of revision {}, {images} images and {} volumes in {}, {}",
@@ -23,5 +23,6 @@ pub(super) async fn run(place: &Path, key_file: Option<&Path>) -> anyhow::Result
     if !missing_images.is_empty() {
         output::note(format!("these images are not in the backup: {}", missing_images.join(", ")));
     }
+    omissions.iter().for_each(|text| output::note(format!("warning: {text}")));
     Ok(volumes)
 }

@@ -135,8 +135,16 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     if let Some(seconds) = certificate_seconds {
         config.certificate_life = Duration::from_secs(seconds.into());
     }
-    config.backups =
-        BackupConfig { every: (!every.is_zero()).then_some(every), kept: backups_kept, volumes: args.backup_volumes };
+    let volume_options = Some(match &chart {
+        Some(_) => "the chart's values `backups.s3.url` and `backups.s3.volumes`",
+        None => "`--backup-s3-url` and `--backup-volumes` of `dhow server`",
+    });
+    config.backups = BackupConfig {
+        every: (!every.is_zero()).then_some(every),
+        kept: backups_kept,
+        volumes: args.backup_volumes,
+        volume_options,
+    };
     let server = match &chart {
         // The first process of a container ignores signals for which it has no handler.
         Some(chart) => signals::unless_stopped(chart.start(&config, &kubeconfig, preset.control.as_deref())).await??,

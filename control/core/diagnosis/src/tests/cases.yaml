@@ -363,6 +363,29 @@ failing work is an error, and names the rollout before it:
           - {type: dhow.dev/WorkFailing, status: "True", reason: RequestsFailing, message: status 500, lastTransitionTime: "2026-01-01T11:51:00Z"}
   codes: [RequestsFailing]
   says: ["error: Deployment a/x", Status 500, "since: 2026-01-01T11:51:00Z", rollout of revision 2, "affects: Service a/x"]
+a recent crash outranks its effects:
+  Service: *service
+  Pod:
+    - metadata: {labels: {app: x}}
+      status:
+        conditions: &refuses [*ready, {type: dhow.dev/WorkFailing, status: "True", reason: ConnectionsFailing, message: nothing listens}]
+        containerStatuses: &restarted
+          - {name: c, state: {running: {}}, lastState: {terminated: {reason: OOMKilled, finishedAt: "2026-01-01T11:59:00Z"}}}
+  codes: [OutOfMemory]
+  says: ["error: Pod a/x", "| Nothing listens", "affects: Service a/x"]
+an old crash does not:
+  Pod:
+    - status:
+        conditions: *refuses
+        containerStatuses: [{name: c, state: {running: {}}, lastState: {terminated: {reason: OOMKilled, finishedAt: "2026-01-01T11:54:00Z"}}}]
+  codes: [ConnectionsRefused]
+a failing callee is no effect of a crash:
+  Pod:
+    - status:
+        conditions: [*ready, {type: dhow.dev/WorkFailing, status: "True", reason: RequestsFailing, message: "500, after an outgoing request to http://example.com failed"}]
+        containerStatuses: *restarted
+  codes: [RequestsFailing]
+  says: [ran out of memory]
 some failures are a warning:
   Pod: [{status: {conditions: [*ready, {type: dhow.dev/WorkFailing, status: "True", reason: MessagesDegraded}]}}]
   codes: [RequestsFailing]
@@ -567,3 +590,45 @@ a bound claim ties a Pod to its node:
   Pod: *unplaced
   codes: [Unschedulable]
   says: [has its data on node `n1`]
+
+a backup without volumes names the claims, and `dhow up` has no option for them:
+  control: {leader: {}, lastBackup: &backup {time: "2026-01-01T11:59:00Z"}, members: [{volumeBackups: {}}]}
+  PersistentVolume: &backed_up
+    - metadata: {name: old, creationTimestamp: "2025-01-01T00:00:00Z"}
+      spec: {csi: {driver: dhow.dev/local}, claimRef: {namespace: a, name: old}}
+      status: {phase: Bound}
+    - {metadata: {name: new}, spec: {csi: {driver: dhow.dev/replicated}, claimRef: {namespace: b, name: new}}, status: {phase: Bound}}
+    - {metadata: {name: free}, spec: {csi: {driver: dhow.dev/local}}, status: {phase: Available}}
+  codes: []
+  says: ["problems: none", "2 claims (a/old, b/new)", "`dhow backup FILE --volumes`", timer]
+  omits: --backup-volumes
+a backup with volumes at any member covers the claims that it had:
+  control:
+    leader: {}
+    lastBackup: *backup
+    members: [{volumeBackups: {options: "`--backup-volumes`"}}, {volumeBackups: {last: {time: "2025-12-31T12:00:00Z"}}}]
+  PersistentVolume: *backed_up
+  codes: []
+  says: ["1 claim (b/new)", "set `--backup-volumes`"]
+it does not cover a volume that it skipped:
+  control: {leader: {}, lastBackup: *backup, members: [{volumeBackups: {automatic: true, last: {time: "2026-01-01T11:59:00Z", lacking: [old]}}}]}
+  PersistentVolume: *backed_up
+  codes: []
+  says: ["1 claim (a/old)", next automatic upload]
+an outdated one covers nothing, and a namespace sees only its claims:
+  namespace: a
+  control: {leader: {}, lastBackup: *backup, members: [{volumeBackups: {last: {time: "2025-12-30T12:00:00Z"}}}]}
+  PersistentVolume: *backed_up
+  codes: []
+  says: ["1 claim (a/old)", "2025-12-30T12:00:00Z"]
+a member that does not report its backups may have the volumes:
+  control: {leader: {}, lastBackup: *backup, members: [{volumeBackups: {}}, {}]}
+  PersistentVolume: *backed_up
+  codes: []
+  omits: notes
+no backup includes external storage:
+  control: {leader: {}, lastBackup: *backup, members: [{volumeBackups: {last: *backup}}]}
+  PersistentVolume: [{spec: {csi: {driver: dhow.dev/shared}, claimRef: {namespace: a, name: nfs}}, status: {phase: Bound}}]
+  codes: []
+  says: ["1 claim (a/nfs)", own tools]
+  omits: --volumes
