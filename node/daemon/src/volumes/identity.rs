@@ -4,16 +4,24 @@
 //! `volumes/.replication/identities/HANDLE` has that, and the creation time of its own directory, which shows that all of `volumes`
 //! was copied. Without the file, any directory is accepted. All calls block.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use dhow_files::Access;
+use parking_lot::{Condvar, Mutex};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 use super::removal::if_there;
 
 /// Stands for the creation time of a directory that was found missing.
 const LOST: u64 = u64::MAX;
+
+/// The directories that a thread is checking or installing. One lock for all would let a slow volume delay the others.
+static LOCKED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+static UNLOCKED: Condvar = Condvar::new();
+
+struct Lock<'a>(&'a Path);
 
 /// The state of a volume's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +40,7 @@ pub(crate) fn file_of(dir: &Path) -> PathBuf {
 
 /// Checks a directory. Records its identity, or that it is missing, if none is known.
 pub(crate) fn check(dir: &Path) -> io::Result<Identity> {
+    let _lock = Lock::acquire(dir);
     let (file, exists) = (file_of(dir), dir.try_exists()?);
     let folder = file.parent().unwrap_or(dir);
     let now = if exists { birth_time_ns(dir).unwrap_or(0) } else { LOST };
@@ -54,10 +63,32 @@ pub(crate) fn check(dir: &Path) -> io::Result<Identity> {
     })
 }
 
+/// Makes the directory that `rename` puts in place the volume's own. The checks of a waiting Pod are held up meanwhile:
+/// one of them would record the directory as missing, and the next would refuse it.
+pub(crate) fn install<T, E: From<io::Error>>(dir: &Path, rename: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    let _lock = Lock::acquire(dir);
+    forget(dir)?;
+    rename()
+}
+
 /// Makes the next directory of this name the volume's own.
 pub(crate) fn forget(dir: &Path) -> io::Result<()> {
     let file = file_of(dir);
     if_there(std::fs::remove_file(&file).and_then(|()| file.parent().map_or(Ok(()), dhow_files::sync_directory)))
+}
+
+impl<'a> Lock<'a> {
+    fn acquire(dir: &'a Path) -> Self {
+        UNLOCKED.wait_while(&mut LOCKED.lock(), |locked| !locked.insert(dir.to_owned()));
+        Self(dir)
+    }
+}
+
+impl Drop for Lock<'_> {
+    fn drop(&mut self) {
+        LOCKED.lock().remove(self.0);
+        UNLOCKED.notify_all();
+    }
 }
 
 /// The third number is a checksum. A damaged file counts as none.
@@ -78,6 +109,23 @@ pub(crate) fn birth_time_ns(path: &Path) -> Option<u64> {
 mod tests {
     use super::*;
     use std::fs;
+
+    #[test]
+    fn a_directory_that_is_restored_while_a_pod_waits_for_it_is_the_volume() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("pvc-1");
+        assert_eq!(check(&dir).unwrap(), Identity::Missing);
+        std::thread::scope(|scope| {
+            install(&dir, || {
+                scope.spawn(|| check(&dir).unwrap());
+                // No event shows that the check is held up.
+                std::thread::sleep(std::time::Duration::from_millis(100));
+                fs::create_dir(&dir)
+            })
+            .unwrap();
+        });
+        assert_eq!(check(&dir).unwrap(), Identity::Own);
+    }
 
     #[test]
     fn a_directory_that_appears_after_a_loss_is_not_the_volume_until_it_is_accepted() {

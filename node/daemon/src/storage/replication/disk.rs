@@ -162,12 +162,11 @@ impl Disk {
             self.replica = None;
             return Ok(Replica::remove(&self.paths.copy)?);
         }
-        identity::forget(&self.paths.plain)?;
         let mut replica = self.take_replica()?;
         if is_forced {
             replica.accept_damage();
         }
-        replica.promote(&self.paths.plain).map(drop)
+        identity::install(&self.paths.plain, || replica.promote(&self.paths.plain)).map(drop)
     }
 
     /// Turns the data into a copy, and returns its manifest. A copy that cannot be opened starts again from nothing.

@@ -178,13 +178,15 @@ impl Directories {
                 dhow_files::write(&file, &manifest, dhow_files::Access::Private)?;
             }
             Some(file) => if_there(fs::remove_file(file))?,
-            None => identity::forget(to)?,
+            None => {}
         }
         if matches!(place, Place::Volume(_)) && dhow_volume::remove_sqlite_locks(&scratch.data())? > 0 {
             dhow_files::sync_file_system(&scratch.0)?;
         }
         to.parent().map(fs::create_dir_all).transpose()?;
-        rustix::fs::renameat_with(CWD, scratch.data(), CWD, to, RenameFlags::NOREPLACE).map_err(io::Error::from)?;
+        identity::install(to, || {
+            rustix::fs::renameat_with(CWD, scratch.data(), CWD, to, RenameFlags::NOREPLACE).map_err(io::Error::from)
+        })?;
         to.ancestors().skip(1).take(2).try_for_each(dhow_files::sync_directory)?;
         Ok(Outcome::Done)
     }
