@@ -7,3 +7,80 @@
 #   saying: a part of its text
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
+
+- name: damaged-log
+  issue: 100
+  fault: Recovery writes a damaged log into the intact database, and reports no loss.
+  patterns:
+    - {broken: kept damaged, after: [damage ITS log]}
+    - {broken: honest damaged|sales|replicated-sales, after: [damage ITS log]}
+    - {broken: kept backup, saying: is corrupt, after: [damage log]}
+  replay: |
+    shops 1
+    +0s damage till-a2 log 2
+
+- name: damaged-database
+  issue: 100
+  fault: A damaged database is neither reported nor repaired from its copy, and its backup counts as good.
+  patterns:
+    - {broken: kept backup, saying: is corrupt, after: [damage database]}
+    - {broken: kept|honest damaged, after: [damage ITS database]}
+    - {broken: honest sales, after: [damage ITS database]}
+  replay: |
+    shops 1
+    # The restart moves the log's pages into the database.
+    +0s night shop-a for 1s
+    +0s check
+    +0s damage shop-a database 3
+
+- name: failing-server
+  issue: 101
+  fault: The failed requests of a server on its own sockets are not counted, so nothing reports or halts its release.
+  patterns:
+    - {broken: honest sales, after: [release checkout-errors]}
+    - {broken: contained checkout, after: [release checkout-errors]}
+    - {broken: honest sales, after: [jam ITS drawer]}
+  replay: |
+    shops 2
+    +0s release checkout-errors for 400s
+
+- name: broken-till
+  issue: 105
+  fault: A good release stops at a till that was broken before it.
+  patterns:
+    - {broken: unattended stalled|resume checkout, after: [jam]}
+  replay: |
+    shops 2
+    +0s jam till-a2 printer until check
+    +10s release checkout
+
+- name: closed-shop
+  issue: 105
+  fault: A good release waits for an updated shop that has closed, and pages somebody.
+  patterns:
+    - {broken: unattended stalled, after: [night until check]}
+    - {broken: honest false-alert, saying: RolloutBlocked, after: [night]}
+  replay: |
+    shops 2
+    +0s release kiosk
+    +25s night shop-a until check
+
+- name: settings-skip-waves
+  issue: 105
+  fault: The ConfigMap of a device skips the waves, so a bad value stops each shop that restarts.
+  patterns:
+    - {broken: contained checkout, after: [configure tills-crash]}
+    - {broken: unattended resume checkout, saying: exited with code 1, after: [configure tills-crash]}
+  replay: |
+    shops 2
+    +0s configure tills-crash for 150s
+    +15s night shop-b for 1s
+
+- name: unready-till
+  issue: 101
+  fault: A till whose Pod is not ready sells nothing, but that is no error while another till's Pod is ready.
+  patterns:
+    - {broken: honest sales, after: [jam ITS printer]}
+  replay: |
+    shops 1
+    +0s jam till-a2 printer for 150s

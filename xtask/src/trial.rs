@@ -9,6 +9,7 @@
 //! device outlives the run, however it ends. The judge asks Dhow's status only to judge that status.
 
 mod api;
+mod checkout;
 mod clients;
 mod event;
 mod expectation;
@@ -24,6 +25,7 @@ mod operator;
 mod options;
 mod peers;
 mod plan;
+mod prometheus;
 mod releases;
 mod report;
 mod run;
@@ -103,7 +105,7 @@ pub fn chaos(options: &ChaosOptions, say: impl Fn(&str) + Sync) -> anyhow::Resul
 /// Checks for what every run needs.
 pub fn check_requirements() -> Result<(), Missing> {
     Namespace::check_support()?;
-    require_programs(&["base64", "cargo", "curl", "mosquitto_pub", &api::helm()])?;
+    require_programs(&["base64", "cargo", "curl", "go", "mosquitto_pub", &api::helm(), &tool("prometheus")])?;
     require_programs(&trial_release::PROGRAMS)?;
     [ServerKind::HaProxy, ServerKind::Postgres, ServerKind::Mosquitto]
         .iter()
@@ -179,7 +181,7 @@ impl Program {
             (script.has(|it| matches!(it, Action::Scenario { .. } | Action::Previews { .. })), || {
                 require_programs(&[&tool("kubectl")])
             }),
-            (script.has(Action::needs_s3), || require_programs(&[&tool("weed")])),
+            (script.has(Action::needs_s3), || require_programs(&[&tool("weed"), "sqlite3"])),
         ];
         requirements
             .into_iter()
@@ -209,7 +211,12 @@ fn play(mut program: Program, conditions: &Conditions, say: Say) -> anyhow::Resu
     let from = conditions.from.as_ref().map(find).transpose()?;
     let binary = conditions.binary.as_ref().map_or_else(|| cargo::build("release"), find)?;
     for binary in [&binary].into_iter().chain(&from) {
-        trial_release::Build::of(binary).with_context(|| format!("`{}` is not a binary of Dhow", binary.display()))?;
+        let build = trial_release::Build::of(binary)
+            .with_context(|| format!("`{}` is not a binary of Dhow", binary.display()))?;
+        if !checkout::runs_on(&build) {
+            say(&format!("warning: {} cannot run the checkout, so this run has none of its events", build.version));
+            program.script.events.retain(|event| !event.action.needs_checkout());
+        }
         if program.script.has(|action| matches!(action, Action::Clock { .. })) && !has_movable_clock(binary)? {
             let reason =
                 format!("libfaketime cannot move the clock of `{}`, which is linked statically", binary.display());

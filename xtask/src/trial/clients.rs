@@ -10,6 +10,7 @@ use super::expectation::{Client, Period};
 use super::host::{HUB, Host, ROUTER, SERVERS, Shop, WORKERS};
 use super::judge::STATUS_INTERVAL;
 use super::run::Trial;
+use super::setup::poll;
 use super::writes::Store;
 
 /// Lists each reading with its device. A second copy gets a line that was never sent, so it counts as misplaced.
@@ -27,7 +28,9 @@ impl Trial<'_> {
     /// Reports the attempts of one client to the judge, until the run ends.
     pub(super) fn serve(&self, client: Client) {
         let pause = Duration::from_secs(match client {
-            Client::Sales(_) | Client::ReplicatedSales(_) | Client::Ledger(_) | Client::Orders => 1,
+            Client::Sales(_) | Client::Tickets(_) | Client::ReplicatedSales(_) | Client::Ledger(_) | Client::Orders => {
+                1
+            }
             Client::Api | Client::CronJob(_) => 2,
             Client::Management(_) | Client::Gateway(_) | Client::Readings(_) => 4,
             Client::NewPods(_) => 10,
@@ -82,10 +85,25 @@ impl Trial<'_> {
         }
     }
 
+    /// Reports Prometheus' critical alerts to the judge, until the run ends.
+    pub(super) fn read_alerts(&self) -> anyhow::Result<()> {
+        let mut noted = Vec::new();
+        while self.sleep(STATUS_INTERVAL).is_ok() {
+            let alerts = poll(PATIENCE, || self.testbed.critical_alerts())?;
+            self.judge.lock().alerts(self.journal.now(), &alerts);
+            if alerts != noted {
+                self.journal.note(&format!("  critical alerts: {alerts:?}"));
+                noted = alerts;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the lines of a store. For objects, that is each control node's answer.
     pub(super) fn read(&self, store: Store) -> anyhow::Result<Vec<String>> {
         Ok(vec![match store {
-            Store::Sales(device) => self.testbed.call_device(device, "8082/rows", "")?,
+            Store::Sales(device) => self.testbed.call_device(device, "8084/rows", "")?,
+            Store::Tickets(device) => self.testbed.call_device(device, "8082/rows", "")?,
             Store::ReplicatedSales(shop) => self.testbed.call_book(shop, "rows", "")?,
             Store::Readings(shop) => {
                 self.testbed.database.query(&format!("{READINGS} WHERE payload LIKE '%{shop} %'"))?
@@ -117,7 +135,10 @@ impl Trial<'_> {
     fn attempt(&self, client: Client, serial: u32) -> anyhow::Result<()> {
         let (testbed, line) = (&self.testbed, format!("{client} {serial}"));
         match client {
-            Client::Sales(device) => self.writes[&Store::Sales(device)]
+            Client::Sales(device) => {
+                self.writes[&Store::Sales(device)].attempt(&line, || testbed.call_device(device, "8084/append", &line))
+            }
+            Client::Tickets(device) => self.writes[&Store::Tickets(device)]
                 .attempt(&line, || testbed.call_device(device, "8081/via/ledger/append", &line)),
             Client::ReplicatedSales(shop) => {
                 self.writes[&Store::ReplicatedSales(shop)].attempt(&line, || testbed.call_book(shop, "append", &line))

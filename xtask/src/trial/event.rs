@@ -1,4 +1,4 @@
-//! The events of a trial, and their text: `+DELAY ACTION [for DURATION | until served]` on each line.
+//! The events of a trial, and their text: `+DELAY ACTION [for DURATION | until served | until check]` on each line.
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Parser, ValueEnum};
@@ -36,6 +36,17 @@ pub(super) enum Length {
     Fixed(Duration),
     /// Until each client that should survive the event has been served.
     UntilServed,
+    /// Until all other events of its round have ended. The operator does not wait for it.
+    UntilCheck,
+}
+
+/// A program on every till, which is released in waves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum App {
+    /// A server on its own sockets.
+    Checkout,
+    /// A handler.
+    Kiosk,
 }
 
 /// The events of a list. A TARGET is a machine, a shop, `shops` or `all`.
@@ -73,6 +84,14 @@ pub enum Action {
     Flip { target: Target, path: String, number: u64 },
     /// TARGET PATH: a power cut, after which this file of the data directory is empty
     Empty { target: Target, path: String },
+    /// DEVICE|SHOP database|log NUMBER: a zeroed sector of the checkout's or the replicated ledger's database
+    Damage { target: Target, file: DatabaseFile, number: u64 },
+    /// DEVICE printer|drawer: every version of its checkout fails each sale; the probe notices only the printer
+    Jam {
+        host: Host,
+        #[arg(value_parser = ["printer", "drawer"])]
+        part: String,
+    },
     /// SHOP: its broker is stopped
     Broker { shop: Shop },
     /// PostgreSQL crashes
@@ -81,9 +100,9 @@ pub enum Action {
     FullClaim { shop: Shop },
     /// SHOP: only local sales go on, so no other write syncs the first device's disk
     Lull { shop: Shop },
-    /// checkout|checkout-crash|checkout-errors|gateway|gateway-new-trigger: a bad one is rolled back at the end
+    /// checkout[-rebuild|-crash|-errors]|kiosk[-crash|-errors]|gateway[-new-trigger]: a bad one is rolled back at the end
     Release { release: Release },
-    /// checkout|checkout-crash|web|web-password: a change of settings; a bad one is rolled back at the end
+    /// checkout[-crash]|tills-crash|kiosk[-crash]|web[-password]: a change of settings; a bad one is rolled back at the end
     Configure { change: Change },
     /// good|exits|hangs|late: a new version of the devices' agents; a bad one is undone at the end
     UpdateAgents { version: AgentVersion },
@@ -162,11 +181,24 @@ pub enum ClockStep {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum DatabaseFile {
+    /// It is damaged while the program runs.
+    Database,
+    /// It is damaged during a power cut.
+    Log,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Release {
     Checkout,
+    /// Rebuilds the table to which the sales refer.
+    CheckoutRebuild,
     CheckoutCrash,
     /// Passes its probes, and fails every sale.
     CheckoutErrors,
+    Kiosk,
+    KioskCrash,
+    KioskErrors,
     Gateway,
     GatewayNewTrigger,
 }
@@ -175,6 +207,10 @@ pub enum Release {
 pub enum Change {
     Checkout,
     CheckoutCrash,
+    /// A new template of the checkout, with a fatal value in the ConfigMap of each device.
+    TillsCrash,
+    Kiosk,
+    KioskCrash,
     Web,
     WebPassword,
 }
@@ -276,6 +312,7 @@ impl Event {
         let (action, length) = match &words[1..] {
             [action @ .., "for", time] => (action, Some(Length::Fixed(parse_duration(time)?))),
             [action @ .., "until", "served"] => (action, Some(Length::UntilServed)),
+            [action @ .., "until", "check"] => (action, Some(Length::UntilCheck)),
             action => (action, None),
         };
         let action = Action::try_parse_from(action).map_err(|error| {
@@ -283,8 +320,19 @@ impl Event {
             let reason: Vec<&str> = text.lines().take_while(|line| !line.is_empty()).map(str::trim).collect();
             anyhow!("{}; `cargo xtask trial --help` lists the events", reason.join(" ").trim_start_matches("error: "))
         })?;
-        ensure!(length.is_some() || !action.lasts(), "it needs a length: `for DURATION` or `until served`");
+        ensure!(
+            length.is_some() || !action.lasts(),
+            "it needs a length: `for DURATION`, `until served` or `until check`"
+        );
         ensure!(length.is_none() || action.lasts(), "it takes no length");
+        let may_stay = matches!(
+            action,
+            Action::Jam { .. } | Action::Night { target: Target::Shop(_) | Target::Host(Host::Device(..)) }
+        );
+        ensure!(
+            may_stay || length != Some(Length::UntilCheck),
+            "only `jam`, and `night` of a shop or device, can last `until check`"
+        );
         let length = length.unwrap_or(Length::Fixed(Duration::ZERO));
         let is_short = |time: Duration| time <= Duration::from_secs(MINUTES_MAX * 60);
         ensure!(is_short(delay) && length.fixed().is_none_or(is_short), "the limit is {MINUTES_MAX} minutes");
@@ -293,6 +341,17 @@ impl Event {
 
     pub(super) fn line(&self) -> String {
         format!("+{}s {}", self.delay.as_secs(), self.text)
+    }
+}
+
+impl App {
+    /// Returns the name of its Helm release and its DaemonSet.
+    pub(super) fn name(self) -> &'static str {
+        if self == App::Checkout { "checkout" } else { "kiosk" }
+    }
+
+    pub(super) fn host_port(self) -> u16 {
+        if self == App::Checkout { 8084 } else { 8081 }
     }
 }
 
@@ -307,26 +366,51 @@ impl Action {
     pub(super) fn is_operation(&self) -> bool {
         use Action::*;
         matches!(self, Release { .. } | Configure { .. } | UpdateAgents { .. } | Upgrade | Backup | Restore)
-            || matches!(self, Replace { .. } | Rotate { .. } | Previews { .. } | Scenario { .. })
+            || matches!(self, Replace { .. } | Rotate { .. } | Previews { .. } | Scenario { .. } | Damage { .. })
     }
 
     /// Returns true for a version that goes out in waves.
     pub(super) fn is_rollout(&self) -> bool {
-        self.is_bad_rollout()
-            || matches!(
-                self,
-                Action::Release { release: Release::Checkout } | Action::Configure { change: Change::Checkout }
-            )
-            || matches!(self, Action::UpdateAgents { .. })
+        self.app().is_some() || matches!(self, Action::UpdateAgents { .. })
     }
 
-    fn is_bad_rollout(&self) -> bool {
+    /// Returns the program of which it releases a version.
+    pub(super) fn app(&self) -> Option<App> {
         match self {
-            Action::Release { release } => matches!(release, Release::CheckoutCrash | Release::CheckoutErrors),
-            Action::Configure { change } => *change == Change::CheckoutCrash,
-            Action::UpdateAgents { version } => *version != AgentVersion::Good,
-            _ => false,
+            Action::Release { release: Release::Gateway | Release::GatewayNewTrigger }
+            | Action::Configure { change: Change::Web | Change::WebPassword } => None,
+            Action::Release { release: Release::Kiosk | Release::KioskCrash | Release::KioskErrors }
+            | Action::Configure { change: Change::Kiosk | Change::KioskCrash } => Some(App::Kiosk),
+            Action::Release { .. } | Action::Configure { .. } => Some(App::Checkout),
+            _ => None,
         }
+    }
+
+    /// Returns the chart's value that makes this release or change a bad one.
+    pub(super) fn defect(&self) -> Option<&'static str> {
+        match self {
+            Action::Release { release: Release::CheckoutCrash | Release::KioskCrash } => Some("defect=crash"),
+            Action::Release { release: Release::CheckoutErrors | Release::KioskErrors } => Some("defect=errors"),
+            Action::Configure { change: Change::CheckoutCrash | Change::KioskCrash } => Some("setting=crash"),
+            Action::Configure { change: Change::TillsCrash } => Some("tillSetting=crash"),
+            Action::Configure { change: Change::WebPassword } => Some("password=outdated"),
+            _ => None,
+        }
+    }
+
+    /// Returns true for the events of a healthy day, which must page nobody.
+    pub(super) fn is_routine(&self) -> bool {
+        match self {
+            Action::Release { .. } | Action::Configure { .. } => self.defect().is_none(),
+            Action::UpdateAgents { version } => *version == AgentVersion::Good,
+            Action::Night { target } => matches!(target, Target::Shop(_) | Target::Shops),
+            _ => matches!(self, Action::Backup | Action::Lull { .. } | Action::Previews { .. }),
+        }
+    }
+
+    pub(super) fn needs_checkout(&self) -> bool {
+        self.app() == Some(App::Checkout)
+            || matches!(self, Action::Jam { .. } | Action::Damage { target: Target::Host(_), .. })
     }
 
     /// Returns true if the workers need a disk of their own for volumes.
@@ -335,16 +419,18 @@ impl Action {
     }
 
     pub(super) fn needs_s3(&self) -> bool {
-        matches!(self, Action::Backup | Action::Restore | Action::Replace { host: Host::Device(..) })
+        matches!(
+            self,
+            Action::Backup | Action::Restore | Action::Damage { .. } | Action::Replace { host: Host::Device(..) }
+        )
     }
 
     fn lasts(&self) -> bool {
         match self {
             Action::Check | Action::Quiet | Action::PlantLoss => false,
-            Action::Replace { .. } | Action::Scenario { .. } | Action::Configure { change: Change::WebPassword } => {
-                true
-            }
-            _ => !self.is_operation() || self.is_bad_rollout(),
+            Action::Replace { .. } | Action::Scenario { .. } => true,
+            Action::UpdateAgents { version } => *version != AgentVersion::Good,
+            _ => !self.is_operation() || self.defect().is_some(),
         }
     }
 
@@ -364,9 +450,12 @@ impl Action {
             PowerCut { target } | Night { target } | Kill { target } | Stop { target } | FullDisk { target } => *target,
             LowDisk { target } | Clock { target, .. } | Flip { target, .. } | Empty { target, .. } => *target,
             Uplink { shop, .. } | Broker { shop } | FullClaim { shop } | Lull { shop } => Target::Shop(*shop),
-            Replace { host } => Target::Host(*host),
+            Damage { target: target @ (Target::Shop(_) | Target::Host(Host::Device(..))), .. } => *target,
+            Damage { .. } => bail!("name one device or one shop"),
+            Jam { host, .. } if host.shop().is_none() => bail!("only a device has these parts"),
+            Replace { host } | Jam { host, .. } => Target::Host(*host),
             Release { .. } | UpdateAgents { .. } => Target::Shops,
-            Configure { change: Change::Checkout | Change::CheckoutCrash } => Target::Shops,
+            Configure { .. } if self.app().is_some() => Target::Shops,
             _ => Target::All,
         };
         ensure!(Host::all(shops).any(|host| target.includes(host)), "it needs more than `shops {}`", shops.len());
@@ -422,6 +511,9 @@ mod tests {
             ("+1s empty all /etc/passwd for 1s", "stay in it"),
             ("+1s uplink shop-c modem for 1s", "no modem"),
             ("shops 1\n+1s night shop-b for 1s", "more than `shops 1`"),
+            ("+1s damage worker-1 log 1", "one device or one shop"),
+            ("+1s jam control-1 printer for 1s", "only a device"),
+            ("+1s release kiosk-crash until check", "only `jam`, and `night`"),
             ("shops 4", "the number of shops is 0 to 3"),
             ("+1s check\nshops 1", "before the first event"),
             (&"+1s update-agents good\n".repeat(10), "line 10"),

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::event::{Action, Change, Release, UplinkFault};
+use super::event::{Action, App, Change, Release, UplinkFault};
 use super::host::{Host, SERVERS, Shop, WORKERS};
 
 /// The time in which the others take over from a lost control node, worker or uplink.
@@ -22,8 +22,10 @@ const PRESSURE_RECOVERY: Duration = Duration::from_secs(390);
 /// A user of the deployment, who tries one thing again and again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Client {
-    /// Records a sale on a device's local claim.
+    /// Records a sale with a device's checkout.
     Sales(Host),
+    /// Records a ticket in a device's ledger, through its kiosk.
+    Tickets(Host),
     /// Records a sale on the shop's replicated claim.
     ReplicatedSales(Shop),
     /// Waits for the shop's gateway to store a message, which needs no uplink.
@@ -54,7 +56,8 @@ enum Part {
     Broker(Shop),
     Claim(Shop),
     Database,
-    Checkout,
+    Program(App),
+    Hardware(Host),
     Gateway,
     Web,
     /// These two survive the loss of one machine.
@@ -96,7 +99,9 @@ impl Client {
             all.extend([Client::ReplicatedSales(shop), Client::Gateway(shop), Client::Readings(shop)]);
             all.push(Client::CronJob(Some(shop)));
             all.extend(
-                shop.devices().into_iter().flat_map(|device| [Client::Sales(device), Client::Management(device)]),
+                shop.devices()
+                    .into_iter()
+                    .flat_map(|device| [Client::Sales(device), Client::Tickets(device), Client::Management(device)]),
             );
         }
         all
@@ -104,7 +109,7 @@ impl Client {
 
     pub(super) fn shop(self) -> Option<Shop> {
         match self {
-            Client::Sales(device) | Client::Management(device) => device.shop(),
+            Client::Sales(device) | Client::Tickets(device) | Client::Management(device) => device.shop(),
             Client::ReplicatedSales(shop) | Client::Gateway(shop) | Client::Readings(shop) => Some(shop),
             Client::CronJob(shop) => shop,
             _ => None,
@@ -120,8 +125,9 @@ impl Client {
     /// and that an event has hit.
     pub(super) fn names(self, is_hit: impl Fn(Host) -> bool) -> Vec<String> {
         let workloads = match self {
-            Client::Sales(device) => format!("checkout ledger {}", device.to_string().replace("till", "ledger")),
-            Client::ReplicatedSales(Shop(letter)) => format!("checkout book book-{letter}"),
+            Client::Sales(_) => "checkout".to_owned(),
+            Client::Tickets(device) => format!("kiosk ledger {}", device.to_string().replace("till", "ledger")),
+            Client::ReplicatedSales(Shop(letter)) => format!("kiosk book book-{letter}"),
             Client::Gateway(_) => "gateway".to_owned(),
             Client::Readings(_) => "web gateway".to_owned(),
             Client::CronJob(Some(Shop(letter))) => format!("tick-{letter} ledger-{letter}2"),
@@ -174,8 +180,9 @@ impl Client {
     fn needs(self) -> Vec<Part> {
         use Part::*;
         match self {
-            Client::Sales(device) => vec![Machine(device), Checkout],
-            Client::ReplicatedSales(shop) => [shop.devices().map(Machine), [Checkout, Claim(shop)]].concat(),
+            Client::Sales(device) => vec![Machine(device), Program(App::Checkout), Hardware(device)],
+            Client::Tickets(device) => vec![Machine(device), Program(App::Kiosk)],
+            Client::ReplicatedSales(shop) => [shop.devices().map(Machine), [Program(App::Kiosk), Claim(shop)]].concat(),
             Client::Gateway(shop) => vec![Machine(shop.devices()[0]), Broker(shop), Gateway],
             Client::Readings(shop) => {
                 let gateway = shop.devices()[0];
@@ -263,11 +270,13 @@ impl Action {
             (Action::Uplink { shop, .. }, Part::Uplink(device)) => device.shop() == Some(*shop),
             (Action::Broker { shop } | Action::Lull { shop }, _) => part == Part::Broker(*shop),
             (Action::FullClaim { shop }, _) => part == Part::Claim(*shop),
+            (Action::Jam { host, .. }, _) => part == Part::Hardware(*host),
+            (Action::Damage { target, .. }, Part::Machine(host)) => target.includes(host),
             (Action::Database, _) => part == Part::Database,
             (Action::Release { release: Release::Gateway | Release::GatewayNewTrigger }, _) => part == Part::Gateway,
             (Action::Configure { change: Change::Web }, _) => false,
             (Action::Configure { change: Change::WebPassword }, _) => part == Part::Web,
-            (Action::Release { .. } | Action::Configure { .. }, _) => part == Part::Checkout,
+            (Action::Release { .. } | Action::Configure { .. }, _) => self.app().map(Part::Program) == Some(part),
             (Action::UpdateAgents { .. }, Part::Machine(host)) => host.shop().is_some(),
             (Action::Restore, Part::Machine(host)) => host.is_server(),
             // A restored volume waits until its nodes have reported their copies.
@@ -282,6 +291,7 @@ impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Client::Sales(device) => write!(f, "sales {device}"),
+            Client::Tickets(device) => write!(f, "tickets {device}"),
             Client::ReplicatedSales(shop) => write!(f, "replicated-sales {shop}"),
             Client::Gateway(shop) => write!(f, "gateway {shop}"),
             Client::Readings(shop) => write!(f, "readings {shop}"),

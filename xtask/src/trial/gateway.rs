@@ -9,7 +9,6 @@ use std::path::Path;
 use std::process::Command;
 use tempfile::TempDir;
 
-use super::expectation::Client;
 use super::host::{ROUTER, Shop};
 use super::testbed::Testbed;
 use crate::cargo;
@@ -101,13 +100,6 @@ impl Testbed {
     /// A run that starts with an earlier release has none, because the template needs the features of this one.
     pub(super) fn has_gateways(&self) -> bool {
         !self.shops.is_empty() && self.releases.first.version == self.releases.tested.version
-    }
-
-    /// Returns the clients of the programs that this run has.
-    pub(super) fn clients(&self) -> Vec<Client> {
-        let mut clients = Client::all(self.shops);
-        clients.retain(|client| self.has_gateways() || !matches!(client, Client::Gateway(_) | Client::Readings(_)));
-        clients
     }
 
     /// Creates and builds the project, and writes [`VALUES`]. Cargo may need its registry, so this runs outside the hub.

@@ -1,13 +1,14 @@
-//! The rules of the trial. The judge gets events, the results of its clients and the answers of `dhow status`, with
-//! their times, and does no I/O.
+//! The rules of the trial. The judge gets events, the results of its clients, the answers of `dhow status` and
+//! Prometheus' alerts, with their times, and does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use super::event::{Action, AgentVersion};
+use super::event::{Action, AgentVersion, App, DatabaseFile};
 use super::expectation::{Client, Excuse, Period, RECOVERY, Span};
 use super::host::{Host, Shop};
+use super::writes::Store;
 
 /// The period in which a client's tolerated failures are counted.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -19,8 +20,12 @@ const STABLE: Duration = Duration::from_secs(5);
 const HIT: Duration = Duration::from_secs(30);
 
 /// The time after which a failure must be reported, and the time after which none may be.
-const REPORT_WITHIN: Duration = Duration::from_secs(120);
+pub(super) const REPORT_WITHIN: Duration = Duration::from_secs(120);
 pub(super) const QUIET_AFTER: Duration = Duration::from_secs(300);
+
+/// The same for alerts. They wait three minutes and outlast a problem by one. A scrape and an evaluation add another.
+const ALERT_WITHIN: Duration = REPORT_WITHIN.saturating_add(Duration::from_secs(240));
+const NO_ALERT_AFTER: Duration = QUIET_AFTER.saturating_add(Duration::from_secs(120));
 
 /// The interval at which the status is read while one of those rules applies.
 pub(super) const STATUS_INTERVAL: Duration = Duration::from_secs(5);
@@ -42,8 +47,19 @@ pub(super) enum Rule {
     Kept,
     Serving,
     Contained,
+    Unattended,
     Honest,
     Steady,
+}
+
+/// The state of a database after a damaged sector.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Aftermath {
+    /// It is consistent, and lacks this many of the latest writes.
+    Lost(usize),
+    /// It is readable, but never had this content.
+    Mixed,
+    Unreadable(String),
 }
 
 #[derive(Clone, Debug)]
@@ -66,6 +82,8 @@ pub(super) struct Judge {
     hit: BTreeMap<usize, BTreeSet<Shop>>,
     /// The last time at which an event lasted or an attempt failed.
     last_trouble: Duration,
+    /// The last time at which an attempt failed for another reason than a routine event.
+    last_outage: Option<Duration>,
     /// The mismatches found in the previous status.
     doubts: BTreeSet<String>,
     round: usize,
@@ -137,6 +155,9 @@ impl Judge {
         }
 
         let is_excused = client.excuse(self.spans.iter(), period) != Excuse::None;
+        if client.excuse(self.spans.iter().filter(|span| span.action.is_routine()), period) == Excuse::None {
+            self.last_outage = Some(period.end);
+        }
         let others = self.spans.iter().filter(|span| !span.action.is_rollout());
         record.hit_since = extend(record.hit_since, is_excused && client.excuse(others, period) == Excuse::None);
         let is_hit = record.hit_since.is_some_and(|since| since + HIT <= period.end);
@@ -165,7 +186,7 @@ impl Judge {
                 ("agents", 1 + (LATE_FAILURE.as_secs() / LATE_PAUSE.as_secs()) as usize)
             }
             Action::UpdateAgents { .. } => ("agents", 1),
-            _ => ("checkout", 1),
+            _ => (span.action.app().map_or("", App::name), 1),
         };
         let shops = self.hit.entry(id).or_default();
         shops.insert(shop);
@@ -226,7 +247,7 @@ impl Judge {
     }
 
     pub(super) fn wants_status(&self, now: Duration) -> bool {
-        self.is_quiet(now) || self.overdue(now).next().is_some()
+        self.is_quiet(now) || self.overdue(now, REPORT_WITHIN).next().is_some()
     }
 
     /// Applies the rule "honest" to the texts of the status's errors, or to a status that could not be read. One wrong
@@ -234,14 +255,8 @@ impl Judge {
     pub(super) fn status(&mut self, now: Duration, errors: Option<&[String]>) {
         let mut wrong = BTreeMap::new();
         let may_fail = Client::Api.excuse(self.spans.iter(), Period { begin: now, end: now }) != Excuse::None;
-        for (client, record) in self.overdue(now) {
-            let names = client.names(|host| self.spans.iter().any(|span| span.disturbs(host, now)));
-            let is_named = |error: &String| {
-                error
-                    .split(|it: char| !it.is_alphanumeric() && it != '-')
-                    .any(|word| names.iter().any(|name| name == word))
-            };
-            if errors.map_or(!may_fail, |errors| !errors.iter().any(is_named)) {
+        for (client, record) in self.overdue(now, REPORT_WITHIN) {
+            if errors.map_or(!may_fail, |errors| !self.is_named(now, client, errors)) {
                 let answer = errors
                     .map_or("`dhow status` fails".to_owned(), |all| format!("none of {} errors names it", all.len()));
                 let detail = format!("it has failed for two minutes, and {answer}: {}", record.last_error);
@@ -258,6 +273,46 @@ impl Judge {
         wrong.into_iter().for_each(|(subject, detail)| self.report(Rule::Honest, subject, detail));
     }
 
+    /// Applies the rule "honest" to the critical alerts that fire.
+    pub(super) fn alerts(&mut self, now: Duration, firing: &[String]) {
+        // Without a control plane, no alert can be specific.
+        let is_blind = Client::Api.excuse(self.spans.iter(), Period { begin: now, end: now }) == Excuse::Broken;
+        let is_paged = |client| if is_blind { !firing.is_empty() } else { self.is_named(now, client, firing) };
+        let missed: Vec<_> = self.overdue(now, ALERT_WITHIN).map(|(it, _)| it).filter(|it| !is_paged(*it)).collect();
+        for client in missed {
+            let detail = format!("it has failed for six minutes, and the critical alerts are {firing:?}");
+            self.report(Rule::Honest, format!("no-alert {client}"), detail);
+        }
+        let faults = self.spans.iter().filter(|span| !span.action.is_routine()).map(|span| span.end.unwrap_or(now));
+        if !firing.is_empty() && faults.chain(self.last_outage).all(|time| time + NO_ALERT_AFTER <= now) {
+            self.report(Rule::Honest, "false-alert", format!("no fault explains {firing:?}"));
+        }
+    }
+
+    /// Applies the rules "kept" and "honest" to a damaged database, whose claim the status may name.
+    pub(super) fn damage(&mut self, store: Store, file: DatabaseFile, aftermath: &Aftermath, is_named: bool) {
+        let has_copy = matches!(store, Store::ReplicatedSales(_));
+        let (is_unavoidable, detail) = match aftermath {
+            Aftermath::Lost(0) => return,
+            Aftermath::Lost(count) => (!has_copy, format!("the last {count} confirmed writes are missing")),
+            Aftermath::Mixed => (false, "the database never had this content".to_owned()),
+            // Only a copy can replace a page of the database itself.
+            Aftermath::Unreadable(error) => (!has_copy && file == DatabaseFile::Database, error.clone()),
+        };
+        if !is_named {
+            self.report(Rule::Honest, format!("damaged {store}"), format!("no problem names its claim: {detail}"));
+        }
+        if !is_unavoidable {
+            self.report(Rule::Kept, format!("damaged {store}"), detail);
+        }
+    }
+
+    /// Returns true unless a fault that still lasts keeps this client from being served.
+    pub(super) fn can_work(&self, now: Duration, client: Client) -> bool {
+        let faults = self.spans.iter().filter(|span| span.end.is_none() && !span.action.is_operation());
+        client.excuse(faults, Period { begin: now, end: now }) != Excuse::Broken
+    }
+
     /// Records a violation, once in each round.
     pub(super) fn report(&mut self, rule: Rule, subject: impl fmt::Display, detail: String) {
         let (subject, round) = (subject.to_string(), self.round);
@@ -271,8 +326,14 @@ impl Judge {
         !self.is_during(|_| true) && self.last_trouble + QUIET_AFTER <= now
     }
 
-    fn overdue(&self, now: Duration) -> impl Iterator<Item = (Client, &Record)> {
-        let is_overdue = move |record: &Record| record.visible_since.is_some_and(|since| since + REPORT_WITHIN <= now);
+    fn is_named(&self, now: Duration, client: Client, texts: &[String]) -> bool {
+        let names = client.names(|host| self.spans.iter().any(|span| span.disturbs(host, now)));
+        let mut words = texts.iter().flat_map(|text| text.split(|it: char| !it.is_alphanumeric() && it != '-'));
+        words.any(|word| names.iter().any(|name| name == word))
+    }
+
+    fn overdue(&self, now: Duration, limit: Duration) -> impl Iterator<Item = (Client, &Record)> {
+        let is_overdue = move |record: &Record| record.visible_since.is_some_and(|since| since + limit <= now);
         self.clients.iter().filter(move |(_, record)| is_overdue(record)).map(|(client, record)| (*client, record))
     }
 }

@@ -15,6 +15,8 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+pub(super) use files::find_database;
+
 use super::event::DiskFault;
 use super::failing_disk::FailingDisk;
 use super::host::{Host, ROUTER, Shop};

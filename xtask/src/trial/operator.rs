@@ -1,12 +1,13 @@
 //! The operator, who uses only the commands of the guides: installs the deployment, and changes and repairs it.
 
 mod backups;
+mod damage;
 mod previews;
 mod rollouts;
 
 use anyhow::{Context as _, bail};
 use dhow_testing::Seaweed;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -17,6 +18,8 @@ use super::event::{Action, AgentVersion, Change, Event, Key, Length};
 use super::expectation::{Client, RECOVERY};
 use super::gateway::{self, Triggers};
 use super::host::{Host, SERVERS, Target, WORKERS};
+use super::judge::Rule;
+use super::prometheus;
 use super::run::Trial;
 use super::testbed::Testbed;
 use super::volumes;
@@ -31,8 +34,10 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(super) struct Operator {
     /// Makes the names of versions, backups and namespaces unique.
     serial: u32,
-    /// The version that the tills should run.
-    checkout: u32,
+    /// The version of each `App` that the tills should run.
+    versions: [u32; 2],
+    /// The rollouts that have yet to reach devices that were broken or closed.
+    unfinished: Vec<Action>,
     triggers: Triggers,
     /// The version that the devices' agents should run, and the latest one that was built.
     agents: String,
@@ -43,7 +48,15 @@ pub(super) struct Operator {
 impl Operator {
     pub(super) fn new(testbed: &Testbed) -> Self {
         let (agents, latest) = (testbed.releases.first.version.clone(), testbed.releases.tested.clone());
-        Self { serial: 0, checkout: 0, triggers: Triggers::Readings, agents, latest, s3: None }
+        Self {
+            serial: 0,
+            versions: [0; 2],
+            unfinished: Vec::new(),
+            triggers: Triggers::Readings,
+            agents,
+            latest,
+            s3: None,
+        }
     }
 
     fn next_serial(&mut self) -> u32 {
@@ -61,6 +74,9 @@ impl Trial<'_> {
         if testbed.has_gateways() {
             testbed.build_gateway()?;
         }
+        if testbed.has_checkout() {
+            testbed.build_checkout(0)?;
+        }
         testbed.start_control_plane(None)?;
         std::os::unix::fs::symlink(cargo::root()?.join("tests/trial/chart"), testbed.dir.join("chart"))?;
         std::fs::copy(cargo::root()?.join("tests/guests/tool.wasm"), testbed.dir.join("tool.wasm"))?;
@@ -77,10 +93,15 @@ impl Trial<'_> {
             let joins: Vec<_> = agents.map(|host| scope.spawn(move || self.join(host))).collect();
             joins.into_iter().try_for_each(|join| join.join().expect("a join does not panic"))
         })?;
+        // It comes first, because it takes longest to compile.
+        if testbed.has_checkout() {
+            self.insist(|| testbed.push_checkout(0))?;
+            self.command(&format!("helm upgrade --install checkout chart {in_shops} --set image=checkout:0"))?;
+        }
         self.command("helm upgrade --install web chart")?;
         self.command("helm upgrade --install cloud chart")?;
         if !letters.is_empty() {
-            self.command(&format!("helm upgrade --install checkout chart {in_shops}"))?;
+            self.command(&format!("helm upgrade --install kiosk chart {in_shops}"))?;
         }
         if testbed.has_gateways() {
             self.insist(|| testbed.push_gateway(0, Triggers::Readings))?;
@@ -97,15 +118,22 @@ impl Trial<'_> {
     }
 
     pub(super) fn operate(&self, operator: &mut Operator, event: &Event) -> anyhow::Result<()> {
+        if let Some(app) = event.action.app() {
+            return self.change_app(operator, app, event);
+        }
         match event.action {
-            Action::Release { release } => self.release(operator, release, event.length),
-            Action::Configure { change } => self.configure(operator, change, event.length),
+            Action::Release { release } => self.release_gateway(operator, release),
+            Action::Configure { .. } => self.configure_web(operator, event),
             Action::UpdateAgents { version } => self.update_agents(operator, version, event.length),
             Action::Upgrade => self.upgrade(operator),
             Action::Backup => self.insist(|| self.back_up(operator)).map(drop),
             Action::Restore => self.insist_on_backup(operator).and_then(|backup| self.restore(&backup)),
             Action::Replace { host } if host.is_server() => self.replace_server(host, event.length),
-            Action::Replace { host } => self.replace_device(operator, host, event.length),
+            Action::Replace { host } => {
+                let backup = self.insist_on_backup(operator)?;
+                self.replace_device(operator, host, &backup, event.length)
+            }
+            Action::Damage { target, file, number } => self.damage(operator, target, file, number),
             Action::Rotate { key } => self.rotate(key),
             Action::Previews { count } => self.previews(operator, count),
             Action::Scenario { scenario, role, number } => volumes::play(
@@ -146,7 +174,9 @@ impl Trial<'_> {
         let renew =
             || self.insist(|| self.testbed.copy_credentials(SERVERS[0]).and_then(|()| self.testbed.check_members()));
         self.insist(|| renew().and_then(|()| self.testbed.api.run(&format!("{command} --finish"))))?;
-        renew()
+        renew()?;
+        self.insist(|| self.testbed.api.send("PATCH", prometheus::SECRET, Some(&json!({"data": {"token": null}}))))?;
+        self.insist(|| self.testbed.fetch_prometheus_credentials())
     }
 
     /// Does what a person on site would: restarts the machines of these clients, and removes the updates of a device
@@ -156,7 +186,8 @@ impl Trial<'_> {
             clients.iter().map(|client| client.shop().map_or(Target::All, Target::Shop)).collect();
         targets.dedup();
         self.dump(&format!("visit-{}", self.rounds.lock().len()));
-        self.journal.note("a person visits the machines that still fail");
+        let names: Vec<String> = clients.iter().map(Client::to_string).collect();
+        self.attend("visit", format!("a person restarts the machines of {}", names.join(", ")));
         let hosts: Vec<Host> =
             self.testbed.hosts().filter(|host| targets.iter().any(|it| it.includes(*host))).collect();
         let night = Action::Night { target: Target::All };
@@ -181,7 +212,7 @@ impl Trial<'_> {
     pub(super) fn rejoin(&self, clients: &[Client]) -> anyhow::Result<()> {
         for client in clients {
             let Client::Management(device) = *client else { continue };
-            self.journal.note(&format!("a person lets {device} join again"));
+            self.attend(&format!("rejoin {device}"), "a person lets it join again".to_owned());
             self.during(&Action::Night { target: Target::Shops }, || {
                 let machine = self.testbed.machine(device);
                 machine.stop(libc::SIGKILL).and_then(|()| machine.remove("identity"))?;
@@ -189,6 +220,12 @@ impl Trial<'_> {
             })?;
         }
         Ok(())
+    }
+
+    /// Applies the rule "unattended" to an action that no event has called for.
+    fn attend(&self, subject: &str, detail: String) {
+        self.journal.record(&format!("  {subject}: {detail}"));
+        self.judge.lock().report(Rule::Unattended, subject, detail);
     }
 
     /// Waits until no fault lasts and all clients are served, or should be.
@@ -243,7 +280,7 @@ impl Trial<'_> {
         }
         let update = Action::UpdateAgents { version: AgentVersion::Good };
         self.during(&update, || self.roll_out_agents(operator, &releases.tested.version))?;
-        self.during(&Action::Configure { change: Change::Checkout }, || self.restart_checkout())
+        self.during(&Action::Configure { change: Change::Kiosk }, || self.restart_kiosk())
     }
 
     /// Installs the tested release on the devices for which `dhow status` asks for that.

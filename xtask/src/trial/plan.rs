@@ -11,7 +11,7 @@ use super::host::{SERVERS, SHOPS, Shop, WORKERS};
 const ROUNDS: usize = 500;
 
 /// Each placeholder becomes one of its values. `{shop}` is the same within a round, so that events meet.
-const VALUES: [(&str, &[&str]); 10] = [
+const VALUES: [(&str, &[&str]); 13] = [
     ("{soon}", &["0s", "2s", "5s", "10s", "20s"]),
     ("{short}", &["3s", "10s", "20s", "35s", "55s"]),
     ("{long}", &["10s", "35s", "100s", "160s"]),
@@ -19,6 +19,9 @@ const VALUES: [(&str, &[&str]); 10] = [
     ("{step}", &["+2h", "-2h", "+3d", "-3d", "+400d"]),
     ("{direction}", &["both", "inbound", "outbound"]),
     ("{bad-uplink}", &["lossy", "slow", "flapping", "portal", "no-udp"]),
+    ("{app}", &["checkout", "checkout", "kiosk"]),
+    ("{hardware}", &["printer", "drawer"]),
+    ("{part}", &["database", "log"]),
     ("{key}", &["ca", "token", "encryption"]),
     ("{state}", &["identity", "last-known", "compiled", "images/names.json", "servers"]),
     ("{file}", &["identity/node.crt", "identity/node.key", "identity/ca.crt", "last-known", "servers", "address"]),
@@ -60,14 +63,16 @@ const SHOP_FAULTS: [(usize, &str); 17] = [
 ];
 
 /// The operator's actions during faults, with their weights.
-const OPERATIONS: [(usize, &str); 15] = [
-    (2, "0s release checkout"),
-    (1, "0s release checkout-crash for 60s"),
-    (1, "0s release checkout-errors for 150s"),
+const OPERATIONS: [(usize, &str); 17] = [
+    (2, "0s release {app}"),
+    (2, "0s release checkout-rebuild"),
+    (1, "0s release {app}-crash for 60s"),
+    (2, "0s release {app}-errors for 150s"),
     (1, "0s release gateway"),
     (1, "0s release gateway-new-trigger"),
-    (1, "0s configure checkout"),
-    (2, "0s configure checkout-crash for 150s"),
+    (1, "0s configure {app}"),
+    (2, "0s configure {app}-crash for 150s"),
+    (1, "0s configure tills-crash for 150s"),
     (1, "0s configure web-password for {long}"),
     (1, "0s update-agents good"),
     (1, "0s update-agents exits for 60s"),
@@ -78,8 +83,16 @@ const OPERATIONS: [(usize, &str); 15] = [
     (2, "0s previews 3"),
 ];
 
-/// Rounds without other events: procedures that assume that the other machines work, and a measurement.
-const LONE_OPERATIONS: [(usize, &str); 5] = [
+/// Rounds without other events: procedures that assume that the other machines work, a measurement, and states that
+/// last long enough for an alert.
+const LONE_OPERATIONS: [(usize, &str); 12] = [
+    (2, "0s jam {device} {hardware} until check; 10s release checkout; {long} night {other-shop} until check"),
+    (1, "0s night {shop} for 400s; 30s release {app}"),
+    (1, "0s release {app}-errors for 400s"),
+    (1, "0s power-cut control-1 for 400s; 0s power-cut control-2 for 400s"),
+    (1, "0s partition control-2 servers both for 400s; 0s partition control-3 servers both for 400s"),
+    (1, "0s damage {device} {part} {number}"),
+    (1, "0s damage {shop} {part} {number}"),
     (2, "0s replace {device} for {short}"),
     (2, "0s replace {server} for {long}"),
     (1, "0s restore"),
@@ -158,7 +171,7 @@ impl Preset {
 fn whole(random: &mut Random, upgrades: bool) -> Vec<String> {
     let (mut rounds, mut updates) = (Vec::new(), 0);
     while rounds.len() < ROUNDS {
-        let parts = match random.below(6) {
+        let parts = match random.below(4) {
             _ if upgrades && rounds.is_empty() => vec!["0s upgrade"],
             0 => random.some(&LONE_OPERATIONS, &[1]),
             _ => {
@@ -243,6 +256,7 @@ impl Random {
             let (server, worker) = (self.pick(&SERVERS), self.pick(&WORKERS));
             let names = [
                 ("{shop}", shop.to_string()),
+                ("{other-shop}", SHOPS[usize::from(shop == SHOPS[0])].to_string()),
                 ("{modem-shop}", if shop.has_proxy() { SHOPS[0] } else { shop }.to_string()),
                 ("{device}", self.pick(&shop.devices()).to_string()),
                 ("{server}", server.to_string()),

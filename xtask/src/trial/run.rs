@@ -1,9 +1,10 @@
 //! Plays events against a deployment, each on a thread of its own, while the clients use it.
 
 use anyhow::{Context as _, bail, ensure};
+use dhow_testing::Process;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{Scope, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
@@ -40,8 +41,11 @@ pub(super) struct Trial<'a> {
     /// The texts of the events between each two checks.
     pub(super) rounds: Mutex<Vec<Vec<String>>>,
     pub(super) lost: Mutex<usize>,
-    /// The number of faults that last, without those that the operator causes.
+    /// The number of faults that last, without those that the operator causes and those `until check`.
     pub(super) faults: AtomicUsize,
+    /// Ends the faults that last `until check`.
+    is_round_over: AtomicBool,
+    prometheus: Mutex<Option<Process>>,
     /// The number of violations in the journal.
     noted: Mutex<usize>,
     /// Set when the run ends, with the error that has ended it early.
@@ -52,11 +56,13 @@ impl<'a> Trial<'a> {
     pub(super) fn new(testbed: Testbed, journal: &'a Journal<'a>) -> Self {
         Self {
             judge: Mutex::new(Judge::new(testbed.clients())),
-            writes: Store::all(testbed.shops).into_iter().map(|store| (store, Writes::default())).collect(),
+            writes: testbed.stores().map(|store| (store, Writes::default())).collect(),
             operator: Mutex::new(Operator::new(&testbed)),
             rounds: Mutex::new(vec![Vec::new()]),
             lost: Mutex::new(0),
             faults: AtomicUsize::new(0),
+            is_round_over: AtomicBool::new(false),
+            prometheus: Mutex::new(None),
             noted: Mutex::new(0),
             ended: Default::default(),
             testbed,
@@ -99,22 +105,29 @@ impl<'a> Trial<'a> {
         self.testbed.shops.iter().for_each(|shop| self.writes[&Store::Readings(*shop)].give_up(None));
         self.judge.lock().start(self.journal.now());
         scope.spawn(|| self.read_status());
+        *self.prometheus.lock() = Some(poll(RECOVERY, || self.testbed.start_prometheus())?);
+        scope.spawn(|| self.end_on_error(self.read_alerts()));
         self.journal.note("every client is served");
         Ok(())
     }
 
     fn play_events<'s>(&'s self, scope: &'s Scope<'s, '_>, events: impl Iterator<Item = Event>) -> anyhow::Result<()> {
-        let mut running: Vec<ScopedJoinHandle<()>> = Vec::new();
+        let [mut running, mut staying]: [Vec<ScopedJoinHandle<()>>; 2] = Default::default();
         for event in events {
             self.sleep(event.delay)?;
             if !matches!(event.action, Action::Check | Action::Quiet) {
                 self.rounds.lock().last_mut().expect("a round has begun").push(event.text.clone());
-                running.push(scope.spawn(move || self.end_on_error(self.play_event(&event).context(event.text))));
+                let threads = if event.length == Length::UntilCheck { &mut staying } else { &mut running };
+                threads.push(scope.spawn(move || self.end_on_error(self.play_event(&event).context(event.text))));
                 // Events without a delay still begin in the order of the list.
                 self.sleep(TICK)?;
                 continue;
             }
             ensure!(running.drain(..).all(|thread| thread.join().is_ok()), "an event has panicked");
+            self.is_round_over.store(true, Ordering::Relaxed);
+            ensure!(staying.drain(..).all(|thread| thread.join().is_ok()), "an event has panicked");
+            self.is_round_over.store(false, Ordering::Relaxed);
+            self.finish_rollouts()?;
             self.check()?;
             if event.action == Action::Quiet {
                 self.journal.note("quiet");
@@ -135,9 +148,10 @@ impl<'a> Trial<'a> {
             }
         } else {
             self.journal.note(&event.text);
-            self.faults.fetch_add(1, Ordering::Relaxed);
+            let count = usize::from(event.length != Length::UntilCheck);
+            self.faults.fetch_add(count, Ordering::Relaxed);
             self.during(&event.action, || self.disturb(event))?;
-            self.faults.fetch_sub(1, Ordering::Relaxed);
+            self.faults.fetch_sub(count, Ordering::Relaxed);
         }
         self.journal.note(&format!("  ended: {}", event.text));
         Ok(())
@@ -196,6 +210,12 @@ impl<'a> Trial<'a> {
             Length::Fixed(length) => self.sleep((begin + length).saturating_sub(self.journal.now())),
             // The judge reports a client that is not served.
             Length::UntilServed => self.wait_for_service(self.journal.now(), Some(RECOVERY)).map(drop),
+            Length::UntilCheck => {
+                while !self.is_round_over.load(Ordering::Relaxed) {
+                    self.sleep(TICK)?;
+                }
+                Ok(())
+            }
         }
     }
 
@@ -211,6 +231,9 @@ impl<'a> Trial<'a> {
         }
         if let Err(error) = poll(RECOVERY / 2, || self.check_control_nodes()) {
             self.judge.lock().report(Rule::Serving, "control-nodes", format!("{error:#}"));
+        }
+        if let Err(error) = poll(RECOVERY / 2, || self.testbed.check_exports()) {
+            self.judge.lock().report(Rule::Honest, "exports", format!("{error:#}"));
         }
         self.judge.lock().clear(self.journal.now());
         let now = Instant::now();

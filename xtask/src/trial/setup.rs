@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The time in which a new Pod must answer, also while a control node fails.
 const POD_TIMEOUT: Duration = Duration::from_secs(45);
 
-const STORAGE: &str = "node-restriction.kubernetes.io/storage=true";
+pub(super) const STORAGE: &str = "node-restriction.kubernetes.io/storage=true";
 const INGRESS: &str = "node-restriction.kubernetes.io/ingress=true";
 
 impl Testbed {

@@ -1,6 +1,6 @@
 //! The machines, the network and the peers of a run, and the faults that can be injected into them.
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use dhow_testing::{FileSystem, ServerKind};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -10,12 +10,15 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::api::{Api, CONFIG_MAPS, call};
 use super::event::{Action, ClockStep, Direction, Peers, Protocol, UplinkFault};
+use super::expectation::{Client, RECOVERY};
 use super::gateway::Certificates;
 use super::host::{Host, ROUTER, Shop, Target};
 use super::machine::{Hardware, Machine};
 use super::network::Network;
 use super::peers::Peer;
 use super::releases::Releases;
+use super::setup::poll;
+use super::writes::Store;
 
 /// The writes that use up the space which a control node's log has preallocated, and their time limit.
 const BALLAST_WRITES: usize = 12;
@@ -112,6 +115,29 @@ impl Testbed {
         self.machines.keys().copied()
     }
 
+    /// Returns the clients of the programs that this run has.
+    pub(super) fn clients(&self) -> Vec<Client> {
+        let mut clients = Client::all(self.shops);
+        clients.retain(|client| self.has_gateways() || !matches!(client, Client::Gateway(_) | Client::Readings(_)));
+        clients.retain(|client| self.has_checkout() || !matches!(client, Client::Sales(_)));
+        clients
+    }
+
+    pub(super) fn stores(&self) -> impl Iterator<Item = Store> {
+        Store::all(self.shops).into_iter().filter(|store| self.has_checkout() || !matches!(store, Store::Sales(_)))
+    }
+
+    /// Returns the folder of a store's volume below a data directory. `flags` can select another cluster.
+    pub(super) fn volume_of(&self, store: Store, flags: &str) -> anyhow::Result<PathBuf> {
+        let (namespace, claim) = store.claim().context("the store has no claim")?;
+        let name = self
+            .api
+            .run(&format!("dhow get pvc {claim} -n {namespace} -o jsonpath={{.spec.volumeName}} {flags}"))?
+            .output;
+        ensure!(!name.is_empty(), "the claim `{claim}` has no volume");
+        Ok(Path::new("volumes").join(name))
+    }
+
     /// Calls a program of a shop, as a customer does.
     pub(super) fn call_device(&self, device: Host, path: &str, body: &str) -> anyhow::Result<String> {
         let router = self.network.router(device.shop().context("a device is in a shop")?);
@@ -181,6 +207,11 @@ impl Testbed {
                 let rules = self.network.impair(shop, fault)?;
                 route("delete");
                 Box::new(move || rules.delete().map(|()| route("add")))
+            }
+            Action::Jam { host, ref part } => {
+                let file = poll(RECOVERY, || self.volume_of(Store::Sales(host), ""))?.join(format!("{part}.jammed"));
+                self.machine(host).create_file(&file)?;
+                Box::new(move || self.machine(host).remove_file(&file))
             }
             Action::Broker { shop } => stop(&self.brokers[&shop]),
             Action::Database => stop(&self.database),

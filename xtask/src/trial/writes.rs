@@ -11,6 +11,7 @@ use super::host::{Host, Shop};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Store {
     Sales(Host),
+    Tickets(Host),
     ReplicatedSales(Shop),
     /// The lines of PostgreSQL that came from a shop's broker.
     Readings(Shop),
@@ -44,9 +45,25 @@ pub(super) struct Difference {
 
 impl Store {
     pub(super) fn all(shops: &[Shop]) -> Vec<Store> {
-        let of_shop =
-            |shop: &Shop| [shop.devices().map(Store::Sales), [Store::ReplicatedSales(*shop), Store::Readings(*shop)]];
+        let of_shop = |shop: &Shop| {
+            [
+                shop.devices().map(Store::Sales),
+                shop.devices().map(Store::Tickets),
+                [Store::ReplicatedSales(*shop), Store::Readings(*shop)],
+            ]
+        };
         shops.iter().flat_map(of_shop).flatten().chain([Store::Orders, Store::Ledger, Store::Objects]).collect()
+    }
+
+    /// Returns the namespace and name of the claim that has its database, with the lines in the table `rows`.
+    pub(super) fn claim(self) -> Option<(&'static str, String)> {
+        match self {
+            Store::Sales(device) => Some(("shops", format!("data.checkout.node.{device}"))),
+            Store::Tickets(device) => Some(("shops", device.to_string().replace("till", "ledger"))),
+            Store::ReplicatedSales(Shop(letter)) => Some(("shops", format!("book-{letter}"))),
+            Store::Ledger => Some(("default", "default-ledger-0".to_owned())),
+            Store::Readings(_) | Store::Orders | Store::Objects => None,
+        }
     }
 }
 
@@ -76,12 +93,12 @@ impl Writes {
         self.0.lock().confirmed.values().any(|(started, _)| *started > time)
     }
 
-    /// Returns the lines that were confirmed last before a time, the latest first.
-    pub(super) fn latest(&self, before: Instant, count: usize) -> Vec<String> {
+    /// Returns true if these are the lines that were confirmed last before a time, so the others are an earlier state.
+    pub(super) fn are_latest(&self, before: Instant, lines: &[String]) -> bool {
         let history = self.0.lock();
         let by_time: BTreeMap<Instant, &String> =
             history.confirmed.iter().map(|(line, (_, ended))| (*ended, line)).collect();
-        by_time.range(..before).rev().take(count).map(|(_, line)| (*line).clone()).collect()
+        by_time.range(..before).rev().take(lines.len()).all(|(_, line)| lines.contains(line))
     }
 
     /// Returns the number of writes that were ever confirmed.
@@ -127,6 +144,7 @@ impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Store::Sales(device) => write!(f, "sales {device}"),
+            Store::Tickets(device) => write!(f, "tickets {device}"),
             Store::ReplicatedSales(shop) => write!(f, "replicated-sales {shop}"),
             Store::Readings(shop) => write!(f, "readings {shop}"),
             Store::Orders => f.write_str("orders"),
@@ -151,6 +169,7 @@ mod tests {
         writes.attempt("later", || Ok(())).unwrap();
         let difference = writes.compare(read, "kept\nfailed\nforeign");
         assert_eq!(difference, Difference { lost: vec!["lost".into()], misplaced: vec!["foreign".into()] });
+        assert!(writes.are_latest(read, &difference.lost) && !writes.are_latest(read, &["kept".into()]));
 
         writes.accept(&difference);
         assert_eq!(writes.compare(Instant::now(), "kept\nforeign").lost, ["later"]);

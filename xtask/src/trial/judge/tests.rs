@@ -7,6 +7,15 @@ type Failure = (&'static str, std::ops::Range<u64>);
 
 /// Plays events for 15 minutes, with an attempt of each client in each second, and returns the violations.
 fn judge(events: &str, failures: &[Failure], errors: &[&str]) -> String {
+    let errors: Vec<String> = errors.iter().map(|error| (*error).to_owned()).collect();
+    play(events, failures, |judge, now| {
+        if judge.wants_status(now) {
+            judge.status(now, (errors != ["fails"]).then_some(&errors));
+        }
+    })
+}
+
+fn play(events: &str, failures: &[Failure], observe: impl Fn(&mut Judge, Duration)) -> String {
     let (mut judge, mut begin, mut ends) = (Judge::new(Client::all(&SHOPS)), 0, Vec::new());
     let events = Script::parse(&events.replace("; ", "\n")).unwrap().events;
     let begins: Vec<u64> = events
@@ -16,7 +25,6 @@ fn judge(events: &str, failures: &[Failure], errors: &[&str]) -> String {
             begin
         })
         .collect();
-    let errors: Vec<String> = errors.iter().map(|error| (*error).to_owned()).collect();
     let clients: Vec<(Client, String)> = Client::all(&SHOPS).into_iter().map(|it| (it, it.to_string())).collect();
     judge.start(Duration::ZERO);
     for second in 0..900 {
@@ -32,9 +40,7 @@ fn judge(events: &str, failures: &[Failure], errors: &[&str]) -> String {
             let fails = failures.iter().any(|(failing, time)| failing == name && time.contains(&second));
             judge.attempt(*client, Period { begin: now, end: now }, if fails { Err(String::new()) } else { Ok(()) });
         }
-        if judge.wants_status(now) {
-            judge.status(now, (errors != ["fails"]).then_some(&errors));
-        }
+        observe(&mut judge, now);
     }
     judge.violations.iter().map(|it| format!("{} {}", it.rule, it.subject)).collect::<Vec<_>>().join(", ")
 }
@@ -64,6 +70,10 @@ fn service_must_last_or_return_in_time() {
         (two_servers, "orders", 0..10, false),
         ("+0s kill worker-1 for 200s", "orders", 0..80, true),
         ("+0s kill worker-1 for 200s", "orders", 0..100, false),
+        ("+0s release checkout", "tickets till-a1", 5..6, false),
+        ("+0s release kiosk", "tickets till-a1", 5..6, true),
+        ("+0s jam till-a1 printer for 100s", "sales till-a1", 0..100, true),
+        ("+0s jam till-a1 printer for 100s", "sales till-a2", 5..6, false),
         ("+0s clock till-a1 +2h for 10s", "sales till-a1", 5..6, false),
         ("+0s full-disk worker-1 for 10s", "new-pods worker-1", 300..390, true),
     ] {
@@ -128,6 +138,67 @@ fn the_status_names_a_long_failure_and_is_quiet_afterward() {
             "{events}: {time:?} {error:?}"
         );
     }
+}
+
+#[test]
+fn an_outage_fires_an_alert_and_a_healthy_day_does_not() {
+    let majority = "+0s kill control-1 for 800s; +0s kill control-2 for 800s";
+    let (outage, web) = ("+0s database for 400s", "DhowProblem Deployment web");
+    for (events, failure, alert, firing, expected) in [
+        (outage, ("orders", 0..350), web, 0..0, ""),
+        (outage, ("orders", 0..400), web, 0..0, "honest no-alert orders"),
+        (outage, ("orders", 0..400), web, 300..800, ""),
+        (outage, ("orders", 0..400), web, 300..830, "honest false-alert"),
+        (outage, ("orders", 0..400), "DhowProblem DaemonSet kiosk", 300..400, "honest no-alert orders"),
+        (majority, ("api", 0..800), "DhowAPIDown", 0..0, "honest no-alert api"),
+        (majority, ("api", 0..800), "DhowAPIDown", 200..800, ""),
+        ("+0s night shop-a for 800s", ("sales till-a1", 0..800), web, 0..0, ""),
+        ("+0s night shop-a for 800s", ("sales till-a1", 0..800), web, 200..201, "honest false-alert"),
+        ("+0s release checkout", ("sales till-a1", 0..5), web, 200..201, "honest false-alert"),
+        ("+0s release checkout-crash for 100s", ("sales till-a1", 0..100), web, 200..201, ""),
+    ] {
+        let found = play(events, &[failure], |judge, now| {
+            judge.alerts(now, firing.contains(&now.as_secs()).then(|| alert.to_owned()).as_slice());
+        });
+        assert_eq!(found, expected, "{events}: {alert} {firing:?}");
+    }
+}
+
+#[test]
+fn damage_leaves_a_consistent_state_and_any_loss_is_named() {
+    use DatabaseFile::{Database, Log};
+    let (local, replicated) = (Store::Sales(SHOPS[0].devices()[0]), Store::ReplicatedSales(SHOPS[0]));
+    let unreadable = || Aftermath::Unreadable(String::new());
+    for (store, file, aftermath, is_named, expected) in [
+        (local, Log, Aftermath::Lost(0), false, &[][..]),
+        (local, Log, Aftermath::Lost(3), true, &[]),
+        (local, Log, Aftermath::Lost(3), false, &[Rule::Honest]),
+        (local, Log, Aftermath::Mixed, true, &[Rule::Kept]),
+        (local, Log, unreadable(), true, &[Rule::Kept]),
+        (local, Database, unreadable(), true, &[]),
+        (replicated, Log, Aftermath::Lost(3), true, &[Rule::Kept]),
+        (replicated, Database, unreadable(), false, &[Rule::Honest, Rule::Kept]),
+    ] {
+        let mut judge = Judge::default();
+        judge.damage(store, file, &aftermath, is_named);
+        let broken: Vec<Rule> = judge.violations.iter().map(|violation| violation.rule).collect();
+        assert_eq!(broken, expected, "{store} {file:?} {aftermath:?}");
+    }
+}
+
+#[test]
+fn a_release_must_reach_all_but_the_broken_and_the_closed_tills() {
+    let mut judge = Judge::default();
+    for event in
+        Script::parse("+0s jam till-a2 printer until check\n+0s night shop-b until check\n+0s release checkout")
+            .unwrap()
+            .events
+    {
+        judge.begin(Duration::ZERO, event.action);
+    }
+    let devices = SHOPS.into_iter().flat_map(Shop::devices);
+    let working = devices.filter(|device| judge.can_work(Duration::ZERO, Client::Sales(*device)));
+    assert_eq!(working.map(|device| device.to_string()).collect::<Vec<_>>(), ["till-a1", "till-c1", "till-c2"]);
 }
 
 #[test]

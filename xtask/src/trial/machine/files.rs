@@ -7,7 +7,10 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use super::Machine;
+use crate::trial::event::DatabaseFile;
 use crate::trial::plan::Random;
+
+const SECTOR_BYTES: usize = 4096;
 
 impl Machine {
     /// Returns the path of the data directory for other namespaces.
@@ -40,6 +43,39 @@ impl Machine {
         file.write_all_at(&[byte[0] ^ (1 << random.below(8))], offset)?;
         file.sync_all()?;
         Ok(format!("{}: byte {offset} of {}", self.host, name.strip_prefix(self.data())?.display()))
+    }
+
+    /// Zeroes a sector of a volume's database or log, and describes it. `number` counts the sectors that have data.
+    pub(in crate::trial) fn zero_sector(
+        &self,
+        volume: &Path,
+        file: DatabaseFile,
+        number: u64,
+    ) -> anyhow::Result<String> {
+        let _mounted = self.state.lock();
+        let path = find_database(&self.data().join(volume), file)?;
+        let content = fs::read(&path)?;
+        let sectors = content.chunks(SECTOR_BYTES).enumerate();
+        let used: Vec<_> = sectors.filter(|(_, bytes)| bytes.iter().any(|byte| *byte != 0)).collect();
+        let (index, bytes) = used[number.checked_rem(used.len() as u64).context("the file has no data")? as usize];
+        let file = File::options().write(true).open(&path)?;
+        file.write_all_at(&vec![0; bytes.len()], (index * SECTOR_BYTES) as u64).and_then(|()| file.sync_all())?;
+        Ok(format!("{}: sector {index} of {} in {}", self.host, used.len(), path.strip_prefix(self.data())?.display()))
+    }
+
+    /// Creates an empty file below the data directory. This change and its removal survive a power cut.
+    pub(in crate::trial) fn create_file(&self, path: &Path) -> anyhow::Result<()> {
+        self.change_file(path, |path| fs::write(path, ""))
+    }
+
+    pub(in crate::trial) fn remove_file(&self, path: &Path) -> anyhow::Result<()> {
+        self.change_file(path, |path| if path.exists() { fs::remove_file(path) } else { Ok(()) })
+    }
+
+    fn change_file(&self, path: &Path, change: impl FnOnce(&Path) -> std::io::Result<()>) -> anyhow::Result<()> {
+        let (_mounted, file) = (self.state.lock(), self.data().join(path));
+        let changed = change(&file).and_then(|()| File::open(file.with_file_name(""))?.sync_all());
+        changed.with_context(|| format!("changing `{}` on {}", path.display(), self.host))
     }
 
     pub(in crate::trial) fn empty(&self, path: &str) -> anyhow::Result<()> {
@@ -89,6 +125,16 @@ impl Machine {
         tar.args(["--xattrs", "--file"]).arg(self.dir.join("volumes.tar"));
         Ok(output(tar.arg("--directory").arg(self.volume_disk()?.mount_point()).args(args), "").map(drop)?)
     }
+}
+
+/// Finds a file of the only SQLite database in a volume, wherever the node keeps it.
+pub(in crate::trial) fn find_database(volume: &Path, file: DatabaseFile) -> anyhow::Result<PathBuf> {
+    let extensions: &[&str] = if file == DatabaseFile::Log { &["db-wal", "db-journal"] } else { &["db"] };
+    let mut files = Vec::new();
+    list_files(volume, &mut files);
+    files.retain(|(path, _)| path.extension().is_some_and(|it| extensions.iter().any(|wanted| it == *wanted)));
+    ensure!(files.len() == 1, "`{}` has {} files of the type {extensions:?}", volume.display(), files.len());
+    Ok(files.remove(0).0)
 }
 
 /// Collects the regular files that are not empty, with their sizes.

@@ -1,21 +1,28 @@
 //! Backups, and the procedures that need one. See "Back up and restore a cluster".
 
-use anyhow::{Context as _, ensure};
-use dhow_testing::{Dhow, Seaweed};
+use anyhow::Context as _;
+use dhow_testing::{Dhow, ON_FULL_DISKS, Seaweed, output};
 use std::ffi::OsStr;
+use std::fs::File;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{Operator, PATIENCE};
 use crate::trial::clients::intact_objects;
-use crate::trial::event::{Action, AgentVersion, Length};
+use crate::trial::event::{Action, AgentVersion, DatabaseFile, Length};
 use crate::trial::host::{Host, SERVERS};
 use crate::trial::judge::Rule;
+use crate::trial::machine::find_database;
 use crate::trial::run::Trial;
-use crate::trial::setup::poll;
+use crate::trial::setup::{STORAGE, poll};
 use crate::trial::writes::Store;
 
 /// The pause after a failed backup. The S3 server frees deleted objects late, so quick attempts would fill it.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// The address and the kubeconfig of the cluster in which a restore is rehearsed.
+const REHEARSAL_ADDRESS: &str = "127.0.0.1:7443";
+const REHEARSAL: &str = "--kubeconfig rehearsal/dhow.kubeconfig";
 
 pub(in crate::trial) struct Backup {
     /// A file in the run's directory, or an object in S3.
@@ -40,9 +47,7 @@ impl Trial<'_> {
             self.sleep(RETRY_PAUSE)?;
         }
         made?;
-        let content = self.testbed.network.hub.enter(|| s3.curl(&key, &[]))?.map_err(anyhow::Error::msg);
-        let rehearsed =
-            content.and_then(|content| self.find_rows(&backup, &content)).and_then(|()| self.rehearse(&backup));
+        let rehearsed = self.rehearse(&backup);
         let _removed = std::fs::remove_dir_all(self.testbed.dir.join("rehearsal"));
         if let Err(error) = &rehearsed {
             self.judge.lock().report(Rule::Kept, "backup", format!("it was reported as good, but: {error:#}"));
@@ -54,34 +59,43 @@ impl Trial<'_> {
         self.insist(|| self.back_up(operator)?.context("no backup is good"))
     }
 
-    /// Looks for each ledger's last rows, which a backup holds as plain text. One of them may lie across two pieces.
-    fn find_rows(&self, backup: &Backup, content: &str) -> anyhow::Result<()> {
-        let ledgers = self
-            .writes
-            .iter()
-            .filter(|(it, _)| matches!(it, Store::Sales(_) | Store::ReplicatedSales(_) | Store::Ledger));
-        for (store, writes) in ledgers {
-            let rows = writes.latest(backup.begun, 3);
-            ensure!(
-                rows.is_empty() || rows.iter().any(|row| content.contains(row)),
-                "it lacks the last rows of `{store}`"
-            );
-        }
-        Ok(())
-    }
-
-    /// Follows "Rehearse a restore", and looks for the confirmed objects.
+    /// Follows "Rehearse a restore" and "Restore lost volumes", and looks for the confirmed objects and rows.
     fn rehearse(&self, backup: &Backup) -> anyhow::Result<()> {
         let testbed = &self.testbed;
+        let run =
+            |line: &str| poll(Duration::from_secs(60), || Ok(testbed.api.run(&format!("{line} {REHEARSAL}"))?.output));
+        let compare = |store: Store, lines: &str| match self.writes[&store].compare(backup.begun, lines).faults().next()
+        {
+            Some((_, fault)) => Err(anyhow::anyhow!("in `{store}`, {fault}")),
+            None => Ok(()),
+        };
         testbed.api.run(&format!("dhow restore {} --data-dir rehearsal", backup.location))?;
         let dhow = Dhow::new(&testbed.releases.tested.path).inside(&testbed.network.hub);
-        let log = std::fs::File::create(testbed.dir.join("rehearsal.log"))?;
-        let _server = dhow.server(testbed.dir.join("rehearsal"), "127.0.0.1:7443").stderr(log).start()?;
-        let line = "dhow get configmaps -l written -o json --kubeconfig rehearsal/dhow.kubeconfig";
-        let objects = poll(Duration::from_secs(30), || testbed.api.run(line))?.output;
-        let difference =
-            self.writes[&Store::Objects].compare(backup.begun, &intact_objects(&serde_json::from_str(&objects)?)?);
-        ensure!(difference.lost.is_empty(), "it lacks {} confirmed objects", difference.lost.len());
+        let (dir, log) = (testbed.dir.join("rehearsal"), File::create(testbed.dir.join("rehearsal.log"))?);
+        let _server = dhow.server(&dir, REHEARSAL_ADDRESS).stderr(log.try_clone()?).start()?;
+        compare(
+            Store::Objects,
+            &intact_objects(&serde_json::from_str(&run("dhow get configmaps -l written -o json")?)?)?,
+        )?;
+
+        // The real nodes go first, so that the new one never learns of them.
+        for node in testbed.hosts().filter(|host| !host.is_server()) {
+            run(&format!("dhow node remove {node} --yes"))?;
+        }
+        let token = run(&format!("dhow token create --agent --name spare --once --node-labels {STORAGE}"))?;
+        let agent = dhow.agent(dir.join("spare"), &format!("https://{REHEARSAL_ADDRESS}")).args(ON_FULL_DISKS);
+        let agent = agent.flag("--name", "spare").flag("--token", token).stderr(log).start()?;
+        run(&format!("dhow restore {} --volumes --node spare", backup.location))?;
+        drop(agent);
+        for store in testbed.stores().filter(|store| store.claim().is_some()) {
+            let volume = dir.join("spare").join(testbed.volume_of(store, REHEARSAL)?);
+            let mut sqlite = Command::new("sqlite3");
+            sqlite.args(["-bail", "-init", "/dev/null"]).arg(find_database(&volume, DatabaseFile::Database)?);
+            let printed = output(&mut sqlite, "PRAGMA integrity_check; SELECT line FROM rows;")
+                .with_context(|| format!("`{store}` is corrupt"))?;
+            let lines = printed.strip_prefix("ok").with_context(|| format!("`{store}` is corrupt: {printed:.200}"))?;
+            compare(store, lines.trim())?;
+        }
         Ok(())
     }
 
@@ -104,10 +118,17 @@ impl Trial<'_> {
     }
 
     /// Follows "Replace a machine" and "Restore lost volumes". The writes since the backup were only on the lost disk.
-    pub(super) fn replace_device(&self, operator: &mut Operator, device: Host, length: Length) -> anyhow::Result<()> {
-        let (machine, backup) = (self.testbed.machine(device), self.insist_on_backup(operator)?);
+    pub(super) fn replace_device(
+        &self,
+        operator: &Operator,
+        device: Host,
+        backup: &Backup,
+        length: Length,
+    ) -> anyhow::Result<()> {
+        let machine = self.testbed.machine(device);
         machine.cut_power().and_then(|()| machine.replace())?;
-        self.writes[&Store::Sales(device)].give_up(Some(backup.begun));
+        let local = [Store::Sales(device), Store::Tickets(device)];
+        local.iter().filter_map(|store| self.writes.get(store)).for_each(|writes| writes.give_up(Some(backup.begun)));
         if let Host::Device(shop, 1) = device {
             // The gateway may also have had a message that it stored after the backup and the broker had before.
             self.writes[&Store::Readings(shop)].give_up(backup.begun.checked_sub(Duration::from_secs(5)));

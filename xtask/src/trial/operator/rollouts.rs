@@ -6,118 +6,159 @@ use std::time::Duration;
 
 use super::Operator;
 use crate::trial::api::list;
-use crate::trial::event::{AgentVersion, Change, Length, Release};
-use crate::trial::expectation::RECOVERY;
+use crate::trial::event::{Action, AgentVersion, App, Event, Length, Release};
+use crate::trial::expectation::{Client, RECOVERY};
 use crate::trial::gateway::Triggers;
-use crate::trial::judge::LATE_PAUSE;
+use crate::trial::host::Host;
+use crate::trial::judge::{LATE_PAUSE, Rule};
 use crate::trial::run::Trial;
 
 /// Time limit of a rollout. A device refuses Pods for five minutes after its disk was full.
 const ROLLOUT: Duration = Duration::from_secs(420);
+
+/// The pause before each look at a rollout, in which its status can also follow the last command.
+const LOOK_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The pause after each wave of agents, and the time that a new agent has to prove itself.
 const AGENTS_PAUSE: Duration = Duration::from_secs(10);
 const TRIAL_SECONDS: u32 = 30;
 
 impl Trial<'_> {
-    pub(super) fn release(&self, operator: &mut Operator, release: Release, length: Length) -> anyhow::Result<()> {
+    pub(super) fn release_gateway(&self, operator: &mut Operator, release: Release) -> anyhow::Result<()> {
         let version = operator.next_serial();
-        let defect = match release {
-            Release::Gateway | Release::GatewayNewTrigger => {
-                if release == Release::GatewayNewTrigger {
-                    operator.triggers = Triggers::AlarmsAndReadings;
-                }
-                self.insist(|| self.testbed.push_gateway(version, operator.triggers))?;
-                self.upgrade_release("gateway", &format!("image=gateway:{version}"))?;
-                return self.insist_for(ROLLOUT, || self.rollout_status("daemonset/gateway -n shops"));
-            }
-            Release::Checkout => None,
-            Release::CheckoutCrash => Some("defect=crash"),
-            Release::CheckoutErrors => Some("defect=errors"),
-        };
-        self.insist(|| self.testbed.push_program(version))?;
-        self.change_checkout(operator, &format!("image=chain:{version}"), defect, length)
+        if release == Release::GatewayNewTrigger {
+            operator.triggers = Triggers::AlarmsAndReadings;
+        }
+        self.insist(|| self.testbed.push_gateway(version, operator.triggers))?;
+        self.upgrade_release("gateway", &format!("image=gateway:{version}"))?;
+        self.insist_for(ROLLOUT, || self.rollout_status("daemonset/gateway -n shops"))
     }
 
-    pub(super) fn configure(&self, operator: &mut Operator, change: Change, length: Length) -> anyhow::Result<()> {
-        let version = format!("version={}", operator.next_serial());
-        match change {
-            Change::Checkout => {
-                return self.change_checkout(operator, &format!("setting=s{}", operator.serial), None, length);
-            }
-            Change::CheckoutCrash => return self.change_checkout(operator, &version, Some("setting=crash"), length),
-            Change::Web => drop(self.upgrade_release("web", &version)?),
-            Change::WebPassword => {
-                let earlier = self.upgrade_release("web", &format!("{version},password=outdated"))?;
-                self.hold(length, self.journal.now())?;
-                self.command(&format!("helm rollback web {earlier}"))?;
-            }
-        }
+    pub(super) fn configure_web(&self, operator: &mut Operator, event: &Event) -> anyhow::Result<()> {
+        self.change("web", &format!("version={}", operator.next_serial()), event)?;
         self.insist_for(ROLLOUT, || self.rollout_status("deployment/web"))
     }
 
     /// Gives the Pods of release 0.4 their own configuration, as "Upgrade Dhow" says.
-    pub(super) fn restart_checkout(&self) -> anyhow::Result<()> {
-        self.command("dhow rollout restart daemonset/checkout -n shops")?;
-        self.insist_for(ROLLOUT, || self.rollout_status("daemonset/checkout -n shops"))
+    pub(super) fn restart_kiosk(&self) -> anyhow::Result<()> {
+        self.command("dhow rollout restart daemonset/kiosk -n shops")?;
+        self.insist_for(ROLLOUT, || self.rollout_status("daemonset/kiosk -n shops"))
     }
 
-    /// Rolls out a change, takes a defective one back, and waits until each till answers with the right version.
-    fn change_checkout(
-        &self,
-        operator: &mut Operator,
-        values: &str,
-        defect: Option<&str>,
-        length: Length,
-    ) -> anyhow::Result<()> {
-        let version = operator.serial;
-        let earlier = self
-            .upgrade_release("checkout", &format!("{values},version={version},{}", defect.unwrap_or("defect=none")))?;
-        if defect.is_some() {
-            self.hold(length, self.journal.now())?;
-            self.command(&format!("helm rollback checkout {earlier} -n shops"))?;
-        } else {
-            operator.checkout = version;
+    /// Rolls out a new image or new settings for the tills.
+    pub(super) fn change_app(&self, operator: &mut Operator, app: App, event: &Event) -> anyhow::Result<()> {
+        let version = operator.next_serial();
+        let mut values = match (&event.action, app) {
+            (Action::Release { .. }, App::Checkout) => {
+                self.testbed.build_checkout(version)?;
+                self.insist(|| self.testbed.push_checkout(version))?;
+                format!("version={version},image=checkout:{version}")
+            }
+            (Action::Release { .. }, App::Kiosk) => {
+                self.insist(|| self.testbed.push_program(version))?;
+                format!("version={version},image=chain:{version}")
+            }
+            _ => format!("version={version},setting=s{version}"),
+        };
+        if event.action == (Action::Release { release: Release::CheckoutRebuild }) {
+            values += &format!(",schema={}", version + 1);
         }
-        self.insist_for(ROLLOUT, || {
-            self.rollout_status("daemonset/checkout -n shops").inspect_err(|_| self.resume("checkout"))?;
-            self.testbed.shops.iter().flat_map(|shop| shop.devices()).try_for_each(|device| {
-                let version = self.testbed.call_device(device, "8081/version", "")?;
-                ensure!(version == operator.checkout.to_string(), "{device} runs version {version} of the checkout");
-                Ok(())
-            })
-        })
+        self.change(app.name(), &values, event)?;
+        if event.action.defect().is_none() {
+            operator.versions[app as usize] = version;
+        }
+        self.await_rollout(operator, &event.action)
     }
 
-    /// Changes the values of a Helm release, and returns its previous revision.
-    fn upgrade_release(&self, name: &str, values: &str) -> anyhow::Result<u64> {
+    /// Waits until the rollouts of this round have also reached the devices that were broken or closed.
+    pub(in crate::trial) fn finish_rollouts(&self) -> anyhow::Result<()> {
+        let mut operator = self.operator.lock();
+        let unfinished = std::mem::take(&mut operator.unfinished);
+        unfinished.iter().try_for_each(|action| self.during(action, || self.await_rollout(&mut operator, action)))
+    }
+
+    /// Applies the rule "unattended": each working device must get the wanted version of a program or of the agent.
+    fn await_rollout(&self, operator: &mut Operator, action: &Action) -> anyhow::Result<()> {
+        let reached = match action.app() {
+            Some(app) => self.insist_for(ROLLOUT, || self.check_app(app, operator.versions[app as usize])),
+            None => self.wait_for_agents(&operator.agents, ROLLOUT),
+        };
+        if let Err(error) = reached {
+            self.sleep(Duration::ZERO)?;
+            let name = action.app().map_or("agents", App::name);
+            self.judge.lock().report(Rule::Unattended, format!("stalled {name}"), format!("{error:#}"));
+        }
+        if self.devices().any(|device| self.stays_broken(Client::Sales(device))) {
+            operator.unfinished.push(action.clone());
+        }
+        Ok(())
+    }
+
+    fn check_app(&self, app: App, wanted: u32) -> anyhow::Result<()> {
+        self.sleep(LOOK_INTERVAL)?;
+        let (fleet, workload) = (self.fleet()?, format!("daemonset/{} -n shops", app.name()));
+        let rollout = list(&fleet["rollouts"]).find(|it| it["name"] == app.name()).unwrap_or(&Value::Null);
+        self.resume(rollout, app.name(), &workload);
+        let client = if app == App::Checkout { Client::Sales } else { Client::Tickets };
+        let (broken, working): (Vec<Host>, Vec<Host>) = self.devices().partition(|it| self.stays_broken(client(*it)));
+        for device in working {
+            let version = self.testbed.call_device(device, &format!("{}/version", app.host_port()), "")?;
+            let (phase, message) = (&rollout["phase"], &rollout["message"]);
+            ensure!(
+                version == wanted.to_string(),
+                "{device} runs version {version}; the rollout is {phase}: {message}"
+            );
+        }
+        if broken.is_empty() { self.rollout_status(&workload) } else { Ok(()) }
+    }
+
+    fn devices(&self) -> impl Iterator<Item = Host> {
+        self.testbed.shops.iter().flat_map(|shop| shop.devices())
+    }
+
+    /// Returns true if a fault `until check` stops this client. The operator first waits for the end of all others.
+    fn stays_broken(&self, client: Client) -> bool {
+        let can_work = self.judge.lock().can_work(self.journal.now(), client);
+        !can_work && !self.has_faults()
+    }
+
+    /// Upgrades a Helm release, and takes a defective change back at the end of its event.
+    fn change(&self, name: &str, values: &str, event: &Event) -> anyhow::Result<()> {
+        let Some(defect) = event.action.defect() else { return self.upgrade_release(name, values).map(drop) };
+        let rollback = self.upgrade_release(name, &format!("{values},{defect}"))?;
+        self.hold(event.length, self.journal.now())?;
+        self.command(&rollback).map(drop)
+    }
+
+    /// Changes the values of a Helm release, and returns the command that takes the change back.
+    fn upgrade_release(&self, name: &str, values: &str) -> anyhow::Result<String> {
         let release = format!("{name} -n {}", if name == "web" { "default" } else { "shops" });
         let status: Value = serde_json::from_str(&self.command(&format!("helm status {release} -o json"))?.output)?;
         let earlier = status["version"].as_u64().context("`helm status` prints no revision")?;
+        let rollback = format!("helm rollback {release} {earlier}");
         let line = format!("helm upgrade {release} chart --reuse-values --set {values}");
         self.journal.record(&format!("  $ {line}"));
         self.insist(|| {
             self.testbed.api.run(&line).inspect_err(|error| {
                 // An interrupted upgrade blocks all later ones.
                 if error.to_string().contains("in progress") {
-                    let _unblocked = self.testbed.api.run(&format!("helm rollback {release} {earlier}"));
+                    let _unblocked = self.testbed.api.run(&rollback);
                 }
             })
         })?;
-        Ok(earlier)
+        Ok(rollback)
     }
 
     fn rollout_status(&self, workload: &str) -> anyhow::Result<()> {
         self.testbed.api.run(&format!("dhow rollout status {workload} --timeout 20s")).map(drop)
     }
 
-    /// Resumes a rollout that a fault of a device has halted.
-    fn resume(&self, name: &str) {
-        let is_halted = |rollout: &Value| rollout["name"] == name && rollout["phase"] == "Halted";
-        if !self.has_faults() && self.fleet().is_ok_and(|fleet| list(&fleet["rollouts"]).any(is_halted)) {
-            let rollout = if name == "checkout" { "daemonset/checkout -n shops" } else { "agents" };
-            let resumed = self.testbed.api.run(&format!("dhow fleet resume {rollout}"));
-            self.journal.record(&format!("  $ dhow fleet resume {rollout}: {:?}", resumed.err()));
+    /// Resumes a good rollout that has halted, which breaks a rule but lets the run go on.
+    fn resume(&self, rollout: &Value, name: &str, argument: &str) {
+        if !self.has_faults() && rollout["phase"] == "Halted" {
+            self.attend(&format!("resume {name}"), format!("a good version has halted: {}", rollout["failures"]));
+            let resumed = self.testbed.api.run(&format!("dhow fleet resume {argument}"));
+            self.journal.record(&format!("  $ dhow fleet resume {argument}: {:?}", resumed.err()));
         }
     }
 
@@ -147,7 +188,7 @@ impl Trial<'_> {
     pub(super) fn roll_out_agents(&self, operator: &mut Operator, version: &str) -> anyhow::Result<()> {
         self.start_update(version, AGENTS_PAUSE)?;
         operator.agents = version.to_owned();
-        self.wait_for_agents(version, ROLLOUT)
+        self.await_rollout(operator, &Action::UpdateAgents { version: AgentVersion::Good })
     }
 
     fn start_update(&self, version: &str, pause: Duration) -> anyhow::Result<()> {
@@ -162,20 +203,22 @@ impl Trial<'_> {
 
     pub(super) fn wait_for_agents(&self, version: &str, patience: Duration) -> anyhow::Result<()> {
         self.insist_for(patience, || {
+            self.sleep(LOOK_INTERVAL)?;
             let fleet = self.fleet()?;
+            let update = list(&fleet["rollouts"]).find(|rollout| rollout["kind"] == "AgentUpdate");
+            update.inspect(|update| self.resume(update, "agents", "agents"));
+            let off: Vec<Host> = self.devices().filter(|it| self.stays_broken(Client::Management(*it))).collect();
             let mut devices =
                 list(&fleet["sites"]).filter(|site| site["name"] != "").flat_map(|site| list(&site["nodes"]));
             let is_done =
                 |node: &Value| node["online"] == true && node["version"] == version && node["state"] == "Current";
-            if let Some(node) = devices.find(|node| !is_done(node)) {
-                self.resume("default");
-                self.sleep(Duration::from_secs(2))?;
+            if let Some(node) =
+                devices.find(|node| !is_done(node) && off.iter().all(|it| node["name"] != it.to_string()))
+            {
                 anyhow::bail!("{} is {} with version {}", node["name"], node["state"], node["version"]);
             }
-            let update = list(&fleet["rollouts"]).find(|rollout| rollout["kind"] == "AgentUpdate");
             let phase = update.map_or("Complete", |update| update["phase"].as_str().unwrap_or_default());
-            self.resume("default");
-            ensure!(phase == "Complete", "the update of the agents is {phase}");
+            ensure!(phase == "Complete" || !off.is_empty(), "the update of the agents is {phase}");
             Ok(())
         })
     }
