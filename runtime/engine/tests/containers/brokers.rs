@@ -213,7 +213,7 @@ async fn mqtt_messages_arrive_at_each_qos_over_one_connection() {
         let net = Net::new();
         let broker = net.forward("broker", 1883, server.port());
         let _container = running(&net, 2, guest, with_age("1h")).await;
-        let open = ("mqtt mqtt://broker?client_id=test user password", "Ok");
+        let open = ("mqtt mqtt://broker?client_id=test&clean_session=true user password", "Ok");
         // The subscriber does not say when it has subscribed.
         tokio::select! {
             line = lines.next_line() => assert_eq!(line.unwrap().unwrap(), "ready 1 1"),

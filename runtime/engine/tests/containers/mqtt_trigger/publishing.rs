@@ -87,6 +87,47 @@ async fn a_publish_that_always_ends_the_connection_has_its_message_set_aside() {
 }
 
 #[tokio::test]
+async fn a_refused_publish_is_no_outage() {
+    let Some(server) = with_backlog("max_packet_size 1000", "0\n").await else { return };
+    let (net, dir) = (Net::new(), tempfile::tempdir().unwrap());
+    let _broker = net.forward("broker", 1883, server.port());
+    std::fs::create_dir(dir.path().join("set-aside")).unwrap();
+    let message = format!("dhow-mqtt 1 app sales/a\n{}", "x".repeat(2000));
+    std::fs::write(dir.path().join("set-aside/000001"), message).unwrap();
+    let address = "mqtt://broker?client_id=session";
+    let container = republishing(&net, subscribed(dir.path(), address, "sales/#", ""), address, 1).await;
+    for count in 1..=3 {
+        until(|| output(&container).matches("subscribing again").count() >= count).await;
+        assert_eq!(container.lost_subscription(), None);
+        std::fs::write(dir.path().join("set-aside/replay"), "").unwrap();
+    }
+    assert!(!output(&container).contains("again in 200ms"), "{}", output(&container));
+    publish(&server, "1\n").await;
+    assert_eq!(published(&server, 1).await.last(), Some(&1));
+}
+
+#[tokio::test]
+async fn a_publisher_that_precedes_the_trigger_keeps_its_backlog() {
+    for (config, options, expected) in [
+        ("", "client_id=session", &[0, 1][..]),
+        (BINDS_IDS, "client_id=other", &[0, 1]),
+        ("", "client_id=session&clean_session=true", &[1]),
+    ] {
+        let Some(server) = with_backlog(config, "0\n").await else { return };
+        let (net, dir) = (Net::new(), tempfile::tempdir().unwrap());
+        let _broker = net.forward("broker", 1883, server.port());
+        let _publisher = running(&net, 2, "brokers", spec(&[])).await;
+        let open = format!("mqtt mqtt://broker?{options} till secret");
+        script(&net, 2, &[(&open, "Ok"), ("mqtt-publish out 7 1", "Ok")]).await;
+        let trigger = running(&net, 3, "mqtt", subscribed(dir.path(), "mqtt://till@broker", "sales/#", "")).await;
+        logged(&trigger, "subscribed with").await;
+        client(&server, "mosquitto_pub -u sensor -t sales/a -q 1 -m 1", "").await;
+        logged(&trigger, "got sales/a 1").await;
+        assert_eq!(handled(&trigger), expected, "{options}");
+    }
+}
+
+#[tokio::test]
 async fn requests_standbys_and_other_containers_publish_in_the_session() {
     let config = "use_username_as_clientid true\npersistence true";
     let Some(mut server) = with_backlog(config, &lines(0..100)).await else { return };
@@ -151,5 +192,6 @@ async fn the_components_of_an_application_share_a_client_id() {
     container.running().await.unwrap();
     let calls = "mqtt mqtt://broker?client_id=one till secret\nmqtt-publish out 1 1";
     let answers = join_all(["/a", "/b"].repeat(5).into_iter().map(|path| net.request("10.64.0.2:8080", path, calls)));
-    assert_eq!((answers.await, broker.connections()), (vec![(200, "Ok(())\nOk(())".to_owned()); 10], 1));
+    // The first login looks for a session.
+    assert_eq!((answers.await, broker.connections()), (vec![(200, "Ok(())\nOk(())".to_owned()); 10], 2));
 }

@@ -353,6 +353,13 @@ async fn a_migration_that_rebuilds_a_table_keeps_the_rows_that_refer_to_it() {
     const REBUILD: &str = "CREATE TABLE new (id INTEGER PRIMARY KEY, name NOT NULL DEFAULT 'é;');
         INSERT INTO new (id) SELECT id FROM customers; DROP TABLE customers; ALTER TABLE new RENAME TO customers;";
     const DELETE: &str = "DELETE FROM customers WHERE id = 1";
+    const LEGACY: &str = "PRAGMA legacy_alter_table = ON; ALTER TABLE customers RENAME TO old;
+        CREATE TABLE customers (id INTEGER PRIMARY KEY); INSERT INTO customers SELECT * FROM old; DROP TABLE old;";
+    const BOTH: &str = "CREATE TABLE c (id INTEGER PRIMARY KEY); INSERT INTO c SELECT * FROM customers;
+        DROP TABLE customers; CREATE TABLE o (customer REFERENCES customers); INSERT INTO o SELECT * FROM orders;
+        DROP TABLE orders; ALTER TABLE c RENAME TO customers; ALTER TABLE o RENAME TO orders";
+    const NO_KEY: &str = "CREATE TABLE c AS SELECT 1 AS id; DROP TABLE customers; ALTER TABLE c RENAME TO customers";
+    const DEFER: &str = "PRAGMA defer_foreign_keys = ON; CREATE TABLE z (c REFERENCES customers);";
     let procedure = format!("PRAGMA foreign_keys=OFF; BEGIN; {REBUILD} COMMIT; PRAGMA foreign_keys=ON; -- end");
     let dangling = Err("rows of `orders` would refer to missing rows");
     for (action, scripts, expected) in [
@@ -366,6 +373,16 @@ async fn a_migration_that_rebuilds_a_table_keeps_the_rows_that_refer_to_it() {
         ("CASCADE", &["PRAGMA foreign_keys = OFF", DELETE], Ok("[2 9]")),
         ("CASCADE", &[&format!("PRAGMA foreign_keys = OFF; {DELETE}")], dangling),
         ("CASCADE", &["DROP TABLE customers"], dangling),
+        ("CASCADE", &[LEGACY], Ok("[1 2 9]")),
+        ("CASCADE", &["DELETE FROM orders", LEGACY, "INSERT INTO orders VALUES (2)"], Ok("[2]")),
+        ("CASCADE", &["DROP TABLE customers; DELETE FROM orders"], Ok("[]")),
+        ("CASCADE", &[BOTH], Ok("[1 2 9]")),
+        ("CASCADE", &["CREATE VIRTUAL TABLE f USING fts5(a)", REBUILD, "DROP TABLE f"], Ok("[1 2 9]")),
+        ("CASCADE", &[NO_KEY], Err("need a primary key or a unique index")),
+        ("CASCADE", &["PRAGMA foreign_keys = OFF; DROP TABLE orphans; DROP TABLE customers"], dangling),
+        ("CASCADE", &["PRAGMA foreign_keys = OFF; ALTER TABLE orphans RENAME TO kept"], Ok("[1 2 9]")),
+        ("CASCADE", &[&format!("{DEFER} INSERT INTO z VALUES (7); DROP TABLE z")], Ok("[1 2 9]")),
+        ("CASCADE", &[&format!("{DEFER} INSERT INTO z VALUES (1); {DELETE}; DROP TABLE z")], Ok("[2 9]")),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path();
@@ -377,8 +394,10 @@ async fn a_migration_that_rebuilds_a_table_keeps_the_rows_that_refer_to_it() {
             "CREATE TABLE mismatched (a, b REFERENCES mismatched (a))",
             "INSERT INTO customers VALUES (1), (2)",
             "INSERT INTO orders VALUES (1), (2), (9)",
+            "CREATE TABLE orphans (customer REFERENCES customers)",
+            "INSERT INTO orphans VALUES (8), (9)",
         ];
-        assert_eq!(sql(root, &schema).await, ["[]"; 6]);
+        assert_eq!(sql(root, &schema).await, ["[]"; 8]);
         let mut spec = statements(root, &["SELECT * FROM orders"]);
         spec.mounts.extend(with(root, "data-migrations", true, &[]).mounts);
         for (number, script) in scripts.iter().enumerate() {
@@ -389,5 +408,27 @@ async fn a_migration_that_rebuilds_a_table_keeps_the_rows_that_refer_to_it() {
         if expected.is_err() {
             assert_eq!(sql(root, &["SELECT * FROM customers", "SELECT * FROM orders"]).await, ["[1 2]", "[1 2 9]"]);
         }
+    }
+}
+
+#[tokio::test]
+async fn the_migrations_of_a_new_database_can_rely_on_the_actions_of_a_drop() {
+    const SEED: &str = "CREATE TABLE c (id PRIMARY KEY); CREATE TABLE o (c UNIQUE REFERENCES C ON DELETE CASCADE);
+        INSERT INTO c VALUES (1), (2); INSERT INTO o VALUES (1), (2)";
+    for (fill, expected) in [
+        ("", "[]"),
+        ("INSERT INTO c VALUES (1); INSERT INTO o VALUES (1)", "[1]"),
+        ("INSERT INTO c SELECT * FROM copy", "[1 2]"),
+        ("INSERT INTO o VALUES (3)", "FOREIGN KEY constraint failed"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut spec = statements(dir.path(), &["SELECT * FROM o"]);
+        spec.mounts.extend(with(dir.path(), "data-migrations", true, &[]).mounts);
+        let script =
+            format!("CREATE TABLE copy AS SELECT * FROM c; DROP TABLE c; CREATE TABLE c (id PRIMARY KEY); {fill}");
+        std::fs::write(dir.path().join("data-migrations/1.sql"), SEED).unwrap();
+        std::fs::write(dir.path().join("data-migrations/2.sql"), script).unwrap();
+        let found = lines("spin_stores", spec).await;
+        assert!(found[0].contains(expected), "{fill}: {found:?}");
     }
 }

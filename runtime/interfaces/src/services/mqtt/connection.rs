@@ -70,7 +70,7 @@ pub(crate) struct Login {
     /// Empty if the broker assigns one.
     pub(super) client_id: String,
     keep_alive_secs: u16,
-    /// `None` for the default: a clean session for a publisher, and a persistent one for a subscriber.
+    /// `None` for the default: a subscriber has a persistent session, and a publisher only resumes one.
     pub(super) is_clean: Option<bool>,
     /// Maximum attempts before a trigger drops a message. Without it, a message that fails is set aside.
     pub(super) attempts_max: Option<NonZeroU32>,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use dhow_host::Services;
+use dhow_host::{Dialer, Services};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -58,6 +58,23 @@ impl Clients {
     fn closest_trigger(&self, login: &Login) -> Option<(Sharing, Arc<Trigger>)> {
         let triggers = self.triggers.lock();
         triggers.values().map(|it| (login.sharing(&it.login), it.clone())).max_by_key(|(sharing, _)| *sharing)
+    }
+
+    /// Without `clean_session`, a client ID resumes its session, which may belong to a trigger that has yet to start.
+    /// It leaves no new session behind, because a program may use a new ID for each request.
+    async fn connect(&self, dialer: &Dialer, login: &Login) -> Result<Connection, Error> {
+        if login.is_clean.is_none() && !login.client_id.is_empty() {
+            let mut connection = Connection::open(dialer, &login.persistent()).await?;
+            if connection.is_resumed {
+                return Ok(connection);
+            }
+            connection.close().await;
+            // The trigger may have started meanwhile.
+            if matches!(self.closest_trigger(login), Some((Sharing::Shared | Sharing::Persistent, _))) {
+                return Connection::open(dialer, &login.persistent()).await;
+            }
+        }
+        Connection::open(dialer, login).await
     }
 
     fn turn(&self, Login { endpoint, client_id, .. }: &Login) -> Arc<Turn> {
@@ -133,7 +150,7 @@ impl Publisher {
             None => (state.get_or_init(Pool::<Connection>::default), &self.order),
         };
         let _turn = timeout(TIMEOUT, lock.lock()).await.map_err(|_| busy())?;
-        let mut lease = pool.get(&login.pool_key(), Connection::open(dialer, login)).await?;
+        let mut lease = pool.get(&login.pool_key(), Box::pin(clients.connect(dialer, login))).await?;
         lease.publish(publication).await?;
         lease.release();
         Ok(())

@@ -53,10 +53,10 @@ impl ForeignKeys {
     }
 }
 
-#[derive(Clone, Copy)]
 pub(super) enum KeyEffect {
     Sets(ForeignKeys),
-    DropsTable,
+    DropsTable(String),
+    AltersTable,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -140,7 +140,9 @@ pub(super) unsafe extern "C" fn authorize(
             context.rules.key_effect.set(action.second.map(ForeignKeys::parse).map(KeyEffect::Sets));
         }
     } else if code == ffi::SQLITE_DROP_TABLE && action.database == Some("main") {
-        context.rules.key_effect.set(Some(KeyEffect::DropsTable));
+        context.rules.key_effect.set(action.first.map(str::to_owned).map(KeyEffect::DropsTable));
+    } else if code == ffi::SQLITE_ALTER_TABLE {
+        context.rules.key_effect.set(Some(KeyEffect::AltersTable));
     }
     match judge(action, context.rules.migrating.get()) {
         Verdict::Allow => ffi::SQLITE_OK,

@@ -48,6 +48,8 @@ pub(crate) struct Subscriber {
     pinged_at: Option<Instant>,
     /// Why the connection has ended.
     failure: Option<String>,
+    /// Whether it has ended before a publish was acknowledged, which is how a broker refuses one.
+    pub(crate) has_failed_publish: bool,
 }
 
 impl Subscriber {
@@ -66,7 +68,7 @@ impl Subscriber {
 
     fn new(connection: Connection) -> Self {
         let (is_resumed, inbox, outbox) = (connection.is_resumed, Inbox::default(), Outbox::default());
-        Self { connection, is_resumed, inbox, outbox, pinged_at: None, failure: None }
+        Self { connection, is_resumed, inbox, outbox, pinged_at: None, failure: None, has_failed_publish: false }
     }
 
     /// Also sends the messages of publishers. `budget` pays for what arrives before their acknowledgments.
@@ -249,6 +251,7 @@ impl Subscriber {
     }
 
     fn fail(&mut self, reason: &str) -> Error {
+        self.has_failed_publish |= self.outbox.is_waiting();
         self.outbox.fail(reason);
         Error::ConnectionFailed(self.failure.insert(reason.to_owned()).clone())
     }

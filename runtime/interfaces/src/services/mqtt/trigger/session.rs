@@ -25,6 +25,8 @@ use crate::services::mqtt::link::Link;
 
 /// A shorter connection does not reset the back-off. Two clients with one ID disconnect each other at once.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// The delay before reconnecting when a publish has ended the connection.
+const AFTER_PUBLISH: Duration = Duration::from_millis(100);
 /// The time after which a refused subscription is requested again.
 const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(30);
 /// On a connection that is never quiet, a new message after this time shows that the retained ones have all arrived.
@@ -131,6 +133,13 @@ impl Session {
                     };
                     if began.elapsed() >= STABLE_AFTER {
                         backoff.reset();
+                    }
+                    // The next login shows whether this is an outage.
+                    if subscriber.has_failed_publish {
+                        drop(subscriber);
+                        (self.log)(&format!("{error} during a publish; subscribing again in {AFTER_PUBLISH:?}"));
+                        self.unless_stopped(sleep(AFTER_PUBLISH)).await;
+                        continue;
                     }
                     error
                 }
