@@ -433,6 +433,51 @@ fn a_build_packs_an_ignored_file_only_if_it_is_a_product_or_included() {
 }
 
 #[test]
+fn each_build_names_the_same_ignored_files() {
+    if !crate::harness::has_programs(&["git"]) {
+        return;
+    }
+    let prelude = r#"git init; mkdir -p a/web; echo '*.pem' >.gitignore; cd a
+        add() { for file; do mkdir -p $(dirname $file); touch $file; done; }
+        ignore() { echo "$1" >>../.gitignore; }
+        site() { add $1/index.html; echo "build = {output = '$1', command = '${2:-true}'}" >dhow.toml; }
+        spin() { echo "spin_manifest_version = 2
+            application.name = 'a'
+            trigger.http = [{route = '/', component = 'a'}]
+            component.a = {source = '../src/app.wasm', files = ['$1'], exclude_files = ['*/x.pem']}" >spin.toml; }"#;
+    for (script, omitted, noted) in [
+        ("site .; ignore a/; add k.pem", "k.pem", ""),
+        ("site .; ignore 'a/**'; add k.pem", "k.pem", ""),
+        ("site . 'echo >k.pem'", "k.pem", ""),
+        ("site .; ignore web/; add web/a.wasm", "web/a.wasm", ""),
+        // Only a folder that is published has its ignored files named.
+        ("site .; ignore '!node_modules'; add node_modules/k.pem", "node_modules/k.pem", ""),
+        ("site .; echo '!target' >web/.gitignore; add target/k.pem web/target/k.pem", "web/target/k.pem", ""),
+        ("site web; add web/__pycache__/k.pem", "web/__pycache__/k.pem", ""),
+        ("site web; add web/c/CACHEDIR.TAG web/c/k.pem", "web/c/k.pem", ""),
+        ("site web 'test -e web/made.pem || echo >web/made.pem'; add web/k.pem", "web/k.pem", ""),
+        ("spin 'link/*'; add web/a web/k.pem; ln -s web link", "web/k.pem", ""),
+        ("spin 'web/*'; add k.pem; ln -s ../k.pem web/link", "web/link", ""),
+        ("spin web/link; add k.pem; ln -s ../k.pem web/link", "", ""),
+        ("spin 'web/*'; add web/.gitkeep web/k.pem web/x.pem", "", "web/k.pem"),
+        ("spin web/k.pem; add web/k.pem", "", ""),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = Folder::new(dir.path(), &[]);
+        folder.save_program("tests/guests/ledger.wasm", 1);
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", &format!("{prelude}\n{script}")]).current_dir(&folder.0);
+        shell.env_remove("GIT_DIR").env_remove("GIT_INDEX_FILE").try_run().unwrap();
+        for _ in 0..2 {
+            let (is_built, report) = Folder(folder.0.join("a")).run(None, &["build"]);
+            let named = ["warning: left out, because Git ignores them: ", "note: packed, although Git ignores them: "]
+                .map(|start| report.lines().find_map(|line| line.strip_prefix(start)).unwrap_or_default());
+            assert_eq!((is_built, named), (true, [omitted, noted]), "{script}: {report}");
+        }
+    }
+}
+
+#[test]
 fn dev_starts_and_stops_a_cluster_and_can_keep_volumes() {
     let dir = tempfile::tempdir().unwrap();
     let folder = visits(dir.path());

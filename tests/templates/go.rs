@@ -94,7 +94,7 @@ fn go_servers_behave_as_natively() {
 fn go_handler() {
     let Some(project) = Project::new("go-handler", "--lang go --template handler", PROGRAMS) else { return };
     project.edit("app.go", "return mux", HANDLER_ROUTES);
-    project.run("mkdir data; touch data/a.txt data/key.pem; echo '*.pem' >>.gitignore");
+    project.run("mkdir data; touch data/a.txt data/key.pem; ln -s key.pem data/link; echo '*.pem' >>.gitignore");
     project.edit("dhow.toml", "[app]", "[app]\ninclude = ['data']");
     deploy_http(&project);
     assert_eq!(project.run("ls .dhow/image/data"), "a.txt\n");

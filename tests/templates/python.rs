@@ -17,6 +17,7 @@ const LIBRARIES: &str = r#"dependencies = ["django==5.2.20", "gunicorn==27.0.1",
 const MERGE: &str = "cp ../py-sqlite/web.py sqlite_web.py; cd ../py-postgres
     cp web.py ../py-app/postgres_web.py; cp -R database.py migrations pyproject.toml ../py-app; cd ../py-app
     mkdir -p data translations/de/LC_MESSAGES; touch data/a.json left.json translations/de/LC_MESSAGES/messages.mo
+    ln -s key.json data/l.json
     touch db.sqlite3 local_settings.py data/key.json; printf '%s\\n' local_settings.py key.json '*.mo' >>.gitignore";
 /// Replaces the build, once it has run.
 const PREBUILT: &str = "[build]\ncommand = 'true'\noutput = 'app.wasm'\n";
@@ -45,12 +46,15 @@ fn python_templates_behave_as_natively() {
     project.edit("dhow.toml", "web:app", "entry:app");
     project.edit("dhow.toml", "include = [", r#"include = ["data/*.json""#);
     let remarks = project.run("dhow build 2>&1");
-    let remarks =
-        remarks.replace("warning: left out, because Git ignores them: data/key.json, local_settings.py\n", "");
+    let remarks = remarks
+        .replace("warning: left out, because Git ignores them: data/key.json, data/l.json, local_settings.py\n", "");
     assert!(remarks.contains("not packed: differences.json, left.json\n") && !remarks.contains("warning"), "{remarks}");
     assert!(remarks.contains("databases are not packed: db.sqlite3\n"), "{remarks}");
-    assert!(remarks.contains(r#"`include = ["data/*.json", "data/key.json", "local_settings.py"]`"#), "{remarks}");
-    for file in ["data/key.json", "local_settings.py"] {
+    assert!(
+        remarks.contains(r#"`include = ["data/*.json", "data/key.json", "data/l.json", "local_settings.py"]`"#),
+        "{remarks}"
+    );
+    for file in ["data/key.json", "data/l.json", "local_settings.py"] {
         assert!(!project.path(".dhow/stage/app").join(file).exists(), "{file}");
     }
     std::fs::write(project.path("dhow.toml"), PREBUILT).unwrap();

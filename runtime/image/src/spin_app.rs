@@ -50,8 +50,8 @@ pub struct SpinApp {
     pub serves_http: bool,
     /// Settings of the manifest that have no effect.
     pub warnings: Vec<String>,
-    /// The withheld files that the manifest selects.
-    pub omitted: Vec<PathBuf>,
+    /// The files that the manifest selects in its directory, including the withheld ones.
+    pub selected: Vec<PathBuf>,
     /// The media type and content of each layer.
     pub(crate) layers: Vec<(&'static str, Bytes)>,
 }
@@ -87,7 +87,7 @@ async fn pack(path: &Path, withheld: &BTreeSet<PathBuf>) -> Result<SpinApp, Stri
     // Mistakes in the manifest are reported before anything is downloaded.
     let used = check(&lock)?;
     let (mut programs, mut contents, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut room, mut directories, mut omitted) = (IMAGE_BYTES_MAX, Vec::new(), Vec::new());
+    let (mut room, mut directories, mut selected) = (IMAGE_BYTES_MAX, Vec::new(), Vec::new());
     for (id, component) in manifest.components.iter().filter(|(id, _)| used.contains(id)) {
         let in_component = |problem| format!("component `{id}`: {problem}");
         programs.push((id.clone(), sources::program(root, component, &manifest).await.map_err(in_component)?));
@@ -95,7 +95,7 @@ async fn pack(path: &Path, withheld: &BTreeSet<PathBuf>) -> Result<SpinApp, Stri
         let found =
             files::find(root, &component.files, &component.exclude_files, withheld, &mut warn).map_err(in_component)?;
         contents.push(read_files(found.files, &mut room).map_err(in_component)?);
-        omitted.extend(found.omitted);
+        selected.extend(found.selected);
         directories.push(found.directories);
     }
     let count: usize = contents.iter().map(Contents::len).sum();
@@ -118,7 +118,7 @@ async fn pack(path: &Path, withheld: &BTreeSet<PathBuf>) -> Result<SpinApp, Stri
     }
     let mut layers = layers(&programs, &contents)?;
     layers.push((SPIN_APPLICATION, lock.clone()));
-    Ok(SpinApp { programs, digest: digest_of(&lock), serves_http, warnings, omitted, layers })
+    Ok(SpinApp { programs, digest: digest_of(&lock), serves_http, warnings, selected, layers })
 }
 
 /// Applies a node's checks to a lock file, and returns the IDs of the components that would run.

@@ -1,13 +1,13 @@
 //! Runs the build commands of a component, and finds their result.
 
-use super::ignored::{Ignored, is_of_tool};
+use super::ignored::{Ignored, resolve, rules_at};
 use super::image::Image;
 use super::{Component, DEVELOPMENT_MANIFESTS, MANIFEST_PATTERNS, MANIFESTS};
 use crate::verbs::develop::site;
 use crate::{output, signals};
 use anyhow::{Context as _, anyhow, bail};
 use dhow_cli_core::project::ignore::Rules;
-use dhow_cli_core::project::packing::{Packer, is_hidden};
+use dhow_cli_core::project::packing::{Packer, Packing, is_hidden};
 use dhow_cli_core::project::recipe::{BUILD_DIRECTORY, GO_IMAGE, Output, SETTINGS, Step};
 use dhow_cli_core::project::tools::Tool;
 use dhow_cli_core::templates::File;
@@ -61,19 +61,27 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
         output::note(format!("building {name}"));
         let began = Instant::now();
         let mut messages = tempfile::tempfile().context("creating a temporary file")?;
-        let ignored = Ignored::find(component);
+        let mut ignored = Ignored::find(directory, recipe.packing());
+        ignored.allow_earlier_products();
         add_files(&directory.join(BUILD_DIRECTORY), ignored.list().as_slice())?;
         let ran = run_steps(component, &messages).await;
         // A file that was left out may be the reason for a failure.
         if ignored.packing.packer.embeds() {
-            ignored.report(ignored.packing.embedded(&ignored.withheld()));
+            ignored.report(&ignored.packing.embedded(&ignored.all));
         }
         ran?;
         output::note(format!("built {name} in {:.1} s", began.elapsed().as_secs_f32()));
         let mut text = String::new();
         messages.rewind().and_then(|()| messages.read_to_string(&mut text)).context("reading Cargo's messages")?;
-        let image = pack(directory, &locate(component, &text)?, &ignored).await?;
-        ignored.report(image.omitted.clone());
+        let result = locate(component, &text)?;
+        if result == *directory && site::is_site(directory) {
+            ignored = Ignored::find(directory, Packing { packer: Packer::OwnSite, ..recipe.packing() });
+        }
+        let image = pack(directory, &result, &ignored).await?;
+        ignored.report(&image.selected);
+        if !recipe.steps.is_empty() {
+            add_files(&directory.join(BUILD_DIRECTORY), ignored.products(&image.selected).as_slice())?;
+        }
         anyhow::Ok(image)
     };
     built.await.with_context(|| format!("building `{name}`"))
@@ -91,7 +99,7 @@ async fn run_steps(component: &Component, cargo_messages: &std::fs::File) -> any
 /// Loads the result of a build, without the ignored files.
 async fn pack(directory: &Path, result: &Path, ignored: &Ignored<'_>) -> anyhow::Result<Image> {
     let (withheld, is_site) = (ignored.withheld(), site::is_site(result));
-    let is_own_source = is_site && result == directory;
+    let is_own_source = ignored.packing.packer == Packer::OwnSite;
     if !is_own_source && (result.join(MANIFESTS).is_dir() || result.join(DEVELOPMENT_MANIFESTS).is_dir()) {
         bail!(
             "the image of `{}` would contain the manifests in it\nhint: set `output` under `[build]` in {SETTINGS} \
@@ -103,40 +111,47 @@ async fn pack(directory: &Path, result: &Path, ignored: &Ignored<'_>) -> anyhow:
     if let Some(manifest) = SpinApp::manifest_at(result) {
         // The patterns of another manifest are not known.
         let is_known = ignored.packing.packer == Packer::Spin && manifest == directory.join("spin.toml");
-        return Image::load_without(result, &if is_known { withheld } else { BTreeSet::new() }).await;
+        let mut image = Image::load_without(result, &if is_known { withheld } else { BTreeSet::new() }).await?;
+        image.selected.retain(|_| is_known);
+        return Ok(image);
     }
-    let mut omitted = Vec::new();
+    let mut selected = Vec::new();
     let mut image = if inside == Path::new(GO_IMAGE) {
-        omitted.extend(withheld.into_iter().filter(|file| result.join(file).is_file()));
-        for copy in omitted.iter().map(|file| result.join(file)) {
-            std::fs::remove_file(&copy).with_context(|| format!("removing `{}`", copy.display()))?;
+        for copy in matching(result, "**/*").into_iter().filter(|copy| copy.is_file()) {
+            let folder = copy.strip_prefix(result)?.parent().and_then(|folder| resolve(directory, folder));
+            let Some(file) = folder.zip(copy.file_name()).map(|(folder, name)| folder.join(name)) else { continue };
+            if withheld.contains(&file) {
+                std::fs::remove_file(&copy).with_context(|| format!("removing `{}`", copy.display()))?;
+            }
+            selected.push(file);
         }
         Image::load(result).await?
-    } else if is_own_source || (result.is_dir() && withheld.iter().any(|file| file.starts_with(inside))) {
-        // A `.gitignore` can take back the default rules.
-        let own = std::fs::read_to_string(directory.join(".gitignore")).unwrap_or_default();
-        let lines = own.lines().filter(|line| line.starts_with('!')).chain(MANIFEST_PATTERNS).chain([SETTINGS]);
-        let rules = Rules::default().with(directory, lines);
+    } else if is_own_source || (result.is_dir() && ignored.may_withhold_in(inside)) {
+        let manifests = Rules::NONE.with(directory, MANIFEST_PATTERNS.into_iter().chain([SETTINGS]));
+        let tools = Rules::default();
         let mut keeps = |path: &Path| {
             let file = path.strip_prefix(directory).unwrap_or(path);
-            let is_unpublished = is_own_source && (rules.ignores(path, path.is_dir()) || is_of_tool(path));
+            let is_in = |rules: &Rules| rules.ignores(path, path.is_dir());
+            // A `.gitignore` can take back the default rules.
+            let is_unpublished = is_own_source
+                && (is_in(&manifests) || (is_in(&tools) && is_in(&rules_at(tools.clone(), directory, path))));
             if is_unpublished || (is_site && is_hidden(path.strip_prefix(result).unwrap_or(path))) {
                 return false;
             }
-            omitted.extend(withheld.get(file).cloned());
+            selected.extend((path.is_symlink() || path.is_file()).then(|| file.to_owned()));
             !withheld.contains(file)
         };
         let published = tempfile::tempdir().context("creating a temporary folder")?;
         copy(result, published.path(), &mut keeps).context("collecting the image's files")?;
         if is_site && !site::is_site(published.path()) {
-            ignored.report(omitted);
+            ignored.report(&selected);
             bail!("Git ignores the site's index.html");
         }
         Image::load(published.path()).await?
     } else {
         Image::load(result).await?
     };
-    (image.path, image.omitted) = (result.to_owned(), omitted);
+    (image.path, image.selected) = (result.to_owned(), selected);
     Ok(image)
 }
 
@@ -230,18 +245,14 @@ pub(crate) async fn is_installed(tool: &Tool, directory: &Path) -> bool {
 /// Finds the result of a build. `cargo_messages` is Cargo's JSON output, if it ran.
 pub(crate) fn locate(component: &Component, cargo_messages: &str) -> anyhow::Result<PathBuf> {
     let directory = &component.directory;
-    let matching = |pattern: &str| -> Vec<PathBuf> {
-        let whole = Path::new(&glob::Pattern::escape(&directory.to_string_lossy())).join(pattern);
-        glob::glob(&whole.to_string_lossy()).into_iter().flatten().flatten().collect()
-    };
     let (found, expected) = match &component.recipe.output {
         Output::Cargo => (cargo_artifacts(cargo_messages, directory), "a .wasm file".to_owned()),
         Output::Path(path) if directory.join(path).exists() => return Ok(directory.join(path).components().collect()),
-        Output::Path(pattern) => (matching(pattern), format!("`{pattern}`")),
+        Output::Path(pattern) => (matching(directory, pattern), format!("`{pattern}`")),
         Output::Search => {
             let found = USUAL_OUTPUTS.into_iter().map(|folder| match directory.join(folder) {
                 site if folder != "." && site::is_site(&site) => vec![site],
-                _ => matching(&format!("{folder}/*.wasm")),
+                _ => matching(directory, &format!("{folder}/*.wasm")),
             });
             let found = found.flatten().collect();
             (found, "a .wasm file in `dist`, `build` or its own folder".to_owned())
@@ -255,6 +266,11 @@ pub(crate) fn locate(component: &Component, cargo_messages: &str) -> anyhow::Res
             bail!("the build has several results, such as `{}` and `{}`\n{hint}", one.display(), two.display())
         }
     }
+}
+
+fn matching(directory: &Path, pattern: &str) -> Vec<PathBuf> {
+    let whole = Path::new(&glob::Pattern::escape(&directory.to_string_lossy())).join(pattern);
+    glob::glob(&whole.to_string_lossy()).into_iter().flatten().flatten().collect()
 }
 
 fn cargo_artifacts(messages: &str, directory: &Path) -> Vec<PathBuf> {

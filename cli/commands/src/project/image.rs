@@ -16,8 +16,8 @@ pub(crate) struct Image {
     pub(crate) entry: Option<EntryPoint>,
     /// The reason for which no Pod can run it as its only container.
     pub(crate) problem: Option<anyhow::Error>,
-    /// The files that were left out because Git ignores them.
-    pub(super) omitted: Vec<PathBuf>,
+    /// The component's files that were packed or withheld, where ignored ones can be among them.
+    pub(super) selected: Vec<PathBuf>,
     content: Content,
 }
 
@@ -53,8 +53,8 @@ impl Image {
             entry = entry.filter(|entry| *entry == EntryPoint::Http).or(description.entry);
             problem = problem.or(run::runnable(&name, program).err());
         }
-        let omitted = if let Content::Spin(app) = &content { app.omitted.clone() } else { Vec::new() };
-        Ok(Self { path: path.to_owned(), entry, problem, omitted, content })
+        let selected = if let Content::Spin(app) = &content { app.selected.clone() } else { Vec::new() };
+        Ok(Self { path: path.to_owned(), entry, problem, selected, content })
     }
 
     /// Pushes the image under a tag that depends on its content, and returns `REPOSITORY:TAG@DIGEST`.

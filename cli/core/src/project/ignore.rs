@@ -49,15 +49,24 @@ impl Rules {
 
     /// Checks one entry of a directory. The caller does not descend into ignored directories.
     pub fn ignores(&self, path: &Path, is_directory: bool) -> bool {
-        let matches = |rule: &&Rule| {
-            let part = match &rule.anchor {
-                Some(anchor) => path.strip_prefix(anchor).ok(),
-                None => path.file_name().map(Path::new),
-            };
-            (is_directory || !rule.is_for_directories)
-                && part.is_some_and(|part| rule.pattern.matches_path_with(part, BY_SEGMENT))
+        self.0.iter().rev().find(|rule| rule.matches(path, is_directory)).is_some_and(|rule| !rule.is_negated)
+    }
+
+    /// Drops the rules that match every file in `directory`, such as `*` or `tmp/**`.
+    pub fn sparing(mut self, directory: &Path) -> Self {
+        self.0.retain(|rule| !rule.matches(&directory.join("*"), false));
+        self
+    }
+}
+
+impl Rule {
+    fn matches(&self, path: &Path, is_directory: bool) -> bool {
+        let part = match &self.anchor {
+            Some(anchor) => path.strip_prefix(anchor).ok(),
+            None => path.file_name().map(Path::new),
         };
-        self.0.iter().rev().find(matches).is_some_and(|rule| !rule.is_negated)
+        (is_directory || !self.is_for_directories)
+            && part.is_some_and(|part| self.pattern.matches_path_with(part, BY_SEGMENT))
     }
 }
 

@@ -32,6 +32,8 @@ pub enum Packer {
     /// Dhow packs the result, if that is a folder.
     #[default]
     Output,
+    /// Dhow packs the component itself as a site, which has no products.
+    OwnSite,
     /// The build program copies the files to a folder.
     Go,
     /// The build script packs them into the program.
@@ -55,16 +57,19 @@ impl Packer {
         match self {
             Self::Python => &["**/*.py", "**/alembic.ini", "**/fixtures", "**/migrations", "**/static", "**/templates"],
             Self::CopiedPython | Self::OutdatedPython => &["**/*.py", "**/migrations", "**/static", "**/templates"],
-            Self::Output | Self::Go | Self::Spin => &[],
+            Self::Output | Self::OwnSite | Self::Go | Self::Spin => &[],
         }
     }
 
     /// The patterns of what tools have generated before the build.
     fn products(self) -> &'static [&'static str] {
         match self {
-            Self::Python => &["**/*.wasm", "**/*.mo", "**/staticfiles"],
-            Self::CopiedPython | Self::OutdatedPython => &["**/*.wasm", "**/*.mo", "dhow_wasi", "wit_world"],
+            Self::Python => &["**/*.wasm", "**/*.mo", "**/_version.py", "**/staticfiles"],
+            Self::CopiedPython | Self::OutdatedPython => {
+                &["**/*.wasm", "**/*.mo", "**/_version.py", "dhow_wasi", "wit_world"]
+            }
             Self::Output | Self::Go | Self::Spin => &["**/*.wasm"],
+            Self::OwnSite => &[],
         }
     }
 }
@@ -88,6 +93,25 @@ impl Packing {
         ignored
     }
 
+    /// Whether a folder is packed even if a tool has made it.
+    pub fn covers(&self, folder: &Path) -> bool {
+        !self.packer.embeds() && self.include.iter().chain(&self.outputs).any(|it| Selector::new(it).matches(folder))
+    }
+
+    /// Whether `include` has the file itself, rather than its folder or a wildcard.
+    pub fn names(&self, file: &Path) -> bool {
+        let mut exact = self.include.iter().filter(|text| !text.contains('*')).map(|text| Selector::new(text));
+        exact.any(|it| it.matches(file) && it.path.iter().count() == file.iter().count())
+    }
+
+    /// Of the ignored files that were packed, names those that a folder or a wildcard has pulled in.
+    pub fn note(&self, mut packed: BTreeSet<PathBuf>) -> Option<String> {
+        let selectors: Vec<_> = self.include.iter().map(|text| Selector::new(text)).collect();
+        packed.retain(|file| selectors.iter().any(|it| it.matches(file)) && !self.names(file));
+        let hint = "hint: whoever can pull the image can read them, so keep secrets in a Secret";
+        (!packed.is_empty()).then(|| format!("note: packed, although Git ignores them: {}\n{hint}", named(&packed)))
+    }
+
     /// Returns the files that a packer which [embeds](Packer::embeds) would have taken.
     pub fn embedded(&self, files: &BTreeSet<PathBuf>) -> Vec<PathBuf> {
         let patterns = self.include.iter().map(String::as_str).chain(self.packer.defaults().iter().copied());
@@ -97,12 +121,10 @@ impl Packing {
 
     /// Names the files that a build has left out, and the line that would pack them.
     pub fn warning(&self, sources: &BTreeSet<PathBuf>, omitted: &BTreeSet<PathBuf>) -> Option<String> {
-        let named: Vec<_> = omitted.iter().take(NAMED_MAX).map(|file| file.to_string_lossy()).collect();
-        let more = omitted.len() - named.len();
-        let named = named.join(", ") + &if more > 0 { format!(" and {more} more") } else { String::new() };
+        let named = named(omitted);
         let mixed: BTreeSet<_> = sources.iter().filter(|it| !is_hidden(it)).flat_map(|it| it.ancestors()).collect();
         let pattern = |file: &PathBuf| {
-            let folders = file.ancestors().skip(1).take_while(|it| more > 0 && !mixed.contains(it));
+            let folders = file.ancestors().skip(1).take_while(|it| omitted.len() > NAMED_MAX && !mixed.contains(it));
             let path = folders.last().map_or_else(|| file.clone(), |folder| folder.join("**/*"));
             // Go's patterns have no escapes.
             path.to_string_lossy().replace(['[', ']'], "?")
@@ -120,7 +142,7 @@ impl Packing {
             }
             Packer::Spin => format!("add {list} to `files` in spin.toml"),
             Packer::CopiedPython => format!("set `include = [{list}]` under `[tool.dhow]` in pyproject.toml"),
-            Packer::Output | Packer::Go | Packer::Python => {
+            Packer::Output | Packer::OwnSite | Packer::Go | Packer::Python => {
                 format!("set `include = [{list}]` under `[app]` in dhow.toml")
             }
         };
@@ -128,6 +150,12 @@ impl Packing {
             "warning: left out, because Git ignores them: {named}\nhint: if they are needed and hold no secrets, {change}"
         ))
     }
+}
+
+fn named(files: &BTreeSet<PathBuf>) -> String {
+    let named: Vec<_> = files.iter().take(NAMED_MAX).map(|file| file.to_string_lossy()).collect();
+    let more = files.len() - named.len();
+    named.join(", ") + &if more > 0 { format!(" and {more} more") } else { String::new() }
 }
 
 /// Whether a file or one of its folders is a dot file that is never published.
@@ -174,7 +202,7 @@ mod tests {
     #[test]
     fn an_ignored_file_is_packed_only_if_it_is_a_product_or_asked_for() {
         for (packer, include, outputs, packed, withheld) in [
-            (Packer::Python, "", "", "staticfiles/a.css de/a.mo", "local_settings.py fixtures/key.json"),
+            (Packer::Python, "", "", "staticfiles/a.css de/a.mo a/_version.py", "local_settings.py fixtures/key.json"),
             (Packer::Python, "instance/a.txt **/*.sql", "", "instance/a.txt", "instance/config.py dump.sql"),
             (Packer::Go, "conf conf/**/* conf/*.json web", "", "", "conf/key.json web/dist/a.js"),
             (Packer::Go, "conf ./conf/b.json conf/*.css", "", "conf/b.json conf/a.css", "conf/key.json conf/x/a.css"),
@@ -183,6 +211,7 @@ mod tests {
             (Packer::Output, "", "dist public", "dist/a.js public/a.wasm", "public/key.pem"),
             (Packer::Output, "", "public", "public/index.html public/a.js", ""),
             (Packer::Output, "", ".", "", "index.html key.pem"),
+            (Packer::OwnSite, "b.wasm", ".", "b.wasm", "private/a.wasm"),
         ] {
             let packing =
                 Packing { packer, include: words::<String, _>(include), outputs: words::<String, _>(outputs) };

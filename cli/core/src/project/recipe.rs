@@ -233,7 +233,7 @@ impl Recipe {
             }
             Output::Path(_) | Output::Cargo => Vec::new(),
         };
-        let added = (!self.files.is_empty() || self.packer.embeds()).then(|| format!("/{BUILD_DIRECTORY}/"));
+        let added = (!self.files.is_empty() || !self.packing().is_empty()).then(|| format!("/{BUILD_DIRECTORY}/"));
         results.into_iter().chain(added).chain(self.ignore.iter().cloned()).collect()
     }
 

@@ -1,6 +1,7 @@
 //! Parses `dhow.toml`, which overrides how a component is built.
 
 use serde::Deserialize;
+use std::path::Path;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -33,6 +34,17 @@ pub(super) struct Build {
 }
 
 impl Settings {
+    /// Whether `[app]` only includes files in the output of the project's own command, and so asks for no adapter.
+    pub(super) fn is_for_site(&self) -> bool {
+        let outputs = self.build.output.as_deref().map_or_else(|| vec!["dist", "build"], |output| vec![output]);
+        let here = Path::new(".");
+        let is_output = |file: &String| outputs.iter().any(|output| here.join(file).starts_with(here.join(output)));
+        let is_only_output =
+            |app: &App| app.entry.is_none() && !app.include.is_empty() && app.include.iter().all(is_output);
+        self.build.command.as_ref().is_some_and(|it| !it.contains(".dhow/"))
+            && self.app.as_ref().is_some_and(is_only_output)
+    }
+
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let settings: Self = toml::from_str(text).map_err(|err| err.to_string().trim_end().to_owned())?;
         let Build { output, watch, ignore, timeout_seconds, .. } = &settings.build;

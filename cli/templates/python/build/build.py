@@ -168,7 +168,8 @@ def stage(patterns: list[str]) -> None:
                 packed.update(walk(match) if match.is_dir() else [match])
     # `dhow build` lists and reports them. One that has changed since is a build product.
     times = json.loads((BUILD / "withheld.json").read_bytes())
-    withheld = {p for p in packed if times.get(str(p)) == p.lstat().st_mtime_ns}
+    real = {p: os.path.relpath(p.parent.resolve() / p.name) for p in packed}
+    withheld = {p for p in packed if times.get(real[p]) == p.stat().st_mtime_ns}
     packed -= withheld
     # It does not know which SQL files are packed, so these are reported below.
     present -= {path for path in withheld if path.suffix != ".sql"}

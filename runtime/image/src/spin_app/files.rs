@@ -17,7 +17,7 @@ pub(super) struct Found {
     pub(super) files: BTreeMap<String, PathBuf>,
     /// The destinations of directories without a selected file. Spin creates these, but no empty directory below them.
     pub(super) directories: BTreeSet<String>,
-    pub(super) omitted: Vec<PathBuf>,
+    pub(super) selected: Vec<PathBuf>,
 }
 
 /// Applies the entries of `files`. A later entry replaces an earlier one.
@@ -45,9 +45,11 @@ pub(super) fn find(
             warn(format!("`{source}` in `files` matches no file"));
         }
         for (guest, path) in selected {
-            if let Some(file) = path.strip_prefix(&root).ok().and_then(|file| withheld.get(file)) {
-                found.omitted.push(file.clone());
-            } else {
+            // The file's folder may be a link.
+            let real = path.parent().and_then(|folder| Some(folder.canonicalize().ok()?.join(path.file_name()?)));
+            let file = real.as_ref().and_then(|real| real.strip_prefix(&root).ok());
+            found.selected.extend(file.map(Path::to_owned));
+            if !file.is_some_and(|file| withheld.contains(file)) {
                 found.files.insert(guest, path);
             }
         }

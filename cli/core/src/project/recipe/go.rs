@@ -33,7 +33,7 @@ const FILES: [&[(&str, &str)]; 9] = [
 
 pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
     let settings = read(SETTINGS).map(|text| Settings::parse(&text)).transpose()?.unwrap_or_default();
-    let Some(app) = settings.app else {
+    let Some(app) = settings.app.as_ref().filter(|_| !settings.is_for_site()) else {
         let command = match text.contains("bytecodealliance/componentize-go") {
             true => "go tool componentize-go build -o app.wasm",
             false => "GOOS=wasip1 GOARCH=wasm go build -o app.wasm",

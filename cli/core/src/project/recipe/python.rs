@@ -11,7 +11,9 @@ use toml::Value;
 const COMPONENTIZE_PY: &str = "componentize-py==0.25.1";
 
 pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
-    if read(SETTINGS).is_some_and(|settings| Settings::parse(&settings).is_ok_and(|settings| settings.app.is_some())) {
+    if read(SETTINGS)
+        .is_some_and(|settings| Settings::parse(&settings).is_ok_and(|it| it.app.is_some() && !it.is_for_site()))
+    {
         return with_added_adapter(read).map(Some);
     }
     let manifest = table(text)?;

@@ -16,6 +16,7 @@ fn each_kind_of_project_runs_its_own_build() {
     let old_target = "component.a.build.command = 'cargo b --target wasm32-wasi && ls wasm32-wasip2/'";
     let spin = "[component.a]\nsource = 'a.wasm'\nbuild = {command = ['one', 'two'], workdir = 'a'}\n[component.b]\n";
     let wash = "build: {command: make it, component_path: out/a.wasm}";
+    let site = "app.include = ['dist/a.js']\nbuild.command = 'make'";
     let release = "cargo build --target wasm32-wasip2 --release";
     let json = format!("{release} --message-format json-render-diagnostics");
     for (files, commands, output) in [
@@ -43,6 +44,16 @@ fn each_kind_of_project_runs_its_own_build() {
         (&[("index.html", ""), ("package.json", "{}")], &[], path(".")),
         (&[("dhow.toml", "\u{feff}[build]\r\ncommand = 'make'\r\n")], &["make"], Output::Search),
         (&[("dhow.toml", "build.output = 'public'")], &[], path("public")),
+        (&[("dhow.toml", site), ("pyproject.toml", "")], &["make"], Output::Search),
+        (&[("dhow.toml", site), ("go.mod", "module a")], &["make"], Output::Search),
+        (
+            &[
+                ("dhow.toml", "app.include = ['data']\nbuild.command = 'make'"),
+                ("pyproject.toml", "project.dependencies = []"),
+            ],
+            &["make"],
+            path(".dhow/app.wasm"),
+        ),
     ] {
         let recipe = detect(files, Profile::Release).unwrap().unwrap();
         let found: Vec<&str> = recipe.steps.iter().map(|step| step.command.as_str()).collect();

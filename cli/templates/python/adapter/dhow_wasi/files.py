@@ -50,7 +50,7 @@ def is_in_project(path: str) -> bool:
 def is_withheld(path: str) -> bool:
     """A file that has changed since `dhow build` listed it is a build product."""
     listed = _withheld.get(os.path.normpath(path).removeprefix(PROJECT + "/"))
-    return listed is not None and listed == os.lstat(path).st_mtime_ns
+    return listed is not None and listed == os.stat(path).st_mtime_ns
 
 
 def is_file(path: str) -> bool:
