@@ -116,6 +116,8 @@ pub(crate) struct ContainerRun {
     pub(crate) misfit: Option<Box<UnappliedResize>>,
     /// It has let those after it begin. A sidecar that starts again later holds nobody back.
     pub(crate) passed: bool,
+    /// The time since which it has been ready and is not being stopped.
+    pub(crate) serving_since: Option<Time>,
 }
 
 impl ContainerRun {
@@ -127,6 +129,7 @@ impl ContainerRun {
             step: ContainerStep::Idle { until: None },
             waiting: WaitingReason { reason: waiting, message: String::new() },
             pull_turns: None,
+            serving_since: None,
             attempt: None,
             last: None,
             image: String::new(),

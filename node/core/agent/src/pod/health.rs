@@ -90,8 +90,10 @@ impl PodRun {
         let Some(at) = self.find(at, |_| true).filter(|_| self.ending().is_none()) else { return };
         self.judged_at.get_or_insert(now + MINUTE_MS);
         let (condition, amount) = match &strain {
+            // Other containers do not matter, because a host port also reaches a Pod that is not ready.
             Degradation::Worked { work: Work::Requests, outcomes, first_failure, .. }
-                if outcomes.failed > 0 && !self.had_served(0, *first_failure) =>
+                if outcomes.failed > 0
+                    && self.containers[at].serving_since.is_none_or(|since| *first_failure <= Some(since)) =>
             {
                 return;
             }

@@ -114,14 +114,17 @@ impl PodRun {
     }
 
     /// Whether the Pod had been serving for more than `ms` at the time of a failure, and has been ever since.
-    pub(super) fn had_served(&self, ms: u64, failure: Option<Time>) -> bool {
+    fn had_served(&self, ms: u64, failure: Option<Time>) -> bool {
         self.serving_since.zip(failure).is_some_and(|(since, failure)| failure > since + ms)
     }
 
     /// Notes when the Pod begins and ceases to serve, and ends the verdicts on runs that are over.
     pub(super) fn track_serving(&mut self, now: Time) {
-        let serves = self.all_ready()
-            && self.serving().all(|it| matches!(it.step, ContainerStep::Running { halt: Halt::No, .. }));
+        for container in &mut self.containers {
+            let serves = container.ready() && matches!(container.step, ContainerStep::Running { halt: Halt::No, .. });
+            container.serving_since = serves.then(|| container.serving_since.unwrap_or(now));
+        }
+        let serves = self.all_ready() && self.serving().all(|it| it.serving_since.is_some());
         self.serving_since = serves.then(|| self.serving_since.unwrap_or(now));
         let before = self.watched.len();
         self.watched.retain(|watched| match watched.work {

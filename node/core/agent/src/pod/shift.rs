@@ -31,7 +31,7 @@ impl PodRun {
             if let Some(Halt::PreStop { ends } | Halt::Turn { ends }) = container.halt_mut() {
                 shift(ends);
             }
-            container.pull_turns.iter_mut().for_each(shift);
+            container.pull_turns.iter_mut().chain(&mut container.serving_since).for_each(shift);
             container.misfit.iter_mut().flat_map(|misfit| &mut misfit.until).for_each(shift);
             container.probes.iter_mut().flat_map(|probe| probe.timers()).for_each(shift);
         }

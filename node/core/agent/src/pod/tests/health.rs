@@ -219,6 +219,7 @@ fn failures_count_only_if_the_pod_was_serving_when_they_happened() {
         ("", "29 fail 4 sample", [false, true]),
         ("", "31 fail sample", [true, true]),
         ("", "60 crash 12 fail sample", [false, true]),
+        ("", "60 sibling-crash 1 fail sample", [false, true]),
         ("", "60 fail initialized 1 sample", [false, false]),
         ("", "60 initialized 2 fail sample", [false, true]),
     ] {
@@ -229,6 +230,10 @@ fn failures_count_only_if_the_pod_was_serving_when_they_happened() {
         }
         if script.contains("initialized") {
             pod["spec"]["initContainers"] = json!([{"name": "init", "image": "hello:1.0"}]);
+        }
+        if script.contains("sibling") {
+            pod["spec"]["containers"].as_array_mut().unwrap().push(json!({"name": "sibling", "image": "hello:1.0"}));
+            pod["spec"]["restartPolicy"] = json!("Never");
         }
         let verdicts = [Work::Connections, Work::Requests].map(|work| fails_after(Sim::new(pod.clone()), work, script));
         assert_eq!(verdicts, expected, "{probe}: {script}");
@@ -246,6 +251,7 @@ fn fails_after(mut sim: Sim, work: Work, script: &str) -> bool {
             "down" => sim.answer_probes = down(),
             "initialized" => sim.exit("init", 0, 0),
             "crash" => sim.exit("c", 0, 137),
+            "sibling-crash" => sim.exit("sibling", 0, 137),
             "delete" => sim.delete(30),
             "fail" => first = Some(sim.now),
             "sample" if work == Work::Connections => {
