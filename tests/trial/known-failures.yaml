@@ -48,7 +48,7 @@
   issue: 105
   fault: A good release stops at a till that was broken before it.
   patterns:
-    - {broken: unattended stalled|resume checkout, after: [jam]}
+    - {broken: unattended stalled checkout, after: [jam printer]}
   replay: |
     shops 2
     +0s jam till-a2 printer until check
@@ -56,10 +56,9 @@
 
 - name: closed-shop
   issue: 105
-  fault: A good release waits for an updated shop that has closed, and pages somebody.
+  fault: A good release waits for an updated shop that has closed.
   patterns:
-    - {broken: unattended stalled, after: [night until check]}
-    - {broken: honest false-alert, saying: RolloutBlocked, after: [night]}
+    - {broken: unattended stalled, saying: went offline, after: [night until check]}
   replay: |
     shops 2
     +0s release kiosk

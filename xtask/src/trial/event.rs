@@ -292,6 +292,13 @@ impl Script {
                 let event = Event::parse(line)?;
                 event.action.check(self.shops)?;
                 self.events.push(event);
+                let round =
+                    || self.events.iter().rev().take_while(|it| !matches!(it.action, Action::Check | Action::Quiet));
+                ensure!(
+                    round().all(|it| it.length != Length::UntilCheck)
+                        || round().all(|it| !it.action.is_operation() || it.action.is_rollout()),
+                    "of the operator's actions, only rollouts in waves can share a round with a fault `until check`"
+                );
                 let updates = self.events.iter().filter(|event| matches!(event.action, Action::UpdateAgents { .. }));
                 ensure!(updates.count() <= AGENT_UPDATES_MAX, "the limit is {AGENT_UPDATES_MAX} updates of agents");
             }
@@ -514,6 +521,7 @@ mod tests {
             ("+1s damage worker-1 log 1", "one device or one shop"),
             ("+1s jam control-1 printer for 1s", "only a device"),
             ("+1s release kiosk-crash until check", "only `jam`, and `night`"),
+            ("+1s night shop-a until check\n+1s backup", "only rollouts in waves"),
             ("shops 4", "the number of shops is 0 to 3"),
             ("+1s check\nshops 1", "before the first event"),
             (&"+1s update-agents good\n".repeat(10), "line 10"),

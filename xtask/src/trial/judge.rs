@@ -25,7 +25,7 @@ pub(super) const QUIET_AFTER: Duration = Duration::from_secs(300);
 
 /// The same for alerts. They wait three minutes and outlast a problem by one. A scrape and an evaluation add another.
 const ALERT_WITHIN: Duration = REPORT_WITHIN.saturating_add(Duration::from_secs(240));
-const NO_ALERT_AFTER: Duration = QUIET_AFTER.saturating_add(Duration::from_secs(120));
+pub(super) const NO_ALERT_AFTER: Duration = QUIET_AFTER.saturating_add(Duration::from_secs(120));
 
 /// The interval at which the status is read while one of those rules applies.
 pub(super) const STATUS_INTERVAL: Duration = Duration::from_secs(5);
@@ -100,6 +100,8 @@ struct Record {
     failing_since: Option<Duration>,
     visible_since: Option<Duration>,
     hit_since: Option<Duration>,
+    /// An alert has fired for the current series of failures. It may end before the client has recovered.
+    was_paged: bool,
     unexcused: Vec<Duration>,
     last_error: String,
 }
@@ -140,6 +142,7 @@ impl Judge {
         let Err(error) = outcome else {
             record.served = Some((record.served.map_or(period.begin, |(first, _)| first), period.begin));
             (record.failing_since, record.visible_since, record.hit_since) = (None, None, None);
+            record.was_paged = false;
             return;
         };
         self.last_trouble = period.end;
@@ -278,10 +281,13 @@ impl Judge {
         // Without a control plane, no alert can be specific.
         let is_blind = Client::Api.excuse(self.spans.iter(), Period { begin: now, end: now }) == Excuse::Broken;
         let is_paged = |client| if is_blind { !firing.is_empty() } else { self.is_named(now, client, firing) };
-        let missed: Vec<_> = self.overdue(now, ALERT_WITHIN).map(|(it, _)| it).filter(|it| !is_paged(*it)).collect();
-        for client in missed {
-            let detail = format!("it has failed for six minutes, and the critical alerts are {firing:?}");
-            self.report(Rule::Honest, format!("no-alert {client}"), detail);
+        let due = self.overdue(now, ALERT_WITHIN).filter(|(_, record)| !record.was_paged);
+        for (client, is_paged) in due.map(|(client, _)| (client, is_paged(client))).collect::<Vec<_>>() {
+            self.clients.entry(client).or_default().was_paged = is_paged;
+            if !is_paged {
+                let detail = format!("it has failed for six minutes, and the critical alerts are {firing:?}");
+                self.report(Rule::Honest, format!("no-alert {client}"), detail);
+            }
         }
         let faults = self.spans.iter().filter(|span| !span.action.is_routine()).map(|span| span.end.unwrap_or(now));
         if !firing.is_empty() && faults.chain(self.last_outage).all(|time| time + NO_ALERT_AFTER <= now) {

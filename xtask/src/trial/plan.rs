@@ -86,8 +86,8 @@ const OPERATIONS: [(usize, &str); 17] = [
 /// Rounds without other events: procedures that assume that the other machines work, a measurement, and states that
 /// last long enough for an alert.
 const LONE_OPERATIONS: [(usize, &str); 12] = [
-    (2, "0s jam {device} {hardware} until check; 10s release checkout; {long} night {other-shop} until check"),
-    (1, "0s night {shop} for 400s; 30s release {app}"),
+    (2, "0s jam {device} {hardware} until check; 10s release checkout; {short} night {other-shop} until check"),
+    (1, "0s night {shop} for 520s; 30s release {app}"),
     (1, "0s release {app}-errors for 400s"),
     (1, "0s power-cut control-1 for 400s; 0s power-cut control-2 for 400s"),
     (1, "0s partition control-2 servers both for 400s; 0s partition control-3 servers both for 400s"),

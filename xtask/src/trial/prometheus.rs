@@ -55,10 +55,10 @@ impl Testbed {
         Ok(list(&series).map(describe).collect())
     }
 
-    /// Checks that Prometheus has had a diagnosis, and that it would get the same one from each control node.
+    /// Checks that Prometheus gets the diagnosis, and that it would get the same one from each control node.
     pub(super) fn check_exports(&self) -> anyhow::Result<()> {
-        let scraped = self.query(r#"max_over_time(up{job="problems"}[1d]) == 1"#)?;
-        ensure!(list(&scraped).next().is_some(), "Prometheus has never scraped the problems");
+        let scraped = self.query(r#"up{job="problems"} == 1"#)?;
+        ensure!(list(&scraped).next().is_some(), "Prometheus cannot scrape the problems");
         let read = |server| -> anyhow::Result<BTreeSet<String>> {
             let page = self.api.at(server).text("GET", "/metrics/problems", None)?;
             let is_result =

@@ -12,7 +12,7 @@ use super::event::{Action, Event, Length, UplinkFault};
 use super::expectation::{Client, RECOVERY};
 use super::host::{Host, SERVERS};
 use super::journal::Journal;
-use super::judge::{Judge, QUIET_AFTER, Rule, STATUS_INTERVAL};
+use super::judge::{Judge, NO_ALERT_AFTER, QUIET_AFTER, Rule, STATUS_INTERVAL};
 use super::operator::Operator;
 use super::plan::Random;
 use super::setup::poll;
@@ -132,6 +132,9 @@ impl<'a> Trial<'a> {
             if event.action == Action::Quiet {
                 self.journal.note("quiet");
                 self.sleep(QUIET_AFTER + 4 * STATUS_INTERVAL)?;
+                if !self.testbed.critical_alerts()?.is_empty() {
+                    self.sleep(NO_ALERT_AFTER.saturating_sub(QUIET_AFTER))?;
+                }
                 self.check()?;
             }
         }

@@ -148,6 +148,7 @@ fn an_outage_fires_an_alert_and_a_healthy_day_does_not() {
         (outage, ("orders", 0..350), web, 0..0, ""),
         (outage, ("orders", 0..400), web, 0..0, "honest no-alert orders"),
         (outage, ("orders", 0..400), web, 300..800, ""),
+        (outage, ("orders", 0..500), web, 300..430, ""),
         (outage, ("orders", 0..400), web, 300..830, "honest false-alert"),
         (outage, ("orders", 0..400), "DhowProblem DaemonSet kiosk", 300..400, "honest no-alert orders"),
         (majority, ("api", 0..800), "DhowAPIDown", 0..0, "honest no-alert api"),

@@ -52,8 +52,10 @@ impl Trial<'_> {
             *self.lost.lock() += found.lost.len();
             writes.accept(found);
         }
-        // This backup may fail, but it must not pass for good with the damage in it.
-        if matches!(self.back_up(operator), Ok(Some(_))) && found.is_ok() {
+        // The backup of an unreadable database may fail. None may pass for good with the damage in it.
+        if found.is_err() {
+            let _refused = self.back_up(operator);
+        } else if self.insist(|| self.back_up(operator))?.is_some() {
             return Ok(());
         }
         self.journal.note(&format!("  the operator replaces {device}"));

@@ -67,18 +67,20 @@ impl Trial<'_> {
         if event.action.defect().is_none() {
             operator.versions[app as usize] = version;
         }
-        self.await_rollout(operator, &event.action)
+        self.await_rollout(operator, &event.action, "stalled")
     }
 
     /// Waits until the rollouts of this round have also reached the devices that were broken or closed.
     pub(in crate::trial) fn finish_rollouts(&self) -> anyhow::Result<()> {
         let mut operator = self.operator.lock();
         let unfinished = std::mem::take(&mut operator.unfinished);
-        unfinished.iter().try_for_each(|action| self.during(action, || self.await_rollout(&mut operator, action)))
+        unfinished
+            .iter()
+            .try_for_each(|action| self.during(action, || self.await_rollout(&mut operator, action, "left-behind")))
     }
 
     /// Applies the rule "unattended": each working device must get the wanted version of a program or of the agent.
-    fn await_rollout(&self, operator: &mut Operator, action: &Action) -> anyhow::Result<()> {
+    fn await_rollout(&self, operator: &mut Operator, action: &Action, failure: &str) -> anyhow::Result<()> {
         let reached = match action.app() {
             Some(app) => self.insist_for(ROLLOUT, || self.check_app(app, operator.versions[app as usize])),
             None => self.wait_for_agents(&operator.agents, ROLLOUT),
@@ -86,7 +88,7 @@ impl Trial<'_> {
         if let Err(error) = reached {
             self.sleep(Duration::ZERO)?;
             let name = action.app().map_or("agents", App::name);
-            self.judge.lock().report(Rule::Unattended, format!("stalled {name}"), format!("{error:#}"));
+            self.judge.lock().report(Rule::Unattended, format!("{failure} {name}"), format!("{error:#}"));
         }
         if self.devices().any(|device| self.stays_broken(Client::Sales(device))) {
             operator.unfinished.push(action.clone());
@@ -188,7 +190,7 @@ impl Trial<'_> {
     pub(super) fn roll_out_agents(&self, operator: &mut Operator, version: &str) -> anyhow::Result<()> {
         self.start_update(version, AGENTS_PAUSE)?;
         operator.agents = version.to_owned();
-        self.await_rollout(operator, &Action::UpdateAgents { version: AgentVersion::Good })
+        self.await_rollout(operator, &Action::UpdateAgents { version: AgentVersion::Good }, "stalled")
     }
 
     fn start_update(&self, version: &str, pause: Duration) -> anyhow::Result<()> {
