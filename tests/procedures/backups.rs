@@ -84,7 +84,7 @@ fn backups_survive_rotations_of_a_separate_key_file() {
     a.write("kept");
     a.dhow(&["backup", &before]);
     a.dhow(&["encryption", "rotate"]);
-    let after = a.logs("wrote a backup of the state, without images file=");
+    let after = a.logs("wrote a backup of the state, without images and the data of claims file=");
     a.dhow(&["encryption", "rotate"]);
     a.kill();
     assert_eq!(std::fs::read_to_string(&key).unwrap().matches("\n# retired: ").count(), 2);
