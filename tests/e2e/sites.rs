@@ -60,7 +60,8 @@ fn sites_are_served_and_pods_reach_opened_ports_of_the_host() {
     let project = dir.path().join("project");
     std::fs::create_dir_all(project.join("k8s")).unwrap();
     std::fs::rename(site, project.join("public")).unwrap();
-    std::fs::write(project.join("dhow.toml"), include_str!("../../cli/templates/static/dhow.toml")).unwrap();
+    std::fs::write(project.join("dhow.toml"), include_str!("../../languages/common/templates/static/dhow.toml"))
+        .unwrap();
     std::fs::write(project.join("k8s/pod.yaml"), POD_WITH_SECRET).unwrap();
     let urls = format!("host.dhow.internal:{port} postgres://host.dhow.internal");
     let secret = format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: db}}\nstringData: {{urls: '{urls}'}}");

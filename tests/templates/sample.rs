@@ -10,7 +10,7 @@ const COPY: &str = concat!(
     "cd '",
     env!("CARGO_MANIFEST_DIR"),
     "/..'; tar -c --exclude node_modules --exclude .venv --exclude target samples/factors wit rustfmt.toml \
-    cli/templates/node | tar -x -C \"$OLDPWD\""
+    languages/javascript | tar -x -C \"$OLDPWD\""
 );
 
 /// Keeps the programs of the first run for the second. Another build would give other bytes, which the node would

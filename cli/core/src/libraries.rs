@@ -5,7 +5,7 @@ use crate::project::requirements;
 use serde::Deserialize;
 use toml::Value;
 
-const RUST: &str = include_str!("../../libraries/rust.toml");
+const RUST: &str = include_str!("../../../languages/rust/libraries.toml");
 
 /// A row of the table.
 #[derive(Clone, Debug, Deserialize)]
@@ -85,9 +85,9 @@ pub(crate) fn look_up(language: Language, names: impl IntoIterator<Item = String
 
 fn table(language: Language) -> &'static str {
     match language {
-        Language::Go => include_str!("../../libraries/go.toml"),
-        Language::Python => include_str!("../../libraries/python.toml"),
-        Language::JavaScript => include_str!("../../libraries/javascript.toml"),
+        Language::Go => include_str!("../../../languages/go/libraries.toml"),
+        Language::Python => include_str!("../../../languages/python/libraries.toml"),
+        Language::JavaScript => include_str!("../../../languages/javascript/libraries.toml"),
     }
 }
 

@@ -7,7 +7,7 @@ use regex_lite::Regex;
 use serde::Deserialize;
 
 /// The rules of every language, which follow its own.
-const COMMON: &str = include_str!("../../../applications/common.toml");
+const COMMON: &str = include_str!("../../../../languages/common/doctor.toml");
 
 /// A language's rules. Where one value is needed, the first hit of the first rule decides.
 #[derive(Deserialize)]
@@ -96,9 +96,9 @@ pub(super) struct Hit {
 impl Rules {
     pub(super) fn of(language: Language) -> Self {
         let own = match language {
-            Language::Go => include_str!("../../../applications/go.toml"),
-            Language::Python => include_str!("../../../applications/python.toml"),
-            Language::JavaScript => include_str!("../../../applications/javascript.toml"),
+            Language::Go => include_str!("../../../../languages/go/doctor.toml"),
+            Language::Python => include_str!("../../../../languages/python/doctor.toml"),
+            Language::JavaScript => include_str!("../../../../languages/javascript/doctor.toml"),
         };
         toml::from_str(&[own, COMMON].concat()).expect("the embedded rules are valid")
     }

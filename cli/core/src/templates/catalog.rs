@@ -44,16 +44,6 @@ pub(super) struct Unrecorded {
     pub(super) files: &'static [(&'static str, &'static str)],
 }
 
-/// Embeds files from a directory below `cli/templates`.
-macro_rules! layer {
-    ($directory:literal: $($path:literal),+) => {
-        &[$(Source {
-            path: $path,
-            text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../templates/", $directory, "/", $path)),
-        }),+]
-    };
-}
-
 /// Embeds files from the repository's `wit` directory.
 macro_rules! wit {
     ($($path:literal),+) => {
@@ -69,12 +59,12 @@ mod rust;
 
 /// The version of the interfaces in `wit/deps`.
 pub(super) const WASI_VERSION: &str = "0.2.12";
-pub(super) const README: &str = include_str!("../../../templates/common/README.md");
-pub(super) const README_TESTS: &str = include_str!("../../../templates/common/tests.md");
-pub(super) const README_POSTGRES: &str = include_str!("../../../templates/common/postgres.md");
-pub(super) const README_SQLITE: &str = include_str!("../../../templates/common/sqlite.md");
-pub(super) const README_GATEWAY: &str = include_str!("../../../templates/common/gateway.md");
-pub(super) const REUSE: &str = include_str!("../../../templates/common/reuse.yaml");
+pub(super) const README: &str = include_str!("../../../../languages/common/templates/fragments/README.md");
+pub(super) const README_TESTS: &str = include_str!("../../../../languages/common/templates/fragments/tests.md");
+pub(super) const README_POSTGRES: &str = include_str!("../../../../languages/common/templates/fragments/postgres.md");
+pub(super) const README_SQLITE: &str = include_str!("../../../../languages/common/templates/fragments/sqlite.md");
+pub(super) const README_GATEWAY: &str = include_str!("../../../../languages/common/templates/fragments/gateway.md");
+pub(super) const REUSE: &str = include_str!("../../../../languages/common/templates/fragments/reuse.yaml");
 
 const WIT_IO: Layer = wit!("deps/clocks.wit", "deps/io.wit");
 const WIT_WASI: Layer =
@@ -122,13 +112,13 @@ pub(super) const WIT: &[Layer] = &[
     WIT_P3,
 ];
 
-const DEPLOYMENT: Layer = layer!("server": "k8s/deployment.yaml");
-const SERVICE: Layer = layer!("service": "k8s/service.yaml");
-const CRON_JOB: Layer = layer!("cron": "k8s/cronjob.yaml");
-const SQLITE: Layer = layer!("sqlite": "k8s/claim.yaml", "k8s/deployment.yaml", "k8s/migrations.yaml");
-const GATEWAY: Layer = layer!("gateway": "k8s/daemonset.yaml", "k8s/settings.yaml");
-const POSTGRES: Layer = layer!("postgres": "k8s/deployment.yaml", "k8s.dev/secret.yaml");
-const POSTGRES_MIGRATIONS: Layer = layer!("postgres": "migrations/0001_notes.sql");
+const DEPLOYMENT: Layer = &[Source { path: "k8s/deployment.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/server/k8s/deployment.yaml")) }];
+const SERVICE: Layer = &[Source { path: "k8s/service.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/service/k8s/service.yaml")) }];
+const CRON_JOB: Layer = &[Source { path: "k8s/cronjob.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/cron/k8s/cronjob.yaml")) }];
+const SQLITE: Layer = &[Source { path: "k8s/claim.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/sqlite/k8s/claim.yaml")) }, Source { path: "k8s/deployment.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/sqlite/k8s/deployment.yaml")) }, Source { path: "k8s/migrations.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/sqlite/k8s/migrations.yaml")) }];
+const GATEWAY: Layer = &[Source { path: "k8s/daemonset.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/gateway/k8s/daemonset.yaml")) }, Source { path: "k8s/settings.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/gateway/k8s/settings.yaml")) }];
+const POSTGRES: Layer = &[Source { path: "k8s/deployment.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/postgres/k8s/deployment.yaml")) }, Source { path: "k8s.dev/secret.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/postgres/k8s.dev/secret.yaml")) }];
+const POSTGRES_MIGRATIONS: Layer = &[Source { path: "migrations/0001_notes.sql", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/postgres/migrations/0001_notes.sql")) }];
 
 const OTHERS: &[Template] = &[
     Template {
@@ -142,7 +132,7 @@ const OTHERS: &[Template] = &[
         reuses_instances: false,
         adapters: &[],
         layers: &[
-            layer!("c": ".gitignore.in", "Makefile", "app_test.c", "dhow.toml", "src/app.c", "src/app.h", "src/main.c"),
+            &[Source { path: ".gitignore.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/c/templates/http/.gitignore.in")) }, Source { path: "Makefile", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/c/templates/http/Makefile")) }, Source { path: "app_test.c", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/c/templates/http/app_test.c")) }, Source { path: "dhow.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/c/templates/http/dhow.toml")) }, Source { path: "src/app.c", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/c/templates/http/src/app.c")) }, Source { path: "src/app.h", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/c/templates/http/src/app.h")) }, Source { path: "src/main.c", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/c/templates/http/src/main.c")) }],
             DEPLOYMENT,
             SERVICE,
         ],
@@ -158,7 +148,7 @@ const OTHERS: &[Template] = &[
         reuses_instances: false,
         adapters: &[],
         layers: &[
-            layer!("static": "dhow.toml", "k8s/deployment.yaml", "public/index.html", "public/style.css"),
+            &[Source { path: "dhow.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/static/dhow.toml")) }, Source { path: "k8s/deployment.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/static/k8s/deployment.yaml")) }, Source { path: "public/index.html", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/static/public/index.html")) }, Source { path: "public/style.css", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/static/public/style.css")) }],
             SERVICE,
         ],
     },

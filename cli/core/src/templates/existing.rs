@@ -4,15 +4,15 @@ use super::{File, catalog};
 use crate::project::recipe::Language;
 
 /// The parts of the Pod that the Deployment and the Job share.
-const POD: &str = include_str!("../../../templates/existing/pod.yaml");
+const POD: &str = include_str!("../../../../languages/common/init/pod.yaml");
 
 /// Each file with its condition. A line that starts with a condition, such as `?volume `, is kept only if that holds.
 const FILES: [(&str, &str, &str); 5] = [
-    ("", "k8s/deployment.yaml", include_str!("../../../templates/existing/k8s/deployment.yaml")),
-    ("server", "k8s/service.yaml", include_str!("../../../templates/service/k8s/service.yaml")),
-    ("volume", "k8s/claim.yaml", include_str!("../../../templates/sqlite/k8s/claim.yaml")),
-    ("migration", "k8s/migrate.yaml", include_str!("../../../templates/existing/k8s/migrate.yaml")),
-    ("only-postgres", "k8s.dev/secret.yaml", include_str!("../../../templates/postgres/k8s.dev/secret.yaml")),
+    ("", "k8s/deployment.yaml", include_str!("../../../../languages/common/init/k8s/deployment.yaml")),
+    ("server", "k8s/service.yaml", include_str!("../../../../languages/common/templates/service/k8s/service.yaml")),
+    ("volume", "k8s/claim.yaml", include_str!("../../../../languages/common/templates/sqlite/k8s/claim.yaml")),
+    ("migration", "k8s/migrate.yaml", include_str!("../../../../languages/common/init/k8s/migrate.yaml")),
+    ("only-postgres", "k8s.dev/secret.yaml", include_str!("../../../../languages/common/templates/postgres/k8s.dev/secret.yaml")),
 ];
 
 /// The needs of an application.

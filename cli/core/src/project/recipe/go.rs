@@ -8,27 +8,17 @@ use serde_json::json;
 
 const PROGRAM: &str = ".dhow/go/build.go";
 
-/// Embeds files from a directory below `cli/templates/go`, with their paths below the build directory.
-macro_rules! files {
-    ($from:literal => $to:literal: $($path:literal),+) => {
-        &[$((
-            concat!("go/", $to, $path),
-            include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../templates/go/", $from, $path)),
-        )),+]
-    };
-}
-
 const FILES: [&[(&str, &str)]; 9] = [
-    files!("build/" => "": "build.go", "handler.go"),
-    files!("build/" => "": "drivers/mattn/driver.go", "drivers/modernc/driver.go", "drivers/modernc/lib/codes.go"),
-    files!("build/std/" => "std/": "crypto/x509/dhow.go", "os/dhow.go", "os/signal/dhow.go", "time/dhow.go"),
-    files!("build/std/syscall/" => "std/syscall/": "dhow.go", "dhow_options.go"),
-    files!("build/std/net/" => "std/net/": "dhow_lookup.go", "dhow_socket.go", "dhow_udp.go"),
-    files!("build/std/dhow/" => "std/dhow/": "node/node.go", "sqlite/conn.go", "sqlite/rows.go", "sqlite/source.go"),
+    &[("go/build.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/build/build.go"))), ("go/handler.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/handler.go")))],
+    &[("go/drivers/mattn/driver.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/packages/mattn/driver.go"))), ("go/drivers/modernc/driver.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/packages/modernc/driver.go"))), ("go/drivers/modernc/lib/codes.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/packages/modernc/lib/codes.go")))],
+    &[("go/std/crypto/x509/dhow.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/crypto/x509/dhow.go"))), ("go/std/os/dhow.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/os/dhow.go"))), ("go/std/os/signal/dhow.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/os/signal/dhow.go"))), ("go/std/time/dhow.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/time/dhow.go")))],
+    &[("go/std/syscall/dhow.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/syscall/dhow.go"))), ("go/std/syscall/dhow_options.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/syscall/dhow_options.go")))],
+    &[("go/std/net/dhow_lookup.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/net/dhow_lookup.go"))), ("go/std/net/dhow_socket.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/net/dhow_socket.go"))), ("go/std/net/dhow_udp.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/net/dhow_udp.go")))],
+    &[("go/std/dhow/node/node.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/node/node.go"))), ("go/std/dhow/sqlite/conn.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/sqlite/conn.go"))), ("go/std/dhow/sqlite/rows.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/sqlite/rows.go"))), ("go/std/dhow/sqlite/source.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/sqlite/source.go")))],
     // The projects of earlier releases have copies of these.
-    files!("sqlite/internal/" => "std/dhow/": "sqlite/statements.go", "sqlite/values_wasip1.go"),
-    files!("handler/internal/" => "std/dhow/": "wasmhttp/doc.go", "wasmhttp/http_wasip1.go"),
-    files!("handler/internal/" => "std/dhow/": "wasmhttp/memory_wasip1.go"),
+    &[("go/std/dhow/sqlite/statements.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/sqlite/statements.go"))), ("go/std/dhow/sqlite/values_wasip1.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/sqlite/values_wasip1.go")))],
+    &[("go/std/dhow/wasmhttp/doc.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/wasmhttp/doc.go"))), ("go/std/dhow/wasmhttp/http_wasip1.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/wasmhttp/http_wasip1.go")))],
+    &[("go/std/dhow/wasmhttp/memory_wasip1.go", include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/wasmhttp/memory_wasip1.go")))],
 ];
 
 pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {

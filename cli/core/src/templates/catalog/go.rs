@@ -2,19 +2,19 @@
 
 use super::*;
 
-const GO: Layer = layer!("go": ".gitignore.in", "go.mod.in");
-const HELLO: Layer = layer!("go/http": "app.go", "app_test.go");
-const NOTES: Layer = layer!("go/notes": "app.go", "app_test.go");
-const SERVER: Layer = layer!("go/server": "main.go");
-const BUILD: Layer = layer!("go/server": "dhow.toml");
+const GO: Layer = &[Source { path: ".gitignore.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/base/.gitignore.in")) }, Source { path: "go.mod.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/base/go.mod.in")) }];
+const HELLO: Layer = &[Source { path: "app.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/http/app.go")) }, Source { path: "app_test.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/http/app_test.go")) }];
+const NOTES: Layer = &[Source { path: "app.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/notes/app.go")) }, Source { path: "app_test.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/notes/app_test.go")) }];
+const SERVER: Layer = &[Source { path: "main.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/server/main.go")) }];
+const BUILD: Layer = &[Source { path: "dhow.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/base/dhow.toml")) }];
 
 // Only `TRIGGERS` is still copied into new projects. `dhow refresh` serves the others to those of earlier releases.
 const NETWORK: Adapter = Adapter {
     name: "go-net",
     layers: &[
-        layer!("go/server": "internal/wasmnet/wasmnet.go", "internal/wasmnet/native.go"),
-        layer!("go/server": "internal/wasmnet/explain_wasip1.go", "internal/wasmnet/lookup_wasip1.go"),
-        layer!("go/server": "internal/wasmnet/node_wasip1.go", "internal/wasmnet/socket_wasip1.go"),
+        &[Source { path: "internal/wasmnet/wasmnet.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/released/internal/wasmnet/wasmnet.go")) }, Source { path: "internal/wasmnet/native.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/released/internal/wasmnet/native.go")) }],
+        &[Source { path: "internal/wasmnet/explain_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/released/internal/wasmnet/explain_wasip1.go")) }, Source { path: "internal/wasmnet/lookup_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/released/internal/wasmnet/lookup_wasip1.go")) }],
+        &[Source { path: "internal/wasmnet/node_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/released/internal/wasmnet/node_wasip1.go")) }, Source { path: "internal/wasmnet/socket_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/released/internal/wasmnet/socket_wasip1.go")) }],
     ],
     unrecorded: None,
 };
@@ -22,8 +22,8 @@ const NETWORK: Adapter = Adapter {
 const SQLITE_DRIVER: Adapter = Adapter {
     name: "go-sqlite",
     layers: &[
-        layer!("go/sqlite": "internal/sqlite/statements.go"),
-        layer!("go/sqlite": "internal/sqlite/driver_wasip1.go", "internal/sqlite/values_wasip1.go"),
+        &[Source { path: "internal/sqlite/statements.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/sqlite/statements.go")) }],
+        &[Source { path: "internal/sqlite/driver_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/released/internal/sqlite/driver_wasip1.go")) }, Source { path: "internal/sqlite/values_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/sqlite/values_wasip1.go")) }],
     ],
     unrecorded: None,
 };
@@ -31,7 +31,7 @@ const SQLITE_DRIVER: Adapter = Adapter {
 const HANDLER: Adapter = Adapter {
     name: "go",
     layers: &[
-        layer!("go/handler": "internal/wasmhttp/doc.go", "internal/wasmhttp/http_wasip1.go", "internal/wasmhttp/memory_wasip1.go"),
+        &[Source { path: "internal/wasmhttp/doc.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/wasmhttp/doc.go")) }, Source { path: "internal/wasmhttp/http_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/wasmhttp/http_wasip1.go")) }, Source { path: "internal/wasmhttp/memory_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/std/dhow/wasmhttp/memory_wasip1.go")) }],
     ],
     unrecorded: Some(Unrecorded {
         sign: ("internal/wasmhttp/http_wasip1.go", "package wasmhttp"),
@@ -46,8 +46,8 @@ const HANDLER: Adapter = Adapter {
 const TRIGGERS: Adapter = Adapter {
     name: "go-triggers",
     layers: &[
-        layer!("go/gateway": "internal/spin/doc.go", "internal/spin/memory_wasip1.go", "internal/spin/triggers_wasip1.go"),
-        layer!("go/gateway": "internal/spin/http_wasip1.go", "internal/spin/sqlite_wasip1.go"),
+        &[Source { path: "internal/spin/doc.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/spin/doc.go")) }, Source { path: "internal/spin/memory_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/spin/memory_wasip1.go")) }, Source { path: "internal/spin/triggers_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/spin/triggers_wasip1.go")) }],
+        &[Source { path: "internal/spin/http_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/spin/http_wasip1.go")) }, Source { path: "internal/spin/sqlite_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/runtime/spin/sqlite_wasip1.go")) }],
     ],
     unrecorded: None,
 };
@@ -71,8 +71,8 @@ pub(super) const TEMPLATES: &[Template] = &[
         kind: "postgres",
         about: "A notes service in Go, with pgx and PostgreSQL.",
         layers: &[
-            layer!("go": ".gitignore.in"),
-            layer!("go/postgres": "database.go", "go.mod.in", "go.sum"),
+            &[Source { path: ".gitignore.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/base/.gitignore.in")) }],
+            &[Source { path: "database.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/postgres/database.go")) }, Source { path: "go.mod.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/postgres/go.mod.in")) }, Source { path: "go.sum", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/postgres/go.sum")) }],
             BUILD,
             SERVER,
             NOTES,
@@ -87,8 +87,8 @@ pub(super) const TEMPLATES: &[Template] = &[
         about: "A notes service in Go, with `database/sql` and the node's SQLite.",
         adapters: &[&NETWORK, &SQLITE_DRIVER],
         layers: &[
-            layer!("go": ".gitignore.in"),
-            layer!("go/sqlite": "database.go", "go.mod.in", "go.sum"),
+            &[Source { path: ".gitignore.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/base/.gitignore.in")) }],
+            &[Source { path: "database.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/sqlite/database.go")) }, Source { path: "go.mod.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/sqlite/go.mod.in")) }, Source { path: "go.sum", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/sqlite/go.sum")) }],
             BUILD,
             SERVER,
             NOTES,
@@ -102,7 +102,7 @@ pub(super) const TEMPLATES: &[Template] = &[
         about: "An HTTP handler in Go, which the node calls for each request. It has no sockets.",
         reuses_instances: true,
         adapters: &[&HANDLER],
-        layers: &[GO, HELLO, layer!("go/handler": "dhow.toml", "main.go"), DEPLOYMENT, SERVICE],
+        layers: &[GO, HELLO, &[Source { path: "dhow.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/handler/dhow.toml")) }, Source { path: "main.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/handler/main.go")) }], DEPLOYMENT, SERVICE],
         ..HTTP
     },
     Template {
@@ -110,7 +110,7 @@ pub(super) const TEMPLATES: &[Template] = &[
         about: "A scheduled job in Go, which runs every minute. It needs only the standard Go toolchain.",
         source: "main.go",
         memory: "64Mi",
-        layers: &[GO, BUILD, layer!("go/cron": "main.go", "main_test.go"), CRON_JOB],
+        layers: &[GO, BUILD, &[Source { path: "main.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/cron/main.go")) }, Source { path: "main_test.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/cron/main_test.go")) }], CRON_JOB],
         ..HTTP
     },
     Template {
@@ -121,9 +121,9 @@ pub(super) const TEMPLATES: &[Template] = &[
         memory: "128Mi",
         adapters: &[&TRIGGERS],
         layers: &[
-            layer!("go": "go.mod.in"),
-            layer!("go/gateway": ".gitignore.in", "spin.toml"),
-            layer!("go/gateway": "main_wasip1.go", "outbox_wasip1.go", "reading.go", "reading_test.go"),
+            &[Source { path: "go.mod.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/base/go.mod.in")) }],
+            &[Source { path: ".gitignore.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/gateway/.gitignore.in")) }, Source { path: "spin.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/gateway/spin.toml")) }],
+            &[Source { path: "main_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/gateway/main_wasip1.go")) }, Source { path: "outbox_wasip1.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/gateway/outbox_wasip1.go")) }, Source { path: "reading.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/gateway/reading.go")) }, Source { path: "reading_test.go", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/go/templates/gateway/reading_test.go")) }],
             GATEWAY,
         ],
         ..HTTP

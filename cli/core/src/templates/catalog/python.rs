@@ -7,14 +7,7 @@ use crate::templates::File;
 const ADAPTER: Adapter = Adapter {
     name: "python",
     layers: &[
-        layer!("python/adapter":
-            "app.py", "wit/deps/python.wit", "dhow_wasi/__init__.py", "dhow_wasi/application.py", "dhow_wasi/asgi.py",
-            "dhow_wasi/command.py", "dhow_wasi/connection.py", "dhow_wasi/django_setup.py",
-            "dhow_wasi/django_sqlite.py", "dhow_wasi/files.py", "dhow_wasi/hashing.py", "dhow_wasi/http.py",
-            "dhow_wasi/imports.py", "dhow_wasi/kdf.base64", "dhow_wasi/libpq.py", "dhow_wasi/libraries.py",
-            "dhow_wasi/loop.py", "dhow_wasi/snapshot.py", "dhow_wasi/sockets.py", "dhow_wasi/sqlite.py",
-            "dhow_wasi/ssl.py", "dhow_wasi/wsgi.py"
-        ),
+        &[Source { path: "app.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/app.py")) }, Source { path: "wit/deps/python.wit", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/wit/deps/python.wit")) }, Source { path: "dhow_wasi/__init__.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/__init__.py")) }, Source { path: "dhow_wasi/application.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/application.py")) }, Source { path: "dhow_wasi/asgi.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/asgi.py")) }, Source { path: "dhow_wasi/command.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/command.py")) }, Source { path: "dhow_wasi/connection.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/connection.py")) }, Source { path: "dhow_wasi/django_setup.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/django_setup.py")) }, Source { path: "dhow_wasi/django_sqlite.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/django_sqlite.py")) }, Source { path: "dhow_wasi/files.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/files.py")) }, Source { path: "dhow_wasi/hashing.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/hashing.py")) }, Source { path: "dhow_wasi/http.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/http.py")) }, Source { path: "dhow_wasi/imports.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/imports.py")) }, Source { path: "dhow_wasi/kdf.base64", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/kdf.base64")) }, Source { path: "dhow_wasi/libpq.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/libpq.py")) }, Source { path: "dhow_wasi/libraries.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/libraries.py")) }, Source { path: "dhow_wasi/loop.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/loop.py")) }, Source { path: "dhow_wasi/snapshot.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/snapshot.py")) }, Source { path: "dhow_wasi/sockets.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/sockets.py")) }, Source { path: "dhow_wasi/sqlite.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/sqlite.py")) }, Source { path: "dhow_wasi/ssl.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/ssl.py")) }, Source { path: "dhow_wasi/wsgi.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/wsgi.py")) }],
         WIT_SQLITE,
         WIT_TLS,
     ],
@@ -26,8 +19,8 @@ const ADAPTER: Adapter = Adapter {
 
 /// The files that a build adds besides [`ADAPTER`].
 const BUILD: &[Layer] = &[
-    layer!("python/build": "build.py", "wit/world.wit"),
-    layer!("python/adapter": "dhow_wasi/databases.py"),
+    &[Source { path: "build.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/build/build.py")) }, Source { path: "wit/world.wit", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/build/wit/world.wit")) }],
+    &[Source { path: "dhow_wasi/databases.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/runtime/dhow_wasi/databases.py")) }],
     WIT_IO,
     WIT_WASI,
     WIT_DATABASE,
@@ -38,8 +31,8 @@ pub(crate) fn build_files() -> Vec<File> {
     ADAPTER.layers.iter().chain(BUILD).copied().flatten().map(|source| HTTP.file(source, "")).collect()
 }
 
-const COMMON: Layer = layer!("python": ".gitignore.in", "dhow.toml");
-const NOTES_TEST: Layer = layer!("python/notes": "test_web.py");
+const COMMON: Layer = &[Source { path: ".gitignore.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/base/.gitignore.in")) }, Source { path: "dhow.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/base/dhow.toml")) }];
+const NOTES_TEST: Layer = &[Source { path: "test_web.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/notes/test_web.py")) }];
 
 const HTTP: Template = Template {
     kind: "http",
@@ -51,7 +44,7 @@ const HTTP: Template = Template {
     wasi_version: None,
     reuses_instances: true,
     adapters: &[&ADAPTER],
-    layers: &[COMMON, layer!("python/http": "pyproject.toml", "test_web.py", "web.py"), DEPLOYMENT, SERVICE],
+    layers: &[COMMON, &[Source { path: "pyproject.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/http/pyproject.toml")) }, Source { path: "test_web.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/http/test_web.py")) }, Source { path: "web.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/http/web.py")) }], DEPLOYMENT, SERVICE],
 };
 
 pub(super) const TEMPLATES: &[Template] = &[
@@ -61,7 +54,7 @@ pub(super) const TEMPLATES: &[Template] = &[
         about: "A service for notes, with Flask, SQLAlchemy and PostgreSQL. It needs Python 3.11 or newer, with `venv`.",
         layers: &[
             COMMON,
-            layer!("python/postgres": "database.py", "pyproject.toml", "web.py"),
+            &[Source { path: "database.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/postgres/database.py")) }, Source { path: "pyproject.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/postgres/pyproject.toml")) }, Source { path: "web.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/postgres/web.py")) }],
             NOTES_TEST,
             POSTGRES,
             POSTGRES_MIGRATIONS,
@@ -74,8 +67,8 @@ pub(super) const TEMPLATES: &[Template] = &[
         about: "A service for notes, with Flask and the node's SQLite. It needs Python 3.11 or newer, with `venv`.",
         layers: &[
             COMMON,
-            layer!("python/http": "pyproject.toml"),
-            layer!("python/sqlite": "web.py"),
+            &[Source { path: "pyproject.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/http/pyproject.toml")) }],
+            &[Source { path: "web.py", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/python/templates/sqlite/web.py")) }],
             NOTES_TEST,
             SQLITE,
             SERVICE,

@@ -2,8 +2,8 @@
 
 use super::*;
 
-const RUST: Layer = layer!("rust": ".gitignore.in");
-const AXUM: Layer = layer!("rust/axum": "src/main.rs");
+const RUST: Layer = &[Source { path: ".gitignore.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/base/.gitignore.in")) }];
+const AXUM: Layer = &[Source { path: "src/main.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/axum/src/main.rs")) }];
 /// The sample's work queue, and the settings that it is formatted with.
 const CONTROLLER: Layer = &[
     Source {
@@ -23,7 +23,7 @@ const HTTP: Template = Template {
     wasi_version: None,
     reuses_instances: true,
     adapters: &[],
-    layers: &[RUST, AXUM, layer!("rust/http": "Cargo.toml.in", "src/app.rs"), DEPLOYMENT, SERVICE],
+    layers: &[RUST, AXUM, &[Source { path: "Cargo.toml.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/http/Cargo.toml.in")) }, Source { path: "src/app.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/http/src/app.rs")) }], DEPLOYMENT, SERVICE],
 };
 
 pub(super) const TEMPLATES: &[Template] = &[
@@ -35,7 +35,7 @@ pub(super) const TEMPLATES: &[Template] = &[
         layers: &[
             RUST,
             AXUM,
-            layer!("rust/sqlite": "Cargo.toml.in", "src/app.rs", "wit/world.wit"),
+            &[Source { path: "Cargo.toml.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/sqlite/Cargo.toml.in")) }, Source { path: "src/app.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/sqlite/src/app.rs")) }, Source { path: "wit/world.wit", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/sqlite/wit/world.wit")) }],
             WIT_SQLITE,
             SQLITE,
             SERVICE,
@@ -49,7 +49,7 @@ pub(super) const TEMPLATES: &[Template] = &[
         layers: &[
             RUST,
             AXUM,
-            layer!("rust/postgres": "Cargo.toml.in", "build.rs", "src/app.rs", "wit/world.wit"),
+            &[Source { path: "Cargo.toml.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/postgres/Cargo.toml.in")) }, Source { path: "build.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/postgres/build.rs")) }, Source { path: "src/app.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/postgres/src/app.rs")) }, Source { path: "wit/world.wit", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/postgres/wit/world.wit")) }],
             WIT_POSTGRES,
             POSTGRES,
             POSTGRES_MIGRATIONS,
@@ -61,7 +61,7 @@ pub(super) const TEMPLATES: &[Template] = &[
         kind: "cron",
         about: "A scheduled job in Rust, which runs every minute. It needs `rustup target add wasm32-wasip2`.",
         source: "src/main.rs",
-        layers: &[RUST, layer!("rust/cron": "Cargo.toml.in", "src/main.rs"), CRON_JOB],
+        layers: &[RUST, &[Source { path: "Cargo.toml.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/cron/Cargo.toml.in")) }, Source { path: "src/main.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/cron/src/main.rs")) }], CRON_JOB],
         ..HTTP
     },
     Template {
@@ -72,11 +72,11 @@ pub(super) const TEMPLATES: &[Template] = &[
         source: "src/main.rs",
         layers: &[
             RUST,
-            layer!("rust/operator": "Cargo.toml.in", "src/main.rs", "wit/world.wit"),
+            &[Source { path: "Cargo.toml.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/operator/Cargo.toml.in")) }, Source { path: "src/main.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/operator/src/main.rs")) }, Source { path: "wit/world.wit", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/operator/wit/world.wit")) }],
             CONTROLLER,
             WIT_IO,
             WIT_DHOW,
-            layer!("operator": "k8s/crd.yaml", "k8s/greeting.yaml", "k8s/operator.yaml"),
+            &[Source { path: "k8s/crd.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/operator/k8s/crd.yaml")) }, Source { path: "k8s/greeting.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/operator/k8s/greeting.yaml")) }, Source { path: "k8s/operator.yaml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/common/templates/operator/k8s/operator.yaml")) }],
         ],
         ..HTTP
     },
@@ -88,8 +88,8 @@ pub(super) const TEMPLATES: &[Template] = &[
         memory: "32Mi",
         layers: &[
             RUST,
-            layer!("rust/gateway": "Cargo.toml.in", "spin.toml", "wit/world.wit"),
-            layer!("rust/gateway": "src/lib.rs", "src/outbox.rs", "src/reading.rs"),
+            &[Source { path: "Cargo.toml.in", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/gateway/Cargo.toml.in")) }, Source { path: "spin.toml", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/gateway/spin.toml")) }, Source { path: "wit/world.wit", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/gateway/wit/world.wit")) }],
+            &[Source { path: "src/lib.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/gateway/src/lib.rs")) }, Source { path: "src/outbox.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/gateway/src/outbox.rs")) }, Source { path: "src/reading.rs", text: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../languages/rust/templates/gateway/src/reading.rs")) }],
             WIT_SQLITE,
             WIT_TRIGGERS,
             WIT_CONFIG,
