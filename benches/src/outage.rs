@@ -6,13 +6,13 @@ use crate::cluster::binary;
 use crate::figure;
 use crate::store::bench_dir;
 use anyhow::{Context as _, bail, ensure};
-use serde_json::{Value as Tree, json};
-use std::path::Path;
-use std::time::{Duration, Instant};
-use xtask::trial::{
+use dhow_trial::{
     Action, Api, CONFIG_MAPS, Config, Direction, Host, MEMBERS, Peers, SERVERS, Target, Testbed, WORKERS,
     check_requirements, poll,
 };
+use serde_json::{Value as Tree, json};
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// Returns the fault of a member.
 type FaultOf = fn(Host) -> Action;

@@ -3,13 +3,13 @@
 use crate::harness::{DHOW, client_of, eventually, launcher, own_address, text};
 use crate::members::Member;
 use dhow_testing::{Capability, CommandExt as _, Dhow, Launch, Node, skip_unsupported};
+use dhow_trial::signed_release::Signer;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use xtask::trial_release::Signer;
 
 const REFUSED: Option<i32> = Some(78);
 

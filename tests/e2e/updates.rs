@@ -11,7 +11,7 @@ use std::io::Read as _;
 
 use dhow_fleet::waves::Phase;
 use dhow_fleet::{Failure, REQUEST_ANNOTATION, Reason};
-use xtask::trial_release::{Build, CANNOT_CONNECT, EXITS, HANGS, Signer};
+use dhow_trial::signed_release::{Build, CANNOT_CONNECT, EXITS, HANGS, Signer};
 
 use crate::harness::{eventually, reserve_processors};
 use device::{Device, Disk};

@@ -3,10 +3,11 @@
 //! [`schema`] generates the table of Kubernetes types that drives the `api` crate. It is in a library so that an
 //! ordinary test can compare the committed table with a fresh one. [`docs`] and [`dist`] get the reference, manual
 //! pages and completions from the built binary. [`conformance`] runs the Kubernetes conformance tests,
-//! and [`gateway`] those of the Gateway API. [`trial`] runs a deployment under faults, and [`mod@test`] the tests.
+//! and [`gateway`] those of the Gateway API. [`mod@test`] runs the tests.
 //! [`release_check`] calls the long ones on a release.
 
-mod cargo;
+use dhow_testing::cargo;
+
 mod cluster;
 pub mod conformance;
 pub mod demo;
@@ -17,5 +18,3 @@ pub mod release_check;
 pub mod samples;
 pub mod schema;
 pub mod test;
-pub mod trial;
-pub mod trial_release;

@@ -13,7 +13,7 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Runs the tests. Without arguments, it first installs all tools that they need.
+    /// Runs the tests whose tools are present. `.ci/install` installs the others' tools.
     Test(xtask::test::Options),
     #[command(hide = true)]
     Timed(xtask::test::timed::Options),
@@ -49,9 +49,9 @@ enum Task {
     /// Runs the Gateway API conformance tests and compares the results with the recorded ones.
     GatewayConformance(xtask::gateway::Options),
     /// Runs a chain of shops under faults and an operator's actions, and judges it by what its users get.
-    Trial(xtask::trial::Options),
+    Trial(dhow_trial::Options),
     /// Runs a preset of the trial: faults of the cloud, of a replicated volume or of one shop.
-    Chaos(xtask::trial::ChaosOptions),
+    Chaos(dhow_trial::ChaosOptions),
     /// Builds Dhow, starts a cluster, deploys a sample and prints its response.
     Demo {
         /// Stops the cluster after the response.
@@ -77,8 +77,8 @@ fn main() -> ExitCode {
         Task::ReleaseCheck(options) => xtask::release_check::run(&options, say),
         Task::Conformance(options) => xtask::conformance::run(&options, say),
         Task::GatewayConformance(options) => xtask::gateway::run(&options, say),
-        Task::Trial(options) => xtask::trial::run(&options, say),
-        Task::Chaos(options) => xtask::trial::chaos(&options, say),
+        Task::Trial(options) => dhow_trial::run(&options, say),
+        Task::Chaos(options) => dhow_trial::chaos(&options, say),
         Task::Demo { once } => xtask::demo::run(once, say),
     };
     match outcome {

@@ -12,6 +12,7 @@ use anyhow::{Context as _, ensure};
 use dhow_client::Client;
 use dhow_fleet::{REPORT_ANNOTATION, Reason, Report};
 use dhow_testing::Dhow;
+use dhow_trial::signed_release::{Build, CANNOT_CONNECT, EXITS, HANGS, Signer};
 use serde_json::json;
 use std::ops::Range;
 use std::path::Path;
@@ -19,7 +20,6 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
-use xtask::trial_release::{Build, CANNOT_CONNECT, EXITS, HANGS, Signer};
 
 /// The node port of each Pod's Service.
 const PORTS: Range<u16> = 30_081..30_086;

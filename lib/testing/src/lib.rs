@@ -7,6 +7,7 @@
 //! **Invariants.** No product crate depends on this one except for its tests, and it depends on none of them. A child
 //! process ends with the value that started it, and a network or mount exists only in namespaces that were created here.
 
+pub mod cargo;
 mod deadline;
 mod disk;
 mod launcher;
@@ -32,6 +33,6 @@ pub use process_tree::ProcessTree;
 pub use seaweed::Seaweed;
 pub use servers::{Server, ServerKind, ServerOptions};
 pub use shared_code::SharedCode;
-pub use skip::{Capability, Missing, require_programs, skip, skip_unsupported};
+pub use skip::{Capability, Missing, SKIP_LOG, require_open_files, require_programs, skip, skip_unsupported};
 pub use systemd::{Systemd, SystemdFiles};
 pub use tools::{find_faketime, tool, tools};

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::{ChildExt, CommandExt, Missing, wait_until};
+use crate::{ChildExt, CommandExt, Missing, require_programs, wait_until};
 
 /// The user and group of the servers when the tests run as root, which PostgreSQL refuses to be.
 const NOBODY: u32 = 65_534;
@@ -62,7 +62,9 @@ impl Server {
 
     #[track_caller]
     pub fn start_with(kind: ServerKind, options: ServerOptions) -> Option<Server> {
-        let program = match kind.find() {
+        let installer = (kind == ServerKind::MariaDb).then_some("mariadb-install-db");
+        let helpers = Vec::from_iter(installer.into_iter().chain(options.tls_name.map(|_| "openssl")));
+        let program = match kind.find().and_then(|program| require_programs(&helpers).map(|()| program)) {
             Ok(program) => program,
             Err(missing) => {
                 missing.skip();

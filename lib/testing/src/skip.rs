@@ -4,11 +4,15 @@
 //! written straight to the standard error of the process.
 
 use std::fmt::{self, Display};
+use std::fs::File;
 use std::io::Write;
 use std::panic::Location;
 
 /// Set to `1` to turn a missing tool into a failure, as CI does.
 const REQUIRE_TOOLS: &str = "DHOW_REQUIRE_TOOLS";
+
+/// Names a file that gets a line for each notice: `tool` or `machine`, the test and the reason, separated by tabs.
+pub const SKIP_LOG: &str = "DHOW_SKIP_LOG";
 
 /// A feature of the machine that no installation can provide. These are the only reasons to skip a test in CI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +31,8 @@ pub enum Capability {
     Tmpfs,
     /// The `PAGEMAP_SCAN` request of Linux 6.7.
     PagemapScan,
+    /// A hard limit of open files that is high enough for the test.
+    OpenFiles,
 }
 
 /// The reason why a test or a run is impossible on this machine.
@@ -59,6 +65,7 @@ impl Display for Missing {
             Missing::Capability(Capability::Cgroups) => "this machine does not allow creating version 2 cgroups",
             Missing::Capability(Capability::Tmpfs) => "this machine has no writable tmpfs",
             Missing::Capability(Capability::PagemapScan) => "this kernel does not support PAGEMAP_SCAN",
+            Missing::Capability(Capability::OpenFiles) => "the hard limit of open files (`ulimit -Hn`) is too low",
         })
     }
 }
@@ -72,6 +79,17 @@ pub fn require_programs(programs: &[&str]) -> Result<(), Missing> {
     missing.map_or(Ok(()), |name| Err(Missing::Tool((*name).to_owned())))
 }
 
+/// Raises this process's soft limit of open files to the hard one, as `dhow` does, and checks that it allows `count`.
+pub fn require_open_files(count: libc::rlim_t) -> Result<(), Missing> {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: both calls access only `limit`.
+    let is_raised = unsafe {
+        libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) == 0
+            && libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: limit.rlim_max, ..limit }) == 0
+    };
+    if is_raised && limit.rlim_max >= count { Ok(()) } else { Err(Missing::Capability(Capability::OpenFiles)) }
+}
+
 /// Reports that the calling test is skipped because a tool is missing. The caller then returns.
 ///
 /// # Panics
@@ -83,21 +101,28 @@ pub fn skip(reason: impl Display) {
     let is_hidden = std::env::var_os("NEXTEST").is_some();
     let is_required = std::env::var_os(REQUIRE_TOOLS).map_or(is_hidden, |value| value == "1");
     assert!(!is_required, "{reason}; {REQUIRE_TOOLS}=0 allows skipping this test");
-    report(&reason);
+    report("tool", &reason);
 }
 
 /// Reports that the calling test is skipped because the machine lacks a capability. The caller then returns.
 #[track_caller]
 pub fn skip_unsupported(capability: Capability) {
-    report(&Missing::Capability(capability));
+    report("machine", &Missing::Capability(capability));
 }
 
 #[track_caller]
-fn report(reason: &dyn Display) {
+fn report(cause: &str, reason: &dyn Display) {
     let thread = std::thread::current();
-    // One write, so that the notices of parallel tests do not interleave.
-    let notice = format!("SKIPPED {} ({}): {reason}\n", thread.name().unwrap_or("a test"), Location::caller());
+    let test = thread.name().unwrap_or("a test");
+    let reason = reason.to_string().trim().replace('\n', " ");
+    // One write for each, so that the notices of parallel tests do not interleave.
+    let notice = format!("SKIPPED {test} ({}): {reason}\n", Location::caller());
     std::io::stderr().write_all(notice.as_bytes()).expect("standard error is writable");
+    if let Some(path) = std::env::var_os(SKIP_LOG) {
+        let log = File::options().create(true).append(true).open(path);
+        log.and_then(|mut log| log.write_all(format!("{cause}\t{test}\t{reason}\n").as_bytes()))
+            .expect("the log is writable");
+    }
 }
 
 #[cfg(test)]
@@ -122,11 +147,12 @@ mod tests {
             ("tool", "0", Some("`oar` is not installed")),
             ("tool", "1", None),
             ("tool", "unset", None),
-            ("capability", "0", Some("this machine has no IPv6")),
-            ("capability", "1", Some("this machine has no IPv6")),
+            ("machine", "0", Some("this machine has no IPv6")),
+            ("machine", "1", Some("this machine has no IPv6")),
         ] {
             let mut child = Command::new(std::env::current_exe().unwrap());
             child.args(["--exact", &name]).env(MISSING, missing).env(REQUIRE_TOOLS, required).env("NEXTEST", "1");
+            child.env(SKIP_LOG, "/dev/stdout");
             if required == "unset" {
                 child.env_remove(REQUIRE_TOOLS);
             }
@@ -135,6 +161,7 @@ mod tests {
             assert_eq!(output.status.success(), notice.is_some(), "{missing}, {required}: {output:?}");
             if let Some(notice) = notice {
                 assert!(stderr.starts_with(&format!("SKIPPED {name} (")) && stderr.contains(notice), "{stderr}");
+                assert!(String::from_utf8_lossy(&output.stdout).contains(&format!("{missing}\t{name}\t{notice}\n")));
             }
         }
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use dhow_testing::{CommandExt as _, Dhow, Launch, Node, ON_FULL_DISKS};
-use xtask::trial_release::Build;
+use dhow_trial::signed_release::Build;
 
 use super::fleet::Fleet;
 use crate::harness::{eventually, shared_code, text};

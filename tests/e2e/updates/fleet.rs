@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use dhow_fleet::waves::{Phase, Status};
 use dhow_fleet::{Failure, REPORT_ANNOTATION, Report};
 use dhow_testing::{Namespace, Node};
+use dhow_trial::signed_release::{Build, PROGRAMS, Signer};
 use serde_json::{Value as Tree, json};
-use xtask::trial_release::{Build, PROGRAMS, Signer};
 
 use super::device::{Device, Disk};
 use crate::harness::{DHOW, eventually, has_programs};

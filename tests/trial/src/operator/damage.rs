@@ -5,12 +5,12 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 
 use super::Operator;
-use crate::trial::api::list;
-use crate::trial::event::{Action, DatabaseFile, Length};
-use crate::trial::host::{Host, Target};
-use crate::trial::judge::{Aftermath, REPORT_WITHIN, STATUS_INTERVAL};
-use crate::trial::run::Trial;
-use crate::trial::writes::Store;
+use crate::api::list;
+use crate::event::{Action, DatabaseFile, Length};
+use crate::host::{Host, Target};
+use crate::judge::{Aftermath, REPORT_WITHIN, STATUS_INTERVAL};
+use crate::run::Trial;
+use crate::writes::Store;
 
 impl Trial<'_> {
     /// Zeroes a sector, gives Dhow time to repair or report it, and takes a backup. If the damage remains, the operator

@@ -7,7 +7,7 @@ use std::fs;
 use super::plan::Random;
 use super::testbed::Testbed;
 use crate::cargo;
-use crate::trial_release::Build;
+use crate::signed_release::Build;
 
 const PROJECT: &str = "[app]\nentry = \".\"\ninclude = [\"catalog.bin\"]\n";
 

@@ -4,8 +4,8 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use std::fmt;
 
-use crate::trial::api::{Api, list};
-use crate::trial::host::{Host, WORKERS};
+use crate::api::{Api, list};
+use crate::host::{Host, WORKERS};
 
 pub(super) const CLAIM: &str = "default-ledger-0";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";

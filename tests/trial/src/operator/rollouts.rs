@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 use super::Operator;
-use crate::trial::api::list;
-use crate::trial::event::{Action, AgentVersion, App, Event, Length, Release};
-use crate::trial::expectation::{Client, RECOVERY};
-use crate::trial::gateway::Triggers;
-use crate::trial::host::Host;
-use crate::trial::judge::{LATE_PAUSE, Rule};
-use crate::trial::run::Trial;
+use crate::api::list;
+use crate::event::{Action, AgentVersion, App, Event, Length, Release};
+use crate::expectation::{Client, RECOVERY};
+use crate::gateway::Triggers;
+use crate::host::Host;
+use crate::judge::{LATE_PAUSE, Rule};
+use crate::run::Trial;
 
 /// Time limit of a rollout. A device refuses Pods for five minutes after its disk was full.
 const ROLLOUT: Duration = Duration::from_secs(420);
@@ -71,7 +71,7 @@ impl Trial<'_> {
     }
 
     /// Waits until the rollouts of this round have also reached the devices that were broken or closed.
-    pub(in crate::trial) fn finish_rollouts(&self) -> anyhow::Result<()> {
+    pub(crate) fn finish_rollouts(&self) -> anyhow::Result<()> {
         let mut operator = self.operator.lock();
         let unfinished = std::mem::take(&mut operator.unfinished);
         unfinished

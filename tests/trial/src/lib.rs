@@ -30,18 +30,18 @@ mod releases;
 mod report;
 mod run;
 mod setup;
+pub mod signed_release;
 mod testbed;
 mod volumes;
 mod writes;
 
 use anyhow::{Context as _, bail, ensure};
-use dhow_testing::{Disk, Missing, Namespace, ServerKind, Systemd, require_programs, tool};
+use dhow_testing::{Disk, Missing, Namespace, ServerKind, Systemd, cargo, require_programs, tool};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::{cargo, trial_release};
 pub use api::{Api, CONFIG_MAPS, MEMBERS};
 pub use event::{Action, Direction, Peers};
 use event::{Event, Release, Script};
@@ -106,7 +106,7 @@ pub fn chaos(options: &ChaosOptions, say: impl Fn(&str) + Sync) -> anyhow::Resul
 pub fn check_requirements() -> Result<(), Missing> {
     Namespace::check_support()?;
     require_programs(&["base64", "cargo", "curl", "go", "mosquitto_pub", &api::helm(), &tool("prometheus")])?;
-    require_programs(&trial_release::PROGRAMS)?;
+    require_programs(&signed_release::PROGRAMS)?;
     [ServerKind::HaProxy, ServerKind::Postgres, ServerKind::Mosquitto]
         .iter()
         .try_for_each(|kind| kind.find().map(drop))?;
@@ -174,7 +174,8 @@ impl Program {
     /// Names what is missing or contradicts the events, before anything starts.
     fn check(&self, conditions: &Conditions) -> anyhow::Result<()> {
         let script = &self.script;
-        let hint = "the trial cannot run (`.ci/install system helm kubectl operations` installs its tools)";
+        let hint =
+            "the trial cannot run (`.ci/install system rust helm4 kubectl prometheus seaweedfs` installs its tools)";
         let requirements = [
             (true, check_requirements as fn() -> Result<(), Missing>),
             (script.shops.iter().any(|shop| shop.has_proxy()), || ServerKind::Squid.find().map(drop)),
@@ -211,7 +212,7 @@ fn play(mut program: Program, conditions: &Conditions, say: Say) -> anyhow::Resu
     let from = conditions.from.as_ref().map(find).transpose()?;
     let binary = conditions.binary.as_ref().map_or_else(|| cargo::build("release"), find)?;
     for binary in [&binary].into_iter().chain(&from) {
-        let build = trial_release::Build::of(binary)
+        let build = signed_release::Build::of(binary)
             .with_context(|| format!("`{}` is not a binary of Dhow", binary.display()))?;
         if !checkout::runs_on(&build) {
             say(&format!("warning: {} cannot run the checkout, so this run has none of its events", build.version));

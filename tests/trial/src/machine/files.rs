@@ -7,31 +7,31 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use super::Machine;
-use crate::trial::event::DatabaseFile;
-use crate::trial::plan::Random;
+use crate::event::DatabaseFile;
+use crate::plan::Random;
 
 const SECTOR_BYTES: usize = 4096;
 
 impl Machine {
     /// Returns the path of the data directory for other namespaces.
-    pub(in crate::trial) fn data(&self) -> PathBuf {
+    pub(crate) fn data(&self) -> PathBuf {
         self.disk.path().join(self.data_name())
     }
 
     /// Returns the words of a command that give another one this machine's disk, and the data directory's path there.
-    pub(in crate::trial) fn with_disk(&self) -> ([String; 4], PathBuf) {
+    pub(crate) fn with_disk(&self) -> ([String; 4], PathBuf) {
         let words = ["nsenter", "--mount", "--target", &self.namespace.pid().to_string()].map(str::to_owned);
         (words, self.disk.mount_point().join(self.data_name()))
     }
 
     /// Removes a directory below the data directory, or with an empty name all of it.
-    pub(in crate::trial) fn remove(&self, name: &str) -> anyhow::Result<()> {
+    pub(crate) fn remove(&self, name: &str) -> anyhow::Result<()> {
         let path = self.data().join(name);
         if path.exists() { fs::remove_dir_all(path).with_context(|| format!("removing `{name}`")) } else { Ok(()) }
     }
 
     /// Flips the bit that `number` selects in the files below a path, and describes it.
-    pub(in crate::trial) fn flip(&self, path: &str, number: u64) -> anyhow::Result<String> {
+    pub(crate) fn flip(&self, path: &str, number: u64) -> anyhow::Result<String> {
         let (mut files, mut random) = (Vec::new(), Random(number));
         list_files(&self.data().join(path), &mut files);
         ensure!(!files.is_empty(), "{} has no data below `{path}`", self.host);
@@ -46,12 +46,7 @@ impl Machine {
     }
 
     /// Zeroes a sector of a volume's database or log, and describes it. `number` counts the sectors that have data.
-    pub(in crate::trial) fn zero_sector(
-        &self,
-        volume: &Path,
-        file: DatabaseFile,
-        number: u64,
-    ) -> anyhow::Result<String> {
+    pub(crate) fn zero_sector(&self, volume: &Path, file: DatabaseFile, number: u64) -> anyhow::Result<String> {
         let _mounted = self.state.lock();
         let path = find_database(&self.data().join(volume), file)?;
         let content = fs::read(&path)?;
@@ -64,11 +59,11 @@ impl Machine {
     }
 
     /// Creates an empty file below the data directory. This change and its removal survive a power cut.
-    pub(in crate::trial) fn create_file(&self, path: &Path) -> anyhow::Result<()> {
+    pub(crate) fn create_file(&self, path: &Path) -> anyhow::Result<()> {
         self.change_file(path, |path| fs::write(path, ""))
     }
 
-    pub(in crate::trial) fn remove_file(&self, path: &Path) -> anyhow::Result<()> {
+    pub(crate) fn remove_file(&self, path: &Path) -> anyhow::Result<()> {
         self.change_file(path, |path| if path.exists() { fs::remove_file(path) } else { Ok(()) })
     }
 
@@ -78,22 +73,22 @@ impl Machine {
         changed.with_context(|| format!("changing `{}` on {}", path.display(), self.host))
     }
 
-    pub(in crate::trial) fn empty(&self, path: &str) -> anyhow::Result<()> {
+    pub(crate) fn empty(&self, path: &str) -> anyhow::Result<()> {
         let emptied =
             File::options().write(true).truncate(true).open(self.data().join(path)).and_then(|it| it.sync_all());
         emptied.with_context(|| format!("emptying `{path}` on {}", self.host))
     }
 
-    pub(in crate::trial) fn disk_bytes(&self) -> anyhow::Result<u64> {
+    pub(crate) fn disk_bytes(&self) -> anyhow::Result<u64> {
         Ok(self.disk.space().map(|space| space.capacity - space.available)?)
     }
 
     /// Leaves an empty directory in place of the volumes' disk, until [`Self::mount_volumes`].
-    pub(in crate::trial) fn unmount_volumes(&self) -> anyhow::Result<()> {
+    pub(crate) fn unmount_volumes(&self) -> anyhow::Result<()> {
         Ok(self.volume_disk()?.unmount()?)
     }
 
-    pub(in crate::trial) fn mount_volumes(&self) -> anyhow::Result<()> {
+    pub(crate) fn mount_volumes(&self) -> anyhow::Result<()> {
         let disk = self.volume_disk()?;
         for entry in fs::read_dir(disk.mount_point())? {
             let path = entry?.path();
@@ -102,20 +97,20 @@ impl Machine {
         Ok(disk.mount()?)
     }
 
-    pub(in crate::trial) fn wipe_volumes(&self) -> anyhow::Result<()> {
+    pub(crate) fn wipe_volumes(&self) -> anyhow::Result<()> {
         let disk = self.volume_disk()?;
         Ok(disk.unmount().and_then(|()| disk.format()).and_then(|()| disk.mount())?)
     }
 
     /// Copies the volumes at one moment, as a hypervisor's snapshot does.
-    pub(in crate::trial) fn save_volumes(&self) -> anyhow::Result<()> {
+    pub(crate) fn save_volumes(&self) -> anyhow::Result<()> {
         self.signal(libc::SIGSTOP);
         let saved = self.tar(&["--create", "--sparse", "."]).context("saving the volumes");
         self.signal(libc::SIGCONT);
         saved
     }
 
-    pub(in crate::trial) fn restore_volumes(&self) -> anyhow::Result<()> {
+    pub(crate) fn restore_volumes(&self) -> anyhow::Result<()> {
         self.wipe_volumes()?;
         self.tar(&["--extract"]).context("restoring the volumes")
     }
@@ -128,7 +123,7 @@ impl Machine {
 }
 
 /// Finds a file of the only SQLite database in a volume, wherever the node keeps it.
-pub(in crate::trial) fn find_database(volume: &Path, file: DatabaseFile) -> anyhow::Result<PathBuf> {
+pub(crate) fn find_database(volume: &Path, file: DatabaseFile) -> anyhow::Result<PathBuf> {
     let extensions: &[&str] = if file == DatabaseFile::Log { &["db-wal", "db-journal"] } else { &["db"] };
     let mut files = Vec::new();
     list_files(volume, &mut files);

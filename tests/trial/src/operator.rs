@@ -24,7 +24,7 @@ use super::run::Trial;
 use super::testbed::Testbed;
 use super::volumes;
 use crate::cargo;
-use crate::trial_release::Build;
+use crate::signed_release::Build;
 
 /// The time for which a failing command is repeated after the last fault has ended.
 const PATIENCE: Duration = Duration::from_secs(180);

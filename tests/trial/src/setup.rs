@@ -10,7 +10,7 @@ use super::host::{HUB, Host, SERVERS};
 use super::machine::Service;
 use super::testbed::Testbed;
 use crate::cargo;
-use crate::trial_release::Build;
+use crate::signed_release::Build;
 
 /// The time limit of each step. It is long enough for a debug build on a busy machine.
 const STEP_TIMEOUT: Duration = Duration::from_secs(180);

@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The workspace's directory.
-pub(crate) fn root() -> anyhow::Result<&'static Path> {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask is inside the workspace")
+pub fn root() -> anyhow::Result<&'static Path> {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).context("the kit is inside the workspace")
 }
 
 /// Where cargo puts what it builds.
-pub(crate) fn target_dir() -> anyhow::Result<PathBuf> {
+pub fn target_dir() -> anyhow::Result<PathBuf> {
     let root = root()?;
     // A relative directory begins where cargo runs.
     Ok(std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), |dir| root.join(dir)))
 }
 
 /// Builds the binary `dhow` with a profile, and returns its path.
-pub(crate) fn build(profile: &str) -> anyhow::Result<PathBuf> {
+pub fn build(profile: &str) -> anyhow::Result<PathBuf> {
     // A debug build shares its compiled dependencies with the tests.
     let like_tests = (profile == "dev").then_some("--package=dhow-test-features");
     check(cargo()?.args(["build", "--profile", profile, "--locked", "--package", "dhow"]).args(like_tests))?;
@@ -29,26 +29,26 @@ pub(crate) fn build(profile: &str) -> anyhow::Result<PathBuf> {
 
 /// Returns the command that compiles a Go package's tests into a program. Its flags are those of
 /// `tests/guests/toolchain.sh`, which compile faster, and let Go reuse the packages of the tests' other tools.
-pub(crate) fn compile_go_tests(dir: &Path, program: &Path) -> Command {
+pub fn compile_go_tests(dir: &Path, program: &Path) -> Command {
     let mut go = Command::new("go");
     go.current_dir(dir).args(["test", "-c", "-vet=off", "-gcflags=all=-l -dwarf=false", "-o"]).arg(program);
     go
 }
 
 /// Runs a command, which has to succeed.
-pub(crate) fn check(command: &mut Command) -> anyhow::Result<()> {
+pub fn check(command: &mut Command) -> anyhow::Result<()> {
     let status = command.status().with_context(|| format!("running {command:?}"))?;
     if status.success() { Ok(()) } else { bail!("{command:?} exited with {status}") }
 }
 
 /// Returns the Cargo that runs this program, as a [`command`].
-pub(crate) fn cargo() -> anyhow::Result<Command> {
+pub fn cargo() -> anyhow::Result<Command> {
     command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
 /// Returns a command without the variables that Cargo has set for this program: build scripts that watch them, such as
 /// that of `ring`, would run again now, and once more at the next `cargo build` from a shell.
-pub(crate) fn command(program: impl AsRef<OsStr>) -> anyhow::Result<Command> {
+pub fn command(program: impl AsRef<OsStr>) -> anyhow::Result<Command> {
     let mut command = Command::new(program);
     command.current_dir(root()?);
     for (name, _) in std::env::vars_os() {

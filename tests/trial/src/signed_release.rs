@@ -128,7 +128,7 @@ impl Signer {
             .current_dir(&folder)
             .args(["-ec", SCRIPT, &name, &xz_level.to_string()])
             .arg(&build.path)
-            .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/systemd")))?;
+            .arg(crate::cargo::root()?.join("xtask/systemd")))?;
         let archive_bytes = fs::metadata(folder.join(format!("{name}.tar.xz")))?.len();
         Ok(Release { folder: folder.display().to_string(), archive_bytes })
     }

@@ -6,10 +6,10 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use super::Operator;
-use crate::trial::api::NODES;
-use crate::trial::host::Host;
-use crate::trial::judge::{Footprint, Rule, growth};
-use crate::trial::run::Trial;
+use crate::api::NODES;
+use crate::host::Host;
+use crate::judge::{Footprint, Rule, growth};
+use crate::run::Trial;
 
 /// The namespaces before the first measurement, which fill caches and create the series that stay.
 const WARM_UP: u32 = 3;

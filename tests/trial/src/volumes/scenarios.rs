@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use super::ledger::{self, CLAIM};
 use super::{Nodes, Stage, Step, operator, soon};
-use crate::trial::event::{Action, Direction, DiskFault, Peers, Protocol, Role, Scenario};
-use crate::trial::host::{Host, Target, WORKERS};
-use crate::trial::plan::Random;
+use crate::event::{Action, Direction, DiskFault, Peers, Protocol, Role, Scenario};
+use crate::host::{Host, Target, WORKERS};
+use crate::plan::Random;
 
 /// Extra time to notice a node without TCP. It still replicates and serves until its Lease expires.
 const LEASE_MARGIN: Duration = Duration::from_secs(30);

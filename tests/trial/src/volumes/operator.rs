@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use super::ledger::CLAIM;
 use super::{Stage, soon};
-use crate::trial::api::{Api, NODES, list};
-use crate::trial::host::{Host, WORKERS};
-use crate::trial::operator::Backup;
+use crate::api::{Api, NODES, list};
+use crate::host::{Host, WORKERS};
+use crate::operator::Backup;
 
 /// The time that an operator gives the volume to recover before stepping in.
 const PATIENCE: Duration = Duration::from_secs(8);

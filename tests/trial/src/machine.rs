@@ -22,7 +22,7 @@ use super::failing_disk::FailingDisk;
 use super::host::{Host, ROUTER, Shop};
 use super::judge::LATE_FAILURE;
 use super::releases::{LATE_MARK, Releases, SHARED};
-use crate::trial_release::Build;
+use crate::signed_release::Build;
 
 /// Room for four versions of an unoptimized agent. Only what is written uses the real disk.
 const DISK_MIB: u64 = 3072;

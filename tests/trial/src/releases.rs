@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::event::AgentVersion;
 use crate::cargo;
-use crate::trial_release::{Build, EXITS, HANGS, Signer};
+use crate::signed_release::{Build, EXITS, HANGS, Signer};
 
 /// The place of the shared directory on each machine.
 pub(super) const SHARED: &str = "/run/trial";

@@ -8,14 +8,14 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{Operator, PATIENCE};
-use crate::trial::clients::intact_objects;
-use crate::trial::event::{Action, AgentVersion, DatabaseFile, Length};
-use crate::trial::host::{Host, SERVERS};
-use crate::trial::judge::Rule;
-use crate::trial::machine::find_database;
-use crate::trial::run::Trial;
-use crate::trial::setup::{STORAGE, poll};
-use crate::trial::writes::Store;
+use crate::clients::intact_objects;
+use crate::event::{Action, AgentVersion, DatabaseFile, Length};
+use crate::host::{Host, SERVERS};
+use crate::judge::Rule;
+use crate::machine::find_database;
+use crate::run::Trial;
+use crate::setup::{STORAGE, poll};
+use crate::writes::Store;
 
 /// The pause after a failed backup. The S3 server frees deleted objects late, so quick attempts would fill it.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -24,11 +24,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(30);
 const REHEARSAL_ADDRESS: &str = "127.0.0.1:7443";
 const REHEARSAL: &str = "--kubeconfig rehearsal/dhow.kubeconfig";
 
-pub(in crate::trial) struct Backup {
+pub(crate) struct Backup {
     /// A file in the run's directory, or an object in S3.
-    pub(in crate::trial) location: String,
+    pub(crate) location: String,
     /// It has every write that was confirmed before this time.
-    pub(in crate::trial) begun: Instant,
+    pub(crate) begun: Instant,
 }
 
 impl Trial<'_> {
@@ -100,7 +100,7 @@ impl Trial<'_> {
     }
 
     /// Follows "Restore a cluster of several machines" on three new machines. The agents keep running.
-    pub(in crate::trial) fn restore(&self, backup: &Backup) -> anyhow::Result<()> {
+    pub(crate) fn restore(&self, backup: &Backup) -> anyhow::Result<()> {
         let machines = SERVERS.map(|server| self.testbed.machine(server));
         let build = machines[0].service()?.build;
         machines.iter().try_for_each(|machine| machine.cut_power().and_then(|()| machine.replace()))?;
