@@ -8,9 +8,9 @@
 
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Alone, Config, DataKey, Encryption, OpenError, Replica};
-use dhow_testing::Deadline;
+use dhow_testing::{CommandExt as _, Deadline};
 use dhow_types::Rng;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ffi::{OsString, c_int};
 use std::fs::{self, File};
 use std::io;
@@ -49,10 +49,17 @@ fn synced(fd: c_int) -> c_int {
     if let Some(disk) = disk {
         disk.syncs.fetch_add(1, Ordering::SeqCst);
         // Through the descriptor: the file may have another name by now, or none.
-        // What cannot be read any more has been removed; then it is as if it had not been synced.
-        let _ = disk.sync(&open_path(fd));
+        // A sync that goes unrecorded would look like a loss of data. The panic aborts this program.
+        disk.sync_despite_shortage(&open_path(fd)).expect("the test must record every sync");
     }
     0
+}
+
+/// Sets the soft limit of open files, and returns the previous one.
+fn limit_open_files(limit: u64) -> u64 {
+    let (soft, hard) = rlimit::Resource::NOFILE.get().unwrap();
+    rlimit::Resource::NOFILE.set(limit, hard).unwrap();
+    soft
 }
 
 /// A directory and what of it would be there after a power cut.
@@ -60,6 +67,8 @@ struct Disk {
     root: PathBuf,
     syncs: AtomicU64,
     durable: Mutex<Durable>,
+    /// The usual limit of open files, while a test has lowered it to zero.
+    shortage: Mutex<Option<u64>>,
 }
 
 /// By number. What has a number that is known is held open, so that the number is not given to something else.
@@ -67,6 +76,16 @@ struct Disk {
 struct Durable {
     files: HashMap<u64, (Arc<Vec<u8>>, File)>,
     dirs: HashMap<u64, (Names, File)>,
+}
+
+impl Durable {
+    /// Closes what has no name, neither now nor after a power cut.
+    fn forget_removed(&mut self) {
+        let named: HashSet<Entry> = self.dirs.values().flat_map(|(names, _)| names.values().copied()).collect();
+        let is_needed = |entry, open: &File| named.contains(&entry) || open.metadata().unwrap().nlink() > 0;
+        self.files.retain(|number, (_, open)| is_needed(Entry::File(*number), open));
+        self.dirs.retain(|number, (_, open)| is_needed(Entry::Dir(*number), open));
+    }
 }
 
 /// What is in a directory.
@@ -84,9 +103,18 @@ impl Disk {
         let open = File::open(&root).unwrap();
         let mut durable = Durable::default();
         durable.dirs.insert(open.metadata().unwrap().ino(), (Names::new(), open));
-        let disk = Arc::new(Self { root, syncs: AtomicU64::new(0), durable: Mutex::new(durable) });
+        let disk =
+            Arc::new(Self { root, syncs: AtomicU64::new(0), durable: Mutex::new(durable), shortage: Mutex::default() });
         DISKS.lock().unwrap().push(disk.clone());
         disk
+    }
+
+    fn sync_despite_shortage(&self, open: &Path) -> io::Result<()> {
+        let shortage = self.shortage.lock().unwrap();
+        let lowered = shortage.map(limit_open_files);
+        let result = self.sync(open);
+        lowered.map(limit_open_files);
+        result
     }
 
     fn sync(&self, open: &Path) -> io::Result<()> {
@@ -95,6 +123,7 @@ impl Disk {
         if meta.is_dir() {
             let names = names(open, &mut durable)?;
             durable.dirs.insert(meta.ino(), (names, File::open(open)?));
+            durable.forget_removed();
         } else {
             let content = Arc::new(fs::read(open)?);
             durable.files.insert(meta.ino(), (content, File::open(open)?));
@@ -114,7 +143,10 @@ fn names(dir: &Path, durable: &mut Durable) -> io::Result<Names> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         // What is gone meanwhile has no name to be kept.
-        let Ok(open) = File::open(entry.path()) else { continue };
+        let open = match File::open(entry.path()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            open => open?,
+        };
         let meta = open.metadata()?;
         let found = if meta.is_dir() {
             durable.dirs.entry(meta.ino()).or_insert_with(|| (Names::new(), open));
@@ -133,7 +165,7 @@ fn cut_dir(dir: u64, target: &Path, durable: &mut Durable, rng: &mut Rng) -> io:
     let (mut left, open) = durable.dirs.get(&dir).map(|(names, open)| (names.clone(), open_path(fd(open)))).unwrap();
     // Names that were given or taken since may be so already, or not yet. A directory's new name comes as the old one
     // goes.
-    let now = names(&open, durable).unwrap_or_default();
+    let now = names(&open, durable)?;
     let all: BTreeSet<OsString> = left.keys().chain(now.keys()).cloned().collect();
     let mut moved: HashMap<Entry, bool> = HashMap::new();
     for name in all {
@@ -386,6 +418,46 @@ fn heartbeats_share_syncs() {
     runtime.block_on(replica.close());
     let flush = disk.syncs.load(Ordering::SeqCst) - before - 2;
     assert!(flush <= 12, "a flush of little costs {flush} syncs");
+}
+
+#[test]
+fn nothing_is_lost_when_the_store_runs_out_of_descriptors() {
+    // The limit applies to a whole process, so the test needs one of its own.
+    const IS_ALONE: &str = "DHOW_POWER_ALONE";
+    if std::env::var_os(IS_ALONE).is_none() {
+        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+        child.args(["--exact", std::thread::current().name().unwrap()]).env(IS_ALONE, "1");
+        let output = child.output_in_time().unwrap();
+        return assert!(String::from_utf8_lossy(&output.stdout).contains("1 passed"), "{output:?}");
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    for round in 0..12 {
+        let [root, cut] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (disk, keys) = (Disk::watch(root.path()), encryption(&[DataKey::random().unwrap()]));
+        let replica = open(root.path(), &keys).unwrap();
+        let mut acknowledged = BTreeMap::new();
+        let is_refused = (0..2_000).any(|number| {
+            if number == 1 + round * 7 {
+                disk.shortage.lock().unwrap().get_or_insert_with(|| limit_open_files(0));
+            }
+            let name = format!("t{}", number % 7);
+            let rewritten =
+                if round % 2 == 1 && number % 10 == 0 { runtime.block_on(replica.rewrite()) } else { Ok(()) };
+            let written = rewritten.and_then(|()| runtime.block_on(replica.write(put(&name, number, 40 << 10))));
+            written.map(|_| acknowledged.insert(name, number)).is_err()
+        });
+        disk.shortage.lock().unwrap().take().map(limit_open_files).expect("no write fails before the shortage");
+        assert!(is_refused, "round {round}: the store never needed a descriptor");
+        disk.cut(cut.path(), &mut Rng::new(round)).unwrap();
+        runtime.block_on(replica.close());
+        DISKS.lock().unwrap().clear();
+        for (dir, what) in [(root, "a restart"), (cut, "a power cut")] {
+            let what = format!("round {round}, after {what}");
+            let replica = open(dir.path(), &keys).expect(&what);
+            assert_holds(&replica, &acknowledged, &what);
+            runtime.block_on(replica.close());
+        }
+    }
 }
 
 /// How often the power is cut for each size of values.

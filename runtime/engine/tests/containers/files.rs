@@ -24,6 +24,9 @@ async fn tools() -> [(Program, &'static str); 3] {
 
 #[tokio::test]
 async fn a_container_has_so_many_files_open_and_no_more() {
+    if let Err(missing) = dhow_testing::require_open_files(4096) {
+        return missing.skip();
+    }
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("f"), "text").unwrap();
     for ((tool, file), error) in

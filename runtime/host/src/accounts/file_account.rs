@@ -190,6 +190,9 @@ mod tests {
 
     #[test]
     fn files_count_as_long_as_anybody_holds_them() {
+        if let Err(missing) = dhow_testing::require_open_files(2048) {
+            return missing.skip();
+        }
         let account = Arc::new(FileAccount::default());
         let open = || Arc::new(File::open("/dev/null").unwrap());
         let mut held: Vec<_> = (0..OPEN_FILES_MAX - 1).map(|_| open()).collect();
