@@ -4,6 +4,7 @@ use crate::harness::{Cluster, DHOW, eventually, text};
 use dhow_testing::{CommandExt as _, skip};
 use serde_json::{Value as Tree, json};
 use std::process::Command;
+use std::time::Instant;
 
 /// `kubectl`'s descriptions change between versions; ours are those of this minor version.
 const DESCRIBES_LIKE: u32 = 36;
@@ -120,15 +121,44 @@ pub fn output_is_the_same(cluster: &Cluster, kubectl: &str, minor: u32) {
 }
 
 fn same(cluster: &Cluster, kubectl: &str, args: &[&str]) {
-    // Ages grow and controllers write between the two: they are asked again until they meet.
+    // Controllers write between the two calls, so both are repeated until they agree.
     eventually(|| {
+        let started = Instant::now();
         let answers = [DHOW, kubectl].map(|program| {
             let output = cluster.run(program, args);
             (text(&output.stdout), output.status.success())
         });
         let [ours, theirs] = answers;
-        if ours == theirs { Ok(()) } else { Err(format!("{args:?}\ndhow: {ours:?}\nkubectl: {theirs:?}")) }
+        let is_same = ours.1 == theirs.1 && differs_only_in_ages(&ours.0, &theirs.0, started.elapsed().as_secs() + 1);
+        if is_same { Ok(()) } else { Err(format!("{args:?}\ndhow: {ours:?}\nkubectl: {theirs:?}")) }
     });
+}
+
+/// Masks each age, such as `59s` or `2m3s`, that has grown by at most `seconds`.
+fn differs_only_in_ages(earlier: &str, later: &str, seconds: u64) -> bool {
+    let age = |word: &str| {
+        let (number, rest) = word.trim_start_matches('(').split_once('s')?;
+        let (minutes, seconds) = number.split_once('m').unwrap_or(("0", number));
+        Some((minutes.parse::<u64>().ok()? * 60 + seconds.parse::<u64>().ok()?, rest.to_owned()))
+    };
+    let has_aged = |a, b| age(a).zip(age(b)).is_some_and(|(a, b)| a.1 == b.1 && (a.0..=a.0 + seconds).contains(&b.0));
+    let [earlier, later] = [earlier, later].map(|text| Vec::from_iter(text.split_inclusive(char::is_whitespace)));
+    earlier.len() == later.len() && earlier.into_iter().zip(later).all(|(a, b)| a == b || has_aged(a, b))
+}
+
+#[test]
+fn the_comparison_masks_nothing_but_the_growth_of_ages() {
+    for (earlier, later, expected) in [
+        ("a  11s (x2 over 119s)\nb  1 (3s ago)", "a  13s (x2 over 2m1s)\nb  1 (4s ago)", true),
+        ("11s", "14s", false),
+        ("11s", "10s", false),
+        ("cpu 100m", "cpu 101m", false),
+        ("period=1s", "period=2s", false),
+        ("a 1s", "a  1s", false),
+        ("1s\n", "2s\nmore", false),
+    ] {
+        assert_eq!(differs_only_in_ages(earlier, later, 2), expected, "{earlier:?}, {later:?}");
+    }
 }
 
 /// One change to a deployment: applied, or made by somebody else.
