@@ -188,7 +188,7 @@ fn every_control_node_shows(control: &Control<'_>, line: &str) {
 
 #[test]
 fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
-    if !has_programs(&["curl", "ss", "mosquitto", "mosquitto_pub"]) || !is_supported() {
+    if !is_supported() || !has_programs(&["curl", "ss", "mosquitto", "mosquitto_pub"]) {
         return;
     }
     let faketime = match dhow_testing::find_faketime() {

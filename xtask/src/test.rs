@@ -1,12 +1,13 @@
-//! Installs the tools that the tests need, and runs the tests with cargo-nextest.
+//! Runs the tests, with cargo-nextest if `.ci/install` has installed it, and otherwise with `cargo test`.
 
 mod report;
 pub mod timed;
 
-use crate::cargo::{self, check};
+use crate::cargo;
 use anyhow::{Context as _, ensure};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 
 /// `1` turns a missing tool into a failure; see `dhow_testing::skip`.
@@ -24,54 +25,74 @@ pub struct Options {
     /// Runs only the libraries' unit tests and the deciding crates' tables, which start no process.
     #[arg(long)]
     quick: bool,
-    /// Arguments for `cargo nextest run`, such as `-p dhow-gate` or `--test e2e volumes::`.
+    /// Arguments for `cargo nextest run` or `cargo test`, such as `-p dhow-gate` or `--test e2e volumes::`.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     args: Vec<String>,
 }
 
-/// Runs the selected tests, then prints the processor time of each program, the slowest tests and the skipped ones.
+/// Runs the selected tests, and returns the report of the skipped ones.
 pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
-    let root = cargo::root()?;
-    let is_whole_suite = !options.quick && options.args.is_empty();
-    let requires_tools = std::env::var_os(REQUIRE_TOOLS).is_some_and(|value| value == "1");
-    let installer = || Command::new(root.join(".ci/install"));
-    check(installer().arg("nextest")).context("installing cargo-nextest; `cargo test --workspace` works without it")?;
-    if is_whole_suite && let Err(error) = check(&mut installer()) {
-        ensure!(!requires_tools, "{error:#}");
-        say("warning: the tests that need these tools will be skipped");
-    }
+    // Killed tests and static fixtures leave their files behind. Database servers run as another user.
+    let scratch = tempfile::tempdir().context("creating a temporary directory")?;
+    fs::set_permissions(scratch.path(), Permissions::from_mode(0o755))?;
+    let skip_log = scratch.path().join("skipped.tsv");
+    fs::write(&skip_log, "").context("creating the list of skipped tests")?;
+    let bin = dhow_testing::tools().join("bin");
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    // Debian keeps servers and network tools out of the `PATH` of ordinary users.
+    let path = std::env::join_paths(std::env::split_paths(&path).chain([bin.clone(), "/usr/sbin".into()]))?;
+    let variables = [
+        ("PATH", path),
+        ("TMPDIR", scratch.path().into()),
+        (dhow_testing::SKIP_LOG, skip_log.clone().into()),
+        (REQUIRE_TOOLS, std::env::var_os(REQUIRE_TOOLS).unwrap_or_else(|| "0".into())),
+    ];
+    let cargo_test = |args: &[&str]| -> anyhow::Result<bool> {
+        let mut cargo = cargo::cargo()?;
+        cargo.args(["test", "--locked", "--no-fail-fast"]).args(args).envs(variables.clone());
+        Ok(cargo.status().context("running `cargo test`")?.success())
+    };
 
+    let nextest = bin.join("cargo-nextest");
+    let passed = if nextest.exists() {
+        let is_whole_suite = !options.quick && options.args.is_empty();
+        // nextest does not run the examples in documentation.
+        run_nextest(cargo::command(nextest)?.envs(variables.clone()), options, say)?
+            && (!is_whole_suite || cargo_test(&["--workspace", "--doc", "--quiet"])?)
+    } else {
+        cargo_test(&selection(options))?
+    };
+    let skipped = report::skipped(&read(&skip_log)?);
+    ensure!(passed, "{skipped}\nthe tests failed");
+    Ok(skipped)
+}
+
+/// Returns whether the tests passed. Prints the processor time of each program, and the slowest tests.
+fn run_nextest(nextest: &mut Command, options: &Options, say: impl Fn(&str)) -> anyhow::Result<bool> {
     let profile = if options.quick { "quick" } else { "default" };
-    let reports = root.join("target/nextest").join(profile);
+    let reports = cargo::root()?.join("target/nextest").join(profile);
     let (junit, times) = (reports.join("junit.xml"), reports.join("processor-time.tsv"));
     fs::create_dir_all(&reports).context("creating the directory of the reports")?;
     fs::write(&times, "").context("emptying the times of the previous run")?;
     if junit.exists() {
         fs::remove_file(&junit).context("removing the report of the previous run")?;
     }
-    // Killed tests and static fixtures leave their files behind. Database servers run as another user.
-    let scratch = tempfile::tempdir().context("creating a temporary directory")?;
-    fs::set_permissions(scratch.path(), Permissions::from_mode(0o755))?;
-    let mut nextest = cargo::command(dhow_testing::tools().join("bin/cargo-nextest"))?;
     nextest
         .args(["nextest", "run", "--locked", "--profile", profile, "--config", &timed::cargo_config(&times)?])
         .args(selection(options));
-    nextest.env(REQUIRE_TOOLS, if requires_tools { "1" } else { "0" }).env("TMPDIR", scratch.path());
     if std::env::var_os(THREADS).is_none() {
         nextest.env(THREADS, (THREADS_PER_CORE * std::thread::available_parallelism()?.get()).to_string());
     }
-    let mut passed = nextest.status().context("running cargo-nextest")?.success();
-    // nextest does not run the examples in documentation.
-    if is_whole_suite && passed {
-        passed = cargo::cargo()?.args(["test", "--workspace", "--locked", "--doc", "--quiet"]).status()?.success();
-    }
+    let passed = nextest.status().context("running cargo-nextest")?.success();
     if junit.exists() {
-        say(&report::processor_times(&fs::read_to_string(&times)?)
-            .with_context(|| format!("reading `{}`", times.display()))?);
-        say(&report::summary(&fs::read_to_string(&junit)?).with_context(|| format!("reading `{}`", junit.display()))?);
+        say(&report::processor_times(&read(&times)?).with_context(|| format!("reading `{}`", times.display()))?);
+        say(&report::slowest(&read(&junit)?).with_context(|| format!("reading `{}`", junit.display()))?);
     }
-    ensure!(passed, "the tests failed");
-    Ok("done".to_owned())
+    Ok(passed)
+}
+
+fn read(path: &Path) -> anyhow::Result<String> {
+    fs::read_to_string(path).with_context(|| format!("reading `{}`", path.display()))
 }
 
 /// Returns the arguments that select packages, test programs and tests.

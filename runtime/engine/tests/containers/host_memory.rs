@@ -51,6 +51,10 @@ async fn no_resource_type_grows_the_process_by_twice_the_limit() {
         child.args(["--exact", "host_memory::no_resource_type_grows_the_process_by_twice_the_limit", "--nocapture"]);
         let output = child.env(CASE_VARIABLE, names).kill_on_drop(true).output().await.unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        // A case without its server must be visible too.
+        for line in text.lines().filter(|line| line.contains("SKIPPED ")) {
+            dhow_testing::skip(line.rsplit("): ").next().unwrap());
+        }
         if text.contains("1 passed") { String::new() } else { text }
     };
     let failures: String = join_all((0..PROCESSES).map(run)).await.concat();
