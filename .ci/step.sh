@@ -45,3 +45,16 @@ step() {
     echo "${timings[-1]}"
     return "$status"
 }
+
+# claim_builds DIRECTORY: marks what is built there as this shell's work, until the shell ends in any way.
+claim_builds() {
+    local owner=$BASHPID
+    while kill -0 "$owner" 2>/dev/null && touch -d '3 seconds' "$1/last-run"; do sleep 1; done 9<&- &>/dev/null &
+}
+
+# has_only_claimed_builds DIRECTORY: fails if something else was built there since, or if the clock was set back. In both
+# cases, a changed file can look older than its crate.
+has_only_claimed_builds() {
+    [[ -e $1/last-run ]] &&
+        [[ -z $(find "$1" -mindepth 1 -maxdepth 4 ! -name last-run \( -newer "$1/last-run" -o -newermt '1 second' \) -print -quit) ]]
+}

@@ -15,7 +15,7 @@ const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/chart");
 fn helm(major: u32) -> Option<String> {
     let program = crate::helm::find_helm(major);
     if program.is_none() {
-        skip(format!("Helm {major} is not installed: run `.ci/install helm`"));
+        skip(format!("Helm {major} is not installed: run `.ci/install helm3 helm4`"));
     }
     program
 }

@@ -20,7 +20,7 @@ fn helm_4_installs_upgrades_rolls_back_and_uninstalls() {
 
 fn manages_a_release(major: u32) {
     let Some(program) = find_helm(major) else {
-        return skip(format!("Helm {major} is not installed: run `.ci/install helm`"));
+        return skip(format!("Helm {major} is not installed: run `.ci/install helm3 helm4`"));
     };
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);

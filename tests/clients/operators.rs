@@ -15,7 +15,7 @@ const HERE: &str = "tests/clients/operators";
 /// An operator, as its framework wants it.
 struct Operator {
     language: &'static str,
-    /// Below `operators` in the directory of the tools.
+    /// Relative to the directory of its tool.
     program: &'static str,
     /// The arguments of the two processes.
     args: [&'static str; 2],
@@ -68,7 +68,7 @@ fn kopf_serves_a_kind() {
 
 fn serves_greetings(operator: &Operator) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let program = tools().join("operators").join(operator.program);
+    let program = tools().join(format!("operator-{}", operator.language)).join(operator.program);
     if !program.exists() {
         let language = operator.language;
         return skip(format!("the operator is not built: run `.ci/install operator-{language}`"));

@@ -196,7 +196,7 @@ fn has_prometheus() -> bool {
     let runs = |name| Command::new(tool(name)).arg("--version").output_in_time().is_ok();
     let is_installed = runs("prometheus") && runs("promtool");
     if !is_installed {
-        skip("Prometheus is not installed: run `.ci/install operations`");
+        skip("Prometheus is not installed: run `.ci/install prometheus promtool`");
     }
     is_installed && has_programs(&["curl"])
 }

@@ -49,7 +49,7 @@ struct Shell {
 fn commands_work_as_written() {
     let Some((kubectl, _)) = find_kubectl() else { return };
     let Some(helm) = find_helm(4).or_else(|| find_helm(3)) else {
-        return skip("Helm is not installed: run `.ci/install helm`");
+        return skip("Helm is not installed: run `.ci/install helm3 helm4`");
     };
     if !has_programs(&["curl", "ip", "mount", "unshare"]) {
         return;

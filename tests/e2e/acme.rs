@@ -9,7 +9,7 @@ use serde_json::{Value as Tree, json};
 
 use crate::harness::{Cluster, eventually, find_kubectl, has_programs, own_address, reserve_processors, text, tool};
 
-/// Starts a program that `.ci/install acme` installs; `None` if it is not there.
+/// Starts a program that `.ci/install pebble` installs; `None` if it is not there.
 fn start(name: &str, args: &[&str]) -> Option<Process> {
     let mut command = Command::new(tool(name));
     Process::spawn(command.args(args).env("PEBBLE_VA_NOSLEEP", "1").stdout(Stdio::null()).stderr(Stdio::null())).ok()
@@ -43,7 +43,7 @@ fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
         ["-doh", ""],
     ];
     let Some(_names) = start("pebble-challtestsrv", by_name.as_flattened()) else {
-        return skip("Pebble is not installed: run `.ci/install acme`");
+        return skip("Pebble is not installed: run `.ci/install pebble`");
     };
     let san = format!("subjectAltName=IP:{ip}");
     let made = Command::new("openssl")

@@ -1,8 +1,9 @@
 # shellcheck shell=bash
 # Locates test tools. Sourced by the scripts that install them, build guests with them or run clients.
 
-# Where `toolchains.sh` installs the tools.
-tools=${GUEST_TOOLS:-$(dirname "${BASH_SOURCE[0]}")/../../target/guest-tools}
+# The links to the tools that `.ci/install` has installed. Go and Node.js are among them if PATH has none.
+tools=${GUEST_TOOLS:-$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")/target/guest-tools}
+PATH=$PATH:$tools/bin
 
 # Go compiles Kubernetes' packages faster without inlining and debug information. Its cache holds a package once for each
 # set of flags, so all clients are built and checked with these.
@@ -10,16 +11,7 @@ tools=${GUEST_TOOLS:-$(dirname "${BASH_SOURCE[0]}")/../../target/guest-tools}
 go_flags=(-buildvcs=false "-gcflags=all=-l -dwarf=false")
 
 # tool NAME: prints the path of a tool, or fails if it is not installed.
-tool() {
-    local at
-    for at in "$tools/python/bin/$1" "$tools/node/node_modules/.bin/$1"; do
-        if [[ -x $at ]]; then
-            realpath --no-symlinks "$at"
-            return
-        fi
-    done
-    command -v "$1"
-}
+tool() { PATH=$tools/bin:$PATH command -v "$1"; }
 
 # missing MESSAGE: exits with the status that tells a test to skip.
 missing() {

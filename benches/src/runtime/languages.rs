@@ -1,7 +1,7 @@
 //! Measures HTTP handlers in three languages beside `wasmtime serve`, and the time from a changed JavaScript component
 //! to its first response.
 //!
-//! Builds the handlers of `tests/guests` (`.ci/install js python` installs the tools) and the Rust and
+//! Builds the handlers of `tests/guests` (`.ci/install componentize-js componentize-py` installs the tools) and the Rust and
 //! JavaScript templates of `dhow new`, unless `JS_HANDLER`, `PYTHON_HANDLER`, `AXUM_HANDLER` and `HONO_HANDLER` name
 //! built ones. `HANDLERS=axum,hono` selects some of them. `languages` needs `wrk`, and `wasmtime` 48 (or `WASMTIME`).
 

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The libraries of Main.java. `.ci/install java` downloads them. -->
+<!-- The libraries of Main.java. `.ci/install client-java` downloads them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.dhow</groupId>

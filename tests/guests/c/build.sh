@@ -26,7 +26,7 @@ else
     builtins=("$libc"/../libcompiler_builtins-*.rlib)
     headers=(-D__wasilibc_use_wasip2)
 fi
-[[ -f $libc/libc.a ]] || missing "wasi-libc is not installed: run \`.ci/install c\`"
+[[ -f $libc/libc.a ]] || missing "wasi-libc is not installed: run \`.ci/install wasi-libc\`"
 
 # compile SOURCE START ENTRY FLAGS...
 compile() {

@@ -1,4 +1,4 @@
-//! Tests the scripts by which CI reuses crates and reports the size, on small repositories.
+//! Tests the scripts by which CI reuses crates and tools, and reports the size, on small repositories.
 #![allow(clippy::unwrap_used, reason = "the helpers belong to the tests")]
 
 use dhow_testing::{CommandExt as _, require_programs};
@@ -47,6 +47,51 @@ fn the_cached_checkout_follows_the_content_of_any_clone() {
 }
 
 #[test]
+fn only_a_tool_whose_version_changes_is_installed_again() {
+    if let Err(missing) = require_programs(&["git", "flock"]) {
+        return missing.skip();
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("project");
+    let shared = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/guests/toolchain.sh");
+    repository(&root, &format!("mkdir -p tests/guests languages/new; cp '{shared}' tests/guests; echo s1 >sail.lock"));
+    let recipes = r#"
+        tool_oar() { true; echo o1 >programs/oar; }
+        tool_sail() { cp "$root/sail.lock" programs/sail; }
+        tool_boat() { cp "$tools/sail/programs/sail" programs/boat; }"#;
+    fs::write(root.join("languages/new/tools.sh"), recipes).unwrap();
+    // The change; then the tools that are installed, and the contents of `boat`, `oar` and `sail`.
+    for (change, expected) in [
+        (":", "oar sail boat s1 o1 s1"),
+        ("rm -r target; echo '# A comment.' >>.ci/tools.sh", "s1 o1 s1"),
+        ("sed -i s/o1/o2/ languages/new/tools.sh", "oar s1 o2 s1"),
+        ("echo s2 >sail.lock", "sail boat s2 o2 s2"),
+        ("echo s1 >sail.lock", "s1 o2 s1"),
+        ("sed -i s/true/false/ languages/new/tools.sh", "failed oar s1 s1"),
+        (":", "failed oar s1 s1"),
+    ] {
+        let install = "env -u GUEST_TOOLS DHOW_TEST_CACHE=../cache .ci/install oar boat >log || echo failed";
+        let output =
+            run(&root, &format!("{change}; {install}; sed -n 's/^==> install //p' log; cat target/guest-tools/bin/*"));
+        assert_eq!(Vec::from_iter(output.lines()).join(" "), expected, "{change}");
+    }
+}
+
+#[test]
+fn the_builds_of_a_killed_run_are_kept_unless_another_build_follows() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = r#"
+        verdict() { has_only_claimed_builds . && echo kept || echo cleaned; }
+        verdict
+        (claim_builds .; sleep 4; touch crate; until [[ last-run -nt crate ]]; do sleep 0.1; done; kill -KILL $BASHPID) || true
+        verdict
+        until [[ other -nt last-run ]]; do sleep 0.2; touch other; done
+        verdict"#;
+    let output = run(dir.path(), &format!("source '{}/../.ci/step.sh'{script}", env!("CARGO_MANIFEST_DIR")));
+    assert_eq!(output, "cleaned\nkept\ncleaned\n");
+}
+
+#[test]
 fn the_size_separates_the_product_from_tests_and_tools() {
     if let Err(missing) = require_programs(&["git"]) {
         return missing.skip();
@@ -55,7 +100,8 @@ fn the_size_separates_the_product_from_tests_and_tools() {
     let root = dir.path().join("project");
     repository(
         &root,
-        r#"mkdir -p api/src api/tests xtask docs/reference bin
+        r#"mkdir -p api/src api/tests xtask docs/reference bin languages/go/{runtime/net,templates/build,tests}
+        seq 3 | tee languages/go/{runtime/net/a.go,runtime/go.sum,templates/build/a.go,templates/a.rs,tests/a.go}
         printf '#[cfg(test)]\nmod tests;\nfn a() {}\n#[cfg(test)]\nmod inline {\n}\n' >api/src/lib.rs
         seq 10 | tee api/src/tests.rs api/tests/main.rs xtask/main.rs docs/reference/cli.md >docs/upgrade.md
         printf '#!/bin/sh\ncat "$3"\n' >bin/nm; chmod +x bin/nm
@@ -63,5 +109,5 @@ fn the_size_separates_the_product_from_tests_and_tools() {
     );
     let table = run(&root, "PATH=$PWD/bin:$PATH .ci/size symbols 100");
     let now: Vec<&str> = table.lines().filter_map(|row| row.split_whitespace().nth_back(1)).collect();
-    assert_eq!(now, ["now", "4", "22", "10", "2", "2"], "{table}");
+    assert_eq!(now, ["now", "4", "3", "22", "10", "2", "2"], "{table}");
 }
