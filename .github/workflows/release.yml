@@ -6,10 +6,16 @@ on:
     tags: ['v[0-9]*']
 
 permissions:
-  contents: write
+  contents: read
 
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+
   release:
+    needs: ci
+    permissions:
+      contents: write
     environment: release
     runs-on: ubuntu-24.04
     timeout-minutes: 300
