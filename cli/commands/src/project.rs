@@ -7,15 +7,17 @@ mod ignored;
 pub(crate) mod image;
 pub(crate) mod local;
 pub(crate) mod rollout;
+mod selection;
 
 use crate::kube::{self, Session};
 use crate::output;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::project::ignore::Rules;
 use dhow_cli_core::project::objects::name_from;
-use dhow_cli_core::project::recipe::{MARKERS, PROJECT_FILES, Profile, Recipe, SETTINGS};
+use dhow_cli_core::project::recipe::{self, markers, project_files};
 use dhow_cli_core::run::Application;
-use dhow_cli_core::templates::adapters::LOCK;
+use dhow_languages::recipe::{Profile, Recipe, SETTINGS};
+use dhow_languages::templates::adapters::LOCK;
 use dhow_types::ColdSort as _;
 use serde_json::Value as Tree;
 use std::path::{Path, PathBuf};
@@ -59,7 +61,7 @@ pub(crate) struct Project {
 
 impl Component {
     fn at(directory: &Path, profile: Profile) -> anyhow::Result<Option<Self>> {
-        let recipe = Recipe::detect(&|file| read(directory, file), profile)
+        let recipe = recipe::detect(&|file| read(directory, file), profile)
             .with_context(|| format!("in `{}`", directory.display()))?;
         let from_folder = || name_from(&directory.file_name().unwrap_or_default().to_string_lossy());
         Ok(recipe.map(|recipe| Self {
@@ -75,9 +77,10 @@ impl Project {
         let project = Self::search(directory, profile)?;
         if project.components.is_empty() {
             bail!(
-                "`{}` contains no project: neither it nor a subfolder has a {MARKERS} that describes a program\nhint: \
+                "`{}` contains no project: neither it nor a subfolder has a {markers} that describes a program\nhint: \
                  `dhow init` adopts an existing application, and `dhow new NAME --lang LANGUAGE` creates one",
-                project.root.display()
+                project.root.display(),
+                markers = markers()
             );
         }
         for Component { name, directory, .. } in &project.components {
@@ -132,7 +135,7 @@ impl Project {
 /// Builds the component in `directory`, pushes it as `name`, and returns the image with its digest.
 pub(crate) async fn build_image(session: &Session, directory: &Path, name: &str) -> anyhow::Result<String> {
     let component = Component::at(&canonical(directory)?, Profile::Release)?;
-    let component = component.with_context(|| format!("`{}` has no {MARKERS}", directory.display()))?;
+    let component = component.with_context(|| format!("`{}` has no {}", directory.display(), markers()))?;
     let built = build::interruptible(&component).await?;
     built.push(session, &image::repository(session, &session.namespace, name).await?).await
 }
@@ -161,7 +164,7 @@ pub(crate) fn with_gitignore(rules: Rules, directory: &Path) -> Rules {
 
 fn search(at: &Path, rules: Rules, profile: Profile, depth: usize, found: &mut Vec<Component>) -> anyhow::Result<()> {
     // A subfolder with only an `index.html` may be a report or documentation.
-    let is_marked = || PROJECT_FILES.iter().chain(&[MANIFESTS]).any(|file| at.join(file).exists());
+    let is_marked = || project_files().chain([MANIFESTS]).any(|file| at.join(file).exists());
     if let Some(component) = Component::at(at, profile)?.filter(|_| depth == DEPTH_MAX || is_marked()) {
         found.push(component);
     } else if depth > 0 {

@@ -1,7 +1,7 @@
 //! Writes a set of files without overwriting any.
 
 use anyhow::{Context as _, bail};
-use dhow_cli_core::templates::File;
+use dhow_languages::templates::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 

@@ -1,26 +1,26 @@
 //! Recognizes an existing application from its files, for `dhow init` and `dhow doctor`.
 //!
-//! The knowledge about each language is data in `cli/applications`. Nothing is built or run.
+//! The knowledge about each language is in `dhow-languages`. Nothing is built or run.
 
 mod files;
 mod mounts;
 mod paths;
 mod reads;
 mod rules;
-mod sources;
 #[cfg(test)]
 mod tests;
 pub mod verdict;
 
-use crate::libraries;
 use crate::project::objects::name_from;
-use crate::project::recipe::{Language, Read, SETTINGS};
-use crate::project::settings::Settings;
-use crate::templates::existing::Needs;
-use crate::templates::{self, File};
+use dhow_languages::recipe::{Read, SETTINGS};
+use dhow_languages::settings::Settings;
+use dhow_languages::sources::{Folder, Sources};
+use dhow_languages::templates::existing::Needs;
+use dhow_languages::templates::{self, File};
+use dhow_languages::{ALL, Applications, Language};
+use dhow_types::ColdSort as _;
 use rules::{Hit, Rule, Rules};
 use serde_json::json;
-use sources::Sources;
 
 /// The port of an application that names none.
 const PORT_DEFAULT: u16 = 8080;
@@ -29,7 +29,7 @@ const PORT_DEFAULT: u16 = 8080;
 const ENTRIES_MAX: usize = 16;
 
 /// Files of projects that bring their own way to WebAssembly.
-const OWN_BUILDS: [&str; 4] = ["dhow.lock", "spin.toml", ".wash/config.yaml", "Cargo.toml"];
+const OWN_BUILDS: [&str; 3] = ["dhow.lock", "spin.toml", ".wash/config.yaml"];
 
 /// Files of languages that Dhow does not build.
 const OTHER_LANGUAGES: [(&str, &str); 6] = [
@@ -41,36 +41,28 @@ const OTHER_LANGUAGES: [(&str, &str); 6] = [
     ("mix.exs", "Elixir"),
 ];
 
-/// A folder that may hold an application.
-#[derive(Clone, Copy)]
-pub struct Folder<'a> {
-    /// The last part of its path.
-    pub name: &'a str,
-    /// The relative paths of its files that are not ignored, with those nearest to the top first.
-    pub paths: &'a [String],
-    pub read: Read<'a>,
-}
-
 /// The reason why a folder has no application to adopt.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unrecognized {
     #[error(
-        "it has no go.mod, package.json or file of Python dependencies, such as requirements.txt\nhint: name the \
-         application's own folder, or create a project with `dhow new NAME --lang LANGUAGE`"
+        "it has no {}\nhint: name the application's own folder, or create a project with `dhow new NAME --lang \
+         LANGUAGE`",
+        markers()
     )]
     Nothing,
     #[error("`dhow build` knows this project already\nhint: `dhow doctor` checks its tools and libraries")]
     OwnBuild,
-    #[error("it is written in {0}, and Dhow builds existing applications only in Go, Python and JavaScript")]
+    #[error("it is written in {0}, and Dhow builds existing applications only in {names}", names = Language::adoptable_names("and"))]
     OtherLanguage(&'static str),
     #[error("{SETTINGS}: {0}")]
     Settings(String),
 }
 
-/// An application in Go, Python or JavaScript.
+/// An application in a language whose adapter a build can add.
 pub struct Application<'a> {
     pub name: String,
-    pub language: Language,
+    language: &'static Language,
+    support: &'static Applications,
     /// `None` if the application is not known to be a server.
     pub framework: Option<String>,
     /// The value of `entry` under `[app]`.
@@ -95,7 +87,14 @@ pub struct Adoption {
 /// Checks for a file that marks a language. Other folders need not be listed.
 pub fn is_candidate(read: Read<'_>) -> bool {
     let mut files = OTHER_LANGUAGES.iter().map(|(file, _)| file).chain(&[SETTINGS]);
-    files.any(|file| read(file).is_some()) || Language::ALL.iter().any(|it| libraries::is_used(*it, read))
+    files.any(|file| read(file).is_some()) || Language::adoptable().any(|(_, it)| (it.is_used)(read))
+}
+
+/// Those files for a message, with plain names before longer descriptions.
+fn markers() -> String {
+    let mut markers: Vec<_> = Language::adoptable().map(|(_, it)| it.marker).collect();
+    markers.cold_sort_by_key(|marker| marker.len());
+    dhow_languages::enumerate(markers, "or")
 }
 
 impl<'a> Application<'a> {
@@ -105,15 +104,18 @@ impl<'a> Application<'a> {
         let settings = folder.text(SETTINGS).map(|text| Settings::parse(&text)).transpose();
         let settings = settings.map_err(Unrecognized::Settings)?;
         let app = settings.as_ref().and_then(|settings| settings.app.as_ref());
-        let entry = app.and_then(|app| app.entry.as_deref().or(has(&"go.mod").then_some(".")));
-        let is_used = |language: &Language| match entry {
-            Some(entry) => Language::of_entry(entry) == *language,
-            None => libraries::is_used(*language, folder.read),
+        let default_entry =
+            Language::adoptable().find_map(|(_, it)| it.default_entry.filter(|_| (it.is_used)(folder.read)));
+        let entry = app.and_then(|app| app.entry.as_deref().or(default_entry));
+        let used = match entry {
+            Some(entry) => vec![Language::of_entry(entry)],
+            None => Language::adoptable().filter(|(_, it)| (it.is_used)(folder.read)).collect(),
         };
-        let mut found: Vec<_> =
-            Language::ALL.into_iter().filter(is_used).map(|it| Self::new(folder, it, entry)).collect();
+        let mut found: Vec<_> = used.into_iter().map(|(language, it)| Self::new(folder, language, it, entry)).collect();
+        let others = ALL.iter().filter(|it| it.applications.is_none()).filter_map(|it| Some(it.project?.0));
+        let is_marked = OWN_BUILDS.into_iter().chain(others).any(|file| has(&file));
         let has_own_build = |it: &Self| it.first(&it.rules.own_build).is_some();
-        if entry.is_none() && (settings.is_some() || OWN_BUILDS.iter().any(has) || found.iter().any(has_own_build)) {
+        if entry.is_none() && (settings.is_some() || is_marked || found.iter().any(has_own_build)) {
             return Err(Unrecognized::OwnBuild);
         }
         let server = found.iter().position(|it| it.framework.is_some() || app.is_some());
@@ -126,7 +128,8 @@ impl<'a> Application<'a> {
         // These scripts are a part of the same program.
         for script in app.into_iter().flat_map(|app| &app.commands) {
             let missing = || Sources { imports: [format!("./{script}")].into(), ..Sources::default() };
-            let more = Sources::of(Language::JavaScript, folder, script).unwrap_or_else(missing);
+            let mut scripted = Language::adoptable().filter(|(_, it)| it.command_prefix.is_some());
+            let more = scripted.find_map(|(_, it)| Sources::of(it, folder, script)).unwrap_or_else(missing);
             chosen.sources.files.extend(more.files);
             chosen.sources.imports.extend(more.imports);
         }
@@ -141,11 +144,17 @@ impl<'a> Application<'a> {
     }
 
     /// Chooses the first entry that leads to a server, or else the first that exists.
-    fn new(folder: Folder<'a>, language: Language, given: Option<&str>) -> Self {
-        let (rules, sources, name) = (Rules::of(language), Sources::default(), String::new());
+    fn new(
+        folder: Folder<'a>,
+        language: &'static Language,
+        support: &'static Applications,
+        given: Option<&str>,
+    ) -> Self {
+        let (rules, sources, name) = (Rules::of(support), Sources::default(), String::new());
         let mut this = Self {
             name,
             language,
+            support,
             framework: None,
             entry: None,
             is_adopted: false,
@@ -156,7 +165,7 @@ impl<'a> Application<'a> {
         };
         let guessed = || this.values(&this.rules.entry);
         let entries = given.map_or_else(guessed, |entry| vec![entry.to_owned()]);
-        let existing = entries.into_iter().filter_map(|entry| Some((Sources::of(language, folder, &entry)?, entry)));
+        let existing = entries.into_iter().filter_map(|entry| Some((Sources::of(support, folder, &entry)?, entry)));
         for (sources, entry) in existing.take(ENTRIES_MAX) {
             let is_server = !rules::hits(&this.rules.framework, folder, &sources).is_empty();
             if is_server || this.entry.is_none() {
@@ -190,7 +199,7 @@ impl<'a> Application<'a> {
         let migration = migration.map(|hit| Hit { value: hit.value.replace("{entry}", entry), ..hit });
         let mut facts = vec![
             ("name", self.name.clone()),
-            ("language", format!("{:?}", self.language)),
+            ("language", self.language.name.to_owned()),
             ("server", self.framework.clone().unwrap_or_else(|| "none found, so there is no Service".to_owned())),
             ("entry", entry.clone()),
         ];
@@ -211,7 +220,7 @@ impl<'a> Application<'a> {
         };
         // JSON's strings and lists are valid in TOML.
         let mut text = format!("name = {}\n\n[app]\nentry = {}\n", json!(self.name), json!(entry));
-        let script = needs.migration.and_then(|command| command.strip_prefix("node "));
+        let script = needs.migration.and_then(|command| command.strip_prefix(self.support.command_prefix?));
         text.extend(script.map(|script| format!("commands = {}\n", json!([script]))));
         text.extend((!include.is_empty()).then(|| format!("include = {}\n", json!(include))));
         Some(Adoption { facts, settings: File { path: SETTINGS, text }, manifests: needs.manifests() })
@@ -227,12 +236,5 @@ impl<'a> Application<'a> {
 
     fn values(&self, rules: &[Rule]) -> Vec<String> {
         self.hits(rules).into_iter().map(|hit| hit.value).collect()
-    }
-}
-
-impl Folder<'_> {
-    /// Reads a file without its byte order mark, and with the line endings of Unix.
-    fn text(&self, path: &str) -> Option<String> {
-        (self.read)(path).map(|text| text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
     }
 }

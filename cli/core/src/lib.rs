@@ -7,7 +7,6 @@
 //! | `yaml` | YAML as `kubectl` reads and writes it |
 //! | `describe`, `members`, `usage`, `volumes` | output of `describe`, `member`, `status`, `certificate`, `top` and `volume` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
-//! | `templates`, `libraries` | the files that `new`, `refresh` and `wit` write; the dependencies that `doctor` knows |
 //! | `application` | existing applications: the files that `init` writes, and the verdict of `doctor` |
 //! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
 //! | `compose`, `variables` | Compose files as Kubernetes objects; env files and interpolation |
@@ -24,7 +23,6 @@ pub mod describe;
 pub mod hosts;
 pub mod images;
 pub mod kubeconfig;
-pub mod libraries;
 pub mod log_lines;
 pub mod members;
 pub mod ports;
@@ -34,7 +32,6 @@ pub mod secret;
 pub mod selector;
 pub mod session;
 pub mod sort;
-pub mod templates;
 pub mod usage;
 pub mod variables;
 pub mod volumes;

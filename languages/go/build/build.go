@@ -136,7 +136,9 @@ func main() {
 		explain(messages.String(), list(flags, "-deps", settings.Entry))
 		os.Exit(1)
 	}
-	include(settings.Include)
+	if len(settings.Include) > 0 {
+		include()
+	}
 }
 
 // add overlays a directory with the files below another one.
@@ -263,39 +265,20 @@ func explain(messages string, packages []listed) {
 	}
 }
 
-// include copies the data files into the image. A pattern that matches a folder includes all of it.
-// `dhow build` then removes those that must stay out because Git ignores them.
-func include(patterns []string) {
-	wildcards := strings.NewReplacer(`\*\*/`, "(.*/)?", `\*\*`, ".*", `\*`, "[^/]*", `\?`, "[^/]")
-	for _, pattern := range patterns {
-		clean := filepath.Clean(pattern)
-		matches := regexp.MustCompile("^" + wildcards.Replace(regexp.QuoteMeta(clean)) + "($|/)")
-		start := clean
-		for strings.ContainsAny(start, "*?") {
-			start = filepath.Dir(start)
-		}
-		count := 0
-		if _, err := fs.Stat(os.DirFS("."), start); err == nil {
-			for _, file := range files(start) {
-				// As in a shell, only a pattern that names a hidden file matches one.
-				match := matches.FindString(file)
-				isLeftOut := isHidden(file[len(match):]) || isHidden(match) && !isHidden(clean)
-				if match != "" && !isLeftOut && file != "app.wasm" {
-					target := filepath.Join(image, file)
-					check(os.MkdirAll(filepath.Dir(target), 0o777))
-					check(os.WriteFile(target, must(os.ReadFile(file)), 0o666))
-					count++
-				}
-			}
-		}
-		if count == 0 {
-			fail("`%s` matches no file in the project\nhint: change `include` under `[app]` in dhow.toml", pattern)
-		}
+// include copies the data files that `dhow build` selects into the image.
+func include() {
+	command := exec.Command("sh", ".dhow/select.sh")
+	command.Stderr = os.Stderr
+	selected, err := command.Output()
+	if _, isReported := err.(*exec.ExitError); isReported {
+		os.Exit(1)
 	}
-}
-
-func isHidden(path string) bool {
-	return strings.Contains("/"+path, "/.")
+	check(err)
+	for _, file := range strings.FieldsFunc(string(selected), func(r rune) bool { return r == 0 }) {
+		target := filepath.Join(image, file)
+		check(os.MkdirAll(filepath.Dir(target), 0o777))
+		check(os.WriteFile(target, must(os.ReadFile(file)), 0o666))
+	}
 }
 
 // files returns the files at or below a path, without those of Dhow and Git.

@@ -2,18 +2,17 @@
 
 use super::ignored::{Ignored, resolve, rules_at};
 use super::image::Image;
-use super::{Component, DEVELOPMENT_MANIFESTS, MANIFEST_PATTERNS, MANIFESTS};
+use super::{Component, DEVELOPMENT_MANIFESTS, MANIFEST_PATTERNS, MANIFESTS, selection};
 use crate::verbs::develop::site;
 use crate::{output, signals};
 use anyhow::{Context as _, anyhow, bail};
 use dhow_cli_core::project::ignore::Rules;
-use dhow_cli_core::project::packing::{Packer, Packing, is_hidden};
-use dhow_cli_core::project::recipe::{BUILD_DIRECTORY, GO_IMAGE, Output, SETTINGS, Step};
-use dhow_cli_core::project::tools::Tool;
-use dhow_cli_core::templates::File;
 use dhow_image::SpinApp;
+use dhow_languages::packing::{Packer, Packing, is_hidden};
+use dhow_languages::recipe::{BUILD_DIRECTORY, IMAGE, Output, SETTINGS, Step};
+use dhow_languages::templates::File;
+use dhow_languages::tools::Tool;
 use rustix::process::{Pid, Signal, kill_process_group};
-use serde_json::Value as Tree;
 use std::collections::BTreeSet;
 use std::io::{Read as _, Seek as _};
 use std::path::{Path, PathBuf};
@@ -64,7 +63,7 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
         let mut ignored = Ignored::find(directory, recipe.packing());
         ignored.allow_earlier_products();
         add_files(&directory.join(BUILD_DIRECTORY), ignored.list().as_slice())?;
-        let ran = run_steps(component, &messages).await;
+        let ran = run_with_selection(component, &messages, &ignored).await;
         // A file that was left out may be the reason for a failure.
         if ignored.packing.packer.embeds() {
             ignored.report(&ignored.packing.embedded(&ignored.all));
@@ -72,7 +71,10 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
         ran?;
         output::note(format!("built {name} in {:.1} s", began.elapsed().as_secs_f32()));
         let mut text = String::new();
-        messages.rewind().and_then(|()| messages.read_to_string(&mut text)).context("reading Cargo's messages")?;
+        messages
+            .rewind()
+            .and_then(|()| messages.read_to_string(&mut text))
+            .context("reading the compiler's messages")?;
         let result = locate(component, &text)?;
         if result == *directory && site::is_site(directory) {
             ignored = Ignored::find(directory, Packing { packer: Packer::OwnSite, ..recipe.packing() });
@@ -87,10 +89,28 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
     built.await.with_context(|| format!("building `{name}`"))
 }
 
-async fn run_steps(component: &Component, cargo_messages: &std::fs::File) -> anyhow::Result<()> {
+/// Runs the steps, and meanwhile tells their driver which files to pack.
+async fn run_with_selection(
+    component: &Component,
+    messages: &std::fs::File,
+    ignored: &Ignored<'_>,
+) -> anyhow::Result<()> {
+    let steps = run_steps(component, messages);
+    let Some(selector) = component.recipe.selector else { return steps.await };
+    add_files(&component.directory.join(BUILD_DIRECTORY), &[dhow_languages::selection::script()])?;
+    tokio::select! {
+        biased;
+        Err(err) = selection::serve(&component.directory, selector.0, ignored) => {
+            Err(err).context("listing the files to pack")
+        }
+        ran = steps => ran,
+    }
+}
+
+async fn run_steps(component: &Component, messages: &std::fs::File) -> anyhow::Result<()> {
     for step in &component.recipe.steps {
-        let is_cargo = component.recipe.output == Output::Cargo;
-        let stdout = if is_cargo { cargo_messages.try_clone()?.into() } else { std::io::stderr().into() };
+        let is_reported = matches!(component.recipe.output, Output::Reported(_));
+        let stdout = if is_reported { messages.try_clone()?.into() } else { std::io::stderr().into() };
         run(component, step, stdout).await?;
     }
     Ok(())
@@ -116,7 +136,7 @@ async fn pack(directory: &Path, result: &Path, ignored: &Ignored<'_>) -> anyhow:
         return Ok(image);
     }
     let mut selected = Vec::new();
-    let mut image = if inside == Path::new(GO_IMAGE) {
+    let mut image = if inside == Path::new(IMAGE) {
         for copy in matching(result, "**/*").into_iter().filter(|copy| copy.is_file()) {
             let folder = copy.strip_prefix(result)?.parent().and_then(|folder| resolve(directory, folder));
             let Some(file) = folder.zip(copy.file_name()).map(|(folder, name)| folder.join(name)) else { continue };
@@ -242,11 +262,11 @@ pub(crate) async fn is_installed(tool: &Tool, directory: &Path) -> bool {
     status.is_ok_and(|status| status.success())
 }
 
-/// Finds the result of a build. `cargo_messages` is Cargo's JSON output, if it ran.
-pub(crate) fn locate(component: &Component, cargo_messages: &str) -> anyhow::Result<PathBuf> {
+/// Finds the result of a build. `messages` is the output of a compiler that reports it, if it ran.
+pub(crate) fn locate(component: &Component, messages: &str) -> anyhow::Result<PathBuf> {
     let directory = &component.directory;
     let (found, expected) = match &component.recipe.output {
-        Output::Cargo => (cargo_artifacts(cargo_messages, directory), "a .wasm file".to_owned()),
+        Output::Reported(reporter) => (reporter.results.0(messages, directory), "a .wasm file".to_owned()),
         Output::Path(path) if directory.join(path).exists() => return Ok(directory.join(path).components().collect()),
         Output::Path(pattern) => (matching(directory, pattern), format!("`{pattern}`")),
         Output::Search => {
@@ -271,12 +291,4 @@ pub(crate) fn locate(component: &Component, cargo_messages: &str) -> anyhow::Res
 fn matching(directory: &Path, pattern: &str) -> Vec<PathBuf> {
     let whole = Path::new(&glob::Pattern::escape(&directory.to_string_lossy())).join(pattern);
     glob::glob(&whole.to_string_lossy()).into_iter().flatten().flatten().collect()
-}
-
-fn cargo_artifacts(messages: &str, directory: &Path) -> Vec<PathBuf> {
-    let manifest = directory.join("Cargo.toml");
-    let messages = messages.lines().filter_map(|line| serde_json::from_str::<Tree>(line).ok());
-    let own = messages.filter(|message| message["manifest_path"].as_str().map(Path::new) == Some(&manifest));
-    let files = own.flat_map(|message| message["filenames"].as_array().cloned().unwrap_or_default());
-    files.filter_map(|file| file.as_str().filter(|name| name.ends_with(".wasm")).map(PathBuf::from)).collect()
 }

@@ -3,9 +3,10 @@
 use super::{DEPTH_MAX, with_gitignore};
 use crate::output;
 use dhow_cli_core::project::ignore::Rules;
-use dhow_cli_core::project::packing::{Packer, Packing, WITHHELD};
-use dhow_cli_core::project::recipe::BUILD_DIRECTORY;
-use dhow_cli_core::templates::File;
+use dhow_languages::packing::{Packer, Packing, WITHHELD};
+use dhow_languages::recipe::BUILD_DIRECTORY;
+use dhow_languages::templates::File;
+use dhow_languages::tools::Toolchain;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -104,8 +105,8 @@ fn modified_ns(file: &Path) -> Option<i64> {
 
 /// Whether a folder has only what tools have installed or built. Such folders are large, and listed only if packed.
 fn is_of_tool(folder: &Path) -> bool {
-    ["node_modules", "__pycache__"].iter().any(|name| folder.ends_with(name))
-        || ["pyvenv.cfg", "CACHEDIR.TAG"].iter().any(|marker| folder.join(marker).exists())
+    let has = |marker: &str| folder.join(marker).exists();
+    Toolchain::owns(folder, &has) || has("CACHEDIR.TAG")
 }
 
 #[derive(Default)]

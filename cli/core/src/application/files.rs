@@ -3,10 +3,9 @@
 use super::Application;
 use super::mounts::Container;
 use super::paths::{Known, absolute, first_argument};
-use super::rules::{Hit, regex};
-use super::sources::is_within;
+use super::rules::Hit;
 use super::verdict::Level;
-use crate::project::recipe::Language;
+use dhow_languages::sources::{is_within, regex};
 use dhow_types::ColdSort;
 
 /// The folder whose files are not meant to last.
@@ -25,7 +24,7 @@ pub(super) type Finding = (Level, String, String);
 impl Application<'_> {
     /// The default working directory, where the project's files appear.
     pub(super) fn home(&self) -> &'static str {
-        if self.language == Language::Python { "/app" } else { "" }
+        self.support.home
     }
 
     /// The mount paths for the folders that the program creates or writes into. None is inside another.
@@ -43,8 +42,7 @@ impl Application<'_> {
 
     /// Narrows the patterns so that they match nothing below a mount, not even files that Git ignores.
     pub(super) fn outside_of(&self, mounts: &[Hit], patterns: Vec<String>) -> Vec<String> {
-        // Python's packed files stay visible below a mount.
-        if self.language != Language::Go {
+        if !self.support.mounts_hide_files {
             return patterns;
         }
         let has_mount = |folder: &str| mounts.iter().any(|mount| is_within(&mount.value[1..], folder));
@@ -89,7 +87,7 @@ impl Application<'_> {
     fn mount_findings(&self, containers: &[Container]) -> Vec<Finding> {
         let is_in = |patterns: &[String], path: &str| patterns.iter().any(|pattern| matches(pattern, path));
         let mut findings = Vec::new();
-        if self.language == Language::Go {
+        if self.support.mounts_hide_files {
             let wanted = [self.wanted_files(), self.include.clone()].concat();
             for (_, mount) in containers.iter().flat_map(|container| &container.mounts) {
                 let mut paths = self.folder.paths.iter().filter(|path| is_within(&absolute("", path), mount));

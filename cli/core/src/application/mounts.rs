@@ -2,7 +2,7 @@
 
 use super::Application;
 use super::paths::absolute;
-use super::sources::is_within;
+use dhow_languages::sources::is_within;
 use serde_json::Value;
 
 /// The sources of volumes that outlive a Pod.

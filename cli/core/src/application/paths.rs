@@ -1,7 +1,8 @@
 //! Reads the constant part of a path from source text.
 
 use super::Application;
-use super::rules::{Hit, code_lines, regex};
+use super::rules::Hit;
+use dhow_languages::sources::{code_lines, regex};
 
 /// The start of an expression for a path: calls that join or format, and then strings, a variable or a setting.
 const PATH: &str = r#"^(?:(?:[\w.]*(?:[jJ]oin|Path|Sprintf)|str)?\(\s*)*(?:f?((?:["'][^"']*["']\)?\s*[,/]?\s*)+)(\+?)|(?:[\w.]+\[["'])?(\w{1,64})(?:["']\])?[\s)]*([,/]|\+\s*["']/|$))"#;

@@ -4,10 +4,9 @@ use super::Application;
 use super::files::{Finding, TEMPORARY, finding, is_hidden, matches};
 use super::mounts::Container;
 use super::paths::{Known, absolute, first_argument};
-use super::rules::{Hit, regex};
-use super::sources::is_within;
+use super::rules::Hit;
 use super::verdict::Level;
-use crate::project::recipe::Language;
+use dhow_languages::sources::{is_within, regex};
 use std::collections::BTreeSet;
 
 /// The paths that `dhow init` never includes: hidden files, likely secrets, databases and manifests.
@@ -86,21 +85,8 @@ impl Application<'_> {
             let known = self.path_of(&hit.value).or_else(|| self.path_from_module(&hit));
             (hit, known.filter(is_data))
         };
-        hits.into_iter().filter(|hit| !self.is_listed(hit)).map(with_path).collect()
-    }
-
-    /// Checks for the variable of a Python loop over a folder. The loop's own line is judged instead.
-    fn is_listed(&self, hit: &Hit) -> bool {
-        let name = first_argument(&hit.value);
-        let nearest_binding = || {
-            let (file, number) = hit.place.rsplit_once(':')?;
-            let (_, text) = self.sources.files.iter().find(|(path, _)| path == file)?;
-            let signs = [format!("for {name} in "), format!("{name} = "), "def ".to_owned()];
-            let lines = text.lines().take(number.parse().ok()?);
-            lines.filter(|line| signs.iter().any(|it| line.contains(it))).last().filter(|it| it.contains(&signs[0]))
-        };
-        self.language == Language::Python
-            && nearest_binding().is_some_and(|line| line.contains("glob(") || line.contains(".iterdir("))
+        let is_listed = |hit: &Hit| (self.support.is_listed)(&self.sources, &hit.place, first_argument(&hit.value));
+        hits.into_iter().filter(|hit| !is_listed(hit)).map(with_path).collect()
     }
 
     /// The paths that a computed read may use. As guesses, they leave out configuration and folders without assets.

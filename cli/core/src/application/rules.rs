@@ -1,13 +1,8 @@
-//! The rules of `cli/applications`, which search an application's files line by line.
+//! The rules of each language's `doctor.toml`, which search an application's files line by line.
 
-use super::Folder;
-use super::sources::Sources;
-use crate::project::recipe::Language;
-use regex_lite::Regex;
+use dhow_languages::Applications;
+use dhow_languages::sources::{Folder, Sources, code_lines, regex};
 use serde::Deserialize;
-
-/// The rules of every language, which follow its own.
-const COMMON: &str = include_str!("../../../../languages/common/doctor.toml");
 
 /// A language's rules. Where one value is needed, the first hit of the first rule decides.
 #[derive(Deserialize)]
@@ -15,8 +10,6 @@ const COMMON: &str = include_str!("../../../../languages/common/doctor.toml");
 pub(super) struct Rules {
     /// The meaning of `entry`, for messages.
     pub(super) entry_is: String,
-    /// A regular expression for the imports that are not libraries, and that the rules below judge.
-    pub(super) builtins: Option<String>,
     /// Signs of a toolchain for WebAssembly, or of a copied adapter.
     pub(super) own_build: Vec<Rule>,
     pub(super) name: Vec<Rule>,
@@ -94,13 +87,8 @@ pub(super) struct Hit {
 }
 
 impl Rules {
-    pub(super) fn of(language: Language) -> Self {
-        let own = match language {
-            Language::Go => include_str!("../../../../languages/go/doctor.toml"),
-            Language::Python => include_str!("../../../../languages/python/doctor.toml"),
-            Language::JavaScript => include_str!("../../../../languages/javascript/doctor.toml"),
-        };
-        toml::from_str(&[own, COMMON].concat()).expect("the embedded rules are valid")
+    pub(super) fn of(support: &Applications) -> Self {
+        toml::from_str(&support.rules()).expect("the embedded rules are valid")
     }
 }
 
@@ -143,16 +131,6 @@ pub(super) fn hits(rules: &[Rule], folder: Folder<'_>, sources: &Sources) -> Vec
         }
     }
     hits
-}
-
-/// Returns the lines that do not look like comments, with their numbers.
-pub(super) fn code_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let is_comment = |line: &str| ["//", "#", "/*", "* "].iter().any(|start| line.trim_start().starts_with(start));
-    (1..).zip(text.lines()).filter(move |(_, line)| !is_comment(line))
-}
-
-pub(super) fn regex(pattern: &str) -> Regex {
-    Regex::new(pattern).expect("an embedded pattern is valid")
 }
 
 fn with_file(value: &str, path: &str) -> String {

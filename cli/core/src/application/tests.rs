@@ -3,6 +3,12 @@ use super::*;
 
 type Files<'a> = &'a [(&'a str, &'a str)];
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Language {
+    Go,
+    Python,
+}
+
 const GO_MOD: (&str, &str) = ("go.mod", "module example.com/shop/v2\nrequire github.com/go-chi/chi/v5 v5.0.0\n");
 const GO_SERVER: &str = "package main\nimport \"net/http\"\nfunc main() { http.ListenAndServe(\":3000\", nil) }\n";
 const HONO: (&str, &str) =

@@ -2,9 +2,7 @@
 
 use super::Application;
 use super::files::{Finding, finding};
-use super::sources::is_within;
-use crate::libraries::{self, Status};
-use crate::project::recipe::Language;
+use dhow_languages::libraries::{self, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The places that one finding names, so that it stays a line or two. Further ones are counted.
@@ -53,9 +51,8 @@ impl Application<'_> {
         ] {
             placed.extend(self.hits(rules).iter().map(|hit| finding(level, hit, &hit.value)));
         }
-        for path in &self.sources.unported {
-            let text = "it is not built for WebAssembly. If its package needs it, add a file with `//go:build wasip1`";
-            placed.push((Level::Unchecked, path.clone(), text.to_owned()));
+        for (path, text) in &self.sources.unported {
+            placed.push((Level::Unchecked, path.clone(), (*text).to_owned()));
         }
         let mut findings = fold(placed);
         match (&self.entry, self.is_adopted) {
@@ -83,7 +80,7 @@ impl Application<'_> {
                 Some(row) if row.status == Status::Works => {
                     lists.entry((Level::Ok, "libraries")).or_default().push(name)
                 }
-                Some(row) if !self.may_import(&name) => {
+                Some(row) if self.entry.is_some() && !(self.support.may_import)(&self.sources, &name) => {
                     let advice = "The source does not import it, so remove it if nothing else does";
                     findings.insert((Level::Change, format!("{name}: {} {advice}.", row.note)));
                 }
@@ -98,35 +95,10 @@ impl Application<'_> {
         findings
     }
 
-    /// Python's lists of dependencies also have optional drivers, and the dependencies of other packages.
-    fn may_import(&self, module: &str) -> bool {
-        let module = libraries::normalize(module).replace('-', "_");
-        let mut lines =
-            self.sources.files.iter().flat_map(|(_, text)| text.lines()).filter(|it| it.contains("import "));
-        let names = |line: &str| line.split([' ', '\t', ',', '.']).any(|word| word.eq_ignore_ascii_case(&module));
-        self.language != Language::Python || self.entry.is_none() || lines.any(names)
-    }
-
     /// The libraries that the program imports, or the declared ones where its imports are not known.
     fn libraries(&self) -> Result<Vec<String>, String> {
         let declared = libraries::direct(self.language, self.folder.read)?;
-        let imports = self.sources.imports.iter().map(String::as_str);
-        Ok(match self.language {
-            Language::Go if self.entry.is_some() => {
-                let outside = imports.filter(|name| name.split('/').next().is_some_and(|host| host.contains('.')));
-                let module = |name| declared.iter().filter(|it| is_within(name, it)).max_by_key(|it| it.len());
-                outside.map(|name| module(name).map_or(name, String::as_str).to_owned()).collect()
-            }
-            Language::JavaScript if self.entry.is_some() => {
-                let builtins = super::rules::regex(self.rules.builtins.as_deref().unwrap_or("^$"));
-                let parts = |name: &str| {
-                    if name.starts_with('.') { usize::MAX } else { 1 + usize::from(name.starts_with('@')) }
-                };
-                let package = |name: &str| name.split('/').take(parts(name)).collect::<Vec<_>>().join("/");
-                imports.filter(|name| !builtins.is_match(name)).map(package).collect()
-            }
-            _ => declared,
-        })
+        Ok(if self.entry.is_some() { (self.support.imported)(&self.sources, declared) } else { declared })
     }
 }
 

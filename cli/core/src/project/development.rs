@@ -1,6 +1,7 @@
 //! Adjusts objects for `dhow dev`, and decides which of them it may change and delete.
 
-use super::{fingerprint, name_of};
+use super::name_of;
+use dhow_languages::recipe::fingerprint;
 use serde_json::Value as Tree;
 
 /// The label of the objects that `dhow dev` has created. Its value identifies the project.

@@ -1,15 +1,13 @@
 //! Matches paths against patterns in the syntax of `.gitignore`.
 
-use glob::{MatchOptions, Pattern};
+use dhow_languages::packing::BY_SEGMENT;
+use dhow_languages::tools::Toolchain;
+use glob::Pattern;
 use std::path::{Path, PathBuf};
 
 /// Files of version control, build tools and editors, which are never sources.
-const NEVER_SOURCES: &str = ".git/ .hg/ .jj/ .idea/ .vscode/ .spin/ .venv/ .*_cache/ __pycache__/ *.egg-info/ \
-    node_modules/ target/ .DS_Store *.log *~ .*.sw? 4913 .#* [#]*# *.tmp *.tmp.* *___jb_* .goutputstream-*";
-
-/// Makes `*` stop at `/`.
-pub const BY_SEGMENT: MatchOptions =
-    MatchOptions { case_sensitive: true, require_literal_separator: true, require_literal_leading_dot: false };
+const NEVER_SOURCES: &str = ".git/ .hg/ .jj/ .idea/ .vscode/ .spin/ \
+    .DS_Store *.log *~ .*.sw? 4913 .#* [#]*# *.tmp *.tmp.* *___jb_* .goutputstream-*";
 
 /// Patterns, of which the last one that matches decides.
 #[derive(Clone, Debug)]
@@ -26,7 +24,8 @@ struct Rule {
 
 impl Default for Rules {
     fn default() -> Self {
-        Self::NONE.with(Path::new(""), NEVER_SOURCES.split_whitespace())
+        let generated = Toolchain::all().flat_map(|it| it.generated).copied();
+        Self::NONE.with(Path::new(""), NEVER_SOURCES.split_whitespace().chain(generated))
     }
 }
 

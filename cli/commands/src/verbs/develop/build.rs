@@ -2,7 +2,7 @@
 
 use crate::output;
 use crate::project::{self, Project, build};
-use dhow_cli_core::project::recipe::Profile;
+use dhow_languages::recipe::Profile;
 
 pub(crate) async fn run(args: project::Args) -> anyhow::Result<()> {
     let project = Project::find(&args.directory, Profile::Release)?;

@@ -8,7 +8,7 @@ use crate::{output, signals};
 use anyhow::anyhow;
 use dhow_cli_core::project::endpoint;
 use dhow_cli_core::project::objects::{Images, is_before_rollout};
-use dhow_cli_core::project::recipe::Profile;
+use dhow_languages::recipe::Profile;
 use dhow_runtime_contract::EntryPoint;
 use serde_json::Value as Tree;
 use std::time::Duration;

@@ -19,7 +19,7 @@ use dhow_cli_core::project::development::Development;
 use dhow_cli_core::project::endpoint::{self, Endpoint, Kind};
 use dhow_cli_core::project::host_ports::{self, HostPort};
 use dhow_cli_core::project::objects::Images;
-use dhow_cli_core::project::recipe::Profile;
+use dhow_languages::recipe::Profile;
 use dhow_runtime_contract::EntryPoint;
 use files::{Change, Files};
 use owned::Owned;

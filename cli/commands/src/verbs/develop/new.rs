@@ -3,7 +3,7 @@
 use crate::{output, scaffold};
 use clap::builder::PossibleValuesParser;
 use dhow_cli_core::application;
-use dhow_cli_core::templates::{self, KINDS, LANGUAGES, Request};
+use dhow_languages::templates::{self, KINDS, Request};
 use std::path::Path;
 
 /// The project to create.
@@ -13,7 +13,7 @@ pub(crate) struct Args {
     /// The name of the new directory, the image and the Kubernetes objects
     name: String,
     /// The programming language
-    #[arg(short, long, value_parser = PossibleValuesParser::new(LANGUAGES))]
+    #[arg(short, long, value_parser = PossibleValuesParser::new(templates::languages()))]
     lang: Option<String>,
     /// The kind of project
     #[arg(short, long, default_value = "http", value_parser = PossibleValuesParser::new(KINDS))]

@@ -3,9 +3,9 @@
 use crate::output;
 use crate::project::{self, Project};
 use anyhow::{Context as _, ensure};
-use dhow_cli_core::project::recipe::Profile;
-use dhow_cli_core::templates::adapters::{self, Change, LOCK};
 use dhow_files::Access;
+use dhow_languages::recipe::Profile;
+use dhow_languages::templates::adapters::{self, Change, LOCK};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -51,10 +51,11 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     }
     let is_added = project.components.iter().any(|component| !component.recipe.files.is_empty());
     output::line(match (has_adapters, is_added) {
-        (true, _) => "the adapters are up to date",
-        (false, true) => "there is nothing to refresh: each build adds the adapter of this release",
+        (true, _) => "the adapters are up to date".to_owned(),
+        (false, true) => "there is nothing to refresh: each build adds the adapter of this release".to_owned(),
         (false, false) => {
-            "the project has no adapters. For an existing application in Go, Python or JavaScript, run `dhow init`"
+            let names = dhow_languages::Language::adoptable_names("or");
+            format!("the project has no adapters. For an existing application in {names}, run `dhow init`")
         }
     });
     Ok(())

@@ -1,7 +1,7 @@
 //! `dhow wit`: writes the WIT files of the interfaces that containers can use.
 
 use crate::{output, scaffold};
-use dhow_cli_core::templates;
+use dhow_languages::templates;
 use std::path::PathBuf;
 
 /// The destination.

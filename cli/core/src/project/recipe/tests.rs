@@ -1,10 +1,12 @@
 use super::*;
+use dhow_languages::rust::CARGO;
+use dhow_languages::tools::Tool;
 
 const CDYLIB: &str = "[package]\nname = 'a'\n[lib]\ncrate-type = ['cdylib']\n";
 const PACKAGE: &str = r#"{"scripts": {"build": "x"}}"#;
 
 fn detect(files: &[(&str, &str)], profile: Profile) -> Result<Option<Recipe>, RecipeError> {
-    Recipe::detect(&|path| files.iter().find(|(name, _)| *name == path).map(|(_, text)| (*text).to_owned()), profile)
+    super::detect(&|path| files.iter().find(|(name, _)| *name == path).map(|(_, text)| (*text).to_owned()), profile)
 }
 
 fn path(text: &str) -> Output {
@@ -20,8 +22,8 @@ fn each_kind_of_project_runs_its_own_build() {
     let release = "cargo build --target wasm32-wasip2 --release";
     let json = format!("{release} --message-format json-render-diagnostics");
     for (files, commands, output) in [
-        (&[("Cargo.toml", CDYLIB)][..], &[&*json][..], Output::Cargo),
-        (&[("Cargo.toml", "[package]"), ("src/main.rs", "")], &[&json], Output::Cargo),
+        (&[("Cargo.toml", CDYLIB)][..], &[&*json][..], Output::Reported(&CARGO)),
+        (&[("Cargo.toml", "[package]"), ("src/main.rs", "")], &[&json], Output::Reported(&CARGO)),
         (&[("Cargo.toml", CDYLIB), ("dhow.toml", "build.output = 'x.wasm'")], &[release], path("x.wasm")),
         (&[("package.json", PACKAGE), ("index.html", "")], &["npm run build"], Output::Search),
         (
@@ -40,7 +42,7 @@ fn each_kind_of_project_runs_its_own_build() {
             path("spin.toml"),
         ),
         (&[(".wash/config.yaml", wash), ("Cargo.toml", CDYLIB)], &["make it"], path("out/a.wasm")),
-        (&[(".wash/config.yaml", "dev: {}"), ("Cargo.toml", CDYLIB)], &[&json], Output::Cargo),
+        (&[(".wash/config.yaml", "dev: {}"), ("Cargo.toml", CDYLIB)], &[&json], Output::Reported(&CARGO)),
         (&[("index.html", ""), ("package.json", "{}")], &[], path(".")),
         (&[("dhow.toml", "\u{feff}[build]\r\ncommand = 'make'\r\n")], &["make"], Output::Search),
         (&[("dhow.toml", "build.output = 'public'")], &[], path("public")),
@@ -116,5 +118,22 @@ fn mistakes_name_their_file_and_key() {
     ] {
         let message = detect(&[(file, text)], Profile::Release).unwrap_err().to_string();
         assert!(message.starts_with(file) && message.contains(says), "{message}");
+    }
+}
+
+#[test]
+fn a_go_command_must_build_with_the_overlay() {
+    for (settings, expected) in [
+        ("[app]", Ok(".dhow/image/app.wasm")),
+        ("app.include = ['static']", Ok(".dhow/image")),
+        ("app.entry = '.'\nbuild.command = 'make web && go run .dhow/go/build.go -tags a'", Ok(".dhow/image/app.wasm")),
+        ("app.entry = '.'\nbuild = {command = 'make', output = 'a.wasm'}", Ok("a.wasm")),
+        ("app.entry = '.'\nbuild.command = 'go build'", Err(true)),
+    ] {
+        let read =
+            |path: &str| (path == SETTINGS).then(|| settings.to_owned()).or((path == "go.mod").then(String::new));
+        let found = super::detect(&read, Profile::Release).map(|recipe| recipe.unwrap().output);
+        let found = found.map_err(|error| error.to_string().contains("instead of `go build`"));
+        assert_eq!(found, expected.map(|path| Output::Path(path.to_owned())), "{settings}");
     }
 }

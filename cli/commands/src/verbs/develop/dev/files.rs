@@ -4,9 +4,11 @@
 
 use crate::output;
 use crate::project::{Component, MANIFEST_PATTERNS, Project, with_gitignore};
-use dhow_cli_core::project::fingerprint;
-use dhow_cli_core::project::ignore::{BY_SEGMENT, Rules};
-use dhow_cli_core::project::recipe::PROJECT_FILES;
+use dhow_cli_core::project::ignore::Rules;
+use dhow_cli_core::project::recipe::project_files;
+use dhow_languages::packing::BY_SEGMENT;
+use dhow_languages::recipe::fingerprint;
+use dhow_languages::tools::Toolchain;
 use glob::Pattern;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
@@ -30,9 +32,6 @@ const COMPARED_BYTES_MAX: u64 = 4 << 20;
 
 /// Files outside the components that no build reads.
 const NOT_SHARED: [&str; 4] = ["*.md", "compose*.y*ml", "docker-compose*.y*ml", "/docs/"];
-
-/// Files that a build updates before it uses them, so that their change needs no further build.
-const LOCK_FILES: [&str; 5] = ["Cargo.lock", "package-lock.json", "pnpm-lock.yaml", "yarn.lock", "go.sum"];
 
 /// A file that was created, changed or deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,8 +101,7 @@ impl Files {
     /// Returns the files whose content has changed since the last call, except for lock files. Does not wait.
     pub(super) fn rewritten(&mut self) -> Vec<Change> {
         self.compare();
-        let is_lock_file =
-            |path: &Path| path.file_name().is_some_and(|name| LOCK_FILES.iter().any(|lock| name == *lock));
+        let is_lock_file = |path: &Path| Toolchain::all().flat_map(|it| it.lock_files).any(|lock| path.ends_with(lock));
         let changes = std::mem::take(&mut self.pending).into_iter().filter(|(change, _)| !is_lock_file(&change.path));
         changes.filter(|(_, difference)| *difference == Difference::Content).map(|(change, _)| change).collect()
     }
@@ -193,7 +191,7 @@ impl Scan {
 
     fn component(&mut self, Component { name, directory, recipe }: &Component, inherited: &Rules) {
         let role = Role::Source(name.clone());
-        for path in PROJECT_FILES.map(|file| directory.join(file)) {
+        for path in project_files().map(|file| directory.join(file)) {
             if let Ok(metadata) = path.metadata() {
                 self.add(path, &role, &metadata);
             }
@@ -257,7 +255,7 @@ impl Scan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dhow_cli_core::project::recipe::Profile;
+    use dhow_languages::recipe::Profile;
 
     #[test]
     fn a_change_affects_the_components_that_read_the_file() {

@@ -1,20 +1,16 @@
 //! The projects that `dhow new` writes, and the interfaces that `dhow wit` writes.
 //!
-//! `catalog` lists the templates, whose files are in `cli/templates`. Their text may contain `{{name}}` and the other
-//! placeholders of [`Template::render`].
+//! Each language lists its templates, and `catalog` has their shared parts. Their text may contain `{{name}}` and the
+//! other placeholders of [`Template::render`].
 
 pub mod adapters;
-mod catalog;
-pub(crate) mod existing;
+pub(crate) mod catalog;
+pub mod existing;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use catalog::javascript::build_files as javascript_build_files;
-pub(crate) use catalog::python::build_files as python_build_files;
 use catalog::{Source, Template, templates};
 
-/// The values of `--lang`.
-pub const LANGUAGES: [&str; 6] = ["rust", "js", "ts", "python", "go", "c"];
 /// The values of `--template`.
 pub const KINDS: [&str; 8] = ["http", "postgres", "sqlite", "handler", "cron", "static", "operator", "gateway"];
 
@@ -93,6 +89,13 @@ pub fn combinations() -> impl Iterator<Item = (&'static str, Option<&'static str
     templates().map(|template| (template.kind, template.language))
 }
 
+/// The values of `--lang`.
+pub fn languages() -> Vec<&'static str> {
+    let mut all: Vec<_> = templates().filter_map(|template| template.language).collect();
+    all.dedup();
+    all
+}
+
 /// Lists each kind of template with its languages, one on each line.
 pub fn listing() -> String {
     let line = |kind: &str| {
@@ -104,7 +107,7 @@ pub fn listing() -> String {
 }
 
 /// Checks that the name is valid for a directory, a package, an image and a Service.
-pub(crate) fn check_name(name: &str) -> Result<(), TemplateError> {
+pub fn check_name(name: &str) -> Result<(), TemplateError> {
     let is_valid = name.len() <= NAME_BYTES_MAX
         && name.starts_with(|first: char| first.is_ascii_lowercase())
         && !name.ends_with('-')
@@ -138,7 +141,7 @@ impl Template {
         files
     }
 
-    fn file(&self, source: &Source, name: &str) -> File {
+    pub(crate) fn file(&self, source: &Source, name: &str) -> File {
         let text = match self.wasi_version.filter(|_| source.path.starts_with("wit/deps/")) {
             Some(version) => source.text.replace(catalog::WASI_VERSION, version),
             None => self.render(source.text, name),
@@ -149,10 +152,8 @@ impl Template {
 
     /// Replaces the placeholders. `{{name}}` comes last, because the other values may contain it.
     fn render(&self, text: &str, name: &str) -> String {
-        // Without `workingDir`, the node stops a Go program that may rely on starting in its first mount.
-        let starts_in_root = self.language == Some("go") && self.kind != "gateway";
         let with_directory = |line: &str| match line.strip_suffix("image: {{name}}\n") {
-            Some(indent) if starts_in_root && indent.trim().is_empty() => format!("{line}{indent}workingDir: /\n"),
+            Some(indent) if self.starts_in_root && indent.trim().is_empty() => format!("{line}{indent}workingDir: /\n"),
             _ => line.to_owned(),
         };
         let text: String = text.split_inclusive('\n').map(with_directory).collect();

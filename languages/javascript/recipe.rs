@@ -1,10 +1,9 @@
 //! The build of a JavaScript or TypeScript component.
 
-use super::{BUILD_DIRECTORY, Output, Profile, Read, Recipe, SETTINGS, Setup, Step};
-use crate::project::fingerprint;
-use crate::project::settings::{App, Settings};
-use crate::project::tools::Tool;
-use crate::templates;
+use super::templates;
+use crate::recipe::{BUILD_DIRECTORY, Output, Profile, Read, Recipe, SETTINGS, Setup, Step, fingerprint};
+use crate::settings::{App, Settings};
+use crate::tools::Tool;
 use serde_json::Value as Tree;
 
 pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
@@ -15,7 +14,7 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
     }
     let managers = [("pnpm-lock.yaml", "pnpm"), ("yarn.lock", "yarn")];
     let manager = managers.into_iter().find(|(lock, _)| read(lock).is_some()).map_or("npm", |(_, manager)| manager);
-    // `Recipe::detect` has reported invalid settings.
+    // The caller has reported invalid settings.
     let mut recipe = match read(SETTINGS).and_then(|text| Settings::parse(&text).ok()?.app) {
         // `include` alone is for the files of a site.
         Some(app) if app.entry.is_some() || !app.commands.is_empty() || app.include.is_empty() => with_adapter(app)?,
@@ -43,7 +42,24 @@ fn with_adapter(App { entry, commands, include }: App) -> Result<Recipe, String>
     let files = shlex::try_join(files).map_err(|err| format!("a path in {SETTINGS} is invalid: {err}"))?;
     let output = Output::Path(format!("{BUILD_DIRECTORY}/app.wasm"));
     let mut recipe = Recipe::new(&[&format!("sh {BUILD_DIRECTORY}/build.sh {files}")], output);
-    recipe.files = templates::javascript_build_files();
+    recipe.files = templates::build_files();
     recipe.tools.push(Tool::program("npm"));
     Ok(recipe)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lock_file_suits_every_registry_and_platform() {
+        let lock: Tree = serde_json::from_str(include_str!("build/package-lock.json")).unwrap();
+        let packages = lock["packages"].as_object().unwrap();
+        for (path, package) in packages {
+            assert!(package["resolved"].is_null(), "{path} names a registry");
+            for (name, _) in package["optionalDependencies"].as_object().into_iter().flatten() {
+                assert!(packages.keys().any(|it| it.ends_with(&format!("node_modules/{name}"))), "{name} is missing");
+            }
+        }
+    }
 }

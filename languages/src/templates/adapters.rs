@@ -4,7 +4,7 @@
 
 use super::File;
 use super::catalog::{Adapter, Template, templates};
-use crate::project::recipe::Read;
+use crate::recipe::Read;
 use dhow_types::ColdSort as _;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -102,7 +102,9 @@ fn all() -> impl Iterator<Item = (&'static Template, &'static Adapter)> {
 }
 
 fn files_of(template: &Template, adapter: &Adapter) -> Vec<File> {
-    adapter.layers.iter().copied().flatten().map(|source| template.file(source, "")).collect()
+    let mut seen: BTreeSet<_> = adapter.except.iter().copied().collect();
+    let sources = adapter.layers.iter().copied().flatten().filter(|source| seen.insert(source.path));
+    sources.map(|source| template.file(source, "")).collect()
 }
 
 fn unrecorded(read: Read<'_>) -> BTreeMap<String, Digests> {

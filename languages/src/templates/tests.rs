@@ -1,5 +1,9 @@
 use super::*;
 
+fn documents(yaml: &str) -> Vec<serde_yaml::Value> {
+    serde_yaml::Deserializer::from_str(yaml).map(|it| serde::Deserialize::deserialize(it).unwrap()).collect()
+}
+
 fn refusal(name: &str, language: Option<&str>, kind: &str) -> String {
     project(Request { name, language, kind }).unwrap_err().to_string()
 }
@@ -7,7 +11,7 @@ fn refusal(name: &str, language: Option<&str>, kind: &str) -> String {
 #[test]
 fn every_template_is_complete() {
     for (kind, language) in combinations() {
-        assert!(KINDS.contains(&kind) && language.is_none_or(|language| LANGUAGES.contains(&language)));
+        assert!(KINDS.contains(&kind) && language.is_none_or(|language| languages().contains(&language)));
         let made = project(Request { name: "my-app", language, kind }).unwrap();
         let mut paths: Vec<_> = made.files.iter().map(|file| file.path).collect();
         paths.sort_unstable();
@@ -17,7 +21,7 @@ fn every_template_is_complete() {
         assert!(made.files.iter().any(|file| file.path.starts_with("k8s/") && file.text.contains("image: my-app\n")));
         let has_app = made.files.iter().any(|file| file.path == "dhow.toml" && file.text.contains("[app]"));
         for file in made.files.iter().filter(|file| file.path.starts_with("k8s/") && file.text.contains("image: ")) {
-            let objects = serde_json::json!(crate::yaml::read(&file.text).unwrap()).to_string();
+            let objects = serde_json::json!(documents(&file.text)).to_string();
             assert_eq!(objects.contains(r#""workingDir":"/""#), has_app && language == Some("go"), "{objects}");
         }
         for file in &made.files {

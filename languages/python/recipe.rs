@@ -1,14 +1,13 @@
 //! The build of a Python component.
 
-use super::{Output, Packer, Profile, Read, Recipe, SETTINGS, Setup, Step, table};
-use crate::project::packing::WITHHELD;
-use crate::project::settings::Settings;
-use crate::project::tools::Tool;
-use crate::project::{fingerprint, requirements};
-use crate::templates::{File, python_build_files};
+use super::{packing, requirements, templates, venv};
+use crate::packing::{Packer, WITHHELD};
+use crate::recipe::{Function, Output, Profile, Read, Recipe, SETTINGS, Setup, Step, fingerprint, table};
+use crate::settings::Settings;
+use crate::templates::File;
 use toml::Value;
 
-const COMPONENTIZE_PY: &str = "componentize-py==0.25.1";
+const TOOLS: &str = include_str!("build/tools.txt");
 
 pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
     if read(SETTINGS)
@@ -23,7 +22,7 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
     let listed = manifest.get("project").and_then(|project| project.get("dependencies")?.as_array());
     let mut packages: Vec<&str> = listed.into_iter().flatten().filter_map(Value::as_str).collect();
     if !packages.iter().any(|package| package.starts_with("componentize-py")) {
-        packages.push(COMPONENTIZE_PY);
+        packages.extend(TOOLS.lines().find(|line| line.starts_with("componentize-py==")));
     }
     let packages = shlex::try_join(packages).map_err(|err| format!("`project.dependencies`: {err}"))?;
     let command =
@@ -39,7 +38,8 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
     };
     let mut recipe = Recipe::new(steps, Output::Search);
     if let Some(adapter) = read("dhow_wasi/files.py") {
-        recipe.packer = if adapter.contains(WITHHELD) { Packer::CopiedPython } else { Packer::OutdatedPython };
+        recipe.packer =
+            Packer::Embedded(if adapter.contains(WITHHELD) { &packing::COPIED } else { &packing::OUTDATED });
         let include = manifest.get("tool").and_then(|tools| tools.get("dhow")?.get("include")?.as_array());
         recipe.include = include.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
     }
@@ -49,16 +49,17 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
         stamp: ".venv/.dhow-installed",
         virtual_env: Some(".venv"),
     });
-    recipe.tools.push(Tool::python_venv());
+    recipe.tools.push(venv());
     Ok(Some(recipe))
 }
 
-/// The script installs the dependencies, chooses the files to pack, and runs the compiler.
+/// The script installs the dependencies, copies the files to pack, and runs the compiler.
 fn with_added_adapter(read: Read<'_>) -> Result<Recipe, String> {
     let mut recipe = Recipe::new(&["python3 -I .dhow/build.py"], Output::Path(".dhow/app.wasm".to_owned()));
-    recipe.packer = Packer::Python;
-    recipe.files = python_build_files();
+    recipe.packer = Packer::Embedded(&packing::ADDED);
+    recipe.selector = Some(Function(packing::select));
+    recipe.files = templates::build_files();
     recipe.files.push(File { path: "requirements.txt", text: requirements::python(read)?.join("\n") });
-    recipe.tools.push(Tool::python_venv());
+    recipe.tools.push(venv());
     Ok(recipe)
 }

@@ -1,6 +1,6 @@
 //! Reads a Python project's dependencies from any of the usual files.
 
-use super::recipe::{Read, table};
+use crate::recipe::{Read, table};
 use regex_lite::Regex;
 use toml::Value;
 
@@ -8,7 +8,7 @@ use toml::Value;
 type Reader = fn(&str, &str, Read<'_>) -> Result<Option<Vec<String>>, String>;
 
 /// The files, by precedence.
-pub const FILES: [(&str, Reader); 9] = [
+pub(super) const FILES: [(&str, Reader); 9] = [
     ("pyproject.toml", project),
     ("requirements.txt", pip),
     ("requirements/production.txt", pip),
@@ -26,7 +26,7 @@ const INCLUDES_MAX: usize = 32;
 const EXPORT: &str = "export the dependencies to requirements.txt, which takes precedence";
 
 /// Returns the lines of a requirements file for pip, in a folder directly below the project. They include options.
-pub fn python(read: Read<'_>) -> Result<Vec<String>, String> {
+pub(super) fn python(read: Read<'_>) -> Result<Vec<String>, String> {
     for (path, reader) in FILES {
         let Some(text) = read(path) else { continue };
         let found = reader(path, text.trim_start_matches('\u{feff}'), read);
@@ -38,7 +38,7 @@ pub fn python(read: Read<'_>) -> Result<Vec<String>, String> {
 }
 
 /// Returns the package that a line of [`python`] installs, or the line itself if it has only a location.
-pub fn package(line: &str) -> Option<&str> {
+pub(super) fn package(line: &str) -> Option<&str> {
     let (name, rest) =
         line.split_at(line.find(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c)).unwrap_or(line.len()));
     match name {

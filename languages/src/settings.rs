@@ -5,32 +5,32 @@ use std::path::Path;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Settings {
-    pub(crate) name: Option<String>,
+pub struct Settings {
+    pub name: Option<String>,
     /// If present, the build adds the language's adapter.
-    pub(crate) app: Option<App>,
-    pub(super) build: Build,
+    pub app: Option<App>,
+    pub build: Build,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct App {
+pub struct App {
     /// Go's main package, JavaScript's main file, or Python's `module:application`.
-    pub(crate) entry: Option<String>,
+    pub entry: Option<String>,
     /// The JavaScript files that a container's `command` can run.
-    pub(crate) commands: Vec<String>,
+    pub commands: Vec<String>,
     /// Patterns of data files to pack.
-    pub(crate) include: Vec<String>,
+    pub include: Vec<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-pub(super) struct Build {
-    pub(super) command: Option<String>,
-    pub(super) output: Option<String>,
-    pub(super) watch: Vec<String>,
-    pub(super) ignore: Vec<String>,
-    pub(super) timeout_seconds: Option<u32>,
+pub struct Build {
+    pub command: Option<String>,
+    pub output: Option<String>,
+    pub watch: Vec<String>,
+    pub ignore: Vec<String>,
+    pub timeout_seconds: Option<u32>,
 }
 
 impl Settings {
@@ -45,7 +45,7 @@ impl Settings {
             && self.app.as_ref().is_some_and(is_only_output)
     }
 
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let settings: Self = toml::from_str(text).map_err(|err| err.to_string().trim_end().to_owned())?;
         let Build { output, watch, ignore, timeout_seconds, .. } = &settings.build;
         for pattern in watch.iter().chain(ignore).chain(output) {

@@ -1,40 +1,38 @@
 //! The manifests that `dhow init` writes for an existing application.
 
-use super::{File, catalog};
-use crate::project::recipe::Language;
+use super::File;
+use crate::Language;
 
 /// The parts of the Pod that the Deployment and the Job share.
-const POD: &str = include_str!("../../../../languages/common/init/pod.yaml");
+const POD: &str = include_str!("../../common/init/pod.yaml");
 
 /// Each file with its condition. A line that starts with a condition, such as `?volume `, is kept only if that holds.
 const FILES: [(&str, &str, &str); 5] = [
-    ("", "k8s/deployment.yaml", include_str!("../../../../languages/common/init/k8s/deployment.yaml")),
-    ("server", "k8s/service.yaml", include_str!("../../../../languages/common/templates/service/k8s/service.yaml")),
-    ("volume", "k8s/claim.yaml", include_str!("../../../../languages/common/templates/sqlite/k8s/claim.yaml")),
-    ("migration", "k8s/migrate.yaml", include_str!("../../../../languages/common/init/k8s/migrate.yaml")),
-    ("only-postgres", "k8s.dev/secret.yaml", include_str!("../../../../languages/common/templates/postgres/k8s.dev/secret.yaml")),
+    ("", "k8s/deployment.yaml", include_str!("../../common/init/k8s/deployment.yaml")),
+    ("server", "k8s/service.yaml", include_str!("../../common/templates/service/k8s/service.yaml")),
+    ("volume", "k8s/claim.yaml", include_str!("../../common/templates/sqlite/k8s/claim.yaml")),
+    ("migration", "k8s/migrate.yaml", include_str!("../../common/init/k8s/migrate.yaml")),
+    ("only-postgres", "k8s.dev/secret.yaml", include_str!("../../common/templates/postgres/k8s.dev/secret.yaml")),
 ];
 
 /// The needs of an application.
-pub(crate) struct Needs<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) language: Language,
+pub struct Needs<'a> {
+    pub name: &'a str,
+    pub language: &'a Language,
     /// `None` if it is not a server.
-    pub(crate) port: Option<u16>,
-    pub(crate) has_sqlite: bool,
+    pub port: Option<u16>,
+    pub has_sqlite: bool,
     /// The absolute paths of the folders that it creates.
-    pub(crate) folders: Vec<&'a str>,
+    pub folders: Vec<&'a str>,
     /// It reads `DATABASE_URL`, and has a driver for PostgreSQL.
-    pub(crate) has_postgres: bool,
+    pub has_postgres: bool,
     /// A command whose words are separated by spaces.
-    pub(crate) migration: Option<&'a str>,
+    pub migration: Option<&'a str>,
 }
 
 impl Needs<'_> {
-    pub(crate) fn manifests(&self) -> Vec<File> {
-        let language = Some(["go", "python", "js"][self.language as usize]);
-        let template = catalog::templates().find(|it| it.kind == "http" && it.language == language);
-        let template = template.expect("each language has the template `http`");
+    pub fn manifests(&self) -> Vec<File> {
+        let template = self.language.templates.first().expect("each language has a template");
         let holds = |condition: &str| match condition {
             "server" => self.port.is_some(),
             "volume" => self.has_sqlite || !self.folders.is_empty(),

@@ -3,14 +3,20 @@
 //! A pattern asks for ignored files only if it matches no other file. So `web/dist` and `local.json` do, but a folder of
 //! sources with one ignored key in it does not. All paths are relative to the component.
 
-use super::ignore::BY_SEGMENT;
-use glob::Pattern;
+use glob::{MatchOptions, Pattern};
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 /// The file in the build directory that tells a packer which [embeds](Packer::embeds) what to leave out. It maps paths to
 /// modification times in nanoseconds.
 pub const WITHHELD: &str = "withheld.json";
+
+/// Makes `*` stop at `/`.
+pub const BY_SEGMENT: MatchOptions =
+    MatchOptions { case_sensitive: true, require_literal_separator: true, require_literal_leading_dot: false };
+
+/// The usual place of `include`, for messages.
+pub(crate) const APP_TABLE: &str = "`[app]` in dhow.toml";
 
 /// Further files in a warning are only counted, and its hint names their folders.
 const NAMED_MAX: usize = 10;
@@ -34,41 +40,40 @@ pub enum Packer {
     Output,
     /// Dhow packs the component itself as a site, which has no products.
     OwnSite,
-    /// The build program copies the files to a folder.
-    Go,
-    /// The build script packs them into the program.
-    Python,
-    /// The project's own copy of the adapter does.
-    CopiedPython,
-    /// The same, but the copy cannot leave files out.
-    OutdatedPython,
+    /// The build packs them into the program.
+    Embedded(&'static Embedding),
     /// Dhow packs the `files` of `spin.toml`.
     Spin,
+}
+
+/// The rules of a build that packs files into its program.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Embedding {
+    pub(crate) defaults: &'static [&'static str],
+    pub(crate) products: &'static [&'static str],
+    /// The place of `include`, for messages. `None` for a copied adapter that cannot leave files out.
+    pub(crate) include_under: Option<&'static str>,
 }
 
 impl Packer {
     /// Whether the files end up in the program, so that the build itself must leave them out.
     pub fn embeds(self) -> bool {
-        !self.defaults().is_empty()
+        matches!(self, Self::Embedded(_))
     }
 
     /// The patterns that it packs unasked.
     fn defaults(self) -> &'static [&'static str] {
         match self {
-            Self::Python => &["**/*.py", "**/alembic.ini", "**/fixtures", "**/migrations", "**/static", "**/templates"],
-            Self::CopiedPython | Self::OutdatedPython => &["**/*.py", "**/migrations", "**/static", "**/templates"],
-            Self::Output | Self::OwnSite | Self::Go | Self::Spin => &[],
+            Self::Embedded(embedding) => embedding.defaults,
+            Self::Output | Self::OwnSite | Self::Spin => &[],
         }
     }
 
     /// The patterns of what tools have generated before the build.
     fn products(self) -> &'static [&'static str] {
         match self {
-            Self::Python => &["**/*.wasm", "**/*.mo", "**/_version.py", "**/staticfiles"],
-            Self::CopiedPython | Self::OutdatedPython => {
-                &["**/*.wasm", "**/*.mo", "**/_version.py", "dhow_wasi", "wit_world"]
-            }
-            Self::Output | Self::Go | Self::Spin => &["**/*.wasm"],
+            Self::Embedded(embedding) => embedding.products,
+            Self::Output | Self::Spin => &["**/*.wasm"],
             Self::OwnSite => &[],
         }
     }
@@ -108,7 +113,7 @@ impl Packing {
     pub fn note(&self, mut packed: BTreeSet<PathBuf>) -> Option<String> {
         let selectors: Vec<_> = self.include.iter().map(|text| Selector::new(text)).collect();
         packed.retain(|file| selectors.iter().any(|it| it.matches(file)) && !self.names(file));
-        let hint = "hint: whoever can pull the image can read them, so keep secrets in a Secret";
+        let hint = "hint: anyone who can pull the image can read them, so keep secrets in a Secret";
         (!packed.is_empty()).then(|| format!("note: packed, although Git ignores them: {}\n{hint}", named(&packed)))
     }
 
@@ -135,16 +140,16 @@ impl Packing {
         let list = list.join(", ");
         let change = match self.packer {
             _ if omitted.is_empty() => return None,
-            Packer::OutdatedPython => {
+            Packer::Embedded(Embedding { include_under: None, .. }) => {
                 return Some(format!(
                     "warning: packed, although Git ignores them: {named}\nhint: run `dhow refresh` to leave them out"
                 ));
             }
             Packer::Spin => format!("add {list} to `files` in spin.toml"),
-            Packer::CopiedPython => format!("set `include = [{list}]` under `[tool.dhow]` in pyproject.toml"),
-            Packer::Output | Packer::OwnSite | Packer::Go | Packer::Python => {
-                format!("set `include = [{list}]` under `[app]` in dhow.toml")
+            Packer::Embedded(Embedding { include_under: Some(place), .. }) => {
+                format!("set `include = [{list}]` under {place}")
             }
+            Packer::Output | Packer::OwnSite => format!("set `include = [{list}]` under {APP_TABLE}"),
         };
         Some(format!(
             "warning: left out, because Git ignores them: {named}\nhint: if they are needed and hold no secrets, {change}"
@@ -152,8 +157,8 @@ impl Packing {
     }
 }
 
-fn named(files: &BTreeSet<PathBuf>) -> String {
-    let named: Vec<_> = files.iter().take(NAMED_MAX).map(|file| file.to_string_lossy()).collect();
+pub(crate) fn named(files: &BTreeSet<impl AsRef<Path>>) -> String {
+    let named: Vec<_> = files.iter().take(NAMED_MAX).map(|file| file.as_ref().to_string_lossy()).collect();
     let more = files.len() - named.len();
     named.join(", ") + &if more > 0 { format!(" and {more} more") } else { String::new() }
 }
@@ -201,12 +206,19 @@ mod tests {
 
     #[test]
     fn an_ignored_file_is_packed_only_if_it_is_a_product_or_asked_for() {
+        let python = Packer::Embedded(&crate::python::packing::ADDED);
         for (packer, include, outputs, packed, withheld) in [
-            (Packer::Python, "", "", "staticfiles/a.css de/a.mo a/_version.py", "local_settings.py fixtures/key.json"),
-            (Packer::Python, "instance/a.txt **/*.sql", "", "instance/a.txt", "instance/config.py dump.sql"),
-            (Packer::Go, "conf conf/**/* conf/*.json web", "", "", "conf/key.json web/dist/a.js"),
-            (Packer::Go, "conf ./conf/b.json conf/*.css", "", "conf/b.json conf/a.css", "conf/key.json conf/x/a.css"),
-            (Packer::Go, "web/dist/", "", "web/dist/x/a.js", "web/distant"),
+            (python, "", "", "staticfiles/a.css de/a.mo a/_version.py", "local_settings.py fixtures/key.json"),
+            (python, "instance/a.txt **/*.sql", "", "instance/a.txt", "instance/config.py dump.sql"),
+            (Packer::Output, "conf conf/**/* conf/*.json web", "", "", "conf/key.json web/dist/a.js"),
+            (
+                Packer::Output,
+                "conf ./conf/b.json conf/*.css",
+                "",
+                "conf/b.json conf/a.css",
+                "conf/key.json conf/x/a.css",
+            ),
+            (Packer::Output, "web/dist/", "", "web/dist/x/a.js", "web/distant"),
             (Packer::Spin, "web/dist/**/*", "", "web/dist/a.js", "web/key"),
             (Packer::Output, "", "dist public", "dist/a.js public/a.wasm", "public/key.pem"),
             (Packer::Output, "", "public", "public/index.html public/a.js", ""),

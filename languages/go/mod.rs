@@ -1,0 +1,63 @@
+//! Go, whose adapter is an overlay of the standard library.
+
+mod recipe;
+mod sources;
+mod templates;
+
+use crate::libraries::Libraries;
+use crate::tools::{Tool, Toolchain};
+use crate::{Applications, Language};
+
+pub(crate) static LANGUAGE: Language = Language {
+    name: "Go",
+    templates: templates::TEMPLATES,
+    project: Some(("go.mod", recipe::recipe)),
+    toolchain: Toolchain {
+        install: &[
+            ("go", "sudo apt install golang-go, or see https://go.dev/doc/install"),
+            ("tinygo", "see https://tinygo.org/getting-started/install/"),
+        ],
+        default: || Some(("Go", vec![Tool::program("go")])),
+        lock_files: &["go.sum"],
+        ..Toolchain::NONE
+    },
+    libraries: Some(Libraries {
+        table: include_str!("libraries.toml"),
+        direct: |read| Ok(read("go.mod").and_then(|text| dependencies(&text)).unwrap_or_default()),
+        are_linked: |_| true,
+    }),
+    applications: Some(Applications {
+        rules: include_str!("doctor.toml"),
+        is_used: |read| read("go.mod").is_some(),
+        marker: "go.mod",
+        is_entry: None,
+        default_entry: Some("."),
+        needs_project_file: true,
+        command_prefix: None,
+        home: "",
+        mounts_hide_files: true,
+        vendored: &["/vendor/"],
+        sources: sources::of,
+        imported: sources::imported,
+        may_import: |_, _| true,
+        is_listed: |_, _, _| false,
+    }),
+};
+
+fn dependencies(text: &str) -> Option<Vec<String>> {
+    let (mut modules, mut is_in_block) = (Vec::new(), false);
+    for line in text.lines().filter(|line| !line.contains("// indirect")) {
+        match line.split("//").next()?.split_whitespace().collect::<Vec<_>>()[..] {
+            ["require", "("] => is_in_block = true,
+            [")"] => is_in_block = false,
+            ["require", module, _] => modules.push(module),
+            [module, _] if is_in_block => modules.push(module),
+            _ => {}
+        }
+    }
+    let without_major = |module: &str| match module.rsplit_once("/v") {
+        Some((path, major)) if major.parse::<u32>().is_ok() => path.to_owned(),
+        _ => module.to_owned(),
+    };
+    Some(modules.into_iter().map(without_major).collect())
+}

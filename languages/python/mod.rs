@@ -1,0 +1,60 @@
+//! Python, whose adapter serves WSGI and ASGI applications.
+
+pub(crate) mod packing;
+mod pathlib;
+mod recipe;
+mod requirements;
+mod sources;
+mod templates;
+
+use crate::libraries::Libraries;
+use crate::recipe::Read;
+use crate::tools::{Tool, Toolchain};
+use crate::{Applications, Language};
+
+pub(crate) static LANGUAGE: Language = Language {
+    name: "Python",
+    templates: templates::TEMPLATES,
+    project: Some(("pyproject.toml", recipe::recipe)),
+    toolchain: Toolchain {
+        install: &[
+            ("python3", "sudo apt install python3 python3-venv"),
+            ("componentize-py", "pip install componentize-py"),
+        ],
+        default: || Some(("Python", vec![Tool::program("python3"), venv()])),
+        generated: &[".venv/", ".*_cache/", "__pycache__/", "*.egg-info/"],
+        module_folders: &["__pycache__"],
+        environment_marker: Some("pyvenv.cfg"),
+        ..Toolchain::NONE
+    },
+    libraries: Some(Libraries { table: include_str!("libraries.toml"), direct: dependencies, are_linked: |_| true }),
+    applications: Some(Applications {
+        rules: include_str!("doctor.toml"),
+        is_used: |read| requirements::FILES.iter().any(|(file, _)| read(file).is_some()),
+        marker: "file of Python dependencies, such as requirements.txt",
+        is_entry: Some(|entry| entry.contains(':')),
+        default_entry: None,
+        needs_project_file: false,
+        command_prefix: None,
+        home: "/app",
+        mounts_hide_files: false,
+        vendored: &[],
+        sources: sources::of,
+        imported: |_, declared| declared,
+        may_import: sources::may_import,
+        is_listed: sources::is_listed,
+    }),
+};
+
+fn dependencies(read: Read<'_>) -> Result<Vec<String>, String> {
+    Ok(requirements::python(read)?.iter().filter_map(|line| requirements::package(line)).map(str::to_owned).collect())
+}
+
+/// Python's support for virtual environments, which Debian packages separately.
+fn venv() -> Tool {
+    Tool {
+        name: "Python's venv module".to_owned(),
+        check: "python3 -c 'import ensurepip'".to_owned(),
+        install: "sudo apt install python3-venv".to_owned(),
+    }
+}

@@ -1,0 +1,40 @@
+//! Finds the modules of a Python program.
+
+use crate::libraries;
+use crate::sources::{Folder, Sources, regex};
+
+/// Python files that a server does not import.
+const PYTHON_UNUSED: &str = r"(^|/)(tests?|tests_\w+|e2e|docs?|examples?|scripts|venv|env|site-packages)/|(^|/)(test_\w*|\w*_test|tests|conftest|setup|noxfile|fabfile|gunicorn[\w.]*)\.py$";
+
+/// Takes all modules, because frameworks import them by computed names.
+pub(super) fn of(folder: Folder<'_>, entry: &str) -> Option<Sources> {
+    let module = entry.split(':').next()?.replace('.', "/");
+    let places = [format!("{module}.py"), format!("{module}/__init__.py")];
+    // The build also searches one folder down, such as in `src`.
+    let is_below = |path: &&String| path.split_once('/').is_some_and(|(_, rest)| places.iter().any(|it| it == rest));
+    let main = places.iter().find(|path| folder.paths.contains(path)).or_else(|| folder.paths.iter().find(is_below))?;
+    let unused = regex(PYTHON_UNUSED);
+    let others = folder.paths.iter().filter(|path| path.ends_with(".py") && *path != main && !unused.is_match(path));
+    let files = [main].into_iter().chain(others).filter_map(|path| Some((path.clone(), folder.text(path)?)));
+    Some(Sources { files: files.collect(), ..Sources::default() })
+}
+
+/// Python's lists of dependencies also have optional drivers, and the dependencies of other packages.
+pub(super) fn may_import(sources: &Sources, module: &str) -> bool {
+    let module = libraries::normalize(module).replace('-', "_");
+    let mut lines = sources.files.iter().flat_map(|(_, text)| text.lines()).filter(|it| it.contains("import "));
+    let names = |line: &str| line.split([' ', '\t', ',', '.']).any(|word| word.eq_ignore_ascii_case(&module));
+    lines.any(names)
+}
+
+/// Checks for the variable of a Python loop over a folder. The loop's own line is judged instead.
+pub(super) fn is_listed(sources: &Sources, place: &str, name: &str) -> bool {
+    let nearest_binding = || {
+        let (file, number) = place.rsplit_once(':')?;
+        let (_, text) = sources.files.iter().find(|(path, _)| path == file)?;
+        let signs = [format!("for {name} in "), format!("{name} = "), "def ".to_owned()];
+        let lines = text.lines().take(number.parse().ok()?);
+        lines.filter(|line| signs.iter().any(|it| line.contains(it))).last().filter(|it| it.contains(&signs[0]))
+    };
+    nearest_binding().is_some_and(|line| line.contains("glob(") || line.contains(".iterdir("))
+}

@@ -1,0 +1,53 @@
+//! Rust, which Cargo builds for WASI without an adapter.
+
+mod recipe;
+mod templates;
+
+use crate::Language;
+use crate::libraries::Libraries;
+use crate::tools::{Tool, Toolchain};
+use toml::Value;
+
+pub use recipe::CARGO;
+
+pub(crate) static LANGUAGE: Language = Language {
+    name: "Rust",
+    templates: templates::TEMPLATES,
+    project: Some(("Cargo.toml", recipe::recipe)),
+    toolchain: Toolchain {
+        install: &[("cargo", "curl --proto '=https' -sSf https://sh.rustup.rs | sh")],
+        default: || Some(("Rust", vec![Tool::program("cargo"), rust_target("wasm32-wasip2")])),
+        of_arguments: targets,
+        modernize: recipe::with_current_target,
+        lock_files: &["Cargo.lock"],
+        generated: &["target/"],
+        ..Toolchain::NONE
+    },
+    libraries: Some(Libraries {
+        table: include_str!("libraries.toml"),
+        direct: |read| Ok(read("Cargo.toml").and_then(|text| dependencies(&text)).unwrap_or_default()),
+        are_linked: |_| true,
+    }),
+    applications: None,
+};
+
+fn targets(program: &str, arguments: &[&str]) -> Vec<Tool> {
+    arguments.iter().copied().filter(|it| program == "cargo" && it.starts_with("wasm32-")).map(rust_target).collect()
+}
+
+fn rust_target(target: &str) -> Tool {
+    Tool {
+        name: format!("the Rust target {target}"),
+        check: format!("test -d \"$(rustc --print target-libdir --target {target})\""),
+        install: format!("rustup target add {target}"),
+    }
+}
+
+fn dependencies(text: &str) -> Option<Vec<String>> {
+    let manifest = Value::Table(toml::from_str(text).ok()?);
+    let targets = manifest.get("target").and_then(Value::as_table).into_iter().flatten();
+    let for_wasm = targets.filter(|(cfg, _)| (cfg.contains("wasm") || cfg.contains("wasi")) && !cfg.contains("not("));
+    let sections = [&manifest].into_iter().chain(for_wasm.map(|(_, section)| section));
+    let listed = sections.filter_map(|section| section.get("dependencies")?.as_table()).flatten();
+    Some(listed.map(|(key, entry)| entry.get("package").and_then(Value::as_str).unwrap_or(key).to_owned()).collect())
+}
