@@ -1,4 +1,4 @@
-//! `dhow dev`, `build`, `deploy` and `doctor`, with projects whose builds only copy files. `tests/templates` has the
+//! `dhow dev`, `build`, `deploy` and `doctor`, with projects whose builds only copy files. `languages/tests` has the
 //! real toolchains.
 
 use crate::harness::{Cluster, eventually, launcher, text};

@@ -15,12 +15,34 @@ pub struct SharedCode {
 impl SharedCode {
     /// Uses the directory `root`. Its files count only while `inputs`, such as the compiler's binary, are unchanged.
     pub fn new(root: PathBuf, inputs: &[&Path]) -> io::Result<Self> {
+        Ok(Self { root, version: Self::version_of(inputs)? })
+    }
+
+    /// Like [`SharedCode::new`], for programs that take long to compile. The inputs are the sources of the runtime and
+    /// the versions of its dependencies, so the code outlives changes to the rest of a binary.
+    pub fn of_runtime(root: PathBuf) -> io::Result<Self> {
+        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let mut inputs = ["Cargo.lock", "Cargo.toml", "wit"].map(|path| workspace.join(path)).to_vec();
+        for name in ["contract", "engine", "host", "interfaces"] {
+            inputs.extend(["Cargo.toml", "src"].map(|path| workspace.join("runtime").join(name).join(path)));
+        }
+        Ok(Self { root, version: Self::version_of(&inputs)? })
+    }
+
+    /// Returns a text that changes with any file at or below these paths.
+    pub fn version_of(inputs: &[impl AsRef<Path>]) -> io::Result<String> {
         let mut hasher = DefaultHasher::new();
         for input in inputs {
             let metadata = fs::metadata(input)?;
-            (metadata.len(), metadata.modified()?).hash(&mut hasher);
+            if metadata.is_dir() {
+                let mut paths = fs::read_dir(input)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+                paths.sort();
+                (Self::version_of(&paths)?, paths).hash(&mut hasher);
+            } else {
+                (metadata.len(), metadata.modified()?).hash(&mut hasher);
+            }
         }
-        Ok(Self { root, version: format!("{:016x}", hasher.finish()) })
+        Ok(format!("{:016x}", hasher.finish()))
     }
 
     /// Copies the shared code into an engine's cache, and returns whether there was any.
@@ -72,6 +94,19 @@ fn copy_code(from: &Path, to: &Path, prefix: &str) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_version_of_a_directory_follows_its_files() {
+        let dir = std::env::temp_dir().join(format!("dhow-version-{}", std::process::id()));
+        fs::create_dir_all(dir.join("src")).unwrap();
+        let version = || SharedCode::version_of(&[&dir]).unwrap();
+        fs::write(dir.join("src/a"), "old").unwrap();
+        let old = version();
+        assert_eq!(version(), old);
+        fs::write(dir.join("src/a"), "newer").unwrap();
+        assert_ne!(version(), old);
+        fs::remove_dir_all(dir).unwrap();
+    }
 
     #[test]
     fn code_is_shared_until_an_input_changes() {

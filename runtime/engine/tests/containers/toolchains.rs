@@ -1,11 +1,13 @@
 //! Tests guests written in other languages. Each is built if its toolchain is installed, and reported as skipped
 //! otherwise. `tests/guests/README.md` explains how to install the toolchains.
 
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use dhow_engine::{Io, Program};
 use dhow_runtime_contract::{EntryPoint, Scratch};
-use tempfile::TempDir;
+use dhow_testing::SharedCode;
 use tokio::io::AsyncReadExt;
 
 use crate::rig::{Net, guests, output, rig, run, serve, spec, start, with_data};
@@ -16,25 +18,51 @@ const SKIPPED: i32 = 77;
 /// The programs of a language, built.
 struct Built {
     language: &'static str,
-    dir: TempDir,
+    dir: PathBuf,
+    /// Keeps other runs out of the directory.
+    _lock: File,
 }
 
 impl Built {
     async fn load(&self, name: &str) -> Program {
-        let path = self.dir.path().join(name).with_extension("wasm");
-        rig().engine.load(&path, &format!("sha256:{}-{name}", self.language)).await.unwrap()
+        let path = self.dir.join(name).with_extension("wasm");
+        let (name, cache) = (format!("{}-{name}", self.language), rig().dir.path().join("cache"));
+        let shared = SharedCode::of_runtime(self.dir.join(&name)).unwrap();
+        shared.copy_to(&cache).unwrap();
+        let program = rig().engine.load(&path, &format!("sha256:{name}")).await.unwrap();
+        shared.add_from(&cache, &format!("sha256-{name}.")).unwrap();
+        program
     }
 }
 
-/// Builds a language's guests, or reports a skip and returns `None` if its toolchain is missing.
-fn build(language: &'static str) -> Option<Built> {
-    let dir = tempfile::tempdir().unwrap();
-    let built = Command::new(guests().join(language).join("build.sh")).arg(dir.path()).output();
-    let why = match built {
-        Ok(built) if built.status.code() == Some(SKIPPED) => String::from_utf8_lossy(&built.stderr).into_owned(),
-        Ok(built) => {
-            assert!(built.status.success(), "{language}: {}", String::from_utf8_lossy(&built.stderr));
-            return Some(Built { language, dir });
+/// Builds a language's guests, or reports a skip and returns `None` if its toolchain is missing. If `slow_tool` is one
+/// that `.ci/install` has installed, the guests and their code are kept until it or their sources change.
+fn build(language: &'static str, slow_tool: Option<&str>) -> Option<Built> {
+    let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join("toolchains").join(language);
+    fs::create_dir_all(&root).unwrap();
+    let lock = File::open(&root).unwrap();
+    lock.lock().unwrap();
+    let built = Built { language, dir: root.join("guests"), _lock: lock };
+    let version = slow_tool.and_then(|name| {
+        // Each version of a tool has its own directory.
+        let tool = dhow_testing::tools().join("bin").join(name).canonicalize().ok()?;
+        let sources = [language, "toolchain.sh", "../../wit"].map(|path| guests().join(path));
+        Some(format!("{} {}", tool.display(), SharedCode::version_of(&sources).unwrap()))
+    });
+    let stamp = built.dir.join("version");
+    if version.is_some() && version == fs::read_to_string(&stamp).ok() {
+        return Some(built);
+    }
+    if built.dir.exists() {
+        fs::remove_dir_all(&built.dir).unwrap();
+    }
+    fs::create_dir(&built.dir).unwrap();
+    let why = match Command::new(guests().join(language).join("build.sh")).arg(&built.dir).output() {
+        Ok(output) if output.status.code() == Some(SKIPPED) => String::from_utf8_lossy(&output.stderr).into_owned(),
+        Ok(output) => {
+            assert!(output.status.success(), "{language}: {}", String::from_utf8_lossy(&output.stderr));
+            fs::write(stamp, version.unwrap_or_default()).unwrap();
+            return Some(built);
         }
         Err(error) => error.to_string(),
     };
@@ -61,8 +89,8 @@ async fn is_a_program(program: &Program, args: &[&str], code: i32) {
     let exit = container.wait().await;
     assert_eq!(said, "/data value\ntext\nONE\nTWO\n", "{args:?}: {exit:?} {errors}");
     assert_eq!(exit.code, code, "{args:?}: {exit:?} {errors}");
-    let files: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(matches!(files.as_slice(), [file] if std::fs::read_to_string(file).unwrap() == "text"), "{files:?}");
+    let files: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    assert!(matches!(files.as_slice(), [file] if fs::read_to_string(file).unwrap() == "text"), "{files:?}");
 }
 
 /// Answers of an HTTP handler, each by an instance of its own.
@@ -83,7 +111,7 @@ const FAILED: &str = "the program failed; see its log\n";
 
 #[tokio::test]
 async fn programs_in_go() {
-    let Some(go) = build("go") else { return };
+    let Some(go) = build("go", None) else { return };
     let program = go.load("program").await;
     is_a_program(&program, &["go", "/data"], 7).await;
     let (exit, said) = run(&program, spec(&["go", "nest"]), Net::new().pod(2)).await;
@@ -110,8 +138,8 @@ async fn starts_in_the_root(program: &Program) {
     ] {
         let (volume, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let file = volume.path().join(existing);
-        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-        std::fs::write(file, "old").unwrap();
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(file, "old").unwrap();
         let mut spec = with_data(volume.path(), false, &["go", "append", path]);
         spec.mounts[0].is_persistent = existing.ends_with("kept");
         spec.scratch =
@@ -129,7 +157,7 @@ async fn starts_in_the_root(program: &Program) {
 
 #[tokio::test]
 async fn programs_in_c() {
-    let Some(c) = build("c") else { return };
+    let Some(c) = build("c", None) else { return };
     let program = c.load("program").await;
     // Its libc ends by `exit`, which knows success and failure only.
     is_a_program(&program, &["c", "plain", "/data"], 1).await;
@@ -148,7 +176,7 @@ async fn programs_in_c() {
 
 #[tokio::test]
 async fn programs_in_python() {
-    let Some(python) = build("python") else { return };
+    let Some(python) = build("python", Some("componentize-py")) else { return };
     let program = python.load("command").await;
     is_a_program(&program, &["python", "plain", "/data"], 7).await;
     let net = Net::new();
@@ -169,7 +197,7 @@ async fn programs_in_python() {
 
 #[tokio::test]
 async fn programs_in_javascript() {
-    let Some(js) = build("js") else { return };
+    let Some(js) = build("js", Some("componentize-js")) else { return };
     is_a_program(&js.load("command").await, &["js", "/data"], 7).await;
     let cases = [
         ("/path", "", 201, "/path 1"),

@@ -2,7 +2,6 @@
 
 use crate::harness::eventually;
 use crate::project::Project;
-use crate::running::{LINT_GO, LINT_RUST, check_sources};
 use dhow_testing::{Server, ServerKind};
 use parking_lot::Mutex;
 use serde_json::Value as Json;
@@ -14,24 +13,8 @@ use std::sync::Arc;
 /// An outbox of 1 MiB has room for 63 to 65 of the test's large messages.
 const LARGE_MESSAGES: usize = 66;
 
-#[test]
-fn rust_gateway() {
-    let Some(gateway) = Gateway::new("--lang rust --template gateway", &["cargo", "mosquitto_pub"]) else { return };
-    // The build names its own directory, and this shares compiled crates with the other tests.
-    gateway.project.run(r#"mkdir -p "$CARGO_TARGET_DIR"; ln -s "$CARGO_TARGET_DIR" target"#);
-    gateway.check_delivery();
-    check_sources(&gateway.project, LINT_RUST, "2 passed");
-}
-
-#[test]
-fn go_gateway() {
-    let Some(gateway) = Gateway::new("--lang go --template gateway", &["go", "gofmt", "mosquitto_pub"]) else { return };
-    gateway.check_delivery();
-    check_sources(&gateway.project, LINT_GO, "ok  \texample.com/meters");
-}
-
-struct Gateway {
-    project: Project,
+pub struct Gateway {
+    pub project: Project,
     broker: Server,
     receiver: Arc<Mutex<Receiver>>,
 }
@@ -46,10 +29,10 @@ struct Receiver {
 }
 
 impl Gateway {
-    fn new(options: &str, programs: &[&str]) -> Option<Self> {
+    pub fn new(options: &str, needs: &[&str]) -> Option<Self> {
         let (broker, listener) = (Server::start(ServerKind::Mosquitto)?, TcpListener::bind("127.0.0.1:0").unwrap());
         let ports = [broker.port(), listener.local_addr().unwrap().port()];
-        let project = Project::with_loopback_ports("meters", options, programs, &ports)?;
+        let project = Project::with_loopback_ports("meters", options, &[needs, &["mosquitto_pub"]].concat(), &ports)?;
         project.edit("k8s/settings.yaml", ":1883\n", &format!(":{}\n", ports[0]));
         project.edit("k8s/settings.yaml", ":8000\n", &format!(":{}\n  SPIN_VARIABLE_OUTBOX_MIB: '1'\n", ports[1]));
         project.edit("spin.toml", "*/10 ", "* ");
@@ -60,7 +43,7 @@ impl Gateway {
         Some(Self { project, broker, receiver })
     }
 
-    fn check_delivery(&self) {
+    pub fn check_delivery(&self) {
         self.project.run("dhow deploy");
         self.wait_for_log("subscribed with QoS 1");
         self.publish("poison", r"head -c 20000 /dev/zero | tr '\0' x; echo");

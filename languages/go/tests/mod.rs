@@ -1,11 +1,16 @@
-//! The Go templates that serve HTTP. Compiling is slow, so one program contains all three servers.
+//! The Go templates. Compiling is slow, so one program contains all three servers.
 
 use crate::behaviours::Trial;
+use crate::gateway::Gateway;
+use crate::notes::check_released_notes;
 use crate::project::Project;
-use crate::running::{LINT_GO, check_logs_and_delete, check_sources, deploy_http};
+use crate::running::{check_cron, check_logs_and_delete, check_sources, deploy_http};
+use crate::tools::wants_latest;
 use serde_json::json;
 
-const PROGRAMS: &[&str] = &["go", "gofmt"];
+const NEEDS: &[&str] = &["go", "gofmt"];
+const LINT_GO: &str = r#"test -z "$(gofmt -d . | tee /dev/stderr)"; go vet ./...
+    [ -e dhow.toml ] || GOOS=wasip1 GOARCH=wasm go vet ./..."#;
 
 /// Copies the database templates into `go-app` as packages.
 const MERGE: &str = r#"mv go.mod.in go.mod
@@ -43,19 +48,22 @@ const HANDLER_ROUTES: &str = r#"mux.HandleFunc("POST /relay", func(w http.Respon
 
 #[test]
 fn go_servers_behave_as_natively() {
-    let Some(trial) = Trial::new("go-app", "--lang go --template http", PROGRAMS) else { return };
+    let needs = [NEEDS, &["python3"]].concat();
+    let Some(trial) = Trial::new("go-app", "--lang go --template http", &needs) else { return };
     let project = &trial.project;
     let postgres = project.sibling("go-postgres", "--lang go --template postgres");
     let sqlite = project.sibling("go-sqlite", "--lang go --template sqlite");
     trial.add_application("go");
     project.run(MERGE);
     project.edit("main.go", "routes()", "selected()");
+    if wants_latest() {
+        project.run("go get -u ./...; go mod tidy");
+    }
     project.run("go build -o native");
 
     project.edit("k8s/deployment.yaml", "env:", "env:\n            - {name: TZ, value: Asia/Tokyo}");
     deploy_http(project);
     check_sources(project, LINT_GO, "ok  \texample.com/go-app");
-    project.run("go vet .dhow/go/build.go");
     assert_eq!(project.request("/zone", ""), (200, "9\n".into()));
     trial.compare("go", "exec ./native");
     let address = project.cluster().node_port("table");
@@ -92,7 +100,7 @@ fn go_servers_behave_as_natively() {
 
 #[test]
 fn go_handler() {
-    let Some(project) = Project::new("go-handler", "--lang go --template handler", PROGRAMS) else { return };
+    let Some(project) = Project::new("go-handler", "--lang go --template handler", NEEDS) else { return };
     project.edit("app.go", "return mux", HANDLER_ROUTES);
     project.run("mkdir data; touch data/a.txt data/key.pem; ln -s key.pem data/link; echo '*.pem' >>.gitignore");
     project.edit("dhow.toml", "[app]", "[app]\ninclude = ['data']");
@@ -105,4 +113,24 @@ fn go_handler() {
     check_logs_and_delete(&project);
     project.run(RELEASED_ADAPTERS);
     check_sources(&project, LINT_GO, "ok  \texample.com/go-handler");
+}
+
+#[test]
+fn go_cron() {
+    let Some(project) = Project::new("go-job", "--lang go --template cron", NEEDS) else { return };
+    check_cron(&project);
+    check_sources(&project, LINT_GO, "ok  \texample.com/go-job");
+}
+
+#[test]
+fn go_gateway() {
+    let Some(gateway) = Gateway::new("--lang go --template gateway", NEEDS) else { return };
+    gateway.check_delivery();
+    check_sources(&gateway.project, LINT_GO, "ok  \texample.com/meters");
+}
+
+#[test]
+fn a_released_project_runs() {
+    let Some(project) = Project::released("go", "0.4", &["go"]) else { return };
+    check_released_notes(&project, "[]");
 }

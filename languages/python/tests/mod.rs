@@ -1,16 +1,21 @@
 //! The Python templates. A build is slow, so one program contains them all, and the Pod's name selects one.
 
-use crate::behaviours::{DIRECTORY, Trial};
+use crate::behaviours::Trial;
 use crate::harness::eventually;
-use crate::notes::check_notes;
+use crate::notes::{check_notes, check_released_notes};
 use crate::project::Project;
 use crate::running::{check_logs_and_delete, check_sources, deploy_http};
+use crate::tools::wants_latest;
 use serde_json::{Value as Json, json};
 
-const CLI: &str = env!("CARGO_MANIFEST_DIR");
-const LINT_SCRIPTS: &str = r#"python=$TOOLS/python/bin/python
-    "$python" -m ruff check -n ./*.py; "$python" -m ruff format -n --diff ./*.py
-    "$python" -m mypy --strict --cache-dir "$cache" ./*.py"#;
+const VENV: &str = "python3 -c 'import ensurepip, tomllib'";
+pub const NEEDS: &[&str] = &[VENV, "$TOOLS/bin/mypy", "$TOOLS/bin/ruff"];
+pub const SLOW_STEPS: &str = r"pip install|^componentize-py |\.dhow/build\.py";
+pub const VERSIONS: &str = "python3 -c 'import sys; print(sys.version, sys.executable)'";
+
+/// Pins the dependencies of the libraries.
+const CONSTRAINTS: &str = concat!(include_str!("constraints.txt"), include_str!("../build/tools.txt"));
+const USE_LATEST: &str = "sed -Ei 's/==[0-9.]+//g' pyproject.toml; : >.constraints";
 const LIBRARIES: &str = r#"dependencies = ["django==5.2.20", "gunicorn==27.0.1", "httpx==0.29.0",
     "psycopg2==2.9.9", "pyjwt==2.15.1", "python-multipart==0.0.37",
     "requests==2.34.2", "starlette==1.11.2", "#;
@@ -23,20 +28,16 @@ const MERGE: &str = "cp ../py-sqlite/web.py sqlite_web.py; cd ../py-postgres
 const PREBUILT: &str = "[build]\ncommand = 'true'\noutput = 'app.wasm'\n";
 /// Makes a project use the packages and the program of `py-app`.
 const REUSE_BUILD: &str = "ln -s ../py-app/.dhow ../py-app/app.wasm .; rm pyproject.toml; cp ../py-app/dhow.toml .";
-/// Django has no type annotations, and tools skip the adapter's directory unless it is copied.
-const LINT: &str = r#"python=$TOOLS/python/bin/python; cp -R .dhow/*.py .dhow/dhow_wasi .
-    "$python" -m ruff check; "$python" -m ruff format --diff ./*.py dhow_wasi shop
-    .dhow/venv/bin/python .dhow/venv/bin/componentize-py -d .dhow/wit -w dhow:program/python \
-        --import-interface-name wasi:http/types@0.2.12=types \
-        --import-interface-name wasi:tls/types@0.2.0-draft=tls bindings .bindings
-    printf 'mypy_path = ".bindings"\nfollow_imports = "silent"\n[[tool.mypy.overrides]]\nmodule = "django.*"
+/// Django has no type annotations.
+const LINT: &str = r#""$TOOLS/bin/ruff" check; "$TOOLS/bin/ruff" format --diff ./*.py shop
+    printf 'follow_imports = "silent"\n[[tool.mypy.overrides]]\nmodule = "django.*"
         ignore_missing_imports = true\n[[tool.mypy.overrides]]\nmodule = "shop.*"
         disallow_subclassing_any = false' >>pyproject.toml
-    "$python" -m mypy --python-executable .dhow/venv/bin/python ."#;
+    "$TOOLS/bin/mypy" --cache-dir "$CACHE/mypy" --python-executable .dhow/venv/bin/python ."#;
 
 #[test]
 fn python_templates_behave_as_natively() {
-    let Some(trial) = Trial::new("py-app", "--lang python --template http", &["python3"]) else { return };
+    let Some(trial) = Trial::new("py-app", "--lang python --template http", NEEDS) else { return };
     let project = &trial.project;
     let postgres = project.sibling("py-postgres", "--lang python --template postgres");
     let sqlite = project.sibling("py-sqlite", "--lang python --template sqlite");
@@ -45,7 +46,14 @@ fn python_templates_behave_as_natively() {
     project.edit("pyproject.toml", "dependencies = [", LIBRARIES);
     project.edit("dhow.toml", "web:app", "entry:app");
     project.edit("dhow.toml", "include = [", r#"include = ["data/*.json""#);
-    let remarks = project.run("dhow build 2>&1");
+    std::fs::write(project.path(".constraints"), CONSTRAINTS).unwrap();
+    if wants_latest() {
+        project.run(USE_LATEST);
+    }
+    // The times of ignored files are an input of the build.
+    project.run("find . -exec touch -h -t 202601010000 {} +");
+    project.cache_steps(SLOW_STEPS, VERSIONS);
+    let remarks = project.run("PIP_CONSTRAINT=.constraints dhow build 2>&1");
     let remarks = remarks
         .replace("warning: left out, because Git ignores them: data/key.json, data/l.json, local_settings.py\n", "");
     assert!(remarks.contains("not packed: differences.json, left.json\n") && !remarks.contains("warning"), "{remarks}");
@@ -79,11 +87,13 @@ fn python_templates_behave_as_natively() {
 
     project.run("mv pyproject.txt pyproject.toml");
     check_sources(project, LINT, "Ran 1 test");
-    for scripts in [DIRECTORY, &format!("{CLI}/../benches/templates"), &format!("{CLI}/../benches/compare")] {
-        project.run(&format!("cache=$PWD/.scripts; cd '{scripts}'; {LINT_SCRIPTS}"));
-    }
-    // The compiler's warnings are errors.
-    project.run(&format!("'{CLI}/templates/python/kdf/build.sh' rebuilt"));
+}
+
+#[test]
+fn a_released_project_runs() {
+    let Some(project) = Project::released("python", "0.4", &[VENV]) else { return };
+    project.cache_steps(SLOW_STEPS, VERSIONS);
+    check_released_notes(&project, "[]\n");
 }
 
 fn check_starlette(project: &Project) {

@@ -1,92 +1,104 @@
-//! A project from `dhow new`, in a cluster that concurrent tests of one process share.
+//! A project from `dhow new`, in the cluster of its test.
 
-use crate::harness::{Cluster, DHOW, eventually, has_programs, own_address, text};
-use dhow_testing::{CommandExt as _, skip, tools};
-use parking_lot::Mutex;
+use crate::cache::Cache;
+use crate::harness::{Cluster, DHOW, eventually, own_address, text};
+use crate::tools::{self, LANGUAGES};
+use dhow_testing::CommandExt as _;
 use serde_json::Value as Json;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 use tempfile::TempDir;
 
 /// Includes the wait for other tests' builds in Cargo's shared target directory.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Weak, so that the last test to finish stops the cluster.
-static SHARED: Mutex<Weak<Shared>> = Mutex::new(Weak::new());
-
+/// The surroundings of the projects of one test.
 struct Shared {
     cluster: Cluster,
     proxy: SocketAddr,
-    _data: TempDir,
+    data: TempDir,
+    parent: TempDir,
+    cache: Cache,
 }
 
 pub struct Project {
     pub name: String,
-    parent: Arc<TempDir>,
-    shared: Arc<Shared>,
+    shared: Rc<Shared>,
 }
 
 impl Shared {
-    fn get() -> Arc<Self> {
-        let mut weak = SHARED.lock();
-        weak.upgrade().unwrap_or_else(|| {
-            let shared = Self::start(&[]);
-            *weak = Arc::downgrade(&shared);
-            shared
-        })
-    }
-
-    fn start(loopback_ports: &[u16]) -> Arc<Self> {
+    fn start(loopback_ports: &[u16]) -> Rc<Self> {
+        let cache = Cache::of_this_test();
         let data = tempfile::tempdir().unwrap();
         let proxy = TcpListener::bind((own_address(data.path()), 0)).unwrap().local_addr().unwrap();
         let ports = loopback_ports.iter().map(|port| format!("--allow-loopback-port={port}"));
         let flags: Vec<_> = ports.chain([format!("--proxy-bind-address={proxy}")]).collect();
         let cluster = Cluster::start_without_code(data.path(), &flags.iter().map(String::as_str).collect::<Vec<_>>());
-        Arc::new(Self { cluster, proxy, _data: data })
+        cache.give_code(data.path());
+        Rc::new(Self { cluster, proxy, data, parent: cache.work_directory(), cache })
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        // After a failure with quick code, the next run must not pass by starting with optimized code.
+        if !std::thread::panicking() {
+            self.cache.keep_results(self.data.path());
+        }
     }
 }
 
 impl Project {
-    /// Runs `dhow new NAME OPTIONS`. Returns `None`, and reports the test as skipped, if a tool is missing.
+    /// Runs `dhow new NAME OPTIONS`. Returns `None`, and reports the test as skipped, unless it [has](tools::has) its needs.
     #[track_caller]
-    pub fn new(name: &str, options: &str, programs: &[&str]) -> Option<Self> {
-        Self::created_by(&format!("dhow new {name} {options}"), name, programs)
+    pub fn new(name: &str, options: &str, needs: &[&str]) -> Option<Self> {
+        Self::created_by(&format!("dhow new {name} {options}"), name, needs)
     }
 
     /// Like [`Project::new`], with another shell command that creates the directory `name`.
     #[track_caller]
-    pub fn created_by(command: &str, name: &str, programs: &[&str]) -> Option<Self> {
-        Self::create(command, name, programs, Shared::get)
+    pub fn created_by(command: &str, name: &str, needs: &[&str]) -> Option<Self> {
+        Self::create(command, name, needs, &[])
     }
 
-    /// Like [`Project::new`], in a cluster of its own whose Pods can reach these ports of the machine.
+    /// Like [`Project::new`], in a cluster whose Pods can reach these ports of the machine.
     #[track_caller]
-    pub fn with_loopback_ports(name: &str, options: &str, programs: &[&str], ports: &[u16]) -> Option<Self> {
-        Self::create(&format!("dhow new {name} {options}"), name, programs, || Shared::start(ports))
+    pub fn with_loopback_ports(name: &str, options: &str, needs: &[&str], ports: &[u16]) -> Option<Self> {
+        Self::create(&format!("dhow new {name} {options}"), name, needs, ports)
+    }
+
+    /// Like [`Project::new`], for the project `notes` as a release wrote it.
+    #[track_caller]
+    pub fn released(language: &str, release: &str, needs: &[&str]) -> Option<Self> {
+        Self::created_by(&format!("tar -xzf '{LANGUAGES}/{language}/tests/released/{release}.tar.gz'"), "notes", needs)
+    }
+
+    /// Lets the build commands that match a regular expression reuse their results. They must write only to their
+    /// component's folder. The shell command `inputs` prints what else they depend on, such as the versions of tools.
+    pub fn cache_steps(&self, pattern: &str, inputs: &str) {
+        // The cache needs GNU's utilities.
+        if cfg!(target_os = "linux") && !tools::wants_latest() {
+            self.shared.cache.enable_steps(pattern, &self.run(inputs));
+        }
     }
 
     /// Creates another project in `../NAME`, for the same cluster.
     #[track_caller]
     pub fn sibling(&self, name: &str, options: &str) -> Self {
-        self.run_in(self.parent.path(), &format!("dhow new {name} {options}"));
-        Self { name: name.to_owned(), parent: self.parent.clone(), shared: self.shared.clone() }
+        self.run_in(self.shared.parent.path(), &format!("dhow new {name} {options}"));
+        Self { name: name.to_owned(), shared: self.shared.clone() }
     }
 
     #[track_caller]
-    fn create(command: &str, name: &str, programs: &[&str], cluster: impl FnOnce() -> Arc<Shared>) -> Option<Self> {
-        if !tools().join("templates/node_modules/.bin/biome").exists() {
-            skip("the templates' tools are not installed: run `.ci/install templates`");
+    fn create(command: &str, name: &str, needs: &[&str], ports: &[u16]) -> Option<Self> {
+        if !tools::has(&[needs, &["curl"]].concat()) {
             return None;
         }
-        if !has_programs(&["curl"]) || !has_programs(programs) {
-            return None;
-        }
-        let parent = tempfile::Builder::new().prefix("with space").tempdir().unwrap();
-        let project = Self { name: name.to_owned(), parent: Arc::new(parent), shared: cluster() };
-        project.run_in(project.parent.path(), command);
+        let project = Self { name: name.to_owned(), shared: Shared::start(ports) };
+        project.run_in(project.shared.parent.path(), command);
         Some(project)
     }
 
@@ -112,7 +124,7 @@ impl Project {
     }
 
     pub fn path(&self, file: &str) -> PathBuf {
-        self.parent.path().join(&self.name).join(file)
+        self.shared.parent.path().join(&self.name).join(file)
     }
 
     pub fn cluster(&self) -> &Cluster {
@@ -152,17 +164,12 @@ impl Project {
 
     /// Returns a shell command with the environment of the tests.
     pub fn shell(&self, directory: &Path, command: &str) -> Command {
-        let path = std::env::var_os("PATH").unwrap();
-        let path = [Path::new(DHOW).parent().unwrap().to_owned()].into_iter().chain(std::env::split_paths(&path));
-        let mut shell = Command::new("sh");
+        let mut shell = tools::shell(command, &[Path::new(DHOW).parent().unwrap(), &Cache::programs()]);
         shell
-            .args(["-ec", command])
             .current_dir(directory)
-            .env("PATH", std::env::join_paths(path).unwrap())
             .env("KUBECONFIG", self.cluster().kubeconfig())
-            .env("TOOLS", tools())
-            .env("WASI_SDK_PATH", std::env::var_os("WASI_SDK_PATH").unwrap_or_else(|| tools().join("wasi-sdk").into()))
             .env("CARGO_TARGET_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("templates"));
+        self.shared.cache.configure(&mut shell);
         shell
     }
 

@@ -3,15 +3,30 @@
 #![allow(missing_docs, unreachable_pub, clippy::unwrap_used)]
 
 mod behaviours;
+mod cache;
 mod files;
 mod gateway;
-mod go;
 #[allow(dead_code, reason = "the end-to-end tests use the rest")]
-#[path = "../e2e/harness.rs"]
+#[path = "../../tests/e2e/harness.rs"]
 mod harness;
-mod javascript;
 mod notes;
 mod project;
-mod python;
 mod running;
 mod sample;
+mod tools;
+
+/// Declares each language's `tests/mod.rs`, and a test that runs its `check`.
+macro_rules! languages {
+    ($($language:ident),+ $(,)?) => {$(
+        mod $language {
+            pub mod tests;
+
+            #[test]
+            fn check() {
+                crate::tools::run_check(stringify!($language));
+            }
+        }
+    )+};
+}
+
+include!("../list.rs");

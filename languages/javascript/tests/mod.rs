@@ -1,12 +1,19 @@
-//! The TypeScript template, and the database templates of both languages. A build is slow, so one program contains them
-//! all, and the Pod's name selects one.
+//! The JavaScript and TypeScript templates. A build is slow, so one program contains all but the first,
+//! and the Pod's name selects one.
 
 use crate::behaviours::Trial;
 use crate::harness::eventually;
-use crate::notes::check_notes;
+use crate::notes::{check_notes, check_released_notes};
 use crate::project::Project;
-use crate::running::{LINT_NODE, check_logs_and_delete, check_sources, deploy_http};
+use crate::running::{check_http, check_logs_and_delete, check_sources, deploy_http};
+use crate::tools::wants_latest;
 use serde_json::{Value as Json, json};
+
+pub const NEEDS: &[&str] = &["npm", "$TOOLS/bin/biome", "$TOOLS/bin/tsc"];
+pub const LINT_NODE: &str =
+    r#""$TOOLS/bin/biome" check --error-on-warnings --indent-style=space src; "$TOOLS/bin/tsc""#;
+pub const SLOW_STEPS: &str = r"^npm (install|run build)|\.dhow/build\.sh";
+pub const VERSIONS: &str = "node --version; npm --version";
 
 const NOTES: [(&str, &str); 4] = [
     ("js-postgres", "--lang js --template postgres"),
@@ -20,29 +27,50 @@ const LIBRARIES: &str = r#""dependencies": {"@hono/node-server": "2.1.13", "@nob
 const MERGE: &str = "cp ../ts-postgres/package.json .; mv src/app.ts src/hello.ts; mv src/entry.ts src/app.ts";
 const REUSE_BUILD: &str = r#"ln -s ../ts-app/.dhow/app.wasm .; rm package.json
     printf '[build]\ncommand = "true"\noutput = "app.wasm"\n' >dhow.toml"#;
-/// Checks the adapter that the build has written.
-const LINT_ADAPTER: &str = r#"PATH=$TOOLS/templates/node_modules/.bin:$PATH; cd .dhow; rm .gitignore
-    biome check --error-on-warnings --indent-style=space src build; tsc; tsc -p build"#;
+/// The lock pins the dependencies of the libraries too. npm drops its other entries.
+const LOCK: &str = include_str!("../package-lock.json");
+const USE_LATEST: &str = r#"sed -Ei 's/: "[0-9][0-9.]*"/: "latest"/g' package.json"#;
+
+#[test]
+fn js_http() {
+    let Some(project) = Project::new("js-app", "--lang js --template http", NEEDS) else { return };
+    project.cache_steps(SLOW_STEPS, VERSIONS);
+    check_http(&project);
+    check_sources(&project, LINT_NODE, "pass 1");
+}
+
+#[test]
+fn a_released_project_runs() {
+    let Some(project) = Project::released("javascript", "0.4", &["npm"]) else { return };
+    project.cache_steps(SLOW_STEPS, VERSIONS);
+    check_released_notes(&project, "[]");
+}
 
 #[test]
 fn javascript_templates_behave_as_natively() {
-    let Some(trial) = Trial::new("ts-app", "--lang ts --template http", &["npm"]) else { return };
+    let needs = [NEEDS, &["python3"]].concat();
+    let Some(trial) = Trial::new("ts-app", "--lang ts --template http", &needs) else { return };
     let project = &trial.project;
     let notes = NOTES.map(|(name, options)| project.sibling(name, options));
     project.run("cp package.json original.json");
-    trial.add_application("ts");
+    trial.add_application("javascript");
     project.run(MERGE);
     project.edit("package.json", r#""dependencies": {"#, LIBRARIES);
+    if wants_latest() {
+        project.run(USE_LATEST);
+    } else {
+        std::fs::write(project.path("package-lock.json"), LOCK).unwrap();
+    }
     for (name, _) in NOTES {
         project.run(&format!("mkdir src/{name}; cp ../{name}/src/*.?s src/{name}; rm src/{name}/*.test.*"));
     }
 
+    project.cache_steps(SLOW_STEPS, VERSIONS);
     deploy_http(project);
-    trial.compare("ts", "exec node --import tsx src/native.ts");
+    trial.compare("javascript", "exec node --import tsx src/native.ts");
     check_drizzle(&trial);
     check_logs_and_delete(project);
     check_refused_import(project);
-    project.run(LINT_ADAPTER);
     project.run("mv original.json package.json");
     check_sources(project, LINT_NODE, "pass 1");
 

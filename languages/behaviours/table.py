@@ -12,22 +12,21 @@ from rows import ROWS
 from upstream import Upstream
 
 HERE = Path(__file__).resolve().parent
-PAGES = {"go": "go.md", "python": "python.md", "ts": "javascript.md"}
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("native_url")
     parser.add_argument("cluster_url")
-    parser.add_argument("--language", required=True, choices=PAGES)
+    parser.add_argument("--language", required=True, help="the name of its folder")
     parser.add_argument("--upstream-port", required=True, type=int)
     parser.add_argument("--ca", required=True)
     parser.add_argument("--ca-key", required=True)
     parser.add_argument("--only", default="", help="run the rows whose names contain this")
     args = parser.parse_args()
 
-    known = json.loads((HERE / args.language / "differences.json").read_text())
-    page = (HERE.parents[2] / "docs/develop/languages" / PAGES[args.language]).read_text()
+    known = json.loads((HERE.parent / args.language / "tests/app/differences.json").read_text())
+    page = (HERE.parents[1] / "docs/develop/languages" / f"{args.language}.md").read_text()
     upstream = Upstream(args.upstream_port, args.ca, args.ca_key)
     native = Client(args.native_url, upstream, "127.0.0.1")
     cluster = Client(args.cluster_url, upstream, "host.dhow.internal")

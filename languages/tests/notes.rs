@@ -13,3 +13,13 @@ pub fn check_notes(project: &Project, empty: &str) {
     assert_eq!(project.front_page().trim(), r#"[{"id":1,"text":"it's milk"}]"#);
     check_logs_and_delete(project);
 }
+
+/// Checks a released SQLite template unchanged, and then with the adapter of this release and the same data.
+pub fn check_released_notes(project: &Project, empty: &str) {
+    check_notes(project, empty);
+    project.run("dhow refresh; dhow deploy");
+    assert_eq!(project.front_page().trim(), r#"[{"id":1,"text":"it's milk"}]"#);
+    assert_eq!(project.request("/", "-d tea").0, 201);
+    assert!(project.front_page().contains(r#"{"id":2,"text":"tea"}"#));
+    check_logs_and_delete(project);
+}

@@ -1,7 +1,7 @@
 //! The files that `dhow new` and `dhow wit` write, and those that they leave alone. These tests need no tools.
 
 use crate::harness::{launcher, text};
-use dhow_cli_core::templates::adapters::{self, LOCK};
+use dhow_languages::templates::adapters::{self, LOCK};
 use dhow_testing::CommandExt as _;
 use std::collections::BTreeMap;
 use std::fs;
@@ -82,7 +82,7 @@ fn make_released(project: &Path, language: &str) -> BTreeMap<PathBuf, String> {
     fs::remove_file(project.join("dhow.toml")).unwrap();
     fs::write(project.join("package.json"), r#"{"scripts": {"build": "componentize-js"}}"#).unwrap();
     fs::write(project.join(format!("src/app.{language}")), "mine").unwrap();
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/templates/released");
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../languages/javascript/tests/released");
     fs::copy(released.join(format!("main.{language}.in")), project.join(format!("src/main.{language}"))).unwrap();
     fs::create_dir(project.join("wit")).unwrap();
     fs::copy(released.join("world.wit.in"), project.join("wit/world.wit")).unwrap();

@@ -1,12 +1,11 @@
-//! Runs the table in `behaviours/` against one application, natively and in a cluster.
+//! Runs the table in `languages/behaviours` against one application, natively and in a cluster.
 
-use crate::harness::{eventually, get_once, has_programs};
+use crate::harness::{eventually, get_once};
 use crate::project::Project;
+use crate::tools::LANGUAGES;
 use dhow_testing::{Process, Server, ServerKind, ServerOptions};
 use serde_json::{Value as Json, json};
 use std::net::{SocketAddr, TcpListener};
-
-pub const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/templates/behaviours");
 
 /// The name by which Pods reach this machine.
 const HOST: &str = "host.dhow.internal";
@@ -25,20 +24,17 @@ pub struct Trial {
 impl Trial {
     /// Like [`Project::new`].
     #[track_caller]
-    pub fn new(name: &str, options: &str, programs: &[&str]) -> Option<Self> {
-        if !has_programs(&["python3"]) {
-            return None;
-        }
+    pub fn new(name: &str, options: &str, needs: &[&str]) -> Option<Self> {
         let postgres = Server::start_with(ServerKind::Postgres, ServerOptions { tls_name: Some(HOST), config: "" })?;
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let upstream_port = listener.local_addr().unwrap().port();
-        let project = Project::with_loopback_ports(name, options, programs, &[postgres.port(), upstream_port])?;
+        let project = Project::with_loopback_ports(name, options, needs, &[postgres.port(), upstream_port])?;
         Some(Self { project, postgres, upstream_port, reservation: Some(listener).into() })
     }
 
     /// Copies the language's test application over the project.
     pub fn add_application(&self, language: &str) {
-        self.project.run(&format!("cp -R '{DIRECTORY}/{language}/.' ."));
+        self.project.run(&format!("cp -R '{LANGUAGES}/{language}/tests/app/.' ."));
     }
 
     /// The URL of the database for Pods.
@@ -47,6 +43,7 @@ impl Trial {
     }
 
     /// Configures the deployed application, starts the native one with a command that ends in `exec`, and runs the table.
+    /// The test must need `python3`.
     pub fn compare(&self, language: &str, native_command: &str) {
         let (project, ca) = (&self.project, self.postgres.ca_file());
         let in_cluster = self.configure();
@@ -65,7 +62,7 @@ impl Trial {
         }
         drop(self.reservation.take());
         project.run(&format!(
-            "python3 -B '{DIRECTORY}/table.py' http://{natively} http://{in_cluster} --language {language} \
+            "python3 -B '{LANGUAGES}/behaviours/table.py' http://{natively} http://{in_cluster} --language {language} \
              --upstream-port {} --ca '{}' --ca-key '{}' || {{ dhow logs deployment/{}; false; }}",
             self.upstream_port,
             ca.display(),
@@ -110,4 +107,9 @@ impl Trial {
     fn database_url_at(&self, host: &str) -> String {
         format!("postgres://dhow:secret@{host}:{}/postgres?sslmode=verify-full", self.postgres.port())
     }
+}
+
+#[test]
+fn check() {
+    crate::tools::run_check("behaviours");
 }

@@ -1,8 +1,10 @@
 //! Runs `samples/factors` with `dhow compose up` and with `dhow dev`, and lints its sources.
 
 use crate::harness::eventually;
+use crate::javascript::tests::{self as javascript, LINT_NODE};
 use crate::project::{COMMAND_TIMEOUT, Project};
-use crate::running::{LINT_NODE, LINT_PYTHON, LINT_RUST};
+use crate::python::tests as python;
+use crate::rust::tests::{self as rust, LINT_RUST};
 use dhow_testing::Process;
 
 /// Copies the sample without the results of earlier builds, and the interfaces and the adapter that it refers to.
@@ -10,7 +12,7 @@ const COPY: &str = concat!(
     "cd '",
     env!("CARGO_MANIFEST_DIR"),
     "/..'; tar -c --exclude node_modules --exclude .venv --exclude target samples/factors wit rustfmt.toml \
-    languages/javascript | tar -x -C \"$OLDPWD\""
+    languages/javascript/runtime languages/javascript/released | tar -x -C \"$OLDPWD\""
 );
 
 /// Keeps the programs of the first run for the second. Another build would give other bytes, which the node would
@@ -19,9 +21,19 @@ const KEEP_PROGRAMS: &str = r#"
     keep() { printf '[build]\ncommand = "true"\noutput = "%s"\n' "$2" >"$1/dhow.toml"; }
     keep api "$CARGO_TARGET_DIR/wasm32-wasip2/release/api.wasm"; keep web dist/app.wasm; keep worker app.wasm"#;
 
+/// The components read files outside their own folders.
+const DIGESTS: &str = "find ../.. -type f -exec sha256sum {} + | sort";
+
+const LINT_WORKER: &str = r#"cd worker; "$TOOLS/bin/ruff" check; "$TOOLS/bin/ruff" format --diff ./*.py
+    .venv/bin/componentize-py -d ../wit -w subscriber bindings .bindings
+    "$TOOLS/bin/mypy" --cache-dir "$CACHE/mypy" --python-executable .venv/bin/python ."#;
+
 #[test]
 fn a_request_reaches_the_worker_both_ways() {
-    let Some(project) = Project::created_by(COPY, "samples/factors", &["cargo", "npm", "python3"]) else { return };
+    let needs = [rust::NEEDS, javascript::NEEDS, python::NEEDS].concat();
+    let Some(project) = Project::created_by(COPY, "samples/factors", &needs) else { return };
+    let inputs = [javascript::VERSIONS, python::VERSIONS, DIGESTS].join(";");
+    project.cache_steps(&[javascript::SLOW_STEPS, python::SLOW_STEPS].join("|"), &inputs);
 
     let (address, port) = (project.cluster().address(), project.cluster().free_port());
     project.run(&format!("WEB_PORT={port} dhow compose up --wait"));
@@ -43,10 +55,7 @@ fn a_request_reaches_the_worker_both_ways() {
 
     project.run(&format!("cd api; {LINT_RUST}"));
     project.run(&format!("cd web; {LINT_NODE}"));
-    project.run(&format!(
-        "cd worker; {}",
-        LINT_PYTHON.replace("-d wit -w wasi:http/proxy@0.2.12", "-d ../wit -w subscriber")
-    ));
+    project.run(LINT_WORKER);
 }
 
 /// Submits a number through the front end, and waits until the page shows the worker's answer.

@@ -1,0 +1,15 @@
+# shellcheck shell=bash disable=SC2154 # .ci/tools.sh sources this file, and explains it.
+
+tool_componentize-js() {
+    cp "$root/languages/javascript/build/package.json" "$root/languages/javascript/build/package-lock.json" .
+    npm ci --no-audit --no-fund --loglevel=error
+    expose node_modules/.bin/componentize-js
+}
+tool_biome() { npm_install @biomejs/biome@2.6.11 && expose node_modules/.bin/biome; }
+tool_typescript() { npm_install typescript@7.1.2 && expose node_modules/.bin/tsc; }
+
+# The packages that `check` needs for types and unit tests.
+tool_javascript-libraries() {
+    cp "$root/languages/javascript/package.json" "$root/languages/javascript/package-lock.json" .
+    npm ci --no-audit --no-fund --loglevel=error
+}
