@@ -68,7 +68,7 @@ impl Cache {
     pub fn keep_results(&self, data: &Path) {
         fs::remove_dir_all(self.directory.join("code")).unwrap();
         for node in entries(&data.join("nodes")) {
-            for blob in entries(&data.join("registry/blobs")) {
+            for blob in entries(&data.join("server/registry/blobs")) {
                 let prefix = format!("sha256-{}.", blob.file_name().unwrap().display());
                 // A failure only makes the next run compile. The node may just have removed the file.
                 let _kept = self.code.add_from(&node.join("compiled"), &prefix);
