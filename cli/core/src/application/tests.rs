@@ -121,7 +121,7 @@ fn with_source<T>(language: Language, text: &str, then: impl FnOnce(Files<'_>) -
 
 #[test]
 fn databases_and_each_created_folder_have_their_own_mount() {
-    use Language::{Go, Python};
+    use self::Language::{Go, Python};
     let media = "BASE_DIR = Path(__file__).resolve().parent.parent\nMEDIA_ROOT = BASE_DIR / 'media'";
     for (language, text, expected) in [
         (Go, "import \"gorm.io/driver/sqlite\"", Some("")),
@@ -159,7 +159,7 @@ fn databases_and_each_created_folder_have_their_own_mount() {
 
 #[test]
 fn files_and_addresses_that_would_fail_are_reported() {
-    use Language::{Go, Python};
+    use self::Language::{Go, Python};
     for (language, text, verdict, says) in [
         (Go, "os.ReadFile(\"./config.json\")\nos.Open(\"/tmp/a\")", Level::Ok, ""),
         (Go, "os.Open(\"absent\")", Unchecked, "`absent` is not in the image"),
@@ -192,7 +192,7 @@ fn files_and_addresses_that_would_fail_are_reported() {
 
 #[test]
 fn a_program_runs_only_if_its_writes_are_known_to_last() {
-    use Language::{Go, Python};
+    use self::Language::{Go, Python};
     let (lost, computed, absent) = ("is in no claim", "is computed", "no file at a database's path");
     let upload = "app.config['UPLOAD_FOLDER'] = 'a'\nb = os.path.join(app.config['UPLOAD_FOLDER'], c)\nf.save(b)";
     let media = "BASE_DIR = Path(__file__).resolve().parent.parent\nMEDIA_ROOT = BASE_DIR / 'a'\nmodels.FileField()";
@@ -247,7 +247,7 @@ fn a_program_runs_only_if_its_writes_are_known_to_last() {
 
 #[test]
 fn a_program_runs_only_if_the_files_that_it_reads_are_included() {
-    use Language::{Go, Python};
+    use self::Language::{Go, Python};
     let more = [
         "web/a",
         "web/a.js",
