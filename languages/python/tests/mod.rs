@@ -29,7 +29,7 @@ const PREBUILT: &str = "[build]\ncommand = 'true'\noutput = 'app.wasm'\n";
 /// Makes a project use the packages and the program of `py-app`.
 const REUSE_BUILD: &str = "ln -s ../py-app/.dhow ../py-app/app.wasm .; rm pyproject.toml; cp ../py-app/dhow.toml .";
 /// Django has no type annotations.
-const LINT: &str = r#""$TOOLS/bin/ruff" check; "$TOOLS/bin/ruff" format --diff ./*.py shop
+const LINT: &str = r#""$TOOLS/bin/ruff" check --extend-exclude .dhow; "$TOOLS/bin/ruff" format --diff ./*.py shop
     printf 'follow_imports = "silent"\n[[tool.mypy.overrides]]\nmodule = "django.*"
         ignore_missing_imports = true\n[[tool.mypy.overrides]]\nmodule = "shop.*"
         disallow_subclassing_any = false' >>pyproject.toml
