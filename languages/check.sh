@@ -5,7 +5,6 @@ folder=$(realpath "$(dirname "$0")")
 root=$(realpath "$folder/../..")
 # shellcheck source=../tests/guests/toolchain.sh
 source "$root/tests/guests/toolchain.sh"
-PATH=$tools/bin:$PATH
 export WASI_SDK_PATH=${WASI_SDK_PATH:-$tools/wasi-sdk}
 # For the tools that validate their own caches.
 # shellcheck disable=SC2034 # The checks use it.
@@ -15,7 +14,7 @@ cache=${CARGO_TARGET_DIR:-$root/target}/tmp/languages/${folder##*/}-check
 need() {
     local program
     for program; do
-        command -v "$program" >/dev/null || missing "\`$program\` is not installed"
+        tool "$program" >/dev/null || missing "\`$program\` is missing or too old: run \`.ci/install\`"
     done
 }
 

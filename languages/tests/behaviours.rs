@@ -25,10 +25,11 @@ impl Trial {
     /// Like [`Project::new`].
     #[track_caller]
     pub fn new(name: &str, options: &str, needs: &[&str]) -> Option<Self> {
+        crate::tools::has(needs).then_some(())?;
         let postgres = Server::start_with(ServerKind::Postgres, ServerOptions { tls_name: Some(HOST), config: "" })?;
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let upstream_port = listener.local_addr().unwrap().port();
-        let project = Project::with_loopback_ports(name, options, needs, &[postgres.port(), upstream_port])?;
+        let project = Project::with_loopback_ports(name, options, &[], &[postgres.port(), upstream_port])?;
         Some(Self { project, postgres, upstream_port, reservation: Some(listener).into() })
     }
 

@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
+/// `TMPDIR` differs between runs, and the target directory may be within a Git repository and a Cargo workspace.
+const WORK_PARENT: &str = "/tmp";
+
 pub struct Cache {
     directory: PathBuf,
     code: SharedCode,
@@ -44,8 +47,8 @@ impl Cache {
     pub fn work_directory(&self) -> TempDir {
         let name = format!("with space {:x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(&self.directory));
         // A killed run leaves it behind. If it cannot be removed, its creation fails.
-        let _removed = fs::remove_dir_all(std::env::temp_dir().join(&name));
-        tempfile::Builder::new().prefix(&name).rand_bytes(0).tempdir().unwrap()
+        let _removed = fs::remove_dir_all(Path::new(WORK_PARENT).join(&name));
+        tempfile::Builder::new().prefix(&name).rand_bytes(0).tempdir_in(WORK_PARENT).unwrap()
     }
 
     pub fn enable_steps(&self, pattern: &str, inputs: &str) {

@@ -19,7 +19,10 @@ inputs() {
     cat "$0"
     printf '%s\n' "$PWD" "$CACHED_INPUTS" "$@"
     added <(echo "$TEST_VARIABLES") <(variables) | sed -E '/^(OLDPWD|SHLVL|_)=/d'
-    tar --create --sort=name --mtime=@0 --format=gnu --hard-dereference .
+    # Modification times are no input, so neither are those in Dhow's list of ignored files.
+    local list=./.dhow/withheld.json
+    [[ ! -e $list ]] || sed -E 's/":[0-9]+/"/g' "$list"
+    tar --create --sort=name --mtime=@0 --format=gnu --hard-dereference --exclude="$list" .
 }
 
 entry=$CACHE/steps/$(inputs "$@" | b2sum | cut -c-32)

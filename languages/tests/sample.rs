@@ -1,11 +1,11 @@
 //! Runs `samples/factors` with `dhow compose up` and with `dhow dev`, and lints its sources.
 
-use crate::harness::eventually;
+use crate::harness::{eventually, text};
 use crate::javascript::tests::{self as javascript, LINT_NODE};
 use crate::project::{COMMAND_TIMEOUT, Project};
 use crate::python::tests as python;
 use crate::rust::tests::{self as rust, LINT_RUST};
-use dhow_testing::Process;
+use dhow_testing::{CommandExt as _, Process};
 
 /// Copies the sample without the results of earlier builds, and the interfaces and the adapter that it refers to.
 const COPY: &str = concat!(
@@ -36,7 +36,10 @@ fn a_request_reaches_the_worker_both_ways() {
     project.cache_steps(&[javascript::SLOW_STEPS, python::SLOW_STEPS].join("|"), &inputs);
 
     let (address, port) = (project.cluster().address(), project.cluster().free_port());
-    project.run(&format!("WEB_PORT={port} dhow compose up --wait"));
+    // Within the command, the variable would be an input of the cached steps.
+    let mut up = project.shell(&project.path(""), "dhow compose up --wait 2>&1");
+    let output = up.env("WEB_PORT", port.to_string()).output_within(COMMAND_TIMEOUT).unwrap();
+    assert!(output.status.success(), "{}", text(&output.stdout));
     check_page(&project, &format!("http://{address}:{port}"));
     assert!(project.run("dhow compose logs worker").contains("| 1001 = 7 * 11 * 13"));
     project.run("dhow compose down -v");

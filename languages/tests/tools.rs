@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 pub const LANGUAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../languages");
+const TOOLCHAIN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/guests/toolchain.sh");
 
 /// The exit status of a `check` that lacks a tool.
 const MISSING: i32 = 77;
@@ -16,10 +17,10 @@ pub fn wants_latest() -> bool {
     std::env::var_os("DHOW_TEST_LATEST").is_some_and(|value| value == "1")
 }
 
-/// Returns a shell command that has `$TOOLS` and `$WASI_SDK_PATH`, and these directories at the front of `PATH`.
+/// Returns a shell command that has `$TOOLS` and `$WASI_SDK_PATH`, with these directories and the tools on `PATH`.
 pub fn shell(command: &str, directories: &[&Path]) -> Command {
     let inherited = std::env::var_os("PATH").unwrap();
-    let path = directories.iter().map(Into::into).chain(std::env::split_paths(&inherited));
+    let path = directories.iter().map(Into::into).chain([tools().join("bin")]).chain(std::env::split_paths(&inherited));
     let mut shell = Command::new("sh");
     shell
         .args(["-ec", command])
@@ -35,10 +36,10 @@ pub fn has(needs: &[&str]) -> bool {
     for &need in needs {
         let (probe, problem) = match need.contains(' ') {
             true => (need.to_owned(), "fails"),
-            false => (format!("command -v \"{need}\""), "is not installed"),
+            false => (format!(r#"bash -c 'source "$0"; tool "{need}"' '{TOOLCHAIN}'"#), "is missing or too old"),
         };
         if !shell(&probe, &[]).output_in_time().unwrap().status.success() {
-            skip(format!("`{need}` {problem}"));
+            skip(format!("`{need}` {problem}: run `.ci/install`"));
             return false;
         }
     }

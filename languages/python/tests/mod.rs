@@ -14,7 +14,7 @@ pub const SLOW_STEPS: &str = r"pip install|^componentize-py |\.dhow/build\.py";
 pub const VERSIONS: &str = "python3 -c 'import sys; print(sys.version, sys.executable)'";
 
 /// Pins the dependencies of the libraries.
-const CONSTRAINTS: &str = concat!(include_str!("constraints.txt"), include_str!("../build/tools.txt"));
+const CONSTRAINTS: &str = include_str!("constraints.txt");
 const USE_LATEST: &str = "sed -Ei 's/==[0-9.]+//g' pyproject.toml; : >.constraints";
 const LIBRARIES: &str = r#"dependencies = ["django==5.2.20", "gunicorn==27.0.1", "httpx==0.29.0",
     "psycopg2==2.9.9", "pyjwt==2.15.1", "python-multipart==0.0.37",
@@ -50,8 +50,6 @@ fn python_templates_behave_as_natively() {
     if wants_latest() {
         project.run(USE_LATEST);
     }
-    // The times of ignored files are an input of the build.
-    project.run("find . -exec touch -h -t 202601010000 {} +");
     project.cache_steps(SLOW_STEPS, VERSIONS);
     let remarks = project.run("PIP_CONSTRAINT=.constraints dhow build 2>&1");
     let remarks = remarks

@@ -46,7 +46,11 @@ fn build(language: &'static str, slow_tool: Option<&str>) -> Option<Built> {
     let version = slow_tool.and_then(|name| {
         // Each version of a tool has its own directory.
         let tool = dhow_testing::tools().join("bin").join(name).canonicalize().ok()?;
-        let sources = [language, "toolchain.sh", "../../wit"].map(|path| guests().join(path));
+        let own = fs::read_dir(guests().join(language)).unwrap().map(|entry| entry.unwrap().path());
+        // componentize-py writes this folder beside the sources.
+        let mut sources: Vec<_> = own.filter(|path| !path.ends_with("__pycache__")).collect();
+        sources.sort();
+        sources.extend(["toolchain.sh", "../../wit"].map(|path| guests().join(path)));
         Some(format!("{} {}", tool.display(), SharedCode::version_of(&sources).unwrap()))
     });
     let stamp = built.dir.join("version");
