@@ -62,6 +62,8 @@ mod volumes;
 mod webhooks;
 mod workloads;
 
+dhow_testing::open_files_per_test!(128);
+
 use harness::{Cluster, eventually, exchange, http_get};
 use serde_json::Value as Tree;
 use std::net::SocketAddr;

@@ -45,6 +45,9 @@ fn configured(dir: PathBuf, text: &str) -> PathBuf {
 
 #[test]
 fn an_agent_runs_from_its_file_until_it_is_removed() {
+    if !crate::harness::has_programs(&["openssl"]) {
+        return;
+    }
     let (dir, host) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let (mut server, log) = (Member::first(dir.path()), dir.path().join("log"));
     Signer::create(dir.path().join("keys")).unwrap();

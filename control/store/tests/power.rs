@@ -20,6 +20,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+dhow_testing::open_files_per_test!(1024);
+
 /// The disks that are looked after.
 static DISKS: Mutex<Vec<Arc<Disk>>> = Mutex::new(Vec::new());
 
@@ -330,7 +332,7 @@ fn cut_and_look(cuts: u64, bytes: usize, keys: Keys) {
         let deadline = Deadline::new("more writes to be acknowledged");
         while acknowledged.lock().unwrap().values().sum::<u64>() < wanted {
             deadline.check();
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_micros(200));
         }
         let before = acknowledged.lock().unwrap().clone();
         wanted = before.values().sum();

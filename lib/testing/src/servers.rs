@@ -19,7 +19,8 @@ const NOBODY: u32 = 65_534;
 /// Another process can take a free port before the server binds it.
 const START_ATTEMPTS_MAX: usize = 3;
 /// Runs a server, and sends it the signal `$0` when standard input ends. That also happens when the test process dies.
-pub(crate) const SUPERVISOR: &str = r#"exec 3<&0; (read -r _ <&3; kill -s "$0" $$) & exec "$@" </dev/null 3<&-"#;
+/// The signal is repeated, because Mosquitto misses one that comes just after its start.
+pub(crate) const SUPERVISOR: &str = r#"exec 3<&0; (read -r _ <&3; while kill -s "$0" $$; do sleep 1; done) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerKind {

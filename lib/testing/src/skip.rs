@@ -79,17 +79,6 @@ pub fn require_programs(programs: &[&str]) -> Result<(), Missing> {
     missing.map_or(Ok(()), |name| Err(Missing::Tool((*name).to_owned())))
 }
 
-/// Raises this process's soft limit of open files to the hard one, as `dhow` does, and checks that it allows `count`.
-pub fn require_open_files(count: libc::rlim_t) -> Result<(), Missing> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: both calls access only `limit`.
-    let is_raised = unsafe {
-        libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) == 0
-            && libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: limit.rlim_max, ..limit }) == 0
-    };
-    if is_raised && limit.rlim_max >= count { Ok(()) } else { Err(Missing::Capability(Capability::OpenFiles)) }
-}
-
 /// Reports that the calling test is skipped because a tool is missing. The caller then returns.
 ///
 /// # Panics

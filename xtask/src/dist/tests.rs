@@ -79,6 +79,7 @@ fn only_what_is_not_given_is_compiled() {
 
 #[test]
 fn a_binary_is_built_once_for_each_state_of_the_sources() {
+    let Some(_) = find_program("git") else { return };
     let (root, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let git = |args: &[&str]| cargo::check(Command::new("git").args(args).current_dir(&root)).unwrap();
     git(&["init", "--quiet"]);
@@ -181,6 +182,7 @@ fn the_archive_has_one_directory() {
 
 #[test]
 fn dpkg_takes_the_package() {
+    let Some(_) = find_program("xz") else { return };
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("dhow.deb");
     fs::write(&path, deb::package(&parts(), Arch::X86_64, Effort::Fast).unwrap()).unwrap();

@@ -36,3 +36,5 @@ mod trio;
 mod versions;
 mod volumes;
 mod webhooks;
+
+dhow_testing::open_files_per_test!(1024);

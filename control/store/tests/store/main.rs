@@ -7,3 +7,5 @@ mod churn;
 mod encryption;
 mod members;
 mod replica;
+
+dhow_testing::open_files_per_test!(1024);

@@ -32,3 +32,5 @@ mod stores;
 mod toolbox;
 mod toolchains;
 mod traffic;
+
+dhow_testing::open_files_per_test!(256);
