@@ -15,7 +15,11 @@ const REQUIRE_TOOLS: &str = "DHOW_REQUIRE_TOOLS";
 
 const THREADS: &str = "NEXTEST_TEST_THREADS";
 /// Lets waiting tests share a core; see `.config/nextest.toml`.
-const THREADS_PER_CORE: usize = 4;
+const THREADS_PER_CORE: usize = 5;
+
+const CARGO_THREADS: &str = "RUST_TEST_THREADS";
+/// Many tests mostly wait, so with one for each core, a small machine would be half idle.
+const CARGO_THREADS_MIN: usize = 4;
 
 /// The test programs that `--quick` builds. The profile `quick` in `.config/nextest.toml` selects among their tests.
 const QUICK_TARGETS: [&str; 4] = ["--lib", "--test=cel", "--test=cluster", "--test=kinds"];
@@ -40,7 +44,9 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     let bin = dhow_testing::tools().join("bin");
     let path = std::env::var_os("PATH").unwrap_or_default();
     // Debian keeps servers and network tools out of the `PATH` of ordinary users.
-    let path = std::env::join_paths(std::env::split_paths(&path).chain([bin.clone(), "/usr/sbin".into()]))?;
+    let path = std::env::join_paths(
+        [bin.clone()].into_iter().chain(std::env::split_paths(&path)).chain(["/usr/sbin".into()]),
+    )?;
     let variables = [
         ("PATH", path),
         ("TMPDIR", scratch.path().into()),
@@ -50,6 +56,9 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     let cargo_test = |args: &[&str]| -> anyhow::Result<bool> {
         let mut cargo = cargo::cargo()?;
         cargo.args(["test", "--locked", "--no-fail-fast"]).args(args).envs(variables.clone());
+        if std::env::var_os(CARGO_THREADS).is_none() {
+            cargo.env(CARGO_THREADS, std::thread::available_parallelism()?.get().max(CARGO_THREADS_MIN).to_string());
+        }
         Ok(cargo.status().context("running `cargo test`")?.success())
     };
 
