@@ -86,7 +86,8 @@ def install() -> None:
     """Creates the environment anew whenever the dependencies have changed."""
     lines = read(BUILD / "requirements.txt").splitlines()
     names = set(map(package, lines))
-    tools = [] if "componentize-py" in names else ["componentize-py"]
+    pins = re.findall(r"(?m)^\w.*", read(BUILD / "tools.txt"))
+    tools = [pin for pin in pins if package(pin) not in names]
     tools += POSTGRES if any(name.startswith("psycopg") for name in names) else []
     # The program has no other source of time zones.
     tools.append("tzdata")
@@ -98,8 +99,7 @@ def install() -> None:
     locked = "".join(f"{name}=={version}\n" for name, version in locked_versions())
     stamp = ENVIRONMENT / "installed.json"
     named = [read(BUILD / path) for path in re.findall(r"(?m)^-c (.+)", wanted)]
-    pins = read(BUILD / "tools.txt").splitlines()
-    state = json.dumps([sys.version, os.getcwd(), wanted, locked, named, tools, pins])
+    state = json.dumps([sys.version, os.getcwd(), wanted, locked, named, tools])
     if read(stamp) == state:
         return
     print("installing the dependencies into", ENVIRONMENT, file=sys.stderr)
@@ -112,12 +112,7 @@ def install() -> None:
     constraints = [] if "--hash" in wanted else ["-c", str(BUILD / "locked.txt")]
     if wanted.strip():
         run(*pip, "-r", BUILD / "wanted.txt", *constraints)
-    # A package that the project has installed keeps its version.
-    found = ENVIRONMENT.glob("lib/*/site-packages/*.dist-info")
-    own = {package(path.name.partition("-")[0]) for path in found}
-    pins = [pin for pin in pins if package(pin) not in own]
-    (BUILD / "pinned.txt").write_text("\n".join(pins), "utf-8")
-    run(*pip, *tools, "-c", BUILD / "pinned.txt")
+    run(*pip, *tools)
     stamp.write_text(state)
 
 
