@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 macro_rules! languages {
-    ($($name:ident),+) => {
+    ($($name:ident),+ $(,)?) => {
         const FOLDERS: &[&str] = &["common", $(stringify!($name)),+];
     };
 }

@@ -61,6 +61,8 @@ pub(super) fn select(selection: &mut Selection<'_>, patterns: &[String]) -> Resu
             });
         }
     }
+    // The build's own files change while they are copied.
+    packed.retain(|file| !file.starts_with(crate::recipe::BUILD_DIRECTORY));
     let (withheld, packed): (BTreeSet<_>, _) = packed.into_iter().partition(|file| tree.is_withheld(file));
     // The warning about ignored files names the others.
     present.retain(|file| !withheld.contains(file) || has_ending(file, "sql"));
@@ -134,6 +136,7 @@ mod tests {
             ("d/.a d/a d/secret .env", "d/* .env", ".env d/a", ""),
             ("a1 d/a2 d/a3", "**/a[12]", "a1 d/a2", "not packed: d/a3"),
             ("link/a link/b.py", "*/a", "link/a", "the link link is not followed"),
+            (".a .dhow/selection/busy", ".*", ".a", ""),
             ("a d/b", "*/", "d/b", "not packed: a"),
             ("a d/b", "**", "a d/b", ""),
             ("a d/b .dhow/venv/lib/python3.12/x", "**", "d/b", "not packed: a"),

@@ -1,7 +1,7 @@
 //! The macros that declare the languages and embed their files.
 
 macro_rules! languages {
-    ($($name:ident),+) => {
+    ($($name:ident),+ $(,)?) => {
         $(pub mod $name;)+
 
         /// All languages, in the order of `list.rs`.

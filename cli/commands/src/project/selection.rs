@@ -1,6 +1,7 @@
 //! Tells a build driver which files to pack. `languages/common/build/select.sh` is the other side.
 
 use super::ignored::{Ignored, resolve};
+use dhow_files::{Access, if_found};
 use dhow_languages::recipe::BUILD_DIRECTORY;
 use dhow_languages::selection::{Kind, Selection, Selector, Tree};
 use std::collections::BTreeSet;
@@ -27,13 +28,15 @@ pub(super) async fn serve(directory: &Path, selector: Selector, ignored: &Ignore
     let folder = directory.join(BUILD_DIRECTORY).join("selection");
     let [ready, asked, busy] = ["ready", "asked", "busy"].map(|name| Marker(folder.join(name)));
     std::fs::create_dir_all(&folder)?;
-    std::fs::write(&busy.0, "")?;
+    // Another build of this project removes the markers when it ends, and perhaps a request among them.
+    let has_lost_markers = || ![&ready, &asked, &busy].iter().any(|it| it.0.exists()) && folder.exists();
     // The first list is for a driver that cannot ask, because it runs in a copy of the project.
     loop {
         let disk = Disk { directory, withheld: ignored.withheld() };
         answer(&folder, selector, &disk, &ignored.packing.include)?;
-        std::fs::rename(&busy.0, &ready.0)?;
-        while std::fs::rename(&asked.0, &busy.0).is_err() {
+        if_found(std::fs::remove_file(&busy.0))?;
+        std::fs::write(&ready.0, "")?;
+        while std::fs::rename(&asked.0, &busy.0).is_err() && !has_lost_markers() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -45,13 +48,11 @@ fn answer(folder: &Path, selector: Selector, tree: &Disk<'_>, include: &[String]
     match selector(&mut selection, include) {
         Ok(files) => {
             let parts: Vec<_> = files.iter().flat_map(|file| [file.as_os_str().as_encoded_bytes(), b"\0"]).collect();
-            std::fs::write(list, parts.concat())?;
+            dhow_files::write(&list, &parts.concat(), Access::Public)?;
         }
         Err(problem) => {
             selection.messages.push(format!("error: {problem}"));
-            if list.exists() {
-                std::fs::remove_file(list)?;
-            }
+            if_found(std::fs::remove_file(list))?;
         }
     }
     std::fs::write(folder.join("messages"), selection.messages.into_iter().map(|it| it + "\n").collect::<String>())
@@ -107,12 +108,17 @@ mod tests {
             assert_eq!(ask("touch a.js 'b c.js'").await, (true, "a.js\0b c.js\0".to_owned()));
             assert!(matches!(ask("rm *.js").await, (false, text) if text.contains("`*.js` matches no file")));
             assert_eq!(ask("touch d.js").await, (true, "d.js\0".to_owned()));
+            assert_eq!(ask("export CDPATH=.").await, (true, "d.js\0".to_owned()));
+            // Another build has ended.
+            let other =
+                "rm .dhow/selection/ready; timeout 60 sh -c 'until [ -e .dhow/selection/ready ]; do sleep 0.01; done'";
+            assert_eq!(ask(&format!("{other}; mv d.js e.js")).await, (true, "e.js\0".to_owned()));
         };
         tokio::select! {
             biased;
             Err(err) = serve(project.path(), included, &ignored) => panic!("{err}"),
             () = driver => {}
         }
-        assert!(matches!(ask("").await, (true, text) if text.ends_with("the last `dhow build` selected\nd.js\0")));
+        assert!(matches!(ask("").await, (true, text) if text.ends_with("are not packed\ne.js\0")));
     }
 }
