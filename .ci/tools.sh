@@ -48,18 +48,6 @@ unpack_debian() (
     rm -r ../apt
 )
 
-# `.ci/install` leaves these two out if they are on PATH.
-tool_go() {
-    conda_install go-nocgo=1.26
-    # This build's defaults are no cgo, and conda's own C compiler.
-    # shellcheck disable=SC2016 # The generated script expands them.
-    printf '#!/usr/bin/env bash\n[[ -n $GOOS ]] || export CGO_ENABLED=${CGO_ENABLED:-1}\nCC=${CC:-cc} exec %q "$@"\n' \
-        "$PWD/env/bin/go" >programs/go
-    chmod +x programs/go
-    expose env/bin/gofmt
-}
-tool_node() { conda_install nodejs=22 && expose env/bin/node && expose env/bin/npm && expose env/bin/npx; }
-
 tool_nextest() { conda_install cargo-nextest=0.9.132 && expose env/bin/cargo-nextest; }
 tool_cargo-deny() { conda_install cargo-deny=0.19 && expose env/bin/cargo-deny; }
 tool_shellcheck() { conda_install shellcheck=0.11 && expose env/bin/shellcheck; }

@@ -31,12 +31,20 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - uses: actions/cache@v4
+      - uses: actions/cache/restore@v4
         with:
           path: |
             ~/.cache/dhow-tests
             ~/.cache/go-build
-          key: ci-${{ hashFiles('Cargo.lock', '.ci/tools.sh', 'languages/*/tools.sh') }}
+          key: ci-${{ github.sha }}
           restore-keys: ci-
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+      # Also after a run that has failed or was cancelled.
+      - if: always() && github.ref == 'refs/heads/main'
+        uses: actions/cache/save@v4
+        with:
+          path: |
+            ~/.cache/dhow-tests
+            ~/.cache/go-build
+          key: ci-${{ github.sha }}

@@ -13,3 +13,6 @@ tool_javascript-libraries() {
     cp "$root/languages/javascript/package.json" "$root/languages/javascript/package-lock.json" .
     npm ci --no-audit --no-fund --loglevel=error
 }
+
+# `.ci/install` leaves it out if PATH has a recent version.
+tool_node() { conda_install nodejs=22 && expose env/bin/node && expose env/bin/npm && expose env/bin/npx; }

@@ -1,17 +1,26 @@
 # shellcheck shell=bash
 # Locates test tools. Sourced by the scripts that install them, build guests with them or run clients.
 
-# The links to the tools that `.ci/install` has installed. Go and Node.js are among them if PATH has none.
+# The links to the tools that `.ci/install` has installed. Go and Node.js are among them if PATH has no recent ones.
 tools=${GUEST_TOOLS:-$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")/target/guest-tools}
-PATH=$PATH:$tools/bin
+PATH=$tools/bin:$PATH
 
 # Go compiles Kubernetes' packages faster without inlining and debug information. Its cache holds a package once for each
 # set of flags, so all clients are built and checked with these.
 # shellcheck disable=SC2034 # The scripts that source this file use it.
 go_flags=(-buildvcs=false "-gcflags=all=-l -dwarf=false")
 
-# tool NAME: prints the path of a tool, or fails if it is not installed.
-tool() { PATH=$tools/bin:$PATH command -v "$1"; }
+# tool NAME: prints the path of a tool, or fails if it is not installed or too old.
+tool() {
+    case $1 in
+        go | gofmt) is_at_least go1.26 go env GOVERSION ;;
+        node | npm) is_at_least v20 node --version ;;
+        python3) is_at_least "Python 3.11" python3 --version ;;
+    esac && command -v "$1"
+}
+
+# is_at_least VERSION COMMAND...: checks the version that a command prints.
+is_at_least() { printf '%s\n' "$1" "$("${@:2}" 2>/dev/null)" | sort --version-sort --check=quiet; }
 
 # missing MESSAGE: exits with the status that tells a test to skip.
 missing() {
