@@ -29,7 +29,8 @@ entry=$CACHE/steps/$(inputs "$@" | b2sum | cut -c-32)
 status=0
 if [[ -e $entry/complete ]]; then
     xargs --delimiter='\n' rm -rf <"$entry/removed"
-    tar --extract --touch --preserve-permissions --file "$entry/changed.tar"
+    # The files keep their times, or Python would write other bytecode before the next step.
+    tar --extract --preserve-permissions --file "$entry/changed.tar"
 else
     mkdir -p "$entry"
     listing >"$entry/before"
