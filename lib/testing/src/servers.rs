@@ -19,8 +19,11 @@ const NOBODY: u32 = 65_534;
 /// Another process can take a free port before the server binds it.
 const START_ATTEMPTS_MAX: usize = 3;
 /// Runs a server, and sends it the signal `$0` when standard input ends. That also happens when the test process dies.
-/// The signal is repeated, because Mosquitto misses one that comes just after its start.
-pub(crate) const SUPERVISOR: &str = r#"exec 3<&0; (read -r _ <&3; while kill -s "$0" $$; do sleep 1; done) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-"#;
+/// Mosquitto misses a signal that comes just after its start, and each further one postpones Squid's exit, so a server
+/// that still runs after ten seconds is killed.
+pub(crate) const SUPERVISOR: &str = r#"exec 3<&0
+    (read -r _ <&3; kill -s "$0" $$; for _ in $(seq 10); do sleep 1; kill -0 $$ || exit; done; kill -s KILL $$) >/dev/null 2>&1 &
+    exec "$@" </dev/null 3<&-"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerKind {
