@@ -15,7 +15,7 @@ const REQUIRE_TOOLS: &str = "DHOW_REQUIRE_TOOLS";
 
 const THREADS: &str = "NEXTEST_TEST_THREADS";
 /// Lets waiting tests share a core; see `.config/nextest.toml`.
-const THREADS_PER_CORE: usize = 5;
+const THREADS_PER_CORE: usize = 4;
 
 const CARGO_THREADS: &str = "RUST_TEST_THREADS";
 /// Many tests mostly wait, so with one for each core, a small machine would be half idle.
