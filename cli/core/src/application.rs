@@ -2,6 +2,7 @@
 //!
 //! The knowledge about each language is in `dhow-languages`. Nothing is built or run.
 
+mod databases;
 mod files;
 mod mounts;
 mod paths;
@@ -82,6 +83,8 @@ pub struct Adoption {
     pub facts: Vec<(&'static str, String)>,
     pub settings: File,
     pub manifests: Vec<File>,
+    /// The places that must change, or be checked, before the databases outlive a Pod.
+    pub changes: Vec<String>,
 }
 
 /// Checks for a file that marks a language. Other folders need not be listed.
@@ -206,7 +209,7 @@ impl<'a> Application<'a> {
         facts.extend(self.framework.as_ref().map(|_| ("port", format!("{port} ({origin})"))));
         facts.extend(include.iter().map(|pattern| ("include", pattern.clone())));
         let fact = |label, hit: &Hit| (label, format!("{} ({})", hit.value, hit.place));
-        facts.extend(sqlite.iter().chain(&folders).map(|hit| fact("volume", hit)));
+        facts.extend(folders.iter().map(|hit| fact("volume", hit)));
         facts.extend(database.iter().map(|hit| fact("database", hit)));
         facts.extend(migration.iter().map(|hit| fact("migration", hit)));
         let needs = Needs {
@@ -223,7 +226,11 @@ impl<'a> Application<'a> {
         let script = needs.migration.and_then(|command| command.strip_prefix(self.support.command_prefix?));
         text.extend(script.map(|script| format!("commands = {}\n", json!([script]))));
         text.extend((!include.is_empty()).then(|| format!("include = {}\n", json!(include))));
-        Some(Adoption { facts, settings: File { path: SETTINGS, text }, manifests: needs.manifests() })
+        let manifests = needs.manifests();
+        let containers = self.containers_or(|| manifests.iter().map(|file| file.text.clone()).collect());
+        let findings = verdict::fold(containers.iter().flat_map(|it| self.database_findings(it)).collect());
+        let changes = findings.into_iter().filter(|(level, _)| *level > verdict::Level::Note).map(|it| it.1).collect();
+        Some(Adoption { facts, settings: File { path: SETTINGS, text }, manifests, changes })
     }
 
     fn hits(&self, rules: &[Rule]) -> Vec<Hit> {

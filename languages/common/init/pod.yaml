@@ -13,11 +13,8 @@
             requests: {cpu: 10m, memory: 16Mi}
             limits: {memory: {{memory}}}
 ?volume           volumeMounts:
-?volume             # The first mount of `default` stores the SQLite databases whose paths are in no other mount.
-?volume             # Keep it first, and apart from the application's folders.
-?volume             - {name: default, mountPath: /.claim}
 {{folders}}
 ?volume       volumes:
-?volume         - name: default
+?volume         - name: claim
 ?volume           persistentVolumeClaim:
 ?volume             claimName: {{name}}

@@ -22,7 +22,7 @@ pub struct Needs<'a> {
     /// `None` if it is not a server.
     pub port: Option<u16>,
     pub has_sqlite: bool,
-    /// The absolute paths of the folders that it creates.
+    /// The absolute paths of the folders for its files and databases.
     pub folders: Vec<&'a str>,
     /// It reads `DATABASE_URL`, and has a driver for PostgreSQL.
     pub has_postgres: bool,
@@ -35,7 +35,7 @@ impl Needs<'_> {
         let template = self.language.templates.first().expect("each language has a template");
         let holds = |condition: &str| match condition {
             "server" => self.port.is_some(),
-            "volume" => self.has_sqlite || !self.folders.is_empty(),
+            "volume" => !self.folders.is_empty(),
             "migration" => self.migration.is_some(),
             "postgres" => self.has_postgres,
             "only-postgres" => self.has_postgres && !self.has_sqlite,
@@ -43,7 +43,7 @@ impl Needs<'_> {
             _ => true,
         };
         let command = serde_json::json!(self.migration.unwrap_or_default().split(' ').collect::<Vec<_>>());
-        let mount = |path| format!("            - {{name: default, mountPath: {path}, subPath: files{path}}}\n");
+        let mount = |path| format!("            - {{name: claim, mountPath: {path}, subPath: files{path}}}\n");
         let folders: String = self.folders.iter().map(mount).collect();
         let render = |text: &str| {
             let text = text.replace("{{pod}}\n", POD);

@@ -2,21 +2,16 @@
 
 use super::Application;
 use super::mounts::Container;
-use super::paths::{Known, absolute, first_argument};
+use super::paths::{Known, absolute};
 use super::rules::Hit;
 use super::verdict::Level;
-use dhow_languages::sources::{is_within, regex};
+use dhow_languages::sources::is_within;
 use dhow_types::ColdSort;
 
 /// The folder whose files are not meant to last.
 pub(super) const TEMPORARY: &str = "/tmp";
 /// The folders that get no mount.
 const SYSTEM: [&str; 5] = [TEMPORARY, "/dev", "/etc", "/proc", "/sys"];
-
-/// The ending of a database's file.
-const DATABASE_FILE: &str = r#"\.(db|sqlite3?)(["']|$)"#;
-/// A word in the name of a database's variable.
-const DATABASE_WORD: &str = "(^|[^a-zA-Z])db|(^|[^A-Z])D[bB]|(?i:database|sqlite)";
 
 /// A level, a place and a text.
 pub(super) type Finding = (Level, String, String);
@@ -31,10 +26,9 @@ impl Application<'_> {
     pub(super) fn folders(&self) -> Vec<Hit> {
         let mount = |(hit, known): (Hit, Option<Known>)| {
             let known = known.filter(|known| !self.is_project_file(known))?;
-            let folder = if known.is_whole { known.path.rsplit_once('/')?.0 } else { &known.path };
-            Some(Hit { value: self.mount_path(folder)?, ..hit })
+            Some(Hit { value: self.mount_path(known.split().0)?, ..hit })
         };
-        let mut found: Vec<_> = self.targets().into_iter().filter_map(mount).collect();
+        let mut found: Vec<_> = self.targets().into_iter().filter_map(mount).chain(self.database_folders()).collect();
         found.cold_sort_by(|a, b| a.value.split('/').cmp(b.value.split('/')));
         found.dedup_by(|inner, outer| is_within(&inner.value, &outer.value));
         found
@@ -136,38 +130,6 @@ impl Application<'_> {
         findings
     }
 
-    fn database_findings(&self, container: &Container) -> Vec<Finding> {
-        let Some(sqlite) = self.first(&self.rules.sqlite) else { return Vec::new() };
-        let opened = self.values(&self.rules.database);
-        let paths: Vec<_> = opened.iter().map(|text| self.path_of(text)).collect();
-        let mut findings = Vec::new();
-        let is_kept = |known: &Option<Known>| known.as_ref().is_some_and(|it| container.keeps(&it.path));
-        let has_default = container.mounts.iter().any(|(name, _)| name == "default");
-        if !has_default && (paths.is_empty() || !paths.iter().all(is_kept)) {
-            let text = "SQLite's databases are lost with the Pod, unless a claim is mounted above their paths. In \
-                        `k8s`, mount one as the volume `default`";
-            findings.push(finding(Level::Unchecked, &sqlite, text));
-        }
-        let [file, word, folder] = [DATABASE_FILE, DATABASE_WORD, "(?i)dir|folder"].map(regex);
-        for hit in self.hits(&self.rules.inspects) {
-            let (text, known) = (first_argument(&hit.value), self.path_of(&hit.value));
-            let is_opened = opened.iter().any(|it| first_argument(it) == text);
-            let level = match &known {
-                _ if is_opened || file.is_match(text) => Level::Change,
-                Some(it) if it.is_whole && (file.is_match(&it.path) || paths.contains(&known)) => Level::Change,
-                None if word.is_match(text) && !folder.is_match(text) => Level::Change,
-                None if !text.contains(['"', '\'']) => Level::Unchecked,
-                _ => continue,
-            };
-            let text = format!(
-                "there is no file at a database's path, even if it has tables. If `{text}` is one, use SQL instead, \
-                 such as `CREATE TABLE IF NOT EXISTS`"
-            );
-            findings.push(finding(level, &hit, &text));
-        }
-        findings
-    }
-
     /// The places that create a folder or write a file, with their paths.
     pub(super) fn targets(&self) -> Vec<(Hit, Option<Known>)> {
         let mut targets: Vec<(Hit, _)> = Vec::new();
@@ -189,12 +151,12 @@ impl Application<'_> {
     }
 
     /// A relative path is mounted at its outermost folder that has none of the project's files.
-    fn mount_path(&self, path: &str) -> Option<String> {
+    pub(super) fn mount_path(&self, path: &str) -> Option<String> {
         let is_new = |folder: &&str| !self.folder.paths.iter().any(|path| is_within(path, folder));
         let path = path.trim_start_matches("./");
         let mut outer = path.match_indices('/').map(|(end, _)| &path[..end]).filter(|_| !path.starts_with('/'));
         let mount = absolute(self.home(), outer.find(is_new).unwrap_or(path));
-        (!path.is_empty() && mount != self.home() && !SYSTEM.iter().any(|it| is_within(&mount, it))).then_some(mount)
+        (!mount.is_empty() && mount != self.home() && !SYSTEM.iter().any(|it| is_within(&mount, it))).then_some(mount)
     }
 }
 

@@ -26,10 +26,18 @@ impl Container {
 impl Application<'_> {
     /// Reads the manifests in `k8s`, or else those that `dhow init` would write. The result is never empty.
     pub(super) fn containers(&self) -> Vec<Container> {
+        self.containers_or(|| {
+            let adoption = if self.is_adopted { None } else { self.adoption() };
+            adoption.into_iter().flat_map(|it| it.manifests).map(|file| file.text).collect()
+        })
+    }
+
+    /// Likewise, with the given manifests if `k8s` has none.
+    pub(super) fn containers_or(&self, manifests: impl FnOnce() -> Vec<String>) -> Vec<Container> {
         let own = self.folder.paths.iter().filter(|path| is_within(path, "k8s"));
         let mut texts: Vec<_> = own.filter_map(|path| self.folder.text(path)).collect();
-        if texts.is_empty() && !self.is_adopted {
-            texts.extend(self.adoption().into_iter().flat_map(|it| it.manifests).map(|file| file.text));
+        if texts.is_empty() {
+            texts = manifests();
         }
         let is_own = |image: &Value| image.as_str().and_then(|it| it.split(':').next()) == Some(&self.name);
         let mut found = Vec::new();
@@ -44,8 +52,9 @@ impl Application<'_> {
                 let mounts = items(&container["volumeMounts"]);
                 let paths = items(&container["volumeMounts"]).map(|it| absolute("", &text(&it["mountPath"])));
                 let mounts = mounts.filter(|it| lasting.contains(&&it["name"]) && it["readOnly"] != true);
+                let directory = container["workingDir"].as_str().filter(|_| !self.rules.ignores_working_dir);
                 Container {
-                    directory: container["workingDir"].as_str().unwrap_or(self.home()).to_owned(),
+                    directory: directory.unwrap_or(self.home()).to_owned(),
                     mounts: mounts.map(|it| (text(&it["name"]), absolute("", &text(&it["mountPath"])))).collect(),
                     volumes: paths.collect(),
                 }

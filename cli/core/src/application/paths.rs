@@ -16,12 +16,23 @@ const MODULE_FOLDER: &str = r"[\w.]*Path\(__file__\)(?:\.(?:resolve\(\)|absolute
 /// The assignments that are followed for one path. A path behind more counts as computed.
 const ASSIGNMENTS_MAX: usize = 3;
 
+/// The path of every database that has no file.
+pub(super) const IN_MEMORY: &str = ":memory:";
+
 /// The part of a path that the source shows.
 #[derive(PartialEq)]
 pub(super) struct Known {
     pub(super) path: String,
     /// Otherwise, `path` is a folder above the computed rest.
     pub(super) is_whole: bool,
+}
+
+impl Known {
+    /// Returns the folder and the file's name. The former is empty for the working directory, the latter if computed.
+    pub(super) fn split(&self) -> (&str, &str) {
+        let name = self.path.rfind('/').map_or(0, |slash| slash + 1);
+        self.path.split_at(if self.is_whole { name } else { self.path.len() })
+    }
 }
 
 impl Application<'_> {
@@ -36,16 +47,22 @@ impl Application<'_> {
                 continue;
             }
             let path = groups[1].split(['"', '\'']).skip(1).step_by(2).collect::<Vec<_>>().join("/");
+            // A database's name may be a URI, and have options.
+            let (path, options) = path.split_once('?').filter(|it| it.1.contains('=')).unwrap_or((&path, ""));
+            let path = path.trim_start_matches("file:");
+            if (path == IN_MEMORY || options.contains("mode=memory")) && groups[0].len() == expression.len() {
+                return Some(Known { path: IN_MEMORY.to_owned(), is_whole });
+            }
             // The last name is incomplete if a placeholder or another string continues it.
             let end = path.find(|it: char| !it.is_ascii_alphanumeric() && !"_-./".contains(it));
             let (path, is_whole) = match end.or((&groups[2] == "+").then_some(path.len())) {
                 Some(end) => (path[..end].rsplit_once('/')?.0, false),
-                None if groups[1].trim_end().ends_with([',', '/']) => (path.as_str(), false),
+                None if groups[1].trim_end().ends_with([',', '/']) => (path, false),
                 // A condition or a method may choose another path.
                 None if expression[groups[0].len()..].starts_with(|it: char| it.is_alphabetic() || it == '.') => {
                     return None;
                 }
-                None => (path.as_str(), is_whole),
+                None => (path, is_whole),
             };
             return (!path.trim_matches(['.', '/']).is_empty()).then(|| Known { path: path.to_owned(), is_whole });
         }

@@ -102,12 +102,12 @@ impl Application<'_> {
     }
 
     /// Resolves a path from a working directory, and makes it relative to the project.
-    fn in_project(&self, directory: &str, path: &str) -> Option<String> {
+    pub(super) fn in_project(&self, directory: &str, path: &str) -> Option<String> {
         let full = absolute(directory, path);
         is_within(&full, self.home()).then(|| full[self.home().len()..].trim_start_matches('/').to_owned())
     }
 
-    fn has_sources(&self, folder: &str) -> bool {
+    pub(super) fn has_sources(&self, folder: &str) -> bool {
         folder.is_empty() || self.sources.files.iter().any(|(path, _)| path != folder && is_within(path, folder))
     }
 

@@ -10,6 +10,9 @@ use serde::Deserialize;
 pub(super) struct Rules {
     /// The meaning of `entry`, for messages.
     pub(super) entry_is: String,
+    /// Relative paths start at the default directory, whatever `workingDir` says.
+    #[serde(default)]
+    pub(super) ignores_working_dir: bool,
     /// Signs of a toolchain for WebAssembly, or of a copied adapter.
     pub(super) own_build: Vec<Rule>,
     pub(super) name: Vec<Rule>,
@@ -37,11 +40,10 @@ pub(super) struct Rules {
     /// Likewise, of a folder that it removes.
     #[serde(default)]
     pub(super) removes: Vec<Rule>,
-    /// Likewise, of a file that it looks for or removes.
-    #[serde(default)]
-    pub(super) inspects: Vec<Rule>,
     /// Likewise, of a SQLite database that it opens.
     pub(super) database: Vec<Rule>,
+    /// Likewise, of a database that a computed path may name.
+    pub(super) database_defaults: Vec<Rule>,
     pub(super) sqlite: Vec<Rule>,
     pub(super) postgres: Vec<Rule>,
     /// The command of a Job.

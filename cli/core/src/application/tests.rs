@@ -64,7 +64,7 @@ fn the_name_entry_and_needs_are_found() {
         ),
         (
             &[GO_MOD, ("a.go", stores), ("views/a.html", "")],
-            "shop, Go, none found, so there is no Service, ., views/**/*, SQLite (a.go:2), /files (a.go:4)",
+            "shop, Go, none found, so there is no Service, ., views/**/*, /data (a.go:2), /files (a.go:4)",
         ),
         (
             &[("Pipfile", ""), FLASK, ("Dockerfile", "expose 99999\rEXPOSE 81")],
@@ -79,7 +79,7 @@ fn the_name_entry_and_needs_are_found() {
         ),
         (
             DJANGO,
-            "my-folder, Python, django, shop.wsgi:application, 8000 (Procfile:1), SQLite (shop/settings.py:2), \
+            "my-folder, Python, django, shop.wsgi:application, 8000 (Procfile:1), /app/data (shop/settings.py:2), \
              PostgreSQL, from DATABASE_URL (requirements.txt:2), python manage.py migrate (manage.py:1)",
         ),
         (
@@ -124,8 +124,8 @@ fn databases_and_each_created_folder_have_their_own_mount() {
     use self::Language::{Go, Python};
     let media = "BASE_DIR = Path(__file__).resolve().parent.parent\nMEDIA_ROOT = BASE_DIR / 'media'";
     for (language, text, expected) in [
-        (Go, "import \"gorm.io/driver/sqlite\"", Some("")),
-        (Go, "os.MkdirAll(\"uploads\", 0)\nimport \"gorm.io/driver/sqlite\"", Some("/uploads")),
+        (Go, "import \"gorm.io/driver/sqlite\"", Some("/data")),
+        (Go, "os.MkdirAll(\"uploads\", 0)\nimport \"gorm.io/driver/sqlite\"", Some("/data /uploads")),
         (Go, "os.Mkdir(\"logs\", 0)\nos.MkdirAll(\"./data/a\", 0)\nos.Mkdir(\"data\", 1)", Some("/data /logs")),
         (Go, "os.Mkdir(\"/a/b/c\", 0)\nos.Mkdir(\"/a/b-c\", 0)\nos.Mkdir(\"/a/b\", 0)", Some("/a/b /a/b-c")),
         (Go, "os.MkdirAll(filepath.Join(\"static\", \"up\", id), 0)", Some("/static/up")),
@@ -139,18 +139,15 @@ fn databases_and_each_created_folder_have_their_own_mount() {
         (Python, media, Some("/app/media")),
         (Go, "os.Create(filepath.Join(\"up\", name))\nos.WriteFile(\"a/b\", c, 0)", Some("/a /up")),
         (Go, "os.Create(\"a\")\nos.Create(\"/dev/null\")\nos.Create(\"static/a.css\")", None),
-        (Python, "import os, sqlite3", Some("")),
+        (Python, "import os, sqlite3", Some("/app/data")),
         (Python, "f.save(os.path.join('up', name))\nopen('tmp/a', 'w')", Some("/app/tmp /app/up")),
         (Python, "os.makedirs('/app')\nos.makedirs(os.path.join(here, 'a'))", None),
     ] {
         let manifests = with_source(language, text, adopt).manifests;
         let deployment = crate::yaml::read(&manifests[0].text).unwrap().remove(0);
         let container = &deployment["spec"]["template"]["spec"]["containers"][0];
-        let mount = |path| json!({"name": "default", "mountPath": path, "subPath": format!("files{path}")});
-        let mounts = expected.map(|paths| {
-            let databases = json!({"name": "default", "mountPath": "/.claim"});
-            [databases].into_iter().chain(paths.split_whitespace().map(mount)).collect::<Vec<_>>()
-        });
+        let mount = |path| json!({"name": "claim", "mountPath": path, "subPath": format!("files{path}")});
+        let mounts = expected.map(|paths| paths.split_whitespace().map(mount).collect::<Vec<_>>());
         assert_eq!(container["volumeMounts"], json!(mounts), "{text}");
         assert_eq!(manifests.iter().any(|file| file.path == "k8s/claim.yaml"), expected.is_some(), "{text}");
         assert_eq!(container["workingDir"], json!((language == Go).then_some("/")));
@@ -193,10 +190,9 @@ fn files_and_addresses_that_would_fail_are_reported() {
 #[test]
 fn a_program_runs_only_if_its_writes_are_known_to_last() {
     use self::Language::{Go, Python};
-    let (lost, computed, absent) = ("is in no claim", "is computed", "no file at a database's path");
+    let (lost, computed) = ("is in no claim", "is computed");
     let upload = "app.config['UPLOAD_FOLDER'] = 'a'\nb = os.path.join(app.config['UPLOAD_FOLDER'], c)\nf.save(b)";
     let media = "BASE_DIR = Path(__file__).resolve().parent.parent\nMEDIA_ROOT = BASE_DIR / 'a'\nmodels.FileField()";
-    let driver = "import _ \"modernc.org/sqlite\"\n";
     let rows = [
         (Go, "os.Create(\"a.log\")", Unchecked, "main.go:4: `/a.log` is in no claim"),
         (Go, "os.Create(\"config.json\")", Unchecked, "a file of the project"),
@@ -216,9 +212,6 @@ fn a_program_runs_only_if_its_writes_are_known_to_last() {
         (Go, "http.Dir(\"static\")\nos.Create(\"static/\" + a)", Unchecked, "`/static` hides"),
         (Go, "http.Dir(\"static\")\nos.Create(\"static/up/\" + a)", Level::Ok, ""),
         (Go, "os.Mkdir(\"a\", 0)\nos.RemoveAll(\"a\")", Change, "cannot be removed"),
-        (Go, &format!("{driver}const p = \"a.db\"\nos.Stat(p)"), Change, absent),
-        (Go, &format!("{driver}sql.Open(\"sqlite\", c.Path)\nos.Stat(c.Path)"), Change, absent),
-        (Go, &format!("{driver}os.Stat(c.Path)"), Unchecked, absent),
         (Python, upload, Level::Ok, ""),
         (Python, media, Level::Ok, ""),
         (Python, "a.save()\nb.save(commit=False)\nsuper().save(*args)\nopen('config.json', 'rb')", Level::Ok, ""),
@@ -236,13 +229,50 @@ fn a_program_runs_only_if_its_writes_are_known_to_last() {
         (Python, "a = models.FileField()", Unchecked, "`MEDIA_ROOT`"),
         (Python, "os.mkdir('a')\nshutil.rmtree('a')", Change, "cannot be removed"),
         (Python, "os.mkdir('a')\nshutil.rmtree(os.path.join('a', b))", Level::Ok, ""),
-        (Python, "import sqlite3\nif not os.path.exists(DB):", Change, absent),
-        (Python, "sqlite3.connect('a')\nif not Path('a').is_file():", Change, absent),
-        (Python, "import sqlite3\nos.path.exists('.env')\nA.objects.filter(db=1).exists()", Level::Ok, ""),
-        (Python, "import sqlite3\nDB_DIR = 'a'\nos.path.exists(DB_DIR)", Level::Ok, ""),
     ];
     let wrong = rows.map(|(language, text, level, says)| with_source(language, text, |it| mismatch(it, level, says)));
     assert_eq!(wrong.into_iter().flatten().collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn a_database_is_in_a_claim_after_at_most_one_named_change() {
+    use self::Language::{Go, Python};
+    let go =
+        |source: &str| format!("import _ \"modernc.org/sqlite\"\nconst name = {source}\nsql.Open(\"sqlite\", name)");
+    let django = "BASE_DIR = Path(__file__).resolve().parent.parent\n'ENGINE': 'django.db.backends.sqlite3',\n\
+        'NAME': BASE_DIR / 'a.db',\n'NAME': 'django.contrib.auth.password_validation.MinimumLengthValidator',";
+    let beside = "here = os.path.dirname(__file__)\nURL = 'sqlite:///' + os.path.join(here, 'a.db')";
+    for (language, text, mount, verdict, place) in [
+        (Python, django, "/app/data", Change, "shop/settings.py:3"),
+        (Python, beside, "/app/shop/data", Change, "shop/settings.py:2"),
+        (Python, "create_engine('sqlite:///./a.db')", "/app/data", Change, "shop/settings.py:1"),
+        (Python, "sqlite3.connect('/a.db')", "/data", Change, "shop/settings.py:1"),
+        (Python, "create_engine('sqlite:////srv/a.db')", "/srv", Level::Ok, ""),
+        (Python, "import flask_sqlalchemy\nURI = 'sqlite:///a.db'", "/app/instance", Level::Ok, ""),
+        (Python, "URL = os.getenv('A', 'sqlite:///a.db')", "/app/data", Unchecked, "shop/settings.py:1"),
+        (Python, "sqlite3.connect(':memory:')\nsqlite3.connect('/tmp/a.db')", "", Level::Ok, ""),
+        (Python, "sqlite3.connect(':memory:' if a else b)", "/app/data", Unchecked, "shop/settings.py:1"),
+        (Go, &go("\"file:a.db?_fk=1\""), "/data", Change, "main.go:5"),
+        (Go, &go("\"static/a.db\"\nhttp.Dir(\"static\")"), "/static/data", Change, "main.go:5"),
+        (Go, &go("\"./db/a.db\"\nos.Stat(name)"), "/db", Level::Ok, ""),
+        (Go, &go("\"file:a?mode=memory\""), "", Level::Ok, ""),
+        (Go, &go("env(\"DB\", \"/var/shop/a.db\")"), "/var/shop", Unchecked, "main.go:6"),
+    ] {
+        let Adoption { facts, changes, manifests, .. } = with_source(language, text, adopt);
+        let mounts = facts.iter().filter(|(label, _)| *label == "volume").filter_map(|(_, it)| it.split(' ').next());
+        assert_eq!(mounts.collect::<String>(), mount, "{text}");
+        assert_eq!(changes.iter().filter_map(|it| it.split(": ").next()).collect::<String>(), place, "{text}");
+        with_source(language, text, |files| check(files, verdict, &changes.concat()));
+        if verdict == Change {
+            assert!(changes[0].ends_with("Change `a.db` to `data/a.db`"), "{changes:?}");
+            let (changed, written) = (text.replace("a.db", "data/a.db"), (manifests[0].path, &*manifests[0].text));
+            with_source(language, &changed, |files| check(&[files, &[written]].concat(), Level::Ok, ""));
+        }
+    }
+    for (path, verdict) in [("a.db", Change), ("data/a.db", Level::Ok)] {
+        let text = format!("import Database from 'better-sqlite3'\nnew Database('{path}', {{}});");
+        check(&[("package.json", "{}"), HONO, ("src/a.ts", &text)], verdict, "");
+    }
 }
 
 #[test]
@@ -308,8 +338,12 @@ fn the_templates_read_only_files_that_they_include() {
 fn the_projects_own_manifests_decide_what_lasts() {
     let (claim, database) = ("persistentVolumeClaim: {claimName: a}", "sqlite3.connect('data/a.db')");
     for (text, name, at, source, verdict) in [
-        (database, "default", "/a", "emptyDir: {}", Unchecked),
-        (database, "other", "/a", claim, Unchecked),
+        (database, "default", "/a", "emptyDir: {}", Change),
+        (database, "default", "/.claim", claim, Level::Note),
+        (database, "other", "/app/data", "emptyDir: {}", Unchecked),
+        ("sqlite3.connect('default')", "default", "/a", claim, Level::Ok),
+        ("sqlite3.connect('default')", "other", "/a", claim, Change),
+        (database, "other", "/a", claim, Change),
         (database, "other", "/app/data/", claim, Level::Ok),
         ("os.mkdir('data')", "default", "/data", claim, Unchecked),
         ("os.mkdir('data')", "other", "/app/data, readOnly: true", claim, Unchecked),
@@ -319,7 +353,7 @@ fn the_projects_own_manifests_decide_what_lasts() {
         with_source(Language::Python, text, |it| check(&[it, &[("k8s/deployment.yaml", &pod)]].concat(), verdict, ""));
     }
     let own = [("package.json", "{}"), HONO, ("src/a.ts", "import 'better-sqlite3'"), ("k8s/deployment.yaml", "")];
-    check(&own, Unchecked, "src/a.ts:1: SQLite's databases are lost");
+    check(&own, Unchecked, "src/a.ts:1: the database's path is computed");
 }
 
 #[test]

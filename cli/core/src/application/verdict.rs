@@ -103,7 +103,7 @@ impl Application<'_> {
 }
 
 /// Merges the findings that differ only in their place.
-fn fold(findings: Vec<Finding>) -> BTreeSet<(Level, String)> {
+pub(super) fn fold(findings: Vec<Finding>) -> BTreeSet<(Level, String)> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for (level, place, text) in findings {
         let places = groups.entry((level, text)).or_default();

@@ -21,6 +21,10 @@ pub(crate) fn run(args: &project::Args) -> anyhow::Result<()> {
     new.iter().for_each(|file| output::line(format!("wrote {}", file.path)));
     let kept = kept.iter().map(|file| file.path).chain(has_manifests.then_some(MANIFESTS));
     kept.for_each(|path| output::line(format!("kept your {path}")));
+    if !adoption.changes.is_empty() {
+        output::line("\nTo keep the application's data:\n");
+        adoption.changes.iter().for_each(|change| output::line(format!("  {change}")));
+    }
     output::line("\nReview these files, then:\n\n  dhow doctor\n  dhow dev");
     Ok(())
 }
