@@ -252,7 +252,7 @@ func explain(messages string, packages []listed) {
 		isDependency := p.Module != nil && p.Module.GoMod != env.GOMOD
 		isExcluded := p.Error != nil && strings.Contains(p.Error.Err, "build constraints exclude all Go files")
 		if regexp.MustCompile(`undefined: sqlite3?\.|(SQLiteConn|SQLiteDriver|sqlite\.Driver) has no field`).MatchString(own) {
-			fmt.Fprintf(os.Stderr, "note: %s uses a part of its SQLite driver that the node's SQLite lacks, such as functions in Go, hooks or backups\n", p.ImportPath)
+			fmt.Fprintf(os.Stderr, "note: %s uses a part of its SQLite driver that the node's SQLite lacks, such as functions in Go or hooks\n", p.ImportPath)
 		} else if isExcluded || needsSystem.MatchString(own) || isDependency && own != "" {
 			fmt.Fprintf(os.Stderr, "note: %s does not compile for WebAssembly (GOOS=wasip1), which lacks cgo, memory-mapped files, file locks and many other system calls\n", p.ImportPath)
 			// Import cycles are an error, but the list can still have one.

@@ -135,6 +135,7 @@ fn check_drizzle(trial: &Trial) {
 
     for (database, expected) in [
         ("sqlite", json!([[{"zero": 0, "name": "tea", "id": 1}], "SQLITE_CONSTRAINT_UNIQUE", [1, "tea", "a:b"]])),
+        ("files", json!(["tea", "tea", "SQLITE_READONLY", "SQLITE_CANTOPEN", [3_126_250, 1]])),
         ("postgres", json!([{"name": "tea", "zoned": "2024-02-29 05:08:09.12+00", "plain": "2024-02-29 07:08:09.12"}])),
     ] {
         let (_, body) = project.request(&format!("/shop/{database}"), "-d tea");

@@ -36,13 +36,17 @@ func (d *SQLiteDriver) Open(name string) (driver.Conn, error) {
 }
 
 func (d *SQLiteDriver) OpenConnector(name string) (driver.Connector, error) {
-	source, err := dialect.Parse(name)
+	// As natively, an invalid name fails at the first use, and not in sql.Open.
+	source, invalid := dialect.Parse(name)
 	return node.Connector{Owner: d, Open: func(ctx context.Context) (driver.Conn, error) {
+		if invalid != nil {
+			return nil, invalid
+		}
 		inner, err := source.Connect(ctx)
 		if err != nil {
 			return nil, err
 		}
-		conn := &SQLiteConn{inner.(*node.Conn)}
+		conn := &SQLiteConn{inner}
 		if d.ConnectHook != nil {
 			if err := d.ConnectHook(conn); err != nil {
 				conn.Close()
@@ -50,7 +54,7 @@ func (d *SQLiteDriver) OpenConnector(name string) (driver.Connector, error) {
 			}
 		}
 		return conn, nil
-	}}, err
+	}}, nil
 }
 
 // Error is the failure of a statement.

@@ -3,6 +3,7 @@
 package sqlite
 
 import (
+	"context"
 	"database/sql"
 	"database/sql/driver"
 	node "dhow/sqlite"
@@ -14,16 +15,34 @@ func init() {
 	sql.Register("sqlite", &Driver{})
 }
 
-var inner = node.Driver{Dialect: node.Dialect{
+var dialect = node.Dialect{
 	WritesGoTimes: reflect.TypeOf(Error{}).PkgPath() == "modernc.org/sqlite",
 	NewError:      func(code int, message string) error { return &Error{code, message} },
-}}
+}
+
+type conn struct{ *node.Conn }
 
 // Driver is a driver.Driver.
 type Driver struct{}
 
-func (*Driver) Open(name string) (driver.Conn, error)               { return inner.Open(name) }
-func (*Driver) OpenConnector(name string) (driver.Connector, error) { return inner.OpenConnector(name) }
+func (d *Driver) Open(name string) (driver.Conn, error) {
+	connector, err := d.OpenConnector(name)
+	if err != nil {
+		return nil, err
+	}
+	return connector.Connect(context.Background())
+}
+
+func (d *Driver) OpenConnector(name string) (driver.Connector, error) {
+	source, err := dialect.Parse(name)
+	return node.Connector{Owner: d, Open: func(ctx context.Context) (driver.Conn, error) {
+		inner, err := source.Connect(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return &conn{inner}, nil
+	}}, err
+}
 
 // Error is the failure of a statement.
 type Error struct {

@@ -78,6 +78,7 @@ func libraries(http.ResponseWriter, *http.Request) any {
 	for name, dialect := range dialects {
 		checks[name] = keepsArticles(dialect)
 	}
+	maps.Copy(checks, useDatabaseFiles())
 	maps.Copy(checks, useStandardLibrary())
 	return checks
 }

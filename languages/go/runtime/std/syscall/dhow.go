@@ -48,3 +48,13 @@ func hostname() string {
 func endsAtSlash(path, prefix string) bool {
 	return len(path) == len(prefix) || prefix[len(prefix)-1] == '/' || path[len(prefix)] == '/'
 }
+
+// IsInMount reports whether a clean absolute path is in a directory that the node has opened, other than the root.
+func IsInMount(path string) bool {
+	for _, p := range preopens {
+		if len(p.name) > 1 && len(path) >= len(p.name) && path[:len(p.name)] == p.name && endsAtSlash(path, p.name) {
+			return true
+		}
+	}
+	return false
+}

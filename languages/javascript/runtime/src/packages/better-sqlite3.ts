@@ -1,10 +1,11 @@
 // Replaces the package `better-sqlite3` with the node's SQLite.
 
-import { Connection, type Outcome } from "dhow:sqlite/database@0.1.0";
-import { drop, freeArguments, payloadOf } from "../dhow/bindings.js";
 import { cleanups, requireRequest } from "../dhow/loop.js";
 import { split, TOKENS } from "../dhow/sql.js";
 import { decode, encode, type Value } from "../dhow/sqlite-values.js";
+import { type Options, Session, SqliteError } from "./sqlite-session.js";
+
+export { SqliteError };
 
 type Row = Record<string, unknown>;
 type Transaction<F> = F & Record<"deferred" | "immediate" | "exclusive", F>;
@@ -12,32 +13,8 @@ type Transaction<F> = F & Record<"deferred" | "immediate" | "exclusive", F>;
 const WRITES = ["INSERT", "UPDATE", "DELETE", "REPLACE"];
 const PARAMETERS = new RegExp(`[@:]\\w+|\\?|${TOKENS.sqlite.source}`, "gs");
 
-/** The result codes that applications handle. */
-const CODES: Record<number, string> = {
-  1: "ERROR",
-  5: "BUSY",
-  8: "READONLY",
-  13: "FULL",
-  19: "CONSTRAINT",
-  275: "CONSTRAINT_CHECK",
-  787: "CONSTRAINT_FOREIGNKEY",
-  1299: "CONSTRAINT_NOTNULL",
-  1555: "CONSTRAINT_PRIMARYKEY",
-  2067: "CONSTRAINT_UNIQUE",
-};
-
-/** One connection for each database. A program may open its database in every request, and never close it. */
+/** One connection for each database and its options. A program may open its database in every request, and never close it. */
 const databases = new Map<string, Database>();
-
-export class SqliteError extends Error {
-  name = "SqliteError";
-  code: string;
-
-  constructor(message: string, code: string) {
-    super(message);
-    this.code = code;
-  }
-}
 
 /** Parameters are arguments or arrays. An object holds the named ones. */
 class Statement {
@@ -91,24 +68,30 @@ class Statement {
   }
 
   all(...parameters: unknown[]): Row[] {
-    const { columns, rows } = this.execute(parameters);
-    return Array.from(rows, (values) => this.toRow(columns, values) as Row);
+    const all: Row[] = [];
+    for (const { columns, rows } of this.batches(parameters))
+      for (const values of rows) all.push(this.toRow(columns, values) as Row);
+    return all;
   }
 
   get(...parameters: unknown[]): Row | undefined {
-    const { columns, rows } = this.execute(parameters);
+    const [{ columns, rows }] = this.batches(parameters);
     return rows[0] && (this.toRow(columns, rows[0]) as Row);
   }
 
-  iterate(...parameters: unknown[]): IterableIterator<Row> {
-    return this.all(...parameters).values();
+  *iterate(...parameters: unknown[]): IterableIterator<Row> {
+    for (const { columns, rows } of this.batches(parameters))
+      for (const values of rows) yield this.toRow(columns, values) as Row;
   }
 
   run(...parameters: unknown[]): {
     changes: number;
     lastInsertRowid: number | bigint;
   } {
-    const { changes, lastInsertRowid } = this.execute(parameters);
+    const { changes, lastInsertRowid } = this.session().execute(
+      this.source,
+      this.toValues(parameters),
+    );
     return {
       changes: WRITES.includes(this.command) ? Number(changes) : 0,
       lastInsertRowid: this.toValue({
@@ -118,9 +101,17 @@ class Statement {
     };
   }
 
-  private execute(given: unknown[]): Outcome {
+  private batches(parameters: unknown[]): ReturnType<Session["batches"]> {
+    return this.session().batches(this.source, this.toValues(parameters));
+  }
+
+  private session(): Session {
     if (this.command === "BEGIN" || this.command === "SAVEPOINT")
       cleanups.add(this.database._rollBack);
+    return this.database._open();
+  }
+
+  private toValues(given: unknown[]): Value[] {
     let parameters = [...this.bound, ...given].flat();
     const named = parameters.find(
       (it): it is Row => it?.constructor === Object,
@@ -134,7 +125,7 @@ class Statement {
       });
       parameters.push(...positional);
     }
-    return this.database._execute(this.source, parameters.map(encode));
+    return parameters.map(encode);
   }
 
   private toRow(columns: string[], values: Value[]): unknown {
@@ -154,15 +145,17 @@ class Statement {
 
 class Database {
   name: string;
-  private connection: Connection | undefined;
+  private options: Options;
+  private session: Session | undefined;
 
   /** The first statement opens the database. */
-  constructor(name: string) {
+  constructor(name: string, options: Options) {
+    this.options = options;
     this.name = name;
   }
 
   get inTransaction(): boolean {
-    return this.connection?.inTransaction() ?? false;
+    return this.session?.inTransaction ?? false;
   }
 
   prepare(sql: string): Statement {
@@ -170,7 +163,7 @@ class Database {
   }
 
   exec(sql: string): this {
-    for (const { text } of split(sql, "sqlite")) this.prepare(text).all();
+    for (const { text } of split(sql, "sqlite")) this.prepare(text).run();
     return this;
   }
 
@@ -210,9 +203,20 @@ class Database {
     }) as Transaction<F>;
   }
 
+  /** Copies all pages in one step. */
+  async backup(
+    path: string,
+    { attached = "main" } = {},
+  ): Promise<{ totalPages: number; remainingPages: number }> {
+    return {
+      totalPages: this._open().backUp(attached, nameOf(path)),
+      remainingPages: 0,
+    };
+  }
+
   close(): void {
-    drop(this.connection);
-    this.connection = undefined;
+    this.session?.close();
+    this.session = undefined;
   }
 
   /** A forgotten transaction must not lock the database, or include the next request's statements. */
@@ -224,26 +228,10 @@ class Database {
     this.exec("ROLLBACK");
   };
 
-  _execute(sql: string, parameters: Value[]): Outcome {
+  _open(fileMustExist = false): Session {
     requireRequest("a database");
-    try {
-      if (!this.connection) {
-        this.connection = Connection.open(this.name);
-        this.connection.execute("PRAGMA foreign_keys = ON", []);
-      }
-      return this.connection.execute(sql, parameters);
-    } catch (error) {
-      const { code, message } = payloadOf(error) as never as {
-        code: number;
-        message: string;
-      };
-      throw new SqliteError(
-        message,
-        `SQLITE_${CODES[code] ?? CODES[code & 0xff] ?? code}`,
-      );
-    } finally {
-      freeArguments();
-    }
+    this.session ??= new Session(this.name, { ...this.options, fileMustExist });
+    return this.session;
   }
 }
 
@@ -257,23 +245,26 @@ function parametersOf(sql: string): string[] {
   return found.map((token) => token.slice(1));
 }
 
-/** Works with and without `new`. The path `default` is the node's database of that name. */
-function open(
-  path = ":memory:",
-  options: { readonly?: boolean } = {},
-): Database {
+/** The path `default` is the node's database of that name. */
+function nameOf(path: string): string {
   if (path === "" || path === ":memory:")
     throw new TypeError(
       "better-sqlite3: instances cannot share a database in memory: pass the path of a file",
     );
-  if (options.readonly)
-    throw new TypeError(
-      "better-sqlite3: `readonly` is not supported: mount the volume read-only",
-    );
-  const name =
-    path === "default" ? path : path.replace(/^(file:)?(\.?\/)*/, "/");
-  const database = databases.get(name) ?? new Database(name);
-  databases.set(name, database);
+  return path === "default" ? path : path.replace(/^(file:)?(\.?\/)*/, "/");
+}
+
+/** Works with and without `new`. */
+function open(
+  path = ":memory:",
+  { readonly = false, fileMustExist, timeout }: Options = {},
+): Database {
+  const name = nameOf(path);
+  const key = `${readonly} ${timeout} ${name}`;
+  const database =
+    databases.get(key) ?? new Database(name, { readonly, timeout });
+  if (readonly || fileMustExist) database._open(true);
+  databases.set(key, database);
   return database;
 }
 

@@ -6,15 +6,12 @@ import (
 	"dhow/node"
 	"fmt"
 	"os"
-	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
-
-//go:wasmimport dhow_v1 sqlite_connect
-func nodeConnect(name string) uint32
 
 //go:wasmimport dhow_v1 sqlite_execute
 func nodeExecute(handle uint32, request *byte, length uint32) int32
@@ -25,30 +22,33 @@ func nodeClose(handle uint32)
 // parametersMax is SQLite's limit for a statement.
 const parametersMax = 32766
 
+// interruptInterval is the pause between attempts to interrupt a statement, which may not have started yet.
+const interruptInterval = 5 * time.Millisecond
+
+// SQLite's result codes.
+const (
+	codeError    = 1
+	codeReadOnly = 8
+	codeCantOpen = 14
+)
+
+const needsNewAgent = "needs Dhow 0.6 or later on the Pod's node"
+
+var namesFile = regexp.MustCompile(`(?is)^(?:[\s;]|--[^\n]*|/\*.*?\*/)*(?:ATTACH|VACUUM)\b`)
+
 // Conn is a connection to the node's SQLite.
 type Conn struct {
 	source *Source
 	handle uint32
-	// isBroken is set when a statement is canceled or a commit fails. Closing then rolls back.
+	// hasCommands is set if the node has cursors, interrupts and backups. Agents of 0.5 do not.
+	hasCommands bool
+	lastCursor  uint32
+	// isBroken is set when a reply is abandoned or a rollback fails. Closing then rolls back.
 	isBroken, isClosed bool
 }
 
-// Connect returns a *Conn.
-func (s *Source) Connect(ctx context.Context) (driver.Conn, error) {
-	c := &Conn{source: s, handle: nodeConnect(s.name)}
-	for _, pragma := range s.setup {
-		if _, err := c.run(ctx, "PRAGMA "+pragma, nil); err != nil {
-			c.Close()
-			return nil, err
-		}
-	}
-	// The node has made this check for a volume, with a more exact message.
-	if file, err := os.Stat(s.name); filepath.IsAbs(s.name) && err == nil && file.Size() > 0 {
-		c.Close()
-		return nil, fmt.Errorf("sqlite: the node cannot open the plain file %s; copy it to a volume, and use that path", s.name)
-	}
-	return c, nil
-}
+// ResetSession lets database/sql keep the connection of a canceled transaction.
+func (c *Conn) ResetSession(context.Context) error { return nil }
 
 func (c *Conn) IsValid() bool                             { return !c.isBroken }
 func (c *Conn) Prepare(query string) (driver.Stmt, error) { return statement{c, query}, nil }
@@ -79,7 +79,7 @@ func (c *Conn) Exec(query string, args []driver.Value) (driver.Result, error) {
 }
 
 func (c *Conn) Query(query string, args []driver.Value) (driver.Rows, error) {
-	return c.run(context.Background(), query, byPosition(args))
+	return c.QueryContext(context.Background(), query, byPosition(args))
 }
 
 func (c *Conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
@@ -87,7 +87,7 @@ func (c *Conn) ExecContext(ctx context.Context, query string, args []driver.Name
 }
 
 func (c *Conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
-	return c.run(ctx, query, args)
+	return c.runWith(ctx, query, args, c.declare)
 }
 
 func byPosition(values []driver.Value) (args []driver.NamedValue) {
@@ -99,8 +99,21 @@ func byPosition(values []driver.Value) (args []driver.NamedValue) {
 
 // run executes a script, and returns the result of its last statement.
 func (c *Conn) run(ctx context.Context, script string, args []driver.NamedValue) (*rows, error) {
-	last := &rows{result: &result{}}
-	for _, query := range split(script) {
+	return c.runWith(ctx, script, args, c.execute)
+}
+
+// executor runs one statement. It returns nil if the text has only comments.
+type executor func(context.Context, string, []driver.NamedValue) (*rows, error)
+
+func (c *Conn) runWith(ctx context.Context, script string, args []driver.NamedValue, executeLast executor) (*rows, error) {
+	last, statements, execute := &rows{result: &result{}}, split(script), c.execute
+	for i, query := range statements {
+		if i == len(statements)-1 {
+			execute = executeLast
+		}
+		if err := c.sendDirectory(ctx, query); err != nil {
+			return nil, err
+		}
 		values, err := c.bind(query, args)
 		if err != nil {
 			return nil, err
@@ -108,13 +121,25 @@ func (c *Conn) run(ctx context.Context, script string, args []driver.NamedValue)
 		if c.source.dialect.IsMattn && !slices.ContainsFunc(args, isNamed) {
 			args = args[len(values):]
 		}
-		if next, err := c.execute(ctx, query, values); err != nil {
+		if next, err := execute(ctx, query, values); err != nil {
 			return nil, err
 		} else if next != nil {
 			last = next
 		}
 	}
 	return last, nil
+}
+
+// sendDirectory gives the node the working directory, if the statement may name a file.
+func (c *Conn) sendDirectory(ctx context.Context, query string) error {
+	if !c.hasCommands || !namesFile.MatchString(query) {
+		return nil
+	}
+	directory, err := os.Getwd()
+	if err == nil {
+		_, err = c.execute(ctx, "CHDIR", []driver.NamedValue{{Value: directory}})
+	}
+	return err
 }
 
 func isNamed(arg driver.NamedValue) bool { return arg.Name != "" }
@@ -164,7 +189,7 @@ func parameters(query string) (names []string) {
 	return names
 }
 
-// execute runs one statement. It returns nil if the text has only comments.
+// execute is the executor that reads a whole result.
 func (c *Conn) execute(ctx context.Context, query string, args []driver.NamedValue) (*rows, error) {
 	if c.isBroken {
 		return nil, driver.ErrBadConn
@@ -178,12 +203,14 @@ func (c *Conn) execute(ctx context.Context, query string, args []driver.NamedVal
 		}
 		request = appendValue(request, arg.Value)
 	}
-	reply, err := node.Reply(ctx, nodeExecute(c.handle, &request[0], uint32(len(request))))
+	reply, err := c.await(ctx, c.send(request))
 	if c.isBroken = err != nil; c.isBroken {
 		return nil, err
 	}
 	if reply[0] != tagText {
-		return c.source.parseRows(reply)
+		return c.parseRows(reply)
+	} else if ctx.Err() != nil {
+		return nil, ctx.Err()
 	}
 	failure := result{unread: reply}
 	message := failure.value().(string)
@@ -193,14 +220,51 @@ func (c *Conn) execute(ctx context.Context, query string, args []driver.NamedVal
 	return nil, c.source.dialect.NewError(int(failure.value().(int64)), message)
 }
 
+func (c *Conn) send(request []byte) int32 {
+	return nodeExecute(c.handle, &request[0], uint32(len(request)))
+}
+
+// await reads a statement's reply, and interrupts the statement if the context ends first.
+func (c *Conn) await(ctx context.Context, reply int32) ([]byte, error) {
+	if !c.hasCommands || ctx.Done() == nil {
+		return node.Reply(ctx, reply)
+	}
+	replied, stopped := make(chan struct{}), make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(stopped)
+		for {
+			node.Reply(context.Background(), c.send(appendValue(nil, "INTERRUPT")))
+			select {
+			case <-replied:
+				return
+			case <-time.After(interruptInterval):
+			}
+		}
+	})
+	defer func() {
+		// A late interrupt must not reach the next statement.
+		if close(replied); !stop() {
+			<-stopped
+		}
+	}()
+	return node.Reply(context.Background(), reply)
+}
+
 type transaction struct{ conn *Conn }
 
-func (t transaction) Commit() error   { return t.end("COMMIT") }
-func (t transaction) Rollback() error { return t.end("ROLLBACK") }
+// Commit rolls back after a failure, because database/sql takes the transaction for ended.
+func (t transaction) Commit() error {
+	_, err := t.conn.execute(context.Background(), "COMMIT", nil)
+	if err != nil {
+		t.Rollback()
+	}
+	return err
+}
 
-func (t transaction) end(query string) error {
-	_, err := t.conn.run(context.Background(), query, nil)
-	t.conn.isBroken = err != nil
+func (t transaction) Rollback() error {
+	_, err := t.conn.execute(context.Background(), "ROLLBACK", nil)
+	// SQLite itself ends the transaction after some errors, such as an interrupted write.
+	t.conn.isBroken = err != nil && !strings.Contains(err.Error(), "no transaction is active")
 	return err
 }
 
@@ -225,5 +289,5 @@ func (s statement) ExecContext(ctx context.Context, args []driver.NamedValue) (d
 }
 
 func (s statement) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
-	return s.conn.run(ctx, s.query, args)
+	return s.conn.QueryContext(ctx, s.query, args)
 }

@@ -1,24 +1,43 @@
 package sqlite
 
 import (
+	"context"
 	"database/sql/driver"
+	"strconv"
 	"strings"
 	"time"
 )
 
-// rows converts the values of a result by the declared types of their columns.
+// rows reads a result in batches, and converts its values by the declared types of their columns.
 type rows struct {
 	*result
-	source *Source
-	types  []string
+	conn  *Conn
+	types []string
+	// cursor is the number under which the node has further batches, or empty. ctx is that of its query.
+	cursor string
+	ctx    context.Context
 }
 
-func (s *Source) parseRows(reply []byte) (*rows, error) {
+// declare is the executor that reads only the first batch.
+func (c *Conn) declare(ctx context.Context, query string, args []driver.NamedValue) (*rows, error) {
+	if !c.hasCommands {
+		return c.execute(ctx, query, args)
+	}
+	c.lastCursor++
+	cursor := strconv.FormatUint(uint64(c.lastCursor), 10)
+	r, err := c.execute(ctx, "DECLARE "+cursor+" CURSOR FOR "+query, args)
+	if r != nil && r.changes != 0 {
+		r.cursor, r.ctx = cursor, ctx
+	}
+	return r, err
+}
+
+func (c *Conn) parseRows(reply []byte) (*rows, error) {
 	parsed, err := parseResult(reply)
 	if err != nil {
 		return nil, err
 	}
-	r := &rows{result: parsed, source: s}
+	r := &rows{result: parsed, conn: c}
 	for range parsed.columns {
 		r.types = append(r.types, strings.ToUpper(parsed.value().(string)))
 	}
@@ -27,16 +46,34 @@ func (s *Source) parseRows(reply []byte) (*rows, error) {
 
 func (r *rows) ColumnTypeDatabaseTypeName(column int) string { return r.types[column] }
 
+func (r *rows) Close() error {
+	if r.cursor != "" {
+		// This fails only if the cursor or its connection has ended already.
+		r.conn.execute(context.Background(), "CLOSE "+r.cursor, nil)
+		r.cursor = ""
+	}
+	return nil
+}
+
 func (r *rows) Next(row []driver.Value) error {
+	for len(r.unread) == 0 && r.cursor != "" {
+		batch, err := r.conn.execute(r.ctx, "FETCH "+r.cursor, nil)
+		if err != nil {
+			return err
+		}
+		if r.unread = batch.unread; batch.changes == 0 {
+			r.cursor = ""
+		}
+	}
 	if err := r.result.Next(row); err != nil {
 		return err
 	}
 	for i, declared := range r.types {
 		switch declared {
 		case "DATE", "DATETIME", "TIMESTAMP":
-			row[i] = r.source.toTime(row[i])
+			row[i] = r.conn.source.toTime(row[i])
 		case "BOOLEAN":
-			if number, isInteger := row[i].(int64); isInteger && r.source.dialect.IsMattn {
+			if number, isInteger := row[i].(int64); isInteger && r.conn.source.dialect.IsMattn {
 				row[i] = number > 0
 			}
 		}
@@ -50,7 +87,9 @@ func (s *Source) toTime(value driver.Value) driver.Value {
 	isTime := false
 	switch value := value.(type) {
 	case string:
+		// mattn/go-sqlite3 returns the zero time for other text.
 		moment, isTime = parseTime(value)
+		isTime = isTime || s.dialect.IsMattn
 	case int64:
 		// A number of 13 digits counts milliseconds.
 		if moment, isTime = time.Unix(value, 0).UTC(), s.readsUnixTimes; max(value, -value) > 1e12 {
@@ -73,7 +112,7 @@ func parseTime(text string) (time.Time, bool) {
 	}
 	// When parsing, a fraction may follow the seconds of any layout.
 	const minutes, seconds = "2006-01-02 15:04", time.DateTime
-	for _, layout := range []string{seconds + "Z07:00", seconds, seconds + " -0700 MST", seconds + " -0700 -0700", minutes, minutes + "Z07:00", time.DateOnly} {
+	for _, layout := range []string{seconds + "Z07:00", seconds, seconds + " -0700 MST", seconds + " -0700 -0700", minutes, minutes + "Z07:00", time.DateOnly, time.DateOnly + "Z"} {
 		if moment, err := time.Parse(layout, text); err == nil {
 			return moment, true
 		}

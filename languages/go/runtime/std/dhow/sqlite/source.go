@@ -56,6 +56,8 @@ type Source struct {
 	location *time.Location
 	// readsUnixTimes converts an integer in a column of times.
 	readsUnixTimes bool
+	// These come from the mode of a URI.
+	mustExist, isReadOnly bool
 }
 
 // Parse reads a data source name: a path or a "file:" URI, with options after a question mark.
@@ -65,7 +67,8 @@ func (dialect Dialect) Parse(text string) (*Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("sqlite: the options of %q: %w", name, err)
 	}
-	if path, isURI := strings.CutPrefix(name, "file:"); isURI {
+	path, isURI := strings.CutPrefix(name, "file:")
+	if isURI {
 		if name, err = url.PathUnescape(path); err != nil {
 			return nil, fmt.Errorf("sqlite: %w", err)
 		}
@@ -80,8 +83,7 @@ func (dialect Dialect) Parse(text string) (*Source, error) {
 			return nil, err
 		}
 	}
-	// Unlike an agent of 0.5, both drivers start without checks of foreign keys.
-	s := &Source{dialect: dialect, name: name, setup: []string{"foreign_keys = OFF"}, begin: "BEGIN " + options.Get("_txlock")}
+	s := &Source{dialect: dialect, name: name, begin: "BEGIN " + options.Get("_txlock")}
 	for _, option := range slices.Sorted(maps.Keys(options)) {
 		if slices.Contains(unsupported, option) {
 			return nil, fmt.Errorf("sqlite: the node's SQLite does not support the option %s", option)
@@ -90,6 +92,15 @@ func (dialect Dialect) Parse(text string) (*Source, error) {
 		}
 	}
 	s.setup = append(s.setup, options["_pragma"]...)
+	if mode := options.Get("mode"); isURI {
+		if !slices.Contains([]string{"", "ro", "rw", "rwc", "memory"}, mode) {
+			return nil, fmt.Errorf("sqlite: no such access mode: %s", mode)
+		}
+		s.mustExist, s.isReadOnly = mode == "ro" || mode == "rw", mode == "ro"
+	}
+	if !slices.Contains([]string{"", "deferred", "immediate", "exclusive"}, strings.ToLower(options.Get("_txlock"))) {
+		return nil, fmt.Errorf("sqlite: invalid _txlock: %s", options.Get("_txlock"))
+	}
 	if options.Get("mode") == "ro" {
 		s.setup = append(s.setup, "query_only = ON")
 	}
@@ -115,19 +126,3 @@ type Connector struct {
 
 func (c Connector) Connect(ctx context.Context) (driver.Conn, error) { return c.Open(ctx) }
 func (c Connector) Driver() driver.Driver                            { return c.Owner }
-
-// Driver is a driver.Driver.
-type Driver struct{ Dialect Dialect }
-
-func (d Driver) Open(name string) (driver.Conn, error) {
-	connector, err := d.OpenConnector(name)
-	if err != nil {
-		return nil, err
-	}
-	return connector.Connect(context.Background())
-}
-
-func (d Driver) OpenConnector(name string) (driver.Connector, error) {
-	source, err := d.Dialect.Parse(name)
-	return Connector{d, source.Connect}, err
-}
