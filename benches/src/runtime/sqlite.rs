@@ -1,4 +1,5 @@
 //! Point queries through Spin's SQLite interface, compared with `rusqlite` on the same file in the same process.
+//! It also indexes and vacuums a database that exceeds the memory limit.
 //!
 //! The guest is `tests/guests/spin_stores`. Both sides use a rollback journal and a cached statement, and copy the row.
 
@@ -16,6 +17,7 @@ use super::median;
 use crate::figure;
 
 const ROUNDS: u32 = 3;
+const MEMORY_MIB: u64 = 128;
 const TABLE: [&str; 2] = [
     "CREATE TABLE items (id INTEGER PRIMARY KEY, name TEXT)",
     "WITH RECURSIVE r(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM r LIMIT 10000) \
@@ -38,7 +40,26 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
         let (ours, theirs) = (median(&mut ours), median(&mut theirs));
         figure(name, format!("{ours:.0}/s, rusqlite {theirs:.0}/s, ratio {:.2}", ours / theirs));
     }
+    rebuild_large(&guest, &file).await?;
     guest.engine.shutdown().await;
+    Ok(())
+}
+
+async fn rebuild_large(guest: &Guest<'_>, file: &Path) -> anyhow::Result<()> {
+    rusqlite::Connection::open(file)?.execute_batch(
+        "CREATE TABLE large AS WITH RECURSIVE r(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM r LIMIT 5000000) \
+         SELECT n, hex(randomblob(18)) AS text, random() AS amount, n % 1000 AS shop FROM r",
+    )?;
+    let copy = file.with_extension("native");
+    let megabytes = std::fs::copy(file, &copy)? / 1_000_000;
+    for statement in ["VACUUM", "CREATE INDEX texts ON large (text)"] {
+        let began = Instant::now();
+        guest.run(&["sql", "default", statement]).await?;
+        let ours = began.elapsed();
+        rusqlite::Connection::open(&copy)?.execute_batch(statement)?;
+        let times = format!("{ours:.1?}, rusqlite {:.1?}", began.elapsed() - ours);
+        figure(&format!("`{statement}` on {megabytes} MB within {MEMORY_MIB} MiB"), times);
+    }
     Ok(())
 }
 
@@ -83,14 +104,14 @@ impl<'a> Guest<'a> {
     /// Returns the guest's output.
     async fn run(&self, args: &[&str]) -> anyhow::Result<String> {
         let PodIdentity { uid, namespace, name, hostname, .. } = self.net.identity().clone();
-        let spec = ContainerSpec {
+        let mut spec = ContainerSpec {
             pod_uid: uid,
             namespace,
             pod: name,
             name: "main".to_owned(),
             attempt: 0,
             args: ["sqlite"].iter().chain(args).map(|arg| (*arg).to_owned()).collect(),
-            env: Default::default(),
+            env: [("DHOW_SQLITE_TIMEOUT".to_owned(), "10m".to_owned())].into(),
             mounts: Vec::new(),
             foreign_files: false,
             size_limits: Vec::new(),
@@ -112,6 +133,7 @@ impl<'a> Guest<'a> {
             stdin: false,
             tty: false,
         };
+        spec.bounds.memory_limit = Some(MEMORY_MIB << 20);
         let container = self.engine.start(&self.program, spec, Io::Capture { max_bytes: 4096 }, self.net.clone());
         let exit = container.wait().await;
         let output = String::from_utf8_lossy(&container.captured()).into_owned();

@@ -32,7 +32,7 @@ const ROOT_DIRS: [&str; 6] = ["home", "opt", "root", "usr/share", "var/lib", "va
 
 /// The directories of one container, shared by its instances.
 #[derive(Clone)]
-pub(crate) struct Files {
+pub struct Files {
     mounted: WasiFilesystemCtx,
     pub(crate) mounts: Arc<[Mount]>,
     /// The volume of each mount, if any of them is a claim.
@@ -131,15 +131,23 @@ impl Files {
     }
 
     fn mode_on_disk(&self, path: &str) -> io::Result<u32> {
-        // They are made when they are first looked for.
-        self.own();
         let path = Path::new(path);
-        let scratch = self.late.iter().flat_map(|late| &late.scratch);
-        let own = scratch.map(|scratch| (&scratch.guest, &scratch.host, Path::new("")));
-        let all = self.mounts.iter().map(|mount| (&mount.guest, &mount.host, mount.below.as_path())).chain(own);
-        let seen = all.filter_map(|(guest, host, below)| Some((guest, host, below, path.strip_prefix(guest).ok()?)));
-        let (_, host, below, rest) = seen.max_by_key(|(guest, ..)| guest.len()).ok_or(io::ErrorKind::NotFound)?;
-        mode_of(&Found::open(host, below)?.path(), rest)
+        let (mount, _) = self.mount_above(path).ok_or(io::ErrorKind::NotFound)?;
+        let rest = path.strip_prefix(&mount.guest).map_err(io::Error::other)?;
+        mode_of(&Found::open(&mount.host, &mount.below)?.path(), rest)
+    }
+
+    /// Returns the innermost mount or scratch directory that has an absolute path, with its claim. May block.
+    pub fn mount_above(&self, path: &Path) -> Option<(Mount, Option<Arc<Volume>>)> {
+        let own = self.late.iter().flat_map(|late| &late.scratch).map(as_mount);
+        let above =
+            self.mounts.iter().cloned().chain(own).enumerate().filter(|(_, mount)| path.starts_with(&mount.guest));
+        let (at, mount) = above.max_by_key(|(_, mount)| mount.guest.len())?;
+        if at >= self.mounts.len() {
+            // They are made when they are first looked for.
+            self.own();
+        }
+        Some((mount, self.claims().get(at).cloned().flatten()))
     }
 
     /// The container's own directories. Volumes are not opened again for them: what they lead to might have changed.
@@ -152,6 +160,17 @@ impl Files {
         }
         // A few small files, once a container: not worth the way to another thread and back.
         Some(late.opened.get_or_init(|| late.open().unwrap_or_default()).clone())
+    }
+}
+
+fn as_mount(scratch: &Scratch) -> Mount {
+    Mount {
+        host: scratch.host.clone(),
+        below: PathBuf::new(),
+        guest: scratch.guest.clone(),
+        read_only: scratch.read_only,
+        volume: None,
+        is_persistent: false,
     }
 }
 
@@ -169,15 +188,7 @@ impl Late {
             }
         }
         self.is_made.store(true, Ordering::Relaxed);
-        let mount = |scratch: &Scratch| Mount {
-            host: scratch.host.clone(),
-            below: PathBuf::new(),
-            guest: scratch.guest.clone(),
-            read_only: scratch.read_only,
-            volume: None,
-            is_persistent: false,
-        };
-        match open(&self.scratch.iter().map(mount).collect::<Vec<_>>()) {
+        match open(&self.scratch.iter().map(as_mount).collect::<Vec<_>>()) {
             Ok(opened) => Some(opened),
             Err(error) => {
                 if !self.has_warned.swap(true, Ordering::Relaxed) {

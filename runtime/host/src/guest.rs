@@ -143,6 +143,7 @@ pub struct Services {
     _settings: Charge,
     pub spans: dhow_spans::Tracer,
     pub memory: Arc<MemoryAccount>,
+    pub notes: Notes,
     /// See [`Setup::stores`].
     pub stores_dir: Option<PathBuf>,
     /// See [`Setup::buckets`].
@@ -182,7 +183,7 @@ impl Template {
         let mut settings = MemoryMeter::new(accounts.memory.clone()).charge();
         let (spin_variables, grants) = match spin {
             Some(component) => {
-                let (own, grants) = resolve_component(component, &variables, notes, &mut settings)?;
+                let (own, grants) = resolve_component(component, &variables, notes.clone(), &mut settings)?;
                 // These belong to the whole application, and a component sees only what its manifest passes on.
                 variables = variables.iter().filter(|(name, _)| !name.starts_with(VARIABLE_PREFIX)).cloned().collect();
                 (Some(Box::new(own)), Arc::new(grants))
@@ -206,6 +207,7 @@ impl Template {
                 spans,
                 memory: accounts.memory.clone(),
                 state: State::default(),
+                notes,
                 stores_dir: stores,
                 buckets,
                 stores: Slot::default(),
@@ -457,6 +459,11 @@ impl Guest {
             claims: &mut self.claims,
             path_check: self.path_check.as_ref(),
         }
+    }
+
+    /// Returns the directories that the container sees.
+    pub fn directories(&self) -> Files {
+        self.files.clone()
     }
 
     /// Returns the container's mounts, each with the claim that it had when the container started.

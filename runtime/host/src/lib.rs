@@ -16,6 +16,7 @@
 //! | 0 | `accounts`, `grants` | limits and permissions |
 //! | 0 | `cluster`, `cluster_api` | the services of the node |
 //! | 0 | `error`, `pod`, `state` | plain data |
+//! | 0 | `sqlite_locks` | SQLite's locking protocol |
 //! | 1 | `device` | the interfaces of an embedding program, and serial ports |
 //! | 1 | `files`, `socket` | mounts, claims and sockets, for all versions of WASI |
 //! | 2 | `descriptors`, `tls` | the descriptors of a module; the container's CAs and certificate |
@@ -57,6 +58,7 @@ mod p2;
 mod p3;
 mod pod;
 mod socket;
+pub mod sqlite_locks;
 mod state;
 mod tls;
 #[cfg(feature = "tls")]
@@ -81,6 +83,7 @@ pub use device::{Caller, HostInterface, Value};
 pub use dial::route::Route;
 pub use dial::{DialError, Dialer, handshake};
 pub use error::SetupError;
+pub use files::Files;
 pub use files::api_access::{ApiAccess, ApiFiles};
 pub use files::reader::FileReader;
 pub use grants::{Grant, Grants, Notes};

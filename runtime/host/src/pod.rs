@@ -10,7 +10,7 @@ use tokio::time::Instant;
 pub struct Environment {
     pub(crate) args: Arc<[String]>,
     pub variables: Arc<[(String, String)]>,
-    pub(crate) working_dir: Option<Arc<str>>,
+    pub working_dir: Option<Arc<str>>,
 }
 
 impl Environment {

@@ -20,9 +20,8 @@
 //! * A pooled database connection behaves like a new one. It is reused only for a few seconds, while its address leads
 //!   to its server, and if a reset restores its settings. One instance at a time may use the pools' reserves, so
 //!   instances that open several connections do not deadlock (`services/pool/slots.rs`).
-//! * SQLite sees two files and holds no shared thread. It runs as a coroutine with Dhow's allocator and file system
-//!   (`services/sqlite/`), so it is metered, follows no link and maps no file. Only cheap statements run on the guest's
-//!   thread.
+//! * SQLite sees only the container's files and holds no shared thread. It runs as a coroutine with Dhow's allocator and
+//!   file system (`services/sqlite/`), so it is metered and maps no file. Only cheap statements run on the guest's thread.
 //! * A store takes any Unicode name within its length limit, and a read lists no directory (`stores/names.rs`).
 //! * An interface creates its state on first use.
 //! * Release builds optimize this crate for size, so code that every `wasi:http` request runs belongs in `dhow-host`.

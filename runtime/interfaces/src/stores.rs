@@ -5,7 +5,7 @@
 //! never followed. Only listing and clearing read a directory, so other operations do not slow down as a store grows.
 
 #[cfg(feature = "services")]
-mod databases;
+pub(crate) mod databases;
 pub(crate) mod external;
 pub(crate) mod names;
 
@@ -181,6 +181,10 @@ impl Stores {
 impl StoreLocation {
     /// The directory below the hidden one that these names lead to. `None` if it is not there and may not be made.
     pub(crate) fn dir(&self, path: &[&str]) -> io::Result<Option<Dir>> {
+        self.find_dir(path, true)
+    }
+
+    fn find_dir(&self, path: &[&str], makes: bool) -> io::Result<Option<Dir>> {
         let volume = self.checked_volume()?;
         // An empty directory must not take the place of a volume that has moved away or was unmounted.
         if self.is_own {
@@ -190,7 +194,7 @@ impl StoreLocation {
         let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
         let mut dir = Dir { quota: self.account.quota(&fd)?, fd, volume, read_only: self.read_only };
         for name in [HIDDEN].iter().chain(path) {
-            match dir.enter(name, !self.read_only)? {
+            match dir.enter(name, makes && !self.read_only)? {
                 Some(below) => dir = below,
                 None => return Ok(None),
             }

@@ -124,7 +124,7 @@ async fn every_writer_reaches_the_copy() {
         assert!(claim.volume.last() > before && !said.contains("Error::Io"), "{guest}: {said}");
     }
     // The database closes after its container has exited. A later write is recorded after the removal of its log.
-    until(|| !claim.volume.dir().join(".dhow/sqlite/main.db-journal").exists()).await;
+    until(|| !claim.volume.dir().join(".dhow/sqlite/main.db-wal").exists()).await;
     write(&claim.volume);
     claim.confirm();
     let (root, promoted) = claim.promote();
@@ -171,8 +171,9 @@ async fn a_store_reports_no_success_without_a_confirmation() {
 async fn a_retry_does_not_report_an_unconfirmed_row() {
     let insert = ["x", "sql", "data", "INSERT OR IGNORE INTO t VALUES (7)"];
     let select = ["x", "sql", "data", "SELECT n FROM t"];
-    for retry in [insert, select] {
+    for (retry, has_wal) in [(insert, true), (select, true), (insert, false), (select, false)] {
         let mut claim = Claim::new(Replicated::default());
+        claim.volume.set_allows_new_formats(has_wal);
         claim.run("spin_stores", claim.spec(&["x", "sql", "data", "CREATE TABLE t (n PRIMARY KEY)"])).await;
         let before = claim.volume.last();
         let first = start(&load("spin_stores").await, claim.spec(&insert), Net::new().pod(2));
@@ -181,9 +182,9 @@ async fn a_retry_does_not_report_an_unconfirmed_row() {
         first.wait().await;
         // The copy is asked again only after another change.
         write(&claim.volume);
-        claim.run("spin_stores", claim.spec(&retry)).await;
-        let (_root, promoted) = claim.promote();
-        assert_eq!(on_plain(&promoted, "spin_stores", &select).await, "[7]\n", "{retry:?}");
+        let said = claim.run("spin_stores", claim.spec(&retry)).await;
+        let ((_root, promoted), expected) = (claim.promote(), if retry == insert { "[7]\n" } else { &said });
+        assert_eq!(on_plain(&promoted, "spin_stores", &select).await, expected, "{retry:?}");
 
         // An agent that has restarted does not know whether the last commit was confirmed.
         let mut restarted = Claim::new(Replicated::default());

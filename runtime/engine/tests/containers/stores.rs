@@ -3,6 +3,7 @@
 mod key_value;
 mod redis;
 mod sqlite;
+mod sqlite_paths;
 mod sqlite_wal;
 
 use std::path::Path;

@@ -87,6 +87,11 @@ impl FileAccount {
         &self.namespace
     }
 
+    /// See [`Volumes::allows_new_formats`].
+    pub fn allows_new_formats(&self) -> bool {
+        self.volumes.as_ref().is_none_or(Volumes::allows_new_formats)
+    }
+
     /// Returns the volume of the claim whose directory is the host side of a mount.
     pub(crate) fn volume(&self, host: &Path) -> Option<Arc<Volume>> {
         self.volumes.as_ref()?.find(host)

@@ -143,6 +143,11 @@ impl<C: Connection> Pool<C> {
         }
     }
 
+    /// Closes the idle connections that a function selects.
+    pub(crate) fn close_idle(&self, mut is_selected: impl FnMut(&mut C) -> bool) {
+        self.idle.lock().queue.retain_mut(|idle| !is_selected(&mut idle.connection));
+    }
+
     /// Returns when the next connection expires.
     fn close_expired(&self) -> Option<Instant> {
         let (mut idle, now) = (self.idle.lock(), Instant::now());

@@ -6,18 +6,22 @@
 //! * `task` runs it on a stack of its own within the guest's task, so that it is metered, yields and can be stopped.
 //! * `threads` runs expensive statements, parts of which cannot be interrupted.
 //! * `heap` counts and limits its memory.
-//! * `vfs` gives it two files in one directory, follows no links and maps nothing.
+//! * `vfs` gives it only the files that `locate` finds in the container, and maps nothing.
 //! * `wal` keeps the write-ahead log's shared memory out of the guest's reach.
-//! * `rules` denies the statements that reach beyond the database.
+//! * `rules` denies the statements that affect the process.
 //! * `functions` bounds the built-in functions that cannot be interrupted.
 
+mod container;
 mod database;
 mod drivers;
 mod file;
 mod functions;
 mod heap;
+mod locate;
 mod migrations;
 pub(crate) mod modules;
+mod names;
+mod place;
 mod rules;
 mod session;
 mod task;
@@ -72,26 +76,32 @@ impl From<std::io::Error> for Error {
     }
 }
 
+/// The type of a text: a component's is UTF-8, and a module's has any bytes.
+trait Text: AsRef<[u8]> + TryFrom<Vec<u8>> + Default + Send + 'static {}
+
+impl Text for String {}
+impl Text for Vec<u8> {}
+
 #[derive(ComponentType, Lift, Lower)]
 #[component(variant)]
-enum Value {
+enum Value<S = String> {
     #[component(name = "integer")]
     Integer(i64),
     #[component(name = "real")]
     Real(f64),
     #[component(name = "text")]
-    Text(String),
+    Text(S),
     #[component(name = "blob")]
     Blob(Vec<u8>),
     #[component(name = "null")]
     Null,
 }
 
-impl Value {
+impl<S: Text> Value<S> {
     /// The bytes of a text or blob.
     fn len(&self) -> usize {
         match self {
-            Self::Text(text) => text.len(),
+            Self::Text(text) => text.as_ref().len(),
             Self::Blob(bytes) => bytes.len(),
             Self::Integer(_) | Self::Real(_) | Self::Null => 0,
         }
@@ -100,15 +110,15 @@ impl Value {
 
 #[derive(ComponentType, Lift, Lower)]
 #[component(record)]
-struct RowResult {
-    values: Vec<Value>,
+struct RowResult<S = String> {
+    values: Vec<Value<S>>,
 }
 
 #[derive(ComponentType, Default, Lower)]
 #[component(record)]
-struct QueryResult {
+struct QueryResult<S = String> {
     columns: Vec<String>,
-    rows: Vec<RowResult>,
+    rows: Vec<RowResult<S>>,
 }
 
 type Store<'a> = StoreContextMut<'a, Guest>;

@@ -1,49 +1,227 @@
-//! Finds the directories of SQLite databases that a program names as it would natively.
+//! Finds the files of SQLite databases: at a path of the container, or in the hidden directory of a volume. All calls block.
 
+use std::fs::File;
 use std::io;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use dhow_files::Found;
+use dhow_files::{Found, if_found};
+use dhow_host::SpaceNeeded;
+use dhow_runtime_contract::Mount;
+use dhow_volume::{Damage, Volume};
+use rustix::fs::{self as sys, AtFlags, Mode, OFlags, Stat};
+use rustix::io::Errno;
 
 use super::names::encode;
-use super::{Dir, HIDDEN, Stores};
+use super::{DEFAULT, DIRECTORY, Dir, HIDDEN, StoreLocation, Stores};
 
+const KIND: &str = "sqlite";
 const NAMED: &str = "sqlite-named";
 const SCRATCH: &str = "sqlite-scratch";
+const TEMPORARY: &str = "sqlite-temporary";
+/// The name of a database in a hidden directory.
+const MAIN: &str = "main.db";
+/// Symbolic links that lead to one file, as in Linux.
+const LINKS_MAX: usize = 40;
 
-impl Stores {
-    /// Opens the database for an absolute path: in the volume that is mounted above it, or else in the default store.
-    pub(crate) fn open_database_at(&self, path: &str) -> io::Result<Option<Arc<Dir>>> {
-        if Path::new(path).components().any(|part| part == Component::ParentDir) {
-            return Err(io::Error::other(format!("the path `{path}` must not contain `..`")));
-        }
-        let path: PathBuf = Path::new(path).components().collect();
-        // A nested mount sorts after the one around it.
-        let mut mounts = self.mounts.iter().rev();
-        let Some((mount, location, relative)) =
-            mounts.find_map(|(mount, location)| Some((mount, location, path.strip_prefix(mount).ok()?)))
-        else {
-            return self.open("sqlite", &path.to_string_lossy());
-        };
-        self.open_once((NAMED, path.to_string_lossy().into_owned()), || {
-            let name = encode(&relative.to_string_lossy())?;
-            // An empty database must not silently take the place of one that the user has copied there.
-            let plain = Found::open(&Found::open(&location.root, &location.below)?.path(), relative);
-            if plain.is_ok_and(|plain| plain.path().metadata().is_ok_and(|file| file.is_file() && file.len() > 0)) {
-                let (path, target) = (path.display(), mount.join(HIDDEN).join(NAMED).join(name).join("main.db"));
-                let why =
-                    format!("`{path}` is a plain file, which the node does not use: move it to `{}`", target.display());
-                return Err(io::Error::other(why));
-            }
-            location.dir(&[NAMED, &name])
-        })
+/// The name of a database's file, which need not exist. Its journal and log have the same name with a suffix.
+#[derive(Clone)]
+pub(crate) struct DatabaseFile {
+    pub(crate) dir: Arc<Dir>,
+    name: Arc<str>,
+    /// Its path in the container. It is relative if no mount shows the file.
+    pub(crate) path: Arc<str>,
+    /// Dhow has chosen its place.
+    pub(crate) is_hidden: bool,
+}
+
+/// A hidden place of the database of a path, as Dhow 0.5 chose it.
+pub(crate) struct HiddenPlace<'a> {
+    location: StoreLocation,
+    mount: Option<&'a Path>,
+    name: String,
+}
+
+impl DatabaseFile {
+    fn hidden(dir: Arc<Dir>, mount: Option<&Path>, below: &[&str]) -> Self {
+        let path = mount.unwrap_or(Path::new("")).join(HIDDEN).join(below.join("/")).join(MAIN);
+        Self { dir, name: MAIN.into(), path: path.to_string_lossy().into(), is_hidden: true }
     }
 
-    /// Opens a database that ends with the container, whichever volumes it has.
-    pub(crate) fn open_scratch_database(&self, name: &str) -> io::Result<Option<Arc<Dir>>> {
-        self.open_once((SCRATCH, name.to_owned()), || {
-            self.scratch().map_or(Ok(None), |location| location.dir(&[SCRATCH, &encode(name)?]))
-        })
+    pub(crate) fn name(&self, suffix: &str) -> String {
+        [&self.name, suffix].concat()
+    }
+
+    pub(crate) fn stat(&self, suffix: &str) -> io::Result<Option<Stat>> {
+        if_found(sys::statat(&*self.dir, self.name(suffix), AtFlags::SYMLINK_NOFOLLOW).map_err(Into::into))
+    }
+
+    pub(crate) fn has_content(&self, suffix: &str) -> io::Result<bool> {
+        Ok(self.stat(suffix)?.is_some_and(|stat| stat.st_size > 0))
+    }
+
+    /// Tells whether an open file still has this name.
+    pub(crate) fn names(&self, suffix: &str, file: &File) -> io::Result<bool> {
+        Ok(self.stat(suffix)?.map(|stat| stat.st_ino) == Some(sys::fstat(file)?.st_ino))
+    }
+
+    /// Tells whether the file's mode or its file system forbids writing.
+    pub(crate) fn is_protected(&self) -> bool {
+        let access = sys::accessat(&*self.dir, &*self.name, sys::Access::WRITE_OK, AtFlags::empty());
+        matches!(access, Err(Errno::ACCESS | Errno::ROFS))
+    }
+
+    /// Opens a regular file without following a link.
+    pub(crate) fn open(&self, suffix: &str, flags: OFlags) -> io::Result<File> {
+        // Without `NONBLOCK`, opening a named pipe would wait forever.
+        let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let file = self.dir.volume.open(&*self.dir, self.name(suffix), flags)?;
+        if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("it is not a regular file")) }
+    }
+
+    /// Creates a file in place of any that has its name, up to `excess` bytes beyond the volume's size.
+    pub(crate) fn create(&self, suffix: &str, excess: u64) -> io::Result<File> {
+        self.remove(suffix)?;
+        self.dir.take_beyond(SpaceNeeded::Name, excess)?;
+        self.open(suffix, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL)
+    }
+
+    /// Removes a file, if it exists.
+    pub(crate) fn remove(&self, suffix: &str) -> io::Result<()> {
+        if_found(self.dir.volume.remove_file(&*self.dir, self.name(suffix))).map(drop)
+    }
+
+    pub(crate) fn rename(&self, suffix: &str, to: &Self, to_suffix: &str) -> io::Result<()> {
+        self.dir.volume.rename(&*self.dir, self.name(suffix), &*to.dir, to.name(to_suffix))
+    }
+
+    pub(crate) fn report(&self, damage: Damage) {
+        if !self.dir.is_in_claim() {
+            tracing::warn!(path = &*self.path, ?damage, "a database is damaged");
+        }
+        self.dir.volume.report_damage(&*self.dir, (*self.name).as_ref(), damage);
+    }
+}
+
+impl HiddenPlace<'_> {
+    /// Removes the place's directory, if it is empty.
+    pub(crate) fn remove(&self) -> io::Result<()> {
+        self.location.find_dir(&[NAMED], false)?.map_or(Ok(()), |dir| dir.volume.remove_dir(&dir, &self.name))
+    }
+}
+
+impl Stores {
+    pub(crate) fn has_default_volume(&self) -> bool {
+        self.volumes.contains_key(DEFAULT)
+    }
+
+    /// Returns the database of a label. `None` if its directory does not exist and cannot be created.
+    pub(crate) fn labeled_database(&self, label: &str) -> io::Result<Option<DatabaseFile>> {
+        let (name, is_own_volume) = (encode(label)?, label == DEFAULT || self.volumes.contains_key(label));
+        let below: &[&str] = if is_own_volume { &[KIND] } else { &[NAMED, &name] };
+        let mount = self.location(label).and_then(|location| self.mount_of(&location));
+        Ok(self.open(KIND, label)?.map(|dir| DatabaseFile::hidden(dir, mount, below)))
+    }
+
+    /// Returns a database that ends with the container, whichever volumes it has.
+    pub(crate) fn scratch_database(&self, name: &str) -> io::Result<Option<DatabaseFile>> {
+        let below = [SCRATCH, &encode(name)?];
+        let find = || self.scratch().map_or(Ok(None), |location| location.dir(&below));
+        Ok(self.open_once((SCRATCH, name.to_owned()), find)?.map(|dir| DatabaseFile::hidden(dir, None, &below)))
+    }
+
+    /// Returns an unused name for a temporary file. An unnamed file would escape the limit on ephemeral storage.
+    pub(crate) fn temporary_file(&self) -> io::Result<DatabaseFile> {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let find = || self.scratch().map_or(Ok(None), |location| location.dir(&[TEMPORARY]));
+        let dir = self.open_once((TEMPORARY, String::new()), find)?;
+        let dir = dir.ok_or_else(|| io::Error::other("the container has no scratch directory"))?;
+        let name: Arc<str> = NEXT.fetch_add(1, Ordering::Relaxed).to_string().into();
+        Ok(DatabaseFile { dir, path: name.clone(), name, is_hidden: true })
+    }
+
+    /// Returns the hidden places of a path: in each volume that is mounted above it, from the innermost, and then in the
+    /// default store. Dhow 0.5 uses the first; it used the others before a mount was added.
+    pub(crate) fn hidden_places(&self, path: &Path) -> io::Result<Vec<HiddenPlace<'_>>> {
+        // A nested mount sorts after the one around it.
+        let mounts = self.mounts.iter().rev();
+        let above = mounts.filter_map(|(mount, location)| Some((location.clone(), path.strip_prefix(mount).ok()?)));
+        let place = |(location, name): (StoreLocation, &Path)| {
+            Ok(HiddenPlace { mount: self.mount_of(&location), location, name: encode(&name.to_string_lossy())? })
+        };
+        above.chain(self.default().map(|location| (location, path))).map(place).collect()
+    }
+
+    /// Returns `None` if the place has no directory, and is not to get one.
+    pub(crate) fn hidden_database(&self, place: &HiddenPlace<'_>, makes: bool) -> io::Result<Option<DatabaseFile>> {
+        let below = [NAMED, &place.name];
+        let Some(dir) = place.location.find_dir(&below, makes)? else { return Ok(None) };
+        Ok(self.share(dir, MAIN)?.map(|dir| DatabaseFile::hidden(dir, place.mount, &below)))
+    }
+
+    /// Returns the file at a path in a mount, within which links are followed. `None` if its directory is missing, and is
+    /// not to be made.
+    pub(crate) fn database_at(
+        &self,
+        (mount, claim): &(Mount, Option<Arc<Volume>>),
+        path: &Path,
+        makes: bool,
+    ) -> io::Result<Option<DatabaseFile>> {
+        let volume = claim.clone().unwrap_or_else(Volume::unmanaged);
+        volume.check()?;
+        let root = Found::open(&mount.host, &mount.below)?;
+        let open = |below: &Path| -> io::Result<Dir> {
+            let found = Found::open(&root.path(), below).map_err(|error| match error.kind() {
+                io::ErrorKind::CrossesDevices => io::Error::other(format!("a link leads out of `{}`", mount.guest)),
+                _ => error,
+            })?;
+            let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
+            Ok(Dir { quota: self.account.quota(&fd)?, fd, volume: volume.clone(), read_only: mount.read_only })
+        };
+        let mut below: PathBuf = path.strip_prefix(&mount.guest).map_err(io::Error::other)?.into();
+        for _ in 0..LINKS_MAX {
+            let (Some(parent), Some(name)) = (below.parent(), below.file_name().and_then(|name| name.to_str())) else {
+                return Err(Errno::ISDIR.into());
+            };
+            let dir = match if_found(open(parent))? {
+                Some(dir) => dir,
+                None if makes && !mount.read_only => {
+                    let existing = parent.ancestors().find_map(|above| Some((open(above).ok()?, above)));
+                    let (mut dir, above) = existing.ok_or(Errno::NOENT)?;
+                    for name in parent.iter().skip(above.iter().count()) {
+                        // Only a link can put `..` here.
+                        let name = name.to_str().filter(|name| *name != "..").ok_or(Errno::NOENT)?;
+                        dir = dir.enter(name, true)?.ok_or(Errno::NOENT)?;
+                    }
+                    dir
+                }
+                None => return Ok(None),
+            };
+            let Ok(target) = sys::readlinkat(&dir, name, Vec::new()) else {
+                let path = path.to_string_lossy().into();
+                return Ok(self.share(dir, name)?.map(|dir| DatabaseFile {
+                    dir,
+                    name: name.into(),
+                    path,
+                    is_hidden: false,
+                }));
+            };
+            below = parent.join(target.to_str().map_err(io::Error::other)?);
+        }
+        Err(Errno::LOOP.into())
+    }
+
+    /// Counts a database among the open stores, and lets its connections share one descriptor of its directory.
+    fn share(&self, dir: Dir, name: &str) -> io::Result<Option<Arc<Dir>>> {
+        let stat = sys::fstat(&dir)?;
+        self.open_once((MAIN, format!("{} {} {} {name}", stat.st_dev, stat.st_ino, dir.read_only)), || Ok(Some(dir)))
+    }
+
+    fn mount_of(&self, location: &StoreLocation) -> Option<&Path> {
+        let is_same = |other: &StoreLocation| {
+            (&other.root, &other.below, other.read_only) == (&location.root, &location.below, location.read_only)
+        };
+        self.mounts.iter().find(|(_, other)| is_same(other)).map(|(mount, _)| mount.as_path())
     }
 }

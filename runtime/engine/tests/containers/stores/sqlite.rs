@@ -39,7 +39,8 @@ pub(super) async fn started(spec: ContainerSpec, count: usize) -> Container {
 /// Runs each statement on one connection, and checks that its line contains the text.
 pub(super) async fn check(spec: impl FnOnce(&[&str]) -> ContainerSpec, cases: &[(&str, &str)]) {
     let all: Vec<&str> = cases.iter().map(|(statement, _)| *statement).collect();
-    let output = lines("spin_stores", spec(&all)).await;
+    let mut output = lines("spin_stores", spec(&all)).await;
+    output.retain(|line| !line.contains("warning: "));
     let printing = cases.iter().filter(|(statement, _)| *statement != ".reopen");
     assert_eq!(output.len(), printing.clone().count(), "{output:?}");
     for ((statement, expected), line) in printing.zip(output) {
@@ -90,18 +91,50 @@ async fn drivers_get_declared_types_error_codes_and_databases_by_path() {
         ("INSERT OR ROLLBACK INTO t VALUES (7)", "2067 UNIQUE constraint failed: t.at false"),
         ("SELECT ?", "1 the statement has 1 parameters"),
     ];
-    for (name, directory) in [
-        ("/data/a//b.db", "data/.dhow/sqlite-named/a%2fb.db"),
-        ("/database", "own/.dhow/sqlite-named/%2fdatabase"),
-        (":memory:1", "own/.dhow/sqlite-scratch/%3amemory%3a1"),
-        ("data", "data/.dhow/sqlite"),
+    for (name, path) in [
+        ("/data/a//b.db", "data/a/b.db"),
+        ("/database", "own/.dhow/sqlite-named/%2fdatabase/main.db"),
+        (":memory:1", "own/.dhow/sqlite-scratch/%3amemory%3a1/main.db"),
+        ("data", "data/.dhow/sqlite/main.db"),
     ] {
         check(|all| spec(name, all), &cases).await;
-        assert!(root.path().join(directory).join("main.db").exists(), "{name}");
+        assert!(root.path().join(path).exists(), "{name}");
     }
-    std::fs::write(root.path().join("data/old.db"), "x").unwrap();
-    check(|all| spec("/data/old.db", all), &[("", "move it to `/data/.dhow/sqlite-named/old.db/main.db`")]).await;
-    check(|all| spec("/data/../x", all), &[("", "14 the path `/data/../x` must not contain `..`")]).await;
+}
+
+#[tokio::test]
+async fn a_cursor_returns_batches_between_other_statements() {
+    let root = tempfile::tempdir().unwrap();
+    let numbers = "CURSOR FOR WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r) SELECT";
+    let [first, second] = [1, 2].map(|number| format!("DECLARE {number} {numbers} n FROM r LIMIT 1001"));
+    let spec = |all: &[&str]| with(root.path(), "data", false, &[&["x", "sql-drivers", "data"], all].concat());
+    let cases = [
+        (&*first, "[Value::Integer(1000)]] 1 false"),
+        (&second, "[Value::Integer(1000)]] 1 false"),
+        ("CREATE TABLE t (n)", "0 false"),
+        ("FETCH 1", "[[Value::Integer(1001)]] 0 false"),
+        ("CLOSE 2", "false"),
+        ("FETCH 2", "no such cursor"),
+    ];
+    check(spec, &cases).await;
+    let cases = [
+        (&*format!("DECLARE 1 {numbers} iif(n < 3, n, json('x' || n)) FROM r"), "[Value::Integer(2)]] 1 false"),
+        ("FETCH 1", "1 malformed JSON"),
+        (&format!("DECLARE 1 CURSOR FOR {} RETURNING rowid", fill(1001)), "[Value::Integer(1001)]] 0 false"),
+    ];
+    check(spec, &cases).await;
+}
+
+#[tokio::test]
+async fn a_database_that_exceeds_the_memory_limit_can_be_indexed_and_vacuumed() {
+    let dir = tempfile::tempdir().unwrap();
+    let small = |all: &[&str]| ContainerSpec {
+        bounds: memory_limit(16 << 20),
+        ..with_timeout(statements(dir.path(), all), "5m")
+    };
+    let all = ["CREATE TABLE t (n)", &fill(20_000), "CREATE INDEX i ON t (substr(n, 100))", "VACUUM"];
+    check(small, &all.map(|statement| (statement, "[]"))).await;
+    until(|| std::fs::read_dir(dir.path().join("own/.dhow/sqlite-temporary")).unwrap().count() == 0).await;
 }
 
 #[tokio::test]
@@ -124,6 +157,7 @@ async fn sql_behaves_as_usual_and_a_pooled_connection_keeps_no_state() {
         (r#"SELECT json_array(json_patch('{"a":1}', '{"b":2}'))"#, r#"[[{"a":1,"b":2}]]"#),
         ("SELECT length(randomblob(0)), length(randomblob(9)), randomblob(16) = randomblob(16)", "[1,9,0]"),
         ("SELECT 'a' LIKE 'a' ESCAPE 'ab'", "must be a single character"),
+        ("SELECT floor(2.5), sqrt(9)", "[2.0,3.0]"),
         ("SELECT CAST(x'ff' AS TEXT)", "not valid UTF-8"),
         ("-- nothing", "the statement is empty"),
         (".reopen", ""),
@@ -189,14 +223,22 @@ async fn a_database_stops_at_the_size_of_its_volume_whatever_its_blocks_are() {
 async fn sql_cannot_reach_other_files_or_native_code() {
     let root = tempfile::tempdir().unwrap();
     let outside = root.path().join("outside.db").display().to_string();
-    let denied = "cannot use files";
+    let denied = "unable to open";
+    std::fs::create_dir(root.path().join("data")).unwrap();
+    for (link, target) in [("up", ".."), ("absolute", &outside), ("relative", "../outside.db"), ("loop", "loop")] {
+        symlink(target, root.path().join("data").join(link)).unwrap();
+    }
     let cases = [
         (&*format!("ATTACH '{outside}' AS o"), denied),
         (&*format!("ATTACH 'file:{outside}' || '?vfs=unix' AS o"), denied),
         (&*format!("VACUUM INTO 'file:{outside}?vfs=unix'"), denied),
+        ("VACUUM INTO '/data/../outside.db'", denied),
+        ("VACUUM INTO '/data/up/outside.db'", "a link leads out of `/data`"),
+        ("ATTACH '/data/absolute' AS o", "a link leads out of `/data`"),
+        ("ATTACH '/data/relative' AS o", "a link leads out of `/data`"),
+        ("ATTACH '/data/loop' AS o", denied),
         ("ATTACH ':memory:' AS m", "[]"),
         ("PRAGMA temp_store_directory = '/tmp'", "is not allowed"),
-        ("PRAGMA Temp_Store = FILE", "is not allowed"),
         ("PRAGMA hard_heap_limit = 1", "is not allowed"),
         ("PRAGMA writable_schema = ON", "is not allowed"),
         ("PRAGMA locking_mode = EXCLUSIVE", "is not allowed"),
@@ -222,11 +264,7 @@ async fn links_that_appear_while_a_database_is_open_are_not_followed() {
         std::fs::write(root.join("data/go"), "").unwrap();
         container.wait().await;
         let output = output(&container);
-        assert_eq!(
-            output.contains("unable to open"),
-            ["main.db", "main.db-journal"].contains(&name),
-            "{name}: {output}"
-        );
+        assert_eq!(output.contains("symbolic links"), name != "main.db-shm", "{name}: {output}");
         assert_eq!(std::fs::read(&outside).unwrap(), b"", "{name}");
     }
 }
@@ -258,7 +296,6 @@ async fn sizes_and_memory_are_limited() {
         (format!("{rows} zeroblob(1000000) FROM r"), format!("{rows} zeroblob(1000000) || n FROM r ORDER BY -n"));
     let cases = [
         (&*huge_result, "exceeds limit of 128 MiB"),
-        (&*huge_sort, "at most 256 MiB"),
         ("SELECT zeroblob(40000000)", "too big"),
         ("SELECT randomblob(40000000)", "too big"),
         (&*format!("SELECT '{}'", "x".repeat(1 << 20)), "use parameters"),
@@ -269,8 +306,16 @@ async fn sizes_and_memory_are_limited() {
     check(|all| statements(root.path(), all), &cases).await;
     let small = |all: &[&str]| ContainerSpec { bounds: memory_limit(16 << 20), ..statements(root.path(), all) };
     let limit = "container's memory limit";
-    check(small, &[(&huge_result, limit), (&huge_sort, limit), ("SELECT length(randomblob(8000000))", "[8000000]")])
-        .await;
+    check(
+        small,
+        &[
+            (&huge_result, limit),
+            ("PRAGMA temp_store = MEMORY", "[]"),
+            (&huge_sort, limit),
+            ("SELECT length(randomblob(8000000))", "[8000000]"),
+        ],
+    )
+    .await;
 }
 
 #[tokio::test]

@@ -11,8 +11,17 @@ use super::sqlite::{check, file, fill, sql, started, statements, with_timeout};
 use super::with;
 use crate::rig::{Net, load, output, rig, start, until};
 
+/// SQLite's own log, and that of 0.5.
+const LOGS: [&str; 2] = ["main.db-wal", "main.db-journal"];
+
+fn claim_with(log: &str) -> (TempDir, Arc<Volume>) {
+    let (dir, volume) = claim();
+    volume.set_allows_new_formats(log == LOGS[0]);
+    (dir, volume)
+}
+
 /// A directory whose volume `data` is a claim while the second value lives.
-fn claim() -> (TempDir, Arc<Volume>) {
+pub(super) fn claim() -> (TempDir, Arc<Volume>) {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("data")).unwrap();
     let volume = rig().engine.volumes().open(&dir.path().join("data"));
@@ -22,81 +31,86 @@ fn claim() -> (TempDir, Arc<Volume>) {
 /// Copies the files of a database, as a crash would leave them.
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(file(to, "")).unwrap();
-    for name in ["main.db", "main.db-journal"] {
+    for name in ["main.db", "main.db-wal"] {
         std::fs::copy(file(from, name), file(to, name)).unwrap();
     }
 }
 
 #[tokio::test]
 async fn sql_behaves_as_usual_and_the_log_ends_with_the_last_connection() {
-    let (dir, _volume) = claim();
-    let cases = [
-        ("PRAGMA page_size = 1024", "[]"),
-        ("PRAGMA journal_mode = WAL", "[wal]"),
-        ("CREATE TABLE t (n)", "[]"),
-        (&fill(3000), "[]"),
-        ("PRAGMA journal_mode = DELETE", "[wal]"),
-        ("PRAGMA journal_mode", "[wal]"),
-        ("PRAGMA page_size", "[1024]"),
-        ("PRAGMA cache_size = 1", "[]"),
-        ("BEGIN", "[]"),
-        // Pages are written to the log several times within the transaction.
-        ("UPDATE t SET n = zeroblob(900)", "[]"),
-        ("SAVEPOINT s", "[]"),
-        ("DELETE FROM t WHERE rowid > 5", "[]"),
-        ("ROLLBACK TO s", "[]"),
-        ("UPDATE t SET n = 1", "[]"),
-        ("COMMIT", "[]"),
-        ("PRAGMA wal_checkpoint(TRUNCATE)", "[0,0,0]"),
-        ("PRAGMA synchronous = OFF", "[]"),
-        ("DELETE FROM t WHERE rowid > 10", "[]"),
-        ("PRAGMA synchronous = NORMAL", "[]"),
-        ("VACUUM", "[]"),
-        ("PRAGMA integrity_check", "[ok]"),
-    ];
-    check(|all| statements(dir.path(), all), &cases).await;
-    until(|| !file(dir.path(), "main.db-journal").exists()).await;
-    let bytes = std::fs::read(file(dir.path(), "main.db")).unwrap();
-    assert_eq!((bytes.len(), &bytes[18..20]), (2048, &[1, 1][..]));
-    assert_eq!(sql(dir.path(), &["SELECT sum(n) FROM t"]).await, ["[10]"]);
+    for log in LOGS {
+        let (dir, _volume) = claim_with(log);
+        let cases = [
+            ("PRAGMA page_size = 1024", "[]"),
+            ("PRAGMA journal_mode = WAL", "[wal]"),
+            ("CREATE TABLE t (n)", "[]"),
+            (&fill(3000), "[]"),
+            ("PRAGMA journal_mode = DELETE", "[wal]"),
+            ("PRAGMA journal_mode", "[wal]"),
+            ("PRAGMA page_size", "[1024]"),
+            ("PRAGMA cache_size = 1", "[]"),
+            ("BEGIN", "[]"),
+            // Pages are written to the log several times within the transaction.
+            ("UPDATE t SET n = zeroblob(900)", "[]"),
+            ("SAVEPOINT s", "[]"),
+            ("DELETE FROM t WHERE rowid > 5", "[]"),
+            ("ROLLBACK TO s", "[]"),
+            ("UPDATE t SET n = 1", "[]"),
+            ("COMMIT", "[]"),
+            ("PRAGMA wal_checkpoint(TRUNCATE)", "[0,0,0]"),
+            ("PRAGMA synchronous = OFF", "[]"),
+            ("DELETE FROM t WHERE rowid > 10", "[]"),
+            ("PRAGMA synchronous = NORMAL", "[]"),
+            ("VACUUM", "[]"),
+            ("PRAGMA integrity_check", "[ok]"),
+        ];
+        check(|all| statements(dir.path(), all), &cases).await;
+        until(|| !file(dir.path(), log).exists()).await;
+        let bytes = std::fs::read(file(dir.path(), "main.db")).unwrap();
+        assert_eq!((bytes.len(), bytes[19]), (2048, if log == LOGS[0] { 2 } else { 1 }));
+        assert_eq!(sql(dir.path(), &["SELECT sum(n) FROM t"]).await, ["[10]"]);
+    }
 }
 
-/// A directory that is no claim is opened by SQLite's own recovery, as in earlier releases.
+/// Outside a claim, SQLite itself plays a log of 0.5 back, as in the releases before that.
 #[tokio::test]
 async fn a_crash_after_any_write_leaves_a_prefix_of_the_commits_for_every_sqlite() {
-    let (dir, volume) = claim();
-    let root = dir.path();
-    sql(root, &["CREATE TABLE t (n)"]).await;
-    let inode = |name| std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(file(root, name)).unwrap());
-    let mut files = [std::fs::read(file(root, "main.db")).unwrap(), Vec::new()];
-    let (changes, (two, ten)) = (volume.subscribe().unwrap(), (fill(2), fill(10)));
-    let all = [&two, &ten, "PRAGMA wal_checkpoint", &two, "BEGIN", &ten, "ROLLBACK", "VACUUM", ".hang"];
-    let writer = started(statements(root, &all), 8).await;
-    let (database, mut counts) = (inode("main.db"), Vec::new());
-    for record in changes.take_all().unwrap() {
-        match record.change {
-            Change::Write { file, offset, bytes } => {
-                let (file, end) = (&mut files[usize::from(file.0 != database)], offset as usize + bytes.len());
-                file.resize(end.max(file.len()), 0);
-                file[offset as usize..end].copy_from_slice(&bytes);
+    for log in LOGS {
+        let (dir, volume) = claim_with(log);
+        let root = dir.path();
+        sql(root, &["CREATE TABLE t (n)"]).await;
+        let inode = |name| std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(file(root, name)).unwrap());
+        let mut files = [std::fs::read(file(root, "main.db")).unwrap(), Vec::new()];
+        let (changes, (two, ten)) = (volume.subscribe().unwrap(), (fill(2), fill(10)));
+        let all = [&two, &ten, "PRAGMA wal_checkpoint", &two, "BEGIN", &ten, "ROLLBACK", "VACUUM", ".hang"];
+        let writer = started(statements(root, &all), 8).await;
+        let (database, mut counts) = (inode("main.db"), Vec::new());
+        for record in changes.take_all().unwrap() {
+            match record.change {
+                Change::Write { file, offset, bytes } => {
+                    let (file, end) = (&mut files[usize::from(file.0 != database)], offset as usize + bytes.len());
+                    file.resize(end.max(file.len()), 0);
+                    file[offset as usize..end].copy_from_slice(&bytes);
+                }
+                Change::SetLen { file, len } => files[usize::from(file.0 != database)].resize(len as usize, 0),
+                _ => continue,
             }
-            Change::SetLen { file, len } => files[usize::from(file.0 != database)].resize(len as usize, 0),
-            _ => continue,
+            let (plain, (recovered, _volume)) = (tempfile::tempdir().unwrap(), claim());
+            let mut seen = Vec::new();
+            for root in [plain.path(), recovered.path()] {
+                std::fs::create_dir_all(file(root, "")).unwrap();
+                std::fs::write(file(root, "main.db"), &files[0]).unwrap();
+                std::fs::write(file(root, log), &files[1]).unwrap();
+                seen.push(sql(root, &["SELECT count(*) FROM t", "PRAGMA integrity_check"]).await.concat());
+                assert!(!file(root, &format!("{log}.damaged")).exists());
+            }
+            assert_eq!(seen[0], seen[1]);
+            counts.push(seen.remove(0));
         }
-        let (plain, (recovered, _volume)) = (tempfile::tempdir().unwrap(), claim());
-        let mut seen = Vec::new();
-        for root in [plain.path(), recovered.path()] {
-            std::fs::create_dir_all(file(root, "")).unwrap();
-            std::fs::write(file(root, "main.db"), &files[0]).unwrap();
-            std::fs::write(file(root, "main.db-journal"), &files[1]).unwrap();
-            seen.push(sql(root, &["SELECT count(*) FROM t", "PRAGMA integrity_check"]).await.concat());
-        }
-        assert_eq!(seen[0], seen[1]);
-        counts.push(seen.remove(0));
+        counts.dedup();
+        assert_eq!(counts, ["[0][ok]", "[2][ok]", "[12][ok]", "[14][ok]"]);
+        writer.kill();
     }
-    counts.dedup();
-    assert_eq!(counts, ["[0][ok]", "[2][ok]", "[12][ok]", "[14][ok]"]);
-    writer.kill();
 }
 
 #[tokio::test]
@@ -136,22 +150,24 @@ async fn twenty_pods_lose_no_write() {
 
 #[tokio::test]
 async fn rows_can_be_deleted_from_a_full_claim() {
-    const SIZE: u64 = 512 << 10;
-    let (dir, _volume) = claim();
-    let (root, data) = (dir.path(), dir.path().join("data"));
-    let small = |all: &[&str]| ContainerSpec { size_limits: vec![(data.clone(), SIZE)], ..statements(root, all) };
-    check(small, &[("CREATE TABLE t (n)", "[]"), (&fill(400), "[]"), (&fill(400), "DatabaseFull")]).await;
-    let (one, mut all) = (fill(1), Vec::new());
-    all.resize(150, one.as_str());
-    assert!(super::lines("spin_stores", small(&all)).await.last().unwrap().contains("DatabaseFull"));
-    until(|| !file(root, "main.db-journal").exists()).await;
-    assert!(dhow_volume::Usage::of(&data).unwrap().size() <= SIZE);
-    let cases = [("DELETE FROM t WHERE rowid > 2", "[]"), (&fill(300), "[]"), ("PRAGMA integrity_check", "[ok]")];
-    check(small, &cases).await;
+    for log in LOGS {
+        const SIZE: u64 = 512 << 10;
+        let (dir, _volume) = claim_with(log);
+        let (root, data) = (dir.path(), dir.path().join("data"));
+        let small = |all: &[&str]| ContainerSpec { size_limits: vec![(data.clone(), SIZE)], ..statements(root, all) };
+        check(small, &[("CREATE TABLE t (n)", "[]"), (&fill(400), "[]"), (&fill(400), "DatabaseFull")]).await;
+        let (one, mut all) = (fill(1), Vec::new());
+        all.resize(150, one.as_str());
+        assert!(super::lines("spin_stores", small(&all)).await.last().unwrap().contains("DatabaseFull"));
+        until(|| !file(root, log).exists()).await;
+        assert!(dhow_volume::Usage::of(&data).unwrap().size() <= SIZE);
+        let cases = [("DELETE FROM t WHERE rowid > 2", "[]"), (&fill(300), "[]"), ("PRAGMA integrity_check", "[ok]")];
+        check(small, &cases).await;
+    }
 }
 
 #[tokio::test]
-async fn a_log_is_never_applied_to_another_database_nor_a_foreign_log_ignored() {
+async fn a_log_is_never_applied_to_another_database() {
     let ((dir, _volume), other) = (claim(), tempfile::tempdir().unwrap());
     let root = dir.path();
     sql(other.path(), &["CREATE TABLE restored (n)"]).await;
@@ -160,35 +176,98 @@ async fn a_log_is_never_applied_to_another_database_nor_a_foreign_log_ignored() 
     let all = ["SELECT name FROM sqlite_schema", "PRAGMA integrity_check"];
     assert_eq!(sql(root, &all).await, ["[restored]", "[ok]"]);
     writer.kill();
+}
 
-    let (foreign, _volume) = claim();
-    std::fs::create_dir_all(file(foreign.path(), "")).unwrap();
-    std::fs::copy(file(root, "main.db"), file(foreign.path(), "main.db")).unwrap();
-    std::fs::write(file(foreign.path(), "main.db-wal"), "frames").unwrap();
-    assert!(sql(foreign.path(), &all).await[0].contains("from another SQLite"));
+/// Returns a database of 200 rows with an index, and its log of 30 more commits, as a crash would leave them.
+async fn crashed(log: &str) -> [Vec<u8>; 2] {
+    let (dir, _volume) = claim_with(log);
+    sql(dir.path(), &["CREATE TABLE t (n UNIQUE)", &fill(200).replace("1000", "50")]).await;
+    until(|| !file(dir.path(), log).exists()).await;
+    let all = [&["INSERT INTO t VALUES (randomblob(50))"; 30][..], &[".hang"]].concat();
+    let writer = started(statements(dir.path(), &all), 30).await;
+    let files = ["main.db", log].map(|name| std::fs::read(file(dir.path(), name)).unwrap());
+    writer.kill();
+    files
+}
+
+/// Returns the rows that a recovery finds in a consistent database, and whether it has kept the log as damaged.
+async fn recover(database: &[u8], log: &str, bytes: &[u8]) -> (u32, bool) {
+    let (dir, _volume) = claim();
+    let root = dir.path();
+    std::fs::create_dir_all(file(root, "")).unwrap();
+    std::fs::write(file(root, "main.db"), database).unwrap();
+    std::fs::write(file(root, log), bytes).unwrap();
+    rustix::fs::setxattr(file(root, "main.db"), "user.dhow.logged", b"1", rustix::fs::XattrFlags::empty()).unwrap();
+    let found = sql(root, &["PRAGMA integrity_check", "SELECT count(*) FROM t"]).await;
+    assert_eq!(found[0], "[ok]");
+    (found[1].trim_matches(['[', ']']).parse().unwrap_or(0), file(root, &format!("{log}.damaged")).exists())
+}
+
+fn with_zeros(bytes: &[u8], at: usize, len: usize) -> Vec<u8> {
+    [&bytes[..at], &vec![0; len], &bytes[at + len..]].concat()
 }
 
 #[tokio::test]
-async fn a_damaged_log_is_applied_as_far_as_possible_and_kept() {
+async fn a_zeroed_sector_of_the_log_leaves_a_consistent_database_and_is_reported() {
+    for log in LOGS {
+        let [database, bytes] = crashed(log).await;
+        assert_eq!(recover(&database, log, &bytes).await, (230, false));
+        assert_eq!(recover(&[], log, &bytes).await, (0, true), "an orphaned {log}");
+        let mut rows = Vec::new();
+        for sector in 0..40 {
+            let (count, is_kept) = recover(&database, log, &with_zeros(&bytes, sector * 4096, 4096)).await;
+            assert!(is_kept && (200..230).contains(&count), "{log}, sector {sector}: {count} rows");
+            rows.push(count);
+        }
+        assert!(rows.is_sorted() && (rows[39] > 210) == (log == LOGS[0]), "{log}: {rows:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_torn_last_transaction_is_no_damage() {
+    let [database, bytes] = crashed(LOGS[0]).await;
+    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    assert_eq!(recover(&database, LOGS[0], &with_zeros(&bytes, end - 5000, 1024)).await, (229, false));
+}
+
+#[tokio::test]
+async fn a_log_of_0_5_that_ends_within_a_transaction_is_not_applied() {
+    let [database, bytes] = crashed(LOGS[1]).await;
+    // All its checksums are right, so only SQLite's check can tell.
+    assert_eq!(recover(&database, LOGS[1], &with_zeros(&bytes, 512 + 4104, 4)).await, (200, true));
+}
+
+#[tokio::test]
+async fn a_checkpoint_copies_no_damaged_frame() {
     let (dir, _volume) = claim();
-    sql(dir.path(), &["CREATE TABLE t (n)"]).await;
-    let _writer =
-        started(statements(dir.path(), &["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)", ".hang"]), 2).await;
-    let log = std::fs::read(file(dir.path(), "main.db-journal")).unwrap();
-    let flipped = |at: usize| [&log[..at], &[log[at] ^ 0x40], &log[at + 1..]].concat();
-    for (name, bytes, rows, is_kept) in [
-        ("whole", log.clone(), "[2]", false),
-        ("page size", flipped(26), "[2]", true),
-        ("page number", flipped(512), "[2]", true),
-        ("truncated", log[..600].to_vec(), "[0]", true),
-        ("truncated header", log[..300].to_vec(), "[0]", true),
-    ] {
-        let (crashed, _volume) = claim();
-        copy(dir.path(), crashed.path());
-        std::fs::write(file(crashed.path(), "main.db-journal"), bytes).unwrap();
-        let flags = rustix::fs::XattrFlags::empty();
-        rustix::fs::setxattr(file(crashed.path(), "main.db"), "user.dhow.logged", b"1", flags).unwrap();
-        assert_eq!(sql(crashed.path(), &["SELECT count(*) FROM t"]).await, [rows], "{name}");
-        assert_eq!(file(crashed.path(), "main.db-journal.damaged").exists(), is_kept, "{name}");
+    let (root, insert) = (dir.path(), "INSERT INTO t VALUES (1)");
+    let all = ["CREATE TABLE t (n)", insert, insert, ".wait", "PRAGMA wal_checkpoint", ".reopen", "SELECT n FROM t"];
+    let writer = started(statements(root, &all), 3).await;
+    let bytes = std::fs::read(file(root, LOGS[0])).unwrap();
+    std::fs::write(file(root, LOGS[0]), with_zeros(&bytes, bytes.len() - 4096, 4096)).unwrap();
+    std::fs::write(root.join("data/go"), "").unwrap();
+    writer.wait().await;
+    assert!(output(&writer).ends_with("log is damaged: open it again\")\n[1]\n"), "{}", output(&writer));
+    assert!(file(root, "main.db-wal.damaged").exists());
+}
+
+#[tokio::test]
+async fn corruption_is_reported_until_the_database_is_intact_again() {
+    for (sector, statement) in [(0, "SELECT max(n) FROM t"), (3, "SELECT max(n) FROM t"), (3, "PRAGMA quick_check")] {
+        let (dir, volume) = claim();
+        let root = dir.path();
+        sql(root, &["CREATE TABLE t (n)", &fill(30)]).await;
+        until(|| !file(root, LOGS[0]).exists()).await;
+        let is_damaged = || volume.is_damaged(std::fs::File::open(file(root, "")).unwrap(), "main.db".as_ref());
+        let bytes = std::fs::read(file(root, "main.db")).unwrap();
+        std::fs::write(root.join("data/upload"), with_zeros(&bytes, 100, 100)).unwrap();
+        assert!(sql(root, &["ATTACH '/data/upload' AS u"]).await[0].starts_with("Error::Io") && !is_damaged());
+        std::fs::write(file(root, "main.db"), with_zeros(&bytes, sector * 4096, 4096)).unwrap();
+        sql(root, &[statement]).await;
+        assert!(is_damaged(), "{sector}: {statement}");
+        std::fs::write(file(root, "main.db"), bytes).unwrap();
+        let reader = started(statements(root, &["SELECT 1", ".hang"]), 1).await;
+        until(|| !is_damaged()).await;
+        reader.kill();
     }
 }

@@ -2,24 +2,28 @@
 //!
 //! This uses SQLite's C API, because `rusqlite` panics on names that are not UTF-8, which a corrupt file can contain.
 
-use std::cell::Cell;
-use std::ffi::{CStr, CString, c_int, c_void};
-use std::ptr::{null_mut, slice_from_raw_parts};
-use std::sync::Arc;
+mod commands;
+mod damage;
+mod rows;
 
-use dhow_host::Charge;
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::ffi::{CStr, CString, c_int, c_void};
+use std::ptr::null_mut;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
 use rusqlite::ffi::{self, SQLITE_OK, sqlite3, sqlite3_stmt};
 
-use super::file::DATABASE;
 use super::heap::EXPENSIVE_BYTES;
+use super::names::{Access, Name};
+use super::place::Found;
 use super::rules::{ForeignKeys, KeyEffect, Pragma};
 use super::task::{Context, current};
-use super::{Error, QueryResult, RowResult, Value, functions, rules, vfs, wal};
+use super::{Error, Text, Value, functions, rules, vfs, wal};
+use commands::Cursor;
+pub(super) use rows::Rows;
 
-/// The largest result, as in Spin. Beyond it, the statement fails.
-const RESULT_BYTES_MAX: usize = 128 << 20;
-/// A result is charged to the container in steps of this size.
-const RESULT_STEP_BYTES: usize = 64 << 10;
 /// The longest statement.
 const STATEMENT_BYTES_MAX: usize = 1 << 20;
 /// The largest value or row, the same as for a value in a bucket.
@@ -66,6 +70,20 @@ impl Raw {
             for (limit, value) in LIMITS {
                 ffi::sqlite3_limit(raw.db, limit, value);
             }
+        }
+        Ok(raw)
+    }
+
+    fn open_found(context: &Context, found: Found) -> Result<Self, c_int> {
+        let pages = wal::checkpoint_pages(&found.file.dir);
+        context.opening.replace(Some(found));
+        // The file system supplies the name, and opens a file read-only if it must.
+        let raw = Self::open(c"found", ffi::SQLITE_OPEN_READWRITE | ffi::SQLITE_OPEN_CREATE)?;
+        // SAFETY: the connection is open.
+        unsafe {
+            ffi::sqlite3_wal_autocheckpoint(raw.db, pages as c_int);
+            // The statement's own deadline ends the wait.
+            ffi::sqlite3_busy_timeout(raw.db, c_int::MAX);
         }
         Ok(raw)
     }
@@ -125,43 +143,15 @@ pub(super) struct Effects {
     pub(super) error_code: Option<c_int>,
 }
 
-/// A result, which counts toward the container's memory.
-pub(super) struct Rows {
-    pub(super) result: QueryResult,
-    /// One for each column; empty for an expression.
-    pub(super) declared_types: Vec<String>,
-    bytes: usize,
-    charge: Charge,
-}
-
-impl Rows {
-    fn grow(&mut self, bytes: usize) -> Result<(), Error> {
-        self.bytes += bytes;
-        if self.bytes > RESULT_BYTES_MAX {
-            // Programs for Spin match on the first four words.
-            return Err(Error::Io(format!("query result exceeds limit of {} MiB", RESULT_BYTES_MAX >> 20)));
-        }
-        if self.bytes > self.charge.bytes() + RESULT_STEP_BYTES { self.settle() } else { Ok(()) }
-    }
-
-    fn settle(&mut self) -> Result<(), Error> {
-        let no_room = || Error::Io("the result exceeds the container's memory limit".to_owned());
-        self.charge.resize(self.bytes).then_some(()).ok_or_else(no_room)
-    }
-
-    /// The result with a charge for all of it, for a guest that reads it later.
-    pub(super) fn charged(mut self) -> Result<(QueryResult, Charge), Error> {
-        self.settle()?;
-        Ok((self.result, self.charge))
-    }
-}
-
 /// A guest's connection. Methods that can reach a file must run in its coroutine.
 pub(super) struct Database {
     raw: Raw,
     pub(super) context: Arc<Context>,
     /// Whether the current instance has run a statement that writes.
     has_written: bool,
+    /// Whether it has told the volume of damage.
+    has_reported: Cell<bool>,
+    cursors: BTreeMap<u32, Cursor>,
     error_code: Cell<Option<c_int>>,
 }
 
@@ -171,31 +161,24 @@ impl Database {
             raw: Raw { db: null_mut(), prepared: Vec::new() },
             context,
             has_written: false,
+            has_reported: Cell::new(false),
+            cursors: BTreeMap::new(),
             error_code: Cell::default(),
         }
     }
 
-    pub(super) fn open(&mut self) -> Result<(), Error> {
-        let read_only = self.context.directory.read_only;
-        if read_only && !self.context.exists(DATABASE)? {
-            return Err(Error::NoSuchDatabase);
-        }
-        let flags =
-            if read_only { ffi::SQLITE_OPEN_READONLY } else { ffi::SQLITE_OPEN_READWRITE | ffi::SQLITE_OPEN_CREATE };
-        self.raw = Raw::open(DATABASE, flags).map_err(|code| self.error(code))?;
+    pub(super) fn open(&mut self, found: Found) -> Result<(), Error> {
+        self.raw = Raw::open_found(&self.context, found).map_err(|code| self.error(code))?;
         let db = self.raw.db;
         // SAFETY: the connection is open, and the callbacks use no user data.
         let defended = unsafe {
             ffi::sqlite3_progress_handler(db, PROGRESS_INTERVAL, Some(progress), null_mut());
-            ffi::sqlite3_wal_autocheckpoint(db, wal::checkpoint_pages(&self.context.directory.dir) as c_int);
-            // The statement's own deadline ends the wait.
-            ffi::sqlite3_busy_timeout(db, c_int::MAX);
             ffi::sqlite3_db_config(db, ffi::SQLITE_DBCONFIG_DEFENSIVE, 1, null_mut::<c_int>())
         };
         check(defended)
             .and_then(|()| check(functions::replace_builtins(&self.raw)))
             .map_err(|code| self.error(code))?;
-        self.execute_script("PRAGMA temp_store = MEMORY; PRAGMA cell_size_check = ON")?;
+        self.execute_script("PRAGMA cell_size_check = ON")?;
         // SAFETY: as above.
         check(unsafe { ffi::sqlite3_set_authorizer(db, Some(rules::authorize), null_mut()) })
             .map_err(|code| self.error(code))
@@ -231,132 +214,102 @@ impl Database {
         check(code).map_err(|code| self.error(code))
     }
 
-    pub(super) fn execute(&mut self, sql: &str, values: &[Value]) -> Result<Rows, Error> {
-        self.error_code.take();
-        let rows = self.run(sql, values);
-        match self.context.rules.pragma.take() {
-            None => rows,
-            Some(Pragma::JournalMode) => rows.and_then(|_| self.run("SELECT 'wal' AS journal_mode", &[])),
-            Some(Pragma::Synchronous) => {
-                let level = self.run("PRAGMA main.synchronous", &[])?.result.rows.pop();
-                let is_off = level.is_some_and(|row| matches!(row.values[..], [Value::Integer(0)]));
-                self.context.directory.syncs.set(!is_off);
-                rows
-            }
-        }
+    pub(super) fn execute<T: Text>(&mut self, sql: &str, values: &[Value<T>]) -> Result<Rows<T>, Error> {
+        self.execute_as(None, sql, values)
     }
 
-    fn run(&mut self, sql: &str, values: &[Value]) -> Result<Rows, Error> {
+    /// With the number of a cursor, a query returns only its first batch.
+    fn execute_as<T: Text>(&mut self, cursor: Option<u32>, sql: &str, values: &[Value<T>]) -> Result<Rows<T>, Error> {
+        self.error_code.take();
+        let (rows, pragma) = (self.run(cursor, sql, values), self.context.rules.pragma.take());
+        let (rows, own) = (rows?, || self.context.places().into_iter().next());
+        match pragma {
+            // A database that is still empty enters WAL mode after its first commit.
+            Some(Pragma::JournalMode(schema)) if schema == "main" && own().is_some_and(|own| own.wants_log()) => {
+                return self.run(None, "SELECT 'wal' AS journal_mode", &[]);
+            }
+            Some(Pragma::JournalMode(schema)) => {
+                return self.run(None, &format!("PRAGMA \"{}\".journal_mode", schema.replace('"', "\"\"")), &[]);
+            }
+            Some(Pragma::Synchronous) => {
+                let (own, level) = (own(), self.run::<T>(None, "PRAGMA main.synchronous", &[])?.result.rows.pop());
+                let is_off = level.is_some_and(|row| matches!(row.values[..], [Value::Integer(0)]));
+                own.inspect(|own| own.syncs.set(!is_off));
+            }
+            Some(Pragma::IntegrityCheck) if damage::shows_damage(&rows) => self.report(ffi::SQLITE_CORRUPT),
+            _ => {}
+        }
+        Ok(rows)
+    }
+
+    /// Leaves the shared thread if the statement may be expensive from its start.
+    fn choose_thread(&self, is_large: bool) -> Result<(), Error> {
+        let is_closed = (is_large || self.context.heap.has_expensive_blocks()) && !self.context.leave_shared_thread();
+        if is_closed { Err(Error::InvalidConnection) } else { Ok(()) }
+    }
+
+    fn run<T: Text>(&mut self, cursor: Option<u32>, sql: &str, values: &[Value<T>]) -> Result<Rows<T>, Error> {
         if sql.len() > STATEMENT_BYTES_MAX {
             return Err(Error::Io(format!("a statement may be at most {STATEMENT_BYTES_MAX} bytes: use parameters")));
         }
         // The heap sees no allocation for parameters, which SQLite borrows, or for a statement that it has cached.
         let is_large = sql.len().max(values.iter().map(Value::len).max().unwrap_or(0)) >= EXPENSIVE_BYTES;
-        if (is_large || self.context.heap.has_expensive_blocks()) && !self.context.leave_shared_thread() {
-            return Err(Error::InvalidConnection);
-        }
+        self.choose_thread(is_large)?;
         let statement = self.raw.prepare(sql).map_err(|code| self.error(code))?;
         if statement.is_null() {
             return Err(Error::Io("the statement is empty".to_owned()));
         }
-        // SAFETY: the statement is live, and `finish` unbinds the values before they can be dropped.
+        // SAFETY: the statement is live. A cursor copies the values; otherwise `finish` unbinds them before they are dropped.
         unsafe {
-            self.has_written |= ffi::sqlite3_stmt_readonly(statement) == 0;
-            let rows = self.bind(statement, values).and_then(|()| self.collect(statement));
-            self.raw.finish(statement);
-            rows
+            let pragma = self.context.rules.pragma.take();
+            if matches!(pragma, Some(Pragma::IntegrityCheck)) {
+                // Cached pages would hide damage of the file.
+                ffi::sqlite3_db_release_memory(self.raw.db);
+            }
+            self.context.rules.pragma.set(pragma);
+            let writes = ffi::sqlite3_stmt_readonly(statement) == 0;
+            self.has_written |= writes;
+            let cursor = cursor.filter(|_| !writes);
+            let rows = self.bind(statement, values, cursor.is_some()).and_then(|()| self.collect(statement, cursor));
+            if let (Ok((_, true)), Some(number)) = (&rows, cursor) {
+                self.raw.prepared.pop();
+                self.cursors.insert(number, Cursor::Open(statement));
+            } else {
+                self.raw.finish(statement);
+            }
+            rows.map(|(rows, _)| rows)
         }
     }
 
-    unsafe fn bind(&self, statement: *mut sqlite3_stmt, values: &[Value]) -> Result<(), Error> {
-        // SAFETY: see `execute`. Without a destructor, SQLite borrows the bytes.
-        unsafe {
-            let needed = ffi::sqlite3_bind_parameter_count(statement) as usize;
-            if needed != values.len() {
-                return Err(Error::Io(format!("the statement has {needed} parameters, but got {}", values.len())));
-            }
-            let len = |bytes: &[u8]| c_int::try_from(bytes.len()).unwrap_or(c_int::MAX);
-            for (at, value) in (1..).zip(values) {
-                let code = match value {
-                    Value::Integer(number) => ffi::sqlite3_bind_int64(statement, at, *number),
-                    Value::Real(number) => ffi::sqlite3_bind_double(statement, at, *number),
-                    Value::Text(text) if text.is_empty() => {
-                        ffi::sqlite3_bind_text(statement, at, c"".as_ptr(), 0, None)
-                    }
-                    Value::Text(text) => {
-                        ffi::sqlite3_bind_text(statement, at, text.as_ptr().cast(), len(text.as_bytes()), None)
-                    }
-                    Value::Blob(bytes) if bytes.is_empty() => ffi::sqlite3_bind_zeroblob(statement, at, 0),
-                    Value::Blob(bytes) => {
-                        ffi::sqlite3_bind_blob(statement, at, bytes.as_ptr().cast(), len(bytes), None)
-                    }
-                    Value::Null => ffi::sqlite3_bind_null(statement, at),
-                };
-                check(code).map_err(|code| self.error(code))?;
-            }
-        }
-        Ok(())
+    pub(super) fn is_hidden(&self) -> bool {
+        self.context.places().iter().all(|place| place.found.file.is_hidden)
     }
 
-    unsafe fn collect(&self, statement: *mut sqlite3_stmt) -> Result<Rows, Error> {
-        let charge = self.context.heap.charge();
-        let mut rows = Rows { result: QueryResult::default(), declared_types: Vec::new(), bytes: 0, charge };
-        // SAFETY: see `execute`. Columns are read only while there is a row.
-        unsafe {
-            loop {
-                match ffi::sqlite3_step(statement) {
-                    ffi::SQLITE_ROW => {}
-                    ffi::SQLITE_DONE => break,
-                    code => return Err(self.error(code)),
-                }
-                let count = ffi::sqlite3_column_count(statement);
-                let mut values = Vec::with_capacity(count as usize);
-                rows.grow(size_of::<RowResult>() + values.capacity() * size_of::<Value>())?;
-                for column in 0..count {
-                    values.push(self.column(statement, column, &mut rows)?);
-                }
-                rows.result.rows.push(RowResult { values });
-            }
-            // The first step prepares the statement again if the schema has changed, which can change its columns.
-            for column in 0..ffi::sqlite3_column_count(statement) {
-                let name = ffi::sqlite3_column_name(statement, column);
-                if name.is_null() {
-                    return Err(self.error(ffi::SQLITE_NOMEM));
-                }
-                let name = CStr::from_ptr(name).to_string_lossy();
-                let declared = ffi::sqlite3_column_decltype(statement, column);
-                let declared = if declared.is_null() { c"" } else { CStr::from_ptr(declared) }.to_string_lossy();
-                rows.grow(2 * size_of::<String>() + name.len() + declared.len())?;
-                rows.declared_types.push(declared.into_owned());
-                rows.result.columns.push(name.into_owned());
+    /// Tells whether the database's name still leads to the open file.
+    pub(super) fn is_current(&self) -> Result<bool, Error> {
+        let place = self.context.only_place().ok_or(Error::InvalidConnection)?;
+        if !place.found.file.is_hidden {
+            // A directory on its path may have been renamed.
+            let found = self.context.find(Name::Path(place.found.file.path.to_string()), Access::Write)?;
+            if !Arc::ptr_eq(&found.file.dir, &place.found.file.dir) {
+                return Ok(false);
             }
         }
-        Ok(rows)
+        Ok(place.is_current()?)
     }
 
-    unsafe fn column(&self, statement: *mut sqlite3_stmt, column: c_int, rows: &mut Rows) -> Result<Value, Error> {
-        // SAFETY: see `collect`. The bytes are copied before the next call.
-        unsafe {
-            let kind = ffi::sqlite3_column_type(statement, column);
-            let start: *const u8 = match kind {
-                ffi::SQLITE_INTEGER => return Ok(Value::Integer(ffi::sqlite3_column_int64(statement, column))),
-                ffi::SQLITE_FLOAT => return Ok(Value::Real(ffi::sqlite3_column_double(statement, column))),
-                ffi::SQLITE_TEXT => ffi::sqlite3_column_text(statement, column),
-                ffi::SQLITE_BLOB => ffi::sqlite3_column_blob(statement, column).cast(),
-                _ => return Ok(Value::Null),
-            };
-            if start.is_null() && ffi::sqlite3_errcode(self.raw.db) == ffi::SQLITE_NOMEM {
-                return Err(self.error(ffi::SQLITE_NOMEM));
-            }
-            let len = ffi::sqlite3_column_bytes(statement, column) as usize;
-            rows.grow(len)?;
-            let bytes = slice_from_raw_parts(start, len).as_ref().unwrap_or_default().to_vec();
-            if kind == ffi::SQLITE_BLOB {
-                return Ok(Value::Blob(bytes));
-            }
-            let invalid = |_| Error::Io(format!("column {} is not valid UTF-8: cast it to a blob", column + 1));
-            String::from_utf8(bytes).map(Value::Text).map_err(invalid)
+    /// Rolls back any transaction, and returns the files and slots of the logs that may be in use.
+    pub(super) fn end(&mut self) -> Vec<(dhow_volume::FileId, wal::SharedSlot)> {
+        self.cursors.clear();
+        if self.effects().in_transaction {
+            let _left_to_the_next_connection = self.execute_script("ROLLBACK");
         }
+        let places = self.context.places();
+        places
+            .iter()
+            .filter(|place| place.wants_log())
+            .filter_map(|place| Some((place.id.get(), place.found.log()?.slot.clone())))
+            .collect()
     }
 
     pub(super) fn effects(&self) -> Effects {
@@ -377,7 +330,9 @@ impl Database {
         self.has_written = false;
         // SAFETY: the connection is open, and none of these calls reaches a file.
         self.context.enter(|| unsafe {
-            let is_clean = ffi::sqlite3_get_autocommit(self.raw.db) != 0 && !self.context.rules.customized.get();
+            let is_clean = ffi::sqlite3_get_autocommit(self.raw.db) != 0
+                && self.cursors.is_empty()
+                && !self.context.rules.customized.get();
             if is_clean {
                 ffi::sqlite3_set_last_insert_rowid(self.raw.db, 0);
                 ffi::sqlite3_db_release_memory(self.raw.db);
@@ -388,22 +343,31 @@ impl Database {
     }
 
     fn error(&self, code: c_int) -> Error {
+        self.error_of(self.raw.db, code)
+    }
+
+    fn error_of(&self, db: *mut sqlite3, code: c_int) -> Error {
         // SAFETY: the connection is used only if it is open, and both messages are C strings.
-        let message = unsafe {
-            let is_current = !self.raw.db.is_null() && ffi::sqlite3_errcode(self.raw.db) == code & 0xff;
-            self.error_code.set(Some(if is_current { ffi::sqlite3_extended_errcode(self.raw.db) } else { code }));
-            let message = if is_current { ffi::sqlite3_errmsg(self.raw.db) } else { ffi::sqlite3_errstr(code) };
-            CStr::from_ptr(message).to_string_lossy().into_owned()
+        let (code, message) = unsafe {
+            let is_current = !db.is_null() && ffi::sqlite3_errcode(db) == code & 0xff;
+            let message = if is_current { ffi::sqlite3_errmsg(db) } else { ffi::sqlite3_errstr(code) };
+            let code = if is_current { ffi::sqlite3_extended_errcode(db) } else { code };
+            (code, CStr::from_ptr(message).to_string_lossy().into_owned())
         };
-        match (code & 0xff, self.context.take_reason()) {
-            (ffi::SQLITE_FULL, _) => Error::DatabaseFull,
-            (_, Some(reason)) => Error::Io(format!("{message}: {reason}")),
-            // Outside a claim there is no shared memory, which is what SQLite misses in that case.
-            (ffi::SQLITE_CANTOPEN, None) => {
-                Error::Io(format!("{message}: if it is in WAL mode, convert it with `PRAGMA journal_mode = DELETE`"))
+        // A callback that has to stop can only fail in its own way.
+        let is_interrupted = self.context.interrupted.load(Ordering::Relaxed);
+        let (code, error) = match (code, self.context.take_reason()) {
+            (ffi::SQLITE_FULL, _) => (code, Error::DatabaseFull),
+            (ffi::SQLITE_IOERR_LOCK | ffi::SQLITE_NOMEM, _) if is_interrupted => {
+                (ffi::SQLITE_INTERRUPT, Error::Io("interrupted".to_owned()))
             }
-            (_, None) => Error::Io(message),
-        }
+            (_, Some(reason)) if reason == vfs::LOCKED => (ffi::SQLITE_BUSY, Error::Io(reason)),
+            (_, Some(reason)) => (code, Error::Io(format!("{message}: {reason}"))),
+            (_, None) => (code, Error::Io(message)),
+        };
+        self.error_code.set(Some(code));
+        self.report(code);
+        error
     }
 }
 
@@ -411,7 +375,7 @@ impl Drop for Database {
     fn drop(&mut self) {
         self.context.abandon();
         let raw = std::mem::replace(&mut self.raw, Raw { db: null_mut(), prepared: Vec::new() });
-        self.context.enter(|| drop((raw, self.context.builtins.take())));
+        self.context.enter(|| drop((std::mem::take(&mut self.cursors), raw, self.context.builtins.take())));
     }
 }
 

@@ -6,10 +6,10 @@ use dhow_host::Guest;
 use rusqlite::ffi;
 use wasmtime::component::{ComponentType, Linker, Lower, ResourceType};
 
+use super::names::Name;
 use super::rules::ForeignKeys;
-use super::session::{Name, Session};
-use super::{Error, Store, This, Value, session};
-use crate::calls::dropped;
+use super::session::Session;
+use super::{Error, Store, Text, This, Value, session};
 
 pub(super) const INTERFACE: &str = "dhow:sqlite/database@0.1.0";
 
@@ -35,13 +35,13 @@ impl Failure {
     }
 }
 
-#[derive(ComponentType, Lower)]
+#[derive(ComponentType, Default, Lower)]
 #[component(record)]
-pub(super) struct Outcome {
+pub(super) struct Outcome<S> {
     pub(super) columns: Vec<String>,
     #[component(name = "declared-types")]
     pub(super) declared_types: Vec<String>,
-    pub(super) rows: Vec<Vec<Value>>,
+    pub(super) rows: Vec<Vec<Value<S>>>,
     pub(super) changes: u64,
     #[component(name = "last-insert-rowid")]
     pub(super) last_insert_rowid: i64,
@@ -56,22 +56,35 @@ pub(super) fn open(
     async { opened.await.map_err(|error| Failure::new(error, ffi::SQLITE_CANTOPEN)) }
 }
 
-pub(super) async fn execute(session: &Session, sql: String, values: Vec<Value>) -> Result<Outcome, Failure> {
-    let rows = session.execute(sql, values).await;
+pub(super) async fn execute<S: Text>(
+    session: &Session,
+    sql: String,
+    values: Vec<Value<S>>,
+) -> Result<Outcome<S>, Failure> {
+    if sql == "INTERRUPT" {
+        session.interrupt();
+        return Ok(Outcome::default());
+    }
+    let rows = session.run(move |database| database.command(&sql, &values)).await;
     let effects = session.effects();
     let rows = rows.map_err(|error| Failure::new(error, effects.error_code.unwrap_or(ffi::SQLITE_ERROR)))?;
     Ok(Outcome {
         columns: rows.result.columns,
         declared_types: rows.declared_types,
         rows: rows.result.rows.into_iter().map(|row| row.values).collect(),
-        changes: effects.changes,
+        changes: rows.changes.unwrap_or(effects.changes),
         last_insert_rowid: effects.last_insert_rowid,
     })
 }
 
 pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     let mut l = linker.instance(INTERFACE)?;
-    l.resource("connection", ResourceType::host::<Arc<Session>>(), dropped::<Arc<Session>>)?;
+    l.resource_async("connection", ResourceType::host::<Arc<Session>>(), |mut store, rep| {
+        Box::new(async move {
+            store.data_mut().table().delete(This::new_own(rep))?.close().await;
+            Ok(())
+        })
+    })?;
     l.func_wrap_async("[static]connection.open", |mut store: Store<'_>, (name,): (String,)| {
         Box::new(async move {
             Ok((match open(store.data(), Name::parse(name), ForeignKeys::Off).await {

@@ -10,8 +10,6 @@ use rusqlite::ffi;
 
 use super::task::{Context, current};
 
-/// Maximum memory of one connection, including sorts and temporary tables. Beyond it, the statement fails.
-const HEAP_BYTES_MAX: usize = 256 << 20;
 /// The stack depth beyond which allocations fail. This ends a recursion that SQLite's own limits miss.
 const DEPTH_BYTES_MAX: usize = 2 << 20;
 /// The container's account is updated in steps of this size.
@@ -73,9 +71,6 @@ impl Heap {
 
     fn take(&self, bytes: usize, depth: usize) -> Result<(), String> {
         let used = self.used.get().saturating_add(bytes);
-        if used > HEAP_BYTES_MAX {
-            return Err(format!("a connection may use at most {} MiB", HEAP_BYTES_MAX >> 20));
-        }
         if depth > DEPTH_BYTES_MAX {
             return Err("the statement is nested too deeply".to_owned());
         }

@@ -157,7 +157,7 @@ fn compare_violations(before: &Violations, after: &Violations) -> Result<(), Str
 fn count_violations(database: &mut Database) -> Result<Violations, Error> {
     database.context.restart_clock();
     let mut counts = BTreeMap::new();
-    for row in database.execute("SELECT name FROM sqlite_schema WHERE type = 'table'", &[])?.result.rows {
+    for row in database.execute::<String>("SELECT name FROM sqlite_schema WHERE type = 'table'", &[])?.result.rows {
         let [Value::Text(table)] = &row.values[..] else { continue };
         let found = match database.execute("SELECT count(*) FROM pragma_foreign_key_check(?, 'main')", &row.values) {
             // SQLite cannot check a key whose parent columns are not unique.

@@ -13,10 +13,13 @@ use rusqlite::ffi;
 use wasmtime::component::Resource;
 use wasmtime::{Caller, Linker};
 
+use super::Error;
 use super::drivers::{self, Failure, Outcome};
+use super::names::Name;
 use super::rules::ForeignKeys;
-use super::session::{Name, Session};
-use super::{Error, Value};
+use super::session::Session;
+
+type Value = super::Value<Vec<u8>>;
 
 pub(crate) const FUNCTIONS: [&str; 4] = ["sqlite_open", "sqlite_connect", "sqlite_execute", "sqlite_close"];
 
@@ -61,17 +64,26 @@ pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
             Ok(Outcome { columns, declared_types, rows, changes, last_insert_rowid }) => {
                 let head = [changes.cast_signed(), last_insert_rowid, columns.len() as i64].map(Value::Integer);
                 let texts = columns.into_iter().chain(declared_types.into_iter().filter(|_| is_detailed));
-                encode(head.into_iter().chain(texts.map(Value::Text)).chain(rows.into_iter().flatten()))
+                encode(
+                    head.into_iter()
+                        .chain(texts.map(|text| Value::Text(text.into())))
+                        .chain(rows.into_iter().flatten()),
+                )
             }
-            Err(Failure { code, message }) => {
-                encode([Value::Text(message)].into_iter().chain(is_detailed.then_some(Value::Integer(code.into()))))
-            }
+            Err(Failure { code, message }) => encode(
+                [Value::Text(message.into())].into_iter().chain(is_detailed.then_some(Value::Integer(code.into()))),
+            ),
         });
         caller.data_mut().reply_descriptor(reply.map(Into::into).boxed())
     })?;
-    linker.func_wrap(DHOW_MODULE, close, |mut caller: Caller<'_, Guest>, this: u32| {
-        caller.data_mut().table().delete(Resource::<Connection>::new_own(this))?;
-        wasmtime::error::Ok(())
+    linker.func_wrap_async(DHOW_MODULE, close, |mut caller: Caller<'_, Guest>, (this,): (u32,)| {
+        Box::new(async move {
+            let connection = caller.data_mut().table().delete(Resource::<Connection>::new_own(this))?;
+            if let Some(Ok(session)) = connection.session.peek() {
+                session.close().await;
+            }
+            wasmtime::error::Ok(())
+        })
     })?;
     Ok(())
 }
@@ -86,14 +98,14 @@ fn decode(mut request: &[u8]) -> Option<(String, Vec<Value>)> {
             NULL => Value::Null,
             INTEGER => Value::Integer(word.cast_signed()),
             REAL => Value::Real(f64::from_bits(word)),
-            TEXT => Value::Text(String::from_utf8(content()?).ok()?),
+            TEXT => Value::Text(content()?),
             BLOB => Value::Blob(content()?),
             _ => return None,
         });
     }
     let mut values = values.into_iter();
     match values.next()? {
-        Value::Text(sql) if request.is_empty() => Some((sql, values.collect())),
+        Value::Text(sql) if request.is_empty() => Some((String::from_utf8(sql).ok()?, values.collect())),
         _ => None,
     }
 }
@@ -105,7 +117,7 @@ fn encode(values: impl IntoIterator<Item = Value>) -> Vec<u8> {
             Value::Null => (NULL, 0, Vec::new()),
             Value::Integer(number) => (INTEGER, number.cast_unsigned(), Vec::new()),
             Value::Real(number) => (REAL, number.to_bits(), Vec::new()),
-            Value::Text(text) => (TEXT, text.len() as u64, text.into_bytes()),
+            Value::Text(text) => (TEXT, text.len() as u64, text),
             Value::Blob(blob) => (BLOB, blob.len() as u64, blob),
         };
         bytes.put_u8(tag);
@@ -125,7 +137,7 @@ mod tests {
                         \x02\0\0\0\0\0\0\xf0\x3f\x04\x01\0\0\0\0\0\0\0\xff";
         let (sql, values) = decode(request).unwrap();
         assert!(matches!(values[..], [Value::Null, Value::Integer(-2), Value::Real(1.0), Value::Blob(_)]));
-        assert_eq!(encode([Value::Text(sql)].into_iter().chain(values)), request);
+        assert_eq!(encode([Value::Text(sql.into())].into_iter().chain(values)), request);
         let too_many = [&request[..10], &vec![0; 9 * VALUES_MAX]].concat();
         for bad in [&[], &request[..9], &request[..11], &request[10..], &[3; 9], &[9; 9], &too_many[..]] {
             assert!(decode(bad).is_none(), "{} bytes", bad.len());

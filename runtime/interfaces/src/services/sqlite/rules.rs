@@ -16,9 +16,9 @@ const PLAIN_PRAGMAS: &str = "application_id collation_list compile_options data_
 const SETTINGS: &str = "analysis_limit auto_vacuum automatic_index busy_timeout cache_size cache_spill \
     checkpoint_fullfsync defer_foreign_keys encoding foreign_keys fullfsync ignore_check_constraints journal_mode \
     journal_size_limit legacy_alter_table max_page_count mmap_size page_size query_only read_uncommitted \
-    recursive_triggers reverse_unordered_selects secure_delete synchronous trusted_schema wal_autocheckpoint";
+    recursive_triggers reverse_unordered_selects secure_delete synchronous temp_store trusted_schema wal_autocheckpoint";
 /// Pragmas that may be read, and set to the value that they have.
-const FIXED: [(&str, &[&str]); 2] = [("locking_mode", &["normal"]), ("temp_store", &["memory", "2"])];
+const FIXED: [(&str, &[&str]); 1] = [("locking_mode", &["normal"])];
 /// The first loads native code, and the second takes a pointer to it.
 const DENIED_FUNCTIONS: [&str; 2] = ["load_extension", "fts3_tokenizer"];
 
@@ -59,11 +59,11 @@ pub(super) enum KeyEffect {
     AltersTable,
 }
 
-#[derive(Clone, Copy, PartialEq)]
 pub(super) enum Pragma {
-    /// It was skipped, because all connections to a database in a claim use WAL mode.
-    JournalMode,
+    /// It was skipped for this schema, because no connection can enter or leave WAL mode by itself.
+    JournalMode(String),
     Synchronous,
+    IntegrityCheck,
 }
 
 #[derive(Debug, PartialEq)]
@@ -84,9 +84,7 @@ struct Action<'a> {
 
 fn judge(Action { code, first, second, database }: Action<'_>, migrating: bool) -> Verdict {
     match code {
-        // `VACUUM` attaches the empty name, and `VACUUM INTO` its target. A computed name is `None`.
-        ffi::SQLITE_ATTACH if matches!(first, Some("" | ":memory:")) => Verdict::Customize,
-        ffi::SQLITE_ATTACH => Verdict::Deny("`ATTACH` and `VACUUM INTO` cannot use files".to_owned()),
+        ffi::SQLITE_ATTACH => Verdict::Customize,
         ffi::SQLITE_PRAGMA => judge_pragma(&first.unwrap_or_default().to_ascii_lowercase(), second),
         ffi::SQLITE_FUNCTION => match second {
             Some(name) if DENIED_FUNCTIONS.iter().any(|denied| denied.eq_ignore_ascii_case(name)) => {
@@ -129,10 +127,16 @@ pub(super) unsafe extern "C" fn authorize(
     let text = |text: *const c_char| (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_string_lossy());
     let [first, second, database] = [first, second, database].map(text);
     let action = Action { code, first: first.as_deref(), second: second.as_deref(), database: database.as_deref() };
-    if code == ffi::SQLITE_PRAGMA && action.second.is_some() {
-        let is = |text: Option<&str>, name| text.is_none_or(|text| text.eq_ignore_ascii_case(name));
-        if is(action.first, "journal_mode") && is(action.database, "main") && context.directory.log.is_some() {
-            context.rules.pragma.set(Some(Pragma::JournalMode));
+    let is = |text: Option<&str>, name| text.is_some_and(|text| text.eq_ignore_ascii_case(name));
+    if code == ffi::SQLITE_PRAGMA && (is(action.first, "integrity_check") || is(action.first, "quick_check")) {
+        context.rules.pragma.set(Some(Pragma::IntegrityCheck));
+    } else if code == ffi::SQLITE_PRAGMA
+        && let Some(value) = action.second
+    {
+        // SQLite accepts any prefix of a mode.
+        let concerns_wal = || value.starts_with(['w', 'W']) || context.places().iter().any(|place| place.wants_log());
+        if is(action.first, "journal_mode") && concerns_wal() {
+            context.rules.pragma.set(Some(Pragma::JournalMode(action.database.unwrap_or("main").to_owned())));
             return ffi::SQLITE_IGNORE;
         } else if is(action.first, "synchronous") {
             context.rules.pragma.set(Some(Pragma::Synchronous));

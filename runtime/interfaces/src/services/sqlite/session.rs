@@ -1,21 +1,23 @@
 //! A guest's handle to a database, backed by a connection from the container's pool.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dhow_host::{Charge, FileAccount, Grant, Guest};
+use dhow_host::{Charge, Guest};
+use dhow_volume::FileId;
 use parking_lot::Mutex;
 
+use super::container::Container;
 use super::database::{Database, Effects, Rows};
-use super::file::Directory;
-use super::heap::Heap;
+use super::names::{Access, Name};
 use super::rules::ForeignKeys;
 use super::task::Connection;
-use super::threads::Threads;
-use super::{Error, Value, migrations, vfs};
+use super::{Error, Value, migrations};
 use crate::services::pool::{self, Exhausted, Holder, Lease, Pool};
-use crate::stores::{Stores, blocking};
+use crate::stores::blocking;
 
 /// Connections that a container may have in use: four for each of its 128 concurrent requests. Further callers wait.
 const CONNECTIONS_MAX: usize = 512;
@@ -24,38 +26,20 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 const TIMEOUT_VARIABLE: &str = "DHOW_SQLITE_TIMEOUT";
 
-/// A guest's name for a database.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Name {
-    Label(String),
-    /// An absolute path in the container.
-    Path(String),
-    /// A database that ends with the container.
-    Scratch(String),
-}
+/// The pools of all containers.
+static POOLS: Mutex<Vec<Weak<Pool<Connection>>>> = Mutex::new(Vec::new());
 
-impl Name {
-    /// Reads a name of Dhow's own interfaces. In Spin's, every name is a label.
-    pub(super) fn parse(name: String) -> Self {
-        match name {
-            path if path.starts_with('/') => Self::Path(path),
-            name if name.starts_with(":memory:") => Self::Scratch(name),
-            label => Self::Label(label),
-        }
-    }
-
-    fn text(&self) -> &str {
-        let (Self::Label(text) | Self::Path(text) | Self::Scratch(text)) = self;
-        text
-    }
+/// Closes the idle connections to a file, whose log keeps it locked and out of date.
+pub(super) fn close_idle(id: FileId) {
+    let pools: Vec<_> = POOLS.lock().iter().filter_map(Weak::upgrade).collect();
+    let has_file = |database: &mut Database| database.context.only_place().is_some_and(|place| place.id.get() == id);
+    pools.iter().for_each(|pool| pool.close_idle(|connection| connection.database().is_some_and(has_file)));
 }
 
 /// State that the instances of a container share.
 struct Databases {
     pool: Arc<Pool<Connection>>,
-    stores: Arc<Stores>,
-    files: Arc<FileAccount>,
-    threads: Arc<Threads>,
+    container: Arc<Container>,
     /// `None` if the variable is invalid.
     timeout: Option<Duration>,
     /// The labels whose migrations have been applied since the container started.
@@ -68,43 +52,36 @@ impl Databases {
             Some((_, text)) => dhow_types::duration_ms(text).map(Duration::from_millis),
             None => Some(TIMEOUT),
         };
+        dhow_host::sqlite_locks::on_contention(|file| _ = file.metadata().map(|meta| close_idle(FileId(meta.ino()))));
+        let (pool, mut pools) = (Arc::new(Pool::new(CONNECTIONS_MAX)), POOLS.lock());
+        pools.retain(|pool| pool.strong_count() > 0);
+        pools.push(Arc::downgrade(&pool));
         Self {
-            pool: Arc::new(Pool::new(CONNECTIONS_MAX)),
-            stores: Stores::of(guest),
-            files: guest.file_account.clone(),
-            threads: Arc::new(Threads::new(&guest.services.dialer.net.identity().namespace)),
+            pool,
+            container: Arc::new(Container::new(guest)),
             timeout: timeout.filter(|timeout| !timeout.is_zero() && *timeout <= TIMEOUT_MAX),
             migrated: guest.services.migrated.clone(),
         }
     }
 
     async fn connect(self: Arc<Self>, name: Name, charge: Charge, timeout: Duration) -> Result<Connection, Error> {
-        let (this, label) = (self.clone(), name.text().to_owned());
-        let find = move || -> Result<_, Error> {
-            vfs::initialize()?;
-            let dir = match &name {
-                Name::Label(label) => this.stores.open("sqlite", label),
-                Name::Path(path) => this.stores.open_database_at(path),
-                Name::Scratch(name) => this.stores.open_scratch_database(name),
-            };
-            let dir = dir?.ok_or(Error::NoSuchDatabase)?;
-            let is_migrated = this.migrated.lock().contains(name.text());
-            let migrations = if is_migrated { Vec::new() } else { migrations::read(&this.stores, name.text())? };
-            let read_only = dir.read_only;
-            Ok((Directory::new(dir, this.files.clone(), read_only)?, migrations))
-        };
-        let (directory, migrations) = blocking(find).await?;
-        if !migrations.is_empty() {
-            // A connection of their own keeps the guest from inheriting their pragmas.
-            let mut connection =
-                Connection::new(directory.clone(), Heap::new(charge.another()), self.threads.clone(), timeout)?;
-            connection
-                .run(move |database| database.open().and_then(|()| migrations::apply(database, &migrations)))
-                .await?;
-            self.migrated.lock().insert(label);
+        let found = self.container.clone().find(name.clone(), Access::Connect, charge.another()).await?;
+        if let Name::Label(label) = name
+            && !self.migrated.lock().contains(&label)
+        {
+            let (stores, name, found) = (self.container.stores.clone(), label.clone(), found.clone());
+            let migrations = blocking(move || migrations::read(&stores, &name)).await?;
+            if !migrations.is_empty() {
+                // A connection of their own keeps the guest from inheriting their pragmas.
+                let mut connection = Connection::new(self.container.clone(), charge.another(), timeout)?;
+                connection
+                    .run(move |database| database.open(found).and_then(|()| migrations::apply(database, &migrations)))
+                    .await?;
+                self.migrated.lock().insert(label);
+            }
         }
-        let mut connection = Connection::new(directory, Heap::new(charge), self.threads.clone(), timeout)?;
-        connection.run(Database::open).await?;
+        let mut connection = Connection::new(self.container.clone(), charge, timeout)?;
+        connection.run(|database| database.open(found)).await?;
         Ok(connection)
     }
 }
@@ -114,7 +91,7 @@ impl pool::Connection for Connection {
 
     /// Checks that the file has not been replaced, as by restoring a backup.
     async fn is_usable(&mut self) -> bool {
-        matches!(self.run(|database| Ok(database.context.is_current()?)).await, Ok(true))
+        matches!(self.run(|database| database.is_current()).await, Ok(true))
     }
 }
 
@@ -129,6 +106,7 @@ pub(super) struct Session {
     /// Present until the session is dropped.
     lease: tokio::sync::Mutex<Option<Lease<Connection>>>,
     effects: Mutex<Effects>,
+    interrupted: Arc<AtomicBool>,
     timeout: Duration,
 }
 
@@ -142,24 +120,54 @@ impl Session {
         name: Name,
         keys: ForeignKeys,
     ) -> impl Future<Output = Result<Arc<Self>, Error>> + Send + use<> {
-        let granted = guest.services.dialer.grants.allows(Grant::Database, name.text());
         let (databases, charge) = (guest.services.state.get_or_init(|| Databases::new(guest)), guest.memory.charge());
         let holder = Holder::of(guest);
         async move {
-            if !granted {
-                return Err(Error::AccessDenied);
-            }
             let invalid = || Error::Io(format!("`{TIMEOUT_VARIABLE}` must be a duration between `1ms` and `24h`"));
             let timeout = databases.timeout.ok_or_else(invalid)?;
             let connect = databases.clone().connect(name.clone(), charge, timeout);
             let mut lease = databases.pool.hold(&holder, &name, connect).await?;
+            let database = lease.database().ok_or(Error::InvalidConnection)?;
             // Interfaces with different defaults share the pool.
-            lease.database().ok_or(Error::InvalidConnection)?.set_foreign_keys(keys)?;
-            Ok(Arc::new(Self { lease: Some(lease).into(), effects: Mutex::default(), timeout }))
+            database.set_foreign_keys(keys)?;
+            let interrupted = database.context.interrupted.clone();
+            Ok(Arc::new(Self { lease: Some(lease).into(), effects: Mutex::default(), interrupted, timeout }))
         }
     }
 
     pub(super) async fn execute(&self, sql: String, values: Vec<Value>) -> Result<Rows, Error> {
+        self.run(move |database| database.execute(&sql, &values)).await
+    }
+
+    /// Makes the statement that is running fail.
+    pub(super) fn interrupt(&self) {
+        self.interrupted.store(true, Ordering::Relaxed);
+    }
+
+    /// Closes the connection as its program asks. If it was the last one, the database's file is complete afterward.
+    pub(super) async fn close(&self) {
+        let Some(mut lease) = self.lease.try_lock().ok().and_then(|mut lease| lease.take()) else { return };
+        // Programs do not look at a hidden file.
+        if lease.database().is_some_and(|database| database.is_hidden() && database.recycle()) {
+            return lease.release();
+        }
+        let slots = lease.run(|database| Ok(database.end())).await.unwrap_or_default();
+        drop(lease);
+        if !slots.is_empty() {
+            blocking(move || {
+                for (id, slot) in slots {
+                    close_idle(id);
+                    let _stays_as_in_sqlite = slot.lock().settle();
+                }
+            })
+            .await;
+        }
+    }
+
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Database) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
         let mut lease = match self.lease.try_lock() {
             Ok(lease) => lease,
             // A blocking call suspends the instance's asynchronous ones, so this wait must have an end.
@@ -168,7 +176,7 @@ impl Session {
                 .map_err(|_| Error::Io("the connection is busy with another statement".to_owned()))?,
         };
         let connection = lease.as_mut().ok_or(Error::InvalidConnection)?;
-        let rows = connection.run(move |database| database.execute(&sql, &values)).await;
+        let rows = connection.run(work).await;
         if let Some(database) = connection.database() {
             *self.effects.lock() = database.effects();
         }

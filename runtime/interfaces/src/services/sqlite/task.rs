@@ -3,28 +3,33 @@
 //! SQLite's callbacks suspend the coroutine when its time slice is over and when it has to wait for a disk or a lock.
 //! To the engine this looks like any other future: its time is charged to the container, which can be throttled, and a
 //! short statement needs no other thread. Once a statement has run for a while or handles a large value, it is
-//! expensive, and each of its further slices runs on one of the container's [`Threads`].
+//! expensive, and each of its further slices runs on one of the container's [`Threads`](super::threads::Threads).
 //!
 //! A coroutine may resume on another thread. That is sound because connections are opened without a mutex, SQLite holds
 //! none of its global mutexes in the callbacks that suspend, and thread-local storage is read only in [`current`] and
 //! [`Context::enter`].
 
 use std::cell::{Cell, RefCell};
+use std::io;
 use std::pin::Pin;
 use std::ptr::null;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use corosensei::stack::{DefaultStack, Stack};
 use corosensei::{Coroutine, CoroutineResult, Yielder};
+use dhow_host::Charge;
+use tokio::sync::oneshot;
 
 use super::Error;
+use super::container::Container;
 use super::database::{Database, Raw};
-use super::file::Directory;
 use super::heap::Heap;
+use super::names::{Access, Name};
+use super::place::{Found, Place};
 use super::rules::Rules;
-use super::threads::Threads;
 
 /// How long a statement computes, in total, before it counts as expensive.
 const CHEAP_MAX: Duration = Duration::from_millis(2);
@@ -39,15 +44,22 @@ type Wait = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The state of a connection that SQLite's callbacks use.
 pub(super) struct Context {
-    pub(super) directory: Directory,
+    pub(super) container: Arc<Container>,
+    /// The databases that SQLite has opened, from the connection's own on.
+    places: RefCell<Vec<Weak<Place>>>,
+    /// The database that SQLite is about to open.
+    pub(super) opening: RefCell<Option<Found>>,
+    /// The directory of relative file names.
+    pub(super) working_dir: RefCell<Arc<str>>,
+    /// Set to end the current statement.
+    pub(super) interrupted: Arc<AtomicBool>,
     pub(super) heap: Heap,
     pub(super) rules: Rules,
     /// An empty in-memory database with SQLite's original functions.
     pub(super) builtins: RefCell<Option<Raw>>,
     /// The reason that a callback failed, which SQLite's error codes cannot express.
     reason: Cell<Option<String>>,
-    threads: Arc<Threads>,
-    /// The current statement runs on `threads`.
+    /// The current statement runs on the container's threads.
     is_expensive: Cell<bool>,
     timeout: Duration,
     deadline: Cell<Instant>,
@@ -61,7 +73,7 @@ pub(super) struct Context {
 }
 
 // SAFETY: all references belong to one `Connection` and its coroutine, which run on one thread at a time. While
-// that is one of `threads`, the guest's task uses only `abandoned` and the fields that never change.
+// that is one of the container's threads, the guest's task uses only the atomic fields and the fields that never change.
 unsafe impl Send for Context {}
 // SAFETY: as above.
 unsafe impl Sync for Context {}
@@ -78,7 +90,37 @@ pub(super) fn current<'a>() -> Option<&'a Context> {
     unsafe { CURRENT.get().as_ref() }
 }
 
+/// The same for callers that fail without one.
+pub(super) fn context<'a>() -> io::Result<&'a Context> {
+    current().ok_or_else(closed)
+}
+
+pub(super) fn closed() -> io::Error {
+    io::Error::other("the connection is closed")
+}
+
 impl Context {
+    /// Finds a further database for the connection.
+    pub(super) fn find(&self, name: Name, access: Access) -> Result<Found, Error> {
+        self.wait_for(self.container.clone().find(name, access, self.heap.charge()))?
+    }
+
+    pub(super) fn add_place(&self, place: &Rc<Place>) {
+        let mut places = self.places.borrow_mut();
+        places.retain(|place| place.strong_count() > 0);
+        places.push(Rc::downgrade(place));
+    }
+
+    /// Returns the open databases, from the connection's own on.
+    pub(super) fn places(&self) -> Vec<Rc<Place>> {
+        self.places.borrow().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Returns the connection's database, if the current statement cannot have read another.
+    pub(super) fn only_place(&self) -> Option<Rc<Place>> {
+        if let [place] = &self.places.borrow()[..] { place.upgrade() } else { None }
+    }
+
     /// Makes this the current context during `work`, which must return on the same thread.
     #[inline(never)]
     pub(super) fn enter<T>(&self, work: impl FnOnce() -> T) -> T {
@@ -129,7 +171,7 @@ impl Context {
         if late {
             self.explain(self.timeout_message());
         }
-        !late && !self.is_abandoned()
+        !late && !self.is_abandoned() && !self.interrupted.load(Ordering::Relaxed)
     }
 
     fn timeout_message(&self) -> String {
@@ -146,6 +188,16 @@ impl Context {
 
     pub(super) fn has_own_thread(&self) -> bool {
         self.is_expensive.get() && !self.is_abandoned()
+    }
+
+    /// Suspends SQLite until `future` has its result. Fails if the connection is abandoned.
+    pub(super) fn wait_for<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> io::Result<T> {
+        let (sender, mut receiver) = oneshot::channel();
+        self.wait(async { _ = sender.send(future.await) });
+        receiver.try_recv().ok().filter(|_| !self.is_abandoned()).ok_or_else(closed)
     }
 
     /// Suspends SQLite until `future` is ready, or the connection is abandoned.
@@ -167,20 +219,18 @@ unsafe impl Send for Connection {}
 
 impl Connection {
     /// A connection whose database is not open yet.
-    pub(super) fn new(
-        directory: Directory,
-        heap: Heap,
-        threads: Arc<Threads>,
-        timeout: Duration,
-    ) -> Result<Self, Error> {
+    pub(super) fn new(container: Arc<Container>, charge: Charge, timeout: Duration) -> Result<Self, Error> {
         let (stack, now) = (DefaultStack::new(STACK_BYTES)?, Instant::now());
         let context = Context {
-            directory,
-            heap,
+            working_dir: container.working_dir.clone().into(),
+            container,
+            places: RefCell::default(),
+            opening: RefCell::default(),
+            interrupted: Arc::default(),
+            heap: Heap::new(charge),
             rules: Rules::default(),
             builtins: RefCell::default(),
             reason: Cell::default(),
-            threads,
             is_expensive: Cell::new(false),
             timeout,
             deadline: Cell::new(now),
@@ -233,9 +283,12 @@ impl Connection {
         context.deadline.set(now + context.timeout);
         context.is_expensive.set(false);
         context.take_reason();
+        context.interrupted.store(false, Ordering::Relaxed);
+        context.places.borrow_mut().retain(|place| place.strong_count() > 0);
         let coroutine = Coroutine::with_stack(stack, move |yielder, ()| {
             database.context.yielder.set(yielder);
             let result = work(&mut database);
+            database.context.opening.take();
             database.context.yielder.set(null());
             database.context.heap.trim();
             (database, result)
@@ -289,7 +342,7 @@ impl<T: Send + 'static> Running<T> {
             let step = self.resume(Instant::now() + SLICE);
             (self, step)
         };
-        let resumed = context.threads.run(deadline + GRACE, slice).await?;
+        let resumed = context.container.threads.run(deadline + GRACE, slice).await?;
         let resumed = resumed.ok_or_else(|| Error::Io(context.timeout_message()))?;
         abandon.0 = None;
         Ok(resumed)

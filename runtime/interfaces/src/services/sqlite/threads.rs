@@ -93,6 +93,11 @@ impl Threads {
     }
 }
 
+/// Runs the blocking part of a destructor. A statement's own thread has no runtime, but may block.
+pub(super) fn clean_up(work: impl FnOnce() + Send + 'static) {
+    if tokio::runtime::Handle::try_current().is_ok() { drop(dhow_tasks::spawn_blocking(work)) } else { work() }
+}
+
 /// Dropping it makes its thread an orphan.
 struct Waiting<'a> {
     namespace: &'a Arc<str>,

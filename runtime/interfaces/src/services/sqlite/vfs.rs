@@ -1,10 +1,12 @@
 //! Registers the allocator and the file system with SQLite, and translates its calls to [`OpenFile`].
 //!
-//! The file system has three names: the database, its rollback journal, and in a claim its [write-ahead log](super::wal).
+//! SQLite opens a database right after it has asked for its full name, which is when the file is found. It reaches no other
+//! files than the journal and the [log](super::wal) of an open database, and temporary ones.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::io;
 use std::ptr::{null, null_mut};
+use std::rc::Rc;
 use std::sync::LazyLock;
 use std::sync::atomic::{Ordering, fence};
 use std::time::Duration;
@@ -12,12 +14,20 @@ use std::time::Duration;
 use rusqlite::ffi::{self, SQLITE_OK, sqlite3_file, sqlite3_vfs};
 use rustix::fs::OFlags;
 
+use super::drivers::Failure;
 use super::file::{DATABASE, JOURNAL, OpenFile, WAL};
+use super::names::Name;
+use super::place::{Found, Place, Purpose};
 use super::task::{Context, current};
 use super::wal::LogFile;
 use super::{Error, heap};
+use crate::stores::blocking;
 
 pub(super) const NAME: &CStr = c"dhow";
+/// The longest name of a file. A hidden one is longer than the path that it stands for.
+pub(super) const PATH_BYTES_MAX: usize = 2048;
+/// The reason of a statement that has waited for a lock until its deadline.
+pub(super) const LOCKED: &str = "database is locked";
 
 /// The structure that SQLite allocates for an open file.
 #[repr(C)]
@@ -27,8 +37,8 @@ struct Slot<F> {
 }
 
 static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
-    iVersion: 1,
-    xClose: Some(close::<OpenFile>),
+    iVersion: 2,
+    xClose: Some(close_file),
     xRead: Some(read),
     xWrite: Some(write),
     xTruncate: Some(truncate),
@@ -40,26 +50,17 @@ static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
     xFileControl: Some(file_control),
     xSectorSize: None,
     xDeviceCharacteristics: Some(device_characteristics),
-    xShmMap: None,
-    xShmLock: None,
-    xShmBarrier: None,
-    xShmUnmap: None,
-    xFetch: None,
-    xUnfetch: None,
-};
-
-/// For a database in a claim. SQLite offers WAL mode only with shared memory.
-static METHODS_WITH_INDEX: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
-    iVersion: 2,
     xShmMap: Some(map_index),
     xShmLock: Some(lock_index),
     xShmBarrier: Some(barrier),
     xShmUnmap: Some(unmap_index),
-    ..METHODS
+    xFetch: None,
+    xUnfetch: None,
 };
 
 static LOG_METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
-    xClose: Some(close::<LogFile>),
+    iVersion: 1,
+    xClose: Some(close_log),
     xRead: Some(read_log),
     xWrite: Some(write_log),
     xTruncate: Some(truncate_log),
@@ -68,6 +69,8 @@ static LOG_METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
     xLock: None,
     xUnlock: None,
     xCheckReservedLock: None,
+    xFileControl: Some(no_control),
+    xDeviceCharacteristics: Some(log_characteristics),
     ..METHODS
 };
 
@@ -79,14 +82,16 @@ pub(super) fn initialize() -> Result<(), Error> {
         // default file system, which ignores the `sqlite3_vfs` that it is passed.
         unsafe {
             // Without the statistics, SQLite holds no mutex while it allocates. Its first pages are allocated one by one,
-            // because a block for all of them would make every statement expensive.
+            // because a block for all of them would make every statement expensive. For URIs, see `Name::parse_file`.
             let configured = ffi::sqlite3_config(ffi::SQLITE_CONFIG_MEMSTATUS, 0) == SQLITE_OK
                 && ffi::sqlite3_config(ffi::SQLITE_CONFIG_PAGECACHE, null_mut::<c_void>(), 0, 0) == SQLITE_OK
+                && ffi::sqlite3_config(ffi::SQLITE_CONFIG_URI, 0) == SQLITE_OK
                 && ffi::sqlite3_config(ffi::SQLITE_CONFIG_MALLOC, &raw const allocator) == SQLITE_OK;
             let Some(default) = ffi::sqlite3_vfs_find(null()).as_ref().filter(|_| configured) else { return false };
             let vfs = sqlite3_vfs {
                 iVersion: 2,
                 szOsFile: size_of::<Slot<OpenFile>>().max(size_of::<Slot<LogFile>>()) as c_int,
+                mxPathname: PATH_BYTES_MAX as c_int,
                 pNext: null_mut(),
                 zName: NAME.as_ptr(),
                 xOpen: Some(open),
@@ -113,11 +118,14 @@ fn call(failure: c_int, work: impl FnOnce(&Context) -> io::Result<c_int>) -> c_i
     })
 }
 
-/// One of the three names, unless SQLite asks for another, such as one that it read from a crafted journal.
-unsafe fn known(name: *const c_char) -> Option<&'static CStr> {
-    // SAFETY: SQLite passes a C string or null.
-    let name = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) })?;
-    [DATABASE, JOURNAL, WAL].into_iter().find(|known| *known == name)
+/// Returns the open database whose journal or log has this name, with the suffix. SQLite may ask for others, such as one
+/// that it has read from a crafted journal.
+unsafe fn beside(context: &Context, name: *const c_char) -> Option<(Rc<Place>, &'static str)> {
+    // SAFETY: SQLite passes a C string.
+    let bytes = unsafe { CStr::from_ptr(name) }.to_bytes();
+    let suffix = [JOURNAL, WAL].into_iter().find(|suffix| bytes.ends_with(suffix.as_bytes()))?;
+    // A connection can have one file open twice, so only the address tells its names apart.
+    Some((context.places().into_iter().find(|place| place.names.get().contains(&name))?, suffix))
 }
 
 unsafe fn file<'a>(slot: *mut sqlite3_file) -> &'a mut OpenFile {
@@ -141,29 +149,43 @@ unsafe extern "C" fn open(
     unsafe {
         (*slot).pMethods = null();
         call(ffi::SQLITE_CANTOPEN, |context| {
-            let kind = |kind| flags & kind != 0;
-            let mut how = if kind(ffi::SQLITE_OPEN_READWRITE) { OFlags::RDWR } else { OFlags::RDONLY };
-            how.set(OFlags::CREATE, kind(ffi::SQLITE_OPEN_CREATE));
-            let open = |methods: &'static ffi::sqlite3_io_methods, name| {
-                OpenFile::open(context, name, how)
-                    .map(|file| slot.cast::<Slot<OpenFile>>().write(Slot { methods, file }))
+            let is = |kind| flags & kind != 0;
+            let mut how = if is(ffi::SQLITE_OPEN_READWRITE) { OFlags::RDWR } else { OFlags::RDONLY };
+            how.set(OFlags::CREATE, is(ffi::SQLITE_OPEN_CREATE));
+            let (place, suffix) = if name.is_null() || is(ffi::SQLITE_OPEN_SUPER_JOURNAL) {
+                let stores = context.container.stores.clone();
+                let found =
+                    context.wait_for(blocking(move || Found::new(stores.temporary_file()?, Purpose::Temporary)))??;
+                how |= OFlags::TRUNC;
+                (Rc::new(Place::new(found)), DATABASE)
+            } else if is(ffi::SQLITE_OPEN_MAIN_DB) {
+                let place = Rc::new(Place::new(context.opening.take().ok_or(io::ErrorKind::NotFound)?));
+                place.names.set([ffi::sqlite3_filename_journal(name), ffi::sqlite3_filename_wal(name)]);
+                context.add_place(&place);
+                if place.found.read_only {
+                    how = OFlags::RDONLY;
+                }
+                (place, DATABASE)
+            } else {
+                beside(context, name).ok_or(io::ErrorKind::NotFound)?
             };
-            match known(name) {
-                Some(name) if name == DATABASE && kind(ffi::SQLITE_OPEN_MAIN_DB) => {
-                    open(if context.directory.log.is_some() { &METHODS_WITH_INDEX } else { &METHODS }, name)?;
-                }
-                Some(name)
-                    if name == JOURNAL && kind(ffi::SQLITE_OPEN_MAIN_JOURNAL) && !context.directory.is_logged() =>
-                {
-                    open(&METHODS, name)?;
-                }
-                Some(name) if name == WAL && kind(ffi::SQLITE_OPEN_WAL) => {
-                    slot.cast::<Slot<LogFile>>().write(Slot { methods: &LOG_METHODS, file: LogFile::open(context)? });
-                }
-                _ => return Err(io::Error::other("only the database and its journal can be opened")),
+            if suffix == WAL {
+                let Some(file) = LogFile::open(place.clone()) else {
+                    // SQLite releases its lock and tries again, which enters WAL mode.
+                    place.found.log().ok_or(io::ErrorKind::Unsupported)?.want();
+                    return Ok(try_lock(|| Ok(false)));
+                };
+                slot.cast::<Slot<LogFile>>().write(Slot { methods: &LOG_METHODS, file });
+            } else if place.active_log().is_some() {
+                return Err(io::Error::other("a database in WAL mode has no journal"));
+            } else {
+                slot.cast::<Slot<OpenFile>>()
+                    .write(Slot { methods: &METHODS, file: OpenFile::open(place, suffix, how)? });
             }
             if let Some(opened_with) = opened_with.as_mut() {
-                *opened_with = flags;
+                let read_only =
+                    flags & !(ffi::SQLITE_OPEN_READWRITE | ffi::SQLITE_OPEN_CREATE) | ffi::SQLITE_OPEN_READONLY;
+                *opened_with = if how == OFlags::RDONLY { read_only } else { flags };
             }
             Ok(SQLITE_OK)
         })
@@ -171,28 +193,43 @@ unsafe extern "C" fn open(
 }
 
 unsafe extern "C" fn delete(_: *mut sqlite3_vfs, name: *const c_char, sync: c_int) -> c_int {
-    // SAFETY: see `known`.
-    if unsafe { known(name) } != Some(JOURNAL) {
-        return ffi::SQLITE_IOERR_DELETE_NOENT;
-    }
-    call(ffi::SQLITE_IOERR_DELETE, |context| context.remove_journal(sync != 0).map(|()| SQLITE_OK))
+    // SAFETY: see `beside`.
+    call(ffi::SQLITE_IOERR_DELETE, |context| match unsafe { beside(context, name) } {
+        Some((place, JOURNAL)) if place.active_log().is_none() => place.remove_journal(sync != 0).map(|()| SQLITE_OK),
+        Some(_) => Err(io::Error::other("the database was emptied while it was open")),
+        // A super-journal is a temporary file.
+        None => Ok(SQLITE_OK),
+    })
 }
 
 unsafe extern "C" fn access(_: *mut sqlite3_vfs, name: *const c_char, _: c_int, exists: *mut c_int) -> c_int {
     // SAFETY: SQLite passes a place for the result.
     call(ffi::SQLITE_IOERR_ACCESS, |context| unsafe {
-        *exists = known(name).map_or(Ok(false), |name| context.exists(name))?.into();
+        *exists = beside(context, name).map_or(Ok(false), |(place, suffix)| place.exists(suffix))?.into();
         Ok(SQLITE_OK)
     })
 }
 
-unsafe extern "C" fn full_pathname(_: *mut sqlite3_vfs, name: *const c_char, _: c_int, full: *mut c_char) -> c_int {
-    // SAFETY: the buffer has `mxPathname` bytes, which is far more than the name.
-    unsafe {
-        let Some(name) = known(name) else { return ffi::SQLITE_CANTOPEN };
-        full.copy_from_nonoverlapping(name.as_ptr(), name.count_bytes() + 1);
-    }
-    SQLITE_OK
+unsafe extern "C" fn full_pathname(_: *mut sqlite3_vfs, name: *const c_char, len: c_int, full: *mut c_char) -> c_int {
+    // SAFETY: the name is a C string, and the buffer has `len` bytes.
+    call(ffi::SQLITE_CANTOPEN, |context| unsafe {
+        let found = match context.opening.take() {
+            Some(found) => found,
+            None => {
+                let name = CStr::from_ptr(name).to_str().map_err(io::Error::other)?;
+                let (name, access) = Name::parse_file(&context.working_dir.borrow(), name).map_err(io::Error::other)?;
+                context.find(name, access).map_err(|error| io::Error::other(Failure::new(error, 0).message))?
+            }
+        };
+        let path = found.file.path.as_bytes();
+        if path.len() + JOURNAL.len() >= len as usize {
+            return Err(io::ErrorKind::InvalidFilename.into());
+        }
+        full.copy_from_nonoverlapping(path.as_ptr().cast(), path.len());
+        full.add(path.len()).write(0);
+        context.opening.replace(Some(found));
+        Ok(SQLITE_OK)
+    })
 }
 
 /// SQLite sleeps between its attempts to take a lock.
@@ -202,69 +239,82 @@ extern "C" fn sleep(_: *mut sqlite3_vfs, micros: c_int) -> c_int {
     micros
 }
 
-unsafe extern "C" fn close<F>(slot: *mut sqlite3_file) -> c_int {
+unsafe extern "C" fn close_file(slot: *mut sqlite3_file) -> c_int {
     // SAFETY: SQLite closes a file once, with the methods of its type.
-    unsafe { std::ptr::drop_in_place(slot.cast::<Slot<F>>()) };
+    let file = unsafe { slot.cast::<Slot<OpenFile>>().read() }.file;
+    let is_last = Rc::strong_count(&file.place) == 1;
+    let shared = file.place.found.log().filter(|log| is_last && log.active().is_some()).map(|log| log.slot.clone());
+    drop(file);
+    // A file is complete when it has been detached.
+    if let Some((shared, context)) = shared.zip(current()) {
+        context.wait(blocking(move || _ = shared.lock().settle()));
+    }
+    SQLITE_OK
+}
+
+unsafe extern "C" fn close_log(slot: *mut sqlite3_file) -> c_int {
+    // SAFETY: as above.
+    unsafe { std::ptr::drop_in_place(slot.cast::<Slot<LogFile>>()) };
     SQLITE_OK
 }
 
 /// Has `read` fill a buffer of `len` bytes, and return how many there were.
-unsafe fn fill(buffer: *mut c_void, len: c_int, read: impl FnOnce(&Context, &mut [u8]) -> io::Result<usize>) -> c_int {
+unsafe fn fill(buffer: *mut c_void, len: c_int, read: impl FnOnce(&mut [u8]) -> io::Result<usize>) -> c_int {
     // SAFETY: the buffer has `len` bytes. SQLite expects zeros where a read is short.
-    call(ffi::SQLITE_IOERR_READ, |context| unsafe {
+    call(ffi::SQLITE_IOERR_READ, |_| unsafe {
         buffer.cast::<u8>().write_bytes(0, len as usize);
         let buffer = std::slice::from_raw_parts_mut(buffer.cast(), len as usize);
-        let is_whole = read(context, buffer)? == buffer.len();
+        let is_whole = read(buffer)? == buffer.len();
         Ok(if is_whole { SQLITE_OK } else { ffi::SQLITE_IOERR_SHORT_READ })
     })
 }
 
 unsafe extern "C" fn read(slot: *mut sqlite3_file, buffer: *mut c_void, len: c_int, offset: i64) -> c_int {
     // SAFETY: see `fill` and `file`.
-    unsafe { fill(buffer, len, |context, buffer| file(slot).read(context, buffer, offset as u64)) }
+    unsafe { fill(buffer, len, |buffer| file(slot).read(buffer, offset as u64)) }
 }
 
 unsafe extern "C" fn write(slot: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
     // SAFETY: the buffer has `len` bytes.
-    call(ffi::SQLITE_IOERR_WRITE, |context| unsafe {
+    call(ffi::SQLITE_IOERR_WRITE, |_| unsafe {
         let bytes = std::slice::from_raw_parts(bytes.cast(), len as usize);
-        file(slot).write(context, bytes, offset as u64).map(|()| SQLITE_OK)
+        file(slot).write(bytes, offset as u64).map(|()| SQLITE_OK)
     })
 }
 
 unsafe extern "C" fn truncate(slot: *mut sqlite3_file, len: i64) -> c_int {
     // SAFETY: see `file`.
-    call(ffi::SQLITE_IOERR_TRUNCATE, |context| unsafe { file(slot) }.truncate(context, len as u64).map(|()| SQLITE_OK))
+    call(ffi::SQLITE_IOERR_TRUNCATE, |_| unsafe { file(slot) }.truncate(len as u64).map(|()| SQLITE_OK))
 }
 
 unsafe extern "C" fn sync(slot: *mut sqlite3_file, _: c_int) -> c_int {
     // SAFETY: see `file`.
-    call(ffi::SQLITE_IOERR_FSYNC, |context| unsafe { file(slot) }.sync(context).map(|()| SQLITE_OK))
+    call(ffi::SQLITE_IOERR_FSYNC, |_| unsafe { file(slot) }.sync().map(|()| SQLITE_OK))
 }
 
 unsafe extern "C" fn file_size(slot: *mut sqlite3_file, len: *mut i64) -> c_int {
     // SAFETY: SQLite passes a place for the result.
-    call(ffi::SQLITE_IOERR_FSTAT, |context| unsafe {
-        *len = file(slot).len(context)?;
+    call(ffi::SQLITE_IOERR_FSTAT, |_| unsafe {
+        *len = file(slot).len()?.cast_signed();
         Ok(SQLITE_OK)
     })
 }
 
 unsafe extern "C" fn lock(slot: *mut sqlite3_file, level: c_int) -> c_int {
     // SAFETY: see `file`.
-    try_lock(|context| unsafe { file(slot) }.lock(context, level))
+    try_lock(|| unsafe { file(slot) }.lock(level))
 }
 
 /// Has `take` try to take a lock.
-fn try_lock(take: impl FnOnce(&Context) -> io::Result<bool>) -> c_int {
+fn try_lock(take: impl FnOnce() -> io::Result<bool>) -> c_int {
     call(ffi::SQLITE_IOERR_LOCK, |context| {
-        Ok(if take(context)? {
+        Ok(if take()? {
             SQLITE_OK
         } else if context.checkpoint() {
             ffi::SQLITE_BUSY
         } else {
             // SQLite would try again after `SQLITE_BUSY`, for as long as the guest has told it to.
-            context.explain("database is locked".to_owned());
+            context.explain(LOCKED.to_owned());
             ffi::SQLITE_IOERR_LOCK
         })
     })
@@ -272,84 +322,105 @@ fn try_lock(take: impl FnOnce(&Context) -> io::Result<bool>) -> c_int {
 
 unsafe extern "C" fn unlock(slot: *mut sqlite3_file, level: c_int) -> c_int {
     // SAFETY: see `file`.
-    call(ffi::SQLITE_IOERR_UNLOCK, |context| unsafe { file(slot) }.unlock(context, level).map(|()| SQLITE_OK))
+    call(ffi::SQLITE_IOERR_UNLOCK, |_| unsafe { file(slot) }.unlock(level).map(|()| SQLITE_OK))
 }
 
 unsafe extern "C" fn check_reserved_lock(slot: *mut sqlite3_file, is_reserved: *mut c_int) -> c_int {
     // SAFETY: SQLite passes a place for the result.
-    call(ffi::SQLITE_IOERR_CHECKRESERVEDLOCK, |context| unsafe {
-        *is_reserved = file(slot).is_reserved(context)?.into();
+    call(ffi::SQLITE_IOERR_CHECKRESERVEDLOCK, |_| unsafe {
+        *is_reserved = file(slot).is_reserved()?.into();
         Ok(SQLITE_OK)
     })
 }
 
-extern "C" fn file_control(_: *mut sqlite3_file, operation: c_int, _: *mut c_void) -> c_int {
-    match operation {
+unsafe extern "C" fn file_control(slot: *mut sqlite3_file, operation: c_int, argument: *mut c_void) -> c_int {
+    // SAFETY: see `file`.
+    let place = &unsafe { file(slot) }.place;
+    match (operation, place.active_log()) {
         // SQLite has finished with the journal, and still holds its lock.
-        ffi::SQLITE_FCNTL_COMMIT_PHASETWO => {
-            call(ffi::SQLITE_IOERR_FSYNC, |context| context.commit().map(|()| SQLITE_OK))
-        }
+        (ffi::SQLITE_FCNTL_COMMIT_PHASETWO, _) => call(ffi::SQLITE_IOERR_FSYNC, |_| place.commit().map(|()| SQLITE_OK)),
+        (ffi::SQLITE_FCNTL_CKPT_START, Some(log)) => call(ffi::SQLITE_IOERR_READ, |_| {
+            let log = log.clone();
+            place.slow(move |_| log.verify()).map(|()| SQLITE_OK)
+        }),
+        // SAFETY: the argument is a place for the result.
+        (ffi::SQLITE_FCNTL_HAS_MOVED, _) => call(ffi::SQLITE_IOERR_FSTAT, |_| unsafe {
+            *argument.cast::<c_int>() = (!place.is_current()?).into();
+            Ok(SQLITE_OK)
+        }),
         _ => ffi::SQLITE_NOTFOUND,
     }
 }
 
-extern "C" fn device_characteristics(_: *mut sqlite3_file) -> c_int {
+extern "C" fn no_control(_: *mut sqlite3_file, _: c_int, _: *mut c_void) -> c_int {
+    ffi::SQLITE_NOTFOUND
+}
+
+unsafe extern "C" fn device_characteristics(slot: *mut sqlite3_file) -> c_int {
+    // SAFETY: see `file`.
+    let is_preview = matches!(unsafe { file(slot) }.place.found.purpose, Purpose::Preview(_));
+    if is_preview { ffi::SQLITE_IOCAP_IMMUTABLE } else { ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE }
+}
+
+extern "C" fn log_characteristics(_: *mut sqlite3_file) -> c_int {
     ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE
 }
 
 unsafe extern "C" fn map_index(
-    _: *mut sqlite3_file,
+    slot: *mut sqlite3_file,
     region: c_int,
     bytes: c_int,
     creates: c_int,
     address: *mut *mut c_void,
 ) -> c_int {
     // SAFETY: SQLite passes a place for the result.
-    call(ffi::SQLITE_IOERR_SHMMAP, |context| unsafe {
+    call(ffi::SQLITE_IOERR_SHMMAP, |_| unsafe {
         *address = null_mut();
-        *address = context.wal_locks()?.map(region as usize, bytes as usize, creates != 0)?;
+        *address = file(slot).place.wal_locks()?.map(region as usize, bytes as usize, creates != 0)?;
         Ok(SQLITE_OK)
     })
 }
 
-extern "C" fn lock_index(_: *mut sqlite3_file, first: c_int, count: c_int, flags: c_int) -> c_int {
+unsafe extern "C" fn lock_index(slot: *mut sqlite3_file, first: c_int, count: c_int, flags: c_int) -> c_int {
+    // SAFETY: see `file`.
+    let place = &unsafe { file(slot) }.place;
     let slots = first as usize..(first + count) as usize;
     if flags & ffi::SQLITE_SHM_UNLOCK != 0 {
-        return call(ffi::SQLITE_IOERR_SHMLOCK, |context| context.unlock_wal(slots).map(|()| SQLITE_OK));
+        return call(ffi::SQLITE_IOERR_SHMLOCK, |_| place.unlock_wal(slots).map(|()| SQLITE_OK));
     }
-    try_lock(|context| context.lock_wal(slots, flags & ffi::SQLITE_SHM_EXCLUSIVE != 0))
+    try_lock(|| place.lock_wal(slots, flags & ffi::SQLITE_SHM_EXCLUSIVE != 0))
 }
 
 extern "C" fn barrier(_: *mut sqlite3_file) {
     fence(Ordering::SeqCst);
 }
 
-/// The memory and the locks go with the connection's context.
+/// The memory and the locks go with the database's [`Place`].
 extern "C" fn unmap_index(_: *mut sqlite3_file, _: c_int) -> c_int {
     SQLITE_OK
 }
 
 unsafe extern "C" fn read_log(slot: *mut sqlite3_file, buffer: *mut c_void, len: c_int, offset: i64) -> c_int {
     // SAFETY: see `fill` and `log`.
-    unsafe { fill(buffer, len, |context, buffer| log(slot).read(context, buffer, offset as u64)) }
+    unsafe { fill(buffer, len, |buffer| log(slot).read(buffer, offset as u64)) }
 }
 
 unsafe extern "C" fn write_log(slot: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
     // SAFETY: the buffer has `len` bytes.
-    call(ffi::SQLITE_IOERR_WRITE, |context| unsafe {
+    call(ffi::SQLITE_IOERR_WRITE, |_| unsafe {
         let bytes = std::slice::from_raw_parts(bytes.cast(), len as usize);
-        log(slot).write(context, bytes, offset as u64).map(|()| SQLITE_OK)
+        log(slot).write(bytes, offset as u64).map(|()| SQLITE_OK)
     })
 }
 
 unsafe extern "C" fn truncate_log(slot: *mut sqlite3_file, len: i64) -> c_int {
     // SAFETY: see `log`.
-    call(ffi::SQLITE_IOERR_TRUNCATE, |context| unsafe { log(slot) }.truncate(context, len as u64).map(|()| SQLITE_OK))
+    call(ffi::SQLITE_IOERR_TRUNCATE, |_| unsafe { log(slot) }.truncate(len as u64).map(|()| SQLITE_OK))
 }
 
 unsafe extern "C" fn sync_log(slot: *mut sqlite3_file, _: c_int) -> c_int {
     // SAFETY: see `log`.
-    call(ffi::SQLITE_IOERR_FSYNC, |context| unsafe { log(slot) }.sync(context).map(|()| SQLITE_OK))
+    call(ffi::SQLITE_IOERR_FSYNC, |_| unsafe { log(slot) }.sync().map(|()| SQLITE_OK))
 }
 
 unsafe extern "C" fn log_size(slot: *mut sqlite3_file, len: *mut i64) -> c_int {

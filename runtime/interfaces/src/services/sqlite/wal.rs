@@ -1,190 +1,280 @@
-//! Write-ahead logging for the databases of claims.
+//! Write-ahead logging, for the databases of claims and for those whose header asks for it.
 //!
-//! SQLite runs in its ordinary WAL mode, with two differences beneath it:
+//! The log is SQLite's own `-wal` file. But its index is on the node's heap (`index`), because a guest could change or
+//! truncate a mapped file. Other processes cannot share that, so the database is locked against them while its log is in use.
 //!
-//! * `index`: its shared memory is on the node's heap, because a guest could change or truncate a mapped file. Only one
-//!   process can therefore use the database, which is why other volumes keep the rollback journal.
-//! * `journal`: the log is stored as a hot rollback journal that holds the *new* pages, and the database's header never
-//!   says WAL. Every SQLite, including that of earlier agents, recovers it by "rolling back".
-//!
-//! The connections of a database share a [`Log`]. It starts empty, and is applied to the database when the last one closes.
+//! The connections of a database share a [`Log`]. It starts empty, and is applied to the database when the last one closes
+//! or is killed (`recovery`). While an agent of 0.5 may have to read the log, it is stored in that release's form (`journal`).
 
+mod frames;
 mod index;
 mod journal;
 mod log_file;
+mod records;
+mod recovery;
+mod space;
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
 
-use dhow_volume::{FileId, PAGE_BYTES};
+use dhow_files::if_found;
+use dhow_host::sqlite_locks as locks;
+use dhow_volume::{Damage, FileId};
 use parking_lot::Mutex;
-use rustix::fs::{self as sys, AtFlags, OFlags};
+use rusqlite::ffi::{SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED};
+use rustix::fs::{self as sys, OFlags};
 
-use super::file::{DATABASE, JOURNAL, WAL, open_regular, share};
-use crate::stores::Dir;
+use super::file::{DATABASE, JOURNAL, WAL, read_up_to};
+use super::threads::clean_up;
+use crate::stores::databases::DatabaseFile;
 pub(super) use index::Locks;
-use journal::Journal;
-pub(super) use log_file::LogFile;
+pub(super) use log_file::{LogFile, Unwritten};
+pub(super) use records::Records;
+pub(super) use space::{checkpoint_pages, overdraft};
 
-/// The most by which a log may exceed the size of a claim, so that rows can be deleted from a full one.
-const OVERDRAFT_BYTES_MAX: u64 = 64 << 20;
-/// The pages in a log at which SQLite makes a checkpoint: a 32nd of the claim, between these bounds.
-const CHECKPOINT_PAGES: (u64, u64) = (16, 1000);
-/// The pauses before each attempt to apply a closed log. A child process holds the closed files' locks until it executes.
-const SETTLE_PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(100), Duration::from_secs(1)];
-
-/// The databases that are open or being closed, by the address of their volume and their directory.
-static SLOTS: Mutex<Slots> = Mutex::new(BTreeMap::new());
-type Slots = BTreeMap<(usize, FileId), Weak<Mutex<Slot>>>;
+/// The databases that are open or being closed: by the address of their volume, their directory and their name.
+static SLOTS: Mutex<BTreeMap<Key, Weak<Mutex<Slot>>>> = Mutex::new(BTreeMap::new());
+type Key = (usize, u64, u64, String);
 
 /// The current log of a database. Its lock orders the opening of a log and the end of the previous one.
 #[derive(Default)]
-struct Slot {
+pub(super) struct Slot {
     log: Weak<Log>,
-    /// The inode of the database to which the journal on disk belongs, if this process has written it.
-    database: Option<u64>,
+    /// It outlives the connections until it has been applied.
+    active: Option<Arc<Active>>,
 }
 
-/// The write-ahead log of one database.
+pub(super) type SharedSlot = Arc<Mutex<Slot>>;
+
+/// The state that the connections of one database share.
 pub(super) struct Log {
-    dir: Arc<Dir>,
-    id: FileId,
-    slot: Arc<Mutex<Slot>>,
-    /// Set once SQLite uses the log. Its shared lock keeps other processes from applying the journal.
-    database: OnceLock<File>,
-    /// Set if the database has been replaced by another file.
-    is_retired: AtomicBool,
+    at: DatabaseFile,
+    pub(super) slot: SharedSlot,
+    is_wanted: AtomicBool,
+    active: OnceLock<Arc<Active>>,
+}
+
+/// A log that SQLite uses.
+pub(super) struct Active {
+    at: DatabaseFile,
+    pub(super) id: FileId,
+    database: Held,
+    /// Nothing may be written, so the log stays empty.
+    pub(super) is_passive: bool,
+    /// [`WAL`], or [`JOURNAL`] for the form of 0.5.
+    suffix: &'static str,
+    page_bytes: u64,
+    /// The reason why its connections have to be opened again.
+    retired: OnceLock<&'static str>,
     index: index::Index,
-    journal: Journal,
+    /// Created by the first write.
+    file: OnceLock<Arc<File>>,
+    /// Used only by the holder of SQLite's write lock.
+    space: Mutex<space::Space>,
     /// The change of a replicated volume that completes the latest commit, or zero.
     committed: AtomicU64,
 }
 
-impl Log {
-    /// Returns the log of the database in `dir`. Blocks.
-    pub(super) fn open(dir: &Arc<Dir>, id: FileId) -> Arc<Self> {
-        let shared = {
-            let (mut slots, key) = (SLOTS.lock(), (Arc::as_ptr(&dir.volume).addr(), id));
-            slots.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-                let slot = Arc::default();
-                slots.retain(|_, slot| slot.strong_count() > 0);
-                slots.insert(key, Arc::downgrade(&slot));
-                slot
-            })
-        };
-        let mut slot = shared.lock();
-        match slot.log.upgrade() {
-            Some(log) if !slot.is_replaced(dir) => return log,
-            Some(log) => log.is_retired.store(true, Ordering::Relaxed),
-            None => {}
+/// A file whose lock ends with this value, even while a new child process has a copy of the descriptor.
+pub(super) struct Held(pub(super) File);
+
+impl Held {
+    fn release(&self) {
+        let _ends_with_the_file = locks::lower(&self.0, SQLITE_LOCK_NONE);
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// Tells whether the node must leave a database's files alone. It recovers those of a claim also for a read-only mount.
+fn is_passive(at: &DatabaseFile) -> bool {
+    (at.dir.read_only && !at.dir.is_in_claim()) || at.is_protected()
+}
+
+/// Returns the first bytes of a file; none if it is missing.
+pub(super) fn head(at: &DatabaseFile, suffix: &str) -> io::Result<Vec<u8>> {
+    if_found(at.open(suffix, OFlags::RDONLY))?.map_or(Ok(Vec::new()), |file| read_up_to(&file, 100, 0))
+}
+
+/// Tells whether SQLite may have to roll a transaction back.
+pub(super) fn has_journal(at: &DatabaseFile) -> io::Result<bool> {
+    Ok(head(at, JOURNAL)?.first().is_some_and(|byte| *byte != 0))
+}
+
+/// Locks a database against all connections. `None` if one is in the way.
+pub(super) fn exclude(at: &DatabaseFile) -> io::Result<Option<Held>> {
+    let file = at.open(DATABASE, OFlags::RDWR)?;
+    Ok(locks::try_exclude(&file)?.then(|| Held(file)))
+}
+
+/// The same against writers.
+fn share(at: &DatabaseFile) -> io::Result<Option<Held>> {
+    let file = at.open(DATABASE, OFlags::RDONLY)?;
+    Ok((locks::raise(&file, SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED)? == SQLITE_LOCK_SHARED).then(|| Held(file)))
+}
+
+fn page_bytes(database: &File) -> io::Result<Option<u64>> {
+    // The header stores a size of 65,536 as 1.
+    let [high, low] = read_up_to(database, 2, 16)?[..] else { return Ok(None) };
+    Ok(Some(u64::from(high) << 8 | u64::from(low) << 16).filter(is_page_size))
+}
+
+fn is_page_size(bytes: &u64) -> bool {
+    bytes.is_power_of_two() && (512..=65_536).contains(bytes)
+}
+
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |field| u32::from_be_bytes(*field))
+}
+
+/// All its functions block.
+impl Slot {
+    pub(super) fn of(at: &DatabaseFile) -> io::Result<SharedSlot> {
+        if is_passive(at) {
+            return Ok(Arc::default());
         }
-        slot.settle(dir);
-        let log = Arc::new(Self {
-            dir: dir.clone(),
-            id,
-            slot: shared.clone(),
-            database: OnceLock::new(),
-            is_retired: AtomicBool::new(false),
-            index: index::Index::default(),
-            journal: Journal::default(),
-            committed: AtomicU64::new(0),
-        });
-        slot.log = Arc::downgrade(&log);
-        log
+        let dir = sys::fstat(&*at.dir)?;
+        let key = (Arc::as_ptr(&at.dir.volume).addr(), dir.st_dev, dir.st_ino, at.name(DATABASE));
+        let mut slots = SLOTS.lock();
+        Ok(slots.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let slot = Arc::default();
+            slots.retain(|_, slot| slot.strong_count() > 0);
+            slots.insert(key, Arc::downgrade(&slot));
+            slot
+        }))
     }
 
-    /// Tells whether SQLite uses the log. It must then not see the journal.
-    pub(super) fn is_active(&self) -> bool {
-        self.database.get().is_some()
+    pub(super) fn is_in_use(&self) -> bool {
+        self.log.strong_count() > 0
     }
 
-    /// Starts to use the log, unless the database is still empty. The caller holds a shared lock. Blocks.
-    pub(super) fn activate(&self) -> io::Result<bool> {
-        let mut slot = self.slot.lock();
-        if self.is_active() {
+    /// Applies the log of connections that have ended. If that fails, the log stays for the next [`recover`](Self::recover).
+    pub(super) fn settle(&mut self) -> io::Result<()> {
+        let is_unused = !self.is_in_use();
+        let Some(active) = self.active.take_if(|_| is_unused) else { return Ok(()) };
+        let applied = active.apply();
+        active.database.release();
+        applied
+    }
+
+    /// Applies what earlier connections or a crash have left. Returns a log of 0.5 instead, which has to be verified first.
+    pub(super) fn recover(&mut self, at: &DatabaseFile) -> io::Result<Option<Records>> {
+        if let Some(active) = &self.active {
+            if !at.names(DATABASE, &active.database.0)? || !at.has_content(DATABASE)? {
+                active.retired.get_or_init(|| "the database was replaced");
+            }
+            if active.retired.get().is_some() {
+                self.log = Weak::new();
+            }
+        }
+        self.settle()?;
+        if self.active.is_some() || is_passive(at) { Ok(None) } else { recovery::recover(at) }
+    }
+
+    /// Returns the log for a new connection. `shared` holds this slot.
+    pub(super) fn open(&mut self, shared: &SharedSlot, at: &DatabaseFile) -> io::Result<Arc<Log>> {
+        if let Some(log) = self.log.upgrade() {
+            return Ok(log);
+        }
+        // The last connection may have ended since the recovery.
+        self.settle()?;
+        let says_wal = || head(at, DATABASE).is_ok_and(|header| header.get(19) == Some(&2));
+        let is_wanted = (at.dir.is_in_claim() || says_wal()).into();
+        let log = Arc::new(Log { at: at.clone(), slot: shared.clone(), is_wanted, active: OnceLock::new() });
+        self.log = Arc::downgrade(&log);
+        Ok(log)
+    }
+}
+
+impl Log {
+    /// Tells whether transactions are to use WAL mode.
+    pub(super) fn is_wanted(&self) -> bool {
+        self.is_wanted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn want(&self) {
+        self.is_wanted.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn active(&self) -> Option<&Arc<Active>> {
+        self.active.get()
+    }
+
+    /// Starts to use the log for the file `id`, unless that is no database yet or has a transaction to roll back. Returns
+    /// `false` if a lock is in the way. Blocks.
+    pub(super) fn activate(&self, id: FileId) -> io::Result<bool> {
+        let (at, mut slot) = (&self.at, self.slot.lock());
+        if self.active().is_some() || at.stat(DATABASE)?.is_none_or(|stat| stat.st_ino != id.0 || stat.st_size == 0) {
             return Ok(true);
         }
-        let database = open_regular(&self.dir, DATABASE, OFlags::RDONLY)?;
-        let meta = database.metadata()?;
-        if meta.len() == 0 {
-            return Ok(false);
+        let is_passive = is_passive(at);
+        let held = if is_passive { share(at)? } else { exclude(at)? };
+        let Some(database) = held else { return Ok(false) };
+        if records::is_log(at)? {
+            return Err(io::Error::other("the database's log has not been verified: open the database again"));
+        } else if has_journal(at)? {
+            return Ok(true);
+        } else if !is_passive {
+            recovery::apply_wal(at, &database.0)?;
         }
-        if sys::statat(&*self.dir, WAL, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| stat.st_size > 0) {
-            return Err(io::Error::other(
-                "`main.db-wal` is from another SQLite: open and close the database with that",
-            ));
-        }
-        share(&database)?;
-        slot.database = Some(meta.ino());
-        self.database.get_or_init(|| database);
+        let Some(page_bytes) = page_bytes(&database.0)? else { return Ok(true) };
+        // An agent of 0.5 refuses a database that is at its path, whatever its log is.
+        let is_for_older = at.is_hidden && at.dir.is_in_claim() && !at.dir.volume.allows_new_formats();
+        let active = Arc::new(Active {
+            at: at.clone(),
+            id,
+            database,
+            is_passive,
+            suffix: if is_for_older { JOURNAL } else { WAL },
+            page_bytes,
+            retired: OnceLock::new(),
+            index: index::Index::default(),
+            file: OnceLock::new(),
+            space: Mutex::default(),
+            committed: AtomicU64::new(0),
+        });
+        slot.active = Some(self.active.get_or_init(|| active).clone());
         Ok(true)
-    }
-
-    /// Fails if the volume is fenced, or the log belongs to a database that is gone.
-    fn check(&self) -> io::Result<()> {
-        if self.is_retired.load(Ordering::Relaxed) {
-            return Err(io::Error::other("the database was replaced: open it again"));
-        }
-        self.dir.volume.check()
     }
 }
 
 impl Drop for Log {
     fn drop(&mut self) {
-        if self.database.take().is_none() {
-            return;
-        }
-        // A commit that has failed while it waited for the copies becomes visible now.
-        let committed = *self.committed.get_mut();
-        if committed > 0 && !self.dir.volume.is_confirmed(committed) {
-            self.dir.volume.set_in_doubt(self.id, true);
-        }
-        let (slot, dir) = (self.slot.clone(), self.dir.clone());
-        if tokio::runtime::Handle::try_current().is_ok() {
-            drop(dhow_tasks::spawn_blocking(move || {
-                for pause in SETTLE_PAUSES {
-                    std::thread::sleep(pause);
-                    let mut slot = slot.lock();
-                    if slot.log.strong_count() > 0 {
-                        break;
-                    }
-                    slot.settle(&dir);
-                    if sys::statat(&*dir, JOURNAL, AtFlags::SYMLINK_NOFOLLOW).is_err() {
-                        break;
-                    }
+        let slot = self.slot.clone();
+        if self.active().is_some() {
+            clean_up(move || {
+                if let Err(error) = slot.lock().settle() {
+                    tracing::debug!(%error, "applying the log of a database failed");
                 }
-            }));
+            });
         }
     }
 }
 
-impl Slot {
-    fn is_replaced(&self, dir: &Dir) -> bool {
-        let current = sys::statat(dir, DATABASE, AtFlags::SYMLINK_NOFOLLOW).ok().map(|stat| stat.st_ino);
-        self.database.is_some_and(|own| Some(own) != current)
-    }
-
-    /// Empties the journal that an earlier log has left. If that fails, SQLite applies it, and reports any error.
-    fn settle(&mut self, dir: &Dir) {
-        let settled = if self.is_replaced(dir) { journal::discard(dir) } else { journal::apply(dir) };
-        self.database = None;
-        if let Err(error) = settled {
-            tracing::debug!(%error, "applying the log of a database failed");
+impl Active {
+    /// Fails if the volume is fenced, or the log must no longer be used.
+    pub(super) fn check(&self) -> io::Result<()> {
+        match self.retired.get() {
+            Some(why) => Err(io::Error::other(format!("{why}: open it again"))),
+            None => self.at.dir.volume.check(),
         }
     }
-}
 
-/// Returns the bytes by which the log may exceed the size of the claim.
-pub(super) fn overdraft(dir: &Dir) -> u64 {
-    dir.limit().map_or(0, |limit| limit.min(OVERDRAFT_BYTES_MAX))
-}
-
-/// Returns the pages in the log at which SQLite makes a checkpoint.
-pub(super) fn checkpoint_pages(dir: &Dir) -> u64 {
-    (dir.limit().unwrap_or(u64::MAX) / 32 / PAGE_BYTES).clamp(CHECKPOINT_PAGES.0, CHECKPOINT_PAGES.1)
+    /// Retires the log if the frames of the checkpoint that begins are damaged. SQLite would copy them unchecked. Blocks.
+    pub(super) fn verify(&self) -> io::Result<()> {
+        let Some(file) = self.file.get().filter(|_| self.suffix == WAL) else { return Ok(()) };
+        let frames = self.index.copied()..self.index.checkpoint_end();
+        if frames::scan(file, self.page_bytes, frames.clone())?.end < frames.end {
+            self.retired.get_or_init(|| "the database's log is damaged");
+            self.at.report(Damage::Log);
+        }
+        Ok(())
+    }
 }

@@ -4,14 +4,15 @@ use std::ffi::c_void;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::Log;
+use super::Active;
 
 /// Each region of 32 KiB indexes 4,096 pages of the log. Beyond the limit, a transaction fails.
 const REGIONS_MAX: usize = 512;
+pub(super) const FRAMES_MAX: u64 = REGIONS_MAX as u64 * 4096;
 const LOCKS: usize = 8;
 /// The lock of the only writer.
 const WRITE: usize = 0;
@@ -25,6 +26,30 @@ pub(super) struct Index {
     locks: Mutex<[Lock; LOCKS]>,
 }
 
+impl Index {
+    /// Reads a field of the header that SQLite's "WAL-mode File Format" describes.
+    fn field(&self, offset: usize) -> u64 {
+        let [a, b, c, d, ..] =
+            self.regions.lock().first().map_or(0, |header| header[offset / 8].load(Ordering::Acquire)).to_ne_bytes();
+        u32::from_ne_bytes([a, b, c, d]).into()
+    }
+
+    /// Returns the frame after the last commit: `mxFrame`.
+    pub(super) fn end(&self) -> u64 {
+        self.field(16)
+    }
+
+    /// Returns the number of frames that are in the database: `nBackfill`.
+    pub(super) fn copied(&self) -> u64 {
+        self.field(96)
+    }
+
+    /// Returns the frame before which the latest checkpoint ends: `nBackfillAttempted`.
+    pub(super) fn checkpoint_end(&self) -> u64 {
+        self.field(128)
+    }
+}
+
 #[derive(Clone, Copy, Default)]
 struct Lock {
     holders: u32,
@@ -33,12 +58,12 @@ struct Lock {
 
 /// The locks of one connection. A write in progress holds this value, so that they outlast a connection that is killed.
 pub(in super::super) struct Locks {
-    log: Arc<Log>,
+    pub(in super::super) log: Arc<Active>,
     held: Mutex<[bool; LOCKS]>,
 }
 
 impl Locks {
-    pub(in super::super) fn new(log: Arc<Log>) -> Self {
+    pub(in super::super) fn new(log: Arc<Active>) -> Self {
         Self { log, held: Mutex::default() }
     }
 
@@ -46,7 +71,7 @@ impl Locks {
     pub(in super::super) fn map(&self, region: usize, bytes: usize, creates: bool) -> io::Result<*mut c_void> {
         let mut regions = self.log.index.regions.lock();
         if creates && region >= REGIONS_MAX {
-            return Err(io::Error::other(format!("the write-ahead log exceeds {} pages", REGIONS_MAX * 4096)));
+            return Err(io::Error::other(format!("the write-ahead log exceeds {FRAMES_MAX} pages")));
         }
         while creates && regions.len() <= region {
             // It may outlive this container.

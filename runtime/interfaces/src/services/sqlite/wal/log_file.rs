@@ -1,133 +1,168 @@
-//! One connection's view of the log as SQLite's WAL file: a header of 32 bytes, and frames of a header and a page.
-//!
-//! Salts and checksums are not stored. SQLite needs them only to rebuild the index, which lives as long as the log.
+//! One connection's `-wal` file. It collects the writes of a transaction, so that a commit changes threads once.
 
 use std::io;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use dhow_volume::Flush;
-use rustix::io::Errno;
 
-use super::super::file::OpenFile;
-use super::super::task::Context;
-use super::Log;
-use super::journal::{Commit, u32_at};
+use super::super::file::{JOURNAL, OpenFile, WAL};
+use super::super::place::Place;
+use super::frames::{FRAME_HEADER_BYTES, HEADER_BYTES};
+use super::journal::{self, Translator};
+use super::{Active, u32_at};
+use crate::stores::databases::DatabaseFile;
 
-const HEADER_BYTES: u64 = 32;
-const FRAME_HEADER_BYTES: u64 = 24;
+/// The writes that are collected before the commit.
+const UNWRITTEN_MAX: usize = 32;
+
+/// Writes with their offsets, in order.
+#[derive(Clone, Default)]
+pub(in super::super) struct Unwritten(Vec<(u64, Bytes)>);
+
+impl Unwritten {
+    fn push(&mut self, offset: u64, bytes: &[u8]) {
+        // SQLite writes a page before its header.
+        let is_before = self.0.last().is_some_and(|(last, _)| *last == offset + bytes.len() as u64);
+        self.0.insert(self.0.len() - usize::from(is_before), (offset, Bytes::copy_from_slice(bytes)));
+    }
+
+    fn bytes(&self) -> usize {
+        self.0.iter().map(|(_, bytes)| bytes.len()).sum()
+    }
+
+    fn overlaps(&self, offset: u64, len: usize) -> bool {
+        self.0.iter().any(|(start, bytes)| *start < offset + len as u64 && offset < start + bytes.len() as u64)
+    }
+
+    /// Blocks.
+    fn write_to(&self, log: &Active, at: &DatabaseFile) -> io::Result<()> {
+        for run in self.0.chunk_by(|(start, bytes), (next, _)| start + bytes.len() as u64 == *next) {
+            log.write(at, &run.iter().map(|(_, bytes)| &bytes[..]).collect::<Vec<_>>().concat(), run[0].0)?;
+        }
+        Ok(())
+    }
+}
 
 pub(in super::super) struct LogFile {
-    log: Arc<Log>,
+    place: Rc<Place>,
+    log: Arc<Active>,
     reader: Option<OpenFile>,
-    /// The page that was written last, which its header follows: its frame, and the offset of that header.
-    page: Option<(u64, u64)>,
-    /// The page numbers of the frames that this connection has written since its last commit, and the frame after them.
-    numbers: (Vec<u32>, u64),
-    /// The last commit is durable already, so the sync that SQLite asks for next is not needed.
+    /// Present for the form of 0.5.
+    translator: Option<Translator>,
+    /// The sync that SQLite asks for next is not needed.
     is_synced: bool,
 }
 
-/// Returns the frame whose page starts at `offset`. A page is the only part whose length is a power of two from 512.
-fn frame_at(offset: u64, page_bytes: u64) -> Option<u64> {
-    let (offset, frame_bytes) =
-        (offset.checked_sub(HEADER_BYTES + FRAME_HEADER_BYTES)?, FRAME_HEADER_BYTES + page_bytes);
-    (page_bytes >= 512 && offset.is_multiple_of(frame_bytes)).then(|| offset / frame_bytes)
-}
-
 impl LogFile {
-    pub(in super::super) fn open(context: &Context) -> io::Result<Self> {
-        let log = context.directory.log.clone().filter(|log| log.is_active()).ok_or(Errno::NOENT)?;
-        Ok(Self { log, reader: None, page: None, numbers: Default::default(), is_synced: false })
+    /// Returns `None` unless the connection has entered WAL mode.
+    pub(in super::super) fn open(place: Rc<Place>) -> Option<Self> {
+        let log = place.active_log()?.clone();
+        Some(Self {
+            translator: (log.suffix == JOURNAL).then(Translator::default),
+            place,
+            log,
+            reader: None,
+            is_synced: false,
+        })
     }
 
-    /// Reads a page. Everything else reads as zeros, which the buffer holds already.
-    pub(in super::super) fn read(&mut self, context: &Context, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    pub(in super::super) fn read(&mut self, buffer: &mut [u8], mut offset: u64) -> io::Result<usize> {
         if offset == 0 {
             return Err(io::Error::other("the index of the write-ahead log is damaged: close all connections"));
         }
-        let Some((file, layout)) = self.log.journal.file() else { return Ok(0) };
-        let Some(frame) = frame_at(offset, layout.0.into()) else { return Ok(buffer.len()) };
-        self.reader.get_or_insert_with(|| OpenFile::of(file.clone())).read(context, buffer, layout.page(frame))
-    }
-
-    pub(in super::super) fn write(&mut self, context: &Context, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let (log, database, syncs) = (self.log.clone(), context.main()?, context.directory.syncs.get());
-        match (frame_at(offset, bytes.len() as u64), bytes.len() as u64, self.page.take()) {
-            (Some(frame), ..) => {
-                (self.page, self.is_synced) = (Some((frame, offset - FRAME_HEADER_BYTES)), false);
-                let page = bytes.to_vec();
-                context.write(bytes.len(), move |dir| {
-                    log.check().and_then(|()| log.journal.write(dir, &database, frame, &page, syncs))
-                })
-            }
-            (_, HEADER_BYTES, _) if offset == 0 => Ok(()),
-            // SQLite has read the header, and updates its checksum.
-            (_, FRAME_HEADER_BYTES, _) if u32_at(bytes, 0) == 0 => Ok(()),
-            (_, FRAME_HEADER_BYTES, Some((frame, header))) if header == offset => {
-                let (numbers, end) = &mut self.numbers;
-                // After a rollback or another connection's commit, the frames do not continue the earlier ones.
-                numbers
-                    .truncate(end.checked_sub(frame).map_or(0, |undone| numbers.len().saturating_sub(undone as usize)));
-                numbers.push(u32_at(bytes, 0));
-                *end = frame + 1;
-                match u32_at(bytes, 4) {
-                    0 => Ok(()),
-                    pages => {
-                        let commit = Commit { end: *end, numbers: std::mem::take(numbers), pages };
-                        self.commit(context, commit)
-                    }
-                }
-            }
-            _ => Err(io::Error::other("SQLite has written an unknown part of the write-ahead log")),
+        if self.translator.is_some() {
+            // Everything but pages reads as zeros, which the buffer holds already.
+            let Some(frame) = journal::frame_at(self.log.page_bytes, offset) else { return Ok(buffer.len()) };
+            offset = journal::page(self.log.page_bytes, frame);
+        } else if self.place.unwritten.borrow().overlaps(offset, buffer.len()) {
+            self.flush()?;
         }
+        let Some(file) = self.log.file.get() else { return Ok(0) };
+        self.reader.get_or_insert_with(|| OpenFile::of(self.place.clone(), WAL, file.clone())).read(buffer, offset)
     }
 
-    fn commit(&mut self, context: &Context, commit: Commit) -> io::Result<()> {
-        let (log, database, syncs) = (self.log.clone(), context.main()?, context.directory.syncs.get());
-        // Copies hear of a commit at once, and this disk syncs beside them: it may lead again after a power cut.
-        let confirms = syncs && log.dir.volume.is_replicated();
-        context.write(0, move |dir| {
-            log.check()?;
-            log.journal.commit(dir, &database, &commit, syncs)?;
-            let Some((file, _)) = log.journal.file().filter(|_| confirms) else { return Ok(()) };
-            log.committed.store(dir.volume.request_sync(), Ordering::Relaxed);
-            dir.volume.sync_local(file, Flush::Data)
-        })?;
-        if confirms {
-            // No other connection sees the commit before this returns.
-            context.confirmed(self.log.committed.load(Ordering::Relaxed))?;
+    pub(in super::super) fn write(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        // The header of a new file has no earlier frames to invalidate.
+        self.is_synced = offset == 0 && self.log.file.get().is_none();
+        let has_committed = match &mut self.translator {
+            Some(translator) => translator.write(&self.place, self.log.clone(), bytes, offset)?,
+            None => self.write_wal(bytes, offset)?,
+        };
+        if has_committed && self.place.syncs.get() {
+            if self.place.dir().volume.is_replicated() {
+                // No other connection sees the commit before this returns.
+                self.place.confirmed(self.log.committed.load(Ordering::Relaxed))?;
+            }
             self.is_synced = true;
         }
         Ok(())
     }
 
-    pub(in super::super) fn sync(&mut self, context: &Context) -> io::Result<()> {
-        let file =
-            self.log.journal.file().filter(|_| !std::mem::take(&mut self.is_synced)).map(|(file, _)| file.clone());
-        file.map_or(Ok(()), |file| context.slow(move |dir| dir.volume.sync_local(&file, Flush::Data)))
+    /// Returns whether the write has ended a transaction.
+    fn write_wal(&self, bytes: &[u8], offset: u64) -> io::Result<bool> {
+        if offset == 0 {
+            if u64::from(u32_at(bytes, 8)) != self.log.page_bytes {
+                return Err(io::Error::other("the database was overwritten while it was open"));
+            }
+            self.log.space.lock().pages = 0;
+        }
+        // A header without salts and a checksum is written again.
+        let is_commit = bytes.len() == FRAME_HEADER_BYTES && u32_at(bytes, 4) != 0 && bytes[8..] != [0; 16];
+        if !is_commit {
+            if self.place.unwritten.borrow().0.len() >= UNWRITTEN_MAX {
+                self.flush()?;
+            }
+            self.place.unwritten.borrow_mut().push(offset, bytes);
+            return Ok(false);
+        }
+        let (log, syncs, unwritten) = (self.log.clone(), self.place.syncs.get(), self.place.unwritten.take());
+        let header = bytes.to_vec();
+        self.place.write(unwritten.bytes() + header.len(), move |at| {
+            unwritten.write_to(&log, at)?;
+            log.reserve(at, u32_at(&header, 4))?;
+            log.write(at, &header, offset)?;
+            // This includes `synchronous = NORMAL`, with which SQLite would leave all commits since a checkpoint unsynced.
+            if syncs { log.sync_commit(at) } else { Ok(()) }
+        })?;
+        Ok(true)
+    }
+
+    /// After a failure the writes are kept, because SQLite counts on them if the transaction goes on.
+    fn flush(&self) -> io::Result<()> {
+        let (log, unwritten) = (self.log.clone(), self.place.unwritten.borrow().clone());
+        if !unwritten.0.is_empty() {
+            self.place.write(unwritten.bytes(), move |at| unwritten.write_to(&log, at))?;
+            self.place.unwritten.take();
+        }
+        Ok(())
+    }
+
+    pub(in super::super) fn sync(&mut self) -> io::Result<()> {
+        if std::mem::take(&mut self.is_synced) {
+            return Ok(());
+        }
+        self.flush()?;
+        let Some(file) = self.log.file.get().cloned() else { return Ok(()) };
+        self.place.slow(move |at| at.dir.volume.sync_local(&file, Flush::Data))
     }
 
     /// Only a checkpoint truncates the log, to nothing, because [`len`](Self::len) is below every limit.
-    pub(in super::super) fn truncate(&self, context: &Context, len: u64) -> io::Result<()> {
-        let (log, syncs) = (self.log.clone(), context.directory.syncs.get());
-        if len == 0 {
-            context.write(0, move |dir| log.check().and_then(|()| log.journal.clear(dir, syncs)))
-        } else {
-            Ok(())
+    pub(in super::super) fn truncate(&self, len: u64) -> io::Result<()> {
+        let (log, syncs) = (self.log.clone(), self.place.syncs.get());
+        if len > 0 || log.file.get().is_none() {
+            return Ok(());
         }
+        self.place.write(0, move |at| {
+            log.cut(at, 0, syncs)?;
+            log.shorten(&at.dir, if log.suffix == WAL { 0 } else { journal::page(log.page_bytes, 0) })
+        })
     }
 
     /// A log with commits is longer than its header, so that rebuilding the index fails instead of forgetting them.
     pub(in super::super) fn len(&self) -> u64 {
-        if self.log.journal.has_commits() { HEADER_BYTES + 1 } else { 0 }
-    }
-}
-
-impl Log {
-    /// Frees unused space at the end of a transaction that has written.
-    pub(in super::super) fn trim(self: &Arc<Self>, context: &Context) -> io::Result<()> {
-        let log = self.clone();
-        self.journal.excess(&context.directory.dir).map_or(Ok(()), |_| context.slow(move |dir| log.journal.trim(dir)))
+        if self.log.index.end() > 0 { HEADER_BYTES as u64 + 1 } else { 0 }
     }
 }

@@ -1,0 +1,95 @@
+//! Reads a log in the [form of 0.5](super::journal). All calls block.
+//!
+//! It has no boundaries of transactions and weak checksums. So it is applied either whole or not at all, and after a crash
+//! only if SQLite finds the result consistent.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+
+use dhow_volume::Damage;
+
+use super::super::file::{JOURNAL, read_up_to};
+use super::index::FRAMES_MAX;
+use super::{exclude, head, is_page_size, journal, page_bytes, recovery, u32_at};
+use crate::stores::databases::DatabaseFile;
+
+pub(in super::super) struct Records {
+    file: Arc<File>,
+    page_bytes: u64,
+    /// The offset of the latest content of each page, by its number.
+    pages: BTreeMap<u32, u64>,
+    database_pages: u32,
+    pub(super) count: u64,
+    /// Its own checksums and fields show no damage.
+    pub(in super::super) is_whole: bool,
+}
+
+/// Tells whether the journal is such a log, rather than a real rollback journal.
+pub(super) fn is_log(at: &DatabaseFile) -> io::Result<bool> {
+    Ok(head(at, JOURNAL)?.get(28..36) == Some(journal::TAG))
+}
+
+impl Records {
+    pub(super) fn read(file: Arc<File>, database: &File) -> io::Result<Self> {
+        let header = read_up_to(&file, 28, 0)?;
+        let stated = Some(u64::from(u32_at(&header, 24))).filter(is_page_size);
+        let page_bytes = page_bytes(database)?.or(stated).unwrap_or(dhow_volume::PAGE_BYTES);
+        let (mut pages, mut count, mut database_pages) = (BTreeMap::new(), 0, u32_at(&header, 16));
+        let is_whole = loop {
+            let (offset, len) = (journal::page(page_bytes, count), page_bytes as usize);
+            let record = read_up_to(&file, len + 8, offset - 4)?;
+            match u32_at(&record, 0) {
+                // A log without a complete header has had no commit, unless it was cut.
+                _ if record.len() < 4 => break count == 0 && !recovery::is_marked(database),
+                0 => break true,
+                number if number > database_pages || record.len() < len + 8 || count == FRAMES_MAX => break false,
+                _ if journal::checksum(&record[4..4 + len]) != u32_at(&record, 4 + len) => break false,
+                number => pages.insert(number, offset),
+            };
+            count += 1;
+        };
+        // The database's header has its length, if its two change counters agree.
+        let first = pages.get(&1).map_or_else(|| read_up_to(database, 100, 0), |at| read_up_to(&file, 100, *at))?;
+        if u32_at(&first, 24) == u32_at(&first, 92) && u32_at(&first, 28) > 0 {
+            database_pages = u32_at(&first, 28);
+        }
+        Ok(Self { file, page_bytes, pages, database_pages, count, is_whole })
+    }
+
+    /// Returns where the log has the byte at this offset of the database. Does not block.
+    pub(in super::super) fn find(&self, offset: u64) -> Option<(&Arc<File>, u64)> {
+        let page = self.pages.get(&u32::try_from(offset / self.page_bytes + 1).ok()?)?;
+        Some((&self.file, page + offset % self.page_bytes))
+    }
+
+    pub(in super::super) fn database_bytes(&self) -> u64 {
+        u64::from(self.database_pages) * self.page_bytes
+    }
+
+    pub(in super::super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Tells whether the log still waits to be applied.
+    pub(in super::super) fn is_pending(&self, at: &DatabaseFile) -> io::Result<bool> {
+        at.names(JOURNAL, &self.file)
+    }
+
+    /// Applies a verified log or sets it aside, unless another container has done so. The caller holds the database's slot.
+    pub(in super::super) fn conclude(&self, at: &DatabaseFile, is_good: bool) -> io::Result<()> {
+        let database = if self.is_pending(at)? { exclude(at)? } else { None };
+        database.map_or(Ok(()), |database| self.finish(at, &database.0, is_good))
+    }
+
+    pub(super) fn finish(&self, at: &DatabaseFile, database: &File, is_good: bool) -> io::Result<()> {
+        if !is_good {
+            at.report(Damage::Log);
+        } else {
+            let len = if self.is_empty() { 0 } else { self.database_pages };
+            recovery::copy_pages(at, database, (&self.file, self.page_bytes), &self.pages, len)?;
+        }
+        if self.is_pending(at)? { recovery::end(at, database, JOURNAL, !is_good) } else { Ok(()) }
+    }
+}
