@@ -9,6 +9,7 @@ use dhow_host::{Accounts, FileAccount, Guest, MemoryBounds, MemoryMeter, PodInfo
 use dhow_runtime_contract::Mount;
 use dhow_switch::{PodIdentity, PodNet, Switch};
 use dhow_types::{NodeName, Uid};
+use dhow_volume::Volumes;
 use wasmtime::component::{Component, ComponentNamedList, ComponentType, InstancePre, Lift, Linker, Lower};
 use wasmtime::{Engine, Store};
 
@@ -76,7 +77,7 @@ pub(crate) struct Rows {
 }
 
 /// A container that mounts these directories of `root` as volumes of the same names.
-pub(crate) fn container(root: &Path, volumes: &[&str], timeout: &str) -> Template {
+pub(crate) fn container(root: &Path, claims: &Volumes, volumes: &[&str], timeout: &str) -> Template {
     let mount = |name: &&str| Mount {
         host: root.join(name),
         below: Default::default(),
@@ -85,7 +86,7 @@ pub(crate) fn container(root: &Path, volumes: &[&str], timeout: &str) -> Templat
         volume: Some((*name).to_owned()),
         is_persistent: false,
     };
-    let files = FileAccount::new(&Quotas::default(), &[(root.join(LABEL), VOLUME_BYTES)]);
+    let files = FileAccount::new(&Quotas::default(), &[(root.join(LABEL), VOLUME_BYTES)]).with_volumes(claims.clone());
     Template::new(Setup {
         args: Vec::new(),
         env: [("DHOW_SQLITE_TIMEOUT".to_owned(), timeout.to_owned())].into(),
@@ -97,7 +98,7 @@ pub(crate) fn container(root: &Path, volumes: &[&str], timeout: &str) -> Templat
         working_dir: None,
         net: NET.clone(),
         about: PodInfo { node: "node".into(), container: "main".into(), labels: Vec::new() },
-        stores: None,
+        stores: Some(root.join("own")),
         buckets: None,
         spin: None,
         notes: Arc::new(|_| {}),

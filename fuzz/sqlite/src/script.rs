@@ -8,34 +8,42 @@
 //! | `.kill N SQL` | drops the instance when the statement has been polled N times |
 //! | `.memory N` | limits the container to N KiB |
 //! | `.migrate N SQL` | adds the migration N |
-//! | `.db N BYTES`, `.journal N BYTES` | writes to that file at the offset N; without bytes, sets its length |
+//! | `.db N BYTES`, `.journal N BYTES`, `.wal N BYTES` | writes to that file at the offset N; without bytes, sets its length |
+//! | `.claim`, `.older` | as the first line, makes the volume a claim; the second has the log of 0.5 |
+//! | `.save`, `.restore` | remembers the three files; writes them over those that are there, open or not |
+//! | `.crash` | replaces the database with a copy of its files, as a crash leaves them |
 
 use std::fs::{self, File};
 use std::future::poll_fn;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use dhow_host::{MemoryBounds, Template};
+use dhow_volume::Volumes;
 
 use crate::guest::{Error, Instance, LABEL, Value, container};
 
 const MIGRATIONS: &str = "data-migrations";
 const FILES: &str = "data/.dhow/sqlite";
+const NAMES: [&str; 3] = ["main.db", "main.db-journal", "main.db-wal"];
 const STEPS_MAX: usize = 48;
 const MEMORY_KIB_MAX: u64 = 8 << 10;
 
-/// Returns how many statements succeeded. Panics if a call traps, memory stays charged, a third file appears, or the
-/// database ends up locked or damaged although only plain SQL has touched it.
+/// Returns how many statements succeeded. Panics if a call traps, memory stays charged, a file appears outside
+/// the container, or the database ends up locked or damaged although only plain SQL has touched it.
 pub(crate) async fn run(input: &[u8], timeout: &str) -> usize {
     let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a temporary directory");
     let root = dir.path();
     for path in [FILES, MIGRATIONS] {
         fs::create_dir_all(root.join(path)).expect("the directory is writable");
     }
-    let container = container(root, &[LABEL, MIGRATIONS], timeout);
+    let claims = Volumes::default();
+    let claim = (input.starts_with(b".claim") || input.starts_with(b".older")).then(|| claims.open(&root.join(LABEL)));
+    claim.iter().for_each(|claim| claim.set_allows_new_formats(input.starts_with(b".claim")));
+    let container = container(root, &claims, &[LABEL, MIGRATIONS], timeout);
     let memory = container.memory().clone();
     let succeeded = run_steps(root, container, input).await;
 
@@ -45,12 +53,12 @@ pub(crate) async fn run(input: &[u8], timeout: &str) -> usize {
         assert!(Instant::now() < deadline, "{} bytes stay charged", memory.held());
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    for entry in fs::read_dir(root.join(FILES)).expect("the directory is readable").flatten() {
-        assert!(matches!(entry.file_name().to_str(), Some("main.db" | "main.db-journal")), "{entry:?}");
+    for entry in fs::read_dir(root).expect("the directory is readable").flatten() {
+        assert!(matches!(entry.file_name().to_str(), Some(LABEL | MIGRATIONS | "own")), "{entry:?}");
     }
     let text = String::from_utf8_lossy(input).to_ascii_lowercase();
-    if !text.contains(".db") && !text.contains("journal") {
-        check_database(root).await;
+    if ![".db", "journal", ".wal", ".restore", ".crash"].iter().any(|word| text.contains(word)) {
+        check_database(root, &claims).await;
     }
     succeeded
 }
@@ -62,6 +70,7 @@ async fn run_steps(root: &Path, container: Template, input: &[u8]) -> usize {
     };
     limit_memory(MEMORY_KIB_MAX);
     let (mut instance, mut connections, mut succeeded) = (Instance::new(&container).await, [None; 2], 0);
+    let (files, mut saved) = (root.join(FILES), Vec::new());
     for line in input.split(|byte| *byte == b'\n').take(STEPS_MAX) {
         let mut words = line.splitn(3, |byte| *byte == b' ');
         let [command, number, rest] = [(); 3].map(|()| words.next().unwrap_or_default());
@@ -71,8 +80,18 @@ async fn run_steps(root: &Path, container: Template, input: &[u8]) -> usize {
             b".close" => instance.close(connections[0].take().unwrap_or(u32::MAX)).await,
             b".memory" => limit_memory(number),
             b".migrate" => write(&root.join(MIGRATIONS).join(format!("{number}.sql")), 0, rest),
-            b".db" => write(&root.join(FILES).join("main.db"), number, rest),
-            b".journal" => write(&root.join(FILES).join("main.db-journal"), number, rest),
+            b".db" => write(&files.join(NAMES[0]), number, rest),
+            b".journal" => write(&files.join(NAMES[1]), number, rest),
+            b".wal" => write(&files.join(NAMES[2]), number, rest),
+            b".claim" | b".older" => {}
+            b".save" => saved = save(&files),
+            b".restore" => restore(&saved),
+            b".crash" => {
+                let copies = save(&files);
+                copies.iter().for_each(|(path, _)| _ = fs::remove_file(path));
+                restore(&copies);
+                (instance, connections) = (Instance::new(&container).await, [None; 2]);
+            }
             b".kill" => {
                 poll_at_most(number, execute(&mut instance, &mut connections[0], rest)).await;
                 (instance, connections) = (Instance::new(&container).await, [None; 2]);
@@ -116,6 +135,17 @@ async fn poll_at_most(mut polls: u64, future: impl Future) {
     .await;
 }
 
+/// Reads the files of the database, except huge sparse ones.
+fn save(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths =
+        NAMES.iter().map(|name| dir.join(name)).filter(|path| path.metadata().is_ok_and(|it| it.len() < 8 << 20));
+    paths.filter_map(|path| fs::read(&path).ok().map(|bytes| (path, bytes))).collect()
+}
+
+fn restore(files: &[(PathBuf, Vec<u8>)]) {
+    files.iter().for_each(|(path, bytes)| fs::write(path, bytes).expect("the file is written"));
+}
+
 fn write(path: &Path, offset: u64, bytes: &[u8]) {
     let file = File::options().write(true).create(true).truncate(false).open(path).expect("the file opens");
     let offset = offset % (1 << 40);
@@ -124,8 +154,8 @@ fn write(path: &Path, offset: u64, bytes: &[u8]) {
 }
 
 /// Other failures are allowed, because SQL can make a constraint or a virtual table fail the check.
-async fn check_database(root: &Path) {
-    let mut instance = Instance::new(&container(root, &[LABEL], "30s")).await;
+async fn check_database(root: &Path, claims: &Volumes) {
+    let mut instance = Instance::new(&container(root, claims, &[LABEL], "30s")).await;
     let connection = instance.open().await.expect("the database opens");
     for sql in ["BEGIN EXCLUSIVE", "PRAGMA quick_check"] {
         match instance.execute(connection, sql, &[]).await {
