@@ -3,6 +3,7 @@
 //! `wasmtime-wasi` still does the reading, and everything in other directories. It cannot make these changes, because a
 //! change must be recorded on the thread that makes it, with the directory, name and offset that the kernel used.
 
+pub(crate) mod locks;
 mod pair;
 
 use std::collections::BTreeMap;
@@ -23,22 +24,32 @@ use wasmtime_wasi::runtime::spawn_blocking;
 
 use crate::accounts::file_account::file_of;
 use crate::files::writer::FileWriter;
+use locks::Locks;
 pub(crate) use pair::Pair;
 
-/// The volumes of an instance's descriptors, by handle. Empty for a container without claims.
+/// The volumes of an instance's descriptors, and its locks.
 #[derive(Default)]
-pub(crate) struct Claims(BTreeMap<u32, Arc<Claim>>);
+pub(crate) struct Claims {
+    /// By handle. Empty for a container without claims.
+    claims: BTreeMap<u32, Arc<Claim>>,
+    locks: Option<Arc<Locks>>,
+}
 
 /// The state of one descriptor in a claim.
 struct Claim {
     volume: Arc<Volume>,
     /// Linux reports a failed write-back only once, and the data is gone.
     has_failed_sync: AtomicBool,
+    locks: Arc<Locks>,
 }
 
 impl Claim {
     fn new(volume: Arc<Volume>) -> Arc<Self> {
-        Arc::new(Self { volume, has_failed_sync: false.into() })
+        Self::with_locks(volume, Arc::default())
+    }
+
+    fn with_locks(volume: Arc<Volume>, locks: Arc<Locks>) -> Arc<Self> {
+        Arc::new(Self { volume, has_failed_sync: false.into(), locks })
     }
 }
 
@@ -46,13 +57,29 @@ impl Claims {
     /// Sets the volume of a new descriptor. Every new descriptor needs this, because handles are reused.
     pub(crate) fn set(&mut self, fd: &Resource<Descriptor>, volume: Option<Arc<Volume>>) {
         match volume {
-            Some(volume) => self.0.insert(fd.rep(), Claim::new(volume)),
-            None => self.0.remove(&fd.rep()),
+            Some(volume) => {
+                self.claims.insert(fd.rep(), Claim::with_locks(volume, self.locks.get_or_insert_default().clone()))
+            }
+            None => self.claims.remove(&fd.rep()),
         };
     }
 
+    /// Forgets a descriptor that the guest has dropped.
+    pub(crate) fn close(&mut self, fd: &Resource<Descriptor>, descriptor: &Descriptor) {
+        self.set(fd, None);
+        self.locks.iter().for_each(|locks| locks.close(file_of(descriptor)));
+    }
+
+    /// Returns the writer for an operation on locks, which are the same outside claims.
+    pub(crate) fn for_locks(&mut self, fd: &Resource<Descriptor>, descriptor: &Descriptor) -> Claimed {
+        self.get(fd, descriptor).unwrap_or_else(|| Claimed {
+            claim: Claim::with_locks(Volume::unmanaged(), self.locks.get_or_insert_default().clone()),
+            descriptor: descriptor.clone(),
+        })
+    }
+
     pub(crate) fn volume(&self, fd: &Resource<Descriptor>) -> Option<&Arc<Volume>> {
-        self.0.get(&fd.rep()).map(|claim| &claim.volume)
+        self.claims.get(&fd.rep()).map(|claim| &claim.volume)
     }
 
     /// Fails if the descriptor belongs to a fenced volume.
@@ -62,7 +89,7 @@ impl Claims {
 
     /// Returns the writer for a descriptor in a claim.
     pub(crate) fn get(&self, fd: &Resource<Descriptor>, descriptor: &Descriptor) -> Option<Claimed> {
-        self.0.get(&fd.rep()).map(|claim| Claimed { claim: claim.clone(), descriptor: descriptor.clone() })
+        self.claims.get(&fd.rep()).map(|claim| Claimed { claim: claim.clone(), descriptor: descriptor.clone() })
     }
 }
 
@@ -169,16 +196,18 @@ impl Claimed {
     /// A program's own SQLite commits by removing its journal, and by default does not sync that. A journal that came back
     /// after a power cut or a failover would undo the commit, so its removal is durable unless nothing here ever syncs.
     pub(crate) async fn remove_file(&self, path: String) -> io::Result<()> {
-        let is_commit = path.ends_with("-journal") && self.claim.volume.has_synced();
         let remove = move |volume: &Volume, dir: &File| {
             volume.remove_file(dir, &path)?;
-            let seq = is_commit.then(|| volume.request_sync());
-            seq.map_or(Ok(()), |_| volume.sync_parent(dir, &path)).map(|()| seq)
+            let Some(database) = path.strip_suffix("-journal").filter(|_| volume.has_synced()) else { return Ok(None) };
+            let (seq, database) = (volume.request_sync(), locks::id_at(dir, database));
+            database.inspect(|id| volume.set_in_doubt(*id, true));
+            volume.sync_parent(dir, &path).map(|()| Some((seq, database)))
         };
-        match self.change(self.dir()?, remove).await? {
-            Some(seq) => self.claim.volume.confirmed(seq).await,
-            None => Ok(()),
+        if let Some((seq, database)) = self.change(self.dir()?, remove).await? {
+            self.claim.volume.confirmed(seq).await?;
+            database.inspect(|id| self.claim.volume.set_in_doubt(*id, false));
         }
+        Ok(())
     }
 
     pub(crate) async fn set_size(&self, size: u64) -> io::Result<()> {
@@ -209,7 +238,9 @@ impl Claimed {
     }
 
     pub(crate) fn stream(&self, at: Offset) -> io::Result<DynOutputStream> {
-        Ok(Box::new(FileWriter::new(Some(self.claim.volume.clone()), self.file()?, at)))
+        Ok(Box::new(
+            FileWriter::new(Some(self.claim.volume.clone()), self.file()?, at).holding(self.claim.locks.clone()),
+        ))
     }
 
     /// Syncs the local file, and at the same time all earlier changes of the volume on its copies.
@@ -240,9 +271,9 @@ impl Claimed {
         file: Arc<File>,
         apply: impl FnOnce(&Volume, &File) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let volume = self.claim.volume.clone();
-        volume.room().await?;
-        spawn_blocking(move || apply(&volume, &file)).await
+        let claim = self.claim.clone();
+        claim.volume.room().await?;
+        spawn_blocking(move || apply(&claim.volume, &file)).await
     }
 
     fn writable(&self) -> io::Result<Arc<File>> {

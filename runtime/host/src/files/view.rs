@@ -26,7 +26,7 @@ use crate::accounts::background::{GENERAL, in_turn};
 use crate::accounts::file_account::{FileAccount, file_of};
 use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
 use crate::files::api_access::AccessDir;
-use crate::files::claims::{Claimed, Claims, Pair, open_of, times_of};
+use crate::files::claims::{Claimed, Claims, Pair, locks, open_of, times_of};
 use crate::files::first_mount::{PathCheck, PathUse};
 use crate::files::listing;
 use crate::files::reader::FileReader;
@@ -105,22 +105,55 @@ macro_rules! bounded {
 
 impl HostDescriptor for FilesystemView<'_> {
     bounded! {
-        advise(offset: Filesize, len: Filesize, advice: Advice) -> ();
         sync_data() -> (), changes sync(Flush::Data);
         set_size(size: Filesize) -> (), changes set_size(size);
         set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
         sync() -> (), changes sync(Flush::All);
-        create_directory_at(path: String) -> (), uses Create path, needs Directory, changes create_dir(path);
         stat() -> DescriptorStat;
         stat_at(flags: PathFlags, path: String) -> DescriptorStat, uses Find path;
         set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
             changes set_times_at(flags.contains(PathFlags::SYMLINK_FOLLOW), path, times_of!(accessed, modified));
         readlink_at(path: String) -> String;
-        remove_directory_at(path: String) -> (), changes remove_dir(path);
         symlink_at(target: String, path: String) -> (), needs Link, changes symlink(target, path);
         unlink_file_at(path: String) -> (), changes remove_file(path);
         metadata_hash() -> MetadataHashValue;
         metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue;
+    }
+
+    async fn advise(
+        &mut self,
+        fd: Resource<Descriptor>,
+        offset: Filesize,
+        len: Filesize,
+        advice: Advice,
+    ) -> FsResult<()> {
+        if offset == locks::REQUEST_OFFSET {
+            return bounded(self.for_locks(&fd)?.request_lock(len)).await;
+        }
+        self.look(&fd).await?;
+        bounded(self.inner.advise(fd, offset, len, advice)).await
+    }
+
+    async fn create_directory_at(&mut self, fd: Resource<Descriptor>, path: String) -> FsResult<()> {
+        self.look(&fd).await?;
+        check_path(self.path_check, fd.rep(), &path, PathUse::Create).await?;
+        self.take(&fd, SpaceNeeded::Directory).await?;
+        match self.claimed(&fd)? {
+            _ if path.ends_with(locks::SUFFIX) => {
+                bounded(self.for_locks(&fd)?.create_lock_dir(path, self.open_files())).await
+            }
+            Some(claimed) => bounded(claimed.create_dir(path)).await,
+            None => bounded(self.inner.create_directory_at(fd, path)).await,
+        }
+    }
+
+    async fn remove_directory_at(&mut self, fd: Resource<Descriptor>, path: String) -> FsResult<()> {
+        self.look(&fd).await?;
+        match self.claimed(&fd)? {
+            _ if path.ends_with(locks::SUFFIX) => bounded(self.for_locks(&fd)?.remove_lock_dir(path)).await,
+            Some(claimed) => bounded(claimed.remove_dir(path)).await,
+            None => bounded(self.inner.remove_directory_at(fd, path)).await,
+        }
     }
 
     async fn read_directory(&mut self, fd: Resource<Descriptor>) -> FsResult<Resource<DirectoryEntryStream>> {
@@ -246,7 +279,7 @@ impl HostDescriptor for FilesystemView<'_> {
     }
 
     fn drop(&mut self, fd: Resource<Descriptor>) -> wasmtime::Result<()> {
-        self.claims.set(&fd, None);
+        self.claims.close(&fd, self.inner.table.get(&fd)?);
         HostDescriptor::drop(&mut self.inner, fd)
     }
 }
@@ -266,6 +299,17 @@ impl FilesystemView<'_> {
     /// Returns the writer for a descriptor in a claim.
     pub(crate) fn claimed(&self, fd: &Resource<Descriptor>) -> Result<Option<Claimed>, ResourceTableError> {
         Ok(self.claims.get(fd, self.inner.table.get(fd)?))
+    }
+
+    /// Returns the writer for an operation on the locks of a program's own SQLite.
+    pub(crate) fn for_locks(&mut self, fd: &Resource<Descriptor>) -> Result<Claimed, ResourceTableError> {
+        Ok(self.claims.for_locks(fd, self.inner.table.get(fd)?))
+    }
+
+    /// Returns the files that the instance has open, without directories.
+    pub(crate) fn open_files(&mut self) -> Vec<Arc<File>> {
+        let descriptors = self.inner.table.iter_mut().filter_map(|entry| entry.downcast_ref::<Descriptor>());
+        descriptors.filter(|it| matches!(it, Descriptor::File(_))).map(|it| file_of(it).clone()).collect()
     }
 
     /// Returns the writer for a rename or link, if either directory is in a claim.

@@ -12,6 +12,7 @@ use dhow_volume::{Offset, Volume};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 use crate::accounts::background::{FileWork, spawn_file_work};
+use crate::files::claims::locks::Locks;
 
 /// The bytes that a guest is offered to write at a time.
 const PERMIT_BYTES: usize = 64 << 10;
@@ -22,6 +23,7 @@ pub(super) struct FileWriter {
     /// The place of the next write.
     at: Offset,
     step: Step,
+    locks: Option<Arc<Locks>>,
 }
 
 /// `Idle ⇄ Writing`, and from both to `Failed → Closed`.
@@ -34,7 +36,12 @@ enum Step {
 
 impl FileWriter {
     pub(super) fn new(volume: Option<Arc<Volume>>, file: Arc<File>, at: Offset) -> Self {
-        Self { volume, file, at, step: Step::Idle }
+        Self { volume, file, at, step: Step::Idle, locks: None }
+    }
+
+    /// Keeps an instance's locks until each write is done.
+    pub(super) fn holding(self, locks: Arc<Locks>) -> Self {
+        Self { locks: Some(locks), ..self }
     }
 
     /// Reports a failure once, and then that the stream is closed.
@@ -77,13 +84,16 @@ impl OutputStream for FileWriter {
         if matches!(self.step, Step::Writing(_)) {
             return Err(StreamError::trap("write not permitted: check_write not called first"));
         }
-        let (volume, file, at) = (self.volume.clone(), self.file.clone(), self.at);
+        let (volume, file, at, locks) = (self.volume.clone(), self.file.clone(), self.at, self.locks.clone());
         if let Offset::At(offset) = &mut self.at {
             *offset = offset.saturating_add(bytes.len() as u64);
         }
-        self.step = Step::Writing(spawn_file_work(move || match volume {
-            Some(volume) => volume.write(&file, at, &bytes),
-            None => write_all(&file, at, &bytes),
+        self.step = Step::Writing(spawn_file_work(move || {
+            let _held = locks;
+            match volume {
+                Some(volume) => volume.write(&file, at, &bytes),
+                None => write_all(&file, at, &bytes),
+            }
         }));
         Ok(())
     }

@@ -164,7 +164,8 @@ impl Guest {
         if let Some(Entry::File(File { handle, .. }) | Entry::Directory(Directory { handle, .. })) =
             self.descriptors.entries[index(fd)].take()
         {
-            self.table().delete(Resource::<Descriptor>::new_own(handle.0))?;
+            let descriptor = self.table().delete(Resource::<Descriptor>::new_own(handle.0))?;
+            self.claims.close(&Resource::new_borrow(handle.0), &descriptor);
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ use wasmtime_wasi::p3::filesystem::{FilesystemError, FilesystemResult};
 use super::directory::{Listed, Listing};
 use crate::accounts::background::{CONCURRENT, in_turn};
 use crate::accounts::quota::SpaceNeeded;
-use crate::files::claims::{Claimed, open_of, times_of};
+use crate::files::claims::{Claimed, locks, open_of, times_of};
 use crate::files::view::{self, Filesystem, FilesystemView, OPERATION_MAX, compared};
 use crate::guest::Guest;
 
@@ -89,17 +89,49 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         set_size(size: Filesize) -> (), changes set_size(size);
         set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
         sync() -> (), changes sync(Flush::All);
-        create_directory_at(path: String) -> (), needs Directory, changes create_dir(path);
         stat() -> DescriptorStat;
         stat_at(flags: PathFlags, path: String) -> DescriptorStat;
         set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
             changes set_times_at(flags.contains(PathFlags::SYMLINK_FOLLOW), path, times_of!(accessed, modified));
         readlink_at(path: String) -> String;
-        remove_directory_at(path: String) -> (), changes remove_dir(path);
         symlink_at(target: String, path: String) -> (), needs Link, changes symlink(target, path);
         unlink_file_at(path: String) -> (), changes remove_file(path);
         metadata_hash() -> MetadataHashValue;
         metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue;
+    }
+
+    async fn create_directory_at(
+        store: &Accessor<Guest, Self>,
+        fd: Resource<Descriptor>,
+        path: String,
+    ) -> FilesystemResult<()> {
+        look(store, &fd).await?;
+        take(store, &fd, SpaceNeeded::Directory).await?;
+        let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
+        match claimed(store, &fd)? {
+            _ if path.ends_with(locks::SUFFIX) => {
+                let open = store.with(|mut access| access.get().open_files());
+                bounded(store.with(|mut access| access.get().for_locks(&fd))?.create_lock_dir(path, open)).await
+            }
+            Some(claimed) => bounded(claimed.create_dir(path)).await,
+            None => bounded(WasiFilesystem::create_directory_at(&inner, fd, path)).await,
+        }
+    }
+
+    async fn remove_directory_at(
+        store: &Accessor<Guest, Self>,
+        fd: Resource<Descriptor>,
+        path: String,
+    ) -> FilesystemResult<()> {
+        look(store, &fd).await?;
+        let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
+        match claimed(store, &fd)? {
+            _ if path.ends_with(locks::SUFFIX) => {
+                bounded(store.with(|mut access| access.get().for_locks(&fd))?.remove_lock_dir(path)).await
+            }
+            Some(claimed) => bounded(claimed.remove_dir(path)).await,
+            None => bounded(WasiFilesystem::remove_directory_at(&inner, fd, path)).await,
+        }
     }
 
     async fn get_flags(store: &Accessor<Guest, Self>, fd: Resource<Descriptor>) -> FilesystemResult<DescriptorFlags> {

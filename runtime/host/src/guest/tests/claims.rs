@@ -1,5 +1,6 @@
 //! Tests a guest's file operations in claims.
 
+mod locks;
 mod random;
 
 use std::fs::File;
@@ -140,17 +141,16 @@ async fn on_replicated() -> (tempfile::TempDir, Arc<Volume>, Instance, usize) {
 }
 
 #[tokio::test]
-async fn a_file_moves_between_a_claim_and_another_directory_only_while_nothing_copies_the_claim() {
-    let (dirs, volumes) = ([(); 5].map(|()| tempfile::tempdir().unwrap()), Volumes::default());
-    let [local, other, plain, copied, primary] = dirs.each_ref().map(|dir| dir.path());
+async fn a_file_moves_between_a_claim_and_another_directory_unless_the_claim_is_replicated() {
+    let (dirs, volumes) = ([(); 4].map(|()| tempfile::tempdir().unwrap()), Volumes::default());
+    let [local, other, plain, primary] = dirs.each_ref().map(|dir| dir.path());
     let _claims = [volumes.open(local), volumes.open(other), replicated(&volumes, primary)];
-    let _subscription = volumes.open(copied).subscribe().unwrap();
     std::fs::create_dir(primary.join("sub")).unwrap();
-    let mut mounts = [local, other, plain, copied, primary].map(|dir| (dir, "", false)).to_vec();
+    let mut mounts = [local, other, plain, primary].map(|dir| (dir, "", false)).to_vec();
     mounts.push((primary, "sub", false));
     let mut guest = Instance::mounting(&mounts, &volumes);
-    let allowed = [(0, 1), (0, 2), (2, 0), (4, 5)].map(|pair| (pair, Ok(())));
-    let refused = [(0, 3), (3, 0), (2, 4), (4, 2), (4, 0)].map(|pair| (pair, Err(ErrorCode::CrossDevice)));
+    let allowed = [(0, 1), (0, 2), (2, 0), (3, 4)].map(|pair| (pair, Ok(())));
+    let refused = [(2, 3), (3, 2), (3, 0)].map(|pair| (pair, Err(ErrorCode::CrossDevice)));
     for ((from, to), expected) in allowed.into_iter().chain(refused) {
         guest.create(from, "f").await;
         let (a, b, c, d) = (guest.fd(from), guest.fd(to), guest.fd(from), guest.fd(to));
@@ -179,7 +179,7 @@ async fn a_claim_is_not_copied_while_a_pod_can_change_it_from_outside() {
             _ => guest.files().rename_at(from, "f".into(), to, "f".into()).await.unwrap(),
         }
         drop((guest, volume.mount()));
-        assert_eq!(volume.subscribe().is_ok(), case == "closed", "{case}");
+        assert_eq!(volume.subscribe().is_ok(), matches!(case, "closed" | "open" | "directory"), "{case}");
         drop((pod, volume));
         // A link outlasts the Pod and the agent.
         let volume = Volumes::default().open(dirs[0].path());

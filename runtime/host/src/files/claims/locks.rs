@@ -1,0 +1,246 @@
+//! Gives the SQLite that is compiled into a program [locks](crate::sqlite_locks) that end with its instance.
+//!
+//! WASI has no file locks. There are two ways to get one, in a claim or elsewhere:
+//!
+//! * SQLite's own build for WASI creates the directory `NAME.lock`. If the instance has the database `NAME` open, that
+//!   also locks the file. A directory without such a lock is therefore stale.
+//! * Python's adapter asks for each of SQLite's levels, with `advise` at [`REQUEST_OFFSET`]. A new import would keep
+//!   programs without a database from starting on older agents.
+
+use std::collections::BTreeMap;
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::fd::{AsRawFd as _, RawFd};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_files::{Found, if_found};
+use dhow_volume::{FileId, Volume, WAIT_MAX};
+use parking_lot::Mutex;
+use rustix::fs::{self as sys, OFlags};
+use rustix::io::Errno;
+use tokio::time::timeout;
+use wasmtime_wasi::runtime::spawn_blocking;
+
+use super::Claimed;
+use crate::accounts::file_account::file_of;
+use crate::sqlite_locks::{self as bytes, EXCLUSIVE, NONE, RESERVED, SHARED};
+
+/// No file is this long. `languages/python/packages/vfs/vfs.c` has the other end.
+pub(crate) const REQUEST_OFFSET: u64 = u64::from_be_bytes(*b"dhowlock");
+// The length of the advice selects the request.
+const UNLOCK: u64 = 0;
+const SHARE: u64 = 1;
+const RESERVE: u64 = 2;
+const EXCLUDE: u64 = 4;
+const DOWNGRADE: u64 = 5;
+const IS_UNRESERVED: u64 = 6;
+const MARK_OPEN: u64 = 7;
+
+pub(crate) const SUFFIX: &str = ".lock";
+/// The age at which a directory beside a blank file is stale. Another kind of program may have emptied its file briefly.
+const BLANK_STALE_AFTER: Duration = Duration::from_secs(10);
+
+/// The locked files of an instance. A change in a claim holds them too, because it can outlast the instance.
+#[derive(Default)]
+pub(crate) struct Locks(Mutex<BTreeMap<Owner, Arc<File>>>);
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Owner {
+    /// A descriptor that has made requests.
+    Descriptor(RawFd),
+    /// A lock directory, by its parent and its name.
+    Directory(Inode, String),
+}
+
+type Inode = (u64, u64);
+
+impl Locks {
+    /// Lets a file close, unless a lock directory needs it.
+    pub(super) fn close(&self, file: &File) {
+        self.0.lock().remove(&Owner::Descriptor(file.as_raw_fd()));
+    }
+}
+
+impl Claimed {
+    /// Answers `EALREADY` for yes and `EBUSY` for no, because older agents answer any advice with success.
+    pub(crate) async fn request_lock(&self, request: u64) -> io::Result<()> {
+        let file = file_of(&self.descriptor).clone();
+        self.claim.locks.0.lock().insert(Owner::Descriptor(file.as_raw_fd()), file.clone());
+        let apply = move || {
+            let raise = |level| bytes::raise(&file, NONE, level).map(|reached| reached == level);
+            let is_granted = match request {
+                UNLOCK => bytes::lower(&file, NONE).map(|()| true),
+                SHARE => raise(SHARED),
+                RESERVE => raise(RESERVED),
+                EXCLUDE => raise(EXCLUSIVE),
+                DOWNGRADE => bytes::lower(&file, SHARED).map(|()| true),
+                MARK_OPEN => bytes::mark_open(&file),
+                IS_UNRESERVED => bytes::is_reserved(&file).map(|is_reserved| !is_reserved),
+                _ => Err(Errno::INVAL.into()),
+            }?;
+            if !is_granted {
+                bytes::report_contention(&file);
+                return Err(Errno::BUSY.into());
+            }
+            io::Result::Ok(FileId(file.metadata()?.ino()))
+        };
+        let (id, volume) = (spawn_blocking(apply).await?, &self.claim.volume);
+        // Only writers wait for an earlier process's commits, so that a volume with too few copies stays readable.
+        if (request == SHARE && volume.is_in_doubt(id)) || (request == RESERVE && !volume.is_confirmed(0)) {
+            confirm(volume, id).await?;
+        }
+        Err(Errno::ALREADY.into())
+    }
+
+    /// Creates a directory whose name ends with [`SUFFIX`]. `open` has the instance's files.
+    pub(crate) async fn create_lock_dir(&self, path: String, open: Vec<Arc<File>>) -> io::Result<()> {
+        let (locks, name) = (self.claim.locks.clone(), path.clone());
+        let create = move |volume: &Volume, dir: &File| {
+            // A program that makes requests has its own use for such a directory.
+            let makes_requests = matches!(locks.0.lock().keys().next(), Some(Owner::Descriptor(_)));
+            match LockDir::find(dir, &name).and_then(|it| Some((it.database(open)?, it))) {
+                Some((database, lock_dir)) if !makes_requests => lock_dir.take(volume, &database, &locks).map(Some),
+                _ => volume.create_dir(dir, &name).map(|()| None),
+            }
+        };
+        if let Some(id) = self.change(self.dir()?, create).await?
+            && self.claim.volume.is_in_doubt(id)
+            && let Err(error) = confirm(&self.claim.volume, id).await
+        {
+            return self.remove_lock_dir(path).await.and(Err(error));
+        }
+        Ok(())
+    }
+
+    /// Removes a directory whose name ends with [`SUFFIX`], and ends its lock.
+    pub(crate) async fn remove_lock_dir(&self, path: String) -> io::Result<()> {
+        let locks = self.claim.locks.clone();
+        let remove = move |volume: &Volume, dir: &File| {
+            let removed = if_found(volume.remove_dir(dir, &path))?;
+            match LockDir::find(dir, &path).and_then(|it| locks.0.lock().remove(&it.owner)) {
+                Some(file) => bytes::lower(&file, NONE),
+                None => removed.ok_or(Errno::NOENT.into()),
+            }
+        };
+        self.change(self.dir()?, remove).await
+    }
+}
+
+/// Confirms a commit that has failed while it waited for the copies. Otherwise a retry that finds its row would report
+/// success for data that a failover loses.
+async fn confirm(volume: &Volume, database: FileId) -> io::Result<()> {
+    // The caller needs time to unlock before its own timeout.
+    timeout(WAIT_MAX / 2, volume.confirmed(volume.request_sync())).await??;
+    volume.set_in_doubt(database, false);
+    Ok(())
+}
+
+/// Returns the number of a file below `dir`. Blocks.
+pub(super) fn id_at(dir: &File, path: &str) -> Option<FileId> {
+    Some(FileId(find(dir, Path::new(path))?.path().metadata().ok()?.ino()))
+}
+
+fn find(dir: &File, path: &Path) -> Option<Found> {
+    Found::open(&PathBuf::from(format!("/proc/self/fd/{}", dir.as_raw_fd())), path).ok()
+}
+
+fn inode(meta: &Metadata) -> Inode {
+    (meta.dev(), meta.ino())
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Header {
+    /// Until its first commit, a database is empty or starts with zeros.
+    Blank,
+    Rollback,
+    Wal,
+}
+
+impl Header {
+    /// Returns `None` if the file is no database.
+    fn read(file: &File) -> Option<Self> {
+        let mut start = [0; 20];
+        file.read_at(&mut start, 0).ok()?;
+        match start.strip_prefix(b"SQLite format 3\0") {
+            Some([.., 2]) => Some(Self::Wal),
+            Some(_) => Some(Self::Rollback),
+            None => (start == [0; 20]).then_some(Self::Blank),
+        }
+    }
+}
+
+/// The place of a lock directory. All calls block.
+struct LockDir<'a> {
+    parent: Found,
+    /// The name of the file that it locks.
+    name: &'a str,
+    owner: Owner,
+}
+
+impl<'a> LockDir<'a> {
+    fn find(dir: &File, path: &'a str) -> Option<Self> {
+        let path = Path::new(path);
+        let (parent, name) = (find(dir, path.parent()?)?, path.file_name()?.to_str()?.strip_suffix(SUFFIX)?);
+        let owner = Owner::Directory(inode(&parent.path().metadata().ok()?), name.to_owned());
+        Some(Self { parent, name, owner })
+    }
+
+    fn sibling(&self, suffix: &str) -> Option<Metadata> {
+        self.parent.path().join([self.name, suffix].concat()).symlink_metadata().ok()
+    }
+
+    /// Picks the database among open files.
+    fn database(&self, open: Vec<Arc<File>>) -> Option<Arc<File>> {
+        let wanted = inode(&self.sibling("").filter(Metadata::is_file)?);
+        let same = open.into_iter().filter(|file| file.metadata().is_ok_and(|meta| inode(&meta) == wanted));
+        same.filter(|file| Header::read(file).is_some()).max_by_key(|file| is_writable(file))
+    }
+
+    fn take(&self, volume: &Volume, database: &Arc<File>, locks: &Locks) -> io::Result<FileId> {
+        let id = FileId(database.metadata()?.ino());
+        {
+            // The kernel would grant a descriptor its own lock again.
+            let mut held = locks.0.lock();
+            if held.contains_key(&self.owner) || held.values().any(|file| Arc::ptr_eq(file, database)) {
+                return Err(Errno::EXIST.into());
+            }
+            held.insert(self.owner.clone(), database.clone());
+        }
+        self.lock_and_create(volume, database).map(|()| id).or_else(|error| {
+            let unlocked = bytes::lower(database, NONE);
+            locks.0.lock().remove(&self.owner);
+            unlocked.and(Err(error))
+        })
+    }
+
+    fn lock_and_create(&self, volume: &Volume, database: &File) -> io::Result<()> {
+        let lock = if is_writable(database) { bytes::try_exclude } else { bytes::try_exclude_writers };
+        if !lock(database)? {
+            bytes::report_contention(database);
+            return Err(Errno::EXIST.into());
+        }
+        let header = Header::read(database).unwrap_or(Header::Blank);
+        let has = |suffix| self.sibling(suffix).is_some_and(|meta| meta.len() > 0);
+        // A build without WAL refuses a header that says so. With any other, it would ignore the log's commits.
+        if header != Header::Wal && has("-wal") {
+            return Err(Errno::NOTSUP.into());
+        }
+        let (name, has_journal) = ([self.name, SUFFIX].concat(), has("-journal"));
+        if let Some(found) = self.sibling(SUFFIX) {
+            let age = found.modified()?.elapsed().unwrap_or_else(|ahead| ahead.duration());
+            let is_stale = header != Header::Blank || has_journal || age >= BLANK_STALE_AFTER;
+            if !is_stale || volume.remove_dir(&self.parent, &name).is_err() {
+                return Err(Errno::EXIST.into());
+            }
+        }
+        // Before 3.47.0, SQLite takes its own directory for that of another writer, and skips the rollback.
+        if has_journal { Ok(()) } else { volume.create_dir(&self.parent, &name) }
+    }
+}
+
+fn is_writable(file: &File) -> bool {
+    sys::fcntl_getfl(file).is_ok_and(|flags| flags.contains(OFlags::RDWR))
+}
