@@ -12,7 +12,7 @@ const ADAPTER: Adapter = Adapter {
         WIT_SQLITE,
         WIT_TLS,
     ],
-    except: &["dhow_wasi/databases.py"],
+    except: &["dhow_wasi/database_files.py", "dhow_wasi/own_sqlite.py", "dhow_wasi/vfs.base64"],
     unrecorded: Some(Unrecorded {
         sign: ("wasi_wsgi.py", "def serve("),
         files: &[("app.py", "a2a6c859b55c88d5"), ("wasi_wsgi.py", "f2307db936a538db")],
@@ -54,7 +54,7 @@ pub(super) const TEMPLATES: &[Template] = &[
     },
     Template {
         kind: "sqlite",
-        about: "A service for notes, with Flask and the node's SQLite. It needs Python 3.11 or newer, with `venv`.",
+        about: "A service for notes, with Flask and SQLite. It needs Python 3.11 or newer, with `venv`.",
         layers: &[
             COMMON,
             layer!("python/templates/http": "pyproject.toml"),

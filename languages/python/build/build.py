@@ -135,8 +135,8 @@ def stage() -> None:
     shutil.rmtree(STAGE, ignore_errors=True)
     shutil.copytree(BUILD / "dhow_wasi", STAGE / "dhow_wasi")
     shutil.copy(BUILD / "app.py", STAGE / "dhow_entry.py")
-    extension = base64.b64decode(read(BUILD / "dhow_wasi/kdf.base64"))
-    (STAGE / "_kdf.abi3.so").write_bytes(extension)
+    for text in BUILD.glob("dhow_wasi/*.base64"):
+        (STAGE / f"_{text.stem}.abi3.so").write_bytes(base64.b64decode(read(text)))
     selected = subprocess.run(
         ["sh", BUILD / "select.sh"], stdout=subprocess.PIPE, check=False
     )

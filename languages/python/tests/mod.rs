@@ -82,6 +82,7 @@ fn python_templates_behave_as_natively() {
     check_logs_and_delete(project);
     check_django(&trial);
     check_commands(&trial);
+    check_crash(&trial);
 
     project.run("mv pyproject.txt pyproject.toml");
     check_sources(project, LINT, "Ran 1 test");
@@ -147,6 +148,19 @@ fn check_commands(trial: &Trial) {
         let found = run_job(trial, name, pod(&[]), command);
         assert!(found.0 == status && found.1.contains(text), "{command:?}: {found:?}");
     }
+}
+
+/// A program that traps with half a transaction in the file leaves neither its lock nor its rows.
+fn check_crash(trial: &Trial) {
+    let run = |name, rest: &str| {
+        let start = "import os, sqlite3; run = sqlite3.connect('/data/crash.db').execute";
+        let code = format!("{start}; print(*run('SELECT random()'), flush=True); {rest}");
+        run_job(trial, name, pod(&[]), &["python", "-c", &code]).1
+    };
+    let crashed = run("crash", "run('CREATE TABLE t (a)'); run('INSERT INTO t VALUES (zeroblob(3e6))'); os.abort()");
+    let next = run("recovery", "print(*run('SELECT count(*) FROM t'), os.path.getsize('/data/crash.db'))");
+    assert!(next.ends_with("(0,) 8192\n"), "{crashed}{next}");
+    assert_ne!(crashed.lines().next(), next.lines().next(), "instances share SQLite's random numbers");
 }
 
 /// Returns the `spec` of a Pod with the program, a claim for SQLite and the CA of PostgreSQL.

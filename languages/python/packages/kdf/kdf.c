@@ -1,29 +1,9 @@
 // The inner loops of PBKDF2 (RFC 8018) and scrypt (RFC 7914), as an extension of CPython for wasm32.
 // In Python they take many seconds for one password. `dhow_wasi/hashing.py` has the rest, and allocates the buffers.
 
-typedef unsigned int u32;
+#include "../cpython.h"
 
-// The parts of CPython's stable ABI that this module uses.
-typedef struct object object;
-struct method {
-    const char *name;
-    object *(*function)(object *, object *);
-    int flags;
-    const char *doc;
-};
-struct module {
-    long references;
-    void *base[4];
-    const char *name, *doc;
-    long state_size;
-    struct method *methods;
-    void *hooks[4];
-};
-enum { METH_VARARGS = 1 };
-int PyArg_ParseTuple(object *, const char *, ...);
-void *PyByteArray_AsString(object *);
-object *Py_BuildValue(const char *, ...);
-object *PyModuleDef_Init(struct module *);
+typedef unsigned int u32;
 
 #define LEFT __builtin_rotateleft32
 #define RIGHT __builtin_rotateright32

@@ -7,6 +7,7 @@ they see the Pod's environment and network. `django_setup` makes an exception.
 """
 
 import ast
+import atexit
 import functools
 import gc
 import importlib.util
@@ -20,6 +21,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
+from componentize_py_types import Err
 from wit_world.imports.types import IncomingRequest, ResponseOutparam
 
 from . import asgi, command, django_setup, files, hashing, imports, loop, snapshot, wsgi
@@ -34,7 +36,10 @@ class Application:
         self.name: str | None = settings.get("app", "web:app")
         self.scripts: dict[str, str] = settings.get("scripts", {})
         self.handler: Callable[[Request, Response], None] | None = None
+        self.sqlite: Any = None
 
+        # It is frozen, but `unittest` and `contextlib` set an exception's traceback.
+        Err.__setattr__ = Exception.__setattr__  # type: ignore[method-assign]
         files.install(settings.get("roots", []))
         # A project may have its own world, without TLS or SQLite.
         if importlib.util.find_spec("wit_world.imports.tls"):
@@ -43,7 +48,8 @@ class Application:
             ssl.install()
         # A project with a copied adapter may already have databases in plain files.
         if files.IS_STAGED and importlib.util.find_spec("wit_world.imports.database"):
-            importlib.import_module(".databases", __package__).install()
+            self.sqlite = importlib.import_module(".own_sqlite", __package__)
+            self.sqlite.install()
         hashing.install()
         loop.install()
         snapshot.install()
@@ -69,9 +75,13 @@ class Application:
         finally:
             response.close()
             request.close()
+            if self.sqlite:
+                self.sqlite.finish()
 
     def run(self) -> None:
-        _resume()
+        self._resume()
+        if self.sqlite:
+            atexit.register(self.sqlite.finish)
         # A command may choose other settings, and could not be started a second time.
         django_setup.discard()
         snapshot.check_environment()
@@ -80,7 +90,7 @@ class Application:
     def _start(self) -> Callable[[Request, Response], None]:
         if not self.name:
             raise LookupError("dhow.toml has no `entry`, so the Pod needs a `command`")
-        _resume()
+        self._resume()
         imports.is_serving = True
         app = django_setup.start(functools.partial(_load, self.name))
         snapshot.check_environment()
@@ -88,11 +98,12 @@ class Application:
             return asgi.Server(app).serve
         return functools.partial(wsgi.serve, app)
 
-
-def _resume() -> None:
-    files.mount()
-    snapshot.resume()
-    loop.resume()
+    def _resume(self) -> None:
+        files.mount()
+        snapshot.resume()
+        loop.resume()
+        if self.sqlite:
+            self.sqlite.resume()
 
 
 def _load(entry: str) -> Any:

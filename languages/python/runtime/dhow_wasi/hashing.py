@@ -2,8 +2,8 @@
 """Adds `hashlib.pbkdf2_hmac` and `hashlib.scrypt`, which CPython takes from OpenSSL.
 
 The build decodes their inner loops from kdf.base64. Its source is
-cli/templates/python/kdf/kdf.c in Dhow's repository. The node's `dhow:crypto` has no
-scrypt, and a program that imported it would not start on small or older agents.
+languages/python/packages/kdf/kdf.c in Dhow's repository. The node's `dhow:crypto` has
+no scrypt, and a program that imported it would not start on small or older agents.
 """
 
 import hashlib

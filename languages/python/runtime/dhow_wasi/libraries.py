@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from types import ModuleType
 from typing import Any
 
-from . import django_sqlite, files
+from . import files
 
 CODECS = ["ascii", "idna", "latin_1", "unicode_escape", "utf_8_sig"]
 # Modules that a library imports on first use, which each instance would have to compile.
@@ -50,10 +50,6 @@ def adapt(module: Any) -> None:
             module.run_sync = _run_without_thread
         case "django.core.files.storage.filesystem":
             module.file_move_safe = _move_by_copying
-        case "django.db.backends.sqlite3.operations" if files.IS_STAGED:
-            django_sqlite.adapt(module.DatabaseOperations)
-        case "django.db.models.functions.math" if files.IS_STAGED:
-            module.Random.as_sqlite = lambda *_, **__: (django_sqlite.RANDOM, ())
         case "django.template.context":
             module.BaseContext.__copy__ = _copy_context
         case "httpcore._backends.anyio":

@@ -5,7 +5,7 @@ from contextlib import closing
 
 from flask import Flask, Response, jsonify, request
 
-# In a cluster, this names a database of the node. Elsewhere it is a file.
+# In a cluster, this is a label: the node places the file and applies its migrations.
 DATABASE = "default"
 
 app = Flask(__name__)

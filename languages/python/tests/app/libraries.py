@@ -7,12 +7,10 @@ import importlib.metadata
 import inspect
 import os
 import socket
-import sqlite3
 import ssl
 import sys
 import urllib.request
 from collections.abc import Callable
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -22,10 +20,10 @@ import jwt
 from flask import current_app, render_template, send_from_directory, url_for
 from werkzeug.exceptions import NotFound
 
+import database_checks
+
 IN_CLUSTER = sys.platform == "wasi"
 KEY = "k" * 32
-SCRIPT = """CREATE TEMP TABLE t (a UNIQUE); CREATE TEMP TABLE u (b tag); -- ;
-    CREATE TEMP TRIGGER v AFTER INSERT ON t BEGIN INSERT INTO u VALUES (';'); END"""
 
 
 def check(url: str) -> dict[str, bool]:
@@ -48,7 +46,7 @@ def check(url: str) -> dict[str, bool]:
         "included file": Path("data/a.json").exists(),
         "host name": socket.gethostname().startswith("py-app-") == IN_CLUSTER,
         **check_uploads(),
-        **check_sqlite(),
+        **database_checks.check(),
         **(check_refusals(url) | check_psycopg() if IN_CLUSTER else {}),
     }
 
@@ -95,33 +93,6 @@ def check_uploads() -> dict[str, bool]:
         "upload": b"".join(send("uploads", "a").iter_encoded()) == b"saved",
         "outside the project": raises(NotFound, "", send, ".", "etc/hosts"),
     }
-
-
-def check_sqlite() -> dict[str, bool]:
-    values = (None, -(2**63), 1.5, "é", b"\0\xff")
-    with closing(
-        sqlite3.connect("t.db", timeout=7, detect_types=sqlite3.PARSE_DECLTYPES)
-    ) as connection:
-        run, insert = connection.execute, "INSERT INTO t VALUES (?)"
-        sqlite3.register_converter("tag", bytes.upper)
-        connection.executescript(SCRIPT)
-        named_rows = connection.cursor()
-        named_rows.row_factory = sqlite3.Row  # type: ignore[assignment,unused-ignore]
-        named = run("SELECT :b, ':a;', :a, :b; -- :c", {"a": 1, "b": 2})
-        return {
-            "values": run("SELECT ?, ?, ?, ?, ?", values).fetchall() == [values],
-            "named parameters": named.fetchone() == (2, ":a;", 1, 2),
-            "no foreign keys": run("PRAGMA foreign_keys").fetchone() == (0,),
-            "lock timeout": run("PRAGMA busy_timeout").fetchone() == (7000,),
-            "row count": connection.executemany(insert, [[1], [2]]).rowcount == 2,
-            "constraint": raises(sqlite3.IntegrityError, "UNIQUE", run, insert, [1]),
-            "trigger": dict(named_rows.execute("SELECT * FROM u").fetchone())
-            == {"b": b";"},
-            "transaction": connection.in_transaction,
-            "no plain file": os.path.exists("t.db") != IN_CLUSTER,
-            "missing parameter": raises(sqlite3.Error, "", run, insert),
-            "script": raises(sqlite3.Error, "one statement", run, "SELECT 1; SELECT 2"),
-        }
 
 
 def check_psycopg() -> dict[str, bool]:

@@ -45,6 +45,7 @@ def orders(_: HttpRequest) -> HttpResponse:
         "lookups": found.filter(details__a__0=1, at__date=date(2024, 7, 1)).exists(),
         "sum": found.aggregate(it=Sum("price"))["it"] == VALUES["price"],
         "random order": len(found.order_by("?")) == 1,
+        "regex": found.filter(name__regex="^it.s").exists(),
         "rollback": is_rolled_back(),
         "foreign keys": connection.vendor != "sqlite"
         or connection.cursor().execute("PRAGMA foreign_keys").fetchone() == (1,),

@@ -1,0 +1,66 @@
+"""Checks `sqlite3` on files. The native run shows that the expectations are right."""
+
+import os
+import shutil
+import sqlite3
+import tempfile
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+
+def check() -> dict[str, bool]:
+    with tempfile.TemporaryDirectory() as folder:
+        path = f"{folder}/a.db"
+        query(path, "CREATE TABLE t AS SELECT 1 AS a")
+        return check_locks(path) | check_files(path) | check_functions(path)
+
+
+def query(name: str, sql: str = "SELECT sum(a) FROM t") -> Any:
+    """Returns the first value, or the name of the error."""
+    try:
+        with closing(sqlite3.connect(name, timeout=0.05, uri=True)) as connection:
+            connection.create_function("twice", 1, lambda value: 2 * value)
+            return next(connection.execute(sql), [None])[0]
+    except sqlite3.Error as error:
+        return error.sqlite_errorname
+
+
+def check_locks(path: str) -> dict[str, bool]:
+    with closing(sqlite3.connect(path)) as writer:
+        writer.execute("INSERT INTO t VALUES (2)")
+        checks = {
+            "reader beside a writer": query(path) == 1,
+            "second writer": query(path, "BEGIN IMMEDIATE") == "SQLITE_BUSY",
+        }
+        writer.commit()
+        return checks | {"commit": query(path) == 3}
+
+
+def check_files(path: str) -> dict[str, bool]:
+    with (
+        closing(sqlite3.connect(path)) as source,
+        closing(sqlite3.connect(f"{path}.backup")) as target,
+    ):
+        source.backup(target)
+    query(path, f"VACUUM INTO '{path}.export'")
+    content = Path(path).read_bytes()
+    Path(f"{path}.logged").write_bytes(content[:18] + b"\2\2" + content[20:])
+    return {
+        "copy of a database": query(shutil.copyfile(path, f"{path}.copy")) == 3,
+        "backup": query(f"{path}.backup") == 3,
+        "export": query(f"{path}.export") == 3,
+        "header of WAL mode": query(f"{path}.logged") == 3,
+        "WAL mode": query(path, "PRAGMA journal_mode = WAL") in ("wal", "delete"),
+        "missing folder": query(f"{path}.none/a.db") == "SQLITE_CANTOPEN",
+        "missing database": query(f"file:{path}.none?mode=rw") == "SQLITE_CANTOPEN",
+        "nothing created": not os.path.exists(f"{path}.none"),
+    }
+
+
+def check_functions(path: str) -> dict[str, bool]:
+    day = "2024-01-02"
+    return {
+        "functions": query(path, "SELECT twice(floor(sqrt(10)))") == 6,
+        "local time": query(path, f"SELECT date('{day}', 'localtime', 'utc')") == day,
+    }
