@@ -1,17 +1,45 @@
 //! Renames and hard links between a volume and another directory, which no record can describe.
 
-use std::collections::BTreeMap;
+mod descriptors;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::os::fd::AsFd;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use dhow_files::Entries;
 use parking_lot::RwLockReadGuard;
 use rustix::fs::{self as sys, FileType, XattrFlags};
 
 use crate::volume::Volume;
+use descriptors::{Reach, Writer};
 
 /// An extended attribute of a volume's directory: a hard link from outside may remain, even after a restart of the agent.
 const CROSSED: &str = "user.dhow.crossed";
+
+/// The time from the start of a snapshot in which crossings wait for its end. A crossing between two claims can wait
+/// twice, within the 30 s of a file operation.
+const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The time that a subscriber waits for moved files to be closed, which usually follows at once. Then it is refused.
+const CLOSE_WAIT_MAX: Duration = Duration::from_secs(2);
+const CLOSE_POLL: Duration = Duration::from_millis(20);
+
+/// What the crossings of a volume's Pods have left behind. It ends with the last of them.
+#[derive(Debug, Default)]
+pub(crate) struct Crossed {
+    mounts: usize,
+    /// True if a link or an open directory may lead across the boundary.
+    is_exposed: bool,
+    /// Descriptors of moved files, whose writes are attributed to the former directory.
+    writers: BTreeSet<Writer>,
+    /// True once a program has moved what a plain copy cannot replace, so it probably cannot handle `EXDEV`.
+    outranks_snapshots: bool,
+    /// Crossings wait for subscribers until then.
+    wait_until: Option<Instant>,
+}
 
 /// Allows one rename or link across the volume's boundary. New subscribers wait while it lives.
 #[derive(Debug)]
@@ -24,9 +52,31 @@ impl Crossing<'_> {
     /// Declares that the volume can now be changed from the other directory. Subscriptions would miss these changes, so
     /// they fail until the volume's last [`Mounted`] is dropped, and then while a hard link remains.
     pub fn expose(self) {
-        // Not every file system has extended attributes, and a directory outside all claims has no path.
-        let _unsupported = sys::setxattr(self.volume.dir(), CROSSED, b"1", XattrFlags::empty());
-        self.volume.state.lock().is_exposed = true;
+        let _unsupported = self.mark();
+        self.volume.state.lock().crossed.is_exposed = true;
+    }
+
+    /// Declares a rename to `path` to both sides. Subscriptions fail until its open files are closed. Blocks.
+    pub fn renamed(sides: [Self; 2], dir: impl AsFd, path: impl AsRef<Path>) {
+        let reach = Reach::of(dir.as_fd(), path.as_ref()).unwrap_or(Reach::Unknown);
+        for side in sides {
+            match &reach {
+                Reach::Name => {}
+                // A directory may contain hard links.
+                Reach::Descriptors { writers, is_dir } if !is_dir || side.mark().is_ok() => {
+                    side.volume.forget_closed();
+                    let crossed = &mut side.volume.state.lock().crossed;
+                    crossed.writers.extend(writers.iter().cloned());
+                    crossed.outranks_snapshots = true;
+                }
+                Reach::Descriptors { .. } | Reach::Unknown => side.expose(),
+            }
+        }
+    }
+
+    /// Not every file system has extended attributes, and a directory outside all claims has no path.
+    fn mark(&self) -> rustix::io::Result<()> {
+        sys::setxattr(self.volume.dir(), CROSSED, b"1", XattrFlags::empty())
     }
 }
 
@@ -36,24 +86,70 @@ pub struct Mounted(Arc<Volume>);
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        let mut state = self.0.state.lock();
-        state.mounts -= 1;
-        state.is_exposed &= state.mounts > 0;
+        let crossed = &mut self.0.state.lock().crossed;
+        crossed.mounts -= 1;
+        if crossed.mounts == 0 {
+            *crossed = Crossed::default();
+        }
     }
 }
 
 impl Volume {
-    /// Returns `None` if the volume is replicated or has a subscriber, or if one is attaching.
+    /// Returns `None` if the volume is replicated, or has a subscriber for too long. Blocks.
     pub fn cross(&self) -> Option<Crossing<'_>> {
-        let guard = self.boundary.try_read()?;
-        let is_free = !self.is_replicated() && self.state.lock().queues.is_empty();
-        is_free.then_some(Crossing { volume: self, _guard: guard })
+        if self.is_replicated() {
+            return None;
+        }
+        // This does not queue behind a subscriber, so opposite crossings between two volumes cannot deadlock.
+        let guard = self.boundary.read_recursive();
+        let mut state = self.state.lock();
+        if let Some(deadline) = state.crossed.wait_until {
+            self.writers.threads.wait_while_until(&mut state, |state| !state.queues.is_empty(), deadline);
+        }
+        if state.crossed.outranks_snapshots {
+            self.fail_queues(&mut state);
+        } else if !state.queues.is_empty() {
+            return None;
+        }
+        Some(Crossing { volume: self, _guard: guard })
+    }
+
+    /// Fails if a subscriber could miss a change because of a crossing. The caller holds `boundary`. Blocks.
+    pub(crate) fn admit_subscriber(&self) -> io::Result<()> {
+        if self.state.lock().crossed.is_exposed {
+            return Err(io::Error::other(
+                "a Pod has linked a file, or moved an open directory, between the volume and another directory: \
+                 stop the claim's Pods",
+            ));
+        }
+        let deadline = Instant::now() + CLOSE_WAIT_MAX;
+        while let Some(Writer { name, .. }) = self.forget_closed() {
+            if Instant::now() >= deadline {
+                return Err(io::Error::other(format!(
+                    "a Pod has moved the file `{name}` between the volume and another directory, and still has it \
+                     open for writing: close it, or create it in the claim"
+                )));
+            }
+            std::thread::sleep(CLOSE_POLL);
+        }
+        self.check_outside_links()?;
+        self.state.lock().crossed.wait_until = Some(Instant::now() + SNAPSHOT_WAIT_MAX);
+        Ok(())
+    }
+
+    /// Forgets the writers that have been closed, and returns one of the others.
+    fn forget_closed(&self) -> Option<Writer> {
+        let mut closed = self.state.lock().crossed.writers.clone();
+        closed.retain(|writer| !writer.is_open());
+        let writers = &mut self.state.lock().crossed.writers;
+        writers.retain(|writer| !closed.contains(writer));
+        writers.first().cloned()
     }
 
     /// Fails if a crossing has left a file with a name outside the volume. Only after a crossing does it read the directory.
     #[allow(clippy::unnecessary_cast, reason = "the type of `st_nlink` differs between architectures")]
-    pub(crate) fn check_outside_links(&self) -> io::Result<()> {
-        if self.state.lock().is_exposed || sys::getxattr(self.dir(), CROSSED, &mut [0; 1]).is_err() {
+    fn check_outside_links(&self) -> io::Result<()> {
+        if sys::getxattr(self.dir(), CROSSED, &mut [0; 1]).is_err() {
             return Ok(());
         }
         let (mut entries, mut linked) = (Entries::new(self.dir()), BTreeMap::new());
@@ -75,7 +171,58 @@ impl Volume {
 
     /// Counts a Pod as a user of the volume while the guard lives.
     pub fn mount(self: &Arc<Self>) -> Mounted {
-        self.state.lock().mounts += 1;
+        self.state.lock().crossed.mounts += 1;
         Mounted(self.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::subscription::Ended;
+    use std::fs::{self, File};
+    use std::thread;
+
+    #[test]
+    fn a_moved_file_delays_subscribers_only_while_it_is_open_for_writing() {
+        for (moved, writes) in [("d/f", true), ("d", true), ("d/f", false)] {
+            let [inside, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+            let (volume, other) = (Volume::new(inside.path().into(), None), Volume::unmanaged());
+            fs::create_dir(outside.path().join("d")).unwrap();
+            fs::write(outside.path().join("d/f"), "").unwrap();
+            let file = File::options().read(true).write(writes).open(outside.path().join("d/f")).unwrap();
+            let sides = [other.cross().unwrap(), volume.cross().unwrap()];
+            fs::rename(outside.path().join(moved), inside.path().join("f")).unwrap();
+            Crossing::renamed(sides, File::open(inside.path()).unwrap(), "f");
+            let refusal = volume.subscribe().err().map(|error| error.to_string().contains("the file `f`"));
+            assert_eq!(refusal, writes.then_some(true), "{moved}");
+            drop(file);
+            let _same_number = File::create(inside.path().join("other")).unwrap();
+            let subscription = volume.subscribe().unwrap();
+
+            // Such a program ends a long snapshot instead of failing.
+            volume.state.lock().crossed.wait_until = Some(Instant::now());
+            assert!(volume.cross().is_some());
+            assert_eq!(subscription.try_next(), Err(Ended::Failed));
+        }
+    }
+
+    #[test]
+    fn a_crossing_waits_for_a_short_snapshot_and_fails_during_a_long_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let volume = Volume::new(dir.path().into(), None);
+        let subscription = volume.subscribe().unwrap();
+        thread::scope(|threads| {
+            let crossing = threads.spawn(|| volume.cross().is_some_and(|_held| volume.boundary.try_write().is_none()));
+            while !volume.writers.threads.notify_one() {
+                assert!(!crossing.is_finished());
+                thread::yield_now();
+            }
+            drop(subscription);
+            assert!(crossing.join().unwrap());
+        });
+        let _subscription = volume.subscribe().unwrap();
+        volume.state.lock().crossed.wait_until = Some(Instant::now());
+        assert!(volume.cross().is_none());
     }
 }

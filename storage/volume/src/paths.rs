@@ -7,7 +7,7 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Component, Path, PathBuf};
 
 use dhow_files::Found;
-use rustix::fs::{self as sys, AtFlags, FileType, Mode, OFlags, ResolveFlags, Stat};
+use rustix::fs::{self as sys, AtFlags, Mode, OFlags, ResolveFlags, Stat};
 use rustix::io::Errno;
 
 /// Symbolic links that one path may pass, as in Linux. Beyond it, the operation fails with `ELOOP`.
@@ -94,26 +94,6 @@ pub(crate) fn trimmed(path: &Path) -> &Path {
 /// Returns a path that leads to an open file, whatever its names are.
 pub(crate) fn path_of(file: BorrowedFd<'_>) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
-}
-
-/// Tells whether `path` is the only way to change its object: that is no directory, has no other name, and is not open in
-/// this process. Blocks.
-pub fn is_unshared(dir: impl AsFd, path: impl AsRef<Path>) -> io::Result<bool> {
-    let place = Place::find(dir.as_fd(), path.as_ref())?;
-    let file = sys::openat(&place, &place.name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
-    let (stat, own) = (sys::fstat(&file)?, path_of(file.as_fd()));
-    if stat.st_nlink != 1 || FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
-        return Ok(false);
-    }
-    // Paths are compared, because `stat` could wait for another Pod's file server.
-    let target = own.read_link()?;
-    for other in std::fs::read_dir("/proc/self/fd")? {
-        let other = other?.path();
-        if other != own && other.read_link().is_ok_and(|other| other == target) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 fn open_dir(base: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {

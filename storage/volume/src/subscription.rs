@@ -19,7 +19,10 @@ pub enum Ended {
     #[error("the volume was closed")]
     Closed,
     /// The directory may differ from the delivered changes.
-    #[error("changes to the volume were missed: its disk failed, or a Pod has mounted a single file of it for writing")]
+    #[error(
+        "changes to the volume were missed: its disk failed, or a Pod has mounted a single file of it for writing, \
+         or has moved a file between it and another directory"
+    )]
     Failed,
 }
 

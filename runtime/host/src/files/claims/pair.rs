@@ -1,14 +1,12 @@
 //! Renames and hard links, which can cross the boundary of a claim.
 //!
-//! No record can describe such a crossing, so it fails with `EXDEV` while a claim has subscribers. Afterward, descriptors
-//! and links can lead from one directory into the other. Unless that is ruled out, both claims refuse subscribers until
-//! their Pods and the links are gone.
+//! No record can describe such a [`Crossing`], so it fails with `EXDEV` unless both claims allow it.
 
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use dhow_volume::{Crossing, Volume, is_unshared};
+use dhow_volume::{Crossing, Volume};
 use rustix::io::Errno;
 use wasmtime_wasi::filesystem::Descriptor;
 
@@ -39,7 +37,7 @@ impl Pair {
         let link = move |volume: &Volume, dir: &File| {
             let crossings = cross(volume, &other)?;
             volume.link(dir, path, to, to_path)?;
-            crossings.into_iter().for_each(Crossing::expose);
+            crossings.into_iter().flatten().for_each(Crossing::expose);
             Ok(())
         };
         self.from.change(dir, link).await
@@ -50,8 +48,8 @@ impl Pair {
         let rename = move |volume: &Volume, dir: &File| {
             let crossings = cross(volume, &other)?;
             volume.rename(dir, path, &to, &to_path)?;
-            if !crossings.is_empty() && !is_unshared(to, to_path).unwrap_or(false) {
-                crossings.into_iter().for_each(Crossing::expose);
+            if let Some(sides) = crossings {
+                Crossing::renamed(sides, to, to_path);
             }
             Ok(())
         };
@@ -67,10 +65,10 @@ impl Pair {
 }
 
 /// Returns the guards that a crossing needs, or none within one claim.
-fn cross<'a>(from: &'a Volume, to: &'a Volume) -> io::Result<Vec<Crossing<'a>>> {
+fn cross<'a>(from: &'a Volume, to: &'a Volume) -> io::Result<Option<[Crossing<'a>; 2]>> {
     if std::ptr::eq(from, to) {
-        return Ok(Vec::new());
+        return Ok(None);
     }
     to.check()?;
-    [from, to].into_iter().map(|volume| volume.cross().ok_or(Errno::XDEV.into())).collect()
+    Ok(Some([from.cross().ok_or(Errno::XDEV)?, to.cross().ok_or(Errno::XDEV)?]))
 }
