@@ -49,7 +49,7 @@ pub(super) fn check_tools(builds: &[Build]) -> anyhow::Result<()> {
 pub(super) fn compile(build: Build) -> anyhow::Result<PathBuf> {
     let (profile, features) = match build.variant {
         Variant::Full => ("dist", &[][..]),
-        Variant::Small => ("small", &["--no-default-features", "--features=services"][..]),
+        Variant::Small => ("small", &["--no-default-features", "--features=services,snapshots"][..]),
         Variant::Slim => ("small", &["--no-default-features", "--features=slim"][..]),
     };
     let target = rust_target(build.arch);

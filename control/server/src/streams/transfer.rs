@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The end of the error for an agent that has no part in transfers.
-pub(crate) const UNSUPPORTED: &str = "cannot copy volumes: it is a small agent, or needs an upgrade";
+pub(crate) const UNSUPPORTED: &str = "cannot copy volumes: it is a slim agent, or needs an upgrade";
 
 /// Carries out a controller's transfer.
 pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), String> {
