@@ -87,6 +87,10 @@ fn is_of_one_instant(log: &str) {
     assert!(sum == stored_sum && last > 0 && [last, last + 2].contains(&first), "{log}");
 }
 
+fn client_of(server: &Machine) -> dhow_client::Client {
+    dhow_client::Client::new(dhow_client::Config::from_kubeconfig(&server.kubeconfig()).unwrap()).unwrap()
+}
+
 fn count(dir: &Path) -> usize {
     fs::read_dir(dir).map_or(0, Iterator::count)
 }
@@ -216,6 +220,21 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     eventually(|| old.try_dhow(&["status"]).and_then(|it| if it.contains("Backups omit") { Err(it) } else { Ok(()) }));
     assert_eq!(old.dhow(&["restore", &url, "--volumes"]).matches(": kept").count(), 3);
 
+    // A claim that has lost commits replaces no backup. Its node withdraws this false report after a while.
+    let runtime = runtime();
+    let set_conditions = |conditions: Value| {
+        let path = "/api/v1/namespaces/default/persistentvolumeclaims/two/status";
+        let patch = json!({"status": {"conditions": conditions}});
+        runtime.block_on(client_of(&old).patch(path, dhow_client::PatchType::Merge, &patch)).unwrap();
+    };
+    let error = eventually(|| {
+        set_conditions(json!([{"type": "Damaged", "status": "True", "reason": "CommitsLost"}]));
+        old.try_dhow(&["backup", &plain, "--volumes"]).map_or_else(Ok, Err)
+    });
+    assert!(error.contains("default/two: it is damaged") && error.contains("was not replaced"), "{error}");
+    old.dhow(&["backup", &format!("{plain}-new"), "--volumes"]);
+    set_conditions(Value::Null);
+
     // One volume cannot be read. The rest is kept, but replaces no earlier backup.
     let [file, whole] = ["partial", "whole"].map(|name| dir.path().join(name).display().to_string());
     fs::write(&whole, "earlier").unwrap();
@@ -243,10 +262,21 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
 
     old.shows(&["status"], "1 claim (default/one)");
 
+    // With the flag, the backup replaces the earlier one, and keeps that volume from it.
+    let kept = dir.path().join("kept").display().to_string();
+    fs::copy(&whole, &kept).unwrap();
+    for place in [&url, &kept] {
+        old.dhow(&["backup", place, "--volumes", "--skip-unavailable"]);
+        assert!(old.dhow(&["backup", "verify", place]).contains("3 volumes"));
+    }
+
     // An automatic backup says what it lacks, and keeps only the last backup with that volume.
     let uid = old.dhow(&["get", "namespace", "kube-system", "-o", "jsonpath={.metadata.uid}"]);
-    let earlier = [(1, &whole), (2, &whole), (3, &file)].map(|(day, source)| {
-        let key = format!("auto/old-{}/2026010{day}T000000Z.dhow-backup", &uid[..8]);
+    let created = old.dhow(&["get", "pv", volume.trim(), "-o", "jsonpath={.metadata.creationTimestamp}"]);
+    let created = created.trim();
+    let earlier = [(-1000, &whole), (0, &whole), (1000, &file)].map(|(ms, source)| {
+        let time = dhow_types::Time::parse(created).unwrap().shifted(ms).to_rfc3339().replace(['-', ':'], "");
+        let key = format!("auto/old-{}/{time}.dhow-backup", &uid[..8]);
         s3.curl(&key, &["--upload-file", source]).unwrap();
         key
     });
@@ -256,12 +286,31 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     old.set_options(&["--backup-s3-url", &format!("{}/auto", s3.url()), "--backup-volumes", "--backups-kept", "1"]);
     old.start();
     let status = old.shows(&["status"], named);
-    assert!(status.contains("1 claim (default/one)") && status.contains("next automatic upload"), "{status}");
+    assert!(status.contains(&format!("default/one: last copy from {created}")), "{status}");
     let keys = s3.keys();
     assert_eq!((keys.len(), earlier.map(|key| keys.contains(&key))), (4, [false, true, false]));
-    old.set_options(&[]);
+    let latest = format!("{}/{}", s3.url(), keys[1]);
+    let restore = |server: &Machine, more: &[&str]| {
+        server.dhow(&[&["restore", &latest, "--volumes", "--claim", "default/one"], more].concat())
+    };
+
+    // An offline node is no failure of the backup. Its volume is fetched when it returns, also after a restart.
+    n1.kill();
+    old.start();
+    assert!(!old.shows(&["status"], "default/one: last copy from").contains("is incomplete"));
     fs::remove_file(&data).unwrap();
     fs::rename(&aside, &data).unwrap();
+    fs::write(data.join("late"), "").unwrap();
+    n1.start();
+    old.logs("uploaded a skipped volume");
+    eventually(|| old.try_dhow(&["status"]).and_then(|it| if it.contains("default/one") { Err(it) } else { Ok(()) }));
+    fs::remove_file(data.join("late")).unwrap();
+    restore(&old, &["--replace"]);
+    assert!(data.join("late").exists());
+    // Without an intact late copy, the restore goes back to the earlier backup.
+    s3.curl(&s3.keys()[2], &["--request", "PUT", "--data-binary", "x"]).unwrap();
+    assert!(restore(&old, &[]).contains(&format!("its backup is from {created}")));
+    old.set_options(&[]);
 
     // A manual backup fails without a node.
     n2.destroy();
@@ -275,12 +324,12 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     let is_marked = |server: &Machine| {
         server.dhow(&["get", "pv", volume.trim(), "-o", "jsonpath={.metadata.annotations}"]).contains("volume-created")
     };
-    let client = dhow_client::Client::new(dhow_client::Config::from_kubeconfig(&old.kubeconfig()).unwrap()).unwrap();
+    let client = client_of(&old);
     let path = format!("/api/v1/persistentvolumes/{}", volume.trim());
     let unmark = json!({"metadata": {"annotations": {"dhow.dev/volume-created": null}}});
-    let runtime = runtime();
     runtime.block_on(client.patch(&path, dhow_client::PatchType::Merge, &unmark)).unwrap();
     assert!(!is_marked(&old));
+    fs::remove_file(&file).unwrap();
     old.dhow(&["backup", &file, "--volumes", "--skip-unavailable"]);
 
     // A claim is deleted while a backup waits for its reader, in an image that exceeds all buffers.
@@ -323,7 +372,8 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
 
     let restored = new.dhow(&["restore", &url, "--volumes", "--node", "n3"]);
     assert!(
-        restored.contains("one: restored on node n1") && restored.contains("two: restored on node n3"),
+        restored.contains("one: restored on node n1 (its backup is from ")
+            && restored.contains("two: restored on node n3"),
         "{restored}"
     );
     assert_eq!(run(&new, ("two", "n3"), "sha256sum /v/data"), sums[1]);

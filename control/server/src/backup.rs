@@ -4,6 +4,8 @@
 mod admitted;
 mod download;
 pub(crate) mod file;
+mod late;
+mod missed;
 mod omitted;
 pub(crate) mod pieces;
 pub(crate) mod restore;
@@ -11,6 +13,7 @@ mod retention;
 mod s3;
 pub(crate) mod schedule;
 pub(crate) mod stopped;
+pub(crate) mod stored;
 mod upload;
 pub(crate) mod verify;
 mod volumes;
@@ -27,6 +30,7 @@ use dhow_files::{Access, NewFile};
 use dhow_store::{Encryption, Snapshot};
 use dhow_types::clocks::SKEW_MAX_MS;
 use dhow_types::{ColdSort as _, Time};
+use missed::Missed;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use std::io;
@@ -54,8 +58,6 @@ impl Default for BackupConfig {
     }
 }
 
-const SUFFIX: &str = ".dhow-backup";
-
 /// What tells of the last backup that was fetched, so that a start knows it too.
 const FETCHED: &str = "fetched.json";
 
@@ -64,6 +66,9 @@ const UPLOADED: &str = "uploaded.json";
 
 /// The same for the last download or upload with volumes.
 const WITH_VOLUMES: &str = "with-volumes.json";
+
+/// The volumes that the last upload has skipped.
+const MISSED: &str = "missed.json";
 
 /// The backups on this member's disk, and when the last one was fetched from it.
 pub(crate) struct Backups {
@@ -76,6 +81,7 @@ pub(crate) struct Backups {
     uploaded: Mutex<Tree>,
     /// `{format, time, lacking}`, or null.
     with_volumes: Mutex<Tree>,
+    missed: Mutex<Option<Missed>>,
     /// A cache of what this process has read in the bucket.
     catalog: Mutex<retention::Catalog>,
 }
@@ -91,11 +97,19 @@ impl Backups {
                     .unwrap_or_default(),
             )
         });
-        Backups { dir, config, fetched, bucket, uploaded, with_volumes, catalog: Mutex::default() }
+        let is_here =
+            |missed: &Missed| bucket.as_ref().map(|it| it.url()) == missed.folder.rsplit_once('/').map(|it| it.0);
+        let missed = std::fs::read(dir.join(MISSED)).ok().and_then(|text| serde_json::from_slice::<Missed>(&text).ok());
+        let missed = Mutex::new(missed.filter(|it| config.volumes && it.format == missed::FORMAT && is_here(it)));
+        Backups { dir, config, fetched, bucket, uploaded, with_volumes, missed, catalog: Mutex::default() }
     }
 
     fn catalog(&self) -> MutexGuard<'_, retention::Catalog> {
         self.catalog.lock()
+    }
+
+    fn missed(&self) -> Option<Missed> {
+        self.missed.lock().clone()
     }
 
     pub(crate) fn status(&self) -> BackupStatus {
@@ -104,7 +118,10 @@ impl Backups {
         targets.retain(|_| self.config.every.is_some());
         let last = Some(self.with_volumes.lock().clone());
         let last = last.filter(|last| last["format"] == 1 && meta::time(last, "time").is_some_and(is_past));
-        let volumes = json!({"last": last, "automatic": self.config.volumes, "options": self.config.volume_options});
+        let volumes = json!({
+            "last": last, "missed": self.missed(), "automatic": self.config.volumes,
+            "options": self.config.volume_options,
+        });
         BackupStatus { last: self.last(), volumes, every: self.config.every, targets }
     }
 
@@ -138,13 +155,15 @@ impl Backups {
         self.note(&self.with_volumes, WITH_VOLUMES, backup);
     }
 
+    async fn note_missed(&self, missed: Missed) {
+        let (dir, record) = (self.dir.clone(), json!(missed));
+        *self.missed.lock() = Some(missed);
+        let _stopping = dhow_tasks::spawn_blocking(move || write_record(&dir, MISSED, &record)).await;
+    }
+
     fn note(&self, latest: &Mutex<Tree>, name: &str, backup: Tree) {
         *latest.lock() = backup.clone();
-        let kept = std::fs::create_dir_all(&self.dir)
-            .and_then(|()| dhow_files::write(&self.dir.join(name), backup.to_string().as_bytes(), Access::Private));
-        if let Err(error) = kept {
-            warn!(%error, "recording a backup failed");
-        }
+        write_record(&self.dir, name, &backup);
     }
 
     fn last_made(&self) -> Tree {
@@ -160,7 +179,7 @@ impl Backups {
     fn all(&self) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let mut files: Vec<PathBuf> =
-            entries.map(|entry| entry.path()).filter(|path| path.to_string_lossy().ends_with(SUFFIX)).collect();
+            entries.map(|entry| entry.path()).filter(|path| path.to_string_lossy().ends_with(stored::SUFFIX)).collect();
         files.cold_sort();
         files
     }
@@ -168,23 +187,26 @@ impl Backups {
     /// Writes one, synced and verified or not at all, and then deletes the oldest.
     fn write(&self, snapshot: Snapshot, at: Time, keys: Option<Encryption>) -> io::Result<PathBuf> {
         std::fs::create_dir_all(&self.dir)?;
-        let path = self.dir.join(file_name(at));
+        let path = self.dir.join(stored::backup_key(at));
         dhow_files::remove_unfinished(&self.dir)?;
         let mut file = NewFile::create(&path, Access::Private)?;
         // Images lie on the same disk anyway.
         file::write(&mut file, snapshot, None, file::Volumes::default())?;
         file.commit_verified(|mut stored| verify::verify_with(&mut stored, keys).map(drop).map_err(io::Error::other))?;
-        let names = self.all().iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect();
-        for old in retention::series(names, &file_name(at)).iter().skip(self.config.kept.max(1)) {
-            std::fs::remove_file(self.dir.join(old))?;
+        let names: Vec<_> = self.all().iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect();
+        for old in retention::series(&names, at).iter().skip(self.config.kept.max(1)) {
+            std::fs::remove_file(self.dir.join(&old.key))?;
         }
         Ok(path)
     }
 }
 
-/// The name of an automatic backup. Names sort by time.
-fn file_name(at: Time) -> String {
-    at.to_rfc3339().chars().filter(char::is_ascii_alphanumeric).chain(SUFFIX.chars()).collect()
+fn write_record(dir: &Path, name: &str, record: &Tree) {
+    let written = std::fs::create_dir_all(dir)
+        .and_then(|()| dhow_files::write(&dir.join(name), record.to_string().as_bytes(), Access::Private));
+    if let Err(error) = written {
+        warn!(%error, "recording a backup failed");
+    }
 }
 
 /// A backup from a clock that was ahead must not hide that there is no recent one.

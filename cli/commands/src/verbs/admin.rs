@@ -1,7 +1,9 @@
 //! Commands that administer a cluster: its members, credentials, volumes and backups.
 
 pub(crate) mod backup;
+mod backup_earlier;
 pub(crate) mod backup_place;
+mod backup_substitutes;
 mod backup_verify;
 pub(crate) mod certificate;
 pub(crate) mod encryption;

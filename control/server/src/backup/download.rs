@@ -1,7 +1,7 @@
 //! Streams a backup to a client.
 
 use crate::backup::{
-    Backups, VolumeAccess, file, omitted,
+    Backups, VolumeAccess, file, omitted, pieces,
     volumes::{Found, describe_unavailable},
 };
 use crate::clock::now;
@@ -10,13 +10,11 @@ use crate::protocol::response::{self, ApiResponse, BodyError};
 use bytes::Bytes;
 use dhow_api::status::{ApiError, Reason};
 use dhow_gate::Query;
-use dhow_registry::Archive;
-use dhow_store::Snapshot;
 use dhow_types::Time;
 use futures_util::Stream;
 use http::HeaderValue;
 use parking_lot::Mutex;
-use std::io::{self, Write};
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -26,14 +24,9 @@ use tracing::warn;
 /// The response header which confirms that a backup includes volumes.
 pub const VOLUMES_HEADER: &str = "dhow-backup-volumes";
 
-/// Pieces that wait for a client which fetches a backup.
-const PIECES_QUEUE_MAX: usize = 4;
-
-/// A backup is sent in pieces of about this size.
-const PIECE_BYTES: usize = 256 << 10;
-
 /// GET `/dhow/v1/backup`: the state as it is now, with the cluster's images unless the query has `images=false`.
 /// `volumes=all` adds the volumes, or fails if one cannot be read; `volumes=available` records that one as skipped.
+/// `replaces=true` says that the client overwrites a backup, so a damaged volume counts as one that cannot be read.
 pub(crate) async fn download(
     backups: &Arc<Backups>,
     images: &Images,
@@ -43,11 +36,14 @@ pub(crate) async fn download(
     let query = Query::parse(query);
     images.store.barrier().await?;
     let volumes_at = query.non_empty("volumes").map(|_| now());
-    let found = match query.non_empty("volumes") {
+    let mut found = match query.non_empty("volumes") {
         None => Found::default(),
         Some("all" | "available") => access.find().await,
         Some(_) => return Err(ApiError::bad_request("volumes must be `all` or `available`")),
     };
+    if query.is_true("replaces") {
+        found.withhold(&access.damaged());
+    }
     let (may_skip, unavailable) = (query.non_empty("volumes") == Some("available"), found.unavailable());
     if !may_skip && !unavailable.is_empty() {
         let message = format!("{}; fix that, or use --skip-unavailable", describe_unavailable(&unavailable));
@@ -67,7 +63,8 @@ pub(crate) async fn download(
     let lacking = Arc::default();
     let archives =
         access.archives(found).into_iter().map(|(name, pieces)| (name.clone(), watched(name.volume, pieces, &lacking)));
-    let pieces = stream(snapshot, images, file::Volumes { archives: archives.collect(), may_skip });
+    let volumes = file::Volumes { archives: archives.collect(), may_skip };
+    let pieces = pieces::encode(move |out| file::write(out, snapshot, images.as_ref(), volumes));
     let download = Download { pieces, bytes: 0, volumes_at, lacking, backups: Some(backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
     warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has an intact copy")));
@@ -87,42 +84,6 @@ fn watched(volume: String, pieces: file::Pieces, lacking: &Arc<Mutex<Vec<String>
             lacking.lock().push(volume.clone());
         }
     }))
-}
-
-/// Encodes a backup on another thread, as its pieces are taken.
-pub(super) fn stream(
-    snapshot: Snapshot,
-    images: Option<Archive>,
-    volumes: file::Volumes,
-) -> mpsc::Receiver<io::Result<Bytes>> {
-    #[expect(clippy::disallowed_methods, reason = "belongs to one download")]
-    let (send, pieces) = mpsc::channel(PIECES_QUEUE_MAX);
-    // It ends when the client does: then nobody takes its pieces.
-    drop(dhow_tasks::spawn_blocking(move || {
-        let mut out = io::BufWriter::with_capacity(PIECE_BYTES, Pieces(send));
-        if let Err(error) = file::write(&mut out, snapshot, images.as_ref(), volumes) {
-            let (Pieces(send), _unsent) = out.into_parts();
-            if send.blocking_send(Err(error)).is_err() {
-                tracing::debug!("the client canceled a backup download");
-            }
-        }
-    }));
-    pieces
-}
-
-/// Sends what is written to it as pieces of a body.
-struct Pieces(mpsc::Sender<io::Result<Bytes>>);
-
-impl Write for Pieces {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let piece = Bytes::copy_from_slice(bytes);
-        self.0.blocking_send(Ok(piece)).map_err(|_| io::ErrorKind::BrokenPipe)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 /// A backup on its way. It counts when its last piece was asked for and there was no more: whoever breaks off has none.

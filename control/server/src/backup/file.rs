@@ -14,11 +14,18 @@
 //! that part directly follows the unfinished archive, which no node accepts. Older versions detect from the format number
 //! that they cannot read it.
 //!
+//! The last entry of a volume counts, in every release. So a skipped volume can be followed by its archive from the backup
+//! that this one has replaced; the reason then begins with `kept from TIME: `. A late copy has format 5, one volume
+//! and no state.
+//!
 //! The checksum of the names ([`Names`]) is zero in backups of 0.4 and earlier, whose readers ignore it.
+
+pub(crate) mod index;
 
 use bytes::Bytes;
 use dhow_registry::Archive;
 use dhow_store::Snapshot;
+use dhow_types::Time;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Cursor, Read, Write};
@@ -46,6 +53,9 @@ const SKIPPED: &str = "skipped/";
 
 /// The reason of a skipped volume that its user has deleted, which is no failure. Part of the format.
 pub(super) const DELETED: &str = "it was deleted before its data was read";
+
+/// The start of the reason of a skipped volume whose earlier archive follows. Part of the format.
+const KEPT: &str = "kept from ";
 
 /// A longer reason for a skipped volume is cut off when it is read.
 const REASON_BYTES_MAX: u64 = 4096;
@@ -110,27 +120,18 @@ pub(crate) fn write(
         snapshot.into_iter().try_for_each(|piece| out.write_all(&piece))?;
         return out.flush();
     }
-    out.write_all(MAGIC)?;
-    out.write_all(&if volumes.archives.is_empty() { PARTS } else { WITH_VOLUMES }.to_le_bytes())?;
     let mut names = Names::default();
     names.add(STATE);
     images().for_each(|(name, _)| names.add(&name));
     volumes.archives.iter().for_each(|(name, _)| names.add(&name.part(VOLUMES)));
-    out.write_all(&names.crc.to_le_bytes())?;
+    write_header(out, if volumes.archives.is_empty() { PARTS } else { WITH_VOLUMES }, names.crc)?;
     let mut part = PartWriter::begin(out, STATE)?;
     for piece in snapshot {
         part.write(&piece)?;
     }
     part.end()?;
-    let mut piece = vec![0; PIECE_BYTES];
     for (name, path) in images() {
-        let (mut file, mut part) = (File::open(path)?, PartWriter::begin(out, &name)?);
-        loop {
-            match file.read(&mut piece)? {
-                0 => break part.end()?,
-                read => part.write(&piece[..read])?,
-            }
-        }
+        write_part(out, &name, &mut File::open(path)?)?;
     }
     for (name, pieces) in volumes.archives {
         let Some(why) = write_volume(out, &name, pieces)? else { continue };
@@ -138,10 +139,33 @@ pub(crate) fn write(
             return Err(io::Error::other(format!("{name}: {why}")));
         }
         warn!(volume = %name, why, "a backup skips a volume");
-        let mut part = PartWriter::begin(out, &name.part(SKIPPED))?;
-        part.write(why.as_bytes())?;
-        part.end()?;
+        write_part(out, &name.part(SKIPPED), &mut why.as_bytes())?;
     }
+    write_end(out)
+}
+
+/// Writes a late copy, or fails before its end. Blocks.
+pub(super) fn write_late(out: &mut impl Write, name: &VolumeName, pieces: Pieces) -> io::Result<()> {
+    let mut names = Names::default();
+    names.add(&name.part(VOLUMES));
+    write_header(out, WITH_VOLUMES, names.crc)?;
+    write_volume(out, name, pieces)?.map_or_else(|| write_end(out), |why| Err(io::Error::other(why)))
+}
+
+fn write_header(out: &mut impl Write, format: u32, names_crc: u32) -> io::Result<()> {
+    out.write_all(&[&MAGIC[..], &format.to_le_bytes(), &names_crc.to_le_bytes()].concat())
+}
+
+fn write_part(out: &mut impl Write, name: &str, content: &mut dyn Read) -> io::Result<()> {
+    let (mut part, mut piece) = (PartWriter::begin(out, name)?, Vec::new());
+    while Read::take(&mut *content, PIECE_BYTES as u64).read_to_end(&mut piece)? > 0 {
+        part.write(&piece)?;
+        piece.clear();
+    }
+    part.end()
+}
+
+fn write_end(out: &mut impl Write) -> io::Result<()> {
     out.write_all(&0u32.to_le_bytes())?;
     out.flush()
 }
@@ -222,10 +246,8 @@ impl<R: Read> Backup<R> {
         input.by_ref().take(16).read_to_end(&mut head)?;
         match head.strip_prefix(MAGIC).and_then(|rest| rest.first_chunk().copied()).map(u32::from_le_bytes) {
             Some(format @ (PARTS | WITH_VOLUMES)) => {
-                let part = Part { input, left: 0, crc: 0, state: State::Ended };
                 let names_crc = read_u32(&mut &head[MAGIC.len() + 4..])?;
-                let has_volumes = format == WITH_VOLUMES;
-                Ok(Backup::Parts(Parts { part, has_volumes, names_crc, names: Names::default() }))
+                Ok(Backup::Parts(Parts { has_volumes: format == WITH_VOLUMES, names_crc, ..Parts::at(input) }))
             }
             Some(format) if format > WITH_VOLUMES => Err(io::Error::other(format!(
                 "the backup has format {format}, but this version reads {WITH_VOLUMES}: run a newer dhow"
@@ -252,7 +274,7 @@ impl<R: Read> VolumeReader<R> {
         self.0.can_go_on()
     }
 
-    /// Returns the next entry. If it has the name of the one before, that archive is unfinished, and this says why.
+    /// Returns the next entry. If it has the name of the one before, it replaces that one.
     pub fn next_volume(&mut self) -> io::Result<Option<(VolumeName, VolumePart<impl Read>)>> {
         while let Some((name, part)) = self.0.next()? {
             if [VOLUMES, SKIPPED].iter().any(|prefix| VolumeName::of_part(&name, prefix).is_some()) {
@@ -273,6 +295,8 @@ pub enum VolumePart<R> {
     Archive(R),
     /// The reason why the backup lacks its data.
     Skipped(String),
+    /// It was skipped for this reason. The next entry has its data from a backup that was written at this time.
+    Kept(Time, String),
     /// The backup lacks its data because its user had deleted it.
     Deleted,
 }
@@ -288,6 +312,11 @@ impl<R: Read> VolumePart<R> {
         let mut why = Vec::new();
         content.take(REASON_BYTES_MAX).read_to_end(&mut why)?;
         let why = String::from_utf8_lossy(&why).into_owned();
+        if let Some((time, why)) = why.strip_prefix(KEPT).and_then(|rest| rest.split_once(": "))
+            && let Ok(time) = Time::parse(time)
+        {
+            return Ok((name, Self::Kept(time, why.to_owned())));
+        }
         Ok((name, if why == DELETED { Self::Deleted } else { Self::Skipped(why) }))
     }
 }
@@ -301,6 +330,12 @@ pub(crate) struct Parts<R> {
 }
 
 impl<R: Read> Parts<R> {
+    /// Reads from the start of a part.
+    fn at(input: R) -> Self {
+        let part = Part { input, left: 0, crc: 0, state: State::Ended };
+        Self { part, has_volumes: false, names_crc: 0, names: Names::default() }
+    }
+
     /// The next part's name and content; `None` at the end of the backup. Verifies the rest of the previous part.
     pub(crate) fn next(&mut self) -> io::Result<Option<(String, &mut Part<R>)>> {
         let part = &mut self.part;

@@ -1,16 +1,14 @@
-//! Verifies and prunes the automatic backups in an S3-compatible store.
+//! Uploads, verifies and prunes the automatic backups in an S3-compatible store.
 
 use crate::backup::pieces::PieceReader;
-use crate::backup::retention::{self, Catalog};
-use crate::backup::verify::{VolumeList, verify_with};
+use crate::backup::retention::{self, Catalog, Plan};
+use crate::backup::stored::StoredBackup;
+use crate::backup::verify::VolumeList;
+use bytes::Bytes;
 use dhow_s3::Bucket;
-use dhow_store::Encryption;
-use dhow_types::Chain;
-use std::collections::BTreeSet;
+use dhow_types::{Chain, Time};
+use futures_util::StreamExt as _;
 use std::io::{self, Read};
-
-/// Maximum objects of a folder that are considered at a time, the oldest first.
-const LISTED_MAX: usize = 100_000;
 
 /// The reason why a stored backup does not count as good.
 #[derive(Debug, thiserror::Error)]
@@ -22,39 +20,68 @@ pub(super) enum Fault {
     Damaged(String),
 }
 
-/// Downloads a backup that was uploaded with the CRC-32C `sent`, and makes the checks of a restore.
-pub(super) async fn verify(folder: &Bucket, name: &str, sent: u32, keys: Encryption) -> Result<VolumeList, Fault> {
-    match read(folder, name, |input| Ok(verify_with(input, Some(keys)).map_err(io::Error::other)?.volumes)).await? {
+/// Uploads an object, and returns its size and CRC-32C.
+pub(super) async fn upload(
+    folder: &Bucket,
+    name: &str,
+    mut pieces: tokio::sync::mpsc::Receiver<io::Result<Bytes>>,
+) -> Result<(u64, u32), String> {
+    let (content, mut crc) = (futures_util::stream::poll_fn(move |cx| pieces.poll_recv(cx)), 0);
+    // The bucket is not to blame for an error of the content.
+    let mut cause = None;
+    let content = content.inspect(|piece| match piece {
+        Ok(piece) => crc = crc32c::crc32c_append(crc, piece),
+        Err(error) => cause = Some(error.to_string()),
+    });
+    let uploaded = folder.upload(name, content).await;
+    let bytes = uploaded.map_err(|error| cause.unwrap_or_else(|| error.to_string()))?;
+    Ok((bytes, crc))
+}
+
+/// Downloads an object that was uploaded with the CRC-32C `sent`, and passes it to a blocking check.
+pub(super) async fn verify(
+    folder: &Bucket,
+    name: &str,
+    sent: u32,
+    check: impl FnOnce(&mut dyn Read) -> io::Result<VolumeList> + Send + 'static,
+) -> Result<VolumeList, Fault> {
+    match read(folder, name, check).await? {
         (volumes, received) if received == sent => Ok(volumes),
         _ => Err(Fault::Damaged("it differs from what was uploaded".to_owned())),
     }
 }
 
-/// Deletes the expired backups before `latest`. Reads those that the decision depends on into the catalog.
-pub(super) async fn prune(
+/// Passes the objects up to `latest` to a plan, which is safe even after an error. Reads those that it depends on into
+/// the catalog.
+pub(super) async fn survey(
     folder: &Bucket,
-    latest: &str,
-    kept: usize,
-    volumes: &BTreeSet<String>,
+    latest: Time,
+    plan: &mut Plan,
     catalog: &mut Catalog,
 ) -> Result<(), String> {
-    let series = retention::series(folder.list("", LISTED_MAX).await.map_err(|error| error.to_string())?, latest);
-    catalog.retain(|name, _| series.contains(name));
-    let (mut plan, mut result) = (retention::plan(&series, kept, volumes, catalog), Ok(()));
-    for name in &series {
-        if plan.unknown.contains(&name.as_str()) {
-            match read(folder, name, |input| VolumeList::read(input, usize::MAX)).await {
-                Ok((held, _)) => record(catalog, name, held),
-                Err(why) => result = Err(format!("{name} may be the last with a volume, and cannot be read: {why}")),
+    let keys = folder.list("", StoredBackup::LISTED_MAX).await.map_err(|error| error.to_string())?;
+    catalog.retain(|key, _| keys.binary_search(key).is_ok());
+    let mut result = Ok(());
+    for next in retention::series(&keys, latest) {
+        let key = &next.key;
+        if plan.depends_on(&next) && !catalog.contains_key(key) {
+            match read(folder, key, |input| VolumeList::read(input, usize::MAX)).await {
+                Ok((held, _)) => record(catalog, key, held),
+                Err(why) => result = Err(format!("{key} may be the last with a volume, and cannot be read: {why}")),
             }
-            plan = retention::plan(&series, kept, volumes, catalog);
         }
-    }
-    // The oldest first, because a store may lock recent objects.
-    for name in plan.expired.into_iter().rev() {
-        folder.delete(name).await.map_err(|error| error.to_string())?;
+        plan.add(&next, catalog.get(key));
     }
     result
+}
+
+/// Deletes the expired objects of a plan.
+pub(super) async fn prune(folder: &Bucket, plan: &Plan) -> Result<(), String> {
+    // The oldest first, because a store may lock recent objects.
+    for key in plan.expired.iter().rev() {
+        folder.delete(key).await.map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }
 
 /// Adds a verified backup to the catalog.

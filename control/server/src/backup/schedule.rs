@@ -1,8 +1,11 @@
 //! Makes the automatic backups: on this member's disk, and in its bucket.
 
 use crate::backup::{
-    Backups, VolumeAccess, download, file, file_name, s3,
-    volumes::{Found, describe_unavailable},
+    Backups, VolumeAccess, file, late, pieces,
+    retention::Plan,
+    s3, stored,
+    verify::{VolumeList, verify_with},
+    volumes::Found,
 };
 use crate::clock::now;
 use crate::images::{self, Images};
@@ -10,10 +13,12 @@ use crate::membership::Membership;
 use dhow_api::{Tree, meta};
 use dhow_s3::Bucket;
 use dhow_state::Key;
-use dhow_types::Chain;
-use futures_util::TryStreamExt as _;
+use dhow_types::{Chain, Time};
+use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 /// The first one on the disk is made so long after a start: a member that is started to try something out needs none.
@@ -22,7 +27,7 @@ const FIRST_AFTER: Duration = Duration::from_secs(600);
 /// After one that failed, for want of room above all.
 const RETRY_AFTER: Duration = Duration::from_secs(600);
 
-/// The time that an upload waits for volumes that cannot be read. After a start, the nodes need some to connect.
+/// The time after a start in which an upload waits for volumes that cannot be read: the nodes need some to connect.
 const NODES_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Makes backups for as long as this member runs.
@@ -30,12 +35,23 @@ pub(crate) async fn run(backups: Arc<Backups>, images: Arc<Images>, access: Volu
     let Some(every) = backups.config.every else { return };
     let membership = &*images.membership;
     let first = until_due(&backups.last_made(), every).unwrap_or(FIRST_AFTER.min(every));
-    let on_disk = repeat(membership, "writing a backup", (first, every), || write(&backups, membership));
+    let on_disk = repeat(membership, "writing a backup", (first, every), || write(&backups, membership), || async {});
     let in_bucket = async {
         let Some(bucket) = &backups.bucket else { return };
         // The first upload is at once, so that a mistake in the settings shows.
         let first = until_due(&backups.last_uploaded(), every).unwrap_or_default();
-        repeat(membership, "uploading a backup", (first, every), || upload(&backups, bucket, &images, &access)).await;
+        let settled = Instant::now() + NODES_WAIT_MAX;
+        let make = || upload(&backups, bucket, &images, &access, settled);
+        let fetch_missed = || async {
+            // After a start, the objects may be out of date.
+            while membership.store.barrier().await.is_err() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            if let Ok(folder) = folder(bucket, membership) {
+                late::fetch_all(&backups, &folder, &access).await;
+            }
+        };
+        repeat(membership, "uploading a backup", (first, every), make, fetch_missed).await;
     };
     membership.store.background_stop.or(async { tokio::join!(on_disk, in_bucket) }).await;
 }
@@ -45,15 +61,20 @@ fn until_due(last: &Tree, every: Duration) -> Option<Duration> {
 }
 
 /// Runs `make` on its schedule, and after every change of an encryption key that backups do not contain.
-async fn repeat<F: Future<Output = Result<(), String>>>(
+/// `meanwhile` runs in each pause.
+async fn repeat<F: Future<Output = Result<(), String>>, G: Future<Output = ()>>(
     membership: &Membership,
     task: &'static str,
     (mut pause, every): (Duration, Duration),
     make: impl Fn() -> F,
+    meanwhile: impl Fn() -> G,
 ) {
     let mut rekeyed = membership.rekeyed.subscribe();
     loop {
-        let _due_or_rekeyed = tokio::time::timeout(pause, rekeyed.changed()).await;
+        tokio::select! {
+            _due_or_rekeyed = tokio::time::timeout(pause, rekeyed.changed()) => {}
+            () = async { meanwhile().await; std::future::pending().await } => {}
+        }
         let store = &membership.store;
         // An empty backup would push out a useful one, and so would one with a wrong time in its name.
         let is_empty = store.replica.state().is_empty();
@@ -81,41 +102,38 @@ async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), St
 }
 
 /// Fails only if it has left no new backup in the bucket: otherwise the retries would fill it.
-async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &VolumeAccess) -> Result<(), String> {
+async fn upload(
+    backups: &Backups,
+    bucket: &Bucket,
+    images: &Images,
+    access: &VolumeAccess,
+    settled: Instant,
+) -> Result<(), String> {
     let began = now();
     // A node that is down must not prevent the backup of everything else.
-    let found = if backups.config.volumes { find_patiently(access).await } else { Found::default() };
+    let found = if backups.config.volumes { find_patiently(access, settled).await } else { Found::default() };
     let (at, snapshot) = (now(), images.store.replica.snapshot().await);
     let (archive, missing) = images::archive(images).await.map_err(|error| error.message)?;
-    let folder = bucket.folder(&folder(&images.membership)?).map_err(|error| error.to_string())?;
+    let folder = folder(bucket, &images.membership)?;
     let volumes = file::Volumes { archives: access.archives(found), may_skip: true };
-    let (name, mut pieces, mut crc) = (file_name(at), download::stream(snapshot, Some(archive), volumes), 0);
-    let content = futures_util::stream::poll_fn(move |cx| pieces.poll_recv(cx));
-    let content = content.inspect_ok(|piece| crc = crc32c::crc32c_append(crc, piece));
-    let bytes = folder.upload(&name, content).await.map_err(|error| error.to_string())?;
+    let name = stored::backup_key(at);
+    let content = pieces::encode(move |out| file::write(out, snapshot, Some(&archive), volumes));
+    let (bytes, crc) = s3::upload(&folder, &name, content).await?;
     let url = format!("{}/{name}", folder.url());
     let mut problems = Vec::new();
     if !missing.is_empty() {
         problems.push(format!("the last uploaded backup lacks images, so push them again: {}", missing.join(", ")));
     }
-    match s3::verify(&folder, &name, crc, images.membership.store_keys.encryption.clone()).await {
+    let keys = Some(images.membership.store_keys.encryption.clone());
+    match s3::verify(&folder, &name, crc, |input| Ok(verify_with(input, keys).map_err(io::Error::other)?.volumes)).await
+    {
         Ok(volumes) => {
             info!(url, bytes, "uploaded a backup");
-            if backups.config.volumes {
-                let lacking: Vec<_> = volumes.lacking.iter().map(|(name, _)| name.volume.clone()).collect();
-                backups.note_volumes(began, &lacking);
-            }
+            let mut plan = Plan::new(backups.config.kept, access.with_data(), access.damaged());
+            let surveyed = take_stock(backups, &folder, began..at, volumes, &mut plan).await;
+            // Only now, so that a restart repeats an upload whose skipped volumes are not on record.
             backups.note_uploaded(at, &url, bytes);
-            if !volumes.lacking.is_empty() {
-                problems.push(format!(
-                    "the last uploaded backup is incomplete: {}",
-                    describe_unavailable(&volumes.lacking)
-                ));
-            }
-            let mut catalog = std::mem::take(&mut *backups.catalog());
-            s3::record(&mut catalog, &name, volumes);
-            let pruned = s3::prune(&folder, &name, backups.config.kept, &access.with_data(), &mut catalog).await;
-            *backups.catalog() = catalog;
+            let pruned = s3::prune(&folder, &plan).await.and(surveyed);
             problems.extend(pruned.err().map(|why| format!("pruning the uploaded backups failed: {why}")));
         }
         Err(fault) => {
@@ -131,11 +149,31 @@ async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &Vo
     Ok(())
 }
 
-async fn find_patiently(access: &VolumeAccess) -> Found {
-    let deadline = tokio::time::Instant::now() + NODES_WAIT_MAX;
+/// Fills in the plan, and records the volumes of an upload. `search` ends at the time in its name.
+async fn take_stock(
+    backups: &Backups,
+    folder: &Bucket,
+    search: Range<Time>,
+    volumes: VolumeList,
+    plan: &mut Plan,
+) -> Result<(), String> {
+    let lacking: Vec<_> = volumes.lacking.iter().map(|(name, _)| name.volume.clone()).collect();
+    let mut catalog = std::mem::take(&mut *backups.catalog());
+    s3::record(&mut catalog, &stored::backup_key(search.end), volumes);
+    let surveyed = s3::survey(folder, search.end, plan, &mut catalog).await;
+    *backups.catalog() = catalog;
+    if backups.config.volumes {
+        let copies = lacking.iter().map(|volume| (volume.clone(), plan.copies.get(volume).copied())).collect();
+        backups.note_missed(backups.missed().unwrap_or_default().next(folder.url(), search.start, copies)).await;
+        backups.note_volumes(search.start, &lacking);
+    }
+    surveyed
+}
+
+async fn find_patiently(access: &VolumeAccess, deadline: Instant) -> Found {
     loop {
         let found = access.find().await;
-        if found.unavailable().is_empty() || tokio::time::Instant::now() >= deadline {
+        if found.unavailable().is_empty() || Instant::now() >= deadline {
             return found;
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -143,10 +181,10 @@ async fn find_patiently(access: &VolumeAccess) -> Found {
 }
 
 /// Includes the cluster's ID, so that an empty cluster on a rebuilt machine never prunes the backups of the lost one.
-fn folder(membership: &Membership) -> Result<String, String> {
+fn folder(bucket: &Bucket, membership: &Membership) -> Result<Bucket, String> {
     let system =
         membership.store.replica.state().get(&Key::new("namespaces", "", "kube-system")).map(|ns| ns.metadata());
     let system = system.ok_or("this control node has no objects yet")?;
     let id: String = meta::uid(&system).chars().take(8).collect();
-    Ok(format!("{}-{id}", membership.member.name))
+    bucket.folder(&format!("{}-{id}", membership.member.name)).map_err(|error| error.to_string())
 }

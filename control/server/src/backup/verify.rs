@@ -6,7 +6,7 @@ use crate::error::ServerError;
 use crate::images::{self, IMAGES};
 use crate::pki::StoreKeys;
 use dhow_store::{Encryption, SnapshotError, Verified};
-use dhow_types::Revision;
+use dhow_types::{Revision, Time};
 use dhow_volume::CopyError;
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -32,6 +32,8 @@ pub struct Contents {
 #[derive(Debug, Default)]
 pub struct VolumeList {
     pub restorable: Vec<VolumeName>,
+    /// Those of them whose data was kept from an earlier backup, each with the time of that and the reason.
+    pub kept: Vec<(VolumeName, Time, String)>,
     /// Those without usable data, each with the reason.
     pub lacking: Vec<(VolumeName, String)>,
     /// Those without data because their users had deleted them.
@@ -95,7 +97,8 @@ pub(super) fn read(
             }
         }
     }
-    let state = state.ok_or_else(|| SnapshotError::Read(io::Error::other("the backup has no state")))?;
+    let stateless = "the backup has no state; only `dhow restore --volumes` takes the late copy of a volume";
+    let state = state.ok_or_else(|| SnapshotError::Read(io::Error::other(stateless)))?;
     let records: Vec<_> = state.objects.iter().filter(|it| &*it.key.resource == IMAGES).map(|it| it.tree()).collect();
     let missing_images = images::missing_in(|file| tags.contains(file), &records);
     let (objects, revision) = (state.objects.len(), state.revision);
@@ -117,12 +120,13 @@ impl VolumeList {
         Ok(list)
     }
 
-    fn add(&mut self, name: VolumeName, part: VolumePart<impl Read>) -> io::Result<()> {
+    pub(super) fn add(&mut self, name: VolumeName, part: VolumePart<impl Read>) -> io::Result<()> {
         // The entry of a volume that failed midway replaces its archive.
         self.restorable.pop_if(|last| *last == name);
         self.lacking.pop_if(|(last, _)| *last == name);
         match part {
             VolumePart::Skipped(why) => self.lacking.push((name, why)),
+            VolumePart::Kept(time, why) => self.kept.push((name, time, why)),
             VolumePart::Deleted => self.deleted.push(name),
             VolumePart::Archive(mut archive) => match dhow_volume::verify_archive(&mut archive) {
                 Err(CopyError::Io(error)) => return Err(error),

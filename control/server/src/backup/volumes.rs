@@ -10,8 +10,9 @@ use dhow_controllers::VolumeData;
 use dhow_gate::write::{self as plan, Name};
 use dhow_replication::transfer::Source;
 use dhow_state::{Key, Object};
+use dhow_types::Time;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,6 +54,13 @@ impl Found {
         self.unavailable.iter().filter(|(_, why)| why != DELETED).cloned().collect()
     }
 
+    /// Counts these volumes as unavailable. A node refuses a corrupt volume itself, but not one that has lost commits.
+    pub(super) fn withhold(&mut self, damaged: &BTreeMap<String, Time>) {
+        let why = "it is damaged, and must not replace its earlier backup; see `dhow status`, or use a new name";
+        let withheld = self.available.extract_if(.., |volume| damaged.contains_key(&volume.name.volume));
+        self.unavailable.extend(withheld.map(|volume| (volume.name, why.to_owned())));
+    }
+
     /// Describes the volumes that no backup includes.
     pub(super) fn warning(&self) -> Option<String> {
         describe_external(&self.external)
@@ -65,8 +73,11 @@ pub(super) fn describe_external(claims: &[String]) -> Option<String> {
 
 /// Describes the volumes that cannot be read.
 pub(super) fn describe_unavailable(volumes: &[(VolumeName, String)]) -> String {
-    let volumes: Vec<_> = volumes.iter().map(|(name, why)| format!("{name}: {why}")).collect();
-    format!("{} of the volumes cannot be read: {}", volumes.len(), listed(&volumes))
+    describe_failures(&Vec::from_iter(volumes.iter().map(|(name, why)| format!("{name}: {why}"))))
+}
+
+pub(super) fn describe_failures(failures: &[String]) -> String {
+    format!("{} of the volumes cannot be read: {}", failures.len(), listed(failures))
 }
 
 pub(super) fn listed(volumes: &[String]) -> String {
@@ -98,6 +109,27 @@ impl VolumeAccess {
             }
         }
         found
+    }
+
+    /// Returns the archive of one volume, or `None` if it was deleted or never used.
+    pub(super) async fn find_one(&self, volume: &str) -> Result<Option<(VolumeName, Pieces)>, String> {
+        let Some(volume) = self.existing(volume) else { return Ok(None) };
+        let Some(data) = VolumeData::of(&volume) else { return Ok(None) };
+        let found = self.check(self.name_of(&volume), data).await.map_err(|(name, why)| format!("{name}: {why}"))?;
+        Ok(found.map(|volume| (volume.name.clone(), self.clone().archive(volume))))
+    }
+
+    /// Leaves out the volumes whose primary is not connected.
+    pub(super) fn online<'a>(&self, volumes: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
+        let nodes = BTreeSet::from_iter(self.streams.nodes.names());
+        let primary = |volume: &str| VolumeData::of(&self.existing(volume)?)?.holders.into_iter().next();
+        volumes.filter(|volume| primary(volume).is_none_or(|node| nodes.contains(&node))).cloned().collect()
+    }
+
+    fn existing(&self, volume: &str) -> Option<Arc<Object>> {
+        let key = plan::key_of(volume_kind(), Name { namespace: "", name: volume });
+        let volume = self.streams.store.replica.state().get(&key).cloned();
+        volume.filter(|volume| !self.is_deleted(volume))
     }
 
     /// Returns `None` for a volume that has never been used.
@@ -149,9 +181,7 @@ impl VolumeAccess {
     async fn explain(&self, volume: &str, why: String) -> String {
         // Its node may have learned of a deletion before this member.
         let _stale = self.streams.store.barrier().await;
-        let key = plan::key_of(volume_kind(), Name { namespace: "", name: volume });
-        let volume = self.streams.store.replica.state().get(&key).cloned();
-        if volume.is_none_or(|volume| self.is_deleted(&volume)) { DELETED.to_owned() } else { why }
+        if self.existing(volume).is_none() { DELETED.to_owned() } else { why }
     }
 
     /// Whether a volume only waits for its removal.
@@ -169,6 +199,18 @@ impl VolumeAccess {
         all.iter().map(|volume| volume.key.name.to_string()).collect()
     }
 
+    /// The PersistentVolumes whose claims report damage, each with the time since when.
+    pub(super) fn damaged(&self) -> BTreeMap<String, Time> {
+        let claims: Vec<_> = self.streams.store.replica.state().list("persistentvolumeclaims", None).cloned().collect();
+        let entry = |claim: &Arc<Object>| {
+            let conditions = claim.part("status.conditions");
+            let is_damage = |it: &&Tree| it["type"] == dhow_health::damage::CONDITION && it["status"] == "True";
+            let since = meta::time(conditions.as_array()?.iter().find(is_damage)?, "lastTransitionTime");
+            Some((claim.part("spec.volumeName").as_str()?.to_owned(), since.unwrap_or_default()))
+        };
+        claims.iter().filter_map(entry).collect()
+    }
+
     /// Names a released volume without its former claim: a new claim may have the same name.
     fn name_of(&self, volume: &Object) -> VolumeName {
         let reference = volume.part("spec.claimRef");
@@ -183,7 +225,7 @@ impl VolumeAccess {
     pub(super) async fn update(
         &self,
         volume: &str,
-        change: impl Fn(&mut Tree, dhow_types::Time) -> Result<(), String> + Sync,
+        change: impl Fn(&mut Tree, Time) -> Result<(), String> + Sync,
     ) -> Result<(), ApiError> {
         let (kind, name) = (volume_kind(), Name { namespace: "", name: volume });
         let written = self.admission.write(kind, false, |ctx| {

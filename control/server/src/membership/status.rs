@@ -22,7 +22,8 @@ const FREE_BYTES_MIN: u64 = 128 << 20;
 pub(crate) struct BackupStatus {
     /// `{time, file, bytes}` of the latest, or null.
     pub(crate) last: Tree,
-    /// `{last, automatic, options}`: the latest with volumes, whether uploads include them, and how to enable that.
+    /// `{last, missed, automatic, options}`: the latest with volumes, those that the last upload has skipped, whether
+    /// uploads include them, and how to enable that.
     pub(crate) volumes: Tree,
     /// The interval of the automatic ones.
     pub(crate) every: Option<Duration>,

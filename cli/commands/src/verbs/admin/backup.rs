@@ -1,5 +1,6 @@
 //! `dhow backup`: writes the whole state of the cluster to a file or to S3.
 
+use super::backup_earlier;
 use super::backup_place::Object;
 use crate::kube::Global;
 use crate::output;
@@ -43,7 +44,8 @@ pub(crate) struct Args {
     /// Include the data of local and replicated volumes
     #[arg(long, conflicts_with = "data_dir")]
     volumes: bool,
-    /// Accept a backup that lacks volumes which could not be read, with a warning
+    /// Accept a backup that lacks volumes which could not be read, with a warning; keep their data from the backup that
+    /// it replaces
     #[arg(long, requires = "reads-volumes")]
     skip_unavailable: bool,
     /// Read the data directory of a stopped control node instead of calling the API; needs no quorum
@@ -103,6 +105,9 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 /// Names the volumes that a backup lacks, and fails unless the user accepts that.
 fn require_complete(args: &Args, place: &Path, volumes: &VolumeList) -> anyhow::Result<()> {
     volumes.deleted.iter().for_each(|name| output::note(format!("{name} was deleted before its data was read")));
+    for (name, time, why) in &volumes.kept {
+        output::note(format!("warning: {name} is kept from the backup of {}: {why}", time.to_rfc3339()));
+    }
     let lacking: Vec<_> = volumes.lacking.iter().map(|(name, why)| format!("{name}: {why}")).collect();
     anyhow::ensure!(
         lacking.is_empty() || args.skip_unavailable,
@@ -161,7 +166,11 @@ async fn checked_download<'a>(
     if_incomplete: IfIncomplete,
     volumes: &'a mut VolumeList,
 ) -> anyhow::Result<BoxStream<'a, io::Result<Bytes>>> {
+    let earlier = if args.skip_unavailable { backup_earlier::read(&args.file).await? } else { None };
     let mut content = download(args, global).await?.fuse().boxed();
+    if let Some(earlier) = &earlier {
+        content = backup_earlier::fill_in(content, earlier.clone(), args.file.clone());
+    }
     if !args.volumes {
         return Ok(content);
     }
@@ -187,6 +196,12 @@ async fn checked_download<'a>(
     });
     let verdict = async move {
         *volumes = checking.await??;
+        // The control node took this archive for good, so it was not filled in.
+        if let Some((name, why)) =
+            volumes.lacking.iter().find(|it| earlier.as_ref().and_then(|old| old.find(&it.0)).is_some())
+        {
+            return Err(io::Error::other(format!("the earlier backup was not replaced, because of {name}: {why}")));
+        }
         if aborts && !volumes.lacking.is_empty() { Err(io::Error::other("a volume failed")) } else { Ok(Bytes::new()) }
     };
     Ok(stream::poll_fn(move |context| pieces.poll_recv(context)).chain(stream::once(verdict)).boxed())
@@ -198,7 +213,8 @@ async fn download(
     global: &Global,
 ) -> anyhow::Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
     let volumes = if args.volumes { "&volumes=available" } else { "" };
-    let path = format!("/dhow/v1/backup?images={}{volumes}", !args.no_images);
+    let replaces = args.volumes && matches!(backup_earlier::written(&args.file).await, Ok(Some(_)));
+    let path = format!("/dhow/v1/backup?images={}{volumes}&replaces={replaces}", !args.no_images);
     let client = global.session()?.client;
     let (head, body) = client.stream(Method::GET, &path, "application/octet-stream", None).await?.into_parts();
     if !head.status.is_success() {

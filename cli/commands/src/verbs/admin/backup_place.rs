@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use dhow_s3::Bucket;
 use dhow_server::PieceReader;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Seek as _};
 use std::path::Path;
 
 /// A backup that is being read. Reads block.
@@ -43,13 +43,23 @@ impl Object {
 
 /// Opens a backup, and returns it with its size.
 pub(crate) async fn open(place: &Path) -> anyhow::Result<(Input, u64)> {
+    open_at(place, 0).await
+}
+
+/// Opens a backup at an offset, and returns the size of the rest.
+pub(super) async fn open_at(place: &Path, offset: u64) -> anyhow::Result<(Input, u64)> {
     let reading = || format!("reading `{}`", place.display());
     let Some(Object { bucket, key }) = Object::at(place)? else {
-        let file = std::fs::File::open(place).with_context(reading)?;
-        let size = file.metadata().with_context(reading)?.len();
+        let mut file = std::fs::File::open(place).with_context(reading)?;
+        let size = file.metadata().with_context(reading)?.len().saturating_sub(offset);
+        // A pipe cannot seek.
+        if offset > 0 {
+            file.seek(io::SeekFrom::Start(offset)).with_context(reading)?;
+        }
         return Ok((Box::new(BufReader::new(file)), size));
     };
-    let mut download = bucket.download(&key, 0..u64::MAX).await?.context("no such object").with_context(reading)?;
+    let mut download =
+        bucket.download(&key, offset..u64::MAX).await?.context("no such object").with_context(reading)?;
     let size = download.remaining();
     let next = move || tokio::runtime::Handle::current().block_on(download.next()).map_err(io::Error::other);
     Ok((Box::new(PieceReader::new(next)), size))

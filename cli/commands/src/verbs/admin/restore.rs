@@ -32,7 +32,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let Args { file, data_dir, encryption_key_file, options, .. } = args;
     let Some(data_dir) = data_dir else {
-        return restore_volumes::run(&options, backup_place::open(&file).await?.0, &global.session()?.client).await;
+        return restore_volumes::run(&options, &file, global).await;
     };
     check_empty(&data_dir)?;
     let (input, size) = backup_place::open(&file).await?;
@@ -58,9 +58,12 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     for name in &restored.skipped_volumes {
         output::note(format!("warning: the backup lacks {name}, which could not be read when it was made"));
     }
-    if restored.volumes > 0 {
+    let is_automatic = file.file_name().and_then(|name| dhow_server::StoredBackup::parse(name.to_str()?)).is_some();
+    let has_substitutes = is_automatic && !restored.skipped_volumes.is_empty();
+    if restored.volumes > 0 || has_substitutes {
+        let more = if has_substitutes { ", which also looks for the others beside it" } else { "" };
         output::note(format!(
-            "the backup has {} volumes: when the nodes have joined, run `dhow restore {} --volumes`",
+            "the backup has {} volumes: when the nodes have joined, run `dhow restore {} --volumes`{more}",
             restored.volumes,
             file.display()
         ));

@@ -1,17 +1,24 @@
 //! `dhow restore --volumes`: sends the volumes of a backup to a running cluster.
 
-use super::backup_place::Input;
 use super::snapshot_import::Import;
+use super::{backup_place, backup_substitutes};
+use crate::kube::Global;
 use crate::output;
 use anyhow::{Context as _, anyhow, bail};
 use dhow_api::status::Reason;
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, SessionEvent, SessionInput, SessionOutput, escape};
-use dhow_server::{VolumeName, VolumePart, VolumeReader};
+use dhow_server::{VolumeIndex, VolumeName, VolumePart, VolumeReader};
+use dhow_types::Time;
+use std::collections::BTreeMap;
 use std::io::Read;
+use std::path::Path;
 use tokio::task::block_in_place;
 
 const PIECE_BYTES: usize = 256 << 10;
+
+/// The volumes that a backup has skipped, with the reasons, by PersistentVolume.
+type Skipped = BTreeMap<String, (VolumeName, String)>;
 
 /// The volumes to restore, and their destination.
 #[derive(clap::Args)]
@@ -31,11 +38,12 @@ pub(super) struct Args {
     replace: bool,
 }
 
-pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::Result<()> {
+pub(super) async fn run(args: &Args, place: &Path, global: &Global) -> anyhow::Result<()> {
+    let (input, client) = (backup_place::open(place).await?.0, &global.session()?.client);
     let backup = block_in_place(|| VolumeReader::open(input))?;
     let mut backup = backup.context("the backup has no volumes: only `dhow backup --volumes` includes them")?;
     let (mut unseen, mut failures, mut failed) = (args.claims.clone(), 0, None::<(VolumeName, anyhow::Error)>);
-    let mut damage = None;
+    let (mut damage, mut kept, mut skipped) = (None, BTreeMap::new(), Skipped::new());
     loop {
         match damage.take() {
             // The damaged part was not one of the selected volumes, or its failure has been counted.
@@ -62,14 +70,20 @@ pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::R
         let claim = format!("{}/{}", name.namespace, name.claim);
         unseen.retain(|wanted| *wanted != claim);
         if args.claims.is_empty() || args.claims.contains(&claim) {
-            let restored = match (part, &args.as_snapshots) {
-                (VolumePart::Skipped(why), _) => Err(anyhow!("the backup skipped it, so use another one: {why}")),
-                (VolumePart::Deleted, _) if args.claims.is_empty() => Ok("left out, because it was deleted".to_owned()),
-                (VolumePart::Deleted, _) => Err(anyhow!("it was deleted during the backup, so use an earlier one")),
-                (VolumePart::Archive(mut archive), Some(suffix)) => {
-                    as_snapshot(args, client, &name, suffix, &mut archive).await
+            let restored = match part {
+                VolumePart::Skipped(why) => {
+                    skipped.insert(name.volume.clone(), (name, why));
+                    continue;
                 }
-                (VolumePart::Archive(mut archive), None) => in_place(args, client, &name, &mut archive).await,
+                VolumePart::Kept(time, _) => {
+                    kept.insert(name.volume, time);
+                    continue;
+                }
+                VolumePart::Deleted if args.claims.is_empty() => Ok("left out, because it was deleted".to_owned()),
+                VolumePart::Deleted => Err(anyhow!("it was deleted during the backup, so use an earlier one")),
+                VolumePart::Archive(mut archive) => {
+                    restore(args, client, &name, &mut archive, kept.remove(&name.volume)).await
+                }
             };
             match restored {
                 Ok(result) => output::line(format!("{name}: {result}")),
@@ -77,11 +91,67 @@ pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::R
             }
         }
     }
+    if !skipped.is_empty() {
+        failures += restore_skipped(args, client, place, skipped).await;
+    }
     if !unseen.is_empty() {
         bail!("the backup has no volume of {}; name claims as NAMESPACE/NAME", unseen.join(", "));
     }
     anyhow::ensure!(failures == 0, "{failures} of the volumes could not be restored; fix that and repeat the command");
     Ok(())
+}
+
+/// Restores each volume from the best intact copy beside the backup. Returns the number of failures.
+async fn restore_skipped(args: &Args, client: &Client, backup: &Path, mut skipped: Skipped) -> usize {
+    let mut failures = 0;
+    let searched = async {
+        for (place, stored) in backup_substitutes::find(backup).await? {
+            if stored.volume.map_or(skipped.is_empty(), |volume| !skipped.contains_key(&volume)) {
+                continue;
+            }
+            // Only damage leads to an older copy. A failure of the store or of a node must not.
+            let (mut input, _) = backup_place::open(&place).await?;
+            let intact = block_in_place(|| VolumeIndex::read(&mut input, stored.time))?;
+            intact.damage.iter().for_each(|error| output::note(format!("warning: `{}`: {error}", place.display())));
+            let found: Vec<_> =
+                skipped.values().filter_map(|(name, _)| Some((name.clone(), intact.find(name)?))).collect();
+            for (name, located) in found {
+                let (input, _) = backup_place::open_at(&place, located.offset).await?;
+                let mut archive = block_in_place(|| located.archive(input))?;
+                skipped.remove(&name.volume);
+                match restore(args, client, &name, &mut archive, Some(located.time)).await {
+                    Ok(result) => output::line(format!("{name}: {result}")),
+                    Err(error) => {
+                        failures += 1;
+                        output::note(format!("{name}: not restored: {error:#}"));
+                    }
+                }
+            }
+        }
+        anyhow::Ok(())
+    };
+    if let Err(error) = searched.await {
+        output::note(format!("warning: the search for other copies failed: {error:#}"));
+    }
+    for (name, why) in skipped.values() {
+        output::note(format!("{name}: not restored: the backup skipped it, and no other copy was found: {why}"));
+    }
+    failures + skipped.len()
+}
+
+/// Restores one archive, and describes the result. `time` is that of its data, if it differs from the backup's.
+async fn restore(
+    args: &Args,
+    client: &Client,
+    name: &VolumeName,
+    archive: &mut impl Read,
+    time: Option<Time>,
+) -> anyhow::Result<String> {
+    let result = match &args.as_snapshots {
+        Some(suffix) => as_snapshot(args, client, name, suffix, archive).await?,
+        None => in_place(args, client, name, archive).await?,
+    };
+    Ok(result + &time.map(|time| format!(" (its backup is from {})", time.to_rfc3339())).unwrap_or_default())
 }
 
 async fn in_place(args: &Args, client: &Client, name: &VolumeName, archive: &mut impl Read) -> anyhow::Result<String> {

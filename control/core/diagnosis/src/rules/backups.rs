@@ -1,4 +1,5 @@
 //! Claims whose data the backups omit. These are notes, because the data may be disposable or saved by other means.
+//! Only a long wait of the automatic uploads is a warning.
 
 use crate::findings::Findings;
 use crate::report::{Problem, Ref};
@@ -6,10 +7,17 @@ use crate::snapshot::Snapshot;
 use crate::text::{count, some};
 use dhow_api::{Tree, meta};
 use dhow_replication::REPLICATED_DRIVER;
+use dhow_types::Time;
 use std::collections::BTreeSet;
 
 /// How much older than the last backup one with volumes may be. A daily timer alternates with the backups on disk.
 const RECENT_MS: u64 = 36 * 3_600_000;
+
+/// How long uploads may wait for a volume. A shop that closes from Thursday evening to Tuesday morning is within it.
+const WAIT_DAYS_MAX: u64 = 5;
+
+/// Claims with the times of their last copies, the oldest first.
+type Copies = BTreeSet<(Option<Time>, Ref)>;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let Ok(status) = &cluster.control else { return };
@@ -17,24 +25,33 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let members = meta::list(status, "members").iter().filter(|member| member["role"] != "witness");
     let reports: Vec<&Tree> = members.map(|member| &member["volumeBackups"]).collect();
     let (mut omitted, mut external) = (BTreeSet::new(), BTreeSet::new());
+    let (mut awaited, mut overdue) = (Copies::new(), Copies::new());
     for volume in cluster.all("PersistentVolume").filter(|volume| volume["status"]["phase"] == "Bound") {
         let [namespace, name] = ["namespace", "name"].map(|field| meta::text(&volume["spec"]["claimRef"], field));
         if !cluster.covers(namespace) {
             continue;
         }
-        let has_it = |report: &Tree| {
-            let time = meta::time(report, "last.time").filter(|time| latest.ms_since(*time) <= RECENT_MS);
-            time >= meta::creation_timestamp(volume)
-                && !meta::list(report, "last.lacking").contains(&volume["metadata"]["name"])
-        };
+        let copy = reports.iter().filter_map(|report| last_copy(report, volume)).max();
+        let since = reports.iter().filter_map(|report| awaited_since(report, volume, copy)).min();
         let claim = Ref::core("PersistentVolumeClaim", namespace, name);
         if !["dhow.dev/local", REPLICATED_DRIVER].contains(&meta::text(volume, "spec.csi.driver")) {
             external.insert(claim);
-        } else if reports.iter().all(|report| report.is_object() && !has_it(report)) {
+        } else if let Some(since) = since {
+            let is_overdue = cluster.now.ms_since(since) > WAIT_DAYS_MAX * 24 * 3_600_000;
+            let list = if is_overdue { &mut overdue } else { &mut awaited };
+            list.insert((copy, claim));
+        } else if reports.iter().all(|it| it.is_object()) && copy.is_none_or(|time| latest.ms_since(time) > RECENT_MS) {
             // A member that is down or of an earlier release has no report, and may have made such a backup.
             omitted.insert(claim);
         }
     }
+    let note = Problem::expected("BackupAwaitsClaims", "The last upload awaits claims")
+        .next("Each is uploaded as soon as it can be read, and a restore uses its last copy until then.");
+    add_awaited(found, note, awaited);
+    let warning =
+        Problem::warning("BackupOverdue", format!("Uploads have missed claims for over {WAIT_DAYS_MAX} days"))
+            .next("Bring their nodes back, or restore or delete the claims; `dhow volume list` names the nodes.");
+    add_awaited(found, warning, overdue);
     if !omitted.is_empty() {
         let last = reports.iter().filter_map(|report| meta::time(report, "last.time")).max();
         let last = last.map(|time| format!(" The last backup with volumes began at {}.", time.to_rfc3339()));
@@ -52,6 +69,40 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             .cause(format!("Only local and replicated volumes can be included, not {}.", named(&external)))
             .next("Back up that storage with its own tools.");
         found.add_to(Ref::cluster(), Problem { effects: Vec::from_iter(external), ..note });
+    }
+}
+
+/// The time of a member's last copy of a volume, manual or automatic.
+fn last_copy(report: &Tree, volume: &Tree) -> Option<Time> {
+    let is_lacking = meta::list(report, "last.lacking").contains(&volume["metadata"]["name"]);
+    let uploaded = match &report["missed"]["volumes"][meta::name(volume)] {
+        Tree::Null => time(&report["missed"]["time"]),
+        missed => time(&missed["copy"]),
+    };
+    let last = meta::time(report, "last.time").filter(|_| !is_lacking).max(uploaded);
+    last.filter(|_| last >= meta::creation_timestamp(volume))
+}
+
+/// The start of a member's wait for a volume, unless any member has made a `copy` since its last upload.
+fn awaited_since(report: &Tree, volume: &Tree, copy: Option<Time>) -> Option<Time> {
+    let since = time(&report["missed"]["volumes"][meta::name(volume)]["since"])?;
+    copy.max(Some(since)).filter(|_| copy < time(&report["missed"]["time"]))
+}
+
+fn time(ms: &Tree) -> Option<Time> {
+    ms.as_i64().map(Time::from_ms)
+}
+
+fn add_awaited(found: &mut Findings, problem: Problem, copies: Copies) {
+    let lines = copies.iter().map(|(copy, Ref { namespace, name, .. })| match copy {
+        Some(time) => format!("{namespace}/{name}: last copy from {}", time.to_rfc3339()),
+        None => format!("{namespace}/{name}: no copy on record"),
+    });
+    let problem =
+        problem.cause(format!("{} could not be read. The oldest: {}.", count(copies.len(), "claim"), some(lines)));
+    if !copies.is_empty() {
+        let effects = copies.into_iter().map(|(_, claim)| claim).collect();
+        found.add_to(Ref::cluster(), Problem { effects, ..problem });
     }
 }
 
