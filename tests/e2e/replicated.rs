@@ -3,6 +3,7 @@
 //! The guest counts visits by appending to a file and syncing it, so a lost write shows as a repeated number.
 
 mod damage;
+mod databases;
 mod recovery;
 
 use crate::harness::{eventually, find_kubectl, get_once, own_address, reserve_processors, text};

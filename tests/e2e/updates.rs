@@ -98,6 +98,9 @@ fn a_download_resumes_and_the_committed_version_boots_without_a_link() {
     let Some((fleet, mut device)) = Fleet::start(&Disk::Lasting) else { return };
     let (archive_bytes, before) = (fleet.push(&fleet.signer, &fleet.new), device.received_bytes());
 
+    let has_new_formats = || eventually(|| fleet.get("node/n1"))["metadata"].to_string().contains("data-level-2");
+    let had_new_formats = has_new_formats();
+
     println!("the link fails during the download");
     device.lose_link_after(archive_bytes / 5 * 2);
     fleet.update_to(&fleet.new, TRIAL_S);
@@ -120,10 +123,16 @@ fn a_download_resumes_and_the_committed_version_boots_without_a_link() {
     device.assert_works_on(&fleet.new);
     assert_eq!(device.files_of(&fleet.new), ["dhow", "sha256"]);
 
+    println!("only the finalization allows formats that the old version cannot read");
+    assert_eq!((has_new_formats(), device.has_native_log()), (had_new_formats, had_new_formats));
+    fleet.finalize(&fleet.new);
+    eventually(|| has_new_formats().then_some(()).ok_or_else(|| "the update is not final".to_owned()));
+
     println!("the link and the power fail after the commit");
     device.lose_link();
     device.cut_power(|| ());
     device.assert_works_on(&fleet.new);
+    assert!(device.has_native_log());
 }
 
 #[test]

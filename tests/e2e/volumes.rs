@@ -280,7 +280,7 @@ fn run_sql(cluster: &Cluster, name: &str, statements: &[&str]) {
 }
 
 #[test]
-fn a_lost_sqlite_log_is_named_and_only_a_hardened_cluster_counts_a_result_twice() {
+fn a_lost_or_orphaned_sqlite_log_is_named_and_only_a_hardened_cluster_counts_a_result_twice() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
     cluster.dhow(&["push", "tests/guests/spin_stores.wasm", "sql:1.0"]);
@@ -289,7 +289,7 @@ fn a_lost_sqlite_log_is_named_and_only_a_hardened_cluster_counts_a_result_twice(
     let volume = get(&cluster, &["pvc", "data"])["spec"]["volumeName"].as_str().unwrap().to_owned();
     cluster.kill();
     let files = dir.path().join("nodes/dhow-1/volumes").join(volume).join(".dhow/sqlite");
-    std::fs::remove_file(files.join("main.db-journal")).unwrap();
+    std::fs::rename(files.join("main.db-wal"), dir.path().join("log")).unwrap();
 
     let agent_log = tempfile::NamedTempFile::new().unwrap();
     let cluster = Cluster::start_logging(dir.path(), agent_log.reopen().unwrap());
@@ -308,6 +308,17 @@ fn a_lost_sqlite_log_is_named_and_only_a_hardened_cluster_counts_a_result_twice(
     let agent_log = std::fs::read_to_string(agent_log.path()).unwrap();
     assert_eq!(agent_log.matches("a database's log is missing").count(), 1, "{agent_log}");
     cluster.stop();
+    std::fs::remove_file(files.join("main.db")).unwrap();
+    std::fs::rename(dir.path().join("log"), files.join("main.db-wal")).unwrap();
     let cluster = Cluster::start(dir.path(), &["--hardened"]);
     assert_eq!(outcome(&cluster, "hardened"), "OOMKilled");
+    let await_reason = |expected: Option<&str>| {
+        eventually(|| {
+            let status = get(&cluster, &["pvc", "data"])["status"].take();
+            (status["conditions"][0]["reason"].as_str() == expected).then_some(()).ok_or(status.to_string())
+        });
+    };
+    await_reason(Some("CommitsLost"));
+    std::fs::remove_file(files.join("main.db-wal.damaged")).unwrap();
+    await_reason(None);
 }

@@ -29,7 +29,7 @@ const PROBE_ENV: &str = "DHOW_PROBE";
 
 /// The newest level of the data directory that this release reads. A new format of any file there raises it;
 /// `xtask/tests/repository/data_level.rs` checks that.
-const DATA_LEVEL: u32 = 1;
+const DATA_LEVEL: u32 = 2;
 /// The oldest level to which this release can limit its writes. It may be lower than [`DATA_LEVEL`] only if the
 /// writers of the newer formats wait for `Record::data_level`. Nodes below it refuse this release.
 const DATA_LEVEL_MIN: u32 = 1;
@@ -70,6 +70,11 @@ impl Default for Updates {
 }
 
 impl Updates {
+    /// Tells whether the formats of [`DATA_LEVEL`] may be written.
+    pub(crate) fn allows_new_formats(&self) -> bool {
+        if let Self::On(link, ..) = self { link.allows_new_formats() } else { true }
+    }
+
     /// Returns the report of a node that does not update itself.
     pub(crate) fn fixed_report(&self) -> Option<String> {
         let Self::Off(unable) = self else { return None };

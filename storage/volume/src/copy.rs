@@ -29,7 +29,7 @@ mod survey;
 mod tests;
 mod tree;
 
-pub use catch_up::{catch_up, catch_up_checked};
+pub use catch_up::{catch_up, catch_up_checked, position_of};
 pub use checkpoint::MANIFEST_BYTES_MAX;
 pub use clone::{clone_dir, read_archive, snapshot, verify_archive, verify_dir, write_archive};
 pub use frame::{FRAME_BYTES_MAX, Frame};

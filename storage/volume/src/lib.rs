@@ -20,6 +20,7 @@ mod change;
 #[cfg(feature = "copy")]
 mod copy;
 mod crossing;
+mod damage;
 mod health;
 mod hold;
 mod paths;
@@ -35,10 +36,10 @@ pub use change::{Change, Entry, FileId, Kind, Record, Seq, WRITE_BYTES_MAX};
 #[cfg(feature = "copy")]
 pub use copy::{
     CopyError, FRAME_BYTES_MAX, Frame, Limits, MANIFEST_BYTES_MAX, Position, Replica, Scrub, catch_up,
-    catch_up_checked, clone_dir, read_archive, snapshot, verify_archive, verify_dir, write_archive,
+    catch_up_checked, clone_dir, position_of, read_archive, snapshot, verify_archive, verify_dir, write_archive,
 };
 pub use crossing::{Crossing, Mounted};
-pub use paths::is_unshared;
+pub use damage::{Comparison, Damage};
 pub use registry::Volumes;
 pub use size::{NAME_BYTES, PAGE_BYTES, Usage, pages_of};
 pub use sqlite_locks::remove_sqlite_locks;

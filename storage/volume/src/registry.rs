@@ -5,35 +5,47 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use dhow_files::Entries;
 use parking_lot::Mutex;
 use rustix::fs::FileType;
 
+use crate::damage::Damage;
 use crate::shape::Names;
 use crate::sqlite_locks::remove_if_lock;
 use crate::volume::{Replicated, Volume};
 
 /// The volumes that are in use on a node. A volume stays here while a Pod or a subscription holds it.
 #[derive(Clone, Debug, Default)]
-pub struct Volumes(Arc<Mutex<HashMap<PathBuf, Weak<Volume>>>>);
+pub struct Volumes {
+    open: Arc<Mutex<HashMap<PathBuf, Weak<Volume>>>>,
+    node: Arc<NodeSettings>,
+}
+
+/// The settings that all volumes of a node share.
+#[derive(Debug, Default)]
+pub(crate) struct NodeSettings {
+    pub(crate) keeps_old_formats: AtomicBool,
+    pub(crate) damage_dir: OnceLock<PathBuf>,
+}
 
 impl Volumes {
     /// Returns the volume in `dir`, which is a local one unless it is open already. Does not touch the disk.
     pub fn open(&self, dir: &Path) -> Arc<Volume> {
-        let mut all = self.0.lock();
+        let mut all = self.open.lock();
         // A closed replicated volume stays, so that a container that restarts cannot write to it unconfirmed.
         let usable = |volume: &Arc<Volume>| volume.is_replicated() || !volume.is_closed();
-        all.get(dir).and_then(Weak::upgrade).filter(usable).unwrap_or_else(|| insert(&mut all, dir, None))
+        all.get(dir).and_then(Weak::upgrade).filter(usable).unwrap_or_else(|| self.insert(&mut all, dir, None))
     }
 
     /// Opens `dir` as the primary of a replicated volume, and closes the volume that was open there. Blocks.
     pub fn open_replicated(&self, dir: &Path, options: Replicated) -> io::Result<Arc<Volume>> {
         let (old, new) = {
-            let mut all = self.0.lock();
+            let mut all = self.open.lock();
             let old = all.get(dir).and_then(Weak::upgrade);
-            let new = insert(&mut all, dir, Some(options));
+            let new = self.insert(&mut all, dir, Some(options));
             new.fence();
             (old, new)
         };
@@ -48,7 +60,42 @@ impl Volumes {
 
     /// Returns the volume that was opened with this path.
     pub fn find(&self, dir: &Path) -> Option<Arc<Volume>> {
-        self.0.lock().get(dir).and_then(Weak::upgrade)
+        self.open.lock().get(dir).and_then(Weak::upgrade)
+    }
+
+    /// Tells whether the agent may write formats that earlier releases cannot read, because its update is final.
+    pub fn allows_new_formats(&self) -> bool {
+        !self.node.keeps_old_formats.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`allows_new_formats`](Self::allows_new_formats), which is true at first.
+    pub fn set_allows_new_formats(&self, allows: bool) {
+        self.node.keeps_old_formats.store(!allows, Ordering::Relaxed);
+    }
+
+    /// Stores the records of damage in `dir`, under the names of their volumes. Only the first call has an effect.
+    pub fn keep_damage_in(&self, dir: PathBuf) {
+        self.node.damage_dir.get_or_init(|| dir);
+    }
+
+    /// Returns the [damage](Volume::damage) of the volume in `dir`, which need not be open. Blocks.
+    pub fn damage(&self, dir: &Path) -> Vec<(PathBuf, Damage)> {
+        let on_disk = || Volume::on_node(dir.to_owned(), None, self.node.clone()).damaged_files();
+        self.find(dir).map_or_else(on_disk, |volume| volume.damage())
+    }
+
+    fn insert(
+        &self,
+        all: &mut HashMap<PathBuf, Weak<Volume>>,
+        dir: &Path,
+        replicated: Option<Replicated>,
+    ) -> Arc<Volume> {
+        if all.len() == all.capacity() {
+            all.retain(|_, volume| volume.strong_count() > 0);
+        }
+        let volume = Volume::on_node(dir.to_owned(), replicated, self.node.clone());
+        all.insert(dir.to_owned(), Arc::downgrade(&volume));
+        volume
     }
 }
 
@@ -66,13 +113,4 @@ fn take_over(dir: &Path) -> io::Result<Names> {
         }
     }
     Ok(names)
-}
-
-fn insert(all: &mut HashMap<PathBuf, Weak<Volume>>, dir: &Path, replicated: Option<Replicated>) -> Arc<Volume> {
-    if all.len() == all.capacity() {
-        all.retain(|_, volume| volume.strong_count() > 0);
-    }
-    let volume = Volume::new(dir.to_owned(), replicated);
-    all.insert(dir.to_owned(), Arc::downgrade(&volume));
-    volume
 }

@@ -15,8 +15,11 @@ use rustix::io::Errno;
 use tokio::sync::{Notify, watch};
 
 use crate::change::{Change, FileId, Record, Seq};
+use crate::crossing::Crossed;
+use crate::damage::{Comparison, DamageRecord};
 use crate::health::{DiskCalls, is_disk_fault, is_out_of_space};
 use crate::hold::Hold;
+use crate::registry::NodeSettings;
 use crate::shape::{Names, TooManyNames};
 use crate::subscription::{Ended, QUEUE_BYTES_MAX, Queue, Subscription};
 
@@ -46,6 +49,11 @@ pub struct Volume {
     this: Weak<Self>,
     dir: PathBuf,
     is_replicated: bool,
+    opened_at: SystemTime,
+    pub(crate) node: Arc<NodeSettings>,
+    allows_new_formats: AtomicBool,
+    /// Read at its first use. Taken before `order`.
+    pub(crate) damage: Mutex<Option<DamageRecord>>,
     pub(crate) hold: Option<Hold>,
     /// Shared by [crossings](Self::cross), and held exclusively to attach a subscriber. Taken before `order`.
     pub(crate) boundary: RwLock<()>,
@@ -79,11 +87,11 @@ pub(crate) struct State {
     pub(crate) queues: BTreeMap<u64, Queue>,
     next_queue: u64,
     bypasses: usize,
+    pub(crate) has_copies: bool,
+    pub(crate) comparison: Comparison,
     /// Exact only for a replicated volume.
     pub(crate) names: Names,
-    pub(crate) mounts: usize,
-    /// True if a link or descriptor in another directory may lead into the volume.
-    pub(crate) is_exposed: bool,
+    pub(crate) crossed: Crossed,
 }
 
 /// `Open ⇄ Fenced`, and from both to `Closed` and `Failed`, which are final.
@@ -112,10 +120,18 @@ impl Waiters {
 
 impl Volume {
     pub(crate) fn new(dir: PathBuf, replicated: Option<Replicated>) -> Arc<Self> {
+        Self::on_node(dir, replicated, Arc::default())
+    }
+
+    pub(crate) fn on_node(dir: PathBuf, replicated: Option<Replicated>, node: Arc<NodeSettings>) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             this: this.clone(),
             dir,
             is_replicated: replicated.is_some(),
+            opened_at: SystemTime::now(),
+            node,
+            allows_new_formats: AtomicBool::new(true),
+            damage: Mutex::default(),
             hold: replicated.filter(|options| options.hold_responses).map(|_| Hold::default()),
             boundary: RwLock::default(),
             order: RwLock::default(),
@@ -144,6 +160,22 @@ impl Volume {
         &self.dir
     }
 
+    /// Returns the time at which this node opened the volume.
+    pub fn opened_at(&self) -> SystemTime {
+        self.opened_at
+    }
+
+    /// Tells whether the volume may get formats that earlier releases cannot read: no such agent can get it, and this
+    /// agent's update is final.
+    pub fn allows_new_formats(&self) -> bool {
+        self.allows_new_formats.load(Ordering::Relaxed) && !self.node.keeps_old_formats.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether all agents that can get the volume read the new formats, which is true at first.
+    pub fn set_allows_new_formats(&self, allows: bool) {
+        self.allows_new_formats.store(allows, Ordering::Relaxed);
+    }
+
     /// Tells whether a `sync` needs a confirmation.
     pub fn is_replicated(&self) -> bool {
         self.is_replicated
@@ -163,7 +195,7 @@ impl Volume {
     /// Attaches a subscriber. Blocks until the changes in progress have ended.
     pub fn subscribe(&self) -> io::Result<Subscription> {
         let _boundary = self.boundary.write();
-        self.check_outside_links()?;
+        self.admit_subscriber()?;
         self.pause().subscribe()
     }
 
@@ -274,15 +306,15 @@ impl Volume {
         self.fail_queues(&mut self.state.lock());
     }
 
-    fn fail_queues(&self, state: &mut State) {
+    pub(crate) fn fail_queues(&self, state: &mut State) {
         state.queues.values_mut().for_each(Queue::fail);
         self.readers.notify_waiters();
         self.writers.wake();
     }
 
-    /// Tells whether all subscribers are keeping up.
+    /// Tells whether all subscribers are keeping up, and no comparison holds changes.
     pub fn has_room(&self) -> bool {
-        !self.is_recording.load(Ordering::Relaxed) || self.state.lock().queued_bytes() < QUEUE_BYTES_MAX
+        !self.is_recording.load(Ordering::Relaxed) || self.state.lock().has_room(QUEUE_BYTES_MAX)
     }
 
     /// Waits until all subscribers are keeping up. Async callers do this before a change, so that they occupy no thread
@@ -302,8 +334,13 @@ impl Volume {
             return apply(None);
         }
         drop(shared);
-        self.wait_blocking(|state| state.queued_bytes() < 2 * QUEUE_BYTES_MAX)?;
-        let _order = self.order.write();
+        let _order = loop {
+            self.wait_blocking(|state| state.has_room(2 * QUEUE_BYTES_MAX))?;
+            let order = self.order.write();
+            if !self.comparison().holds_changes {
+                break order;
+            }
+        };
         self.check()?;
         let _call = self.is_replicated.then(|| self.disk_calls.begin());
         // The queue has its own limit. A slow copy must not push the writer over its memory limit.
@@ -435,8 +472,8 @@ pub(crate) fn timed_out() -> io::Error {
 }
 
 impl State {
-    fn queued_bytes(&self) -> usize {
-        self.queues.values().map(|queue| queue.bytes).max().unwrap_or(0)
+    fn has_room(&self, bytes_max: usize) -> bool {
+        !self.comparison.holds_changes && self.queues.values().all(|queue| queue.bytes < bytes_max)
     }
 }
 
@@ -470,9 +507,8 @@ impl Paused<'_> {
         let mut queue = Queue::default();
         match state.access {
             Access::Failed => return Err(io::Error::other("the volume's disk failed")),
-            _ if state.bypasses > 0 || state.is_exposed => {
-                let why = "a Pod mounts a single file of the volume for writing, or has linked or moved files between \
-                           it and another directory: stop the claim's Pods";
+            _ if state.bypasses > 0 => {
+                let why = "a Pod mounts a single file of the volume for writing: stop the claim's Pods";
                 return Err(io::Error::other(why));
             }
             Access::Closed => queue.ended = Some(Ended::Closed),

@@ -12,7 +12,7 @@ impl Fleet {
         change_boot(&self.path(primary, ".replication/states"));
     }
 
-    fn copies_aside(&self, node: &str) -> usize {
+    pub(super) fn copies_aside(&self, node: &str) -> usize {
         fs::read_dir(self.dir.path().join(node).join("volumes/.replication/set-aside")).map_or(0, Iterator::count)
     }
 }

@@ -121,6 +121,12 @@ impl Device {
         names
     }
 
+    /// Tells whether the ledger's log is SQLite's own.
+    pub(super) fn has_native_log(&self) -> bool {
+        let mut volumes = std::fs::read_dir(self.data.join("volumes")).unwrap();
+        volumes.any(|volume| volume.unwrap().path().join(".dhow/sqlite/main.db-wal").exists())
+    }
+
     /// Waits until the agent's process says that it is this version. That needs no link.
     #[track_caller]
     pub(super) fn wait_for_version(&self, build: &Build) {

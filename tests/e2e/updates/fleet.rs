@@ -109,6 +109,14 @@ impl Fleet {
         self.control().apply(&update.to_string());
     }
 
+    pub(super) fn finalize(&self, build: &Build) {
+        let metadata = json!({"name": "default", "annotations": {"dhow.dev/rollout-finalized": build.version}});
+        let spec = self.get("agentupdate/default").unwrap()["spec"].take();
+        let update =
+            json!({"apiVersion": "dhow.dev/v1alpha1", "kind": "AgentUpdate", "metadata": metadata, "spec": spec});
+        self.control().apply(&update.to_string());
+    }
+
     /// Waits until the rollout of a version is in a phase.
     #[track_caller]
     pub(super) fn wait_for_rollout(&self, build: &Build, phase: Phase) -> Status {

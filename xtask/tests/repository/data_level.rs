@@ -9,8 +9,11 @@ const FOLDERS: [&str; 5] =
     ["lib/files/src", "node/daemon/src", "runtime/image/src", "runtime/interfaces/src/stores", "storage/volume/src"];
 
 /// The formats of each level, from 1. A released level never changes.
-const LEVELS: &[&[&str]] =
-    &[&["copy.rs 1", "journal.rs 2", "mirrored.rs 1", "retained.rs 1", "state_file.rs 1", "store.rs 1"]];
+const LEVELS: &[&[&str]] = &[
+    &["copy.rs 1", "journal.rs 2", "mirrored.rs 1", "retained.rs 1", "state_file.rs 1", "store.rs 1"],
+    // Also SQLite's own log, and databases at their paths.
+    &["copy.rs 1", "damage.rs 1", "journal.rs 2", "mirrored.rs 1", "retained.rs 1", "state_file.rs 1", "store.rs 1"],
+];
 
 /// Returns the number of the constant `name`.
 fn constant(source: &str, name: &str) -> Option<usize> {

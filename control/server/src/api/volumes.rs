@@ -1,5 +1,5 @@
 //! Records that a node has created the directory of a local or shared volume, so that a missing one is known to be lost.
-//! Writes the usage that a node reports into the volume's claim.
+//! Writes the usage and the damage that a node reports into the volume's claim.
 
 use crate::admission::Admission;
 use crate::protocol::body::{RequestBody, read_body};
@@ -10,10 +10,12 @@ use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::access::shares::may_report;
 use dhow_gate::authorize::VOLUMES_PATH;
-use dhow_gate::write::{self as plan, Name};
+use dhow_gate::write::{self as plan, Name, Part};
 use dhow_health::claim::{Measurement, Usage};
+use dhow_health::damage::DamagedFiles;
 use dhow_replication::{RECORD_ANNOTATION, Record};
 use dhow_state::Key;
+use dhow_types::Time;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -24,6 +26,8 @@ const CREATED: &str = "dhow.dev/volume-created";
 struct Report {
     name: String,
     usage: Option<Measurement>,
+    #[serde(default)]
+    damage: DamagedFiles,
 }
 
 /// POST `/dhow/v1/volumes`. Nodes have no permission to change a volume that is in use, so the server annotates it.
@@ -38,7 +42,10 @@ pub(crate) async fn mark_created(
     let kind: &Kind = Kinds::built_in().by_kind("v1", "PersistentVolume").expect("the kind is built in");
     let name = Name { namespace: "", name: &report.name };
     if let Some(usage) = report.usage {
-        record_usage(admission, node, plan::key_of(kind, name), usage).await?;
+        let volume = plan::key_of(kind, name);
+        edit_claim(admission, node, &volume, Part::Status, &|claim, now| report.damage.record(claim, node, now))
+            .await?;
+        edit_claim(admission, node, &volume, Part::Main, &|claim, now| Usage::record(claim, usage, now)).await?;
         return Ok(response::tree(200, &json!({"name": report.name}), Style::PLAIN));
     }
     let written = admission.write(kind, false, |ctx| {
@@ -56,7 +63,14 @@ pub(crate) async fn mark_created(
     Ok(response::tree(200, &json!({"name": report.name}), Style::PLAIN))
 }
 
-async fn record_usage(admission: &Admission, node: &str, volume: Key, usage: Measurement) -> Result<(), ApiError> {
+/// Changes the claim of a volume that `node` leads.
+async fn edit_claim(
+    admission: &Admission,
+    node: &str,
+    volume: &Key,
+    part: Part,
+    edit: &(dyn Fn(&mut Tree, Time) + Sync),
+) -> Result<(), ApiError> {
     let kind: &Kind = Kinds::built_in().by_kind("v1", "PersistentVolumeClaim").expect("the kind is built in");
     let written = admission.write(kind, false, |ctx| {
         let refused = |why| ApiError::refused("persistentvolumes", &volume.name, why);
@@ -64,15 +78,15 @@ async fn record_usage(admission: &Admission, node: &str, volume: Key, usage: Mea
             Some(record) => Record::parse(record).is_ok_and(|record| record.primary.as_str() == node),
             None => is_only_on(node, volume),
         };
-        let stored = ctx.view.get(&volume).map(|volume| volume.tree()).filter(leads);
+        let stored = ctx.view.get(volume).map(|volume| volume.tree()).filter(leads);
         let stored = stored.ok_or_else(|| refused("the volume is not on the reporting node"))?;
         let bound = &stored["spec"]["claimRef"];
         let name = Name { namespace: meta::text(bound, "namespace"), name: meta::text(bound, "name") };
         let claim = ctx.view.get(&plan::key_of(kind, name)).map(|claim| claim.tree());
         let mut claim =
             claim.filter(|claim| bound["uid"] == meta::uid(claim)).ok_or_else(|| refused("it has no claim"))?;
-        Usage::record(&mut claim, usage, ctx.now);
-        plan::update(&ctx.unasked(), kind, name, claim)
+        edit(&mut claim, ctx.now);
+        plan::update_part(&ctx.unasked(), kind, name, claim, part)
     });
     written.await.map(drop)
 }

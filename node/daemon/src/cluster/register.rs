@@ -140,6 +140,8 @@ pub(crate) struct Registration {
     /// Labels beside those that every node has.
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) volume_features: String,
+    pub(crate) volumes: dhow_volume::Volumes,
+    pub(crate) announced_new_formats: bool,
     /// The report on updates, unless the updater writes it.
     pub(crate) fixed_report: Option<String>,
     /// Where its programs are compiled, as a value of `--compile`.
@@ -223,7 +225,10 @@ impl Registration {
         labels.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let mut annotations =
             json!({"dhow.dev/quic-address": self.quic.borrow().to_string(), KEY_ANNOTATION: self.key});
-        annotations[features::FEATURES_ANNOTATION] = json!(self.volume_features);
+        annotations[features::FEATURES_ANNOTATION] = match self.volumes.allows_new_formats() {
+            true => json!(format!("{},{}", self.volume_features, features::FORMATS_FEATURE)),
+            false => json!(self.volume_features),
+        };
         annotations[dhow_runtime_contract::code::COMPILE_ANNOTATION] = self.compile.into();
         annotations["dhow.dev/build"] = dhow_metrics::process::build().into();
         if let Some(report) = &self.fixed_report {
@@ -308,7 +313,9 @@ impl Registration {
             let pods = self.allocatable_pods.borrow_and_update().unwrap_or(self.first_pods);
             fault_changes.mark_unchanged();
             let faults = self.faults.shown();
+            let new_formats = self.volumes.allows_new_formats();
             let status_due = disputed || faults != published_faults
+                || new_formats != self.announced_new_formats
                 || Some(pods) != published_pods
                 || turned
                 || address != published
@@ -332,7 +339,9 @@ impl Registration {
             let work = async {
                 if address != published {
                     self.patch_metadata().await?;
-                } else if published_faults.iter().any(|fault| !faults.contains(fault)) {
+                } else if new_formats != self.announced_new_formats
+                    || published_faults.iter().any(|fault| !faults.contains(fault))
+                {
                     // A second machine with this node's key leaves its own address and ports behind.
                     let patch = json!({"metadata": {"annotations": self.metadata()["annotations"]}});
                     self.client.patch(&self.path(), PatchType::Merge, &patch).await?;
@@ -350,6 +359,7 @@ impl Registration {
                     self.counters.set_clock_offset(offset_ms);
                     self.note(Ok(()));
                     (published, published_pods) = (address, Some(pods));
+                    self.announced_new_formats = new_formats;
                     written = (present.0, present.1, if status_due { present.2 } else { written.2 });
                     for fault in &faults {
                         if !published_faults.contains(fault) {

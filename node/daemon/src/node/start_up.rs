@@ -73,6 +73,8 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let credentials = LateCredentials::default();
     let store = Store::open(data.layout.images()).map_err(NodeError::Images)?;
     let engine = start_engine(&config, &control, &credentials, &data.layout, store.downloads(), &updates)?;
+    engine.volumes().set_allows_new_formats(updates.allows_new_formats());
+    engine.volumes().keep_damage_in(data.layout.local_volumes().join(crate::volumes::identity::DAMAGE_DIR));
     let (network, kubelet_streams) = Network::open(&config, ip, &control.client).await?;
     let capacity = Capacity { extended: hardware.advertise(&config.data_dir), ..Capacity::of_host(&config.data_dir) };
     network.switch.deny_egress(deny_egress);

@@ -342,6 +342,8 @@ impl StartUp {
             labels: self.config.labels.clone(),
             fixed_report: self.updates.fixed_report(),
             volume_features: features::announced(&pods.containers.mounter.shares),
+            volumes: self.engine.volumes().clone(),
+            announced_new_formats: self.engine.volumes().allows_new_formats(),
             compile: if matches!(self.config.compile, Compile::ControlNode) { "control-node" } else { "here" },
             quic,
             capacity: self.capacity.clone(),

@@ -1,5 +1,5 @@
-//! Measures the volumes on this node's disk, and reports their usage when it changes. The control node writes it into
-//! their claims.
+//! Measures the volumes on this node's disk, and reports their usage and damage when they change. The control node
+//! writes both into their claims.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,8 +9,10 @@ use std::time::Duration;
 use dhow_agent::volumes::{PersistentVolume, size};
 use dhow_client::Event;
 use dhow_health::claim::{Measurement, REPEAT_MS};
+use dhow_health::damage::DamagedFiles;
 use dhow_tasks::Stop;
 use dhow_types::Chain;
+use dhow_volume::Damage;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -65,6 +67,8 @@ struct Meter {
     /// The time of the last refusal, and the room that was left after it.
     refusal: Option<(Instant, Option<u64>)>,
     reported: Option<(Instant, Measurement)>,
+    /// The damage in that report.
+    damage: DamagedFiles,
 }
 
 /// Reports until told to stop.
@@ -79,7 +83,7 @@ pub(crate) async fn report_usage(storage: Arc<Storage>, stop: Stop) {
             if refused.iter().any(|dir| dir.file_name() == volume.dir.file_name()) {
                 meter.refusal = Some((Instant::now(), None));
             }
-            if meter.is_due(&volume) && stop.or(meter.update(&storage, &name, volume)).await.is_none() {
+            if stop.or(meter.update(&storage, &name, volume)).await.is_none() {
                 return;
             }
         }
@@ -94,15 +98,35 @@ impl Meter {
         self.measured.is_none_or(|(at, took)| at.elapsed() >= interval.max(took * REST_FACTOR))
     }
 
-    async fn update(&mut self, storage: &Storage, name: &str, Volume { dir, size, limit }: Volume) {
+    async fn update(&mut self, storage: &Storage, name: &str, volume: Volume) {
+        let Some(damage) = find_damage(storage, volume.dir.clone()).await else { return };
+        let news = if self.is_due(&volume) { self.measure(volume).await } else { None };
+        // Damage is repeated, because a restored control plane has forgotten it.
+        let is_due = |(at, _): &(Instant, Measurement)| {
+            damage != self.damage || (!damage.is_empty() && at.elapsed() >= Duration::from_millis(REPEAT_MS))
+        };
+        let Some(usage) = news.or(self.reported.filter(is_due).map(|(_, usage)| usage)) else { return };
+        let report = json!({"name": name, "usage": usage, "damage": damage});
+        match timeout(REPORT_TIMEOUT, storage.client.create(PATH, &report)).await {
+            Ok(Err(err)) if !err.is(400) && !err.is(403) => {
+                tracing::debug!(volume = name, err = %Chain(&err), "reporting a volume's usage failed");
+            }
+            // A refusal would only be repeated.
+            Ok(_) => (self.reported, self.damage) = (Some((Instant::now(), usage)), damage),
+            Err(_) => {}
+        }
+    }
+
+    /// Returns the usage if it is to be reported.
+    async fn measure(&mut self, Volume { dir, size, limit }: Volume) -> Option<Measurement> {
         let walk = dhow_tasks::spawn_blocking(move || {
             let begun = Instant::now();
             (dhow_volume::Usage::of(&dir), begun.elapsed())
         });
-        let Ok((usage, took)) = walk.await else { return };
+        let (usage, took) = walk.await.ok()?;
         self.measured = Some((Instant::now(), took));
         // The directory is created for the first Pod, which also reports one that is lost.
-        let Ok(bytes) = usage.map(|usage| usage.size()) else { return };
+        let bytes = usage.ok()?.size();
         let room = size.saturating_sub(bytes);
         self.refusal.take_if(|(at, left)| at.elapsed() >= REFUSING || room > *left.get_or_insert(room) + size / 50);
         self.refusal.take_if(|_| self.reported.is_some_and(|(_, told)| told.limit < limit));
@@ -110,16 +134,15 @@ impl Meter {
         let is_known = |(at, told): (Instant, Measurement)| {
             !usage.is_news(told, size) && (!usage.refused || at.elapsed() + EVERY < Duration::from_millis(REPEAT_MS))
         };
-        if self.reported.is_some_and(is_known) {
-            return;
-        }
-        match timeout(REPORT_TIMEOUT, storage.client.create(PATH, &json!({"name": name, "usage": usage}))).await {
-            Ok(Err(err)) if !err.is(400) && !err.is(403) => {
-                tracing::debug!(volume = name, err = %Chain(&err), "reporting a volume's usage failed");
-            }
-            // A refusal would only be repeated.
-            Ok(_) => self.reported = Some((Instant::now(), usage)),
-            Err(_) => {}
-        }
+        (!self.reported.is_some_and(is_known)).then_some(usage)
     }
+}
+
+async fn find_damage(storage: &Storage, dir: PathBuf) -> Option<DamagedFiles> {
+    let (volumes, mut files) = (storage.engine.volumes().clone(), DamagedFiles::default());
+    for (path, damage) in dhow_tasks::spawn_blocking(move || volumes.damage(&dir)).await.ok()? {
+        let paths = if damage == Damage::Database { &mut files.databases } else { &mut files.logs };
+        paths.push(path.display().to_string());
+    }
+    Some(files)
 }

@@ -64,6 +64,7 @@ impl Driver {
         let (mut preparing, mut syncing): (Work<'_>, Work<'_>) = (None, None);
         let mut written = String::new();
         loop {
+            self.preparation.engine.volumes().set_allows_new_formats(self.link.allows_new_formats());
             for action in std::mem::take(&mut out) {
                 match action {
                     Out::Keep(versions) => {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::channel::Channel;
-use super::{own_description, to_json};
+use super::{DATA_LEVEL, own_description, to_json};
 
 /// An agent's link to its starter. Cheap to clone.
 #[derive(Clone)]
@@ -59,6 +59,11 @@ impl StarterLink {
     /// Returns the level of the starter's protocol.
     pub fn protocol(&self) -> u32 {
         self.status.borrow().protocol
+    }
+
+    /// Tells whether the starter has given up the way back to versions that cannot read [`DATA_LEVEL`].
+    pub(super) fn allows_new_formats(&self) -> bool {
+        self.status.borrow().record.data_level >= DATA_LEVEL
     }
 
     pub(super) fn send(&self, message: Message) {

@@ -9,6 +9,9 @@ pub(crate) const FEATURES_ANNOTATION: &str = "dhow.dev/volume-features";
 /// agent of an earlier release leaves the annotation in place after a rollback, but overwrites the status.
 pub(crate) const RUNTIME_SUFFIX: &str = "+volumes";
 
+/// Announced once the agent writes data level 2, which may begin while it runs.
+pub(crate) const FORMATS_FEATURE: &str = "data-level-2";
+
 const FEATURES: &[(&str, bool)] = &[
     // Not kinds of volumes, but they must be withdrawn at a rollback in the same way.
     (dhow_api::site::PREFETCH_FEATURE, true),
@@ -19,7 +22,7 @@ const FEATURES: &[(&str, bool)] = &[
     ("external-stores", cfg!(feature = "services")),
 ];
 
-/// Returns the value of [`FEATURES_ANNOTATION`]. Without any feature it is empty, which replaces an earlier agent's.
+/// Returns the value of [`FEATURES_ANNOTATION`], without [`FORMATS_FEATURE`].
 pub(crate) fn announced(shares: &Shares) -> String {
     let built = FEATURES.iter().filter(|(_, is_built)| *is_built);
     built.map(|(name, _)| (*name).to_owned()).chain(shares.features()).collect::<Vec<_>>().join(",")

@@ -63,6 +63,8 @@ pub enum In {
     Idle(Seq),
     /// A copy has sent [`Out::Ack`].
     Acked { link: LinkId, seq: Seq },
+    /// A copy is being compared with a damaged directory, while guests cannot write. It stays in sync meanwhile.
+    Comparing(NodeName),
     /// A link has failed or was refused.
     LinkClosed(LinkId),
     /// A copy has sent [`Out::Object`], which ends its link.

@@ -58,6 +58,8 @@ struct Peer {
     link: Link,
     /// The time of the last acknowledgement.
     heard: Option<Time>,
+    /// The time of the last [`In::Comparing`].
+    compared: Option<Time>,
     backoff: Backoff,
 }
 
@@ -165,6 +167,7 @@ impl Primary {
                 peer.heard = Some(now);
                 peer.backoff.reset();
             }
+            In::Comparing(ref node) => self.peers.get_mut(node).into_iter().for_each(|peer| peer.compared = Some(now)),
             In::Reachable => self.reached = Some(now),
             In::LinkClosed(id) | In::Objected(id) => self.peer_of(id).into_iter().for_each(|peer| peer.set_down(now)),
             _ => {}
@@ -211,7 +214,7 @@ impl Primary {
         out.extend(gone.filter_map(|(_, peer)| peer.id()).map(Out::Disconnect));
         let target = self.wanted.max(self.idle_at);
         for node in record.members.iter().filter(|node| **node != self.node) {
-            let new = || Peer { link: Link::Down { retry: now }, heard: None, backoff: RECONNECT };
+            let new = || Peer { link: Link::Down { retry: now }, heard: None, compared: None, backoff: RECONNECT };
             let peer = self.peers.entry(node.clone()).or_insert_with(new);
             match &mut peer.link {
                 Link::Down { retry } if *retry <= now => {
@@ -279,7 +282,7 @@ impl Primary {
         let is_current = |peer: &Peer| peer.acked().is_some() && peer.acked() >= self.confirmed;
         let is_awaited = |node: &NodeName, peer: &Peer| {
             let start = Some(self.since).filter(|_| record.lost.as_ref() != Some(node));
-            let heard = peer.heard.or(start);
+            let heard = peer.heard.or(start).max(peer.compared);
             record.in_sync.contains(node)
                 && (is_recent(heard, SILENCE_MS, self.now) || (heard.is_some() && self.is_in_doubt(peer)))
         };
@@ -316,7 +319,7 @@ impl Primary {
             [DOUBT_MS, SILENCE_MS, FENCE_MS]
                 .map(|ms| Some(peer.heard.unwrap_or(self.since).shifted(ms)))
                 .into_iter()
-                .chain([link])
+                .chain([link, peer.compared.map(|at| at.shifted(SILENCE_MS))])
         };
         let own = [
             Some(self.since.shifted(SILENCE_MS)),

@@ -36,6 +36,9 @@ pub struct Record {
     pub min_copies: usize,
     /// True if the volume can hold data. From then on, no node creates an empty one.
     pub created: bool,
+    /// True if the volume may hold the formats of data level 2. From then on, only agents that read them get it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new_formats: bool,
     /// The member to which the primary hands over once no Pod uses the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<NodeName>,
@@ -125,6 +128,7 @@ impl Record {
             primary,
             min_copies,
             created: false,
+            new_formats: false,
             successor: None,
             lost: None,
             forced: false,
@@ -195,6 +199,11 @@ impl Record {
         next.members.remove(node);
         next.successor.take_if(|successor| successor == node);
         Ok(next)
+    }
+
+    /// Lets the primary write the new formats, which all members must read.
+    pub fn allow_new_formats(&self) -> Result<Self, Refusal> {
+        Ok(Self { new_formats: true, ..self.next()? })
     }
 
     /// Asks the primary to hand over to a member, or withdraws that. The member need not be in sync yet.

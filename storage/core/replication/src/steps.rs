@@ -30,7 +30,7 @@ pub struct Site {
     pub is_unreachable: bool,
     /// True if it reports that its copy has failed.
     pub has_fault: bool,
-    /// True if its agent cannot replicate, as after a rollback. It then reports nothing, and never leaves by itself.
+    /// True if its agent cannot replicate or read the volume, as after a rollback. It never leaves by itself.
     pub is_unsupported: bool,
     /// True if it is cordoned.
     pub is_draining: bool,
@@ -117,7 +117,8 @@ impl Case<'_> {
         }
         let Record { created, members, in_sync, .. } = self.record;
         let candidates = if *created { in_sync } else { members };
-        let ready = candidates.iter().filter(|node| self.is_ready(node));
+        let is_supported = |node: &&NodeName| self.site(node).is_some_and(|site| !site.is_unsupported);
+        let ready = candidates.iter().filter(|node| self.is_ready(node)).filter(is_supported);
         let is_wanted = |node: &NodeName| self.situation.wanted.as_ref() == Some(node);
         let best = ready.min_by_key(|node| (self.has_fault(node), !is_wanted(node), self.is_leaving(node)));
         best.cloned().map(Step::FailOver)

@@ -202,3 +202,14 @@ fn a_node_whose_disk_is_older_than_the_record_knows_does_not_lead() {
     assert!(matches!(&out[..], [Out::Store(_), Out::Request(Request::Leave { .. })]), "{out:?}");
     assert!(primary.fault().unwrap().contains("older data"));
 }
+
+#[test]
+fn a_copy_stays_in_sync_only_while_its_comparison_goes_on() {
+    let record = record("ab", "ab");
+    let (mut primary, drop) = (member('a', &record, Content::Whole), Out::Request(set_in_sync(&record, "a")));
+    feed(&mut primary, 0, [In::Busy, acked(0), In::LinkClosed(LinkId(1))]);
+    for ms in [2000, 4000, 6000] {
+        assert!(!feed(&mut primary, ms, [In::Reachable, In::Comparing(node('b'))]).contains(&drop));
+    }
+    assert!(feed(&mut primary, 6000 + SILENCE_MS, [In::Reachable]).contains(&drop));
+}

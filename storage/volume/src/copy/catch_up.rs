@@ -59,6 +59,11 @@ pub fn catch_up_checked(
     send_differences(plain, base, from, limits, &mut changes, &mut |frame| Ok(send(frame)?))
 }
 
+/// Returns the position of the copy with this manifest, or `None` if it has no data yet.
+pub fn position_of(manifest: &[u8], limits: Limits) -> Result<Option<Position>> {
+    Ok(Checkpoint::from_manifest(manifest, limits)?.head.position)
+}
+
 /// A `base` with a position must match the directory. Not generic, so that hashing is compiled once, at this crate's optimization level.
 pub(super) fn send_differences(
     plain: &Path,

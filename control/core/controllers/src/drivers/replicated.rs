@@ -13,6 +13,8 @@ pub(crate) use placement::{Scope, with_home};
 
 /// The feature of agents that can hold copies.
 pub(crate) const FEATURE: &str = "replication";
+/// The feature of agents that read data level 2, and whose update cannot be taken back.
+pub(crate) const FORMATS_FEATURE: &str = "data-level-2";
 /// Maximum nodes that are asked for the volume of a claim that had none in a backup. Data on others is set aside.
 const SEARCHED_MAX: usize = 128;
 
@@ -40,6 +42,7 @@ fn provision(cache: &Cache, request: &Request<'_>) -> Result<Provisioned, String
     // A restore raises the generation of every record, so a new one can start at zero.
     let mut record =
         Record { created: request.claim.source.is_some(), ..Record::new(primary, members, parameters.min_copies, 0) };
+    record.new_formats = all_read_new_formats(cache, &record);
     if let Some(generation) = request.claim.restored_generation() {
         let handle = request.claim.volume_to_make();
         let nodes = cache.all::<Node>("").filter(|node| scope.admits(node) && node.supports(FEATURE));
@@ -54,6 +57,12 @@ fn provision(cache: &Cache, request: &Request<'_>) -> Result<Provisioned, String
         affinity: None,
         finalizer: Some(DATA_FINALIZER),
     })
+}
+
+/// Returns whether all members of a volume have [`FORMATS_FEATURE`].
+pub(crate) fn all_read_new_formats(cache: &Cache, record: &Record) -> bool {
+    let reads = |name: &NodeName| cache.named::<Node>(name.as_str()).is_some_and(|node| node.supports(FORMATS_FEATURE));
+    record.members.iter().all(reads)
 }
 
 /// Parses the parameters of a class, or the attributes of a volume.

@@ -149,6 +149,8 @@ pub(super) fn wanted(cache: &Cache, binding: &Binding, assumed: &Assumed, pod: &
                     None => needs.bound.extend(volume.affinity.clone()),
                 }
                 needs.require(volume.driver, &volume.attributes);
+                let record = volume.record.as_ref().filter(|record| record.new_formats);
+                needs.features.extend(record.map(|_| crate::drivers::replicated::FORMATS_FEATURE.to_owned()));
             }
             None => {
                 needs.wanting.push(wanting(cache, binding, claim)?);

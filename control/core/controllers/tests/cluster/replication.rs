@@ -1,5 +1,6 @@
 //! Replicated volumes and moves, with simulated nodes that change the record as agents do.
 
+mod formats;
 mod placement;
 mod repairs;
 

@@ -12,9 +12,9 @@ use dhow_health::work::{self, Work};
 
 /// The condition of a Pod that has lately failed to respond to a request.
 const UNANSWERED: &str = "dhow.dev/RequestsFailing";
-/// The problems of a Pod that a claim without a usable volume explains, and those that a full one explains.
+/// The problems of a Pod that a claim without a usable volume explains, and those that a full or corrupt one explains.
 const WITHOUT_VOLUME: [&str; 3] = ["Unschedulable", "MountFailed", "SlowStart"];
-const WITHOUT_ROOM: [&str; 3] = ["RequestsFailing", "ContainerFailed", "Trapped"];
+const FAILED_WORK: [&str; 3] = ["RequestsFailing", "ContainerFailed", "Trapped"];
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let past = workloads::past_jobs(cluster);
@@ -94,7 +94,7 @@ fn faulty_claim(found: &mut Findings, pod: &Tree, code: &str) -> Option<Ref> {
         meta::list(pod, "spec.volumes").iter().filter_map(|it| it["persistentVolumeClaim"]["claimName"].as_str());
     names.map(|name| Ref::core("PersistentVolumeClaim", meta::namespace(pod), name)).find(|claim| {
         match found.explaining(claim).map(|fault| fault.code) {
-            Some("ClaimFull") => WITHOUT_ROOM.contains(&code),
+            Some("ClaimFull" | "DatabaseCorrupt") => FAILED_WORK.contains(&code),
             Some("ClaimPending" | "ClaimLost" | "VolumeUnavailable" | "NodeNotReady" | "NodeOffline") => {
                 WITHOUT_VOLUME.contains(&code)
             }

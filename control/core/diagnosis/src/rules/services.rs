@@ -89,7 +89,7 @@ fn blame(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workload
 fn pass_on(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workload: Ref) {
     let fails = |problem: &&mut Problem| {
         let crashes = problem.severity == Severity::Error && problem.output.as_ref().is_some_and(|run| run.previous);
-        crashes || matches!(problem.code, "RequestsFailing" | "ConnectionsRefused" | "ClaimFull")
+        crashes || matches!(problem.code, "RequestsFailing" | "ConnectionsRefused" | "ClaimFull" | "DatabaseCorrupt")
     };
     if let Some(problem) = found.explaining(&workload).filter(fails) {
         problem.affects.extend(callers.iter().cloned().chain([Ref::of(service)]));

@@ -6,8 +6,8 @@ use crate::report::{Problem, Ref, Severity, View};
 use crate::snapshot::{Snapshot, condition, message};
 use crate::text::quoted;
 use dhow_api::{Tree, meta};
-use dhow_health::Health;
 use dhow_health::claim::{Usage, size_of};
+use dhow_health::{Health, damage};
 use dhow_replication::{RECORD_ANNOTATION, Record};
 use dhow_types::ColdSort as _;
 
@@ -33,8 +33,12 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
                 .cause(format!("The only copy of its data was on node `{name}`, which is no longer in the cluster."))
                 .next("Let that node join again, or restore the volume from a backup with `dhow restore --volumes`. If its data is no longer needed, delete the claim.")
         });
-        let mut problems: Vec<Problem> =
-            unbound(cluster, claim).or(lost).into_iter().chain(fullness(cluster, claim)).collect();
+        let mut problems: Vec<Problem> = unbound(cluster, claim)
+            .or(lost)
+            .into_iter()
+            .chain(damaged(claim))
+            .chain(fullness(cluster, claim))
+            .collect();
         let is_out_of_sight =
             in_offline_site(cluster, found, claim).is_some_and(|node| found.fold(Ref::of(claim), &node).is_some());
         problems.extend(copies(claim).filter(|problem| !is_out_of_sight || problem.code != "VolumeUnavailable"));
@@ -99,6 +103,23 @@ pub(super) fn missing_data(cluster: &Snapshot, pod: &Tree, event: &Tree) -> Opti
             quoted(volume)
         ));
     Some(problem.view(View::Events))
+}
+
+fn damaged(claim: &Tree) -> Option<Problem> {
+    let state = condition(claim, damage::CONDITION, "True")?;
+    let [namespace, name] = [meta::namespace(claim), meta::name(claim)].map(quoted);
+    let restore = format!("stop its Pods and run `dhow restore BACKUP --volumes --claim {namespace}/{name} --replace`");
+    let problem = match state["reason"] == damage::COMMITS_LOST {
+        true => Problem::warning("CommitsLost", "A database may have lost its latest commits").next(format!(
+            "Check the node's disk and the latest records. Then delete the `.damaged` file in the claim, or {restore}."
+        )),
+        false => {
+            Problem::error("DatabaseCorrupt", "A database is corrupt, so the claim is not backed up").next(format!(
+                "Check the node's disk. Unless a good copy takes over, delete the file in the claim, or {restore}."
+            ))
+        }
+    };
+    Some(problem.stated_in(state))
 }
 
 fn fullness(cluster: &Snapshot, claim: &Tree) -> Option<Problem> {

@@ -399,6 +399,13 @@ a full claim explains its Pod's failures:
   Pod: [{spec: {volumes: &claim [{persistentVolumeClaim: {claimName: x}}]}, status: *failing}]
   codes: [ClaimFull, ClaimNearlyFull]
   says: [97% of its 1Ki, "Pod a/x: Status 500"]
+a corrupt database explains its Pod's failures, and lost commits are a warning:
+  PersistentVolumeClaim:
+    - status: {phase: Bound, conditions: [{type: Damaged, status: "True", reason: DatabaseCorrupt, message: In a.db.}]}
+    - {metadata: {name: log}, status: {phase: Bound, conditions: [{type: Damaged, status: "True", reason: CommitsLost, message: In b.}]}}
+  Pod: [{spec: {volumes: *claim}, status: *failing}]
+  codes: [DatabaseCorrupt, CommitsLost]
+  says: [In a.db., "Pod a/x: Status 500", delete the `.damaged` file]
 a lost broker is reported beside failing work:
   Pod:
     - status:
@@ -623,6 +630,35 @@ an outdated one covers nothing, and a namespace sees only its claims:
   says: ["1 claim (a/old)", "2025-12-30T12:00:00Z"]
 a member that does not report its backups may have the volumes:
   control: {leader: {}, lastBackup: *backup, members: [{volumeBackups: {}}, {}]}
+  PersistentVolume: *backed_up
+  codes: []
+  omits: notes
+a closed shop is a note with the age of its copy:
+  control:
+    leader: {}
+    lastBackup: *backup
+    members:
+      - volumeBackups: {missed: {time: 1767268740000, volumes: {old: {since: 1766923140000, copy: 1766836740000}, new: {since: 1767268740000}}}}
+  PersistentVolume: *backed_up
+  codes: []
+  says: ["b/new: no copy on record", "a/old: last copy from 2025-12-27T11:59:00Z"]
+  omits: Backups omit
+a shop that stays closed is a warning:
+  control:
+    leader: {}
+    lastBackup: *backup
+    members:
+      - volumeBackups: {missed: {time: 1767268740000, volumes: {old: {since: 1766750340000, copy: 1766663940000}}}}
+  PersistentVolume: *backed_up
+  codes: [BackupOverdue]
+  says: ["a/old: last copy from 2025-12-25T11:59:00Z"]
+a late copy at any member ends the wait:
+  control:
+    leader: {}
+    lastBackup: *backup
+    members:
+      - volumeBackups: {missed: {time: 1767268740000, volumes: {old: {since: 1766750340000}}}}
+      - volumeBackups: {missed: {time: 1767268740000, volumes: {old: {copy: 1767268741000}}}}
   PersistentVolume: *backed_up
   codes: []
   omits: notes

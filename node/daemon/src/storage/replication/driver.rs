@@ -439,12 +439,16 @@ impl Driver {
         Ok(())
     }
 
-    /// Shows the member's state to Pods that wait and to metrics.
+    /// Shows the member's state to the volume, to Pods that wait and to metrics.
     fn publish(&self) {
         let (Context { storage, status, .. }, record) = (&*self.context, self.member.record());
         status.is_primary.store(self.leading.is_some(), Relaxed);
         status.is_in_sync.store(record.is_some_and(|record| record.in_sync.contains(&storage.node)), Relaxed);
         status.epoch.store(record.map_or(0, |record| record.epoch), Relaxed);
+        if let Some((Leading { volume, .. }, record)) = self.leading.as_ref().zip(record) {
+            volume.set_allows_new_formats(record.new_formats);
+            volume.set_has_copies(record.in_sync.len() > 1);
+        }
         self.context.set_access(match record.map(|record| (record.leader(), &record.successor)) {
             _ if self.member.may_mount() => Ok(()),
             None => Err("the control plane has not confirmed the volume's record".to_owned()),
@@ -458,6 +462,7 @@ impl Driver {
     }
 
     async fn tick(&mut self) -> Result<(), CopyError> {
+        self.await_comparisons().await?;
         if self.leading.is_some() && self.member.fault().is_none() {
             self.context.forget_fault_later();
         }

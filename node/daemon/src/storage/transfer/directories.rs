@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use dhow_replication::transfer::{Outcome, Place, Request, Source};
-use dhow_volume::{CopyError, Limits, Volumes};
+use dhow_volume::{CopyError, Damage, Limits, Volumes};
 use parking_lot::Mutex;
 use rustix::fs::{CWD, RenameFlags};
 
@@ -56,6 +56,8 @@ enum Fault {
     Replaced(Place, PathBuf),
     #[error("{0} cannot be used: {1}; to use it as it is, delete {2:?}")]
     Damaged(Place, CopyError, PathBuf),
+    #[error("the database {1:?} in {0} is damaged: see `dhow status`")]
+    Corrupt(Place, PathBuf),
     #[error("the disk has no room for a copy")]
     NoRoom,
     #[error(transparent)]
@@ -210,6 +212,10 @@ impl Directories {
         if matches!(source.place, Place::Snapshot(_)) {
             self.read(&source.place, |from| dhow_volume::write_archive(from, output, unlimited))?;
         } else {
+            let damage = self.volumes.damage(&self.path(&source.place)?);
+            if let Some((path, _)) = damage.into_iter().find(|(_, damage)| *damage == Damage::Database) {
+                return Err(Fault::Corrupt(source.place.clone(), path));
+            }
             // Sent straight from the volume, a slow receiver would hold up the guests' writes.
             let roomier =
                 std::cmp::max_by_key(self.layout.volume_transfers(), self.layout.transfers(), |dir| room(dir));

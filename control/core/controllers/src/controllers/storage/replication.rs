@@ -68,7 +68,9 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     if volume.deleting() && claim.is_none() {
         return plan;
     }
-    let Some(record) = volume.record.clone().or_else(|| local::first_record(volume)) else { return plan };
+    // Without a record, a local volume gets the new formats as soon as its own agent allows them.
+    let first = |record| Record { new_formats: replicated::all_read_new_formats(ctx.cache, &record), ..record };
+    let Some(record) = volume.record.clone().or_else(|| local::first_record(volume).map(first)) else { return plan };
     let survey = Survey::new(ctx, volume, claim, &record);
     // A Site's nodes have a long grace period, for the sake of its uplink. A neighbor's report shows that the uplink works.
     let primary = ctx.cache.named::<Node>(record.primary.as_str()).filter(|node| node.site().is_some());
@@ -99,6 +101,11 @@ fn change_volume(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) -> bool {
         plan.write(Write::Update { tree });
     } else if let Some(node) = &volume.promote {
         promote(survey, node, plan);
+    } else if !record.new_formats
+        && replicated::all_read_new_formats(ctx.cache, record)
+        && let Ok(next) = record.allow_new_formats()
+    {
+        plan.write(Write::Update { tree: with_record(volume, &next) });
     } else if let Some(step) = next_step(record, situation, spare)
         && let Ok(next) = step.apply(record)
     {

@@ -4,7 +4,7 @@
 //! relabelling its primary's node. A failover to a misplaced copy does not, and neither does a deleted Node that
 //! returns without its label. A node's label counts even if no such Site exists, so deleting a Site moves no data.
 
-use super::{DRIVER, FEATURE, parameters};
+use super::{DRIVER, FEATURE, FORMATS_FEATURE, parameters};
 use crate::cache::Cache;
 use crate::drivers::{Disks, Driver};
 use crate::views::{Class, ConditionStatus, Node, Taint, Volume, resource};
@@ -29,6 +29,8 @@ const HOME_ANNOTATION: &str = "dhow.dev/volume-site";
 pub(crate) struct Scope {
     area: Area,
     labels: BTreeMap<String, String>,
+    /// True if a new copy needs [`FORMATS_FEATURE`].
+    new_formats: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,13 +53,14 @@ impl Scope {
     /// Returns the nodes on which a volume of a class may be created.
     pub(crate) fn of_class(cache: &Cache, class: &Class) -> Self {
         let labels = settings(class.driver, &class.parameters).map(|parameters| required_labels(cache, &parameters));
-        Self { area: Area::Anywhere, labels: labels.unwrap_or_default() }
+        Self { labels: labels.unwrap_or_default(), ..Self::default() }
     }
 
     /// Returns the nodes that may hold an existing volume.
     pub(crate) fn of_volume(cache: &Cache, volume: &Volume) -> Self {
         let Some(parameters) = settings(volume.driver, &volume.attributes) else { return Self::default() };
-        Self::new(cache, &parameters, Home::of(cache, volume).and_then(|home| home.site).as_deref())
+        let scope = Self::new(cache, &parameters, Home::of(cache, volume).and_then(|home| home.site).as_deref());
+        Self { new_formats: volume.record.as_ref().is_some_and(|record| record.new_formats), ..scope }
     }
 
     pub(super) fn new(cache: &Cache, parameters: &Parameters, site: Option<&str>) -> Self {
@@ -66,7 +69,7 @@ impl Scope {
             Some(site) => Area::Site(site.to_owned()),
             None => Area::OutsideSites,
         };
-        Self { area, labels: required_labels(cache, parameters) }
+        Self { area, labels: required_labels(cache, parameters), new_formats: false }
     }
 
     pub(crate) fn admits(&self, node: &Node) -> bool {
@@ -103,8 +106,9 @@ impl Scope {
     pub(crate) fn spare_needs(&self) -> String {
         format!(
             "a copy needs a ready, schedulable {}, without taints, with enough free storage and an agent that supports \
-             replication",
-            self.describe()
+             replication{}",
+            self.describe(),
+            if self.new_formats { " and the volume's formats" } else { "" }
         )
     }
 
@@ -132,6 +136,7 @@ impl Scope {
                 && node.blocking_taints.iter().all(is_shared)
                 && !(node.unschedulable || node.object.index.deleting || self.excludes(node))
                 && node.supports(FEATURE)
+                && (!self.new_formats || node.supports(FORMATS_FEATURE))
                 && disks.free_bytes(node) >= bytes
                 && !members.contains(&node.name())
         });

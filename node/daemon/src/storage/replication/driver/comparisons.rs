@@ -67,6 +67,16 @@ impl Driver {
         }
     }
 
+    /// Keeps the copies in sync that are being compared after damage. Dropped, they could not take over.
+    pub(super) async fn await_comparisons(&mut self) -> Result<(), CopyError> {
+        if self.leading.as_ref().is_some_and(|leading| leading.volume.comparison().holds_changes) {
+            for (node, _) in self.context.status.behind().into_iter().filter(|(_, it)| it.rebuild_percent.is_some()) {
+                self.step(Some(In::Comparing(node))).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Gives up a directory that does not match its copy. It is set aside when a copy has taken over.
     pub(super) async fn differs(&self, run: u64, error: &CopyError) -> Result<Option<In>, CopyError> {
         let Some(leading) = self.leading.as_ref().filter(|leading| leading.run == run) else { return Ok(None) };
@@ -75,9 +85,17 @@ impl Driver {
         }
         self.context.set_fault(Some(error.to_string()));
         // A killed agent may have made one change that it had not numbered yet.
-        if !(leading.was_killed && leading.volume.last() == 0) {
-            self.context.on_disk(|disk| Ok(disk.forget_position()?)).await?;
-        }
+        let (volume, is_excused) = (leading.volume.clone(), leading.was_killed && leading.volume.last() == 0);
+        let give_up = move |disk: &mut Disk| {
+            volume.close();
+            if !is_excused || volume.has_uncompared_damage() {
+                disk.forget_position()?;
+            }
+            // A directory without a position overwrites no copy.
+            volume.end_comparison(volume.comparison().round);
+            Ok(())
+        };
+        self.context.on_disk(give_up).await?;
         Ok(Some(In::Degraded(Content::Suspect)))
     }
 

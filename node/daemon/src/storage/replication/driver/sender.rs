@@ -3,6 +3,8 @@
 //! The link begins with the [lineage](lineages).
 //! Each frame follows its length in four bytes, and a length of zero asks for an acknowledgement. See
 //! [`receiver`](super::super::receiver) for the answers.
+//!
+//! While damage holds the volume's changes, a link ends as soon as its copy has them all. The next one then compares both.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use std::time::Duration;
 use dhow_quic::BiStream;
 use dhow_replication::{In, Lineage, LinkId};
 use dhow_types::NodeName;
-use dhow_volume::{Change, CopyError, Frame, MANIFEST_BYTES_MAX, Position, Subscription, Volume};
+use dhow_volume::{Change, Comparison, CopyError, Frame, MANIFEST_BYTES_MAX, Position, Subscription, Volume};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, WriteHalf};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, timeout};
@@ -32,6 +34,9 @@ const BATCH_BYTES: usize = 256 << 10;
 const BACKLOG_FLUSH: Duration = Duration::from_millis(500);
 /// Frames between the thread that scans the volume and the stream. The scan waits while the queue is full.
 const FRAMES_QUEUED_MAX: usize = 16;
+/// After a comparison, the next one waits this many times as long as that took. A program that keeps corrupting its
+/// databases thus delays its own writes, and does not occupy the disk.
+const COMPARISON_REST_FACTOR: u32 = 10;
 const FLUSH: [u8; 4] = [0; 4];
 
 /// One link from this node to a copy.
@@ -62,17 +67,23 @@ impl Sender {
         }
         let mut reader = BufReader::new(reader);
         let manifest = read_manifest(&mut reader).await?;
+        let comparison = self.volume.comparison();
         let send = async {
-            let subscription = self.catch_up(manifest, &mut writer).await?;
+            let subscription = self.catch_up(manifest, comparison, &mut writer).await?;
             Ok(self.send_changes(&subscription, &mut writer).await?)
         };
         tokio::select! {
             sent = send => sent,
-            read = self.read_acks(&mut reader, to) => read,
+            read = self.read_acks(&mut reader, to, comparison) => read,
         }
     }
 
-    async fn catch_up(&self, manifest: Vec<u8>, writer: &mut WriteHalf<BiStream>) -> Result<Subscription, Failure> {
+    async fn catch_up(
+        &self,
+        manifest: Vec<u8>,
+        comparison: Comparison,
+        writer: &mut WriteHalf<BiStream>,
+    ) -> Result<Subscription, Failure> {
         let (volume, status, epoch, limits) = (self.volume.clone(), self.status.clone(), self.run, self.context.limits);
         let (resumed_at, frames_wanted) = (self.resumed_at, Arc::new(()));
         let is_wanted = Arc::downgrade(&frames_wanted);
@@ -80,14 +91,18 @@ impl Sender {
             let bytes = dhow_volume::Usage::of(volume.dir()).map_or(0, |usage| usage.allocated);
             status.rebuild_bytes.store(bytes.max(1), Relaxed);
             let subscription = volume.subscribe()?;
-            let changes = || match is_wanted.strong_count() {
-                0 => Err(io::ErrorKind::BrokenPipe.into()),
-                _ => subscription.take_all().map_err(io::Error::other),
+            let changes = || {
+                let changes = subscription.take_all().map_err(io::Error::other);
+                let goes_on = is_wanted.strong_count() > 0 && volume.comparison() == comparison;
+                if goes_on { changes } else { Err(io::Error::other("the catch-up was interrupted")) }
             };
             let from = Position { epoch, seq: subscription.start() };
             // A `local` volume does not number all its changes.
             let level = resumed_at.filter(|_| from.seq == 0).into_iter().chain(volume.is_replicated().then_some(from));
             let level: Vec<_> = level.collect();
+            if volume.has_uncompared_damage() && volume.comparison() == comparison {
+                protect_copy(dhow_volume::position_of(&manifest, limits)?, &level, comparison)?;
+            }
             dhow_volume::catch_up_checked(volume.dir(), &manifest, (from, &level), limits, changes, send)?;
             Ok(subscription)
         };
@@ -144,15 +159,41 @@ impl Sender {
         write(writer, buffer).await
     }
 
-    async fn read_acks(&self, reader: &mut (impl AsyncRead + Unpin), to: &NodeName) -> Result<(), Failure> {
+    async fn read_acks(
+        &self,
+        reader: &mut (impl AsyncRead + Unpin),
+        to: &NodeName,
+        comparison: Comparison,
+    ) -> Result<(), Failure> {
+        let (began, mut rest) = (Instant::now(), Duration::ZERO);
         loop {
             read_tag(reader, ACK).await?;
             let seq = reader.read_u64().await?;
             if !self.status.is_level.swap(true, Relaxed) {
                 self.context.status.blocked.lock().remove(to);
+                if comparison.holds_changes {
+                    rest = began.elapsed() * COMPARISON_REST_FACTOR;
+                }
+                let volume = self.volume.clone();
+                let ended = dhow_tasks::spawn_blocking(move || volume.end_comparison(comparison.round));
+                ended.await.map_err(io::Error::other)?;
             }
             self.inputs.send(In::Acked { link: self.id, seq }).await.map_err(io::Error::other)?;
+            if self.volume.comparison().holds_changes && seq >= self.volume.last() && began.elapsed() >= rest {
+                return Ok(());
+            }
         }
+    }
+}
+
+/// Refuses a catch-up from a damaged directory, unless it will notice that the `copy` has better data.
+fn protect_copy(copy: Option<Position>, level: &[Position], comparison: Comparison) -> Result<(), CopyError> {
+    match copy {
+        Some(position) if comparison.holds_changes && level.contains(&position) => Ok(()),
+        Some(_) => Err(CopyError::Differs("a database".to_owned())),
+        // A new copy must not get in sync with the damage before the good one has taken over.
+        None if comparison.holds_changes => Err(io::Error::other("a damaged database is being compared").into()),
+        None => Ok(()),
     }
 }
 

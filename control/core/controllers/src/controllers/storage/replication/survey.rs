@@ -11,8 +11,8 @@ use dhow_state::{Key, Object};
 use dhow_types::{ColdSort, NodeName};
 use std::sync::Arc;
 
-/// The fault of a copy whose node has lost the feature.
-pub(super) const UNSUPPORTED: &str = "its agent does not support replication";
+/// The fault of a copy whose node has lost a feature.
+pub(super) const UNSUPPORTED: &str = "its agent does not support replication or the volume's formats";
 
 /// The facts about one volume.
 pub(super) struct Survey<'a> {
@@ -80,7 +80,7 @@ impl<'a> Survey<'a> {
         self.situation.sites.get(node).map_or(Health::Deleted, |site| site.health)
     }
 
-    /// Returns whether a member's agent cannot replicate.
+    /// Returns whether a member's agent cannot replicate or read the volume.
     pub(super) fn is_unsupported(&self, node: &NodeName) -> bool {
         self.situation.sites.get(node).is_some_and(|site| site.is_unsupported)
     }
@@ -107,6 +107,10 @@ impl<'a> Survey<'a> {
         })
     }
 
+    fn is_readable_on(&self, node: &Node) -> bool {
+        !self.record.new_formats || node.supports(replicated::FORMATS_FEATURE)
+    }
+
     fn add_site(&mut self, ctx: &Ctx<'_>, name: &NodeName, rebuild_after_s: u64) {
         let Some(node) = ctx.cache.named::<Node>(name.as_str()) else { return };
         let health = health(ctx, name);
@@ -119,7 +123,8 @@ impl<'a> Survey<'a> {
             is_overdue: left_ms == 0,
             is_unreachable: self.volume.reports.is_unreachable(self.record, name),
             has_fault: self.volume.reports.fault(name).is_some(),
-            is_unsupported: self.volume.local_node.is_none() && !node.supports(replicated::FEATURE),
+            is_unsupported: self.volume.local_node.is_none()
+                && !(node.supports(replicated::FEATURE) && self.is_readable_on(node)),
             is_draining: node.unschedulable,
             is_excluded: self.scope.excludes(node),
             zone: node.zone().map(str::to_owned),
@@ -179,6 +184,9 @@ impl<'a> Survey<'a> {
         let ends = ctx.cache.named::<Node>(primary.as_str()).into_iter().chain([node]);
         if let Some(old) = ends.into_iter().find(|node| !node.supports(replicated::FEATURE)) {
             return Err(format!("the agent of node {} does not support replication", old.object.key.name));
+        }
+        if !self.is_readable_on(node) {
+            return Err(format!("the volume needs a newer agent on node {name}: update it, and finalize the update"));
         }
         // Users can create local volumes with the same handle. A move would overwrite or remove the other's directory.
         let is_twin = |other: &&Arc<Volume>| {
