@@ -150,12 +150,15 @@ func (c *Conn) bind(query string, args []driver.NamedValue) ([]driver.NamedValue
 		return args, nil
 	}
 	var values []driver.NamedValue
-	for position, name := range parameters(query) {
+	names := parameters(query)
+	for position, name := range names {
 		if number, err := strconv.Atoi(strings.TrimPrefix(name, "$")); err == nil && !c.source.dialect.IsMattn {
 			position = number - 1
 		}
 		if at := slices.IndexFunc(args, func(arg driver.NamedValue) bool { return name != "" && arg.Name == name[1:] }); at >= 0 {
 			position = at
+		} else if position >= len(args) && c.source.dialect.IsMattn {
+			return nil, fmt.Errorf("not enough args to execute query: want %d got %d", len(names), len(args))
 		} else if position < 0 || position >= len(args) || isNamed(args[position]) {
 			return nil, fmt.Errorf("sqlite: no argument for parameter %d %s", position+1, name)
 		}
