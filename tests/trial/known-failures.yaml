@@ -8,31 +8,6 @@
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
 
-- name: damaged-log
-  issue: 100
-  fault: Recovery writes a damaged log into the intact database, and reports no loss.
-  patterns:
-    - {broken: kept damaged, after: [damage ITS log]}
-    - {broken: honest damaged|sales|replicated-sales, after: [damage ITS log]}
-    - {broken: kept backup, saying: is corrupt, after: [damage log]}
-  replay: |
-    shops 1
-    +0s damage till-a2 log 2
-
-- name: damaged-database
-  issue: 100
-  fault: A damaged database is neither reported nor repaired from its copy, and its backup counts as good.
-  patterns:
-    - {broken: kept backup, saying: is corrupt, after: [damage database]}
-    - {broken: kept|honest damaged, after: [damage ITS database]}
-    - {broken: honest sales, after: [damage ITS database]}
-  replay: |
-    shops 1
-    # The restart moves the log's pages into the database.
-    +0s night shop-a for 1s
-    +0s check
-    +0s damage shop-a database 3
-
 - name: failing-server
   issue: 101
   fault: The failed requests of a server on its own sockets are not counted, so nothing reports or halts its release.
