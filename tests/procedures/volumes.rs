@@ -220,7 +220,7 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     eventually(|| old.try_dhow(&["status"]).and_then(|it| if it.contains("Backups omit") { Err(it) } else { Ok(()) }));
     assert_eq!(old.dhow(&["restore", &url, "--volumes"]).matches(": kept").count(), 3);
 
-    // A claim that has lost commits replaces no backup. Its node withdraws this false report after a while.
+    // A claim that has lost commits is saved beside its backup. Its node withdraws this false report after a while.
     let runtime = runtime();
     let set_conditions = |conditions: Value| {
         let path = "/api/v1/namespaces/default/persistentvolumeclaims/two/status";
@@ -231,8 +231,10 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
         set_conditions(json!([{"type": "Damaged", "status": "True", "reason": "CommitsLost"}]));
         old.try_dhow(&["backup", &plain, "--volumes"]).map_or_else(Ok, Err)
     });
-    assert!(error.contains("default/two: it is damaged") && error.contains("was not replaced"), "{error}");
-    old.dhow(&["backup", &format!("{plain}-new"), "--volumes"]);
+    assert!(error.contains("default/two: it may have lost commits") && error.contains("was not replaced"), "{error}");
+    let beside = format!("{plain}.after-damage");
+    assert!(old.dhow(&["backup", "verify", &beside]).contains("3 volumes"));
+    old.dhow(&["backup", &beside, "--volumes"]);
     set_conditions(Value::Null);
 
     // One volume cannot be read. The rest is kept, but replaces no earlier backup.
@@ -267,7 +269,8 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     fs::copy(&whole, &kept).unwrap();
     for place in [&url, &kept] {
         old.dhow(&["backup", place, "--volumes", "--skip-unavailable"]);
-        assert!(old.dhow(&["backup", "verify", place]).contains("3 volumes"));
+        assert!(old.dhow(&["backup", "verify", place, "--skip-unavailable"]).contains("3 volumes"));
+        assert!(old.try_dhow(&["backup", "verify", place]).unwrap_err().contains("only earlier data for 1 of"));
     }
 
     // An automatic backup says what it lacks, and keeps only the last backup with that volume.

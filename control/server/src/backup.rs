@@ -22,6 +22,7 @@ pub use download::VOLUMES_HEADER;
 pub(crate) use download::download;
 pub(crate) use upload::upload;
 pub(crate) use volumes::VolumeAccess;
+pub use volumes::WITHHELD;
 
 use crate::clock::now;
 use crate::membership::status::BackupStatus;

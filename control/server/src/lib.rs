@@ -113,7 +113,7 @@ pub use backup::restore::{Restored, restore, restore_from, unfinished};
 pub use backup::stopped::{Recovered, StoppedNode};
 pub use backup::stored::StoredBackup;
 pub use backup::verify::{Contents, VolumeList, verify};
-pub use backup::{BackupConfig, VOLUMES_HEADER};
+pub use backup::{BackupConfig, VOLUMES_HEADER, WITHHELD};
 pub use config::{Config, NODE_PREFIXES, parse_pool, pools_overlap};
 pub use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, INGRESS_NODE_LABEL, OuterServices, VOLUME_NODE_LABEL};
 pub use dhow_s3::Bucket;

@@ -26,7 +26,7 @@ pub const VOLUMES_HEADER: &str = "dhow-backup-volumes";
 
 /// GET `/dhow/v1/backup`: the state as it is now, with the cluster's images unless the query has `images=false`.
 /// `volumes=all` adds the volumes, or fails if one cannot be read; `volumes=available` records that one as skipped.
-/// `replaces=true` says that the client overwrites a backup, so a damaged volume counts as one that cannot be read.
+/// `replaces=true` says that the client overwrites a backup, so a volume that has lost commits is skipped.
 pub(crate) async fn download(
     backups: &Arc<Backups>,
     images: &Images,
@@ -42,7 +42,7 @@ pub(crate) async fn download(
         Some(_) => return Err(ApiError::bad_request("volumes must be `all` or `available`")),
     };
     if query.is_true("replaces") {
-        found.withhold(&access.damaged());
+        found.withhold(&access.damaged(Some(dhow_health::damage::COMMITS_LOST)));
     }
     let (may_skip, unavailable) = (query.non_empty("volumes") == Some("available"), found.unavailable());
     if !may_skip && !unavailable.is_empty() {

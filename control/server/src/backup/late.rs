@@ -25,6 +25,8 @@ pub(super) async fn fetch_all(backups: &Backups, folder: &Bucket, access: &Volum
     let mut awaited: BTreeMap<_, _> = missed.awaited().map(|name| (name.clone(), Attempts::default())).collect();
     // The volumes whose nodes are connected, and those that are being fetched.
     let (mut online, mut busy) = (BTreeSet::new(), BTreeSet::new());
+    let find_corrupt = || access.damaged(Some(dhow_health::damage::CORRUPT));
+    let mut corrupt = find_corrupt();
     let (mut fetches, mut polls) = (FuturesUnordered::new(), tokio::time::interval(POLL));
     polls.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -47,8 +49,12 @@ pub(super) async fn fetch_all(backups: &Backups, folder: &Bucket, access: &Volum
         tokio::select! {
             _ = polls.tick() => {
                 online = access.online(awaited.keys());
-                for (_, attempts) in awaited.iter_mut().filter(|(volume, _)| !online.contains(*volume)) {
-                    *attempts = Attempts::offline();
+                let before = std::mem::replace(&mut corrupt, find_corrupt());
+                for (volume, attempts) in &mut awaited {
+                    let is_repaired = before.contains_key(volume) && !corrupt.contains_key(volume);
+                    if is_repaired || !online.contains(volume) {
+                        *attempts = Attempts::offline();
+                    }
                 }
             }
             Some((fetched, volume)) = fetches.next() => {

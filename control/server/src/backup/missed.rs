@@ -64,7 +64,7 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    /// The state while its node is offline, which is no failure.
+    /// The state while its node is offline, which is no failure, and after a repair.
     pub(super) fn offline() -> Self {
         Self { excused: EXCUSED_MAX, ..Self::default() }
     }

@@ -129,7 +129,7 @@ async fn upload(
     {
         Ok(volumes) => {
             info!(url, bytes, "uploaded a backup");
-            let mut plan = Plan::new(backups.config.kept, access.with_data(), access.damaged());
+            let mut plan = Plan::new(backups.config.kept, access.with_data(), access.damaged(None));
             let surveyed = take_stock(backups, &folder, began..at, volumes, &mut plan).await;
             // Only now, so that a restart repeats an upload whose skipped volumes are not on record.
             backups.note_uploaded(at, &url, bytes);

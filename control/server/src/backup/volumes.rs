@@ -16,6 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The reason of a volume that was skipped only to protect its earlier backup. Clients compare it.
+pub const WITHHELD: &str = "it may have lost commits, so it replaces no earlier backup; see `dhow status`";
+
 /// Questions to nodes that are open at a time.
 pub(super) const CHECKS_MAX: usize = 16;
 /// Volumes that one message names.
@@ -56,9 +59,8 @@ impl Found {
 
     /// Counts these volumes as unavailable. A node refuses a corrupt volume itself, but not one that has lost commits.
     pub(super) fn withhold(&mut self, damaged: &BTreeMap<String, Time>) {
-        let why = "it is damaged, and must not replace its earlier backup; see `dhow status`, or use a new name";
         let withheld = self.available.extract_if(.., |volume| damaged.contains_key(&volume.name.volume));
-        self.unavailable.extend(withheld.map(|volume| (volume.name, why.to_owned())));
+        self.unavailable.extend(withheld.map(|volume| (volume.name, WITHHELD.to_owned())));
     }
 
     /// Describes the volumes that no backup includes.
@@ -199,13 +201,15 @@ impl VolumeAccess {
         all.iter().map(|volume| volume.key.name.to_string()).collect()
     }
 
-    /// The PersistentVolumes whose claims report damage, each with the time since when.
-    pub(super) fn damaged(&self) -> BTreeMap<String, Time> {
+    /// The PersistentVolumes whose claims report damage, for this reason or for any, each with the time since when.
+    pub(super) fn damaged(&self, reason: Option<&str>) -> BTreeMap<String, Time> {
         let claims: Vec<_> = self.streams.store.replica.state().list("persistentvolumeclaims", None).cloned().collect();
         let entry = |claim: &Arc<Object>| {
             let conditions = claim.part("status.conditions");
             let is_damage = |it: &&Tree| it["type"] == dhow_health::damage::CONDITION && it["status"] == "True";
-            let since = meta::time(conditions.as_array()?.iter().find(is_damage)?, "lastTransitionTime");
+            let has_reason = |it: &&Tree| reason.is_none_or(|reason| meta::text(it, "reason") == reason);
+            let since =
+                meta::time(conditions.as_array()?.iter().find(is_damage).filter(has_reason)?, "lastTransitionTime");
             Some((claim.part("spec.volumeName").as_str()?.to_owned(), since.unwrap_or_default()))
         };
         claims.iter().filter_map(entry).collect()

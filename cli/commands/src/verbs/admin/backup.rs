@@ -7,7 +7,7 @@ use crate::output;
 use anyhow::{Context as _, anyhow, bail};
 use bytes::Bytes;
 use dhow_cli_core::members;
-use dhow_server::{PieceReader, VolumeList};
+use dhow_server::{PieceReader, VolumeList, WITHHELD};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use http::Method;
@@ -21,11 +21,14 @@ const VERIFY: &str = "verify";
 /// The extension of a backup that lacks volumes and would have replaced another.
 const INCOMPLETE: &str = "incomplete";
 
+/// The extension of the backup with the current data of claims that have lost commits. They may replace this one.
+const AFTER_DAMAGE: &str = "after-damage";
+
 /// Pieces that wait between the check of a backup and its destination; then the download waits.
 const PIECES_QUEUE_MAX: usize = 16;
 
 /// Where to.
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 #[command(
     override_usage = "dhow backup [OPTIONS] <FILE>\n       dhow backup verify [OPTIONS] <BACKUP>",
     group = clap::ArgGroup::new("reads-volumes").args(["volumes", "backup"]),
@@ -84,17 +87,20 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         (true, None) => output::note("warning: writing to the file `verify`; to check a backup, add its name"),
         (false, None) => {}
     }
-    let object = Object::at(&args.file)?;
     if let Some(data_dir) = &args.data_dir {
-        anyhow::ensure!(object.is_none(), "--data-dir writes only to a file");
+        anyhow::ensure!(Object::at(&args.file)?.is_none(), "--data-dir writes only to a file");
         return back_up_stopped(&args, data_dir);
     }
-    let Stored { place, size, volumes } = match object {
-        Some(object) => to_object(&args, global, object).await?,
-        None => to_file(&args, global).await?,
-    };
-    size.into_iter().for_each(|size| output::line(format!("backup: {}, {}", place.display(), members::bytes(size))));
+    let Stored { place, volumes, .. } = store(&args, global).await?;
     let result = require_complete(&args, &place, &volumes);
+    if volumes.lacking.iter().any(|(_, why)| why == WITHHELD) || volumes.kept.iter().any(|(_, _, why)| why == WITHHELD)
+    {
+        let beside =
+            Args { file: args.file.with_added_extension(AFTER_DAMAGE), skip_unavailable: true, ..args.clone() };
+        output::note(format!("saving the current data of damaged claims to `{}`", beside.file.display()));
+        let current = store(&beside, global).await?;
+        require_complete(&beside, &current.place, &current.volumes)?;
+    }
     if place == args.file {
         return result;
     }
@@ -102,7 +108,20 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     Err(result.err().unwrap_or_else(retried).context(format!("`{}` was not replaced", args.file.display())))
 }
 
-/// Names the volumes that a backup lacks, and fails unless the user accepts that.
+/// Makes one backup, and prints its place.
+async fn store(args: &Args, global: &Global) -> anyhow::Result<Stored> {
+    let object = Object::at(&args.file)?;
+    let stored = match object {
+        Some(object) => to_object(args, global, object).await?,
+        None => to_file(args, global).await?,
+    };
+    if let Some(size) = stored.size {
+        output::line(format!("backup: {}, {}", stored.place.display(), members::bytes(size)));
+    }
+    Ok(stored)
+}
+
+/// Names the volumes that a backup lacks or has only kept, and fails unless the user accepts that.
 fn require_complete(args: &Args, place: &Path, volumes: &VolumeList) -> anyhow::Result<()> {
     volumes.deleted.iter().for_each(|name| output::note(format!("{name} was deleted before its data was read")));
     for (name, time, why) in &volumes.kept {
@@ -115,6 +134,12 @@ fn require_complete(args: &Args, place: &Path, volumes: &VolumeList) -> anyhow::
         lacking.len(),
         lacking.join("; "),
         place.display()
+    );
+    anyhow::ensure!(
+        volumes.kept.is_empty() || args.skip_unavailable,
+        "`{}` has only earlier data for {} of the volumes; --skip-unavailable accepts that",
+        place.display(),
+        volumes.kept.len()
     );
     lacking.iter().for_each(|volume| output::note(format!("warning: the backup lacks {volume}")));
     Ok(())
@@ -213,7 +238,8 @@ async fn download(
     global: &Global,
 ) -> anyhow::Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
     let volumes = if args.volumes { "&volumes=available" } else { "" };
-    let replaces = args.volumes && matches!(backup_earlier::written(&args.file).await, Ok(Some(_)));
+    let is_protected = args.volumes && args.file.extension().is_none_or(|it| it != AFTER_DAMAGE);
+    let replaces = is_protected && matches!(backup_earlier::written(&args.file).await, Ok(Some(_)));
     let path = format!("/dhow/v1/backup?images={}{volumes}&replaces={replaces}", !args.no_images);
     let client = global.session()?.client;
     let (head, body) = client.stream(Method::GET, &path, "application/octet-stream", None).await?.into_parts();
