@@ -99,7 +99,8 @@ def _probe(path: str) -> str | None:
         try:
             connection.execute(f"ATTACH 'file:{quote(path)}?mode=rw' AS found", [])
         except Err as error:
-            if error.value.code == sqlite3.SQLITE_CANTOPEN:
+            # A database that has moved, or whose recovery fails, has the same code.
+            if error.value.message.endswith(": no such database"):
                 return None
             raise
         return _last_file(connection)
@@ -139,7 +140,8 @@ def _open(name: str) -> Iterator[node.Connection]:
             _require_locks(connection)
             yield connection
     except Err as failure:
-        error = sqlite3.OperationalError(f"{failure.value.message}: {name}")
+        subject = "" if name == ":memory:" else f": {name}"
+        error = sqlite3.OperationalError(failure.value.message + subject)
         error.sqlite_errorcode = failure.value.code
         error.sqlite_errorname = ERROR_NAMES.get(failure.value.code, "unknown")
         raise error from None
