@@ -49,7 +49,6 @@ pub struct Volume {
     this: Weak<Self>,
     dir: PathBuf,
     is_replicated: bool,
-    opened_at: SystemTime,
     pub(crate) node: Arc<NodeSettings>,
     allows_new_formats: AtomicBool,
     /// Read at its first use. Taken before `order`.
@@ -128,7 +127,6 @@ impl Volume {
             this: this.clone(),
             dir,
             is_replicated: replicated.is_some(),
-            opened_at: SystemTime::now(),
             node,
             allows_new_formats: AtomicBool::new(true),
             damage: Mutex::default(),
@@ -158,11 +156,6 @@ impl Volume {
     /// Returns the volume's directory.
     pub fn dir(&self) -> &Path {
         &self.dir
-    }
-
-    /// Returns the time at which this node opened the volume.
-    pub fn opened_at(&self) -> SystemTime {
-        self.opened_at
     }
 
     /// Tells whether the volume may get formats that earlier releases cannot read: no such agent can get it, and this

@@ -95,3 +95,16 @@ fn a_file_that_a_running_primary_loses_comes_back_from_its_copy() {
     eventually(|| holds("the damaged directory is set aside", fleet.copies_aside(&primary) == 1));
     eventually(|| holds("it is listed with its age", fleet.server.dhow(&["volume", "list"]).contains("last written")));
 }
+
+#[test]
+fn a_killed_primary_that_differs_does_not_overwrite_its_stale_copy() {
+    let _processors = reserve_processors();
+    let mut fleet = Fleet::start(2, "replicated");
+    let [primary, copy] = fleet.in_sync(2).try_into().unwrap();
+    fleet.agents.remove(&copy);
+    fleet.in_sync(1);
+    fleet.agents.remove(&primary);
+    fs::write(fleet.path(&primary, "").join("visits"), "broken").unwrap();
+    [&primary, &copy].into_iter().for_each(|name| fleet.start_agent(name));
+    eventually(|| holds("the good copy is set aside", fleet.copies_aside(&copy) == 1));
+}

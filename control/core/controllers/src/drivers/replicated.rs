@@ -42,7 +42,7 @@ fn provision(cache: &Cache, request: &Request<'_>) -> Result<Provisioned, String
     // A restore raises the generation of every record, so a new one can start at zero.
     let mut record =
         Record { created: request.claim.source.is_some(), ..Record::new(primary, members, parameters.min_copies, 0) };
-    record.new_formats = all_read_new_formats(cache, &record);
+    record.new_formats = all_read_new_formats(cache, &record, &scope, parameters.copies);
     if let Some(generation) = request.claim.restored_generation() {
         let handle = request.claim.volume_to_make();
         let nodes = cache.all::<Node>("").filter(|node| scope.admits(node) && node.supports(FEATURE));
@@ -59,10 +59,13 @@ fn provision(cache: &Cache, request: &Request<'_>) -> Result<Provisioned, String
     })
 }
 
-/// Returns whether all members of a volume have [`FORMATS_FEATURE`].
-pub(crate) fn all_read_new_formats(cache: &Cache, record: &Record) -> bool {
+/// Returns whether all members of a volume have [`FORMATS_FEATURE`]. While it has too few, so must all nodes that
+/// could get a copy.
+pub(crate) fn all_read_new_formats(cache: &Cache, record: &Record, scope: &Scope, copies: usize) -> bool {
     let reads = |name: &NodeName| cache.named::<Node>(name.as_str()).is_some_and(|node| node.supports(FORMATS_FEATURE));
+    let mut candidates = cache.all::<Node>("").filter(|node| node.supports(FEATURE) && !scope.excludes(node));
     record.members.iter().all(reads)
+        && (record.members.len() >= copies || candidates.all(|node| node.supports(FORMATS_FEATURE)))
 }
 
 /// Parses the parameters of a class, or the attributes of a volume.

@@ -111,11 +111,13 @@ fn damaged(claim: &Tree) -> Option<Problem> {
     let restore = format!("stop its Pods and run `dhow restore BACKUP --volumes --claim {namespace}/{name} --replace`");
     let problem = match state["reason"] == damage::COMMITS_LOST {
         true => Problem::warning("CommitsLost", "A database may have lost its latest commits").next(format!(
-            "Check the node's disk and the latest records. Then delete the `.damaged` file in the claim, or {restore}."
+            "Check the node's disk and the latest records. Then delete the `.damaged` file in the claim, or {restore}. \
+             Until then, no backup of the claim replaces an earlier one."
         )),
         false => {
             Problem::error("DatabaseCorrupt", "A database is corrupt, so the claim is not backed up").next(format!(
-                "Check the node's disk. Unless a good copy takes over, delete the file in the claim, or {restore}."
+                "Check the node's disk. Unless a good copy takes over, {restore}. Or rename the file to go on \
+                 without it; save the last good backup first, because new ones will replace it."
             ))
         }
     };

@@ -69,7 +69,10 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         return plan;
     }
     // Without a record, a local volume gets the new formats as soon as its own agent allows them.
-    let first = |record| Record { new_formats: replicated::all_read_new_formats(ctx.cache, &record), ..record };
+    let first = |record| Record {
+        new_formats: replicated::all_read_new_formats(ctx.cache, &record, &replicated::Scope::default(), 1),
+        ..record
+    };
     let Some(record) = volume.record.clone().or_else(|| local::first_record(volume).map(first)) else { return plan };
     let survey = Survey::new(ctx, volume, claim, &record);
     // A Site's nodes have a long grace period, for the sake of its uplink. A neighbor's report shows that the uplink works.
@@ -102,7 +105,7 @@ fn change_volume(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) -> bool {
     } else if let Some(node) = &volume.promote {
         promote(survey, node, plan);
     } else if !record.new_formats
-        && replicated::all_read_new_formats(ctx.cache, record)
+        && replicated::all_read_new_formats(ctx.cache, record, &survey.scope, situation.copies)
         && let Ok(next) = record.allow_new_formats()
     {
         plan.write(Write::Update { tree: with_record(volume, &next) });

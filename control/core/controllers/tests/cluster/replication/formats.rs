@@ -46,3 +46,14 @@ fn a_volume_of_new_agents_does_not_move_to_an_older_one() {
         assert!(state(&world, name).contains("c* | c") && has_new_formats(&world, name), "{}", state(&world, name));
     }
 }
+
+#[test]
+fn a_missing_copy_can_still_go_to_an_older_agent() {
+    let mut world = world(3, &["a", "b"], &json!({}));
+    finalize(&mut world, &["a"]);
+    cordon(&mut world, "b");
+    start(&mut world, &["data"]);
+    assert!(!has_new_formats(&world, "data"));
+    finalize(&mut world, &["b"]);
+    assert!(has_new_formats(&world, "data"));
+}

@@ -84,8 +84,11 @@ impl Driver {
             return Ok(None);
         }
         self.context.set_fault(Some(error.to_string()));
-        // A killed agent may have made one change that it had not numbered yet.
-        let (volume, is_excused) = (leading.volume.clone(), leading.was_killed && leading.volume.last() == 0);
+        // A killed agent may have made one change that it had not numbered yet. But a directory that keeps its
+        // position and leads again would overwrite the copy.
+        let can_give_way = self.member.record().is_some_and(|it| it.in_sync.len() > 1 + self.member.silent().len());
+        let (volume, is_excused) =
+            (leading.volume.clone(), leading.was_killed && leading.volume.last() == 0 && can_give_way);
         let give_up = move |disk: &mut Disk| {
             volume.close();
             if !is_excused || volume.has_uncompared_damage() {
