@@ -16,7 +16,7 @@
 //! | 0 | `accounts`, `grants` | limits and permissions |
 //! | 0 | `cluster`, `cluster_api` | the services of the node |
 //! | 0 | `error`, `pod`, `state` | plain data |
-//! | 0 | `sqlite_locks` | SQLite's locking protocol |
+//! | 0 | `sqlite_locks`, `sqlite_logs` | SQLite's locking protocol |
 //! | 1 | `device` | the interfaces of an embedding program, and serial ports |
 //! | 1 | `files`, `socket` | mounts, claims and sockets, for all versions of WASI |
 //! | 2 | `descriptors`, `tls` | the descriptors of a module; the container's CAs and certificate |
@@ -59,6 +59,7 @@ mod p3;
 mod pod;
 mod socket;
 pub mod sqlite_locks;
+pub mod sqlite_logs;
 mod state;
 mod tls;
 #[cfg(feature = "tls")]

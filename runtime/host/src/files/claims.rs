@@ -24,6 +24,7 @@ use wasmtime_wasi::runtime::spawn_blocking;
 
 use crate::accounts::file_account::file_of;
 use crate::files::writer::FileWriter;
+use crate::sqlite_logs;
 use locks::Locks;
 pub(crate) use pair::Pair;
 
@@ -177,8 +178,19 @@ impl Claimed {
         flags.set(OFlags::EXCL, open.create && open.exclusive);
         flags.set(OFlags::TRUNC, open.truncate);
         flags.set(OFlags::NOFOLLOW, !open.follow);
-        let file = self.change(self.dir()?, move |volume, dir| volume.open(dir, path, flags)).await?;
+        let open = move |volume: &Volume, dir: &File| {
+            if open.truncate && !open.exclusive {
+                sqlite_logs::leaving(dir, &path);
+            }
+            volume.open(dir, path, flags)
+        };
+        let file = self.change(self.dir()?, open).await?;
         Ok(Descriptor::File(wasi::File::new(file, dir.perms, mode, false)))
+    }
+
+    /// Brings a file that has just been opened up to date, if it is a database of the node's SQLite.
+    pub(crate) async fn opened(&self) -> io::Result<()> {
+        sqlite_logs::opened(file_of(&self.descriptor).clone()).await
     }
 
     pub(crate) async fn create_dir(&self, path: String) -> io::Result<()> {
@@ -197,6 +209,7 @@ impl Claimed {
     /// after a power cut or a failover would undo the commit, so its removal is durable unless nothing here ever syncs.
     pub(crate) async fn remove_file(&self, path: String) -> io::Result<()> {
         let remove = move |volume: &Volume, dir: &File| {
+            sqlite_logs::leaving(dir, &path);
             volume.remove_file(dir, &path)?;
             let Some(database) = path.strip_suffix("-journal").filter(|_| volume.has_synced()) else { return Ok(None) };
             let (seq, database) = (volume.request_sync(), locks::id_at(dir, database));

@@ -197,6 +197,9 @@ impl HostDescriptor for FilesystemView<'_> {
         };
         self.claims.set(&opened, volume);
         room.take(self.inner.table.get(&opened)?);
+        if let Some(claimed) = self.claimed(&opened)? {
+            bounded(claimed.opened()).await?;
+        }
         Ok(opened)
     }
 

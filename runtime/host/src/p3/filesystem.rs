@@ -173,6 +173,9 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
             room.take(access.get().inner.table.get(&opened)?);
             Ok(())
         })?;
+        if let Some(claimed) = claimed(store, &opened)? {
+            bounded(claimed.opened()).await?;
+        }
         Ok(opened)
     }
 

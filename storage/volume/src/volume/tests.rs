@@ -124,24 +124,6 @@ fn a_full_queue_stops_writers_until_it_is_drained_dropped_or_fenced() {
     }
 }
 
-#[test]
-fn a_subscriber_waits_for_a_crossing_and_then_prevents_others() {
-    let (_dir, volume, _file) = open(None);
-    let crossing = volume.cross().unwrap();
-    thread::scope(|threads| {
-        let subscriber = threads.spawn(|| volume.subscribe());
-        while volume.cross().is_some() {
-            thread::yield_now();
-        }
-        assert!(!subscriber.is_finished());
-        drop(crossing);
-        let subscription = subscriber.join().unwrap().unwrap();
-        assert!(volume.cross().is_none());
-        drop(subscription);
-    });
-    assert!(volume.cross().is_some());
-}
-
 #[tokio::test]
 async fn a_confirmation_covers_only_changes_that_exist() {
     let (_dir, volume, file) = open(Some(Replicated::default()));

@@ -8,7 +8,7 @@ use dhow_runtime_contract::{ContainerSpec, Mount, Scratch};
 use super::sqlite::{check, started, statements};
 use super::sqlite_wal::claim;
 use super::{lines, with};
-use crate::rig::{rig, until};
+use crate::rig::{output, rig, until};
 
 const CREATE: [&str; 2] = ["CREATE TABLE t (n)", "INSERT INTO t VALUES (7)"];
 const SELECT: [&str; 1] = ["SELECT n FROM t"];
@@ -146,4 +146,30 @@ async fn a_database_of_0_5_is_neither_moved_while_it_is_in_use_nor_hidden_by_a_f
     fs::write(&path, "imported").unwrap();
     expect(root, &[DATA], "/data/a.db", "both a file and the earlier database").await;
     user.kill();
+}
+
+#[tokio::test]
+async fn an_open_database_is_complete_when_a_program_reads_it_and_loses_its_log_when_it_is_replaced() {
+    let (dir, _volume) = claim();
+    let (root, data) = (dir.path(), dir.path().join("data"));
+    let all = ["ATTACH '/data/a.db' AS a", "CREATE TABLE a.t (n)", CREATE[1], ".wait", CREATE[1]];
+    let user = started(statements(root, &all), 3).await;
+    lines("tool", with(root, "data", false, &["x", "append", "/data/a.db", ""])).await;
+    fs::copy(data.join("a.db"), data.join("copy.db")).unwrap();
+    expect(root, &[DATA], "/data/copy.db", ROW).await;
+
+    fs::copy(data.join("a.db-wal"), data.join("copy.db-wal")).unwrap();
+    lines("tool", with(root, "data", false, &["x", "write", "/data/a.db", "other"])).await;
+    fs::write(data.join("go"), "").unwrap();
+    user.wait().await;
+    assert!(output(&user).contains("open it again") && !data.join("a.db-wal").exists(), "{}", output(&user));
+    assert_eq!(fs::read(data.join("a.db")).unwrap(), b"other");
+
+    // After a crash, only a database that no program has removed is lost.
+    fs::copy(data.join("copy.db-wal"), data.join("lost.db-wal")).unwrap();
+    lines("tool", with(root, "data", false, &["x", "write", "/data/copy.db", ""])).await;
+    for (name, is_lost) in [("copy.db", false), ("lost.db", true)] {
+        expect(root, &[DATA], &format!("/data/{name}"), "no such table").await;
+        assert_eq!(data.join(format!("{name}-wal.damaged")).exists(), is_lost);
+    }
 }

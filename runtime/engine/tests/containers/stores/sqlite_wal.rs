@@ -197,7 +197,6 @@ async fn recover(database: &[u8], log: &str, bytes: &[u8]) -> (u32, bool) {
     std::fs::create_dir_all(file(root, "")).unwrap();
     std::fs::write(file(root, "main.db"), database).unwrap();
     std::fs::write(file(root, log), bytes).unwrap();
-    rustix::fs::setxattr(file(root, "main.db"), "user.dhow.logged", b"1", rustix::fs::XattrFlags::empty()).unwrap();
     let found = sql(root, &["PRAGMA integrity_check", "SELECT count(*) FROM t"]).await;
     assert_eq!(found[0], "[ok]");
     (found[1].trim_matches(['[', ']']).parse().unwrap_or(0), file(root, &format!("{log}.damaged")).exists())
@@ -270,4 +269,14 @@ async fn corruption_is_reported_until_the_database_is_intact_again() {
         until(|| !is_damaged()).await;
         reader.kill();
     }
+}
+
+#[tokio::test]
+async fn the_start_of_a_damaged_log_does_not_undo_its_checkpoint() {
+    let ((dir, _volume), rows) = (claim(), fill(5));
+    let all = [&["CREATE TABLE t (n)"], &[&*rows; 10][..], &["PRAGMA wal_checkpoint", ".hang"]].concat();
+    let writer = started(statements(dir.path(), &all), 12).await;
+    let [database, bytes] = ["main.db", LOGS[0]].map(|name| std::fs::read(file(dir.path(), name)).unwrap());
+    writer.kill();
+    assert_eq!(recover(&database, LOGS[0], &with_zeros(&bytes, 15 * 4096, 4096)).await.0, 50);
 }

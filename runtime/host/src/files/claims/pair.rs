@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use wasmtime_wasi::filesystem::Descriptor;
 
 use super::{Claim, Claimed};
+use crate::sqlite_logs;
 
 /// The two directories of an operation, of which at least one is in a claim.
 pub(crate) struct Pair {
@@ -47,6 +48,8 @@ impl Pair {
         let ((dir, to), other) = (self.dirs()?, self.to.claim.volume.clone());
         let rename = move |volume: &Volume, dir: &File| {
             let crossings = cross(volume, &other)?;
+            sqlite_logs::leaving(dir, &path);
+            sqlite_logs::leaving(&to, &to_path);
             volume.rename(dir, path, &to, &to_path)?;
             if let Some(sides) = crossings {
                 Crossing::renamed(sides, to, to_path);

@@ -72,7 +72,7 @@ impl Container {
             let Some(earlier) = stores.hidden_database(place, false)? else { continue };
             let shared = Slot::of(&earlier)?;
             let mut slot = shared.lock();
-            if let Some(records) = slot.recover(&earlier)? {
+            if let Some(records) = slot.recover(&earlier, true)? {
                 return Ok(Located::Unverified(earlier, records));
             }
             let Some(stat) = earlier.stat(DATABASE)? else {
@@ -127,10 +127,21 @@ impl Container {
                 open(stores.hidden_database(place, true)?.inspect(explain), access)
             }
             _ => {
-                if access == Access::Connect && is_writable && !is_in_volume && !is_temporary {
-                    self.warn(format!("the database `{name}` is in no volume and ends with the container: mount a claim at its directory"));
+                let file = plain(access == Access::Connect)?;
+                if let Some(file) = file.as_ref().filter(|_| is_writable && !is_in_volume && !is_temporary) {
+                    // The mount of a single file is a hard link.
+                    if access != Access::Read && file.stat(DATABASE)?.is_some_and(|stat| stat.st_nlink > 1) {
+                        let why =
+                            "it is mounted as a single file, so a crash would lose its journal: mount its directory";
+                        return Err(Error::Io(why.to_owned()));
+                    } else if access == Access::Connect {
+                        let advice = "mount a claim at its directory";
+                        self.warn(format!(
+                            "the database `{name}` is in no volume and ends with the container: {advice}"
+                        ));
+                    }
                 }
-                open(plain(access == Access::Connect)?, access)
+                open(file, access)
             }
         }
     }
@@ -140,7 +151,7 @@ fn open(file: Option<DatabaseFile>, access: Access) -> Result<Located, Error> {
     let file = file.ok_or(Error::NoSuchDatabase)?;
     let shared = Slot::of(&file)?;
     let mut slot = shared.lock();
-    if let Some(records) = slot.recover(&file)? {
+    if let Some(records) = slot.recover(&file, matches!(access, Access::Connect | Access::Create))? {
         return Ok(Located::Unverified(file, records));
     }
     let log = slot.open(&shared, &file)?;

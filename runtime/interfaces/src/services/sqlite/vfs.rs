@@ -156,7 +156,7 @@ unsafe extern "C" fn open(
                 let stores = context.container.stores.clone();
                 let found =
                     context.wait_for(blocking(move || Found::new(stores.temporary_file()?, Purpose::Temporary)))??;
-                how |= OFlags::TRUNC;
+                how = OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC;
                 (Rc::new(Place::new(found)), DATABASE)
             } else if is(ffi::SQLITE_OPEN_MAIN_DB) {
                 let place = Rc::new(Place::new(context.opening.take().ok_or(io::ErrorKind::NotFound)?));
@@ -205,7 +205,9 @@ unsafe extern "C" fn delete(_: *mut sqlite3_vfs, name: *const c_char, sync: c_in
 unsafe extern "C" fn access(_: *mut sqlite3_vfs, name: *const c_char, _: c_int, exists: *mut c_int) -> c_int {
     // SAFETY: SQLite passes a place for the result.
     call(ffi::SQLITE_IOERR_ACCESS, |context| unsafe {
-        *exists = beside(context, name).map_or(Ok(false), |(place, suffix)| place.exists(suffix))?.into();
+        // Any other name is a super-journal. If that were missing, SQLite would skip the rollback of a journal that another
+        // program has left. When it needs a new name, it takes the hundredth that it has tried.
+        *exists = beside(context, name).map_or(Ok(true), |(place, suffix)| place.exists(suffix))?.into();
         Ok(SQLITE_OK)
     })
 }

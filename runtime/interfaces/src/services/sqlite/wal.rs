@@ -22,6 +22,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use dhow_files::if_found;
 use dhow_host::sqlite_locks as locks;
+use dhow_host::sqlite_logs::{self, Listener, Notice};
 use dhow_volume::{Damage, FileId};
 use parking_lot::Mutex;
 use rusqlite::ffi::{SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED};
@@ -34,6 +35,8 @@ pub(super) use index::Locks;
 pub(super) use log_file::{LogFile, Unwritten};
 pub(super) use records::Records;
 pub(super) use space::{checkpoint_pages, overdraft};
+
+const REPLACED: &str = "the database was moved, replaced or removed";
 
 /// The databases that are open or being closed: by the address of their volume, their directory and their name.
 static SLOTS: Mutex<BTreeMap<Key, Weak<Mutex<Slot>>>> = Mutex::new(BTreeMap::new());
@@ -76,6 +79,9 @@ pub(super) struct Active {
     space: Mutex<space::Space>,
     /// The change of a replicated volume that completes the latest commit, or zero.
     committed: AtomicU64,
+    /// The generation of the log at the last [`flush`](Self::flush), and the frame at which that ended.
+    flushed: Mutex<(u64, u64)>,
+    _listener: Arc<Listener>,
 }
 
 /// A file whose lock ends with this value, even while a new child process has a copy of the descriptor.
@@ -126,6 +132,12 @@ fn page_bytes(database: &File) -> io::Result<Option<u64>> {
     Ok(Some(u64::from(high) << 8 | u64::from(low) << 16).filter(is_page_size))
 }
 
+/// Tells whether a database is shorter than its header says.
+pub(super) fn is_truncated(database: &File) -> io::Result<bool> {
+    let pages = u64::from(u32_at(&read_up_to(database, 4, 28)?, 0));
+    Ok(database.metadata()?.len() < pages * page_bytes(database)?.unwrap_or(0))
+}
+
 fn is_page_size(bytes: &u64) -> bool {
     bytes.is_power_of_two() && (512..=65_536).contains(bytes)
 }
@@ -164,18 +176,32 @@ impl Slot {
         applied
     }
 
+    /// Completes the file `id`, which a program is about to use without SQLite.
+    fn handle(&mut self, id: FileId, notice: Notice) -> io::Result<()> {
+        match (self.active.as_ref().filter(|active| active.id == id), notice) {
+            (None, _) => Ok(()),
+            (Some(active), Notice::Opened) => active.flush(),
+            (Some(active), Notice::Leaving) => {
+                active.retired.get_or_init(|| REPLACED);
+                self.log = Weak::new();
+                self.settle()
+            }
+        }
+    }
+
     /// Applies what earlier connections or a crash have left. Returns a log of 0.5 instead, which has to be verified first.
-    pub(super) fn recover(&mut self, at: &DatabaseFile) -> io::Result<Option<Records>> {
+    /// A log without a database is left alone, unless the caller `creates` one.
+    pub(super) fn recover(&mut self, at: &DatabaseFile, creates: bool) -> io::Result<Option<Records>> {
         if let Some(active) = &self.active {
             if !at.names(DATABASE, &active.database.0)? || !at.has_content(DATABASE)? {
-                active.retired.get_or_init(|| "the database was replaced");
+                active.retired.get_or_init(|| REPLACED);
             }
             if active.retired.get().is_some() {
                 self.log = Weak::new();
             }
         }
         self.settle()?;
-        if self.active.is_some() || is_passive(at) { Ok(None) } else { recovery::recover(at) }
+        if self.active.is_some() || is_passive(at) { Ok(None) } else { recovery::recover(at, creates) }
     }
 
     /// Returns the log for a new connection. `shared` holds this slot.
@@ -227,6 +253,13 @@ impl Log {
         let Some(page_bytes) = page_bytes(&database.0)? else { return Ok(true) };
         // An agent of 0.5 refuses a database that is at its path, whatever its log is.
         let is_for_older = at.is_hidden && at.dir.is_in_claim() && !at.dir.volume.allows_new_formats();
+        let shared = Arc::downgrade(&self.slot);
+        let listener: Arc<Listener> = Arc::new(move |notice| {
+            if let Some(Err(error)) = shared.upgrade().map(|slot| slot.lock().handle(id, notice)) {
+                tracing::debug!(%error, "applying the log of a database failed");
+            }
+        });
+        sqlite_logs::listen(&database.0.metadata()?, &listener);
         let active = Arc::new(Active {
             at: at.clone(),
             id,
@@ -239,6 +272,8 @@ impl Log {
             file: OnceLock::new(),
             space: Mutex::default(),
             committed: AtomicU64::new(0),
+            flushed: Mutex::default(),
+            _listener: listener,
         });
         slot.active = Some(self.active.get_or_init(|| active).clone());
         Ok(true)

@@ -4,6 +4,7 @@ use std::ffi::c_int;
 
 use dhow_volume::Damage;
 use rusqlite::ffi;
+use rustix::fs::OFlags;
 
 use super::super::file::DATABASE;
 use super::super::place::Found;
@@ -45,10 +46,13 @@ impl Database {
         if !place.is_current().unwrap_or(false) {
             return;
         }
+        let has_written = self.has_written;
         let _closed = place.slow(move |at| {
-            // A program may try any file, to see whether it is a database.
-            let is_database = |head: Vec<u8>| head.starts_with(b"SQLite format 3\0") || head == [0; 100];
-            if at.is_hidden || is_database(wal::head(at, DATABASE)?) {
+            // A program may try any file, such as an upload that is incomplete.
+            let head = wal::head(at, DATABASE)?;
+            let is_database = head.starts_with(b"SQLite format 3\0") || head == [0; 100];
+            if at.is_hidden || has_written || (is_database && !wal::is_truncated(&at.open(DATABASE, OFlags::RDONLY)?)?)
+            {
                 at.report(Damage::Database);
             }
             Ok(())

@@ -130,3 +130,20 @@ pub(super) fn has_lost_commits(file: &File, page_bytes: u64, invalid: u64) -> io
     }
     Ok(false)
 }
+
+/// Tells whether a checkpoint has copied frames from beyond these commits, which would therefore set pages back.
+pub(super) fn is_ahead(database: &File, file: &File, page_bytes: u64, commits: &Commits) -> io::Result<bool> {
+    let Some(header) = header(file)? else { return Ok(false) };
+    for frame in commits.end..commits.invalid + SEARCHED_MAX {
+        let Some(bytes) = read_frame(file, page_bytes, frame)? else { break };
+        let number = u32_at(&bytes, 0);
+        if Link::at(&bytes, 8).salts == header.link.salts
+            && (commits.pages.contains_key(&number) || number > commits.database_pages)
+            && read_up_to(database, page_bytes as usize, u64::from(number - 1) * page_bytes)?
+                == bytes[FRAME_HEADER_BYTES..]
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -44,6 +44,11 @@ impl Index {
         self.field(96)
     }
 
+    /// Returns a number that changes whenever the log restarts: its first salt.
+    pub(super) fn generation(&self) -> u64 {
+        self.field(32)
+    }
+
     /// Returns the frame before which the latest checkpoint ends: `nBackfillAttempted`.
     pub(super) fn checkpoint_end(&self) -> u64 {
         self.field(128)
@@ -107,6 +112,11 @@ impl Locks {
             locks[at].holders -= u32::from(std::mem::take(&mut held[at]));
         }
         locks.iter_mut().filter(|lock| lock.holders == 0).for_each(|lock| lock.is_exclusive = false);
+    }
+
+    /// Keeps writers and checkpoints out. Returns `false` if any connection is in a transaction.
+    pub(super) fn pause(&self) -> io::Result<bool> {
+        self.take(0..LOCKS, true).inspect(|_| self.release(READ_MARKS))
     }
 
     /// Tells whether `range` is the lock of a transaction that writes, rather than that of a recovery or a checkpoint.

@@ -54,6 +54,8 @@ pub(in super::super) struct LogFile {
     translator: Option<Translator>,
     /// The sync that SQLite asks for next is not needed.
     is_synced: bool,
+    /// The offset of the page that was written last.
+    page: u64,
 }
 
 impl LogFile {
@@ -66,6 +68,7 @@ impl LogFile {
             log,
             reader: None,
             is_synced: false,
+            page: 0,
         })
     }
 
@@ -102,7 +105,7 @@ impl LogFile {
     }
 
     /// Returns whether the write has ended a transaction.
-    fn write_wal(&self, bytes: &[u8], offset: u64) -> io::Result<bool> {
+    fn write_wal(&mut self, bytes: &[u8], offset: u64) -> io::Result<bool> {
         if offset == 0 {
             if u64::from(u32_at(bytes, 8)) != self.log.page_bytes {
                 return Err(io::Error::other("the database was overwritten while it was open"));
@@ -111,6 +114,11 @@ impl LogFile {
         }
         // A header without salts and a checksum is written again.
         let is_commit = bytes.len() == FRAME_HEADER_BYTES && u32_at(bytes, 4) != 0 && bytes[8..] != [0; 16];
+        if bytes.len() as u64 == self.log.page_bytes {
+            self.page = offset;
+        } else if is_commit && self.page != offset + FRAME_HEADER_BYTES as u64 {
+            return Err(io::Error::other("SQLite has written a commit before its last page"));
+        }
         if !is_commit {
             if self.place.unwritten.borrow().0.len() >= UNWRITTEN_MAX {
                 self.flush()?;

@@ -15,6 +15,8 @@ use super::index::FRAMES_MAX;
 use super::{exclude, head, is_page_size, journal, page_bytes, recovery, u32_at};
 use crate::stores::databases::DatabaseFile;
 
+const SECTOR_BYTES: usize = 4096;
+
 pub(in super::super) struct Records {
     file: Arc<File>,
     page_bytes: u64,
@@ -29,6 +31,20 @@ pub(in super::super) struct Records {
 /// Tells whether the journal is such a log, rather than a real rollback journal.
 pub(super) fn is_log(at: &DatabaseFile) -> io::Result<bool> {
     Ok(head(at, JOURNAL)?.get(28..36) == Some(journal::TAG))
+}
+
+/// Tells whether the end of a log after `count` records is a zeroed sector, behind which the records go on.
+pub(super) fn has_gap(file: &File, page_bytes: u64, count: u64) -> io::Result<bool> {
+    let (start, len) = (|frame| journal::page(page_bytes, frame) - 4, page_bytes as usize);
+    if read_up_to(file, SECTOR_BYTES, start(count) / SECTOR_BYTES as u64 * SECTOR_BYTES as u64)? != [0; SECTOR_BYTES] {
+        return Ok(false);
+    }
+    let record = read_up_to(file, len + 8, start(count + 1 + (SECTOR_BYTES / len) as u64))?;
+    let (number, sum) = (u32_at(&record, 0), u32_at(&record, 4 + len));
+    Ok(number != 0
+        && record
+            .get(4..4 + len)
+            .is_some_and(|page| journal::checksum(page) == sum && page.iter().any(|byte| *byte != 0)))
 }
 
 impl Records {
@@ -80,16 +96,19 @@ impl Records {
     /// Applies a verified log or sets it aside, unless another container has done so. The caller holds the database's slot.
     pub(in super::super) fn conclude(&self, at: &DatabaseFile, is_good: bool) -> io::Result<()> {
         let database = if self.is_pending(at)? { exclude(at)? } else { None };
-        database.map_or(Ok(()), |database| self.finish(at, &database.0, is_good))
+        // Pages of zeros can look like a gap, so that must not cost the records before it.
+        let is_damaged = !is_good || has_gap(&self.file, self.page_bytes, self.count)?;
+        database.map_or(Ok(()), |database| self.finish(at, &database.0, is_good, is_damaged))
     }
 
-    pub(super) fn finish(&self, at: &DatabaseFile, database: &File, is_good: bool) -> io::Result<()> {
-        if !is_good {
+    pub(super) fn finish(&self, at: &DatabaseFile, database: &File, applies: bool, is_damaged: bool) -> io::Result<()> {
+        if is_damaged {
             at.report(Damage::Log);
-        } else {
+        }
+        if applies {
             let len = if self.is_empty() { 0 } else { self.database_pages };
             recovery::copy_pages(at, database, (&self.file, self.page_bytes), &self.pages, len)?;
         }
-        if self.is_pending(at)? { recovery::end(at, database, JOURNAL, !is_good) } else { Ok(()) }
+        if self.is_pending(at)? { recovery::end(at, database, JOURNAL, is_damaged) } else { Ok(()) }
     }
 }

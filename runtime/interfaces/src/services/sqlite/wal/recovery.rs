@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, UNIX_EPOCH};
 
 use dhow_files::if_found;
 use dhow_volume::{Damage, Flush, Offset};
@@ -16,7 +17,7 @@ use rustix::fs::{self as sys, OFlags, XattrFlags};
 use super::super::file::{DATABASE, JOURNAL, WAL, read_up_to, write_within_quota};
 use super::frames::{self, Commits};
 use super::index::FRAMES_MAX;
-use super::{Active, Records, exclude, has_journal, overdraft, page_bytes, records, u32_at};
+use super::{Active, Locks, Records, exclude, has_journal, overdraft, page_bytes, records, u32_at};
 use crate::stores::databases::DatabaseFile;
 
 /// An extended attribute of a database whose log has commits. It reveals the loss of the log, and stays on this disk.
@@ -36,16 +37,16 @@ fn unmark(database: &File) -> bool {
 }
 
 /// See [`Slot::recover`](super::Slot::recover).
-pub(super) fn recover(at: &DatabaseFile) -> io::Result<Option<Records>> {
+pub(super) fn recover(at: &DatabaseFile, creates: bool) -> io::Result<Option<Records>> {
     let (has_wal, is_in_claim) = (at.has_content(WAL)?, at.dir.is_in_claim());
     if !at.has_content(DATABASE)? {
-        if has_wal || (is_in_claim && records::is_log(at)?) {
+        if creates && !at.dir.read_only && (has_wal || (is_in_claim && records::is_log(at)?)) {
             end_orphan(at, if has_wal { WAL } else { JOURNAL })?;
         }
         return Ok(None);
     }
     let may_have_log = || at.open(DATABASE, OFlags::RDONLY).is_ok_and(|database| is_marked(&database));
-    if !(has_wal || (is_in_claim && (records::is_log(at)? || may_have_log()))) {
+    if !(has_wal || (is_in_claim && (at.has_content(JOURNAL)? || may_have_log()))) {
         return Ok(None);
     }
     let Some(database) = exclude(at)? else { return Ok(None) };
@@ -55,7 +56,10 @@ pub(super) fn recover(at: &DatabaseFile) -> io::Result<Option<Records>> {
         return Ok(None);
     } else if has_wal {
         apply_wal(at, &database.0)?;
-    } else if at.has_content(JOURNAL)? {
+    } else if at.is_hidden
+        && let (Some(file), Some(page_bytes)) = (if_found(at.open(JOURNAL, OFlags::RDONLY))?, page_bytes(&database.0)?)
+        && records::has_gap(&file, page_bytes, 0)?
+    {
         // It is a log of 0.5 whose header is lost.
         at.report(Damage::Log);
         end(at, &database.0, JOURNAL, true)?;
@@ -68,9 +72,7 @@ pub(super) fn recover(at: &DatabaseFile) -> io::Result<Option<Records>> {
 
 /// Handles a log whose database is missing or empty. A program may delete its database and leave the log, as natively.
 fn end_orphan(at: &DatabaseFile, suffix: &str) -> io::Result<()> {
-    let changed = at.stat(DATABASE)?.map_or_else(|| sys::fstat(&*at.dir), Ok)?.st_mtime;
-    let changed = UNIX_EPOCH.checked_add(Duration::from_secs(changed.unsigned_abs().saturating_add(1)));
-    if !at.dir.is_in_claim() || (!at.is_hidden && changed > Some(at.dir.volume.opened_at())) {
+    if !at.dir.is_in_claim() || dhow_host::sqlite_logs::is_abandoned(&at.open(suffix, OFlags::RDONLY)?.metadata()?) {
         at.remove(suffix)?;
         return at.dir.volume.sync_local(&*at.dir, Flush::All);
     }
@@ -87,7 +89,9 @@ fn keep(at: &DatabaseFile, suffix: &str) -> io::Result<()> {
 pub(super) fn apply_wal(at: &DatabaseFile, database: &File) -> io::Result<()> {
     let Some(file) = if_found(at.open(WAL, OFlags::RDONLY))? else { return Ok(()) };
     let stated = frames::page_bytes(&file)?;
-    let page_bytes = stated.or(page_bytes(database)?).unwrap_or(dhow_volume::PAGE_BYTES);
+    let Some(page_bytes) = stated.or(page_bytes(database)?) else {
+        return Err(io::Error::other("neither the file nor its `-wal` file is from SQLite"));
+    };
     let commits = frames::scan(&file, page_bytes, 0..FRAMES_MAX + 1)?;
     if commits.invalid > FRAMES_MAX {
         return Err(io::Error::other(format!("its log exceeds {FRAMES_MAX} pages: open and close it with `sqlite3`")));
@@ -107,12 +111,13 @@ fn apply_commits(
     if is_damaged {
         at.report(Damage::Log);
     }
-    copy_pages(at, database, (file, page_bytes), &commits.pages, commits.database_pages)?;
+    let is_ahead = is_damaged && frames::is_ahead(database, file, page_bytes, commits)?;
+    copy_pages(at, database, (file, page_bytes), &commits.pages, if is_ahead { 0 } else { commits.database_pages })?;
     unmark(database);
     if at.names(WAL, file)? { end(at, database, WAL, is_damaged) } else { Ok(()) }
 }
 
-/// Copies pages from their offsets in a log, and gives the database its length, unless that is zero.
+/// Copies pages from their offsets in a log, and gives the database its length. With a length of zero it copies nothing.
 pub(super) fn copy_pages(
     at: &DatabaseFile,
     database: &File,
@@ -155,6 +160,26 @@ pub(super) fn end(at: &DatabaseFile, database: &File, suffix: &str, is_damaged: 
 }
 
 impl Active {
+    /// Returns the committed frames that are not in the database.
+    fn pending(&self) -> Range<u64> {
+        let (generation, flushed) = *self.flushed.lock();
+        self.index.copied().max(if generation == self.index.generation() { flushed } else { 0 })..self.index.end()
+    }
+
+    /// Copies all commits to the database, unless a transaction is open. SQLite's next checkpoint repeats that.
+    pub(super) fn flush(self: &Arc<Self>) -> io::Result<()> {
+        let locks = Locks::new(self.clone());
+        let Some(file) = self.file.get().filter(|_| self.suffix == WAL && !self.pending().is_empty()) else {
+            return Ok(());
+        };
+        if locks.pause()? {
+            let commits = frames::scan(file, self.page_bytes, self.pending())?;
+            copy_pages(&self.at, &self.database.0, (file, self.page_bytes), &commits.pages, commits.database_pages)?;
+            *self.flushed.lock() = (self.index.generation(), commits.end);
+        }
+        Ok(())
+    }
+
     /// Applies the log after its last connection. It uses the open files, so the commits follow a renamed database.
     pub(super) fn apply(&self) -> io::Result<()> {
         let (at, database, volume) = (&self.at, &self.database.0, &self.at.dir.volume);
@@ -166,9 +191,10 @@ impl Active {
         }
         if self.suffix == JOURNAL {
             let records = Records::read(file.clone(), database)?;
-            return records.finish(at, database, records.is_whole && records.count >= self.index.end());
+            let is_whole = records.is_whole && records.count >= self.index.end();
+            return records.finish(at, database, is_whole, !is_whole);
         }
-        let frames = self.index.copied()..self.index.end();
+        let frames = self.pending();
         let commits = frames::scan(file, self.page_bytes, frames.clone())?;
         apply_commits(at, database, (file, self.page_bytes), &commits, commits.end < frames.end)
     }

@@ -11,7 +11,7 @@ use dhow_volume::{Flush, Offset, PAGE_BYTES};
 use rustix::fs::{self as sys, FallocateFlags};
 use rustix::io::Errno;
 
-use super::{Active, WAL, frames, journal, recovery};
+use super::{Active, REPLACED, WAL, frames, journal, recovery};
 use crate::stores::Dir;
 use crate::stores::databases::DatabaseFile;
 
@@ -93,6 +93,10 @@ impl Active {
                 "`{}` was removed while the database was open",
                 at.name(self.suffix)
             )));
+        }
+        if self.database.0.metadata()?.nlink() == 0 {
+            self.retired.get_or_init(|| REPLACED);
+            return self.check();
         }
         let (dir, mut space) = (&*at.dir, self.space.lock());
         let before = if space.pages == 0 { self.database_pages()? } else { space.pages };

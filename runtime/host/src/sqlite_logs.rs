@@ -1,0 +1,80 @@
+//! Tells the node's SQLite when a program treats one of its databases as a file.
+//!
+//! A database in a claim has a write-ahead log whether or not its program has asked for one. Without these notices, a copy
+//! would lack the latest commits, and the log would be applied to a file that has taken the database's place.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{File, Metadata};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+
+use dhow_files::Found;
+use parking_lot::Mutex;
+
+/// Abandoned logs that are remembered. An older one is reported as damage.
+const ABANDONED_MAX: usize = 1024;
+
+type Inode = (u64, u64);
+/// It may block.
+pub type Listener = dyn Fn(Notice) + Send + Sync;
+
+/// By the inode of the database.
+static LISTENERS: Mutex<BTreeMap<Inode, Weak<Listener>>> = Mutex::new(BTreeMap::new());
+/// The logs that a crash has left, and whose database a program has then removed.
+static ABANDONED: Mutex<VecDeque<Inode>> = Mutex::new(VecDeque::new());
+
+#[derive(Clone, Copy)]
+pub enum Notice {
+    /// The program has opened the file, and has not read it yet.
+    Opened,
+    /// The file is about to be removed, renamed, replaced or emptied.
+    Leaving,
+}
+
+fn inode(meta: &Metadata) -> Inode {
+    (meta.dev(), meta.ino())
+}
+
+/// Sends the notices for a database to a listener, as long as that lives.
+pub fn listen(database: &Metadata, listener: &Arc<Listener>) {
+    let mut listeners = LISTENERS.lock();
+    listeners.retain(|_, listener| listener.strong_count() > 0);
+    listeners.insert(inode(database), Arc::downgrade(listener));
+}
+
+fn listener(meta: &Metadata) -> Option<Arc<Listener>> {
+    LISTENERS.lock().get(&inode(meta))?.upgrade()
+}
+
+/// Tells whether a program has removed the database of this log.
+pub fn is_abandoned(log: &Metadata) -> bool {
+    let mut abandoned = ABANDONED.lock();
+    abandoned.iter().position(|known| *known == inode(log)).and_then(|at| abandoned.remove(at)).is_some()
+}
+
+/// Gives [`Notice::Opened`] for a file of a claim.
+pub(crate) async fn opened(file: Arc<File>) -> std::io::Result<()> {
+    if let Some(listener) = listener(&file.metadata()?) {
+        wasmtime_wasi::runtime::spawn_blocking(move || listener(Notice::Opened)).await;
+    }
+    Ok(())
+}
+
+/// Gives [`Notice::Leaving`] for a name in a claim. Blocks.
+pub(crate) fn leaving(dir: &File, path: &str) {
+    let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
+    let Ok(parent) = Found::open(format!("/proc/self/fd/{}", dir.as_raw_fd()).as_ref(), Path::new(parent)) else {
+        return;
+    };
+    let look =
+        |suffix: &str| parent.path().join([name, suffix].concat()).symlink_metadata().ok().filter(Metadata::is_file);
+    let Some(database) = look("") else { return };
+    listener(&database).inspect(|listener| listener(Notice::Leaving));
+    if let Some(log) = look("-wal") {
+        let mut abandoned = ABANDONED.lock();
+        abandoned.truncate(ABANDONED_MAX - 1);
+        abandoned.push_front(inode(&log));
+    }
+}
