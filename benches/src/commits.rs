@@ -89,7 +89,9 @@ pub(crate) fn cut_power(cuts: usize) -> anyhow::Result<()> {
             let is_cut = AtomicBool::new(false);
             let mut append = || {
                 next += 1;
-                confirmed.extend(till.get(LOCAL_PORT, &format!("/append/{next}")).ok().map(|_| next));
+                let answer = till.get(LOCAL_PORT, &format!("/append/{next}"));
+                // A machine without power does not answer, but ext4 can report success for a sync that its shutdown drops.
+                confirmed.extend((answer.is_ok() && !is_cut.load(Ordering::SeqCst)).then_some(next));
             };
             append();
             std::thread::scope(|threads| {
@@ -99,9 +101,8 @@ pub(crate) fn cut_power(cuts: usize) -> anyhow::Result<()> {
                     }
                 });
                 std::thread::sleep(Duration::from_millis(cut as u64 * 37 % 200));
-                let was_cut = till.disk.as_ref().map_or(Ok(()), Disk::cut_power);
-                is_cut.store(true, Ordering::Relaxed);
-                was_cut
+                is_cut.store(true, Ordering::SeqCst);
+                till.disk.as_ref().map_or(Ok(()), Disk::cut_power)
             })?;
             till.node = None;
             till.disk.as_ref().map_or(Ok(()), |disk| disk.unmount().and_then(|()| disk.mount()))?;
