@@ -12,7 +12,7 @@ const CRATES: &[(&str, Layers)] =
     &[("control/server", SERVER), ("node/daemon", NODE), ("runtime/host", HOST), ("runtime/interfaces", INTERFACES)];
 
 const HOST: Layers = &[
-    &["accounts", "cluster", "cluster_api", "error", "grants", "pod", "state"],
+    &["accounts", "cluster", "cluster_api", "error", "grants", "pod", "sqlite_locks", "sqlite_logs", "state"],
     &["device", "files", "socket"],
     &["descriptors", "tls"],
     &["dial"],
