@@ -27,7 +27,7 @@ const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(10);
 const CLOSE_WAIT_MAX: Duration = Duration::from_secs(2);
 const CLOSE_POLL: Duration = Duration::from_millis(20);
 
-/// What the crossings of a volume's Pods have left behind. It ends with the last of them.
+/// The state that crossings leave in a volume. It lasts until the last Pod of the volume ends.
 #[derive(Debug, Default)]
 pub(crate) struct Crossed {
     mounts: usize,

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 /// Volumes that are fetched at a time, each with a thread and 8 MiB. Further ones wait.
 const FETCHES_MAX: usize = 8;
 
-/// How often the connected nodes are compared with the awaited volumes. That sends no request.
+/// The interval for comparing the connected nodes with the awaited volumes, which sends no request.
 const POLL: Duration = Duration::from_secs(10);
 
 /// Runs until no volume is awaited. The next upload cancels it.

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// How much older than the last backup one with volumes may be. A daily timer alternates with the backups on disk.
 const RECENT_MS: u64 = 36 * 3_600_000;
 
-/// How long uploads may wait for a volume. A shop that closes from Thursday evening to Tuesday morning is within it.
+/// The longest wait for a volume. It covers a shop that closes from Thursday evening to Tuesday morning.
 const WAIT_DAYS_MAX: u64 = 5;
 
 /// Claims with the times of their last copies, the oldest first.
