@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// The time between two samples.
 pub(crate) const STEP_MS: u64 = 10_000;
 const SAMPLES_MAX: usize = (3_600_000 / STEP_MS) as usize;
-/// Maximum series, of 6 KB each. Pods come last; one beyond the limit gets a series when its chart is first opened.
+/// Maximum series, of 7 KB each. Pods come last; one beyond the limit gets a series when its chart is first opened.
 const SERIES_MAX: usize = 4096;
 /// Maximum subjects that are recorded because their charts were opened. The oldest request is forgotten first.
 const WANTED_MAX: usize = 64;
@@ -22,10 +22,11 @@ pub(crate) enum Subject {
     Pod { namespace: String, name: String },
 }
 
-/// Millicores, bytes, requests per second and failed requests per second. NaN stands for an unknown value.
-pub(crate) type Point = [f32; 4];
+/// Millicores, bytes, requests per second, failed requests per second, and containers whose traffic has unknown outcomes.
+/// NaN stands for an unknown value.
+pub(crate) type Point = [f32; 5];
 
-const GAP: Point = [f32::NAN; 4];
+const GAP: Point = [f32::NAN; 5];
 
 #[derive(Default)]
 pub(crate) struct History {
@@ -45,6 +46,7 @@ pub(crate) struct Chart {
     memory: Vec<f32>,
     requests: Vec<f32>,
     errors: Vec<f32>,
+    unmeasured: Vec<f32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) notice: Option<String>,
 }
@@ -86,8 +88,8 @@ impl History {
         let points = self.series.get(subject).cloned().unwrap_or_default();
         let column = |at: usize| points.iter().map(|point| point[at]).collect();
         let times = self.times.iter().skip(self.times.len() - points.len()).copied().collect();
-        let (cpu, memory, requests, errors) = (column(0), column(1), column(2), column(3));
-        Chart { step_ms: STEP_MS, times, cpu, memory, requests, errors, notice: None }
+        let [cpu, memory, requests, errors, unmeasured] = std::array::from_fn(column);
+        Chart { step_ms: STEP_MS, times, cpu, memory, requests, errors, unmeasured, notice: None }
     }
 
     /// Makes sure that a subject is recorded from now on.
@@ -123,13 +125,13 @@ mod tests {
     fn a_chart_has_gaps_and_ends_after_an_hour() {
         let mut history = History::default();
         history.record(1, BTreeMap::new());
-        history.record(2, BTreeMap::from([(pod(0), [1.0, 2.0, f32::NAN, 0.0])]));
+        history.record(2, BTreeMap::from([(pod(0), [1.0, 2.0, f32::NAN, 0.0, 0.0])]));
         history.record(3, BTreeMap::new());
         let chart = json!(history.chart(&pod(0)));
         assert_eq!([&chart["times"], &chart["memory"]], [&json!([2, 3]), &json!([2.0, null])]);
         assert_eq!(chart["requests"], json!([null, null]));
         for time in 4..1000 {
-            history.record(time, BTreeMap::from([(Subject::Cluster, [1.0; 4])]));
+            history.record(time, BTreeMap::from([(Subject::Cluster, [1.0; 5])]));
         }
         assert_eq!(history.chart(&Subject::Cluster).times, (640..1000).collect::<Vec<_>>());
         assert_eq!(history.series.len(), 1);
@@ -138,12 +140,12 @@ mod tests {
     #[test]
     fn beyond_the_limit_workloads_and_opened_pods_are_recorded() {
         let mut history = History::default();
-        let mut points: BTreeMap<_, _> = (0..2 * SERIES_MAX).map(|number| (pod(number), [1.0; 4])).collect();
+        let mut points: BTreeMap<_, _> = (0..2 * SERIES_MAX).map(|number| (pod(number), [1.0; 5])).collect();
         history.record(1, points.clone());
         let left_out = points.keys().find(|subject| !history.series.contains_key(subject)).unwrap().clone();
         assert!(history.chart(&left_out).times.is_empty());
         let workload = Subject::Workload { namespace: "shop".to_owned(), name: "web".to_owned() };
-        points.insert(workload.clone(), [1.0; 4]);
+        points.insert(workload.clone(), [1.0; 5]);
         history.record(2, points);
         assert_eq!([history.chart(&left_out).times, history.chart(&workload).times], [[2], [2]]);
         assert_eq!(history.series.len(), SERIES_MAX);

@@ -24,6 +24,8 @@ const STEP: Duration = Duration::from_millis(STEP_MS);
 /// Lets the Pod cache fill before the first sample.
 const FIRST_DELAY: Duration = Duration::from_millis(500);
 const LIMITED: &str = "The usage of nodes needs the rights to list nodes and all Pods, and to get nodes/proxy.";
+/// The sum of no containers. Requests are unknown until one has measured them.
+const NOTHING: Point = [0.0, 0.0, f32::NAN, f32::NAN, 0.0];
 
 /// Millicores and bytes, by namespace and Pod.
 type PodUsage = BTreeMap<String, BTreeMap<String, [f32; 2]>>;
@@ -123,14 +125,14 @@ async fn from_nodes(client: &Client, pods: &BTreeMap<Arc<str>, Arc<CachedPod>>) 
     let parse = |body: &[u8]| serde_json::from_slice::<Summary>(body).ok();
     let pages = nodes::read_usage(client, parse).await?;
     let mut sample = Sample { notice: pages.notice, ..Sample::default() };
-    sample.points.insert(Subject::Cluster, [0.0; 4]);
+    sample.points.insert(Subject::Cluster, NOTHING);
     for (node, summary) in pages.by_node {
         let mut of_node = summary.node.point();
         for stats in summary.pods {
             let Some(pod) = pods.get(stats.pod_ref.uid.as_str()) else { continue };
-            let point = stats.containers.iter().map(Stats::point).fold([0.0; 4], sum);
+            let point = stats.containers.iter().map(Stats::point).fold(NOTHING, sum);
             sample.add(&pod.namespace, &stats.pod_ref.name, &pod.workload, point);
-            of_node = sum(of_node, [0.0, 0.0, point[2], point[3]]);
+            of_node = sum(of_node, [0.0, 0.0, point[2], point[3], point[4]]);
         }
         sample.points.insert(Subject::Node(node), of_node);
     }
@@ -144,7 +146,7 @@ impl Sample {
         let by_uid: BTreeMap<_, _> = meta::list(&pods, "items").iter().map(|pod| (meta::uid(pod), pod)).collect();
         for stats in &usage.pods {
             let Some(pod) = by_uid.get(stats.pod_ref.uid.as_str()) else { continue };
-            let point = stats.containers.iter().map(Stats::point).fold([0.0; 4], sum);
+            let point = stats.containers.iter().map(Stats::point).fold(NOTHING, sum);
             self.add(meta::namespace(pod), meta::name(pod), &workload(pod), point);
         }
         self.notices.extend(nodes::notice(&usage.missing).map(|text| (namespace.unwrap_or_default().to_owned(), text)));
@@ -160,14 +162,17 @@ impl Sample {
             Subject::Workload { namespace: namespace.to_owned(), name: workload.to_owned() },
             Subject::Pod { namespace: namespace.to_owned(), name: pod.to_owned() },
         ] {
-            let total = self.points.entry(subject).or_default();
+            let total = self.points.entry(subject).or_insert(NOTHING);
             *total = sum(*total, point);
         }
     }
 }
 
+/// Adds up the known values.
 fn sum(a: Point, b: Point) -> Point {
-    std::array::from_fn(|at| a[at] + b[at])
+    std::array::from_fn(|at| {
+        [a[at], b[at]].into_iter().filter(|it| !it.is_nan()).reduce(|a, b| a + b).unwrap_or(f32::NAN)
+    })
 }
 
 /// The response of `/dhow/v1/usage`.
@@ -202,7 +207,9 @@ struct PodRef {
 struct Stats {
     cpu: Figures,
     memory: Figures,
-    http: Figures,
+    http: Option<Figures>,
+    /// The connections that the node cannot read as HTTP.
+    tcp: Figures,
 }
 
 #[derive(Default, serde::Deserialize)]
@@ -214,6 +221,8 @@ struct Figures {
     peak_bytes: u64,
     milli_requests_per_second: u64,
     milli_errors_per_second: u64,
+    milli_connections_per_second: u64,
+    milli_connections_open: u64,
 }
 
 impl Stats {
@@ -221,8 +230,29 @@ impl Stats {
         [
             self.cpu.usage_nano_cores as f32 / 1e6,
             self.memory.working_set_bytes.max(self.memory.peak_bytes) as f32,
-            self.http.milli_requests_per_second as f32 / 1e3,
-            self.http.milli_errors_per_second as f32 / 1e3,
+            self.http.as_ref().map_or(f32::NAN, |http| http.milli_requests_per_second as f32 / 1e3),
+            self.http.as_ref().map_or(f32::NAN, |http| http.milli_errors_per_second as f32 / 1e3),
+            f32::from(self.tcp.milli_connections_per_second > 0 || self.tcp.milli_connections_open > 1),
         ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn requests_that_were_not_measured_are_not_zero() {
+        let (http, tls) =
+            (json!({"http": {"milliRequestsPerSecond": 2000}}), json!({"tcp": {"milliConnectionsOpen": 1000}}));
+        for (containers, expected) in [
+            (json!([{}]), json!([null, null, 0.0])),
+            (json!([tls]), json!([null, null, 1.0])),
+            (json!([http, tls, http]), json!([4.0, 0.0, 1.0])),
+        ] {
+            let containers: Vec<Stats> = serde_json::from_value(containers).unwrap();
+            assert_eq!(json!(containers.iter().map(Stats::point).fold(NOTHING, sum)[2..]), expected);
+        }
     }
 }

@@ -140,9 +140,11 @@ fn key_of(Series { name, labels, .. }: &Series) -> Option<(Pair, Counter)> {
 /// Returns the rates and latencies of a `TrafficEdge` of `protocol.ts`.
 pub(super) fn rates(counts: &BTreeMap<Counter, Count>, window_ms: u64) -> Tree {
     let rate = |counter| counts.get(&counter).map_or(0.0, |count| count.recent * 1e3 / window_ms.max(1) as f64);
+    // Agents before 0.6 export a count of 0 for traffic that they cannot read.
+    let is_measured = counts.is_empty() || counts.get(&Counter::Requests).is_some_and(|count| count.total > 0.0);
     json!({
-        "requests": rate(Counter::Requests),
-        "errors": rate(Counter::Failures),
+        "requests": is_measured.then(|| rate(Counter::Requests)),
+        "errors": is_measured.then(|| rate(Counter::Failures)),
         "connections": rate(Counter::Connections),
         "bytes": rate(Counter::Received) + rate(Counter::Sent),
         "p50": quantile_ms(counts, 0.5),
@@ -228,6 +230,7 @@ mod tests {
             (20, vec![("n1", page(30, 30)), ("n2", page(1070, 1070))], json!([15.0, 6.0, 10.0])),
             // Both earlier increases have left the window.
             (75, vec![("n1", page(30, 30)), ("n2", page(1070, 1070))], json!([0.0, null, null])),
+            (80, vec![("n1", page(0, 0))], json!([null, null, null])),
         ] {
             let by_node = nodes.into_iter().map(|(node, reading)| (node.to_owned(), reading)).collect();
             window.record(Time::from_secs(second), by_node);

@@ -298,6 +298,8 @@ export interface History {
   /** HTTP requests, and failed ones, per second. */
   requests: (number | null)[];
   errors: (number | null)[];
+  /** Containers with traffic that is missing from these two, because it is not plain HTTP. */
+  unmeasured: (number | null)[];
   /** Explains missing data, such as a permission that the caller lacks. */
   notice?: string;
 }
@@ -331,9 +333,9 @@ export interface TrafficEdge {
   /** Node IDs. */
   source: string;
   destination: string;
-  /** Per second. All are 0 on an idle edge. */
-  requests: number;
-  errors: number;
+  /** Per second. The first two are absent if the node has seen no HTTP on this edge. */
+  requests?: number;
+  errors?: number;
   connections: number;
   bytes: number;
   /** Milliseconds until the response starts; absent without requests in the window. */

@@ -8,6 +8,7 @@ import { useObjects, useWorkloads } from "../client/watch.ts";
 import { Findings, nodeStatus } from "../core/findings.ts";
 import { bytes, compare, number, percent, sentence } from "../core/format.ts";
 import type { Node } from "../core/kube.ts";
+import { knownRequests } from "../core/outcomes.ts";
 import { KINDS, pagePath, withQuery } from "../core/resources.ts";
 import { TONES } from "../core/tone.ts";
 import { type History, type Report, ROUTES } from "../protocol.ts";
@@ -105,9 +106,10 @@ function Tally({ title, to, counts }: { title: string; to: string; counts?: Repo
 
 function FailedRequests({ namespace }: { namespace: string }): JSX.Element {
   const { value, error } = usePoll<History>(withQuery(ROUTES.history, { namespace }), 3000);
-  const total = error ? undefined : value?.requests.at(-1);
+  const total = error ? undefined : value && knownRequests(value).at(-1);
   const failed = total ? Math.min(total, value?.errors.at(-1) ?? 0) : 0;
-  const of = total ? `of ${perSecond(total)}` : total === 0 ? "no requests" : "";
+  const rest = value?.unmeasured.at(-1) ? ", others unknown" : "";
+  const of = total ? `of ${perSecond(total)}${rest}` : total === 0 ? "no requests" : total === null ? "unknown" : "";
   return (
     <Link to="/traffic" look="card tile">
       <Figure title="Failed requests" value={total ? percent(failed / total) : "–"} of={of}>

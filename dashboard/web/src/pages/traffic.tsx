@@ -7,7 +7,8 @@ import { useParameter } from "../client/router.ts";
 import { useWorkloads } from "../client/watch.ts";
 import { peerName, portsText, recentDenials } from "../core/denial.ts";
 import { NOT_CHECKED } from "../core/findings.ts";
-import { bytes, count, number, percent, seconds, visible } from "../core/format.ts";
+import { bytes, count, number, seconds, visible } from "../core/format.ts";
+import { DENIED, edgeHealth } from "../core/outcomes.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
 import { matcher } from "../core/search.ts";
 import type { Health } from "../core/tone.ts";
@@ -44,13 +45,6 @@ interface Call extends TrafficEdge {
   health: Health;
 }
 
-function edgeHealth({ denied, errors, requests, connections, bytes: transferred }: TrafficEdge): Health {
-  if (denied.some(({ recent }) => recent > 0)) return { tone: "bad", label: "Denied" };
-  if (errors > 0) return { tone: "warn", label: `${percent(Math.min(1, errors / (requests || errors)))} errors` };
-  if (requests + connections + transferred > 0) return { tone: "ok", label: "Active" };
-  return { tone: "idle", label: denied.length > 0 ? "Denied earlier" : "Idle" };
-}
-
 export function TrafficPage(): JSX.Element {
   const { namespace } = useCluster();
   const { value: traffic, error } = useTraffic(namespace);
@@ -66,9 +60,9 @@ export function TrafficPage(): JSX.Element {
     if (!from || !to || !matches([fullName(from), from.hosts, fullName(to)].join(" "))) return [];
     return [{ ...edge, key: `${from.id} ${to.id}`, from, to, health: edgeHealth(edge) }];
   });
-  const weight = (call: Call): number => (call.health.tone === "bad" ? 1e9 : call.requests + call.connections);
-  // Probes come from the nodes, and would add an arrow to nearly every workload. Such a call stays if it is the only way in.
-  const called = new Set(calls.flatMap(({ from, to, health }) => (from.kind === "node" || health.tone === "bad" ? [] : to.id)));
+  const weight = (call: Call): number => (call.health.tone === "bad" ? 1e9 : (call.requests ?? 0) + call.connections);
+  // Agents before 0.6 count their probes, which would add an arrow to most workloads. The only way in is always drawn.
+  const called = new Set(calls.flatMap(({ from, to, health }) => (from.kind === "node" || health === DENIED ? [] : to.id)));
   const relevant = calls.filter(({ from, to }) => probes || from.kind !== "node" || !called.has(to.id));
   const drawn = new Set(relevant.toSorted((a, b) => weight(b) - weight(a)).slice(0, MAP_EDGES_MAX));
   const denials = recentDenials(traffic);
@@ -206,7 +200,7 @@ function TrafficMap({ calls, roots }: { calls: Call[]; roots: Branch[] }): JSX.E
             key={call.key}
             class={`edge ${call.health.tone}`}
             d={curve(layout.box(call.source), layout.label(call), layout.box(call.destination))}
-            stroke-width={Math.min(4, 1.25 + Math.log10(1 + call.requests))}
+            stroke-width={Math.min(4, 1.25 + Math.log10(1 + (call.requests ?? call.connections)))}
             marker-end={`url(#arrow-${call.health.tone})`}
           />
         ))}
@@ -226,17 +220,20 @@ function TrafficMap({ calls, roots }: { calls: Call[]; roots: Branch[] }): JSX.E
 }
 
 function EdgeLabel({ call: { health, requests, connections, bytes: transferred, p95, denied } }: { call: Call }): JSX.Element {
-  const rate =
-    requests > 0 ? `${number(requests)} req/s` : connections > 0 ? `${number(connections)} conn/s` : `${bytes(transferred)}/s`;
+  const rate = requests
+    ? `${number(requests)} req/s`
+    : connections > 0
+      ? `${number(connections)} conn/s`
+      : `${bytes(transferred)}/s`;
   const ports = portsText(
     denied.filter(({ recent }) => recent > 0),
     1,
   );
   const [first, second] = {
-    bad: [health.label, ports],
+    bad: health === DENIED ? [health.label, ports] : [rate, health.label],
     warn: [rate, health.label],
     ok: [rate, p95 === undefined ? "" : `p95 ${latency(p95)}`],
-    busy: [],
+    busy: [rate, health.label],
     idle: [health.label],
   }[health.tone];
   return (
@@ -291,8 +288,14 @@ function peer(name: string, end: "from" | "to"): Column<Call> {
 const COLUMNS: Column<Call>[] = [
   peer("From", "from"),
   peer("To", "to"),
-  { name: "Status", width: 140, sort: (call) => call.health.label, cell: (call) => <Status health={call.health} /> },
-  { name: "Requests", width: 96, numeric: true, sort: (call) => -call.requests, cell: (call) => perSecond(call.requests) },
+  { name: "Status", width: 156, sort: (call) => call.health.label, cell: (call) => <Status health={call.health} /> },
+  {
+    name: "Requests",
+    width: 96,
+    numeric: true,
+    sort: (call) => -(call.requests ?? -1),
+    cell: ({ requests }) => (requests === undefined ? "Unknown" : perSecond(requests)),
+  },
   ...(["p50", "p95", "p99"] as const).map(
     (name): Column<Call> => ({
       name,

@@ -6,6 +6,7 @@ import { useCell } from "../client/cell.ts";
 import { usePoll } from "../client/cluster.ts";
 import { loadStyles, useLoad } from "../client/load.ts";
 import { bytes, cores, number } from "../core/format.ts";
+import { knownRequests } from "../core/outcomes.ts";
 import { type Query, withQuery } from "../core/resources.ts";
 import { type History, ROUTES } from "../protocol.ts";
 import { Notice, Pending } from "./basics.tsx";
@@ -20,14 +21,20 @@ type Values = (number | null)[];
 export function Charts({ query }: { query: Query }): JSX.Element {
   const { value: history, error } = usePoll<History>(withQuery(ROUTES.history, query), 3000);
   if (!history && error) return <Pending error={error} />;
-  const { times = [], cpu = [], memory = [], requests = [], errors = [], notice } = history ?? {};
+  const { times = [], cpu = [], memory = [], requests = [], errors = [], unmeasured = [], notice } = history ?? {};
   return (
     <>
       <Notice tone="idle" text={notice} />
       <div class="charts">
         <Chart title="CPU" times={times} values={cpu} format={millicores} />
         <Chart title="Memory" times={times} values={memory} format={bytes} />
-        <Chart title="Requests" times={times} values={requests} failed={errors} format={perSecond} />
+        <Chart
+          title={unmeasured.at(-1) ? "Measured requests" : "Requests"}
+          times={times}
+          values={knownRequests({ requests, unmeasured })}
+          failed={errors}
+          format={perSecond}
+        />
       </div>
     </>
   );
@@ -85,7 +92,7 @@ function Chart({ title, times, values, failed, format }: ChartProps): JSX.Elemen
         <span class="muted">{title}</span>
         <span class="muted hover" ref={hover} />
         <strong>
-          {typeof last === "number" ? format(last) : "–"}
+          {typeof last === "number" ? format(last) : last === null ? "Unknown" : "–"}
           {!!lastFailed && <small class="bad"> {format(lastFailed)} failed</small>}
         </strong>
       </figcaption>
