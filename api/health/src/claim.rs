@@ -19,6 +19,7 @@ const STEP_PERCENT: u64 = 2;
 
 /// The usage of a volume, as its node has measured it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Measurement {
     pub bytes: u64,
     /// The size, if it is enforced.
@@ -27,6 +28,9 @@ pub struct Measurement {
     /// Whether a write was refused, and no room has been made since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refused: bool,
+    /// Whether the node's disk refused it, and not the claim's size.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
 }
 
 impl Measurement {
@@ -34,7 +38,7 @@ impl Measurement {
     pub fn is_news(self, reported: Self, size: u64) -> bool {
         // An empty claim of a terabyte would otherwise show its first gigabytes as nothing.
         let step = (size / 100 * STEP_PERCENT).min(reported.bytes.max(1 << 20) / 2);
-        (self.limit, self.refused) != (reported.limit, reported.refused)
+        Self { bytes: reported.bytes, ..self } != reported
             || self.bytes.abs_diff(reported.bytes) > step
             || is_at_risk(self.bytes, self.limit, size) != is_at_risk(reported.bytes, reported.limit, size)
     }
@@ -56,6 +60,8 @@ pub struct Usage {
     full_since: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     refused_at: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
 }
 
 impl Usage {
@@ -65,10 +71,10 @@ impl Usage {
     }
 
     /// Writes a node's report into a claim.
-    pub fn record(claim: &mut Tree, Measurement { bytes, limit, refused }: Measurement, now: Time) {
+    pub fn record(claim: &mut Tree, Measurement { bytes, limit, refused, disk_full }: Measurement, now: Time) {
         let refused_at = refused.then(|| now.to_rfc3339());
         let earlier = Self::of(claim).filter(|_| refused).and_then(|usage| usage.full_since);
-        let usage = Self { bytes, limit, full_since: earlier.or_else(|| refused_at.clone()), refused_at };
+        let usage = Self { bytes, limit, full_since: earlier.or_else(|| refused_at.clone()), refused_at, disk_full };
         meta::set_annotation(claim, ANNOTATION, &serde_json::to_string(&usage).expect("all keys are strings"));
     }
 
@@ -79,7 +85,7 @@ impl Usage {
     /// Judges the usage against the claim's present size, which may have grown since the report.
     pub fn health(&self, size: u64, now: Time) -> Health {
         let refused_at = self.refused_at.as_ref().and_then(|time| Time::parse(time).ok());
-        if refused_at.is_some_and(|at| now.ms_since(at) < REFUSAL_MS) && self.limit >= Some(size) {
+        if refused_at.is_some_and(|at| now.ms_since(at) < REFUSAL_MS) && (self.disk_full || self.limit >= Some(size)) {
             Health::Failing
         } else if is_at_risk(self.bytes, self.limit, size) {
             Health::Degraded
@@ -102,7 +108,7 @@ mod tests {
     const SIZE: u64 = 100 << 20;
 
     fn measured(percent: u64, is_enforced: bool, refused: bool) -> Measurement {
-        Measurement { bytes: percent << 20, limit: is_enforced.then_some(SIZE), refused }
+        Measurement { bytes: percent << 20, limit: is_enforced.then_some(SIZE), refused, disk_full: false }
     }
 
     #[test]
@@ -115,6 +121,8 @@ mod tests {
             (measured(60, true, true), SIZE, 0, Health::Failing),
             (measured(100, true, true), SIZE, 180, Health::Degraded),
             (measured(100, true, true), 2 * SIZE, 0, Health::Good),
+            (Measurement { disk_full: true, ..measured(1, false, true) }, SIZE, 0, Health::Failing),
+            (Measurement { disk_full: true, ..measured(1, false, true) }, SIZE, 180, Health::Good),
         ] {
             let mut claim = json!({});
             Usage::record(&mut claim, report, Time::from_secs(0));

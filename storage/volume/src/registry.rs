@@ -1,6 +1,6 @@
 //! The open volumes of a node, by directory.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -24,11 +24,13 @@ pub struct Volumes {
     node: Arc<NodeSettings>,
 }
 
-/// The settings that all volumes of a node share.
+/// The settings and records that all volumes of a node share.
 #[derive(Debug, Default)]
 pub(crate) struct NodeSettings {
     pub(crate) keeps_old_formats: AtomicBool,
     pub(crate) damage_dir: OnceLock<PathBuf>,
+    /// It outlives a volume, because a program may exit at its first failed write.
+    pub(crate) out_of_space: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl Volumes {
@@ -82,6 +84,11 @@ impl Volumes {
     pub fn damage(&self, dir: &Path) -> Vec<(PathBuf, Damage)> {
         let on_disk = || Volume::on_node(dir.to_owned(), None, self.node.clone()).damaged_files();
         self.find(dir).map_or_else(on_disk, |volume| volume.damage())
+    }
+
+    /// Returns the directories of the volumes for which the disk has had no room since the last call.
+    pub fn take_out_of_space(&self) -> BTreeSet<PathBuf> {
+        std::mem::take(&mut self.node.out_of_space.lock())
     }
 
     fn insert(

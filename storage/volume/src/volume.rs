@@ -275,7 +275,15 @@ impl Volume {
         self.failure.subscribe()
     }
 
-    /// Tells whether the disk has had no room for a recorded change or a sync since the last call. Such a change does not
+    /// Records the error of a system call if it means that the disk has no room.
+    pub fn note_if_full(&self, error: &io::Error) {
+        if is_out_of_space(error) {
+            self.is_disk_full.store(true, Ordering::Relaxed);
+            self.node.out_of_space.lock().insert(self.dir.clone());
+        }
+    }
+
+    /// Tells whether the disk has had no room for a change or a sync since the last call. Such a change does not
     /// fail the volume, because guests must be able to delete files in its last copy.
     pub fn take_disk_full(&self) -> bool {
         self.is_disk_full.swap(false, Ordering::Relaxed)
@@ -291,7 +299,7 @@ impl Volume {
     /// further operations, and those that wait for copies. Never blocks.
     pub fn fail(&self, error: &io::Error) {
         tracing::warn!(dir = %self.dir.display(), %error, "a volume's disk failed");
-        self.is_disk_full.fetch_or(is_out_of_space(error), Ordering::Relaxed);
+        self.note_if_full(error);
         if self.is_replicated {
             self.set_access(Access::Failed);
             self.failure.send_modify(|failure| _ = failure.get_or_insert_with(|| error.to_string()));
@@ -324,7 +332,7 @@ impl Volume {
         let shared = self.order.read();
         if !self.is_recording.load(Ordering::Relaxed) {
             self.check()?;
-            return apply(None);
+            return apply(None).inspect_err(|error| self.note_if_full(error));
         }
         drop(shared);
         let _order = loop {
@@ -342,7 +350,7 @@ impl Volume {
             if self.is_replicated && is_disk_fault(&error) {
                 self.fail(&error);
             }
-            self.is_disk_full.fetch_or(is_out_of_space(&error), Ordering::Relaxed);
+            self.note_if_full(&error);
             error.downcast::<TooManyNames>().map_or_else(|other| other, |_| Errno::NOSPC.into())
         })
     }

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::host;
 use crate::storage::Storage;
 use crate::volumes::local::PATH;
 
@@ -64,11 +65,19 @@ impl Reported {
 struct Meter {
     /// The end of the last measurement, and the time that it took.
     measured: Option<(Instant, Duration)>,
-    /// The time of the last refusal, and the room that was left after it.
-    refusal: Option<(Instant, Option<u64>)>,
+    refusal: Option<Refusal>,
     reported: Option<(Instant, Measurement)>,
     /// The damage in that report.
     damage: DamagedFiles,
+}
+
+/// The last write that found no room.
+struct Refusal {
+    at: Instant,
+    /// Whether the disk refused it, and not the claim's size.
+    is_by_disk: bool,
+    /// The room that was left after it.
+    left: Option<u64>,
 }
 
 /// Reports until told to stop.
@@ -76,12 +85,14 @@ pub(crate) async fn report_usage(storage: Arc<Storage>, stop: Stop) {
     let mut meters: BTreeMap<String, Meter> = BTreeMap::new();
     while stop.or(sleep(TICK)).await.is_some() {
         let (volumes, refused) = (storage.reported.0.lock().clone(), storage.engine.quotas().take_refused());
+        let out_of_space = storage.engine.volumes().take_out_of_space();
         meters.retain(|name, _| volumes.contains_key(name));
         for (name, volume) in volumes {
             let meter = meters.entry(name.clone()).or_default();
+            let is_by_disk = out_of_space.contains(&volume.dir);
             // Quotas know directories by paths without links.
-            if refused.iter().any(|dir| dir.file_name() == volume.dir.file_name()) {
-                meter.refusal = Some((Instant::now(), None));
+            if is_by_disk || refused.iter().any(|dir| dir.file_name() == volume.dir.file_name()) {
+                meter.refusal = Some(Refusal { at: Instant::now(), is_by_disk, left: None });
             }
             if stop.or(meter.update(&storage, &name, volume)).await.is_none() {
                 return;
@@ -121,16 +132,19 @@ impl Meter {
     async fn measure(&mut self, Volume { dir, size, limit }: Volume) -> Option<Measurement> {
         let walk = dhow_tasks::spawn_blocking(move || {
             let begun = Instant::now();
-            (dhow_volume::Usage::of(&dir), begun.elapsed())
+            (dhow_volume::Usage::of(&dir), host::file_system(&dir), begun.elapsed())
         });
-        let (usage, took) = walk.await.ok()?;
+        let (usage, disk, took) = walk.await.ok()?;
         self.measured = Some((Instant::now(), took));
         // The directory is created for the first Pod, which also reports one that is lost.
         let bytes = usage.ok()?.size();
-        let room = size.saturating_sub(bytes);
-        self.refusal.take_if(|(at, left)| at.elapsed() >= REFUSING || room > *left.get_or_insert(room) + size / 50);
+        self.refusal.take_if(|Refusal { at, is_by_disk, left }| {
+            let room = if *is_by_disk { disk.map_or(0, |it| it.bytes.available) } else { size.saturating_sub(bytes) };
+            at.elapsed() >= REFUSING || room > *left.get_or_insert(room) + size / 50
+        });
         self.refusal.take_if(|_| self.reported.is_some_and(|(_, told)| told.limit < limit));
-        let usage = Measurement { bytes, limit, refused: self.refusal.is_some() };
+        let disk_full = self.refusal.as_ref().is_some_and(|refusal| refusal.is_by_disk);
+        let usage = Measurement { bytes, limit, refused: self.refusal.is_some(), disk_full };
         let is_known = |(at, told): (Instant, Measurement)| {
             !usage.is_news(told, size) && (!usage.refused || at.elapsed() + EVERY < Duration::from_millis(REPEAT_MS))
         };

@@ -44,7 +44,10 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         problems.extend(copies(claim).filter(|problem| !is_out_of_sight || problem.code != "VolumeUnavailable"));
         problems.cold_sort_by_key(|problem| problem.severity);
         for mut problem in problems {
-            problem.affects.extend(cluster.observed.pods_with(claim).into_iter().map(|pod| cluster.subject_of(pod)));
+            for pod in cluster.observed.pods_with(claim) {
+                problem.affects.insert(cluster.subject_of(pod));
+                problem.effects.push(Ref::core("Pod", meta::namespace(claim), &pod.object().key.name));
+            }
             found.add(claim, problem.view(View::Events));
         }
     }
@@ -130,6 +133,13 @@ fn fullness(cluster: &Snapshot, claim: &Tree) -> Option<Problem> {
     let used = format!("It uses {percent}% of its {}", meta::text(claim, "status.capacity.storage"));
     let problem = match usage.health(size, cluster.now) {
         Health::Good => return None,
+        Health::Failing if usage.disk_full => {
+            let node = only_node(cluster, claim).map_or("its node".to_owned(), |name| format!("node `{name}`"));
+            let problem = Problem::error("ClaimFull", "The claim's disk is full")
+                .cause(format!("{used}, but the disk of {node} has no room for its writes."))
+                .next("Free space on that disk, or use `dhow volume move`. `dhow volume list -A` shows what each claim uses.");
+            return Some(problem.since(usage.full_since()));
+        }
         Health::Failing => Problem::error("ClaimFull", "The claim is full")
             .cause(format!("{used}, and refuses writes that do not fit."))
             .since(usage.full_since()),

@@ -107,6 +107,7 @@ impl Active {
             if let Err(full @ (Errno::NOSPC | Errno::DQUOT)) =
                 sys::fallocate(&self.database.0, FallocateFlags::KEEP_SIZE, start, bytes)
             {
+                dir.volume.note_if_full(&full.into());
                 return Err(full.into());
             }
         }
