@@ -1,14 +1,16 @@
 //! Breaks a healthy cluster in the ways of `diagnosis/faults.yaml`, one at a time. `dhow status` must name each cause,
 //! and report nothing after the repair.
 
-use crate::harness::{Cluster, DHOW, eventually, exchange, get_once, text};
+use crate::harness::{Cluster, DHOW, eventually, exchange, get_once, has_programs, launcher, own_address, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::kinds::Kinds;
 use dhow_api::meta;
 use dhow_client::{Client, Config, PatchType, resource_path};
 use dhow_pki::{Ca, San, Subject, Usage};
+use dhow_testing::{Capability, CommandExt as _, skip_unsupported};
 use serde_json::{Value as Tree, json};
+use std::process::Command;
 use tokio::runtime::Runtime;
 
 const DAY_MS: i64 = 86_400_000;
@@ -52,13 +54,51 @@ fn status_names_each_fault_and_nothing_after_its_repair() {
     shop.check(&[], 4, &["warning: Service default/unused"]).unwrap();
 
     // This comes last, because failed requests are reported for a minute.
-    shop.patch(&json!({"kind": "Service", "spec": {"selector": {"app": "wbe"}}}));
+    shop.patch(&json!({"kind": "Deployment", "spec": {"replicas": 0}}));
+    eventually(|| shop.check(&[], 4, &["notes:", "Deployment default/web is scaled to zero"]));
     let ingress = shop.get(&path(&json!({"kind": "Ingress"}), Some("web")));
     let port = ingress["status"]["loadBalancer"]["ingress"][0]["ports"][0]["port"].as_u64().unwrap();
-    eventually(|| {
-        get_once((shop.cluster.address(), u16::try_from(port).unwrap()).into(), "/")?;
-        shop.check(&[&viewer], 5, &["app=wbe", "The proxy answered `503`", "affects: Ingress default/web"])
-    });
+    let fails_with = |cause: &str| {
+        eventually(|| {
+            get_once((shop.cluster.address(), u16::try_from(port).unwrap()).into(), "/")?;
+            shop.check(&[&viewer], 5, &[cause, "The proxy answered `503`", "affects: Ingress default/web"])
+        });
+    };
+    fails_with("is scaled to zero");
+    shop.patch(&json!({"kind": "Service", "spec": {"selector": {"app": "wbe"}}}));
+    fails_with("app=wbe");
+}
+
+#[test]
+fn a_write_that_a_full_disk_refuses_is_an_error_of_its_claim() {
+    if !has_programs(&["unshare", "mount"]) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let volumes = dir.path().join("nodes/dhow-1/volumes");
+    let script = r#"mkdir -p "$0" && mount -t tmpfs -o size=1m none "$0" && exec "$@""#;
+    let wrapper = ["unshare", "-Urm", "sh", "-c", script, volumes.to_str().unwrap()];
+    if !Command::new("unshare").args(&wrapper[1..]).arg("true").output_in_time().unwrap().status.success() {
+        return skip_unsupported(Capability::Namespaces);
+    }
+    let cluster = Cluster::start_with(&launcher().wrapped(wrapper), own_address(dir.path()), dir.path(), &[]);
+    cluster.dhow(&["push", "tests/guests/ledger.wasm", "ledger:1"]);
+    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "100Mi"}}});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "shop"}, "spec": {
+        "containers": [{"name": "main", "image": "ledger:1", "ports": [{"containerPort": 80}],
+            "volumeMounts": [{"name": "default", "mountPath": "/data"}]}],
+        "volumes": [{"name": "default", "ephemeral": {"volumeClaimTemplate": {"spec": claim}}}],
+    }});
+    cluster.dhow(&["apply", "-f", &cluster.manifest("shop", &pod.to_string())]);
+    for object in ["pvc/shop-default", "pod/shop"] {
+        eventually(|| {
+            let answer = cluster.run(DHOW, &["get", "--raw", "/api/v1/namespaces/default/pods/shop:80/proxy/fill/4"]);
+            let status = text(&cluster.run(DHOW, &["status", object]).stdout);
+            let is_named =
+                status.contains("error: PersistentVolumeClaim default/shop-default: The claim's disk is full");
+            if is_named { Ok(()) } else { Err(format!("{answer:?}: {status}")) }
+        });
+    }
 }
 
 #[test]
@@ -91,7 +131,7 @@ fn refusals_count_only_after_a_server_has_started() {
     eventually(|| {
         drop(exchange(deaf, b"hello"));
         let status = cluster.dhow(&["status", "pod/deaf"]);
-        if status.contains("nothing listens on port 7000") { Ok(()) } else { Err(status) }
+        if status.contains("nothing listens on port 7000; the Pod listens on port 7001") { Ok(()) } else { Err(status) }
     });
     let healthy = ["probed", "called"].map(conditions);
     assert!(!healthy.concat().contains("WorkFailing"), "{healthy:?}");

@@ -121,7 +121,8 @@ impl Cluster {
         Self { node, address, data: data.to_owned() }
     }
 
-    fn start_with(launcher: &Dhow<'_>, address: IpAddr, data: &Path, more: &[&str]) -> Self {
+    /// Starts a cluster with a launcher of its own.
+    pub fn start_with(launcher: &Dhow<'_>, address: IpAddr, data: &Path, more: &[&str]) -> Self {
         let calm: &[&str] = if more.contains(&ON_FULL_DISKS[0]) { &[] } else { &ON_FULL_DISKS };
         let node = launcher.up(data, format!("{address}:0")).args(calm).args(more).start().unwrap();
         Self { node, address, data: data.to_owned() }

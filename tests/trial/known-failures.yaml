@@ -8,17 +8,6 @@
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
 
-- name: failing-server
-  issue: 101
-  fault: The failed requests of a server on its own sockets are not counted, so nothing reports or halts its release.
-  patterns:
-    - {broken: honest sales, after: [release checkout-errors]}
-    - {broken: contained checkout, after: [release checkout-errors]}
-    - {broken: honest sales, after: [jam ITS drawer]}
-  replay: |
-    shops 2
-    +0s release checkout-errors for 400s
-
 - name: broken-till
   issue: 105
   fault: A good release stops at a till that was broken before it.
@@ -49,12 +38,3 @@
     shops 2
     +0s configure tills-crash for 150s
     +15s night shop-b for 1s
-
-- name: unready-till
-  issue: 101
-  fault: A till whose Pod is not ready sells nothing, but that is no error while another till's Pod is ready.
-  patterns:
-    - {broken: honest sales, after: [jam ITS printer]}
-  replay: |
-    shops 1
-    +0s jam till-a2 printer for 150s

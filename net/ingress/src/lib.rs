@@ -34,7 +34,7 @@ mod upstream;
 
 pub use access_log::AccessLog;
 pub use auth::passwords::Passwords;
-pub use errors::{ErrorCounts, ProxyError};
+pub use errors::{ErrorCounts, ErrorReading, ProxyError};
 pub use proxy::{Config, Event, Proxy, Routes};
 pub use settings::{Hsts, Settings};
 pub use tls::authorities::{Authorities, AuthorityError};

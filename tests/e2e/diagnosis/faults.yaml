@@ -116,9 +116,6 @@ faults:
         metadata: {name: fast}
         spec: {storageClassName: gp3, accessModes: [ReadWriteOnce], resources: &size {requests: {storage: 1Mi}}}
     expect: [PersistentVolumeClaim, ClaimPending, gp3]
-  scaled to zero:
-    patch: [{kind: Deployment, spec: {replicas: 0}}]
-    expect: [Service, ScaledToZero, Deployment default/web]
   memory quota without limits in the template:
     create: [{kind: ResourceQuota, spec: {hard: {limits.memory: 1Gi}}}]
     patch: [*scale]

@@ -2,8 +2,8 @@
 
 use crate::cache::Cache;
 use crate::controllers::{endpoint_ports, ingress_warnings};
-use crate::scheduler::holds_place;
-use crate::views::{Ingress, Node, Phase, Pod, Resources, Service, resource};
+use crate::scheduler::{Placement, holds_place};
+use crate::views::{Ingress, Node, Phase, Pod, Resources, Service, Taint, UNSCHEDULABLE, resource};
 use dhow_api::kinds::pod_requests::Amounts as _;
 use dhow_api::{Tree, meta};
 use dhow_routes::IngressClasses;
@@ -83,6 +83,20 @@ impl Observed {
         let view = self.0.get::<Ingress>(&key(resource::INGRESSES, ingress));
         let notes = view.into_iter().flat_map(|view| ingress_warnings(&self.0, classes, view, ingress));
         notes.map(|note| (note.reason, note.message)).collect()
+    }
+
+    /// Returns the nodes that a Pod's selector and affinity allow, each with the key of a taint that keeps the Pod off it.
+    /// A cordon counts as its taint.
+    pub fn nodes_for<'a>(&'a self, pod: &Tree) -> impl Iterator<Item = (&'a str, Option<&'a str>)> + use<'a> {
+        let placement = Placement::of(&pod["spec"]);
+        let cordon =
+            Taint { key: UNSCHEDULABLE.into(), value: String::new(), effect: "NoSchedule".into(), added: None };
+        self.0.everywhere::<Node>().filter_map(move |node| {
+            placement.selects(node).then_some(())?;
+            let cordon = (node.unschedulable && !placement.tolerates(&cordon)).then_some(UNSCHEDULABLE);
+            let taint = node.blocking_taints.iter().find(|taint| !placement.tolerates(taint));
+            Some((&*node.object.key.name, cordon.or(taint.map(|taint| &*taint.key))))
+        })
     }
 
     /// Returns all nodes, by name.

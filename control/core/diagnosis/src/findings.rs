@@ -18,6 +18,8 @@ pub(crate) struct Findings {
     pub(crate) totals: Totals,
     /// The Ingresses, routes and webhooks that send requests to each Service.
     pub(crate) callers: BTreeMap<Ref, BTreeSet<Ref>>,
+    /// The workloads behind each Service.
+    pub(crate) backends: BTreeMap<Ref, BTreeSet<Ref>>,
     /// For each Service without a ready Pod, a workload whose problem explains that.
     pub(crate) culprits: BTreeMap<Ref, Ref>,
     /// A workload, the code of its problem, and the Service that it failed to call.
@@ -35,11 +37,18 @@ impl Findings {
     }
 
     /// An object has one problem for each code. Further ones add their Pods to it, or else their cause as evidence.
-    pub(crate) fn add_to(&mut self, object: Ref, problem: Problem) {
+    pub(crate) fn add_to(&mut self, object: Ref, mut problem: Problem) {
         let known = self.problems.entry(object.clone()).or_default();
         let Some(same) = known.iter_mut().find(|known| known.code == problem.code) else {
-            return known.push(Problem { object, ..problem });
+            // Only for a node can a note be the problem that explains others.
+            let is_before = |note: &Problem| note.is_note() && !problem.is_note() && object.kind != "Node";
+            let at = known.iter().position(is_before).unwrap_or(known.len());
+            return known.insert(at, Problem { object, ..problem });
         };
+        if same.is_note() && !problem.is_note() {
+            problem.object = object;
+            std::mem::swap(same, &mut problem);
+        }
         same.severity = same.severity.min(problem.severity);
         same.since = same.since.into_iter().chain(problem.since).min();
         same.affects.extend(problem.affects);
@@ -122,7 +131,7 @@ impl Findings {
 
     pub(crate) fn into_report(self, cluster: &Snapshot) -> Report {
         let (notes, mut problems): (Vec<Problem>, Vec<Problem>) =
-            self.problems.into_values().flatten().partition(|problem| problem.severity == Severity::Note);
+            self.problems.into_values().flatten().partition(Problem::is_note);
         problems.cold_sort_by_key(|problem| problem.severity);
         let entry = |(why, what): (String, BTreeSet<String>)| Unchecked { what: Vec::from_iter(what).join(", "), why };
         let mut unchecked: Vec<Unchecked> = self.gaps.into_iter().map(entry).collect();

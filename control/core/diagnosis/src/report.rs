@@ -5,6 +5,8 @@ use crate::snapshot::message;
 use crate::text::{line, quoted, sentence, some};
 use dhow_api::{Tree, meta};
 use dhow_controllers::NodeCapacity;
+use dhow_health::Health;
+use dhow_health::work::{Judge, Outcomes};
 use dhow_types::Time;
 use serde::{Serialize, Serializer};
 use std::collections::BTreeSet;
@@ -144,6 +146,19 @@ impl FromIterator<bool> for Tally {
     }
 }
 
+impl Severity {
+    /// Judges by the share of failed work, as nodes do.
+    pub(crate) fn of(work: Outcomes) -> Self {
+        let mut judge = Judge::default();
+        judge.add(Time::default(), work);
+        match judge.health() {
+            Health::Good => Self::Note,
+            Health::Degraded => Self::Warning,
+            Health::Failing => Self::Error,
+        }
+    }
+}
+
 impl Verdict {
     /// The problems must be sorted by severity.
     pub(crate) fn of(problems: &[Problem], unchecked: &[Unchecked]) -> Self {
@@ -224,6 +239,15 @@ impl Problem {
 
     pub(crate) fn expected(code: &'static str, title: impl AsRef<str>) -> Self {
         Self { severity: Severity::Note, ..Self::error(code, title) }
+    }
+
+    pub(crate) fn is_note(&self) -> bool {
+        self.severity == Severity::Note
+    }
+
+    /// Whether it is about a container that has ended and is restarted.
+    pub(crate) fn is_crash(&self) -> bool {
+        self.output.as_ref().is_some_and(|run| run.previous)
     }
 
     /// Takes the cause and its start from a condition or an event.

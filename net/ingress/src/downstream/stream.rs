@@ -93,10 +93,19 @@ impl Route {
             self.count_reset(arrival, Some(at), "no endpoint is reachable");
             return tracing::debug!(route = %self.rule.origin, "no endpoint accepted the connection");
         };
+        let service = &self.routing.routes.table.upstreams[at].service;
+        let count_passed =
+            || self.routing.shared.errors.count_passed(&self.rule.origin, service, || arrival.switch.now());
         let carried = match tls {
-            None => splice(stream, &mut client).await,
+            None => {
+                count_passed();
+                splice(stream, &mut client).await
+            }
             Some(tls) => match timeout(CONNECT_MAX, tls.connect(stream, "", &[])).await {
-                Ok(Ok(mut stream)) => copy_bidirectional(&mut stream, &mut client).await.map(drop),
+                Ok(Ok(mut stream)) => {
+                    count_passed();
+                    copy_bidirectional(&mut stream, &mut client).await.map(drop)
+                }
                 failed => {
                     self.count_reset(arrival, Some(at), "the TLS handshake with the endpoint failed");
                     failed.map_err(io::Error::from).and_then(|handshake| handshake.map(drop))

@@ -56,6 +56,9 @@ pub(crate) async fn answer(
         && response.status() >= StatusCode::BAD_REQUEST
     {
         count_error(client, &progress, response.status(), reason.as_ref());
+    } else if let Progress { rule: Some((routing, rule)), upstream: Some(at) } = &progress {
+        let service = &routing.routes.table.upstreams[*at].service;
+        client.shared.errors.count_passed(&rule.origin, service, || client.switch.now());
     }
     if let Some(mut span) = span {
         span.note("url.scheme", if client.is_tls { "https" } else { "http" });

@@ -27,9 +27,17 @@ impl Placement {
         Self { needs: Needs::of_spec(spec), node: meta::text(spec, "nodeName").to_owned() }
     }
 
+    /// Checks the node name, the node selector and the required node affinity.
+    pub(crate) fn selects(&self, node: &Node) -> bool {
+        (self.node.is_empty() || self.node == *node.object.key.name) && filter::fits_affinity(&self.needs, node)
+    }
+
+    pub(crate) fn tolerates(&self, taint: &Taint) -> bool {
+        self.needs.tolerates(taint)
+    }
+
     pub(crate) fn fit(&self, node: &Node) -> Fit {
-        let is_named = self.node.is_empty() || self.node == *node.object.key.name;
-        if !is_named || !filter::fits_affinity(&self.needs, node) {
+        if !self.selects(node) {
             return Fit::Never;
         }
         let bears = |effect: &str| {

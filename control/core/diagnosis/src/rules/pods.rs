@@ -2,19 +2,24 @@
 
 use super::{calls, containers, deletions, nodes, per_device, placement, starts, workloads};
 use crate::findings::Findings;
-use crate::report::{Output, Problem, Ref, View};
+use crate::report::{Output, Problem, Ref, Severity, View};
 use crate::snapshot::{Snapshot, condition, message};
 use crate::text::quoted;
 use dhow_api::{Tree, meta, site};
 use dhow_controllers::ObservedPod;
-use dhow_health::Health;
-use dhow_health::work::{self, Work};
+use dhow_health::work::{self, Outcomes, Work};
+use dhow_health::{Health, start};
 
 /// The condition of a Pod that has lately failed to respond to a request.
 const UNANSWERED: &str = "dhow.dev/RequestsFailing";
 /// The problems of a Pod that a claim without a usable volume explains, and those that a full or corrupt one explains.
 const WITHOUT_VOLUME: [&str; 3] = ["Unschedulable", "MountFailed", "SlowStart"];
 const FAILED_WORK: [&str; 3] = ["RequestsFailing", "ContainerFailed", "Trapped"];
+/// The ends of a run that another attempt may not have.
+const RETRIED: [&str; 6] =
+    ["ContainerFailed", "Trapped", "OutOfMemory", "LivenessProbeFailed", "Evicted", "StoppedByNode"];
+/// The default `backoffLimit`. A Job with a higher one must not fail unnoticed for days.
+const RETRIES_MAX: u64 = 6;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let past = workloads::past_jobs(cluster);
@@ -73,13 +78,44 @@ fn report(cluster: &Snapshot, found: &mut Findings, view: ObservedPod<'_>, pod: 
     let state = work::of_pod(pod).filter(|_| matches!(problem.code, "RequestsFailing" | "CallsFailing"));
     let callee = state.and_then(|(.., state)| calls::service(work::callee(message(state))?, &subject.namespace));
     let step = callee.as_ref().and_then(|service| calls::separation(cluster, pod, service));
-    let problem = Problem { next: step.unwrap_or(problem.next), ..problem };
+    let problem = weigh(cluster, view, pod, Problem { next: step.unwrap_or(problem.next), ..problem });
     found.failed_calls.extend(callee.map(|service| (subject.clone(), problem.code, service)));
     let effects = node.map(Ref::of).into_iter().collect();
     found.add_to(
         subject,
         Problem { pods: vec![object.key.name.to_string()], sites: sites.into_iter().collect(), effects, ..problem },
     );
+}
+
+/// Sets the severity by whether another Pod, or another attempt, does the work instead.
+fn weigh(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, problem: Problem) -> Problem {
+    let workload = cluster.workload_of(view).unwrap_or(&Tree::Null);
+    if meta::kind(workload) == "Job" {
+        return retried(workload, pod, problem);
+    }
+    let mut ports = containers::specs(pod).flat_map(|spec| meta::list(spec, "ports"));
+    let serves_node = meta::kind(workload) == "DaemonSet" || ports.any(|port| meta::int(port, "hostPort") > Some(0));
+    let is_down = view.is_active() && !view.is_ready() && pod["status"]["phase"] == "Running";
+    let is_warning = problem.severity == Severity::Warning && problem.code != "NodeDown";
+    if !(serves_node && is_down && is_warning) || start::is_in_time(pod, cluster.now) {
+        return problem;
+    }
+    let node = meta::text(pod, "spec.nodeName");
+    problem.error_if(true).evidence([format!("No other Pod does its work on node `{node}`.")])
+}
+
+fn retried(job: &Tree, pod: &Tree, problem: Problem) -> Problem {
+    let has_failed = ["Failed", "FailureTarget"].iter().any(|end| condition(job, end, "True").is_some());
+    if has_failed || !RETRIED.contains(&problem.code) {
+        return problem;
+    }
+    let number = |tree: &Tree| tree.as_u64().unwrap_or(0).min(u32::MAX.into());
+    let statuses = ["status.initContainerStatuses", "status.containerStatuses"].map(|path| meta::list(pod, path));
+    let restarts: u64 = statuses.into_iter().flatten().map(|status| number(&status["restartCount"])).sum();
+    let (failed, succeeded) = (number(&job["status"]["failed"]) + restarts, number(&job["status"]["succeeded"]));
+    let worst = if failed > RETRIES_MAX { Severity::Error } else { Severity::Warning };
+    let severity = Severity::of(Outcomes { succeeded, failed }).max(worst);
+    Problem { severity, title: "An attempt failed, and the Job goes on".to_owned(), ..problem }
 }
 
 /// Checks that a Pod's workload has all its replicas without it.
@@ -191,6 +227,11 @@ fn failing_work(pod: &Tree) -> Option<Problem> {
             "CallsFailing",
             "Its outgoing requests fail",
             "Repair what the last error names: the address, the server or a grant. For 401 or 403, check the credentials, or the role of the ServiceAccount.",
+        ),
+        Work::Connections if message(state).contains("does not accept") => (
+            "ConnectionsRefused",
+            "Connections are not accepted",
+            "The program hangs or is overloaded. Read its log, and add a liveness probe or more replicas.",
         ),
         Work::Connections => (
             "ConnectionsRefused",

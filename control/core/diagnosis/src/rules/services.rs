@@ -49,6 +49,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             Some(pods) if pods.is_empty() => {
                 let selected = selected(&templates, service);
                 blame(found, service, &callers, selected.iter().map(|workload| Ref::of(workload)).collect());
+                found.backends.insert(Ref::of(service), selected.iter().map(|workload| Ref::of(workload)).collect());
                 let hint = selected.is_empty().then(|| closest(labelled.get_or_init(|| label_sets(cluster)), service));
                 let problem = without_pods(cluster, service, &selected, &callers);
                 problems.extend(problem.map(|problem| problem.evidence(hint.flatten())));
@@ -59,6 +60,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
                 let samples: BTreeMap<_, _> =
                     pods.iter().map(|pod| (pod.controller().unwrap_or(&pod.object().index.uid), *pod)).collect();
                 let workloads = samples.values().map(|pod| cluster.subject_of(*pod));
+                found.backends.insert(Ref::of(service), workloads.clone().collect());
                 if !pods.iter().any(|pod| pod.is_ready()) && !meta::truth(service, "spec.publishNotReadyAddresses") {
                     blame(found, service, &callers, workloads.collect());
                 } else {
@@ -77,7 +79,10 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 fn blame(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workloads: BTreeSet<Ref>) {
     for workload in workloads {
         // An offline Site keeps serving its own clients.
-        let Some(problem) = found.explaining(&workload).filter(|one| one.code != "NodeOffline") else { continue };
+        let Some(problem) = found.explaining(&workload).filter(|one| one.code != "NodeOffline" && !one.is_note())
+        else {
+            continue;
+        };
         problem.severity = Severity::Error;
         problem.note(&format!("Service `{}` has no ready Pod.", meta::name(service)));
         problem.affects.extend(callers.iter().cloned().chain([Ref::of(service)]));
@@ -88,7 +93,7 @@ fn blame(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workload
 /// Adds a Service to the failing work or the crashes of a workload behind it.
 fn pass_on(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workload: Ref) {
     let fails = |problem: &&mut Problem| {
-        let crashes = problem.severity == Severity::Error && problem.output.as_ref().is_some_and(|run| run.previous);
+        let crashes = problem.severity == Severity::Error && problem.is_crash();
         crashes || matches!(problem.code, "RequestsFailing" | "ConnectionsRefused" | "ClaimFull" | "DatabaseCorrupt")
     };
     if let Some(problem) = found.explaining(&workload).filter(fails) {
@@ -157,10 +162,11 @@ fn without_pods(cluster: &Snapshot, service: &Tree, selected: &[&Tree], callers:
         && selected.iter().all(|workload| meta::int(workload, "spec.replicas") == Some(0))
         && cluster.gap("HorizontalPodAutoscaler").is_none()
         && !cluster.within("HorizontalPodAutoscaler", namespace).any(wakes);
+    // It becomes a problem when requests fail.
     is_off.then(|| {
-        Problem::error("ScaledToZero", "The Service has no Pods")
+        Problem::expected("ScaledToZero", "The Service has no Pods")
             .cause(format!("{} is scaled to zero, and no autoscaler wakes it.", Ref::of(first)))
-            .next("Scale it up, or give it an autoscaler with `minReplicas: 0`.")
+            .next("If it should serve, scale it up, or give it an autoscaler with `minReplicas: 0`.")
     })
 }
 

@@ -8,12 +8,25 @@ use crate::snapshot::{Gap, Snapshot};
 use crate::text::{advice, count, some};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
+use dhow_health::work::Outcomes;
 use std::collections::BTreeMap;
 
 /// How long a failure is reported after it last occurred.
 const RECENT_S: f64 = 60.0;
+/// How the reason begins with which the proxy turns one client away.
+const RATE_LIMITED: &str = "your address";
 
-const STEPS: [(&str, &str); 3] = [
+/// The families with the count of failures, the age of the last one, and for the proxy the recent failures and successes.
+const DENIALS: [&str; 2] = ["dhow_traffic_denied_total", "dhow_traffic_last_denial_age_seconds"];
+const PROXY_ERRORS: [&str; 4] = [
+    "dhow_ingress_errors_total",
+    "dhow_ingress_last_error_age_seconds",
+    "dhow_ingress_recent_errors",
+    "dhow_ingress_recent_passed",
+];
+
+const STEPS: [(&str, &str); 4] = [
+    (RATE_LIMITED, "If these clients are welcome, raise the route's limits."),
     ("reachable", "Check that the program listens on the Service's `targetPort`, and that no NetworkPolicy blocks it."),
     ("in time", "Find out why the program is slow, or raise the route's timeout."),
     ("did not respond", "Read the program's log, and check that it speaks the protocol that the route expects."),
@@ -24,6 +37,8 @@ struct Failures<'a> {
     labels: &'a Tree,
     total: f64,
     age_s: f64,
+    /// The recent work of the node on which it is worst. Agents before 0.6 do not measure it.
+    work: Option<Outcomes>,
 }
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
@@ -37,26 +52,33 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     if !missing.is_empty() {
         found.skip("request counts", &Gap::Failed(format!("these nodes did not respond: {missing}")));
     }
-    for denied in recent(traffic, "dhow_traffic_denied_total", "dhow_traffic_last_denial_age_seconds") {
+    for denied in recent(traffic, &DENIALS) {
         denial(cluster, found, &denied);
     }
-    for errors in recent(traffic, "dhow_ingress_errors_total", "dhow_ingress_last_error_age_seconds") {
+    for errors in recent(traffic, &PROXY_ERRORS) {
         proxy_error(cluster, found, &errors);
     }
 }
 
-fn recent<'a>(traffic: &'a Tree, counter: &str, age: &str) -> Vec<Failures<'a>> {
+fn recent<'a>(traffic: &'a Tree, families: &[&str]) -> Vec<Failures<'a>> {
     let mut sums = BTreeMap::new();
-    let nodes = meta::map(traffic, "nodes").into_iter().flat_map(|nodes| nodes.values());
-    for series in nodes.filter_map(Tree::as_array).flatten().filter(|one| one["name"] == counter || one["name"] == age)
-    {
-        let Some(value) = series["value"].as_f64() else { continue };
-        let key: BTreeMap<&str, &str> = meta::texts(series, "labels").collect();
-        let sum = sums.entry(key).or_insert(Failures { labels: &series["labels"], total: 0.0, age_s: f64::MAX });
-        if series["name"] == counter {
-            sum.total += value;
-        } else {
-            sum.age_s = sum.age_s.min(value);
+    for node in meta::map(traffic, "nodes").into_iter().flat_map(|nodes| nodes.values()).filter_map(Tree::as_array) {
+        let mut rows = BTreeMap::new();
+        for series in node {
+            let Some(at) = families.iter().position(|name| series["name"] == *name) else { continue };
+            let key: BTreeMap<&str, &str> = meta::texts(series, "labels").collect();
+            rows.entry(key).or_insert((&series["labels"], [None; 4])).1[at] = series["value"].as_f64();
+        }
+        for (key, (labels, [total, age_s, failed, passed])) in rows {
+            let sum = sums.entry(key).or_insert(Failures { labels, total: 0.0, age_s: f64::MAX, work: None });
+            sum.total += total.unwrap_or(0.0);
+            let Some(age_s) = age_s.filter(|age_s| *age_s < RECENT_S) else { continue };
+            sum.age_s = sum.age_s.min(age_s);
+            let number = |value: f64| u64::from(value as u32);
+            let work = failed
+                .zip(passed)
+                .map(|(failed, passed)| Outcomes { succeeded: number(passed), failed: number(failed) });
+            sum.work = sum.work.into_iter().chain(work).min_by_key(|work| Severity::of(*work));
         }
     }
     sums.into_values().filter(|sum| sum.age_s < RECENT_S).collect()
@@ -65,6 +87,16 @@ fn recent<'a>(traffic: &'a Tree, counter: &str, age: &str) -> Vec<Failures<'a>> 
 impl Failures<'_> {
     fn label(&self, name: &str) -> &str {
         meta::text(self.labels, name)
+    }
+
+    fn severity(&self) -> Severity {
+        match self.work {
+            _ if self.label("reason").starts_with(RATE_LIMITED) => Severity::Note,
+            Some(work) => Severity::of(work),
+            None => {
+                Severity::of(Outcomes { succeeded: 0, failed: u64::from(self.total as u32) }).max(Severity::Warning)
+            }
+        }
     }
 
     fn describe(&self, noun: &str) -> String {
@@ -85,9 +117,17 @@ fn proxy_error(cluster: &Snapshot, found: &mut Findings, errors: &Failures<'_>) 
         return;
     };
     let evidence = format!("The proxy answered `{code}` ({reason}): {}.", errors.describe("request"));
+    let severity = errors.severity();
+    let backends = service.as_ref().and_then(|service| found.backends.get(service)).cloned().unwrap_or_default();
     let culprit = service.as_ref().and_then(|service| found.culprits.get(service)).cloned();
-    for object in culprit.iter().chain(&service) {
-        if let Some(cause) = found.explaining(object).filter(|cause| cause.severity != Severity::Note) {
+    let crashed = backends.iter().find(|workload| found.explaining(workload).is_some_and(|own| own.is_crash()));
+    for object in culprit.iter().chain(&service).chain(crashed) {
+        if let Some(cause) = found.explaining(object).filter(|cause| !cause.is_note() || cause.code == "ScaledToZero") {
+            cause.severity = cause.severity.min(severity);
+            if severity != Severity::Note {
+                cause.affects.extend(Some(subject).filter(|subject| *subject != cause.object));
+                cause.effects.extend(backends.iter().cloned());
+            }
             return cause.note(&evidence);
         }
     }
@@ -99,11 +139,22 @@ fn proxy_error(cluster: &Snapshot, found: &mut Findings, errors: &Failures<'_>) 
     let ports =
         ports.map(|port| format!("Port {} of the Service has `targetPort: {}`.", port["port"], port["targetPort"]));
     let to = service.as_ref().map(|service| format!(" to {service}")).unwrap_or_default();
-    let problem = Problem::error("ProxyErrors", "Requests fail at the proxy")
-        .cause(format!("Requests{to} failed within the last minute: {reason}"))
+    let cause = match errors.work {
+        Some(work) if work.failed > 0 => {
+            format!("{} of {}{to} failed: {reason}", work.failed, count(work.total(), "recent request"))
+        }
+        Some(_) => format!("Requests{to} failed within the last minute, and succeed again: {reason}"),
+        None => format!("An unknown share of the requests{to} failed within the last minute: {reason}"),
+    };
+    let title = if severity == Severity::Note { "Some requests have failed" } else { "Requests fail at the proxy" };
+    let mut problem = Problem { severity, ..Problem::error("ProxyErrors", title) }
+        .cause(cause)
         .evidence([evidence])
         .evidence(ports)
         .next(advice(reason, &STEPS).unwrap_or("Check the route's backends and their Pods."));
+    if !problem.is_note() {
+        problem.affects.extend(backends.into_iter().chain(service).filter(|other| *other != subject));
+    }
     found.add_to(subject, problem);
 }
 

@@ -35,7 +35,11 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
                 own.note(message(event));
                 continue;
             }
-            let problem = Problem::warning("WarningEvent", format!("Warning event {reason}"))
+            let problem = match reason {
+                "ToolboxStandsIn" => Problem::expected("ToolboxStandsIn", "The toolbox replaces an image"),
+                _ => Problem::warning("WarningEvent", format!("Warning event {reason}")),
+            };
+            let problem = problem
                 .stated_in(event)
                 .evidence([format!("Last seen at {}.", event_time(event).to_rfc3339())])
                 .next("Read the object's events. This entry disappears 15 minutes after the last one.")

@@ -49,7 +49,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         let own = failure(cluster, workload).or_else(|| skipped_runs(cluster, workload));
         let own =
             own.or_else(|| lost_runs(cluster, workload).filter(|_| !with_failed_job.contains(meta::uid(workload))));
-        match (own, found.explaining(&object).filter(|cause| cause.severity != Severity::Note)) {
+        match (own, found.explaining(&object).filter(|cause| !cause.is_note())) {
             (Some(effect), Some(cause)) => {
                 cause.severity = cause.severity.min(effect.severity);
                 cause.note(&format!("{}: {}", effect.title, effect.cause));
@@ -63,6 +63,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         for problem in found.of(&object) {
             problem.affects.extend(cluster.controller_of(workload).map(Ref::of));
             if is_down
+                && !problem.is_note()
                 && !problem.pods.is_empty()
                 && !matches!(problem.code, "SchedulingGated" | "DeletionStuck" | "NodeDown")
             {

@@ -60,10 +60,64 @@ an upgrade would leave an agent without code:
   says: [Unless it compiles programs itself, after an upgrade (old)]
 
 taints are named:
-  Node: [{spec: {podCIDR: 10.0.0.0/24, taints: [{key: gpu}]}, status: {conditions: [*ready]}}]
+  Node: [{spec: {podCIDR: 10.0.0.0/24, taints: [{key: gpu, effect: NoSchedule}]}, status: {conditions: [*ready]}}]
   Pod: [{status: {conditions: [{type: PodScheduled, status: "False", message: had untolerated taint(s)}]}}]
   codes: [Unschedulable]
-  says: ["`gpu` on x"]
+  says: ["`gpu` on x", "a toleration for `gpu`"]
+a Pod is pinned to a cordoned node:
+  Node: &cordoned
+    - {metadata: {name: n1}, spec: &cordon {podCIDR: 10.0.0.0/24, unschedulable: true}, status: {conditions: [*ready]}}
+    - {metadata: {name: n2, labels: {till: b}}, spec: *cordon, status: {conditions: [*ready]}}
+    - {metadata: {name: n3, labels: {till: c}}, spec: *range, status: {conditions: [*ready]}}
+  Pod:
+    - spec: {nodeSelector: {till: b}}
+      status: &kept-off
+        conditions: [{type: PodScheduled, status: "False", message: "1 node(s) didn't match Pod's node affinity/selector, 2 node(s) were unschedulable"}]
+  codes: [Unschedulable]
+  says: [uncordon n2]
+  omits: n1
+a cordon does not matter to a Pod that selects no node:
+  Node: *cordoned
+  Pod: [{spec: {nodeSelector: {till: z}}, status: *kept-off}]
+  codes: [Unschedulable]
+  says: [label a node]
+  omits: uncordon
+a user who cannot see the nodes is told of both causes:
+  {Node: forbidden, Pod: [{status: *kept-off}], codes: [Unschedulable], says: [nodeSelector, uncordon]}
+a Pod is pinned to a full node:
+  Node: *cordoned
+  Pod:
+    - spec: {nodeSelector: {till: c}}
+      status: {conditions: [{type: PodScheduled, status: "False", message: "1 Too many pods, 2 node(s) were unschedulable"}]}
+  codes: [Unschedulable]
+  says: [remove other Pods]
+a Pod that serves its own node has no substitute:
+  Node: *cordoned
+  DaemonSet: [{metadata: {uid: set}, status: {desiredNumberScheduled: 2, numberReady: 1}}]
+  Pod:
+    - {metadata: {ownerReferences: [{uid: set, controller: true}]}, spec: {nodeName: n3}, status: {phase: Running}}
+    - {metadata: {name: port}, spec: {nodeName: n3, containers: [{ports: [{hostPort: 80}]}]}, status: {phase: Running}}
+    - {metadata: {name: replica}, spec: {nodeName: n3}, status: {phase: Running}}
+  codes: [NotReady, NotReady, NotReady]
+  says: ["error: DaemonSet a/x", "error: Pod a/port", "warning: Pod a/replica", "its work on node `n3`"]
+a Job's retry is a note:
+  Job: [{metadata: {uid: job}, status: {failed: 1}}]
+  Pod: &attempt
+    - metadata: {ownerReferences: [{uid: job, controller: true}]}
+      status: {phase: Failed, containerStatuses: [{state: {terminated: {exitCode: 1}}}]}
+  codes: []
+  says: [An attempt failed]
+so are a few among many completions:
+  {Job: [{metadata: {uid: job}, status: {failed: 9, succeeded: 900}}], Pod: *attempt, codes: []}
+several retries are a warning:
+  {Job: [{metadata: {uid: job}, status: {failed: 3}}], Pod: *attempt, codes: [ContainerFailed], says: ["warning: Job"]}
+endless retries are an error:
+  {Job: [{metadata: {uid: job}, status: {failed: 7}}], Pod: *attempt, codes: [ContainerFailed], says: ["error: Job"]}
+the toolbox in a chart's test is a note:
+  Pod: [{status: {phase: Succeeded}}]
+  Event: [{involvedObject: {kind: Pod, namespace: a, name: x}, reason: ToolboxStandsIn}]
+  codes: []
+  says: [The toolbox replaces]
 a trap names the program's own frame:
   Pod:
     - status:
@@ -121,6 +175,10 @@ a subscriber has set messages aside:
       status: {conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True", message: it cannot be set aside}]}
   codes: [SubscriptionLost, MessagesSetAside]
   says: [ls /var/run/set-aside, free the node's disk]
+files outside volumes are only a note:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/FilesOutsideVolumes, status: "True", message: Files in /data}]}}]
+  codes: []
+  says: [end with the container, /data]
 only the latest run of a CronJob counts:
   CronJob: [{metadata: {uid: cron}}]
   Job:
@@ -188,8 +246,49 @@ only recent errors of the proxy itself count:
         - {name: dhow_ingress_last_error_age_seconds, value: 1, labels: {namespace: a, route: x, code: "401", reason: ignored}}
       n2: [*errors]
   codes: [ProxyErrors]
-  says: ["6 requests so far, the last 2 s ago"]
+  says: ["6 requests so far, the last 2 s ago", "warning: HTTPRoute", An unknown share]
   omits: ignored
+one error of the proxy in a hundred is a note:
+  HTTPRoute: *route
+  traffic:
+    nodes:
+      n1: &rarely
+        - &just-now {name: dhow_ingress_last_error_age_seconds, value: 2, labels: &to-x {namespace: a, route: x, service: a/x, code: "502"}}
+        - &nine {name: dhow_ingress_recent_errors, value: 9, labels: *to-x}
+        - {name: dhow_ingress_recent_passed, value: 891, labels: *to-x}
+  codes: []
+  says: [9 of 900 recent requests]
+a node whose proxy fails them all affects the workload:
+  HTTPRoute: *route
+  Service: *service
+  Pod: [{metadata: {labels: {app: x}}, status: {conditions: [*ready]}}]
+  traffic: &always {nodes: {n1: *rarely, n2: [*just-now, *nine, {name: dhow_ingress_recent_passed, value: 0, labels: *to-x}]}}
+  codes: [ProxyErrors]
+  says: ["error: HTTPRoute", 9 of 9 recent, "affects: Pod a/x, Service a/x"]
+a crash outranks the errors of the proxy:
+  HTTPRoute: *route
+  Service: *service
+  Pod:
+    - metadata: {labels: {app: x}}
+      status:
+        conditions: [*ready]
+        containerStatuses: [{state: {running: {}}, lastState: {terminated: {reason: OOMKilled, finishedAt: "2026-01-01T11:59:00Z"}}}]
+  traffic: *always
+  codes: [OutOfMemory]
+  says: ["error: Pod a/x", The proxy answered]
+a client beyond its rate limit is a note:
+  HTTPRoute: *route
+  traffic:
+    nodes:
+      n1:
+        - {name: dhow_ingress_errors_total, value: 99, labels: &limited {namespace: a, route: x, code: "503", reason: your address has exceeded}}
+        - {name: dhow_ingress_last_error_age_seconds, value: 2, labels: *limited}
+  codes: []
+  says: [raise the route's limits]
+a parked workload is a note:
+  {HTTPRoute: *route, Service: *service, Deployment: *asleep, codes: [], says: [is scaled to zero]}
+unless its requests fail:
+  {HTTPRoute: *route, Service: *service, Deployment: *asleep, traffic: *always, codes: [ScaledToZero], says: ["error: Service"]}
 a denial names the policy:
   Deployment: *asleep
   NetworkPolicy:
@@ -399,6 +498,12 @@ a full claim explains its Pod's failures:
   Pod: [{spec: {volumes: &claim [{persistentVolumeClaim: {claimName: x}}]}, status: *failing}]
   codes: [ClaimFull, ClaimNearlyFull]
   says: [97% of its 1Ki, "Pod a/x: Status 500"]
+so does a full disk:
+  PersistentVolumeClaim:
+    - {metadata: {annotations: {dhow.dev/usage: '{"bytes": 11, "refusedAt": "2026-01-01T11:59:00Z", "diskFull": true}'}}, status: *bound}
+  Pod: [{spec: {volumes: *claim}, status: *failing}]
+  codes: [ClaimFull]
+  says: ["1% of its 1Ki, but the disk"]
 a corrupt database explains its Pod's failures, and lost commits are a warning:
   PersistentVolumeClaim:
     - status: {phase: Bound, conditions: [{type: Damaged, status: "True", reason: DatabaseCorrupt, message: In a.db.}]}
@@ -668,3 +773,14 @@ no backup includes external storage:
   codes: []
   says: ["1 claim (a/nfs)", own tools]
   omits: --volumes
+a wait for optimized code is no slow start:
+  Pod: [{status: {phase: Pending, conditions: [{type: dhow.dev/QuickCode, status: "True", reason: Waiting, lastTransitionTime: "2026-01-01T11:57:30Z"}]}}]
+  codes: []
+  omits: unoptimized
+a wait for optimized code that never ends:
+  Pod: [{status: {phase: Pending, conditions: [{type: dhow.dev/QuickCode, status: "True", reason: Waiting, lastTransitionTime: "2026-01-01T11:55:00Z"}]}}]
+  codes: [SlowStart]
+a server whose optimization failed:
+  Pod: [{status: {phase: Running, conditions: [{type: Ready, status: "True"}, {type: dhow.dev/QuickCode, status: "True", reason: OptimizationFailed, message: too large}]}}]
+  codes: []
+  says: [unoptimized, large, new build]
