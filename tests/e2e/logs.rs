@@ -38,6 +38,7 @@ fn a_search_merges_the_logs_of_running_and_deleted_pods() {
     print("db-1", "dhow-2", "timeout \u{1b}[2J\u{9b}\u{7f}\n");
     print("web-3", "dhow-1", "db timeout 3\n");
     print("silent", "dhow-1", "");
+    print("quiet", "dhow-1", "");
     cluster.dhow(&["delete", "pod", "silent", "web-1"]);
     wait_for_retained(dir.path(), "dhow-1", 1);
 
@@ -87,6 +88,7 @@ fn a_search_merges_the_logs_of_running_and_deleted_pods() {
     assert!(cluster.stop().success());
     let cluster = Cluster::start(dir.path(), &[]);
     expect(format!("{one}{three}"), || logs(&cluster, "-l app=web --grep timeout -i"));
+    expect(true, || cluster.run(DHOW, &["logs", "quiet"]).status.success());
     let warning = text(&cluster.run(DHOW, &["logs", "--search"]).stderr);
     assert_eq!(warning, "warning: node dhow-2 is not connected to the control plane\n");
     let nothing = cluster.refused(DHOW, &["logs", "--grep", "Timeout"]);

@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dhow_agent::ContainerRef;
-use dhow_agent::k8s::Pod;
+use dhow_agent::k8s::{ContainerStatus, Pod};
 use dhow_logs::NODE_SEARCH_PATH;
 use dhow_quic::{KubeletStream, Roster};
 use dhow_switch::Switch;
@@ -326,9 +326,12 @@ fn container_logs(
         return Err(bad(format!("container {container} is not valid for pod {name}")));
     }
     let logs = kubelet.layout.logs(&pod, container).ok_or_else(no_pod)?;
-    let latest = kubelet.sandboxes.latest_attempt(&uid, container).or_else(|| logs.latest());
+    // An attempt that printed nothing has no file, so after a restart of the agent only the status tells of it.
+    let status = status_of(&pod, container);
+    let stored = status.filter(|it| it.container_id.is_some()).and_then(|it| u32::try_from(it.restart_count).ok());
+    let latest = kubelet.sandboxes.latest_attempt(&uid, container).or_else(|| logs.latest().max(stored));
     let latest = latest.ok_or_else(|| {
-        let why = waiting_for(&pod, container);
+        let why = waiting_for(status);
         bad(format!("container \"{container}\" in pod \"{name}\" is waiting to start: {why}"))
     })?;
     let attempt = if options.previous {
@@ -411,14 +414,15 @@ async fn core_dump(
     Ok(response)
 }
 
+fn status_of<'a>(pod: &'a Pod, container: &str) -> Option<&'a ContainerStatus> {
+    let status = pod.status.as_ref()?;
+    let lists = [&status.init_container_statuses, &status.container_statuses, &status.ephemeral_container_statuses];
+    lists.into_iter().flatten().flatten().find(|status| status.name == container)
+}
+
 /// What a container that has never run waits for, as its stored status says; in a kubelet's words.
-fn waiting_for(pod: &Pod, container: &str) -> String {
-    let status = pod.status.as_ref();
-    let mut statuses = status
-        .into_iter()
-        .flat_map(|s| s.init_container_statuses.iter().flatten().chain(s.container_statuses.iter().flatten()))
-        .chain(status.into_iter().flat_map(|s| s.ephemeral_container_statuses.iter().flatten()));
-    let waiting = statuses.find(|s| s.name == container).and_then(|s| s.state.as_ref()?.waiting.as_ref());
+fn waiting_for(status: Option<&ContainerStatus>) -> String {
+    let waiting = status.and_then(|status| status.state.as_ref()?.waiting.as_ref());
     match waiting.and_then(|waiting| waiting.reason.as_deref()) {
         Some("ErrImagePull") => "image can't be pulled".to_owned(),
         Some("ImagePullBackOff") => "trying and failing to pull image".to_owned(),
