@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dhow_mesh::Reachability;
 use dhow_switch::NetError;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version};
 use http_body_util::BodyExt;
@@ -175,7 +176,11 @@ async fn attempt(
     way: &mut Way,
 ) -> Sent {
     let again = repeated(&request);
-    if let Some(lease) = client.connections.take(to, again.is_some(), &way.avoided) {
+    // An HTTP/2 connection to a silent node still takes requests, but a new one chooses another endpoint.
+    let is_usable = |endpoint| {
+        !way.avoided.contains(&endpoint) && client.dialer.net.switch().reachability(endpoint) == Reachability::Reachable
+    };
+    if let Some(lease) = client.connections.take(to, again.is_some(), is_usable) {
         way.reached = Some(lease.endpoint());
         let unanswered = match exchange(lease, request, options, way.end).await {
             Ok(answer) => return Ok(answer),

@@ -71,8 +71,8 @@ pub use accounts::background::{
 pub use accounts::cpu::{add_delegated_cpu_ns, take_delegated_cpu_ns};
 pub use accounts::file_account::{FileAccount, FilePermit, FileUse};
 pub use accounts::memory::{
-    Charge, HeldByHost, MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory, NodeOutOfMemory,
-    OutOfMemory, Pages, Purpose, written_bytes,
+    Charge, HeldByHost, IdleInstances, MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory,
+    NodeOutOfMemory, OutOfMemory, Pages, Purpose, written_bytes,
 };
 pub use accounts::quota::{Quota, Quotas, SpaceNeeded};
 pub use cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use dhow_host::{CallOrigin, Guest, MemoryMeter, NodeMemory, StopNotice, Template};
+use dhow_host::{CallOrigin, Guest, IdleInstances, MemoryMeter, NodeMemory, StopNotice, Template};
 use dhow_runtime_contract::{FaultReason, HttpServing};
 use dhow_switch::PodNet;
 use dhow_tasks::Share;
@@ -349,7 +349,7 @@ impl Instances {
 
     pub(crate) fn note_linger_timeout(&self, max: Duration) {
         self.sink.note(&format!("terminated a handler that was still running {max:?} after its client had left"));
-        self.shared.requests().abandon();
+        self.shared.requests().clients.abandon();
     }
 
     /// Gives back an instance that failed, after keeping what a debugger may want of it.
@@ -472,6 +472,7 @@ impl Instances {
         let Some(since) = instance.used_at.filter(|at| now < *at + IDLE_MAX) else { return Some(instance) };
         if instance.warm.is_none() {
             instance.warm = self.slot_claims.take_warm();
+            instance.store.data().memory.share_with(Arc::<IdlePool>::downgrade(&self.pool));
         }
         if instance.warm.is_none() {
             return Some(instance);
@@ -527,6 +528,13 @@ impl IdlePool {
                 idle.instance.end().await;
             }
         }
+    }
+}
+
+impl IdleInstances for IdlePool {
+    fn remove_one(&self) -> Option<Box<dyn Send>> {
+        let mut idle = self.idle.lock();
+        if idle.is_empty() { None } else { Some(Box::new(idle.remove(0))) }
     }
 }
 

@@ -21,6 +21,7 @@ mod outbound;
 mod p3;
 mod precompiled;
 mod preview1;
+mod reuse;
 mod rig;
 mod serving;
 mod sockets;

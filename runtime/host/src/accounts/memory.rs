@@ -3,6 +3,7 @@
 mod calls;
 mod charge;
 mod host;
+mod idle;
 mod pages;
 
 use std::iter;
@@ -21,6 +22,7 @@ use wasmtime::ResourceLimiterAsync;
 pub use calls::HeldByHost;
 pub use charge::{Charge, Purpose};
 use host::{Budget, HostMemory};
+pub use idle::IdleInstances;
 pub use pages::{Pages, written_bytes};
 
 /// Bytes that one table element takes in this host.
@@ -558,8 +560,11 @@ impl MemoryMeter {
     async fn grow(&mut self, bytes: u64) -> wasmtime::Result<bool> {
         // Host memory may have been freed since the last check. An excess is for the next check to report.
         self.host.settle(self.budget).ok();
-        // All is counted before the first wait: a guest that is dropped during it gives back what it has not got yet.
-        let counted = self.take(bytes)?;
+        // All is counted before the wait for the node: a guest that is dropped during it gives back what it has not got yet.
+        let counted = match self.take(bytes) {
+            Err(_) if self.budget != Budget::Probes => Box::pin(self.take_from_idle(bytes)).await?,
+            taken => taken?,
+        };
         self.host.update_limits(self.budget);
         self.host.account.node.take(counted).await;
         Ok(true)

@@ -1,6 +1,9 @@
 //! Keeps connections of outgoing HTTP open for the next request, one pool for each container.
 //!
 //! A container never uses another Pod's connection, because servers and policies identify Pods by their connections.
+//!
+//! There are no HTTP/2 pings, because gRPC servers close a quiet connection that sends them more often than every five minutes.
+//! The link to the endpoint's node, or TCP keep-alive, detects a lost peer.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -124,13 +127,18 @@ impl Kept {
 }
 
 impl Connections {
-    /// A kept connection for a request, if one is fit for it; none to the endpoints that are avoided.
-    pub(super) fn take(self: &Arc<Self>, to: &Destination, can_repeat: bool, avoided: &[SocketAddr]) -> Option<Lease> {
+    /// A kept connection for a request, if one is fit for it; only to an endpoint that is usable.
+    pub(super) fn take(
+        self: &Arc<Self>,
+        to: &Destination,
+        can_repeat: bool,
+        is_usable: impl Fn(SocketAddr) -> bool,
+    ) -> Option<Lease> {
         let (kept, now) = (&mut self.pool.lock().kept, Instant::now());
         kept.retain(|one| one.may_stay(now));
         let idle_max = if can_repeat { KEPT_MAX } else { KEPT_FOR_ONCE_MAX };
         let fits = |one: &Kept| {
-            let is_meant = one.to == *to && !avoided.contains(&one.endpoint);
+            let is_meant = one.to == *to && is_usable(one.endpoint);
             is_meant && (one.is_busy() || now < one.since + idle_max) && one.takes_request()
         };
         let at = kept.iter().rposition(fits)?;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use dhow_heap::Ledger;
 use parking_lot::Mutex;
 
+use super::idle::Idle;
 use super::{MemoryAccount, OutOfMemory, UNLIMITED};
 
 /// Measured memory is rounded down to this, so that most checks write nothing.
@@ -36,6 +37,7 @@ pub(super) struct HostMemory {
     books: [Book; BUDGETS.len()],
     /// When a handler last found too little host memory.
     short_at: Mutex<Option<Instant>>,
+    pub(super) idle: Idle,
 }
 
 /// The counts of one [`Budget`].
@@ -82,7 +84,8 @@ impl HostMemory {
         let mut slot = account.host.lock();
         slot.upgrade().unwrap_or_else(|| {
             let books = [account.effective_limit().unwrap_or(UNLIMITED); BUDGETS.len()].map(Book::new);
-            let host = Arc::new(Self { account: account.clone(), books, short_at: Mutex::default() });
+            let host =
+                Arc::new(Self { account: account.clone(), books, short_at: Mutex::default(), idle: Idle::default() });
             *slot = Arc::downgrade(&host);
             host
         })
