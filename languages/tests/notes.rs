@@ -9,7 +9,7 @@ pub fn check_notes(project: &Project, empty: &str) {
     assert_eq!(project.front_page(), empty);
     assert_eq!(project.request("/", "-d \"it's milk\"").0, 201);
     assert_eq!(project.request("/", "-d ''").0, 400);
-    project.run(&format!("dhow rollout restart deployment/{0}; dhow rollout status deployment/{0}", project.name));
+    project.replace_pod();
     assert_eq!(project.front_page().trim(), r#"[{"id":1,"text":"it's milk"}]"#);
     check_logs_and_delete(project);
 }

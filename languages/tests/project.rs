@@ -151,6 +151,13 @@ impl Project {
         })
     }
 
+    /// Rolls out a new Pod. It has the label of `dhow dev`, so that it does not wait minutes for optimized code.
+    #[track_caller]
+    pub fn replace_pod(&self) {
+        let patch = r#"{"spec": {"template": {"metadata": {"labels": {"dev.dhow.dev/project": "test"}}}}}"#;
+        self.run(&format!("dhow patch deployment {0} -p '{patch}'; dhow rollout status deployment/{0}", self.name));
+    }
+
     /// Waits until a field of an object has a value.
     #[track_caller]
     pub fn wait_for(&self, object: &str, pointer: &str, expected: impl Into<Json>) {

@@ -2,6 +2,7 @@
 //!
 //! * [`work`]: whether the recent requests, messages and connections of a Pod succeeded.
 //! * [`claim`]: how full a claim is, and whether it refuses writes.
+//! * [`code`]: whether a server waits for optimized code, or runs without it.
 //! * [`damage`]: whether a claim has a damaged database.
 //! * [`pull`]: why an image cannot be pulled.
 //! * [`start`]: how long a Pod may take to become ready.
@@ -9,6 +10,7 @@
 //! Invariants: no clock or I/O. A node reports a verdict when it changes, never the counts behind it.
 
 pub mod claim;
+pub mod code;
 pub mod damage;
 pub mod pull;
 pub mod start;

@@ -1,5 +1,6 @@
 //! Decides whether a Pod that is not ready is still within the time that it may take to start.
 
+use crate::code;
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
 
@@ -11,6 +12,9 @@ const INIT_MS: u64 = 300_000;
 /// Checks whether the Pod is starting for the first time, and has not used up its time for the present step.
 pub fn is_in_time(pod: &Tree, now: Time) -> bool {
     let is_within = |since: Option<Time>, ms: u64| since.is_some_and(|since| now.ms_since(since) < ms);
+    if let Some(wait) = meta::condition(pod, code::CONDITION).filter(|it| it["reason"] == code::WAITING) {
+        return is_within(meta::time(wait, "lastTransitionTime"), code::WAIT_MAX_MS + STEP_MS);
+    }
     let (mut runs, mut is_in_time) = (false, true);
     for (specs, statuses) in [("initContainers", "initContainerStatuses"), ("containers", "containerStatuses")] {
         for status in pod["status"][statuses].as_array().into_iter().flatten().filter(|it| it["ready"] != true) {

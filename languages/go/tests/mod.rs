@@ -93,7 +93,7 @@ fn go_servers_behave_as_natively() {
         notes.run(&format!("{REUSE_BUILD}; dhow deploy"));
         assert_eq!(notes.front_page(), "[]");
         assert_eq!([notes.request("/", "-d \"it's milk\"").0, notes.request("/", "-d ''").0], [201, 400]);
-        notes.run(&format!("dhow rollout restart deployment/{0}; dhow rollout status deployment/{0}", notes.name));
+        notes.replace_pod();
         assert_eq!(notes.front_page(), r#"[{"id":1,"text":"it's milk"}]"#);
     }
 }

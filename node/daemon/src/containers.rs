@@ -11,6 +11,7 @@ mod mqtt_home;
 mod prefetch;
 mod prepare;
 pub(crate) mod probes;
+mod quick_code;
 pub(crate) mod saved_exits;
 pub(crate) mod slots;
 pub(crate) mod start;

@@ -5,7 +5,7 @@ use dhow_languages::recipe::fingerprint;
 use serde_json::Value as Tree;
 
 /// The label of the objects that `dhow dev` has created. Its value identifies the project.
-pub const OWNER: &str = "dev.dhow.dev/project";
+pub const OWNER: &str = dhow_health::code::DEVELOPMENT;
 
 /// A Pod annotation that changes with the project's ConfigMaps and Secrets that the Pod names.
 const CONFIGURATION: &str = "dev.dhow.dev/configuration";

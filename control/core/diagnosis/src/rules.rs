@@ -8,6 +8,7 @@ mod code;
 mod containers;
 mod control;
 mod deletions;
+mod files;
 mod fleet;
 mod gateways;
 mod images;
@@ -16,6 +17,7 @@ mod nodes;
 mod per_device;
 mod placement;
 mod pods;
+mod quick_code;
 mod references;
 mod scaling;
 mod services;
@@ -40,7 +42,7 @@ use dhow_api::Tree;
 const GRACE_MS: u64 = 15_000;
 
 /// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
-const RULES: [fn(&Snapshot, &mut Findings); 21] = [
+const RULES: [fn(&Snapshot, &mut Findings); 23] = [
     control::check,
     nodes::check,
     storage::check,
@@ -61,7 +63,9 @@ const RULES: [fn(&Snapshot, &mut Findings); 21] = [
     images::check,
     backups::check,
     warnings::check,
+    files::check,
     upgrade::check,
+    quick_code::check,
 ];
 
 pub fn diagnose(cluster: &Snapshot) -> Report {

@@ -315,6 +315,7 @@ fn uid_of(input: &In) -> Option<Uid> {
         | In::CompileQueued { at }
         | In::CompileBegan { at }
         | In::Compiled { at, .. }
+        | In::QuickCode { at, .. }
         | In::Started { at, .. }
         | In::StartFailed { at, .. }
         | In::Exited { at, .. }

@@ -7,6 +7,7 @@ use dhow_types::{Time, Uid};
 use serde::Serialize;
 
 use crate::backoff::Backoff;
+use crate::code::QuickCode;
 use crate::ephemeral::is_ephemeral;
 use crate::k8s::{Container, ContainerRestartRule, ContainerStateTerminated, ContainerStatus, Pod};
 use crate::message::ProbeKind;
@@ -110,6 +111,10 @@ pub(crate) struct ContainerRun {
     pub(crate) probes: Vec<ProbeRun>,
     /// How it does badly; also from one attempt to the next.
     pub(crate) troubles: Vec<ContainerProblem>,
+    /// The last attempt that lacked optimized code.
+    pub(crate) quick_code: Option<Box<(u32, QuickCode)>>,
+    /// The folders outside volumes in which this or an earlier attempt has written files.
+    pub(crate) unsaved_folders: Option<Box<str>>,
     /// Start again whatever the restart policy says: its image was changed, or its resources.
     pub(crate) renewed: bool,
     /// It runs with other resources than its pod has by now.
@@ -138,6 +143,8 @@ impl ContainerRun {
             pull: Backoff::containers(),
             probes: Vec::new(),
             troubles: Vec::new(),
+            quick_code: None,
+            unsaved_folders: None,
             renewed: false,
             misfit: None,
             passed: false,

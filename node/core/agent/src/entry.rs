@@ -57,7 +57,7 @@ const REBUILD: &str = "build a program that exports `wasi:cli/run`, as Python an
                        `dhow.toml` do";
 
 /// Whether something waits for the container's exit: it is an init container, or belongs to a Job, and is no sidecar.
-fn must_complete(pod: &Pod, container: &Container) -> bool {
+pub(crate) fn must_complete(pod: &Pod, container: &Container) -> bool {
     let mut inits = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
     if inits.any(|init| init.name == container.name) {
         return container.restart_policy.as_deref() != Some("Always");

@@ -25,6 +25,7 @@
 pub mod agent;
 pub mod backoff;
 pub mod capacity;
+pub mod code;
 mod container;
 pub mod entry;
 pub mod env;

@@ -6,6 +6,7 @@ use dhow_health::work::{Outcomes, Work};
 use dhow_runtime_contract::{Bounds, Exit, MemoryInUse, PodLimits, PullPolicy, RequestFault};
 use dhow_types::{IpPair, Time, Uid};
 
+use crate::code::QuickCode;
 use crate::k8s::{LifecycleHandler, Pod, Probe};
 
 /// A container of a pod of this node.
@@ -137,13 +138,20 @@ pub enum Degradation {
         first_refusal: Option<Time>,
         /// The port of the last refusal.
         port: u16,
-        /// True if the Pod listened on that port, but only on its loopback address.
-        is_on_loopback: bool,
+        /// True if the Pod listened on that port, but only on its loopback address or without accepting.
+        has_listener: bool,
+        /// The reason of the last refusal.
+        error: String,
     },
     /// It has lost a subscription at a broker.
     Unsubscribed {
         /// The subscription and its last error.
         why: String,
+    },
+    /// It has written files that are in no volume. This is sent only when the folders change.
+    WroteOutsideVolumes {
+        /// Their list.
+        folders: String,
     },
     /// It keeps messages that its handlers failed on.
     SetAside {
@@ -202,6 +210,8 @@ pub enum In {
         /// If not, it was a quick compile, and optimized code follows.
         is_optimized: bool,
     },
+    /// A server lacks optimized code or, with `None`, has switched to it.
+    QuickCode { at: ContainerRef, attempt: u32, state: Option<QuickCode> },
     /// A container runs.
     Started { at: ContainerRef, attempt: u32 },
     /// A container could not be started.

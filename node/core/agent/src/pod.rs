@@ -32,6 +32,7 @@ pub(crate) mod health;
 mod ignored;
 mod images;
 mod outcomes;
+mod quick_code;
 pub(crate) mod resize;
 mod restart_all;
 mod shift;
@@ -323,6 +324,7 @@ impl PodRun {
             In::CompileQueued { at } => self.compile_queued(now, &at, out),
             In::CompileBegan { at } => self.compile_began(now, &at, out),
             In::Compiled { at, took_ms, is_optimized } => self.compiled(now, &at, (took_ms, is_optimized), out),
+            In::QuickCode { at, attempt, state } => self.note_code(now, &at, (attempt, state), out),
             In::Started { at, attempt } => self.started(now, &at, attempt, out),
             In::StartFailed { at, attempt, fault } => self.start_failed(now, &at, attempt, fault, out),
             In::Exited { at, attempt, exit } => self.exited(now, &at, attempt, exit, out),
@@ -648,6 +650,7 @@ impl PodRun {
             self.containers[at].step = ContainerStep::Running { since: now, halt };
         } else if self.request_hook(at, HookKind::PostStart, None, out) {
             self.containers[at].step = ContainerStep::PostStart { since: now, halt };
+            self.containers[at].waiting.message.clear();
             self.report.touch_later(now + CREATING_WRITE_MS);
         } else {
             self.running(at, now, now, out);

@@ -180,7 +180,7 @@ pub fn wants_core_dump(pod: &Pod) -> bool {
 }
 
 /// Whether the pod has this annotation with this value.
-fn says(pod: &Pod, annotation: &str, value: &str) -> bool {
+pub(crate) fn says(pod: &Pod, annotation: &str, value: &str) -> bool {
     let annotations = pod.metadata.annotations.as_ref();
     annotations.and_then(|all| all.get(annotation)).is_some_and(|found| found == value)
 }
@@ -198,7 +198,7 @@ fn arguments(container: &Container, env: &[(String, String)]) -> Vec<String> {
 }
 
 /// `hello` of `registry.example/team/hello:1.0`, `x` of `file:///a/x.wasm`.
-fn program_name(image: &str) -> String {
+pub fn program_name(image: &str) -> String {
     let path = image.split('@').next().unwrap_or_default();
     let last = path.rsplit('/').next().unwrap_or_default();
     let name = last.split(':').next().unwrap_or_default();

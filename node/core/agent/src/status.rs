@@ -331,6 +331,8 @@ impl PodRun {
         let (pending, in_progress) = if outcome.is_none() { self.resizes() } else { (None, None) };
         let resizes = [(resize::PENDING, pending), (resize::IN_PROGRESS, in_progress)]
             .map(|(name, why)| self.passing_condition(now, name, why));
+        let unsaved = self.passing_condition(now, health::OUTSIDE_VOLUMES, self.unsaved_files());
+        let quick_code = self.passing_condition(now, dhow_health::code::CONDITION, self.quick_code());
         let sandbox = (!self.sandboxed()).then(|| ConditionReason { reason: "", message: String::new() });
         [
             (READY_TO_START, sandbox),
@@ -346,6 +348,8 @@ impl PodRun {
         .chain(disruption)
         .map(Entry::Is)
         .chain(resizes.into_iter().flatten())
+        .chain(unsaved)
+        .chain(quick_code)
         .collect()
     }
 

@@ -1,19 +1,13 @@
-//! Prepares the containers of a Pod with the label [`PREFETCH`] without running them.
+//! Prepares the containers of a Pod with the label [`dhow_api::site::PREFETCH`] without running them.
 
 use dhow_agent::k8s::Pod;
 use dhow_agent::{In, StartFault, env, spec};
-use dhow_api::site::PREFETCH;
 use dhow_runtime_contract::{Exit, ExitReason};
 use dhow_tasks::now;
 use tokio::sync::mpsc;
 
 use crate::containers::linking::{self, ProgramRequest};
-use crate::containers::{AttemptRef, Containers};
-
-/// Returns whether a Pod has the label. The value `false`, which is meant for the DaemonSet's annotation, does not count.
-pub(crate) fn is_requested(pod: &Pod) -> bool {
-    pod.metadata.labels.as_ref().and_then(|labels| labels.get(PREFETCH)).is_some_and(|value| value != "false")
-}
+use crate::containers::{AttemptRef, Containers, quick_code};
 
 /// Puts the code of a container's pulled image into the node's cache, and returns a successful exit.
 pub(super) async fn compile(
@@ -29,7 +23,8 @@ pub(super) async fn compile(
     let private = containers.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
     let mut lease = containers.slots.lease(image.clone())?;
     let request = ProgramRequest { pod, at, image: &image, dir: &private.on_disk };
-    linking::program(containers, answers, request, &mut lease).await?;
+    let program = linking::program(containers, answers, request, &mut lease).await?;
+    quick_code::wait(containers, answers, AttemptRef { at, attempt }, program).await;
     for other in &image.others {
         containers.images.program_for(pod, at, other, answers).await?;
     }

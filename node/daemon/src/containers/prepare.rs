@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use crate::containers::linking::{self, ProgramRequest};
 use crate::containers::slots::Lease;
 use crate::containers::termination_message::TerminationMessage;
-use crate::containers::{AttemptRef, Containers, env_files, mqtt_home, toolbox};
+use crate::containers::{AttemptRef, Containers, env_files, mqtt_home, quick_code, toolbox};
 use crate::events::warning;
 use crate::images::apply_defaults;
 use crate::images::toolbox::is_toolbox;
@@ -99,6 +99,7 @@ pub(super) async fn prepare(
     let request = ProgramRequest { pod: &pod, at, image: &image, dir: &private.on_disk };
     let program = linking::program(containers, answers, request, &mut lease).await?;
     let program = choose_entry(containers, &pod, at, program, &spec)?;
+    let program = quick_code::wait(containers, answers, AttemptRef { at, attempt }, program).await;
     let mut others = Vec::new();
     for (image, spec) in image.others.iter().zip(specs) {
         others.push((containers.images.program_for(&pod, at, image, answers).await?, spec));
@@ -249,6 +250,7 @@ pub(crate) async fn container_spec(
         containers.mounter.on_disk(namespace, move || look(&private, &volumes, &plans, own, files.as_deref())).await
     };
     let mut view = view.map_err(StartFault::Config)?;
+    view.add_dev(&own_dir);
     if spec::has_read_only_root(container) {
         view.protect(files::message_path(container));
     } else {

@@ -13,6 +13,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::containers::prepare::{Prepared, prepare};
+use crate::containers::quick_code::QuickServer;
 use crate::containers::slots::Lease;
 use crate::containers::termination_message::TerminationMessage;
 use crate::containers::{AttemptRef, Containers, prefetch, saved_exits, toolbox};
@@ -88,7 +89,7 @@ pub(crate) async fn run_container(
     saved_exits::note_start(&containers.last_known, &at, &pod);
     let is_debug_container = toolbox::is_debug_container(&containers.sandboxes, &pod, &at);
     let started = start_container(&containers, &starts, &answers, AttemptRef { at: &at, attempt }, pod, given_up);
-    let (container, started) = match catch_panic(started, |why| StartFault::Run(why).into()).await {
+    let (container, started, quick) = match catch_panic(started, |why| StartFault::Run(why).into()).await {
         Ok(started) => started,
         Err(fault) => {
             clean_up(&containers, &at, attempt).await;
@@ -107,6 +108,7 @@ pub(crate) async fn run_container(
     }
     // This fails only when the loop has ended.
     container.on_exit(move |exit| drop(exits.send((started, exit))));
+    Box::pin(quick?.report(container, answers, at, attempt)).await;
     None
 }
 
@@ -163,23 +165,23 @@ async fn start_container(
     AttemptRef { at, attempt }: AttemptRef<'_>,
     pod: Arc<Pod>,
     mut given_up: oneshot::Receiver<()>,
-) -> Result<(Container, Box<Attempt>), Fault> {
-    if prefetch::is_requested(&pod) {
+) -> Result<(Container, Box<Attempt>, Option<QuickServer>), Fault> {
+    if dhow_agent::code::is_prefetch(&pod) {
         return Err(tokio::select! {
             biased;
             _ = &mut given_up => StartFault::Run("the start was canceled".to_owned()).into(),
             exit = prefetch::compile(containers, answers, AttemptRef { at, attempt }, &pod) => Fault::Ended(exit?),
         });
     }
-    let exported = containers.logs.exporter.as_ref().map(|exporter| (exporter, pod.clone()));
     let Prepared { program, spec, others, io, net, last_word, lease, permit } = tokio::select! {
         biased;
         _ = &mut given_up => return Err(StartFault::Run("the start was canceled".to_owned()).into()),
-        prepared = prepare(containers, starts, answers, AttemptRef { at, attempt }, pod) => prepared?,
+        prepared = prepare(containers, starts, answers, AttemptRef { at, attempt }, pod.clone()) => prepared?,
     };
+    let quick = QuickServer::of(&pod, (&program, &spec), &others);
     let has_files = !spec.mounts.is_empty() || !others.is_empty();
     let container = containers.engine.start_application((&program, spec), others, io, net);
-    if let Some((exporter, pod)) = exported
+    if let Some(exporter) = &containers.logs.exporter
         && let Some(logs) = containers.layout.logs(&pod, &at.container)
     {
         exporter.follow(
@@ -189,7 +191,13 @@ async fn start_container(
             &logs.file(attempt),
         );
     }
-    let running = RunningContainer { attempt, container, meter: Arc::default(), probes: Default::default() };
+    let running = RunningContainer {
+        attempt,
+        container,
+        meter: Arc::default(),
+        probes: Default::default(),
+        lacks_command: false,
+    };
     containers.sandboxes.started(&at.uid, &at.container, running.clone());
     let (waking, uid) = (Arc::downgrade(&containers.sandboxes), at.uid.clone());
     running.container.on_wake(move || waking.upgrade().iter().for_each(|sandboxes| sandboxes.woke(&uid)));
@@ -209,5 +217,5 @@ async fn start_container(
         containers.sandboxes.ended(&at.uid, &at.container, attempt);
         return Err(Fault::Ended(exit));
     }
-    Ok((running.container, Box::new(Attempt { at: at.clone(), number: attempt, last_word, lease })))
+    Ok((running.container, Box::new(Attempt { at: at.clone(), number: attempt, last_word, lease }), quick))
 }

@@ -8,10 +8,11 @@ pub(crate) mod prepare;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dhow_tasks::Shares;
+use dhow_types::Chain;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedMutexGuard, mpsc, oneshot};
@@ -21,7 +22,7 @@ use crate::compile::cache::Cache;
 use crate::compile::go;
 use crate::compile::linkers::EngineFamily;
 use crate::compile::process::Compiler;
-use crate::compile::program::{Linked, LoadError, Program};
+use crate::compile::program::{Linked, LoadError, Optimization, Program};
 use crate::compile::progress::{CompileStage, Progress};
 use crate::compile::queue::{CompileJob, CompileQueue, Size};
 use crate::compile::remote_compiler::{CodeRequest, CompiledCode, NotCompiled, RemoteCompiler};
@@ -80,7 +81,7 @@ impl Default for Slot {
 #[derive(Default)]
 struct WeakProgram {
     inner: Weak<Linked>,
-    optimized: Weak<OnceLock<Program>>,
+    optimized: Weak<Optimization>,
 }
 
 impl WeakProgram {
@@ -174,7 +175,7 @@ impl Loader {
             let result = found.map(|(program, mut loaded)| {
                 if !loaded.is_in_use() {
                     *loaded = WeakProgram::of(&program);
-                    quick = program.optimized.is_some().then(|| program.clone());
+                    quick = program.is_quick().then(|| program.clone());
                 }
                 program
             });
@@ -308,22 +309,28 @@ impl Loader {
             let job = turn.job.clone();
             let optimize = move |cache: &Cache, source: &Source| cache.optimize(&source.wasm, &source.digest, &job);
             match self.blocking(source, optimize).await {
-                Ok(linked) => break Program::of(linked),
+                Ok(linked) => break Ok(Program::of(linked)),
                 Err(_) if turn.job.is_canceled() => {}
                 Err(error) => {
                     failures += 1;
                     if failures == OPTIMIZE_FAILURES_MAX || error.clone_if_permanent().is_some() {
-                        let digest = &source.digest;
-                        return tracing::warn!(digest, %error, "optimizing a program failed; it keeps its quick code");
+                        break Err(Chain(&error).to_string());
                     }
                 }
             }
         };
-        *slot.program.lock().await = WeakProgram::of(&optimized);
-        if let Some(successor) = &quick.optimized {
-            successor.get_or_init(|| optimized);
+        let digest = &source.digest;
+        match &optimized {
+            Ok(program) => {
+                *slot.program.lock().await = WeakProgram::of(program);
+                tracing::info!(digest, "optimized a program");
+            }
+            Err(error) => tracing::warn!(digest, %error, "optimizing a program failed; it keeps its quick code"),
         }
-        tracing::info!(digest = source.digest, "optimized a program");
+        if let Some(successor) = &quick.optimized {
+            // Only this task sets it.
+            successor.set(optimized).ok();
+        }
     }
 
     /// Removes the code of a program. Returns `false` if it is in use, and stays.

@@ -10,6 +10,7 @@ use dhow_interfaces::{
     required_wasi,
 };
 use dhow_runtime_contract::EntryPoint;
+use tokio::sync::SetOnce;
 use wasi_preview1_component_adapter_provider::{
     WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_COMMAND_ADAPTER,
 };
@@ -34,8 +35,11 @@ pub(crate) const ADAPTER: &[u8] = WASI_SNAPSHOT_PREVIEW1_COMMAND_ADAPTER;
 pub struct Program {
     pub(crate) inner: Arc<Linked>,
     /// Set if `inner` comes from a quick compile: where its optimized replacement will appear.
-    pub(crate) optimized: Option<Arc<OnceLock<Program>>>,
+    pub(crate) optimized: Option<Arc<Optimization>>,
 }
+
+/// The optimized code of a program, or the reason why there will be none.
+pub(crate) type Optimization = SetOnce<Result<Program, String>>;
 
 pub(crate) struct Linked {
     pub(crate) digest: String,
@@ -131,12 +135,15 @@ impl Program {
         Self::of(Linked { is_go, _origin: origin, ..Linked::new(self.digest(), pre) })
     }
 
-    /// Returns the program as a command, if it is one or exports `wasi:cli/run` beside its HTTP handler.
+    /// Returns the program as a command, if it is one or exports `wasi:cli/run` beside its HTTP handler. It has the
+    /// best code that exists now, and keeps that.
     pub fn as_command(&self) -> Option<Self> {
-        if self.entry() == EntryPoint::Command {
-            return Some(self.clone());
+        let best = self.current();
+        best.inner.is_go.get_or_init(|| self.is_go());
+        if best.entry() == EntryPoint::Command {
+            return Some(best.clone());
         }
-        Some(self.with_entry(Pre::Command(self.current().inner.command.clone()?)))
+        Some(Self { optimized: best.optimized.clone(), ..best.with_entry(Pre::Command(best.inner.command.clone()?)) })
     }
 
     pub(crate) fn is_go(&self) -> bool {
@@ -145,12 +152,23 @@ impl Program {
 
     /// The best code that exists now. New instances should use it.
     pub(crate) fn current(&self) -> &Self {
-        self.optimized.as_ref().and_then(|optimized| optimized.get()).unwrap_or(self)
+        self.optimized.as_ref().and_then(|optimized| optimized.get()?.as_ref().ok()).unwrap_or(self)
     }
 
     /// Whether new instances run optimized code. A large program starts from a quick compile.
     pub fn is_optimized(&self) -> bool {
         self.current().optimized.is_none()
+    }
+
+    /// Whether it came from a quick compile, even if optimized code exists by now.
+    pub fn is_quick(&self) -> bool {
+        self.optimized.is_some()
+    }
+
+    /// Waits until optimized code exists. Fails with the reason if there will be none.
+    pub async fn optimization(&self) -> Result<(), String> {
+        let Some(optimized) = &self.optimized else { return Ok(()) };
+        optimized.wait().await.as_ref().map(drop).map_err(String::clone)
     }
 
     /// How it is entered.

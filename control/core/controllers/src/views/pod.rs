@@ -5,7 +5,7 @@ use super::read;
 use super::resources::{HostPort, Resources};
 use dhow_api::Tree;
 use dhow_api::kinds::pod_requests::{Amounts, effective};
-use dhow_health::{Health, work};
+use dhow_health::{Health, code, work};
 use dhow_state::Object;
 use dhow_types::{NodeName, Time};
 use serde::Deserialize;
@@ -61,6 +61,8 @@ pub(crate) struct Pod {
     pub(crate) ready_since: Option<Time>,
     /// Whether its node reports that most of its recent work fails.
     pub(crate) is_failing: bool,
+    /// Whether its node delays its start until it has optimized code.
+    pub(crate) awaits_code: bool,
     /// Whether the condition `PodScheduled` is false with reason `Unschedulable`, and the message it has.
     pub(crate) unschedulable: Option<String>,
     /// Whether that condition describes an earlier generation.
@@ -156,6 +158,7 @@ impl Pod {
             |it: &ConditionJson<'_>, wanted: &str| it.reason.as_ref().is_some_and(|reason| is(reason, wanted));
         let ready = conditions.iter().find(|condition| is(&condition.kind, "Ready") && is(&condition.status, "True"));
         let ready_since = ready.map(|condition| time(&condition.last_transition_time).unwrap_or(created));
+        let awaits_code = conditions.iter().any(|it| is(&it.kind, code::CONDITION) && has_reason(it, code::WAITING));
         let is_failing = conditions.iter().any(|it| {
             is(&it.kind, work::CONDITION)
                 && is(&it.status, "True")
@@ -218,6 +221,7 @@ impl Pod {
             phase,
             ready_since,
             is_failing,
+            awaits_code,
             has_stale_verdict: unschedulable
                 .as_ref()
                 .is_some_and(|it| it.observed_generation < json.metadata.generation),

@@ -87,7 +87,14 @@ impl PodRun {
     }
 
     /// Reports a stage of the compile as an event and in the container's status.
-    fn wait_for_compiler(&mut self, now: Time, at: usize, event: &'static str, message: String, out: &mut Vec<Out>) {
+    pub(super) fn wait_for_compiler(
+        &mut self,
+        now: Time,
+        at: usize,
+        event: &'static str,
+        message: String,
+        out: &mut Vec<Out>,
+    ) {
         let waiting = &mut self.containers[at].waiting;
         // The reason of an earlier failure stays until this attempt has a result.
         if is_first_start(waiting) {

@@ -14,6 +14,7 @@ mod update;
 mod waves;
 
 use super::adoption::{Claimed, Controls, claim_pods, wake_owners};
+use super::code_wait::{self, Allowance};
 use super::history::{self, Owner};
 use super::pods::{self, Names};
 use crate::cache::{Cache, Seen};
@@ -26,7 +27,7 @@ use dhow_api::selector::LabelSelector;
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
-use dhow_types::ColdSort as _;
+use dhow_types::{ColdSort as _, Time};
 use per_device::{Chooser, Choosers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -147,7 +148,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let choosers = Choosers { present: chooser(&template), stable: stable.map(chooser) };
     round.follow_devices(&choosers, &mut changes);
     round.prefetch(&choosers.present, &mut changes, &mut plan);
-    round.carry_out(&changes, &choosers, &mut plan);
+    round.carry_out(&changes, &choosers, history.present.created, &mut plan);
     round.create_claims(&history, &mut plan);
     if plan.writes.is_empty() {
         plan.cost_us = pods::cost_us(round.spots.len());
@@ -225,7 +226,17 @@ impl<'a> Round<'a> {
         pod.available(self.set.min_ready_s, self.ctx.now)
     }
 
-    fn carry_out(&self, changes: &Changes<'_>, choosers: &Choosers<'_>, plan: &mut Plan) {
+    /// Returns the time that a new Pod may wait for optimized code, while the node's old Pod serves.
+    fn allowance(&self, node: &str, begun: Option<Time>) -> Option<Allowance> {
+        let spot = self.spots.iter().find(|spot| spot.name == node)?;
+        spot.pods.iter().any(|pod| !self.is_present(pod) && code_wait::serves(pod)).then(|| Allowance {
+            shared_since: begun.filter(|_| self.waves.is_none()),
+            deadline_ms: self.waves.as_ref().map(|waves| waves.timeout_ms),
+        })
+    }
+
+    /// `begun` is the start of the present rollout.
+    fn carry_out(&self, changes: &Changes<'_>, choosers: &Choosers<'_>, begun: Time, plan: &mut Plan) {
         // After a refusal one pod tries the way for the others.
         let burst = if self.ctx.history.failures > 0 { 1 } else { BURST_MAX };
         let mut names = Names::new(self.ctx, &self.set.object);
@@ -238,14 +249,21 @@ impl<'a> Round<'a> {
             let mut pod = pods::from_template(&self.set.object, &template);
             meta::set_name(&mut pod, &names.next(&prefix));
             template::bind_to(&mut pod, node);
+            code_wait::permit(&mut pod, self.allowance(node, Some(begun)), self.ctx.now);
             pods::create(&self.set.object, pod, plan);
         }
         for node in changes.prefetch.iter().take(burst) {
             let mut pod = prefetch::request(&self.set.object, &choosers.present.template_for(node), (self.hash, node));
             meta::set_name(&mut pod, &names.next(&format!("{prefix}prefetch-")));
+            // Nodes prefetch at the same time, so their waits do not add up.
+            code_wait::permit(&mut pod, self.allowance(node, None), self.ctx.now);
             pods::create(&self.set.object, pod, plan);
         }
         changes.stop.iter().take(BURST_MAX).for_each(|pod| pods::remove(&self.set.object, pod, plan));
+        for spot in &self.spots {
+            code_wait::review(&spot.pods, || self.allowance(spot.name, Some(begun)), self.ctx.now, plan);
+            code_wait::review(&spot.requests, || self.allowance(spot.name, None), self.ctx.now, plan);
+        }
     }
 }
 

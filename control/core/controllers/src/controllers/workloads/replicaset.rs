@@ -2,6 +2,7 @@
 
 use super::absent::{self, Absent, Presence};
 use super::adoption::{Controls, adopted, released, selects, wake_owners};
+use super::code_wait::{self, Allowance};
 use super::pods;
 use crate::cache::{Cache, Seen};
 use crate::conditions::{condition, remove_condition, set_condition};
@@ -79,6 +80,9 @@ fn reconcile<T: Viewed + AsRef<ReplicaSet>>(ctx: &Ctx<'_>, key: &Key) -> Plan {
         adopt_and_release(ctx, set, &strays, &mut plan);
         if !plan.writes.is_empty() {
             return plan;
+        }
+        if pods.len() <= wanted {
+            code_wait::review(&pods, || Allowance::of_set(ctx, set), ctx.now, &mut plan);
         }
         if pods.len() < wanted {
             create(ctx, set, (wanted - pods.len()).min(burst(&pods)), &mut plan);
@@ -159,7 +163,10 @@ fn burst(pods: &[&Arc<Pod>]) -> usize {
 fn create(ctx: &Ctx<'_>, set: &ReplicaSet, missing: usize, plan: &mut Plan) {
     // After a refusal one pod tries the way for the others.
     let count = if ctx.history.failures > 0 { 1 } else { missing };
-    let pod = pods::from_template(&set.object, &set.object.part("spec.template"));
+    let mut pod = pods::from_template(&set.object, &set.object.part("spec.template"));
+    if code_wait::replaces_pods(ctx, set) {
+        code_wait::permit(&mut pod, Allowance::of_set(ctx, set), ctx.now);
+    }
     pods::create_many(ctx, &set.object, pod, count, plan);
 }
 

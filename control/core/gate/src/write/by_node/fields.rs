@@ -119,7 +119,7 @@ pub(super) const POD_STATUS: Shape = Fields(&[
     (&["resources"], RESOURCES),
 ]);
 
-const POD_CONDITIONS: [&str; 14] = [
+const POD_CONDITIONS: [&str; 16] = [
     "Ready",
     "Initialized",
     "PodScheduled",
@@ -133,7 +133,9 @@ const POD_CONDITIONS: [&str; 14] = [
     "dhow.dev/RequestsFailing",
     "dhow.dev/SubscriptionLost",
     "dhow.dev/MessagesSetAside",
+    "dhow.dev/FilesOutsideVolumes",
     "dhow.dev/WorkFailing",
+    "dhow.dev/QuickCode",
 ];
 
 const CONTAINER: Shape = Fields(&[

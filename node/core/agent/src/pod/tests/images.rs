@@ -63,6 +63,30 @@ fn who_causes_a_program_to_be_compiled_says_so() {
 }
 
 #[test]
+fn quick_code_is_a_condition_of_the_attempt_that_has_it() {
+    use crate::code::QuickCode::{Failed, Optimizing, RestartNeeded, Waiting};
+    let mut sim = Sim::new(pod(json!({})));
+    sim.stuck = "start";
+    sim.apply();
+    let at = sim.at("c");
+    let code = |attempt, state| In::QuickCode { at: at.clone(), attempt, state };
+    for (input, expected) in [
+        (code(0, Some(Waiting)), Some("Waiting")),
+        (In::Started { at: at.clone(), attempt: 0 }, None),
+        (code(0, Some(Optimizing)), Some("Optimizing")),
+        (code(7, Some(RestartNeeded)), Some("Optimizing")),
+        (code(0, Some(Failed("too large".to_owned()))), Some("OptimizationFailed")),
+        (code(0, None), None),
+    ] {
+        sim.feed(input);
+        sim.pass(400);
+        let pod = json!({"status": sim.status()});
+        let found = dhow_api::meta::condition(&pod, dhow_health::code::CONDITION);
+        assert_eq!(found.and_then(|it| it["reason"].as_str()), expected);
+    }
+}
+
+#[test]
 fn a_changed_image_restarts_the_container() {
     let mut sim = Sim::new(pod(json!({"restartPolicy": "Never"})));
     sim.apply();

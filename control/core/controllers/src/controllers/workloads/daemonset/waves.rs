@@ -21,6 +21,8 @@ pub(super) struct Waves<'a> {
     pub(super) stored: Status,
     pub(super) status: Status,
     pub(super) stable_template: Option<Tree>,
+    /// The time that a node has for each step of its update.
+    pub(super) timeout_ms: u64,
     /// The nodes that follow the stable template.
     held: BTreeSet<&'a str>,
 }
@@ -41,7 +43,7 @@ impl Waves<'_> {
 impl Round<'_> {
     /// Gives each node its order, if the set asks for waves.
     pub(super) fn plan_waves(&mut self, set: &Tree, history: &History<'_>, plan: &mut Plan) {
-        let Some((stored, Decision { status, orders, wake })) = self.decide(set) else { return };
+        let Some((stored, Decision { status, orders, wake }, timeout_ms)) = self.decide(set) else { return };
         wake.into_iter().for_each(|at| plan.again_in(at.ms_since(self.ctx.now)));
         let stable = status.record.stable().filter(|stable| *stable != self.hash);
         let stable_template = stable.and_then(|hash| {
@@ -72,11 +74,11 @@ impl Round<'_> {
             }
         }
         self.spots = spots;
-        self.waves = Some(Waves { stored, status, stable_template, held });
+        self.waves = Some(Waves { stored, status, stable_template, timeout_ms, held });
     }
 
-    /// Returns the stored status and the next decision.
-    fn decide(&self, set: &Tree) -> Option<(Status, Decision)> {
+    /// Returns the stored status, the next decision and the timeout.
+    fn decide(&self, set: &Tree) -> Option<(Status, Decision, u64)> {
         let mut faults = Vec::new();
         let settings = Settings::of_daemon_set(set, &mut faults)?;
         let mut controls = Controls::of(set, &mut faults);
@@ -116,7 +118,7 @@ impl Round<'_> {
         let mut decision = waves::plan(self.ctx.now, &rollout, &stored.record);
         decision.status.warnings.clone_from(&stored.warnings);
         report_faults(&mut decision.status, &faults);
-        Some((stored, decision))
+        Some((stored, decision, settings.timeout_ms))
     }
 
     fn progress(&self, spot: &Spot<'_>, node: &Node, is_stable: bool, resumed_at: Time) -> Progress {
