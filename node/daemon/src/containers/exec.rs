@@ -4,15 +4,15 @@
 //!
 //! A Wasm image holds one program, so the command's first word selects the program to run: a `.wasm` file visible to
 //! the container; otherwise an applet of the toolbox, which every node has; otherwise the container's own program,
-//! which receives all the words.
+//! which receives all the words. If that has another name, the user is told.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::k8s::Pod;
-use dhow_agent::{ContainerRef, StartFault};
+use dhow_agent::{ContainerRef, EventKind, PodEvent, StartFault, spec};
 use dhow_engine::{Container, Io};
-use dhow_runtime_contract::MqttHome;
+use dhow_runtime_contract::{EntryPoint, MqttHome};
 
 use crate::containers::prepare::{SpecRequest, container_spec};
 use crate::containers::{Containers, mqtt_home, toolbox};
@@ -23,6 +23,8 @@ use crate::volumes::container_files::{ContainerFiles, WritableFile};
 
 /// What is kept of the output of a probe's or hook's command for its message.
 const OUTPUT_BYTES_MAX: usize = 10 * 1024;
+/// What a message quotes of a command's name.
+const NAME_CHARS_MAX: usize = 100;
 
 /// A container that is terminated when its owner drops it.
 pub(crate) struct OwnedContainer(pub(crate) Container);
@@ -43,7 +45,21 @@ pub(crate) async fn run(
 ) -> Result<(), String> {
     let capture = Io::Capture { max_bytes: OUTPUT_BYTES_MAX };
     let command = Command { words: command, io: capture, env: Vec::new() };
-    let StartedCommand { container, .. } = start(containers, at, pod, command).await?;
+    let StartedCommand { container, substitution, .. } = start(containers, at, pod, command).await?;
+    let Some(substitution) = substitution else { return outcome(&container, timeout).await };
+    let was_told = containers.sandboxes.with(&at.uid, |sandbox| {
+        sandbox.running.get_mut(&at.container).map(|running| std::mem::replace(&mut running.lacks_command, true))
+    });
+    if was_told.flatten() == Some(false) {
+        // Not a warning, because the program may well understand these arguments.
+        let message = format!("A probe or hook of container {}: {substitution}", at.container);
+        let event = warning(pod, &at.uid, "CommandNotFound", message);
+        containers.events.record(PodEvent { kind: EventKind::Normal, ..event });
+    }
+    outcome(&container, timeout).await.map_err(|why| format!("{substitution}: {why}"))
+}
+
+async fn outcome(container: &OwnedContainer, timeout: Duration) -> Result<(), String> {
     match tokio::time::timeout(timeout, container.0.wait()).await {
         Ok(exit) if exit.code == 0 => Ok(()),
         Ok(exit) => {
@@ -59,6 +75,8 @@ pub(crate) struct StartedCommand {
     pub(crate) container: OwnedContainer,
     /// Whether it is the toolbox, which hears a terminal's keys as bytes.
     pub(crate) is_toolbox: bool,
+    /// Says what runs, if that is not what the command names.
+    pub(crate) substitution: Option<String>,
 }
 
 /// What is to be run, and how.
@@ -83,6 +101,17 @@ fn program_of(words: &[String], view: &ContainerFiles) -> Program {
         None if dhow_toolbox::applet(word).is_some() => Program::Toolbox,
         None => Program::Own,
     }
+}
+
+/// Explains that the container's own program runs, unless the command has one of its names.
+fn substitution(word: &str, own_names: &[&str]) -> Option<String> {
+    let own = own_names.first()?;
+    own_names.iter().all(|name| spec::program_name(name) != spec::program_name(word)).then(|| {
+        format!(
+            "the image has no command `{word:.NAME_CHARS_MAX$}`, so a second instance of its program \
+             `{own:.NAME_CHARS_MAX$}` was started with these arguments"
+        )
+    })
 }
 
 /// Starts a command in a container's sandbox.
@@ -136,6 +165,11 @@ pub(crate) async fn start(
         let message = format!("Cannot load the program of a command in container \"{}\": {why}", at.container);
         containers.events.record(warning(pod, &at.uid, "FailedExec", message));
     })?;
+    // The command of a handler exists to interpret such words, as in `python manage.py migrate`.
+    let is_second_instance = !is_toolbox && !is_file && program.entry() == EntryPoint::Command;
+    let image = spec::container(pod, &at.container).and_then(|container| container.image.as_ref());
+    let own_names: Vec<&str> = spec.args.first().into_iter().chain(image).map(String::as_str).collect();
+    let substitution = words.first().filter(|_| is_second_instance).and_then(|word| substitution(word, &own_names));
     let Some(program) = program.as_command() else {
         if is_file {
             return Err("the program has no command to run: it only serves HTTP requests".to_owned());
@@ -161,13 +195,27 @@ pub(crate) async fn start(
     }
     spec.args = if is_toolbox { toolbox::arguments(words) } else { words };
     let container = OwnedContainer(containers.engine.exec(&within, &program, spec, io, net));
-    Ok(StartedCommand { container, is_toolbox })
+    Ok(StartedCommand { container, is_toolbox, substitution })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use dhow_runtime_contract::Mount;
+
+    #[test]
+    fn only_a_name_that_the_program_lacks_is_explained() {
+        for (word, is_explained) in [
+            ("podcli", true),
+            ("/none/x.wasm", true),
+            ("server", false),
+            ("/bin/podinfo", false),
+            ("podinfo.wasm", false),
+        ] {
+            let found = substitution(word, &["./server", "example.com/team/podinfo:6"]);
+            assert_eq!(found.is_some(), is_explained, "{word}");
+        }
+    }
 
     #[test]
     fn the_first_word_says_which_program_is_meant() {

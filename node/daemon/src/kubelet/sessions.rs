@@ -95,11 +95,14 @@ pub(crate) async fn exec(
     let (mut reader, client) = (BufReader::new(reader), Client::new(wanted.clone(), writer));
     let env = if wanted.tty { terminal(&mut reader).await? } else { Vec::new() };
     let command = Command { words: wanted.command, io, env };
-    let StartedCommand { container, is_toolbox } = match exec::start(containers, at, pod, command).await {
+    let StartedCommand { container, is_toolbox, substitution } = match exec::start(containers, at, pod, command).await {
         Ok(started) => started,
         Err(why) => return client.end(failure(format!("failed to exec in container: {why}"))).await,
     };
     let ended = async {
+        if let Some(substitution) = substitution {
+            client.pass_on(Channel::Stderr, format!("dhow: {substitution}\n").as_bytes()).await?;
+        }
         let (out, err) = (client.pass_on(Channel::Stdout, stdout), client.pass_on(Channel::Stderr, stderr));
         let (out, err, exit) = tokio::join!(out, err, container.0.wait());
         out.and(err).map(|()| exit)
@@ -240,7 +243,7 @@ impl<W: AsyncWrite + Unpin> Client<W> {
     }
 
     /// Passes on what the program says. A terminal has one screen, and wants to be told to go to the line's begin.
-    async fn pass_on(&self, channel: Channel, mut from: DuplexStream) -> io::Result<()> {
+    async fn pass_on(&self, channel: Channel, mut from: impl AsyncRead + Unpin) -> io::Result<()> {
         let wants = if channel == Channel::Stdout { self.wanted.stdout } else { self.wanted.stderr };
         let (wants, channel) = if self.wanted.tty { (self.wanted.stdout, Channel::Stdout) } else { (wants, channel) };
         let mut buffer = vec![0; PIPE_BYTES];

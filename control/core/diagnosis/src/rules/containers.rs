@@ -194,7 +194,10 @@ impl Container<'_> {
 
     /// Returns the code, the event's message and the next step for a probe or a hook that stops the container.
     fn failed_check(&self) -> Option<(&'static str, &str, &'static str)> {
-        const CHECKS: [(&str, &str, &str); 3] = [
+        const NO_COMMAND: &str = "An image has one program. Probe it with `httpGet`, `tcpSocket` or `grpc` instead.";
+        const CHECKS: [(&str, &str, &str); 5] = [
+            ("Liveness probe failed: the image has no command", "LivenessProbeFailed", NO_COMMAND),
+            ("Startup probe failed: the image has no command", "StartupProbeFailed", NO_COMMAND),
             (
                 "Liveness probe failed",
                 "LivenessProbeFailed",
