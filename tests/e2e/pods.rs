@@ -419,6 +419,7 @@ fn commands_have_what_their_container_was_started_with() {
         state.get("running").is_some().then_some(()).ok_or(state.to_string())
     });
     cluster.dhow(&["delete", "configmap", "words"]);
+    cluster.dhow(&["exec", "kept", "--", "tool", "write", "/opt/state", "text"]);
     for program in ["tool.wasm", "http.wasm"] {
         cluster.dhow(&["cp", &format!("tests/guests/{program}"), &format!("kept:/data/{program}")]);
     }
@@ -429,6 +430,7 @@ fn commands_have_what_their_container_was_started_with() {
         (&["/data/http.wasm"], 1, "it only serves HTTP requests"),
         (&["/data/none.wasm"], 1, "cannot read the program"),
         (&["/nowhere/x.wasm", "env"], 1, "cannot read the program"),
+        (&["other", "env"], 0, "no command `other`, so a second instance of its program `tool` was started"),
         (&["tool", "env"], 0, "env WORD=of the map\n"),
         (&["sh", "-c", "echo $WORD; echo >/data/ready"], 0, "of the map\n"),
     ] {
@@ -436,6 +438,10 @@ fn commands_have_what_their_container_was_started_with() {
         let said = text(&output.stdout) + &text(&output.stderr);
         assert!(output.status.code() == Some(code) && said.contains(says), "{words:?}: {:?} {said}", output.status);
     }
+    eventually(|| {
+        let status = text(&cluster.run(DHOW, &["status"]).stdout);
+        status.contains("has written files in `/opt`,").then_some(()).ok_or(status)
+    });
     // The probe is a command, too.
     eventually(|| {
         let pod = cluster.dhow(&["get", "pod", "kept"]);

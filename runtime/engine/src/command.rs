@@ -34,6 +34,9 @@ pub(crate) async fn run(
     sink: &Sink,
     shared: &Arc<Shared>,
 ) -> End {
+    if *imports_lifecycle {
+        template.stop_notice().set_expected();
+    }
     let memory = MemoryMeter::new(template.memory().clone());
     let owner = memory.owner();
     let (stdout, stderr) = sink.outputs();
@@ -60,7 +63,7 @@ pub(crate) async fn run(
     let mut guest = Metered::new(owner.scope(guest), engine.meter(shared.cpu()));
     tokio::select! {
         biased;
-        desired = its_end(&mut desired_state, imports_lifecycle.then(|| template.stop_notice())) => {
+        desired = its_end(&mut desired_state, template.stop_notice()) => {
             discard(guest, template.memory().held()).await;
             End::requested(desired)
         }
@@ -84,10 +87,11 @@ pub(crate) async fn run(
 
 /// Waits until the program is to be ended: when it is killed, or asked to stop; if it wants to hear of that, when its
 /// grace is over.
-async fn its_end(desired_state: &mut watch::Receiver<DesiredState>, hears: Option<&Arc<StopNotice>>) -> DesiredState {
-    let Some(notice) = hears else { return stop_requested(desired_state).await };
+async fn its_end(desired_state: &mut watch::Receiver<DesiredState>, notice: &StopNotice) -> DesiredState {
     let mut desired = stop_requested(desired_state).await;
-    while let DesiredState::Stop(deadline) = desired {
+    while let DesiredState::Stop(deadline) = desired
+        && notice.is_expected()
+    {
         notice.give(deadline);
         tokio::select! {
             () = sleep_until(deadline) => return DesiredState::Kill,

@@ -29,7 +29,7 @@ pub(crate) enum Entry {
 pub(crate) struct File {
     pub(crate) handle: Handle,
     pub(crate) position: u64,
-    /// `APPEND` and `NONBLOCK`. As in POSIX, the latter has no effect on a file.
+    /// As in POSIX, `NONBLOCK` has no effect on a file.
     pub(crate) flags: Fdflags,
 }
 

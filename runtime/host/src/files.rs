@@ -3,7 +3,9 @@
 
 pub(crate) mod api_access;
 pub(crate) mod claims;
+pub(crate) mod devices;
 pub(crate) mod first_mount;
+pub(crate) mod handles;
 pub(crate) mod listing;
 pub(crate) mod reader;
 pub(crate) mod view;
@@ -97,9 +99,9 @@ impl Files {
         self.claims.is_none() && self.mounts.iter().all(|mount| mount.below.as_os_str().is_empty())
     }
 
-    /// Whether anything but the image is mounted, which others may change.
-    pub(crate) fn has_volumes(&self) -> bool {
-        self.mounts.iter().any(|mount| mount.volume.is_some() || mount.guest != "/" || !mount.read_only)
+    /// Returns the context for operations on descriptors, and the scratch directories.
+    pub(crate) fn parts(&mut self) -> (&mut WasiFilesystemCtx, &[Scratch]) {
+        (&mut self.mounted, self.late.as_ref().map_or(&[], |late| &late.scratch))
     }
 
     /// Whether the scratch directories have been created.

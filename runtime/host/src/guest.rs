@@ -32,6 +32,7 @@ use crate::files::Files;
 use crate::files::api_access::{AccessDir, ApiAccess};
 use crate::files::claims::Claims;
 use crate::files::first_mount::{FirstMount, PathCheck};
+use crate::files::handles::Handles;
 use crate::files::view::FilesystemView;
 use crate::grants::{Grants, Notes};
 use crate::http::local::LocalCalls;
@@ -352,6 +353,7 @@ impl Template {
             net: self.net.clone(),
             files: self.files.clone(),
             claims: Claims::default(),
+            handles: Handles::default(),
             path_check: self.first_mount.clone().map(PathCheck::new),
             file_account: self.accounts.files.clone(),
             environment: self.environment.clone(),
@@ -406,6 +408,7 @@ pub struct Guest {
     net: PodNet,
     pub(crate) files: Files,
     pub(crate) claims: Claims,
+    pub(crate) handles: Handles,
     path_check: Option<PathCheck>,
     pub file_account: Arc<FileAccount>,
     pub environment: Arc<Environment>,
@@ -439,7 +442,8 @@ impl Guest {
         let Services { state, stores, bucket_client, hardware, .. } = &*self.services;
         let has_services =
             !(self.state.is_empty() && state.is_empty() && stores.is_empty() && bucket_client.is_empty());
-        !self.has_used_outside.get() && !self.outgoing.has_sent && !has_services && hardware.is_empty()
+        let has_used_outside = self.has_used_outside.get() || self.handles.has_used_volume;
+        !has_used_outside && !self.outgoing.has_sent && !has_services && hardware.is_empty()
     }
 
     /// Records that it has used a volume, the network, the API or a device.
@@ -449,13 +453,16 @@ impl Guest {
 
     /// Returns its files, with the limits of the container.
     pub(crate) fn guarded_files(&mut self) -> FilesystemView<'_> {
-        if self.files.has_volumes() {
-            self.note_outside_use();
-        }
+        let access = self.files.access.clone();
+        let (ctx, scratch) = self.files.parts();
         FilesystemView {
-            inner: WasiFilesystemCtxView { ctx: self.wasi.filesystem(), table: &mut self.table },
+            inner: WasiFilesystemCtxView { ctx, table: &mut self.table },
             account: self.file_account.clone(),
-            access: self.files.access.clone(),
+            access,
+            scratch,
+            cli: self.wasi.cli(),
+            stop: &self.stop,
+            handles: &mut self.handles,
             claims: &mut self.claims,
             path_check: self.path_check.as_ref(),
         }

@@ -13,7 +13,6 @@ mod directory;
 mod functions;
 mod metadata;
 mod poll;
-mod random;
 mod replies;
 mod sockets;
 mod transfer;

@@ -1,6 +1,7 @@
 //! The information that all instances of a container share: its environment, its Pod, and whether it is stopping.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -32,19 +33,26 @@ pub struct PodInfo {
 }
 
 /// Tells the instances of one container that it is to stop.
-#[derive(Debug)]
-pub struct StopNotice(watch::Sender<Option<Instant>>);
-
-impl Default for StopNotice {
-    fn default() -> Self {
-        Self(watch::Sender::new(None))
-    }
+#[derive(Debug, Default)]
+pub struct StopNotice {
+    deadline: watch::Sender<Option<Instant>>,
+    is_expected: AtomicBool,
 }
 
 impl StopNotice {
+    /// Records that the program wants the notice, like a process that handles SIGTERM.
+    pub fn set_expected(&self) {
+        self.is_expected.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the program gets the grace period to exit.
+    pub fn is_expected(&self) -> bool {
+        self.is_expected.load(Ordering::Relaxed)
+    }
+
     /// The container is to stop, and is ended at this time. A later call may only bring that forward.
     pub fn give(&self, deadline: Instant) {
-        self.0.send_if_modified(|given| {
+        self.deadline.send_if_modified(|given| {
             let earlier = given.is_none_or(|given| deadline < given);
             if earlier {
                 *given = Some(deadline);
@@ -54,12 +62,12 @@ impl StopNotice {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        *self.0.borrow()
+        *self.deadline.borrow()
     }
 
     /// Waits until the notice has been given.
     pub(crate) async fn given(&self) {
         // The sender lives in `self`, so the wait ends with the notice only.
-        self.0.subscribe().wait_for(Option::is_some).await.ok();
+        self.deadline.subscribe().wait_for(Option::is_some).await.ok();
     }
 }

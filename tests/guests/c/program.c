@@ -2,12 +2,15 @@
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <netdb.h>
 #include <netinet/in.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static int fail(const char *what) {
@@ -77,7 +80,21 @@ static int call(const char *host, const char *port, const char *word) {
     return length < 0 ? fail("recv") : 0;
 }
 
+// Logs to a device, waits for the stop notice, and saves its state.
+static int run_daemon(void) {
+    struct stat status;
+    if (stat("/dev/null", &status) || !S_ISCHR(status.st_mode)) return fail("/dev/null");
+    struct pollfd notice = {.fd = open("/dev/stop-notice", O_RDONLY), .events = POLLIN};
+    if (notice.fd < 0 || poll(&notice, 1, 1) != 0) return fail("/dev/stop-notice");
+    FILE *log = fopen("/dev/stdout", "a");
+    if (!log || fputs("waiting\n", log) < 0 || fclose(log)) return fail("/dev/stdout");
+    if (poll(&notice, 1, -1) != 1) return fail("poll");
+    int state = open("/data/state", O_WRONLY | O_CREAT | O_SYNC, 0644);
+    return write(state, "saved", 5) == 5 ? 0 : fail("/data/state");
+}
+
 int main(int argc, char **argv) {
+    if (argc == 2 && !strcmp(argv[1], "daemon")) return run_daemon();
     if (argc == 3 && !strcmp(argv[1], "plain")) return plain(argv[2]);
     if (argc == 3 && !strcmp(argv[1], "serve")) return serve(atoi(argv[2]));
     if (argc == 5 && !strcmp(argv[1], "call")) return call(argv[2], argv[3], argv[4]);

@@ -5,14 +5,19 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"strings"
+	"time"
 )
 
 func main() {
 	switch os.Args[1] {
 	case "append":
 		appendTo(os.Args[2])
+		return
+	case "daemon":
+		daemon()
 		return
 	case "nest":
 		// The deepest value that the decoder accepts.
@@ -42,4 +47,21 @@ func appendTo(path string) {
 	dir, _ := os.Getwd()
 	text, _ := os.ReadFile(path)
 	fmt.Println(dir, string(text), os.WriteFile(path, append(text, '+'), 0o644))
+}
+
+// daemon logs to a device, waits for the stop notice, and saves its state.
+func daemon() {
+	notice := must(os.Open("/dev/stop-notice"))
+	log := must(os.OpenFile("/dev/stdout", os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644))
+	time.AfterFunc(10*time.Millisecond, func() { fmt.Fprintln(log, "waiting") })
+	must(io.ReadAll(notice))
+	state := must(os.OpenFile("/data/state", os.O_WRONLY|os.O_CREATE|os.O_SYNC, 0o644))
+	must(state.WriteString("saved"))
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
 }

@@ -20,6 +20,7 @@ use crate::volumes::VolumeDir;
 
 /// Where every container can write, whatever it mounts.
 pub(crate) const TMP: &str = "/tmp";
+const DEV: &str = "/dev";
 
 /// What a container sees.
 #[derive(Debug, Default)]
@@ -141,6 +142,14 @@ impl ContainerFiles {
         let there = groups.iter().any(|group| group.guest == TMP) || self.scratch.iter().any(|own| own.guest == TMP);
         if !volume && !there {
             let (host, guest) = (private.join(encode(TMP)), TMP.to_owned());
+            self.scratch.push(Scratch { host, guest, files: Vec::new(), read_only: false });
+        }
+    }
+
+    /// Adds the directory through which programs reach the devices, if the termination message has not.
+    pub(crate) fn add_dev(&mut self, private: &Path) {
+        if !self.covers(DEV) {
+            let (host, guest) = (private.join(encode(DEV)), DEV.to_owned());
             self.scratch.push(Scratch { host, guest, files: Vec::new(), read_only: false });
         }
     }

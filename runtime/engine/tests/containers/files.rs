@@ -11,7 +11,7 @@ use dhow_engine::{Answer, ApiAccess, ApiFiles, Container, Io, Program};
 use dhow_runtime_contract::{ContainerSpec, ExitReason};
 use dhow_types::Uid;
 
-use crate::rig::{Net, Rig, load, memory_limit, output, rig, run, spec, start, until, with_data};
+use crate::rig::{Net, Rig, load, memory_limit, output, rig, run, spec, start, until, with_data, with_scratch};
 
 fn with(dir: &Path, args: &[&str]) -> ContainerSpec {
     with_data(dir, false, args)
@@ -34,6 +34,45 @@ async fn a_container_has_so_many_files_open_and_no_more() {
     {
         let (exit, said) = run(tool, with(dir.path(), &["tool", "open", file]), Net::new().pod(2)).await;
         assert_eq!((exit.code, said), (0, format!("1024 files, then {error}; again: true\n")));
+    }
+}
+
+#[tokio::test]
+async fn devices_are_not_files() {
+    let dir = tempfile::tempdir().unwrap();
+    for ((tool, _), dev) in tools().await.iter().zip(["/dev/", "/dev/", ""]) {
+        for (verb, device, expected) in [
+            ("write", "stdout", "textwritten\n"),
+            ("append", "stderr", "text"),
+            ("write", "null", "written\n"),
+            ("read", "null", "\n"),
+            ("read", "stdin", "\n"),
+            ("write", "stop-notice", "error: "),
+        ] {
+            let args = ["tool", verb, &format!("{dev}{device}"), "text"];
+            let spec = with_scratch(dir.path(), "/dev", spec(&args[..if verb == "read" { 3 } else { 4 }]));
+            let (_, said) = run(tool, spec, Net::new().pod(2)).await;
+            assert!(said.starts_with(expected) && !dir.path().join(device).exists(), "{args:?}: {said}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_files_that_are_written_outside_volumes_are_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    for (tool, file) in &tools().await {
+        let own = |args: &[&str]| with_scratch(dir.path(), "/data", spec(args));
+        for (spec, expected) in [
+            (own(&["tool", "write", file, "text"]), Some("`/data`")),
+            (own(&["tool", "read", file]), None),
+            (own(&["tool", "write", &format!("{file}/no-folder"), "text"]), None),
+            (own(&["tool", "write", &file.replace('f', "termination-log"), "text"]), None),
+            (with(dir.path(), &["tool", "write", file, "text"]), None),
+        ] {
+            let container = start(tool, spec.clone(), Net::new().pod(2));
+            container.wait().await;
+            assert_eq!(container.take_unsaved_folders().as_deref(), expected, "{:?}", spec.args);
+        }
     }
 }
 

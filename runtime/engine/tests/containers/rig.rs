@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dhow_engine::{Compiler, Config, Container, Engine, Io, LoadError, Program};
-use dhow_runtime_contract::{Bounds, ContainerSpec, Exit, HttpServing, Mount, PodLimits, SpinComponent};
+use dhow_runtime_contract::{Bounds, ContainerSpec, Exit, HttpServing, Mount, PodLimits, Scratch, SpinComponent};
 use dhow_switch::{PodIdentity, PodNet, Switch};
 use dhow_testing::{Deadline, SharedCode};
 use dhow_types::{NodeName, Uid};
@@ -200,6 +200,13 @@ pub(crate) fn with_data(host: &Path, read_only: bool, args: &[&str]) -> Containe
         is_persistent: false,
     }];
     ContainerSpec { mounts, ..spec(args) }
+}
+
+/// Adds a directory of the container's own, with the file `termination-log`.
+pub(crate) fn with_scratch(host: &Path, guest: &str, mut spec: ContainerSpec) -> ContainerSpec {
+    let files = vec![("termination-log".to_owned(), String::new())];
+    spec.scratch.push(Scratch { host: host.to_owned(), guest: guest.to_owned(), files, read_only: false });
+    spec
 }
 
 pub(crate) async fn load(name: &str) -> Program {

@@ -4,13 +4,14 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use dhow_engine::{Io, Program};
 use dhow_runtime_contract::{EntryPoint, Scratch};
 use dhow_testing::SharedCode;
 use tokio::io::AsyncReadExt;
 
-use crate::rig::{Net, guests, output, rig, run, serve, spec, start, with_data};
+use crate::rig::{Net, guests, output, rig, run, serve, spec, start, until, with_data, with_scratch};
 
 /// What a guest's build script ends with where its toolchain is missing.
 const SKIPPED: i32 = 77;
@@ -97,6 +98,17 @@ async fn is_a_program(program: &Program, args: &[&str], code: i32) {
     assert!(matches!(files.as_slice(), [file] if fs::read_to_string(file).unwrap() == "text"), "{files:?}");
 }
 
+/// The program logs to `/dev/stdout`, waits for the stop notice without blocking, and saves a file with `O_SYNC`.
+async fn is_a_daemon(program: &Program) {
+    let (data, dev) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let spec = with_scratch(dev.path(), "/dev", with_data(data.path(), false, &["program", "daemon"]));
+    let container = start(program, spec, Net::new().pod(2));
+    until(|| output(&container).contains('\n')).await;
+    container.stop(Duration::from_secs(60));
+    assert_eq!((container.wait().await.code, output(&container).as_str()), (0, "waiting\n"));
+    assert_eq!(fs::read_to_string(data.path().join("state")).unwrap(), "saved");
+}
+
 /// Answers of an HTTP handler, each by an instance of its own.
 async fn answers(program: &Program, cases: &[(&str, &str, u16, &str)]) {
     assert_eq!(program.entry(), EntryPoint::Http);
@@ -121,6 +133,7 @@ async fn programs_in_go() {
     let (exit, said) = run(&program, spec(&["go", "nest"]), Net::new().pod(2)).await;
     assert_eq!((exit.code, said.as_str()), (0, "<nil>\n"), "{exit:?}");
     starts_in_the_root(&program).await;
+    is_a_daemon(&program).await;
 }
 
 /// `/data` is the first mount, in which relative paths used to start.
@@ -165,6 +178,7 @@ async fn programs_in_c() {
     let program = c.load("program").await;
     // Its libc ends by `exit`, which knows success and failure only.
     is_a_program(&program, &["c", "plain", "/data"], 1).await;
+    is_a_daemon(&program).await;
     let net = Net::new();
     let server = serve(&program, &["c", "serve", "7000"], net.pod(2)).await;
     for word in ["first", "second"] {

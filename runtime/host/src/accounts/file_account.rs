@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use wasmtime_wasi::filesystem::Descriptor;
 
 use crate::accounts::quota::{Quota, Quotas, path_of};
+use crate::accounts::unsaved::UnsavedFolders;
 
 /// Files and directories that a container may have open, what a Linux process may unless it is told otherwise. The node
 /// has a descriptor for each. Beyond it opening fails.
@@ -34,6 +35,7 @@ pub struct FileAccount {
     namespace: Arc<str>,
     /// The claims of the node.
     volumes: Option<Volumes>,
+    unsaved: Mutex<Option<Box<UnsavedFolders>>>,
 }
 
 /// The files that are open, and those that are being opened. A stream keeps its file open after the guest has let go of
@@ -134,6 +136,16 @@ impl FileAccount {
             self.writes.fetch_add(1, Ordering::Relaxed);
             self.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
+    }
+
+    /// Records that the container writes a file, given by its absolute path, that is in no volume.
+    pub fn note_unsaved(&self, file: &Path) {
+        self.unsaved.lock().get_or_insert_default().add(file);
+    }
+
+    /// Lists the folders of those files, if they have changed since the previous call.
+    pub fn take_unsaved_folders(&self) -> Option<String> {
+        self.unsaved.lock().as_mut()?.take_change()
     }
 
     fn open(&self) -> parking_lot::MutexGuard<'_, Open> {

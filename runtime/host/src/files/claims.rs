@@ -19,7 +19,6 @@ use rustix::fs::{self as sys, AtFlags, Mode, OFlags};
 use rustix::io::Errno;
 use wasmtime::component::Resource;
 use wasmtime_wasi::filesystem::{self as wasi, Descriptor, OpenMode};
-use wasmtime_wasi::p2::DynOutputStream;
 use wasmtime_wasi::runtime::spawn_blocking;
 
 use crate::accounts::file_account::file_of;
@@ -104,7 +103,8 @@ pub(crate) struct Open {
     pub(crate) directory: bool,
     pub(crate) read: bool,
     pub(crate) write: bool,
-    pub(crate) sync: bool,
+    /// What follows each write.
+    pub(crate) sync: Option<Flush>,
 }
 
 impl Open {
@@ -125,11 +125,21 @@ macro_rules! open_of {
             directory: $open.contains(OpenFlags::DIRECTORY),
             read: $flags.contains(DescriptorFlags::READ),
             write: $flags.contains(DescriptorFlags::WRITE),
-            sync: $flags.intersects(
-                DescriptorFlags::FILE_INTEGRITY_SYNC
-                    | DescriptorFlags::DATA_INTEGRITY_SYNC
-                    | DescriptorFlags::REQUESTED_WRITE_SYNC,
-            ),
+            sync: match $flags.contains(DescriptorFlags::FILE_INTEGRITY_SYNC) {
+                true => Some(Flush::All),
+                false => $flags.contains(DescriptorFlags::DATA_INTEGRITY_SYNC).then_some(Flush::Data),
+            },
+        }
+    };
+}
+
+/// Converts [`Open::sync`] back into a flag of the WASI version whose types are in scope.
+macro_rules! flag_of {
+    ($sync:expr) => {
+        match $sync {
+            Some(Flush::All) => DescriptorFlags::FILE_INTEGRITY_SYNC,
+            Some(Flush::Data) => DescriptorFlags::DATA_INTEGRITY_SYNC,
+            None => DescriptorFlags::empty(),
         }
     };
 }
@@ -148,7 +158,7 @@ macro_rules! times_of {
     }};
 }
 
-pub(crate) use {open_of, times_of};
+pub(crate) use {flag_of, open_of, times_of};
 
 /// Converts seconds since 1970.
 pub(crate) fn time_of(seconds: i128, nanoseconds: u32) -> io::Result<SystemTime> {
@@ -168,8 +178,8 @@ impl Claimed {
     /// Opens a file with [`Open::changes`].
     pub(crate) async fn open(&self, path: String, open: Open) -> io::Result<Descriptor> {
         let Descriptor::Dir(dir) = &self.descriptor else { return Err(Errno::NOTDIR.into()) };
-        if open.sync || open.directory {
-            return Err(if open.sync { Errno::NOTSUP } else { Errno::INVAL }.into());
+        if open.directory {
+            return Err(Errno::INVAL.into());
         }
         let reads = open.read || !open.write;
         let (mut flags, mode) =
@@ -250,10 +260,8 @@ impl Claimed {
         }
     }
 
-    pub(crate) fn stream(&self, at: Offset) -> io::Result<DynOutputStream> {
-        Ok(Box::new(
-            FileWriter::new(Some(self.claim.volume.clone()), self.file()?, at).holding(self.claim.locks.clone()),
-        ))
+    pub(super) fn stream(&self, at: Offset) -> io::Result<FileWriter> {
+        Ok(FileWriter::new(Some(self.claim.volume.clone()), self.file()?, at).holding(self.claim.locks.clone()))
     }
 
     /// Syncs the local file, and at the same time all earlier changes of the volume on its copies.

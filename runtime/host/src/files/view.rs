@@ -1,18 +1,22 @@
 //! `wasi:filesystem` with the limits of a container: open files, timeouts, bytes read and written, quotas of volumes in
 //! memory. `wasmtime-wasi` does the work, except for changes to claims ([`crate::files::claims`]).
 
+mod opening;
+
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dhow_runtime_contract::Scratch;
 use dhow_tasks::spawn_blocking;
 use dhow_volume::{Flush, Offset, Volume};
 use rustix::fs::{FileType, fstat};
 use rustix::io::Errno;
 use tokio::time::{Instant, timeout, timeout_at};
 use wasmtime::component::{HasData, Resource, ResourceTableError};
+use wasmtime_wasi::cli::{WasiCliCtx, WasiCliCtxView};
 use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystemCtxView};
 use wasmtime_wasi::p2::bindings::filesystem::types::{
     Advice, DescriptorFlags, DescriptorStat, DescriptorType, DirectoryEntry, DirectoryEntryStream, ErrorCode, Filesize,
@@ -26,11 +30,13 @@ use crate::accounts::background::{GENERAL, in_turn};
 use crate::accounts::file_account::{FileAccount, file_of};
 use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
 use crate::files::api_access::AccessDir;
-use crate::files::claims::{Claimed, Claims, Pair, locks, open_of, times_of};
+use crate::files::claims::{Claimed, Claims, Pair, flag_of, locks, open_of, times_of};
 use crate::files::first_mount::{PathCheck, PathUse};
+use crate::files::handles::Handles;
 use crate::files::listing;
 use crate::files::reader::FileReader;
 use crate::files::writer::FileWriter;
+use crate::pod::StopNotice;
 
 /// How long one operation on a file may take. A disk that hangs, or a pipe that nobody writes to, is then an error that
 /// the guest sees; ordinary disks answer a thousand times as fast.
@@ -48,6 +54,10 @@ pub(crate) struct FilesystemView<'a> {
     pub(crate) inner: WasiFilesystemCtxView<'a>,
     pub(crate) account: Arc<FileAccount>,
     pub(crate) access: Option<Arc<AccessDir>>,
+    pub(crate) scratch: &'a [Scratch],
+    pub(crate) cli: &'a mut WasiCliCtx,
+    pub(crate) stop: &'a Arc<StopNotice>,
+    pub(crate) handles: &'a mut Handles,
     pub(crate) claims: &'a mut Claims,
     pub(crate) path_check: Option<&'a PathCheck>,
 }
@@ -90,8 +100,13 @@ impl Host for FilesystemView<'_> {
 /// Operations that are `wasmtime-wasi`'s but for their end, and for what they need first. In a claim, those that
 /// change something pass its volume.
 macro_rules! bounded {
-    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, uses $usage:ident $path:ident)? $(, needs $need:ident)? $(, changes $change:ident $with:tt)?;)*) => {$(
+    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, device $at:ident $of:ident)? $(, uses $usage:ident $path:ident)? $(, needs $need:ident)? $(, changes $change:ident $with:tt)?;)*) => {$(
         async fn $name(&mut self, fd: Resource<Descriptor>, $($arg: $ty),*) -> FsResult<$ret> {
+            $(if let Some(device) = self.device_at(&fd, &$at)?? {
+                let found = bounded(self.inner.$of(Resource::new_borrow(device.rep()))).await;
+                self.inner.table.delete(device)?;
+                return found;
+            })?
             self.look(&fd).await?;
             $(check_path(self.path_check, fd.rep(), &$path, PathUse::$usage).await?;)?
             $(self.take(&fd, SpaceNeeded::$need).await?;)?
@@ -110,14 +125,14 @@ impl HostDescriptor for FilesystemView<'_> {
         set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
         sync() -> (), changes sync(Flush::All);
         stat() -> DescriptorStat;
-        stat_at(flags: PathFlags, path: String) -> DescriptorStat, uses Find path;
+        stat_at(flags: PathFlags, path: String) -> DescriptorStat, device path stat, uses Find path;
         set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
             changes set_times_at(flags.contains(PathFlags::SYMLINK_FOLLOW), path, times_of!(accessed, modified));
         readlink_at(path: String) -> String;
         symlink_at(target: String, path: String) -> (), needs Link, changes symlink(target, path);
         unlink_file_at(path: String) -> (), changes remove_file(path);
         metadata_hash() -> MetadataHashValue;
-        metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue;
+        metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue, device path metadata_hash;
     }
 
     async fn advise(
@@ -127,6 +142,10 @@ impl HostDescriptor for FilesystemView<'_> {
         len: Filesize,
         advice: Advice,
     ) -> FsResult<()> {
+        // All guests share a device's file, so none may lock it.
+        if self.handles.device(&fd).is_some() {
+            return Ok(());
+        }
         if offset == locks::REQUEST_OFFSET {
             return bounded(self.for_locks(&fd)?.request_lock(len)).await;
         }
@@ -165,7 +184,8 @@ impl HostDescriptor for FilesystemView<'_> {
     }
 
     async fn get_flags(&mut self, fd: Resource<Descriptor>) -> FsResult<DescriptorFlags> {
-        bounded(self.inner.get_flags(fd)).await
+        let sync = flag_of!(self.handles.sync(&fd));
+        Ok(bounded(self.inner.get_flags(fd)).await? | sync)
     }
 
     async fn get_type(&mut self, fd: Resource<Descriptor>) -> FsResult<DescriptorType> {
@@ -180,6 +200,10 @@ impl HostDescriptor for FilesystemView<'_> {
         open_flags: OpenFlags,
         flags: DescriptorFlags,
     ) -> FsResult<Resource<Descriptor>> {
+        let (open, location) = (open_of!(path_flags, open_flags, flags), self.handles.locate(&fd, &path));
+        if let Some(device) = self.open_device(&location, open)?? {
+            return Ok(device);
+        }
         self.look(&fd).await?;
         let usage = if open_flags.contains(OpenFlags::CREATE) { PathUse::Create } else { PathUse::Open };
         check_path(self.path_check, fd.rep(), &path, usage).await?;
@@ -190,12 +214,15 @@ impl HostDescriptor for FilesystemView<'_> {
             let there = self.stat_at(Resource::new_borrow(fd.rep()), path_flags, path.clone()).await;
             there.map_err(|_| ErrorCode::InsufficientSpace)?;
         }
-        let (open, volume) = (open_of!(path_flags, open_flags, flags), self.claims.volume(&fd).cloned());
+        let volume = self.claims.volume(&fd).cloned();
+        // `wasmtime-wasi` refuses the flags for synchronous writes.
+        let flags = flags & (DescriptorFlags::READ | DescriptorFlags::WRITE | DescriptorFlags::MUTATE_DIRECTORY);
         let opened = match self.claimed(&fd)?.filter(|_| open.changes()) {
             Some(claimed) => self.inner.table.push(bounded(claimed.open(path, open)).await?)?,
             None => bounded(self.inner.open_at(fd, path_flags, path, open_flags, flags)).await?,
         };
         self.claims.set(&opened, volume);
+        self.note_opened(&opened, location, open)?;
         room.take(self.inner.table.get(&opened)?);
         if let Some(claimed) = self.claimed(&opened)? {
             bounded(claimed.opened()).await?;
@@ -229,14 +256,23 @@ impl HostDescriptor for FilesystemView<'_> {
     ) -> FsResult<()> {
         check_path(self.path_check, to.rep(), &new_path, PathUse::Create).await?;
         self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
-        if let Some(pair) = self.pair(&fd, &to)? {
-            return crossed(pair.rename(path, new_path)).await;
+        let (dirs, target) = (self.files(&fd, &to)?, self.handles.locate(&to, &new_path));
+        match self.pair(&fd, &to)? {
+            Some(pair) => crossed(pair.rename(path, new_path)).await?,
+            None => told_apart(bounded(self.inner.rename_at(fd, path, to, new_path)).await, dirs).await?,
         }
-        let dirs = self.files(&fd, &to)?;
-        told_apart(bounded(self.inner.rename_at(fd, path, to, new_path)).await, dirs).await
+        self.note_written(&target);
+        Ok(())
     }
 
     async fn read(&mut self, fd: Resource<Descriptor>, len: Filesize, offset: Filesize) -> FsResult<(Vec<u8>, bool)> {
+        if let Some(mut stream) = self.device_input(&fd)? {
+            return match stream.blocking_read(usize::try_from(len).unwrap_or(usize::MAX)).await {
+                Ok(bytes) => Ok((bytes.into(), false)),
+                Err(StreamError::Closed) => Ok((Vec::new(), true)),
+                Err(_) => Err(ErrorCode::Io.into()),
+            };
+        }
         self.claims.check(&fd)?;
         let read = bounded(self.inner.read(fd, len, offset)).await?;
         self.account.count_read(read.0.len());
@@ -244,6 +280,14 @@ impl HostDescriptor for FilesystemView<'_> {
     }
 
     async fn write(&mut self, fd: Resource<Descriptor>, buffer: Vec<u8>, offset: Filesize) -> FsResult<Filesize> {
+        if let Some(mut stream) = self.device_output(&fd)? {
+            let len = buffer.len() as u64;
+            return match stream.blocking_write_and_flush(buffer.into()).await {
+                Ok(()) => Ok(len),
+                Err(StreamError::Closed) => Err(ErrorCode::Pipe.into()),
+                Err(_) => Err(ErrorCode::BadDescriptor.into()),
+            };
+        }
         let (quota, claimed) = (self.quota(&fd)??, self.claimed(&fd)?);
         let write = async {
             if let Some(quota) = quota
@@ -253,15 +297,23 @@ impl HostDescriptor for FilesystemView<'_> {
             }
             match claimed {
                 Some(claimed) => Ok(claimed.write(buffer.into(), offset).await?),
-                None => self.inner.write(fd, buffer, offset).await,
+                None => self.inner.write(Resource::new_borrow(fd.rep()), buffer, offset).await,
             }
         };
         let written = bounded(write).await?;
         self.account.count_written(usize::try_from(written).unwrap_or(usize::MAX));
+        match self.handles.sync(&fd) {
+            Some(Flush::All) => self.sync(fd).await?,
+            Some(Flush::Data) => self.sync_data(fd).await?,
+            None => {}
+        }
         Ok(written)
     }
 
     fn read_via_stream(&mut self, fd: Resource<Descriptor>, offset: Filesize) -> FsResult<Resource<DynInputStream>> {
+        if let Some(stream) = self.device_input(&fd)? {
+            return Ok(self.inner.table.push(stream)?);
+        }
         let Descriptor::File(file) = self.inner.table.get(&fd)? else { return Err(ErrorCode::IsDirectory.into()) };
         let reader: DynInputStream = Box::new(FileReader::new(file.file.clone(), offset));
         let volume = self.claims.volume(&fd).cloned();
@@ -283,6 +335,7 @@ impl HostDescriptor for FilesystemView<'_> {
 
     fn drop(&mut self, fd: Resource<Descriptor>) -> wasmtime::Result<()> {
         self.claims.close(&fd, self.inner.table.get(&fd)?);
+        self.handles.close(&fd);
         HostDescriptor::drop(&mut self.inner, fd)
     }
 }
@@ -328,6 +381,7 @@ impl FilesystemView<'_> {
     /// Sees to it that there are files behind a directory that the node fills only for those who look. Guests ask for the type
     /// and flags of each directory when they begin: that is no look.
     async fn look(&mut self, fd: &Resource<Descriptor>) -> FsResult<()> {
+        self.handles.note_use(fd);
         self.claims.check(fd)?;
         if let Some(access) = self.access.clone()
             && access.is(self.inner.table.get(fd)?)
@@ -346,11 +400,13 @@ impl FilesystemView<'_> {
     /// Fails with `apart` if no file may go from one directory to the other. All volumes in memory lie on one file system; but as
     /// each has a bound, they are to a guest what they are elsewhere: file systems of their own.
     pub(crate) fn one_volume<E: From<ResourceTableError>>(
-        &self,
+        &mut self,
         one: &Resource<Descriptor>,
         other: &Resource<Descriptor>,
         apart: E,
     ) -> Result<(), E> {
+        self.handles.note_use(one);
+        self.handles.note_use(other);
         match (self.quota(one)?, self.quota(other)?) {
             (Ok(one), Ok(other)) if one.as_ref().map(Arc::as_ptr) == other.as_ref().map(Arc::as_ptr) => Ok(()),
             _ => Err(apart),
@@ -366,18 +422,37 @@ impl FilesystemView<'_> {
         Ok([file_of(self.inner.table.get(one)?).clone(), file_of(self.inner.table.get(other)?).clone()])
     }
 
+    /// Returns the stream of a device. It has no timeout, and does not count as use of the disk.
+    pub(crate) fn device_input(&mut self, fd: &Resource<Descriptor>) -> FsResult<Option<DynInputStream>> {
+        let Some(device) = self.handles.device(fd) else { return Ok(None) };
+        device.input(WasiCliCtxView { ctx: self.cli, table: self.inner.table }, self.stop).map_err(FsError::trap)
+    }
+
+    /// The same for writing.
+    pub(crate) fn device_output(&mut self, fd: &Resource<Descriptor>) -> FsResult<Option<DynOutputStream>> {
+        let (Some(device), Descriptor::File(file)) = (self.handles.device(fd), self.inner.table.get(fd)?) else {
+            return Ok(None);
+        };
+        let mode = file.open_mode;
+        device.output(WasiCliCtxView { ctx: self.cli, table: self.inner.table }, mode).map(Some).map_err(FsError::trap)
+    }
+
     fn output(&mut self, fd: Resource<Descriptor>, at: Offset) -> FsResult<Resource<DynOutputStream>> {
-        let quota = self.quota(&fd)??;
-        let inner: DynOutputStream = match self.claimed(&fd)? {
+        if let Some(stream) = self.device_output(&fd)? {
+            return Ok(self.inner.table.push(stream)?);
+        }
+        let (quota, sync) = (self.quota(&fd)??, self.handles.sync(&fd));
+        let writer = match self.claimed(&fd)? {
             Some(claimed) => claimed.stream(at)?,
             None => {
                 let file = file_of(self.inner.table.get(&fd)?).clone();
                 // This checks the permissions. Its stream would write without waiting for a turn.
                 let unused = self.inner.append_via_stream(fd)?;
                 self.inner.table.delete(unused)?;
-                Box::new(FileWriter::new(None, file, at))
+                FileWriter::new(None, file, at)
             }
         };
+        let inner = Box::new(writer.syncing(sync));
         let inner: DynOutputStream = match quota {
             Some(quota) => Box::new(Bounded::new(inner, quota, at)),
             None => inner,
@@ -565,181 +640,4 @@ impl OutputStream for Guarded<DynOutputStream> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::accounts::quota::Quotas;
-    use crate::files::Files;
-    use dhow_runtime_contract::Mount;
-    use std::os::unix::fs::MetadataExt;
-    use std::path::PathBuf;
-    use wasmtime::component::ResourceTable;
-    use wasmtime_wasi::p2::bindings::filesystem::preopens;
-
-    #[tokio::test]
-    async fn a_volume_keeps_its_files_and_holds_no_more_than_it_may() {
-        let root = tempfile::tempdir().unwrap();
-        let mount = |name: &str| {
-            let host = root.path().join(name);
-            std::fs::create_dir(&host).unwrap();
-            Mount {
-                host,
-                below: PathBuf::new(),
-                guest: name.to_owned(),
-                read_only: false,
-                volume: None,
-                is_persistent: false,
-            }
-        };
-        let mounts = ["a", "b", "c"].map(mount).into();
-        std::fs::write(root.path().join("a/f"), "text").unwrap();
-        let account =
-            Arc::new(FileAccount::new(&Quotas::default(), &["a", "b"].map(|name| (root.path().join(name), 1 << 20))));
-        let (mut ctx, mut table) = (Files::open(mounts, Vec::new(), None).unwrap().mounted(), ResourceTable::new());
-        let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
-        let dirs = preopens::Host::get_directories(&mut inner).unwrap();
-        let dir = |number: usize| Resource::new_borrow(dirs[number].0.rep());
-        let mut view =
-            FilesystemView { inner, account, access: None, claims: &mut Claims::default(), path_check: None };
-        let refused =
-            |done: FsResult<()>| matches!(done.map_err(|e| e.downcast().unwrap()), Err(ErrorCode::CrossDevice));
-        for (from, to, stays) in [(0, 1, true), (0, 2, true), (2, 0, true), (0, 0, false)] {
-            let flags = PathFlags::empty();
-            let linked = view.link_at(dir(from), flags, "f".to_owned(), dir(to), "g".to_owned()).await;
-            let renamed = view.rename_at(dir(from), "f".to_owned(), dir(to), "h".to_owned()).await;
-            assert_eq!((refused(linked), refused(renamed)), (stays, stays), "{from} {to}");
-        }
-        assert!(root.path().join("a/g").exists() && root.path().join("a/h").exists());
-        // Links that lead far take more than their names.
-        let (far, mut links) = ("x".repeat(1000), 0);
-        while view.symlink_at(dir(0), far.clone(), links.to_string()).await.is_ok() {
-            links += 1;
-            assert!(links < 1 << 20, "a volume of 1 MiB cannot hold this many links");
-        }
-        let entries = std::fs::read_dir(root.path().join("a")).unwrap().map(|entry| entry.unwrap().metadata().unwrap());
-        let held: u64 = entries.filter(|meta| meta.is_symlink()).map(|meta| 1024 + meta.blocks() * 512).sum();
-        assert!(links > 100 && held <= 1 << 20, "{links} links in {held} bytes");
-    }
-
-    #[tokio::test]
-    async fn a_claim_fills_to_its_size_at_any_depth_and_in_any_shape() {
-        const SIZE: u64 = 1 << 20;
-        for shape in ["write", "stream", "append", "directories"] {
-            let root = tempfile::tempdir().unwrap();
-            let host = root.path().to_owned();
-            let volume = dhow_volume::Volumes::default().open_replicated(&host, Default::default()).unwrap();
-            let account = Arc::new(FileAccount::new(&Quotas::default(), &[(host.clone(), SIZE)]));
-            let mount = Mount {
-                host,
-                below: PathBuf::new(),
-                guest: "x".to_owned(),
-                read_only: false,
-                volume: None,
-                is_persistent: false,
-            };
-            let (mut ctx, mut table) =
-                (Files::open(vec![mount], Vec::new(), None).unwrap().mounted(), ResourceTable::new());
-            let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
-            let mut dir = preopens::Host::get_directories(&mut inner).unwrap()[0].0.rep();
-            let mut view =
-                FilesystemView { inner, account, access: None, claims: &mut Claims::default(), path_check: None };
-            let (fd, name, plain) = (Resource::<Descriptor>::new_borrow, "n".repeat(255), PathFlags::empty());
-            view.claims.set(&fd(dir), Some(volume.clone()));
-            for _ in 0..110 {
-                view.create_directory_at(fd(dir), name.clone()).await.unwrap();
-                dir = view
-                    .open_at(fd(dir), plain, name.clone(), OpenFlags::DIRECTORY, DescriptorFlags::READ)
-                    .await
-                    .unwrap()
-                    .rep();
-            }
-            let file =
-                view.open_at(fd(dir), plain, name, OpenFlags::CREATE, DescriptorFlags::WRITE).await.unwrap().rep();
-            // Each write puts one byte into each of two pages.
-            for offset in (1..2000).map(|index| (index << 30) - 1) {
-                view.set_size(fd(file), offset).await.unwrap();
-                let fits = match shape {
-                    "write" => view.write(fd(file), vec![1; 2], offset).await.is_ok(),
-                    "directories" => view.create_directory_at(fd(dir), offset.to_string()).await.is_ok(),
-                    _ => {
-                        let stream =
-                            view.output(fd(file), if shape == "append" { Offset::End } else { Offset::At(offset) });
-                        let mut stream = view.inner.table.delete(stream.unwrap()).unwrap();
-                        stream.blocking_write_and_flush(vec![1; 2].into()).await.is_ok()
-                    }
-                };
-                if !fits {
-                    break;
-                }
-            }
-            let size = dhow_volume::Usage::of(root.path()).unwrap().size();
-            assert!(size.abs_diff(SIZE) <= 16 << 10, "{shape}: {size}");
-            assert!(!volume.take_disk_full(), "a full claim is not a full disk");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_move_to_another_file_system_says_so() {
-        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap()];
-        std::fs::write(dirs[0].path().join("f"), "text").unwrap();
-        let mount = |dir: &tempfile::TempDir| Mount {
-            host: dir.path().to_owned(),
-            below: PathBuf::new(),
-            guest: "x".to_owned(),
-            read_only: false,
-            volume: None,
-            is_persistent: false,
-        };
-        let mounts = dirs.iter().map(mount).collect();
-        let (mut ctx, mut table) = (Files::open(mounts, Vec::new(), None).unwrap().mounted(), ResourceTable::new());
-        let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
-        let found = preopens::Host::get_directories(&mut inner).unwrap();
-        let mut view = FilesystemView {
-            inner,
-            account: Arc::default(),
-            access: None,
-            claims: &mut Claims::default(),
-            path_check: None,
-        };
-        let dir = |number: usize| Resource::new_borrow(found[number].0.rep());
-        let moved = view.rename_at(dir(0), "f".to_owned(), dir(1), "g".to_owned()).await;
-        assert_eq!(moved.unwrap_err().downcast().unwrap(), ErrorCode::CrossDevice);
-        let linked = view.link_at(dir(0), PathFlags::empty(), "f".to_owned(), dir(1), "g".to_owned()).await;
-        assert_eq!(linked.unwrap_err().downcast().unwrap(), ErrorCode::CrossDevice);
-    }
-
-    /// A disk that never answers.
-    struct Hung;
-
-    #[async_trait::async_trait]
-    impl Pollable for Hung {
-        async fn ready(&mut self) {
-            std::future::pending().await
-        }
-    }
-
-    impl InputStream for Hung {
-        fn read(&mut self, _: usize) -> StreamResult<Bytes> {
-            Ok(Bytes::new())
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn what_hangs_is_given_up_and_fails_from_then_on() {
-        let began = Instant::now();
-        let hung = || Guarded::new(Box::new(Hung) as DynInputStream, &Arc::default());
-        let mut stream = hung();
-        assert!(matches!(stream.blocking_read(1).await, Err(StreamError::LastOperationFailed(_))));
-        assert_eq!(began.elapsed(), OPERATION_MAX);
-        assert!(matches!(stream.read(1), Err(StreamError::LastOperationFailed(_))));
-        // Who asks again and again gets no more time.
-        let (mut stream, began) = (hung(), Instant::now());
-        for _ in 0..10 {
-            if timeout(OPERATION_MAX / 4, stream.ready()).await.is_ok() {
-                break;
-            }
-        }
-        assert_eq!(began.elapsed(), OPERATION_MAX);
-        assert!(matches!(stream.read(1), Err(StreamError::LastOperationFailed(_))));
-        assert!(compared(std::future::pending()).await.is_err());
-    }
-}
+mod tests;

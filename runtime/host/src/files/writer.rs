@@ -8,14 +8,14 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dhow_volume::{Offset, Volume};
+use dhow_volume::{Flush, Offset, Seq, Volume};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 use crate::accounts::background::{FileWork, spawn_file_work};
 use crate::files::claims::locks::Locks;
 
 /// The bytes that a guest is offered to write at a time.
-const PERMIT_BYTES: usize = 64 << 10;
+pub(super) const PERMIT_BYTES: usize = 64 << 10;
 
 pub(super) struct FileWriter {
     volume: Option<Arc<Volume>>,
@@ -24,19 +24,27 @@ pub(super) struct FileWriter {
     at: Offset,
     step: Step,
     locks: Option<Arc<Locks>>,
+    sync: Option<Flush>,
 }
 
-/// `Idle ⇄ Writing`, and from both to `Failed → Closed`.
+/// `Idle → Writing → (Confirming →) Idle`, and from each to `Failed → Closed`.
 enum Step {
     Idle,
-    Writing(FileWork<io::Result<()>>),
+    Writing(FileWork<io::Result<Option<Seq>>>),
+    /// A synchronous write waits for the copies of its claim.
+    Confirming(Seq),
     Failed(io::Error),
     Closed,
 }
 
 impl FileWriter {
     pub(super) fn new(volume: Option<Arc<Volume>>, file: Arc<File>, at: Offset) -> Self {
-        Self { volume, file, at, step: Step::Idle, locks: None }
+        Self { volume, file, at, step: Step::Idle, locks: None, sync: None }
+    }
+
+    /// Makes each write durable before it counts as done.
+    pub(super) fn syncing(self, sync: Option<Flush>) -> Self {
+        Self { sync, ..self }
     }
 
     /// Keeps an instance's locks until each write is done.
@@ -59,7 +67,11 @@ impl FileWriter {
     /// Waits for the write in progress.
     async fn finish(&mut self) {
         if let Step::Writing(writing) = &mut self.step {
-            self.step = writing.await.map_err(io::Error::other).flatten().map_or_else(Step::Failed, |()| Step::Idle);
+            let written = writing.await.map_err(io::Error::other).flatten();
+            self.step = written.map_or_else(Step::Failed, |seq| seq.map_or(Step::Idle, Step::Confirming));
+        }
+        if let (&Step::Confirming(seq), Some(volume)) = (&self.step, &self.volume) {
+            self.step = volume.confirmed(seq).await.map_or_else(Step::Failed, |()| Step::Idle);
         }
     }
 }
@@ -81,19 +93,21 @@ impl Pollable for FileWriter {
 impl OutputStream for FileWriter {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
         self.check()?;
-        if matches!(self.step, Step::Writing(_)) {
+        if !matches!(self.step, Step::Idle) {
             return Err(StreamError::trap("write not permitted: check_write not called first"));
         }
         let (volume, file, at, locks) = (self.volume.clone(), self.file.clone(), self.at, self.locks.clone());
         if let Offset::At(offset) = &mut self.at {
             *offset = offset.saturating_add(bytes.len() as u64);
         }
+        let sync = self.sync;
         self.step = Step::Writing(spawn_file_work(move || {
             let _held = locks;
-            match volume {
-                Some(volume) => volume.write(&file, at, &bytes),
-                None => write_all(&file, at, &bytes),
+            match &volume {
+                Some(volume) => volume.write(&file, at, &bytes)?,
+                None => write_all(&file, at, &bytes)?,
             }
+            sync.map_or(Ok(None), |flush| sync_local(volume.as_deref(), &file, flush))
         }));
         Ok(())
     }
@@ -121,6 +135,17 @@ impl OutputStream for FileWriter {
     async fn cancel(&mut self) {
         self.finish().await;
     }
+}
+
+/// Returns the change that the copies of a claim have yet to confirm.
+fn sync_local(volume: Option<&Volume>, file: &File, flush: Flush) -> io::Result<Option<Seq>> {
+    let seq = volume.map(Volume::request_sync);
+    match (volume, flush) {
+        (Some(volume), _) => volume.sync_local(file, flush)?,
+        (None, Flush::Data) => file.sync_data()?,
+        (None, Flush::All) => file.sync_all()?,
+    }
+    Ok(seq)
 }
 
 fn write_all(file: &File, at: Offset, mut bytes: &[u8]) -> io::Result<()> {

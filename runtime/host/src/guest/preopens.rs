@@ -5,6 +5,7 @@ use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystemView};
 use wasmtime_wasi::p2::bindings::filesystem::preopens;
 
 use super::Guest;
+use crate::files::handles::{Area, Location};
 
 /// The state behind `wasi:filesystem/preopens`.
 pub(crate) struct Preopens<'a>(&'a mut Guest);
@@ -33,7 +34,9 @@ impl Preopens<'_> {
             directories.push((view.table.push(dir)?, path.to_owned()));
         }
         // The mounts come first.
-        for (at, (fd, _)) in directories.iter().enumerate() {
+        for (at, (fd, path)) in directories.iter().enumerate() {
+            let area = self.0.files.mounts.get(at).map_or(Area::Own, Area::of);
+            self.0.handles.set(fd, Location { area, path: path.trim_end_matches('/').to_owned() }, None);
             self.0.claims.set(fd, self.0.files.claims().get(at).cloned().flatten());
         }
         if let Some(check) = &mut self.0.path_check {

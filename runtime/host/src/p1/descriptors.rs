@@ -8,8 +8,8 @@ use wasmtime_wasi::p2::bindings::cli::{stderr, stdin, stdout, terminal_stderr, t
 use wasmtime_wasi::p2::bindings::filesystem::types::{DescriptorFlags, HostDescriptor};
 
 use super::Result;
-use super::random::Random;
 use crate::descriptors::{Directory, Entry, File, Handle};
+use crate::files::devices::Device;
 use crate::guest::Guest;
 
 /// The number of the first preopened directory, after the standard streams.
@@ -102,7 +102,8 @@ impl Guest {
     pub(super) fn file_or_directory(&mut self, fd: Fd) -> Result<Resource<Descriptor>> {
         match self.entry(fd)? {
             Entry::File(File { handle, .. }) | Entry::Directory(Directory { handle, .. }) => Ok(handle.borrow()),
-            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => Err(Errno::Badf.into()),
+            // As on Linux. Loggers sync their output, and ignore this error.
+            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => Err(Errno::Inval.into()),
         }
     }
 
@@ -116,9 +117,6 @@ impl Guest {
     /// Opens a path under the lowest free number.
     pub(super) async fn open(&mut self, base: Fd, path: String, options: OpenOptions) -> Result<Fd> {
         let OpenOptions { lookup, open, rights, flags } = options;
-        if self.directory(base)?.preopen.as_ref().is_some_and(|preopen| Random::is_at(preopen, &path)) {
-            return self.insert(Entry::Input { stream: Box::new(Random), is_terminal: false, is_blocking: true });
-        }
         // Before the file is opened, which would otherwise stay open without a number.
         self.free_number()?;
         let wanted = [
@@ -131,12 +129,30 @@ impl Guest {
         let mode = wanted.into_iter().filter(|(is_set, _)| *is_set).fold(DescriptorFlags::empty(), |a, (_, b)| a | b);
         let base = self.base(base)?;
         let opened = self.guarded_files().open_at(base, lookup.into(), path, open.into(), mode).await?;
+        if let Some(pipe) = self.pipe(&opened, flags)? {
+            HostDescriptor::drop(&mut self.guarded_files(), opened).map_err(Error::trap)?;
+            return self.insert(pipe);
+        }
         let handle = Handle(opened.rep());
         let entry = match self.table().get(&opened)? {
             Descriptor::File(_) => Entry::File(File { handle, position: 0, flags }),
             Descriptor::Dir(_) => Entry::Directory(Directory { handle, preopen: None, listing: None }),
         };
         self.insert(entry)
+    }
+
+    /// Returns the entry for a device that is a pipe. As a file, it would always be ready.
+    fn pipe(&mut self, opened: &Resource<Descriptor>, flags: Fdflags) -> Result<Option<Entry>> {
+        let (mut files, is_terminal, is_blocking) = (self.guarded_files(), false, !flags.contains(Fdflags::NONBLOCK));
+        Ok(match files.handles.device(opened) {
+            Some(Device::Stdin | Device::StopNotice) => {
+                files.device_input(opened)?.map(|stream| Entry::Input { stream, is_terminal, is_blocking })
+            }
+            Some(Device::Stdout | Device::Stderr) => {
+                files.device_output(opened)?.map(|stream| Entry::Output { stream, is_terminal })
+            }
+            Some(Device::Null | Device::Zero | Device::Random) | None => None,
+        })
     }
 
     /// Gives an entry the lowest free number.
@@ -164,8 +180,7 @@ impl Guest {
         if let Some(Entry::File(File { handle, .. }) | Entry::Directory(Directory { handle, .. })) =
             self.descriptors.entries[index(fd)].take()
         {
-            let descriptor = self.table().delete(Resource::<Descriptor>::new_own(handle.0))?;
-            self.claims.close(&Resource::new_borrow(handle.0), &descriptor);
+            HostDescriptor::drop(&mut self.guarded_files(), Resource::new_own(handle.0)).map_err(Error::trap)?;
         }
         Ok(())
     }

@@ -78,15 +78,16 @@ impl WasiSnapshotPreview1 for Guest {
     }
 
     fn fd_fdstat_set_flags(&mut self, _: &mut Memory<'_>, fd: Fd, flags: Fdflags) -> Result<()> {
-        if let Entry::Socket(socket) = self.entry(fd)? {
-            socket.is_blocking = !flags.contains(Fdflags::NONBLOCK);
-            return Ok(());
+        let changeable = Fdflags::APPEND | Fdflags::NONBLOCK;
+        match self.entry(fd)? {
+            Entry::Socket(socket) => socket.is_blocking = !flags.contains(Fdflags::NONBLOCK),
+            Entry::Input { is_blocking, .. } => *is_blocking = !flags.contains(Fdflags::NONBLOCK),
+            Entry::File(file) if (file.flags | changeable).contains(flags) => {
+                file.flags = (file.flags - changeable) | flags;
+            }
+            Entry::File(_) => return Err(Errno::Inval.into()),
+            Entry::Output { .. } | Entry::Directory(_) => return Err(Errno::Badf.into()),
         }
-        let file = self.file(fd)?;
-        if !(Fdflags::APPEND | Fdflags::NONBLOCK).contains(flags) {
-            return Err(Errno::Inval.into());
-        }
-        file.flags = flags;
         Ok(())
     }
 

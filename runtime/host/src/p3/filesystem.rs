@@ -26,7 +26,8 @@ use wasmtime_wasi::p3::filesystem::{FilesystemError, FilesystemResult};
 use super::directory::{Listed, Listing};
 use crate::accounts::background::{CONCURRENT, in_turn};
 use crate::accounts::quota::SpaceNeeded;
-use crate::files::claims::{Claimed, locks, open_of, times_of};
+use crate::files::claims::{Claimed, flag_of, locks, open_of, times_of};
+use crate::files::devices::Device;
 use crate::files::view::{self, Filesystem, FilesystemView, OPERATION_MAX, compared};
 use crate::guest::Guest;
 
@@ -65,12 +66,18 @@ impl HostDescriptor for FilesystemView<'_> {
 /// Operations that are `wasmtime-wasi`'s but for their end, and for what they need first. In a claim, those that
 /// change something pass its volume.
 macro_rules! bounded {
-    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, needs $need:ident)? $(, changes $change:ident $with:tt)?;)*) => {$(
+    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, device $at:ident $of:ident)? $(, needs $need:ident)? $(, changes $change:ident $with:tt)?;)*) => {$(
         async fn $name(
             store: &Accessor<Guest, Self>,
             fd: Resource<Descriptor>,
             $($arg: $ty),*
         ) -> FilesystemResult<$ret> {
+            $(if let Some(device) = store.with(|mut access| access.get().device_at(&fd, &$at))?? {
+                let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
+                let found = bounded(WasiFilesystem::$of(&inner, Resource::new_borrow(device.rep()))).await;
+                store.with(|mut access| access.get().inner.table.delete(device))?;
+                return found;
+            })?
             look(store, &fd).await?;
             $(take(store, &fd, SpaceNeeded::$need).await?;)?
             $(if let Some(claimed) = claimed(store, &fd)? {
@@ -90,14 +97,14 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
         sync() -> (), changes sync(Flush::All);
         stat() -> DescriptorStat;
-        stat_at(flags: PathFlags, path: String) -> DescriptorStat;
+        stat_at(flags: PathFlags, path: String) -> DescriptorStat, device path stat;
         set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
             changes set_times_at(flags.contains(PathFlags::SYMLINK_FOLLOW), path, times_of!(accessed, modified));
         readlink_at(path: String) -> String;
         symlink_at(target: String, path: String) -> (), needs Link, changes symlink(target, path);
         unlink_file_at(path: String) -> (), changes remove_file(path);
         metadata_hash() -> MetadataHashValue;
-        metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue;
+        metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue, device path metadata_hash;
     }
 
     async fn create_directory_at(
@@ -135,8 +142,9 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
     }
 
     async fn get_flags(store: &Accessor<Guest, Self>, fd: Resource<Descriptor>) -> FilesystemResult<DescriptorFlags> {
+        let sync = flag_of!(store.with(|mut access| access.get().handles.sync(&fd)));
         let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        bounded(WasiFilesystem::get_flags(&store, fd)).await
+        Ok(bounded(WasiFilesystem::get_flags(&store, fd)).await? | sync)
     }
 
     async fn get_type(store: &Accessor<Guest, Self>, fd: Resource<Descriptor>) -> FilesystemResult<DescriptorType> {
@@ -152,6 +160,11 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         open_flags: OpenFlags,
         flags: DescriptorFlags,
     ) -> FilesystemResult<Resource<Descriptor>> {
+        let open = open_of!(path_flags, open_flags, flags);
+        let location = store.with(|mut access| access.get().handles.locate(&fd, &path));
+        if let Some(device) = store.with(|mut access| access.get().open_device(&location, open))?? {
+            return Ok(device);
+        }
         look(store, &fd).await?;
         let room = store.with(|mut access| access.get().account.room()).ok_or(ErrorCode::InsufficientMemory)?;
         let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
@@ -159,7 +172,8 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
             let there = WasiFilesystem::stat_at(&inner, Resource::new_borrow(fd.rep()), path_flags, path.clone());
             bounded(there).await.map_err(|_| ErrorCode::InsufficientSpace)?;
         }
-        let open = open_of!(path_flags, open_flags, flags);
+        // `wasmtime-wasi` refuses the flags for synchronous writes.
+        let flags = flags & (DescriptorFlags::READ | DescriptorFlags::WRITE | DescriptorFlags::MUTATE_DIRECTORY);
         let volume = store.with(|mut access| access.get().claims.volume(&fd).cloned());
         let opened = match claimed(store, &fd)?.filter(|_| open.changes()) {
             Some(claimed) => {
@@ -170,6 +184,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         };
         store.with(|mut access| -> FilesystemResult<()> {
             access.get().claims.set(&opened, volume);
+            access.get().note_opened(&opened, location, open)?;
             room.take(access.get().inner.table.get(&opened)?);
             Ok(())
         })?;
@@ -207,12 +222,15 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
     ) -> FilesystemResult<()> {
         let apart = FilesystemError::from(ErrorCode::CrossDevice);
         store.with(|mut access| access.get().one_volume(&fd, &to, apart))?;
-        if let Some(pair) = store.with(|mut access| access.get().pair(&fd, &to))? {
-            return crossed(pair.rename(path, new_path)).await;
-        }
         let dirs = store.with(|mut access| access.get().files(&fd, &to))?;
-        let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        told_apart(bounded(WasiFilesystem::rename_at(&store, fd, path, to, new_path)).await, dirs).await
+        let target = store.with(|mut access| access.get().handles.locate(&to, &new_path));
+        let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
+        match store.with(|mut access| access.get().pair(&fd, &to))? {
+            Some(pair) => crossed(pair.rename(path, new_path)).await?,
+            None => told_apart(bounded(WasiFilesystem::rename_at(&inner, fd, path, to, new_path)).await, dirs).await?,
+        }
+        store.with(|mut access| access.get().note_written(&target));
+        Ok(())
     }
 
     async fn is_same_object(
@@ -230,6 +248,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
     ) -> wasmtime::Result<(StreamReader<DirectoryEntry>, FutureReader<Result<(), ErrorCode>>)> {
         let (ended, end) = oneshot::channel();
         let view = store.get();
+        view.handles.note_use(&fd);
         let dir = match view.inner.table.get(&fd)? {
             _ if view.claims.check(&fd).is_err() => Err(ErrorCode::Io),
             dir if view.access.as_ref().is_some_and(|access| access.is(dir)) => {
@@ -255,9 +274,12 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
     ) -> wasmtime::Result<(StreamReader<u8>, FutureReader<Result<(), ErrorCode>>)> {
         let (ended, end) = oneshot::channel();
         let mut view = store.get();
+        let is_pipe = view.handles.device(&fd).is_some_and(Device::is_input);
         let stream = view.read_via_stream(fd, offset).and_then(|stream| Ok(view.inner.table.delete(stream)?));
         let reader = match opened(stream)? {
-            Ok(stream) => StreamReader::new(&mut store, Reading { work: Work::Idle(stream), ended: Some(ended) })?,
+            Ok(stream) => {
+                StreamReader::new(&mut store, Reading { work: Work::Idle(stream), ended: Some(ended), is_pipe })?
+            }
             Err(code) => {
                 report_end(&mut Some(ended), Err(code));
                 StreamReader::new(&mut store, std::iter::empty())?
@@ -302,6 +324,7 @@ async fn told_apart(done: FilesystemResult<()>, dirs: [Arc<File>; 2]) -> Filesys
 async fn look(store: &Accessor<Guest, Filesystem>, fd: &Resource<Descriptor>) -> FilesystemResult<()> {
     let access = store.with(|mut access| -> FilesystemResult<_> {
         let view = access.get();
+        view.handles.note_use(fd);
         view.claims.check(fd)?;
         let descriptor = view.inner.table.get(fd)?;
         Ok(view.access.filter(|access| access.is(descriptor)))
@@ -381,6 +404,8 @@ enum Work<S, T> {
 struct Reading {
     work: Work<DynInputStream, Bytes>,
     ended: Option<Ended>,
+    /// A read of a pipe may never end, so the guest can cancel it. Its next read resumes the operation.
+    is_pipe: bool,
 }
 
 impl StreamProducer<Guest> for Reading {
@@ -392,7 +417,7 @@ impl StreamProducer<Guest> for Reading {
         cx: &mut Context<'_>,
         _store: StoreContextMut<'a, Guest>,
         mut destination: Destination<'a, u8, Bytes>,
-        _finish: bool,
+        finish: bool,
     ) -> Poll<wasmtime::Result<StreamResult>> {
         let this = &mut *self;
         let mut operation = match std::mem::replace(&mut this.work, Work::Over) {
@@ -407,7 +432,7 @@ impl StreamProducer<Guest> for Reading {
         // more waits for it.
         let Poll::Ready((stream, read)) = operation.as_mut().poll(cx) else {
             this.work = Work::Busy(operation);
-            return Poll::Pending;
+            return if finish && this.is_pipe { Poll::Ready(Ok(StreamResult::Cancelled)) } else { Poll::Pending };
         };
         Poll::Ready(match read {
             Ok(bytes) => {

@@ -8,6 +8,7 @@ use dhow_types::Time;
 
 use super::PodRun;
 use super::outcomes::Refusals;
+use crate::container::ContainerRole;
 use crate::message::{ContainerRef, Degradation, EventKind, Out};
 use crate::status::ConditionReason;
 
@@ -17,6 +18,7 @@ pub(crate) const THROTTLED: &str = "dhow.dev/CPUThrottled";
 pub(crate) const FAILING: &str = "dhow.dev/RequestsFailing";
 pub(crate) const UNSUBSCRIBED: &str = "dhow.dev/SubscriptionLost";
 pub(crate) const SET_ASIDE: &str = "dhow.dev/MessagesSetAside";
+pub(crate) const OUTSIDE_VOLUMES: &str = "dhow.dev/FilesOutsideVolumes";
 
 /// What is counted together, and how often a status is written for it.
 const MINUTE_MS: u64 = 60_000;
@@ -59,7 +61,9 @@ impl ContainerProblem {
                 let message = format!("Container {container} has set aside {messages}");
                 (count > 0).then_some(ConditionReason { reason: "HandlerFailed", message })
             }
-            Degradation::Worked { .. } | Degradation::Connected { .. } => None,
+            Degradation::Worked { .. } | Degradation::WroteOutsideVolumes { .. } | Degradation::Connected { .. } => {
+                None
+            }
             Degradation::Unanswered { fault, .. } => {
                 let requests = if count == 1 { "request" } else { "requests" };
                 let last = &fault.message;
@@ -100,8 +104,13 @@ impl PodRun {
             Degradation::Worked { work, outcomes, error, .. } => {
                 return self.worked(now, at, *work, *outcomes, error.clone());
             }
-            &Degradation::Connected { outcomes, first_refusal, port, is_on_loopback } => {
-                return self.connected(now, at, outcomes, Refusals { first: first_refusal, port, is_on_loopback });
+            &Degradation::Connected { outcomes, first_refusal, port, has_listener, ref error } => {
+                let refusals = Refusals { first: first_refusal, port, has_listener, error: error.clone() };
+                return self.connected(now, at, outcomes, refusals);
+            }
+            Degradation::WroteOutsideVolumes { folders } => {
+                self.containers[at].unsaved_folders = Some(folders.as_str().into());
+                return self.report.touch(now);
             }
             Degradation::Throttled { ms } => (THROTTLED, *ms),
             Degradation::Unanswered { requests, .. } => (FAILING, *requests),
@@ -144,6 +153,15 @@ impl PodRun {
         let go_on = !self.watched.is_empty() || self.containers.iter().any(|container| !container.troubles.is_empty());
         self.judged_at = go_on.then_some(now + MINUTE_MS);
         self.due(self.judged_at, now);
+    }
+
+    /// Describes the files outside volumes of the first container that has any, apart from debug containers.
+    pub(crate) fn unsaved_files(&self) -> Option<ConditionReason> {
+        self.containers.iter().filter(|it| it.part != ContainerRole::Ephemeral).find_map(|container| {
+            let (name, folders) = (&container.name, container.unsaved_folders.as_ref()?);
+            let message = format!("Container {name} has written files in {folders}, where no volume is mounted");
+            Some(ConditionReason { reason: "NoVolume", message })
+        })
     }
 
     /// Why this condition holds, if it does: what is told of all containers.

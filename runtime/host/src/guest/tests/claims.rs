@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use dhow_runtime_contract::Mount;
+use dhow_runtime_contract::{Mount, Scratch};
 use dhow_switch::{PodIdentity, Switch};
 use dhow_types::{NodeName, Rng, Uid};
 use dhow_volume::{Change, QUEUE_BYTES_MAX, Replicated, Volume, Volumes};
@@ -44,6 +44,10 @@ impl Instance {
     }
 
     fn mounting(mounts: &[(&Path, &str, bool)], volumes: &Volumes) -> Self {
+        Self::with_scratch(mounts, Vec::new(), volumes)
+    }
+
+    fn with_scratch(mounts: &[(&Path, &str, bool)], scratch: Vec<Scratch>, volumes: &Volumes) -> Self {
         let mount = |&(host, below, read_only): &(&Path, &str, bool)| Mount {
             host: host.into(),
             below: below.into(),
@@ -60,7 +64,7 @@ impl Instance {
             args: Vec::new(),
             env: [].into(),
             mounts: mounts.iter().map(mount).collect(),
-            scratch: Vec::new(),
+            scratch,
             api_access: None,
             cluster_api: None,
             hardware: Vec::new(),
@@ -233,6 +237,41 @@ async fn a_sync_succeeds_only_with_a_confirmation() {
     for fd in [file, 0] {
         assert_eq!(guest.sync(fd).await, Ok(()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_synchronous_write_succeeds_only_with_a_confirmation() {
+    for sync in [DescriptorFlags::FILE_INTEGRITY_SYNC, DescriptorFlags::DATA_INTEGRITY_SYNC] {
+        let (_dir, volume, mut guest, _) = on_replicated().await;
+        let (dir, flags) = (guest.fd(0), DescriptorFlags::WRITE | sync);
+        let mut files = guest.files();
+        let file = files.open_at(dir, PathFlags::empty(), "state".into(), OpenFlags::CREATE, flags).await.unwrap();
+        let fd = || Resource::new_borrow(file.rep());
+        assert_eq!(code(files.get_flags(fd()).await), Ok(flags));
+        for is_confirmed in [false, true] {
+            let _copies = is_confirmed.then(|| tokio::spawn(confirm_all(volume.clone())));
+            assert_eq!(files.write(fd(), b"x".to_vec(), 0).await.is_ok(), is_confirmed);
+            let stream = files.append_via_stream(fd()).unwrap();
+            let mut stream = files.inner.table.delete(stream).unwrap();
+            stream.write("x".into()).unwrap();
+            assert_eq!(stream.write_ready().await.is_ok(), is_confirmed);
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_instance_is_self_contained_until_it_looks_into_a_volume() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = Scratch { host: dir.path().join("root"), guest: "/".into(), files: Vec::new(), read_only: false };
+    let mut guest = Instance::with_scratch(&[(dir.path(), "", false)], vec![root], &Volumes::default());
+    // Each instance of a Python handler starts like this.
+    let (fd, root) = (guest.fd(0), guest.fd(1));
+    guest.files().create_directory_at(root, "app".into()).await.unwrap();
+    guest.files().get_type(fd).await.unwrap();
+    assert!(guest.store.data().is_self_contained());
+    let fd = guest.fd(0);
+    guest.files().stat_at(fd, PathFlags::empty(), "missing".into()).await.unwrap_err();
+    assert!(!guest.store.data().is_self_contained());
 }
 
 #[tokio::test]

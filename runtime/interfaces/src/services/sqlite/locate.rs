@@ -135,6 +135,7 @@ impl Container {
                             "it is mounted as a single file, so a crash would lose its journal: mount its directory";
                         return Err(Error::Io(why.to_owned()));
                     } else if access == Access::Connect {
+                        self.account.note_unsaved(path);
                         let advice = "mount a claim at its directory";
                         self.warn(format!(
                             "the database `{name}` is in no volume and ends with the container: {advice}"

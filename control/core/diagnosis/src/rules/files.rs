@@ -1,0 +1,22 @@
+//! Notes the workloads that write files outside their volumes.
+
+use crate::findings::Findings;
+use crate::report::Problem;
+use crate::snapshot::{Snapshot, condition};
+
+const CONDITION: &str = "dhow.dev/FilesOutsideVolumes";
+
+pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    for view in cluster.observed.pods().filter(|pod| pod.is_active()) {
+        let object = view.object();
+        if !std::str::from_utf8(object.json()).is_ok_and(|json| json.contains(CONDITION)) {
+            continue;
+        }
+        let pod = object.only("status");
+        let Some(state) = condition(&pod, CONDITION, "True") else { continue };
+        let note = Problem::expected("FilesOutsideVolumes", "Writes files that end with the container")
+            .stated_in(state)
+            .next("To keep them, mount a claim at that folder. If they are temporary, mount an `emptyDir` there.");
+        found.add_to(cluster.subject_of(view), Problem { pods: vec![object.key.name.to_string()], ..note });
+    }
+}
