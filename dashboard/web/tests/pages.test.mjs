@@ -608,7 +608,7 @@ describe("a team in a strictly isolated namespace", () => {
     await page.goto("/traffic");
     await eventually(async () => {
       await visitIngress(cluster, "yard.example.com", "/typo", 503);
-      assert.match(await main().innerText(), /Ingress yard\/gate\s+Service yard\/misspelt\s+100% errors/);
+      assert.match(await main().innerText(), /Ingress yard\/gate\s+Service yard\/misspelt\s+Proxy errors/);
     });
     await shows(main(), "503: no endpoint is ready");
     await inspect(page, "traffic");

@@ -10,6 +10,7 @@ test("an edge is green only if its requests are known to succeed", () => {
     [{ requests: 10, errors: 0 }, "ok Active"],
     [{ requests: 10, errors: 2 }, "warn 20% errors"],
     [{ requests: 10, errors: 10 }, "bad 100% errors"],
+    [{ requests: 1, errors: 1, proxyErrors: ["502"] as string[] }, "warn Proxy errors"],
   ] as const) {
     const { tone, label } = edgeHealth({ source: "a", destination: "b", connections: 0, bytes: 0, denied: [], ...rates });
     assert.equal(`${tone} ${label}`, expected);

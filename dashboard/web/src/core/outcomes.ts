@@ -7,8 +7,10 @@ export const DENIED: Health = { tone: "bad", label: "Denied" };
 /** The share of failures that the diagnosis calls an error. */
 const FAILING_SHARE = 0.5;
 
-export function edgeHealth({ denied, errors = 0, requests = 0, connections, bytes }: TrafficEdge): Health {
+export function edgeHealth({ denied, errors = 0, requests = 0, connections, bytes, proxyErrors }: TrafficEdge): Health {
   if (denied.some(({ recent }) => recent > 0)) return DENIED;
+  // Such an edge has only the failed requests of its route, so it has no share.
+  if (proxyErrors) return { tone: "warn", label: "Proxy errors" };
   if (errors > 0) {
     const share = Math.min(1, errors / requests);
     return { tone: share >= FAILING_SHARE ? "bad" : "warn", label: `${percent(share)} errors` };

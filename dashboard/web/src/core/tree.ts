@@ -96,7 +96,10 @@ export function buildTree(workloads: [WorkloadKind, Workload[]][], pods: PodRow[
       : findings.complete
         ? { tone: "ok", label: "Healthy" }
         : NOT_CHECKED;
-    branch.health = headline(findings.of(branch, branch.pods)) ?? activity(branch) ?? quiet;
+    const found = findings.of(branch, branch.pods);
+    // A lasting note must not hide a rollout. That of an offline node explains the workload's state.
+    const urgent = found.filter(({ severity, object }) => severity !== "note" || object.kind === "Node");
+    branch.health = headline(urgent) ?? activity(branch) ?? headline(found) ?? quiet;
   }
   return roots.sort(byUrgency);
 }

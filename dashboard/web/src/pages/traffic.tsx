@@ -11,7 +11,7 @@ import { bytes, count, number, seconds, visible } from "../core/format.ts";
 import { DENIED, edgeHealth } from "../core/outcomes.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
 import { matcher } from "../core/search.ts";
-import type { Health } from "../core/tone.ts";
+import { type Health, TONES } from "../core/tone.ts";
 import { type Branch, buildTree } from "../core/tree.ts";
 import type { TrafficEdge, TrafficNode } from "../protocol.ts";
 import { Button, Empty, Filter, Link, Notice, Page, Pending, Section, Status } from "../ui/basics.tsx";
@@ -179,7 +179,7 @@ function TrafficMap({ calls, roots }: { calls: Call[]; roots: Branch[] }): JSX.E
         style={{ maxWidth: `${layout.width}px`, minWidth: `${layout.width * 0.7}px` }}
         role="presentation"
       >
-        {["ok", "warn", "bad", "idle"].map((tone) => (
+        {TONES.map((tone) => (
           <marker
             key={tone}
             id={`arrow-${tone}`}
