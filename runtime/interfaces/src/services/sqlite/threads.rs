@@ -95,7 +95,28 @@ impl Threads {
 
 /// Runs the blocking part of a destructor. A statement's own thread has no runtime, but may block.
 pub(super) fn clean_up(work: impl FnOnce() + Send + 'static) {
-    if tokio::runtime::Handle::try_current().is_ok() { drop(dhow_tasks::spawn_blocking(work)) } else { work() }
+    if tokio::runtime::Handle::try_current().is_err() {
+        return work();
+    }
+    let mut work = CleanUp(Some(Box::new(work)));
+    drop(dhow_tasks::spawn_blocking(move || work.run()));
+}
+
+/// Work that gets its own thread if it is dropped, which a runtime that is shutting down does with its tasks.
+struct CleanUp(Option<Box<dyn FnOnce() + Send>>);
+
+impl CleanUp {
+    fn run(&mut self) {
+        self.0.take().into_iter().for_each(|work| work());
+    }
+}
+
+impl Drop for CleanUp {
+    fn drop(&mut self) {
+        if let Some(Err(error)) = self.0.take().map(|work| std::thread::Builder::new().spawn(work)) {
+            tracing::warn!(%error, "starting a thread to close a database failed");
+        }
+    }
 }
 
 /// Dropping it makes its thread an orphan.
@@ -119,6 +140,14 @@ impl Drop for Waiting<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn clean_up_runs_after_its_runtime_has_shut_down() {
+        let handle = tokio::runtime::Builder::new_current_thread().build().unwrap().handle().clone();
+        let (_entered, (done, wait)) = (handle.enter(), std::sync::mpsc::channel());
+        clean_up(move || done.send(()).unwrap());
+        wait.recv().unwrap();
+    }
 
     fn after(millis: u64) -> Instant {
         Instant::now() + Duration::from_millis(millis)

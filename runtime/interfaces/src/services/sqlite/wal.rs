@@ -283,7 +283,9 @@ impl Log {
 impl Drop for Log {
     fn drop(&mut self) {
         let slot = self.slot.clone();
-        if self.active().is_some() {
+        if let Some(active) = self.active() {
+            // If the clean-up cannot run, a recovery applies the log.
+            active.note_doubt();
             clean_up(move || {
                 if let Err(error) = slot.lock().settle() {
                     tracing::debug!(%error, "applying the log of a database failed");

@@ -180,15 +180,19 @@ impl Active {
         Ok(())
     }
 
-    /// Applies the log after its last connection. It uses the open files, so the commits follow a renamed database.
-    pub(super) fn apply(&self) -> io::Result<()> {
-        let (at, database, volume) = (&self.at, &self.database.0, &self.at.dir.volume);
-        let Some(file) = self.file.get() else { return Ok(()) };
-        // A commit that has failed while it waited for the copies may become visible now.
-        let committed = self.committed.load(Ordering::Relaxed);
+    /// Marks a commit that has failed while it waited for the copies. It may become visible when the log is applied.
+    pub(super) fn note_doubt(&self) {
+        let (committed, volume) = (self.committed.load(Ordering::Relaxed), &self.at.dir.volume);
         if committed > 0 && !volume.is_confirmed(committed) {
             volume.set_in_doubt(self.id, true);
         }
+    }
+
+    /// Applies the log after its last connection. It uses the open files, so the commits follow a renamed database.
+    pub(super) fn apply(&self) -> io::Result<()> {
+        let (at, database) = (&self.at, &self.database.0);
+        let Some(file) = self.file.get() else { return Ok(()) };
+        self.note_doubt();
         if self.suffix == JOURNAL {
             let records = Records::read(file.clone(), database)?;
             let is_whole = records.is_whole && records.count >= self.index.end();
