@@ -191,6 +191,10 @@ mod tests {
         let given = table.push(descriptor).unwrap();
         let held = || Resource::new_borrow(given.rep());
         let mut view = FilesystemView {
+            scratch: &[],
+            cli: &mut Default::default(),
+            stop: &Arc::default(),
+            handles: &mut Default::default(),
             path_check: None,
             inner: WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table },
             account: Arc::default(),
