@@ -154,8 +154,12 @@ impl Project {
     /// Rolls out a new Pod. It has the label of `dhow dev`, so that it does not wait minutes for optimized code.
     #[track_caller]
     pub fn replace_pod(&self) {
-        let patch = r#"{"spec": {"template": {"metadata": {"labels": {"dev.dhow.dev/project": "test"}}}}}"#;
-        self.run(&format!("dhow patch deployment {0} -p '{patch}'; dhow rollout status deployment/{0}", self.name));
+        let (cluster, name) = (self.cluster(), format!("deployment/{}", self.name));
+        let mut deployment: Json = serde_json::from_str(&cluster.dhow(&["get", &name, "-o", "json"])).unwrap();
+        deployment["metadata"].as_object_mut().unwrap().retain(|key, _| key == "name" || key == "labels");
+        deployment["spec"]["template"]["metadata"]["labels"]["dev.dhow.dev/project"] = "test".into();
+        cluster.dhow(&["apply", "-f", &cluster.manifest("replacement.json", &deployment.to_string())]);
+        self.run(&format!("dhow rollout status {name}"));
     }
 
     /// Waits until a field of an object has a value.
