@@ -1,5 +1,7 @@
 //! The descriptor table of a preview 1 module. `p1` implements the operations on it.
 
+use std::sync::Arc;
+
 use wasmtime::component::Resource;
 use wasmtime_wasi::filesystem::Descriptor;
 use wasmtime_wasi::p1::types::Fdflags;
@@ -7,6 +9,7 @@ use wasmtime_wasi::p2::bindings::filesystem::types::DirectoryEntry;
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
 
 use crate::socket::posix::Socket;
+use crate::socket::readiness::{ByNumber, Poller, Signal};
 
 /// Descriptors by number.
 #[derive(Default)]
@@ -15,6 +18,11 @@ pub(crate) struct Descriptors {
     pub(crate) entries: Vec<Option<Entry>>,
     /// Preopens are added on first use, because that creates the container's scratch directories.
     pub(crate) has_preopens: bool,
+    /// The memory that holds the buffers of their calls, once it has been looked up.
+    pub(crate) memory: Option<wasmtime::Memory>,
+    pub(crate) poller: Poller,
+    /// Of the connections that have been polled for input. Any use of a descriptor resets its signal.
+    pub(crate) signals: ByNumber<Arc<Signal>>,
 }
 
 /// The target of a descriptor.

@@ -39,6 +39,7 @@ use crate::http::local::LocalCalls;
 use crate::http::{HttpClient, Outgoing};
 use crate::pod::{Environment, PodInfo, StopNotice};
 use crate::socket::SocketsView;
+use crate::socket::inputs::Inputs;
 use crate::state::{Slot, State};
 use crate::tls::{ClientCertificate, Trust};
 
@@ -347,6 +348,7 @@ impl Template {
         Guest {
             table,
             descriptors: Descriptors::default(),
+            inputs: Inputs::default(),
             wasi,
             http: WasiHttpCtx::new(),
             outgoing: Outgoing::new(self.http.clone()),
@@ -402,6 +404,7 @@ pub struct Guest {
     pub(crate) table: ResourceTable,
     /// The file descriptors of a preview 1 module.
     pub(crate) descriptors: Descriptors,
+    pub(crate) inputs: Inputs,
     wasi: WasiCtx,
     http: WasiHttpCtx,
     pub outgoing: Outgoing,
@@ -496,7 +499,12 @@ impl Guest {
 
     pub(crate) fn pod_sockets(&mut self) -> SocketsView<'_> {
         self.note_outside_use();
-        SocketsView { table: &mut self.table, net: &self.net, grants: &self.services.dialer.grants }
+        SocketsView {
+            table: &mut self.table,
+            inputs: &mut self.inputs,
+            net: &self.net,
+            grants: &self.services.dialer.grants,
+        }
     }
 }
 

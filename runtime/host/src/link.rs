@@ -1,6 +1,6 @@
 //! The list of interfaces that every build links.
 
-use wasmtime::component::Linker;
+use wasmtime::component::{HasSelf, Linker};
 use wasmtime_wasi::WasiView;
 use wasmtime_wasi::cli::{WasiCli, WasiCliView};
 use wasmtime_wasi::clocks::{WasiClocks, WasiClocksView};
@@ -160,7 +160,7 @@ pub fn add_to_linker(l: &mut Linker<Guest>) -> wasmtime::Result<()> {
 #[inline(never)]
 fn add_request_path(l: &mut Linker<Guest>) -> wasmtime::Result<()> {
     io::error::add_to_linker::<Guest, Io>(l, |g| g.ctx().table)?;
-    io::poll::add_to_linker::<Guest, Io>(l, |g| g.ctx().table)?;
+    io::poll::add_to_linker::<Guest, HasSelf<Guest>>(l, |g| g)?;
     p2::streams::add_to_linker(l)?;
     wasi::clocks::wall_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
     wasi::clocks::monotonic_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;

@@ -10,6 +10,7 @@
 mod addresses;
 mod descriptors;
 mod directory;
+mod frequent;
 mod functions;
 mod metadata;
 mod poll;
@@ -35,6 +36,9 @@ type Result<T> = std::result::Result<T, types::Error>;
 #[inline]
 pub fn add_to_linker(linker: &mut Linker<Guest>, module: &Module) -> wasmtime::Result<()> {
     wasi_snapshot_preview1::add_to_linker(linker, |guest| guest)?;
+    if module.get_export("memory").is_some_and(|export| export.memory().is_some_and(|memory| !memory.is_shared())) {
+        frequent::add_to_linker(linker)?;
+    }
     sockets::add_to_linker(linker, module)?;
     replies::add_to_linker(linker)
 }

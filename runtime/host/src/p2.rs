@@ -3,6 +3,7 @@
 pub(crate) mod candidate;
 pub(crate) mod environment;
 pub(crate) mod lookup;
+mod poll;
 pub(crate) mod request_path;
 pub(crate) mod streams;
 pub(crate) mod tcp;

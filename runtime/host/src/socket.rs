@@ -1,6 +1,8 @@
 //! Shared parts of TCP and UDP sockets: address families, options, error codes.
 
+pub(crate) mod inputs;
 pub(crate) mod posix;
+pub(crate) mod readiness;
 mod view;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

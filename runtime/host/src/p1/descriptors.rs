@@ -32,6 +32,7 @@ pub(super) fn index(fd: Fd) -> usize {
 impl Guest {
     pub(super) fn entry(&mut self, fd: Fd) -> Result<&mut Entry> {
         self.fill_up_to(index(fd))?;
+        self.descriptors.signals.get(fd.into()).inspect(|signal| signal.reset());
         self.descriptors.entries.get_mut(index(fd)).and_then(Option::as_mut).ok_or_else(|| Errno::Badf.into())
     }
 

@@ -15,13 +15,14 @@ use wiggle::{GuestMemory, GuestPtr};
 
 use super::Result;
 use super::descriptors::index;
-use crate::descriptors::Entry;
+use crate::descriptors::{Descriptors, Entry};
 use crate::guest::Guest;
 use crate::socket::posix::Interest;
 
 /// Subscriptions of one call: enough to read and write every file that a container may have open, twice. A module with
 /// more descriptors may have two for each, and a timer. More fail with `EINVAL`.
 const SUBSCRIPTIONS_MAX: usize = 4096;
+const SUBSCRIPTION_BYTES: usize = 48;
 
 /// When a subscription has its event.
 enum Condition {
@@ -62,38 +63,63 @@ impl Guest {
         if !(1..=max).contains(&(subscriptions.len() as usize)) {
             return Err(Errno::Inval.into());
         }
-        let (mut conditions, mut possible_events) = (Vec::new(), Vec::new());
-        for subscription in subscriptions.iter() {
-            let Subscription { userdata, u: subject } = memory.read(subscription?)?;
-            let (type_, condition) = self.condition(&subject)?;
+        let began = Instant::now();
+        let mut elapsed = Duration::ZERO;
+        loop {
+            poll_fn(|cx| {
+                self.descriptors.poller.register(cx);
+                Poll::Ready(())
+            })
+            .await;
+            let watched = self.decode(memory, subscriptions, elapsed)?;
+            if let Some(ready) = self.wait(&watched, elapsed).await {
+                let is_met = |(condition, _): &(Condition, Event)| match *condition {
+                    Condition::Elapsed(time) => time <= elapsed,
+                    Condition::Stream(number, interest) => ready.binary_search(&(number, interest)).is_ok(),
+                };
+                let mut count = 0;
+                for (_, event) in watched.into_iter().filter(is_met) {
+                    memory.write(events.add(count)?, event)?;
+                    count += 1;
+                }
+                return Ok(count);
+            }
+            elapsed = began.elapsed();
+        }
+    }
+
+    /// Returns the subscriptions with their events, except those for the input of idle connections.
+    fn decode(
+        &mut self,
+        memory: &GuestMemory<'_>,
+        subscriptions: GuestPtr<[Subscription]>,
+        elapsed: Duration,
+    ) -> Result<Vec<(Condition, Event)>> {
+        let (first, mut watched) = (subscriptions.as_ptr(), Vec::new());
+        let bytes = memory.as_cow(first.cast().as_array(subscriptions.len() * SUBSCRIPTION_BYTES as u32))?;
+        for (at, bytes) in (0..).zip(bytes.as_chunks().0) {
+            if input_of(bytes).and_then(|fd| self.descriptors.signals.get(fd)).is_some_and(|it| it.is_idle()) {
+                continue;
+            }
+            let Subscription { userdata, u: subject } = memory.read(first.add(at)?)?;
+            let (type_, condition) = self.condition(&subject, elapsed)?;
             // How much can be transferred is not known; one byte is certain.
             let nbytes = (type_ != Eventtype::Clock).into();
             let fd_readwrite = EventFdReadwrite { nbytes, flags: Eventrwflags::empty() };
-            possible_events.push(Event { userdata, error: Errno::Success, type_, fd_readwrite });
-            conditions.push(condition);
+            watched.push((condition, Event { userdata, error: Errno::Success, type_, fd_readwrite }));
         }
-        let (elapsed, ready_streams) = self.wait(&conditions).await;
-        let mut count = 0;
-        for (condition, event) in conditions.iter().zip(possible_events) {
-            let is_met = match condition {
-                Condition::Elapsed(time) => *time <= elapsed,
-                Condition::Stream(number, interest) => ready_streams.binary_search(&(*number, *interest)).is_ok(),
-            };
-            if is_met {
-                memory.write(events.add(count)?, event)?;
-                count += 1;
-            }
-        }
-        Ok(count)
+        Ok(watched)
     }
 
-    fn condition(&mut self, subject: &SubscriptionU) -> Result<(Eventtype, Condition)> {
+    fn condition(&mut self, subject: &SubscriptionU, elapsed: Duration) -> Result<(Eventtype, Condition)> {
         let (kind, fd) = match subject {
             SubscriptionU::Clock(timer) => {
-                let now = self.now(timer.id).map_err(|_| Errno::Inval)?;
-                let is_absolute = timer.flags.contains(Subclockflags::SUBSCRIPTION_CLOCK_ABSTIME);
-                let nanos = if is_absolute { timer.timeout.saturating_sub(now) } else { timer.timeout };
-                return Ok((Eventtype::Clock, Condition::Elapsed(Duration::from_nanos(nanos))));
+                let time = match (timer.id, timer.flags.contains(Subclockflags::SUBSCRIPTION_CLOCK_ABSTIME)) {
+                    (Clockid::ProcessCputimeId | Clockid::ThreadCputimeId, _) => return Err(Errno::Inval.into()),
+                    (clock, true) => elapsed + Duration::from_nanos(timer.timeout.saturating_sub(self.now(clock)?)),
+                    (_, false) => Duration::from_nanos(timer.timeout),
+                };
+                return Ok((Eventtype::Clock, Condition::Elapsed(time)));
             }
             SubscriptionU::FdRead(read) => (Eventtype::FdRead, read.file_descriptor),
             SubscriptionU::FdWrite(write) => (Eventtype::FdWrite, write.file_descriptor),
@@ -110,43 +136,56 @@ impl Guest {
         }
     }
 
-    /// Waits for the first condition. Returns the time that has passed and the streams that are ready, sorted.
-    async fn wait(&mut self, conditions: &[Condition]) -> (Duration, Vec<(usize, Interest)>) {
-        let began = Instant::now();
-        let (mut timeout, mut watched) = (Duration::MAX, vec![[None; 2]; self.descriptors.entries.len()]);
-        for condition in conditions {
+    /// Returns the streams that are ready, sorted, if a condition is met. Otherwise it returns after the next wake-up.
+    async fn wait(&mut self, watched: &[(Condition, Event)], elapsed: Duration) -> Option<Vec<(usize, Interest)>> {
+        let (mut timeout, mut keys) = (Duration::MAX, Vec::new());
+        for (condition, _) in watched {
             match *condition {
-                Condition::Elapsed(time) => timeout = timeout.min(time),
-                Condition::Stream(number, interest) => watched[number][interest as usize] = Some((number, interest)),
+                Condition::Elapsed(time) => timeout = timeout.min(time.saturating_sub(elapsed)),
+                Condition::Stream(number, interest) => keys.push((number, interest)),
             }
         }
-        let (mut streams, mut sockets) = (Vec::new(), Vec::new());
-        for (entry, watched) in self.descriptors.entries.iter_mut().zip(watched) {
-            match (entry, watched) {
-                (Some(Entry::Input { stream, .. }), [Some(key), _]) => streams.push((key, stream.ready())),
-                (Some(Entry::Output { stream, .. }), [_, Some(key)]) => streams.push((key, stream.ready())),
-                (Some(Entry::Socket(socket)), [Some(_), _] | [_, Some(_)]) => sockets.push((watched, socket)),
-                _ => {}
-            }
-        }
-        let mut timer = pin!(sleep(timeout));
+        keys.sort_unstable();
+        keys.dedup();
+        let Descriptors { entries, poller, signals, .. } = &mut self.descriptors;
+        let (mut streams, mut ready) = (Vec::new(), Vec::new());
+        let (mut unvisited, mut timer) = (Some(entries.iter_mut()), pin!(None));
         poll_fn(|cx| {
-            let polled =
-                streams.iter_mut().filter_map(|(key, ready)| ready.as_mut().poll(cx).is_ready().then_some(*key));
-            let mut ready: Vec<(usize, Interest)> = polled.collect();
-            for (keys, socket) in &mut sockets {
-                ready.extend(keys.iter().flatten().filter(|(_, interest)| socket.poll(*interest, cx).is_ready()));
+            let is_first = unvisited.is_some();
+            if let Some(mut entries) = unvisited.take() {
+                let mut next = 0;
+                for keys in keys.chunk_by(|one, other| one.0 == other.0) {
+                    let number = keys[0].0;
+                    match entries.nth(number - std::mem::replace(&mut next, number + 1)).and_then(Option::as_mut) {
+                        Some(Entry::Input { stream, .. }) => streams.push((keys[0], stream.ready())),
+                        Some(Entry::Output { stream, .. }) => streams.push((keys[0], stream.ready())),
+                        Some(Entry::Socket(socket)) => ready.extend(keys.iter().filter(|(_, interest)| {
+                            if *interest == Interest::Read && socket.is_connected() {
+                                let signal = signals.slot(number as u32).get_or_insert_with(|| poller.signal());
+                                signal.is_ready(|cx| socket.poll(Interest::Read, cx))
+                            } else {
+                                socket.poll(*interest, cx).is_ready()
+                            }
+                        })),
+                        _ => {}
+                    }
+                }
             }
-            ready.sort_unstable();
-            // A timer of zero would wait for the next millisecond.
-            if timeout.is_zero() || timer.as_mut().poll(cx).is_ready() {
-                Poll::Ready((began.elapsed().max(timeout), ready))
-            } else if ready.is_empty() {
-                Poll::Pending
-            } else {
-                Poll::Ready((began.elapsed(), ready))
+            ready.extend(streams.iter_mut().filter_map(|(key, it)| it.as_mut().poll(cx).is_ready().then_some(*key)));
+            if !ready.is_empty() || timeout.is_zero() {
+                ready.sort_unstable();
+                return Poll::Ready(Some(std::mem::take(&mut ready)));
+            } else if !is_first {
+                return Poll::Ready(None);
             }
+            timer.set((timeout != Duration::MAX).then(|| sleep(timeout)));
+            timer.as_mut().as_pin_mut().map_or(Poll::Pending, |timer| timer.poll(cx).map(|()| None))
         })
         .await
     }
+}
+
+/// Returns the descriptor of a subscription for input, without the cost of decoding all of it.
+fn input_of(bytes: &[u8; SUBSCRIPTION_BYTES]) -> Option<u32> {
+    (bytes[8] == Eventtype::FdRead as u8).then(|| u32::from_le_bytes([bytes[16], bytes[17], bytes[18], bytes[19]]))
 }

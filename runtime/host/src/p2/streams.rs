@@ -6,13 +6,16 @@
 use wasmtime::StoreContextMut;
 use wasmtime::component::{HasData, Linker, Resource, ResourceTable, WasmList};
 use wasmtime_wasi::WasiView;
-use wasmtime_wasi_io::bindings::wasi::io::streams::{self, Host, HostOutputStream, OutputStream, StreamError};
+use wasmtime_wasi_io::bindings::wasi::io::streams::{
+    self, Host, HostInputStream, HostOutputStream, InputStream, OutputStream, Pollable, StreamError,
+};
 
 use crate::guest::Guest;
 
 /// The version must be the one that Wasmtime links.
 const INTERFACE: &str = "wasi:io/streams@0.2.12";
 const WRITE: &str = "[method]output-stream.write";
+const SUBSCRIBE: &str = "[method]input-stream.subscribe";
 
 pub(crate) struct Io;
 
@@ -23,8 +26,20 @@ impl HasData for Io {
 pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     streams::add_to_linker::<Guest, Io>(linker, |guest| guest.ctx().table)?;
     linker.allow_shadowing(true).instance(INTERFACE)?.func_wrap(WRITE, write)?;
+    linker.instance(INTERFACE)?.func_wrap(SUBSCRIBE, subscribe)?;
     linker.allow_shadowing(false);
     Ok(())
+}
+
+/// Also tells `poll` which pollables belong to connections.
+fn subscribe(
+    mut store: StoreContextMut<'_, Guest>,
+    (stream,): (Resource<InputStream>,),
+) -> wasmtime::Result<(Resource<Pollable>,)> {
+    let Guest { table, inputs, .. } = store.data_mut();
+    let pollable = HostInputStream::subscribe(table, Resource::new_borrow(stream.rep()))?;
+    inputs.subscribed(stream.rep(), table.get(&stream)?, pollable.rep());
+    Ok((pollable,))
 }
 
 fn write(

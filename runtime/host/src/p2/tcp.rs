@@ -20,6 +20,7 @@ use crate::p2::bindings::wasi::sockets::tcp::{Host, HostTcpSocket, ShutdownType}
 use crate::p2::bindings::wasi::sockets::tcp_create_socket;
 use crate::socket::READ_BYTES_MAX;
 use crate::socket::SocketsView;
+use crate::socket::inputs::Input;
 use crate::socket::{BACKLOG_MAX, SocketFamily, TcpOptions, destination, error_code, positive_options, set_positive};
 
 /// A guest's TCP socket.
@@ -101,9 +102,12 @@ impl SocketsView<'_> {
         stream: &Arc<Stream>,
         parent: &Resource<TcpSocket>,
     ) -> SocketResult<(Resource<DynInputStream>, Resource<DynOutputStream>)> {
-        let input: DynInputStream = Box::new(Incoming { stream: stream.clone(), ended: false });
+        let input = Arc::new(Input { signal: self.inputs.poller.signal(), stream: stream.clone() });
+        let known = Arc::downgrade(&input);
+        let input = self.table.push_child::<DynInputStream, _>(Box::new(Incoming { input, ended: false }), parent)?;
+        self.inputs.add(input.rep(), self.table.get(&input)?, known);
         let output: DynOutputStream = Box::new(Outgoing { stream: stream.clone(), permit: 0 });
-        Ok((self.table.push_child(input, parent)?, self.table.push_child(output, parent)?))
+        Ok((input, self.table.push_child(output, parent)?))
     }
 }
 
@@ -344,7 +348,7 @@ impl HostTcpSocket for SocketsView<'_> {
 
 /// The reading half of a connection.
 struct Incoming {
-    stream: Arc<Stream>,
+    input: Arc<Input>,
     ended: bool,
 }
 
@@ -356,7 +360,8 @@ impl InputStream for Incoming {
         if size == 0 {
             return Ok(Bytes::new());
         }
-        match self.stream.try_read(size.min(READ_BYTES_MAX)) {
+        self.input.signal.reset();
+        match self.input.stream.try_read(size.min(READ_BYTES_MAX)) {
             // `splice` lets the guest keep these bytes, which must not be at the peer's cost.
             Ok(Some(bytes)) => Ok(dhow_heap::adopt(bytes.into()).into()),
             Ok(None) => Ok(Bytes::new()),
@@ -376,7 +381,8 @@ impl InputStream for Incoming {
 impl Pollable for Incoming {
     async fn ready(&mut self) {
         if !self.ended {
-            poll_fn(|cx| self.stream.poll_readable(cx)).await;
+            self.input.signal.reset();
+            poll_fn(|cx| self.input.stream.poll_readable(cx)).await;
         }
     }
 }

@@ -86,6 +86,10 @@ impl Socket {
         matches!(self.state, State::Listening(_))
     }
 
+    pub(crate) fn is_connected(&self) -> bool {
+        matches!(self.state, State::Connected(_))
+    }
+
     pub(crate) async fn accept(&mut self) -> Result<Self> {
         loop {
             let State::Listening(listener) = &self.state else { return Err(Errno::Inval) };

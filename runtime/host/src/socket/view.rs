@@ -7,11 +7,13 @@ use wasmtime::component::{HasData, Resource, ResourceTable};
 use wasmtime_wasi::p2::bindings::sockets::network;
 use wasmtime_wasi::p2::{Network, SocketError};
 
+use super::inputs::Inputs;
 use crate::grants::Grants;
 
 /// The parts of an instance that its sockets need.
 pub(crate) struct SocketsView<'a> {
     pub(crate) table: &'a mut ResourceTable,
+    pub(crate) inputs: &'a mut Inputs,
     pub(crate) net: &'a PodNet,
     pub(crate) grants: &'a Grants,
 }
