@@ -9,6 +9,8 @@ use dhow_api::{Tree, meta};
 /// New Pods have no metrics for a few of the autoscaler's rounds.
 const METRICS_GRACE_MS: u64 = 60_000;
 
+const CHECK_METRICS: &str =
+    "Check its metrics, and that its Pods are ready. Only agents from 0.6 on measure a server on its own sockets.";
 const STEPS: [(&str, &str); 3] = [
     ("current scale", "Correct `scaleTargetRef`, or create the workload."),
     ("missing request", "Set that request on every container of the workload."),
@@ -39,7 +41,7 @@ fn autoscaler(cluster: &Snapshot, scaler: &Tree) -> Option<Problem> {
         let step = advice(message(state), &STEPS);
         let is_lasting = step.is_some() || cluster.age_ms(state, "lastTransitionTime") >= METRICS_GRACE_MS;
         let problem = Problem::error("AutoscalerFailed", "The autoscaler cannot scale").stated_in(state);
-        return is_lasting.then(|| problem.next(step.unwrap_or("Check its metrics, and that its Pods are ready.")));
+        return is_lasting.then(|| problem.next(step.unwrap_or(CHECK_METRICS)));
     }
     condition(scaler, "ScalingLimited", "True").filter(|state| state["reason"] == "TooManyReplicas")?;
     let problem = Problem::warning("AutoscalerAtMaximum", "The autoscaler is at its maximum")

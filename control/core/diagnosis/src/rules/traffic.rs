@@ -28,7 +28,7 @@ const PROXY_ERRORS: [&str; 4] = [
 const STEPS: [(&str, &str); 4] = [
     (RATE_LIMITED, "If these clients are welcome, raise the route's limits."),
     ("reachable", "Check that the program listens on the Service's `targetPort`, and that no NetworkPolicy blocks it."),
-    ("in time", "Find out why the program is slow, or raise the route's timeout."),
+    ("in time", "Find out why the program is slow, or raise the route's timeout, as long polls need."),
     ("did not respond", "Read the program's log, and check that it speaks the protocol that the route expects."),
 ];
 
