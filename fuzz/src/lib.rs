@@ -10,6 +10,7 @@
 pub mod cel;
 pub mod cron;
 pub mod dns;
+pub mod http1;
 pub mod image;
 pub mod jsonpath;
 pub mod patch;

@@ -54,7 +54,7 @@ pub struct EdgeReading {
     pub sent_bytes: u64,
     /// HTTP requests.
     pub requests: u64,
-    /// Those that were answered with a status of 500 or above.
+    /// Those that failed.
     pub failures: u64,
     /// The time until all answers had begun, in seconds.
     pub seconds: f64,
@@ -119,7 +119,7 @@ impl Edge {
     }
 
     /// Notes an HTTP request whose answer began after `time`.
-    pub fn count_request(&self, has_failed: bool, time: Duration) {
+    pub(crate) fn count_request(&self, has_failed: bool, time: Duration) {
         self.requests.fetch_add(1, Ordering::Relaxed);
         if has_failed {
             self.failures.fetch_add(1, Ordering::Relaxed);

@@ -10,8 +10,8 @@
 //! connections and wakes all tasks that wait on them. A Pod can never reach the host's loopback or link-local
 //! addresses, or an unassigned cluster address, except for the ports that are opened to it. Locks are held for lookups
 //! and for moving bytes, never across an await. Only a stream to another node calls wakers under a lock, its own or the
-//! link's, so a waker that is given to a [`Stream`] must not use or drop any stream. The crate knows nothing about WASI,
-//! HTTP or QUIC.
+//! link's, so a waker that is given to a [`Stream`] must not use or drop any stream. The crate knows nothing about WASI
+//! or QUIC, and only observes HTTP, for the [`ClientRecord`].
 //!
 //! * A tenant's listening socket on the host needs a lease from `Switch::open_port`. A lint forbids other ways.
 //! * Connection buffers outside the memory limits of containers are measured in the background, and the namespace with
@@ -31,6 +31,7 @@ pub mod idle;
 mod node_ports;
 mod pod;
 mod policy;
+mod record;
 mod stream;
 mod switch;
 
@@ -46,11 +47,13 @@ pub use node_ports::{
 pub use pod::listener::Listener;
 pub use pod::pod_dns::{DnsPolicy, PodDns};
 pub use pod::udp::UdpSocket;
-pub use pod::{Bound, Connections, PodIdentity, PodNet, Traffic};
+pub use pod::{Bound, Connections, PodIdentity, PodNet, Refusal, Traffic};
 pub use policy::Verifier;
 pub use policy::denials::Denial;
 pub use policy::egress::Egress;
 pub use policy::loopback::LoopbackRoutes;
+pub use record::{ClientReading, ClientRecord, Demand, Ending, OpenRequest};
+pub use stream::coalescing::coalesce_writes;
 pub use stream::remote_stream::{Accepted, LINK_WINDOW_BYTES};
 pub use stream::splice::splice;
 pub use stream::{KeepAlive, Stream};

@@ -9,6 +9,8 @@ use crate::census::Census;
 use crate::edges::Edge;
 use crate::error::NetError;
 use crate::policy::Contact;
+use crate::record::ClientRecord;
+use crate::record::tap::TappedPort;
 use crate::stream::{Breaker, Ends, Stream};
 use crate::switch::{Connecting, Resolving, Switch, connect_any};
 use dhow_mesh::{Backends, Conversations, LoadGuard, Proto, Route, Workload};
@@ -65,14 +67,25 @@ pub struct Traffic {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Connections {
     pub accepted: u32,
-    /// Those for which nothing listened.
+    /// Those that no program took.
     pub refused: u32,
     /// The time of the first of those.
     pub first_refusal: Option<Time>,
     /// The port of the last of those.
     pub refused_port: u16,
-    /// True if the Pod listened on that port, but only on its loopback address.
-    pub is_on_loopback: bool,
+    /// The cause of the last of those.
+    pub refusal: Refusal,
+}
+
+/// Why no program took a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Refusal {
+    #[default]
+    NoListener,
+    /// The Pod listened on the port, but only on its loopback address.
+    OnLoopback,
+    /// The listener's queue had not moved for a long time.
+    NotAccepting,
 }
 
 pub(crate) struct Pod {
@@ -312,14 +325,18 @@ impl Pod {
         }
         let queue = sockets.tcp.find(to).and_then(Clone::clone);
         if !to.ip().is_loopback() && client.is_some_and(|from| !self.identity.ips.has(from.ip())) {
-            let listens = queue.is_none()
-                && sockets.tcp.find_port(to.port()).any(|(at, queue)| at.ip().is_loopback() && queue.is_some());
-            let Connections { accepted, refused, first_refusal, refused_port, is_on_loopback } = &mut sockets.incoming;
-            match queue {
-                Some(_) => *accepted = accepted.saturating_add(1),
-                None => {
+            let is_loopback = |(at, queue): (SocketAddr, &Option<_>)| at.ip().is_loopback() && queue.is_some();
+            let cause = match &queue {
+                Some(queue) => queue.is_stuck().then_some(Refusal::NotAccepting),
+                None if sockets.tcp.find_port(to.port()).any(is_loopback) => Some(Refusal::OnLoopback),
+                None => Some(Refusal::NoListener),
+            };
+            let Connections { accepted, refused, first_refusal, refused_port, refusal } = &mut sockets.incoming;
+            match cause {
+                None => *accepted = accepted.saturating_add(1),
+                Some(cause) => {
                     first_refusal.get_or_insert_with(dhow_tasks::now);
-                    (*refused, *refused_port, *is_on_loopback) = (refused.saturating_add(1), to.port(), listens);
+                    (*refused, *refused_port, *refusal) = (refused.saturating_add(1), to.port(), cause);
                 }
             }
         }
@@ -374,7 +391,7 @@ impl Pod {
 pub(crate) struct Registration {
     pod: Arc<Pod>,
     id: u64,
-    /// For a connection that came to the pod.
+    /// For a connection that came from a client.
     pub(crate) edge: Option<Arc<Edge>>,
 }
 
@@ -406,9 +423,20 @@ impl Drop for Registration {
 pub struct PodNet {
     pub(crate) pod: Arc<Pod>,
     pub(crate) switch: Switch,
+    /// The record of the container that uses this handle.
+    record: Option<Arc<ClientRecord>>,
 }
 
 impl PodNet {
+    pub(crate) fn new(pod: Arc<Pod>, switch: &Switch) -> Self {
+        Self { pod, switch: switch.clone(), record: None }
+    }
+
+    /// Returns the handle for one container. The clients of its guests' listeners are noted in `record`.
+    pub fn with_record(self, record: Arc<ClientRecord>) -> Self {
+        Self { record: Some(record), ..self }
+    }
+
     /// The pod's address, the first if it has two.
     pub fn ip(&self) -> IpAddr {
         self.pod.identity.ips.first
@@ -459,6 +487,13 @@ impl PodNet {
     /// clients, as for an ingress.
     pub fn is_from_node(&self, stream: &Stream) -> bool {
         stream.is_in_memory() && self.switch.is_own_request(stream.peer_addr())
+    }
+
+    /// Whether an incoming connection is neither the node's own nor the Pod's, such as that of a probe's command.
+    fn is_from_client(&self, stream: &Stream) -> bool {
+        let (from, to) = (stream.peer_addr().ip(), stream.local_addr().ip());
+        let is_own = self.pod.identity.ips.has(from) || (from.is_loopback() && to.is_loopback());
+        !(self.is_from_node(stream) || (is_own && stream.is_in_memory()))
     }
 
     /// Whether an incoming connection comes from the Ingress proxy of this node or another.
@@ -521,9 +556,9 @@ impl PodNet {
         tcp.chain(sockets.udp.iter().map(|(addr, _)| (Proto::Udp, *addr))).collect()
     }
 
-    /// Binds and listens.
+    /// Binds and listens for a server of the node. Its connections are not observed.
     pub fn listen(&self, addr: SocketAddr, backlog: usize) -> Result<Listener, NetError> {
-        Ok(self.bind(addr)?.listen(backlog))
+        Ok(self.bind(addr)?.listen_with(backlog, None))
     }
 
     /// Connects to a pod, a service, or an address outside of the cluster.
@@ -611,8 +646,13 @@ impl Bound {
         self.addr
     }
 
-    /// Lets up to `backlog` connections wait to be accepted.
+    /// Listens for a guest, whose connections are observed. Up to `backlog` of them may wait to be accepted.
     pub fn listen(self, backlog: usize) -> Listener {
+        let record = self.net.record.clone();
+        self.listen_with(backlog, record)
+    }
+
+    fn listen_with(self, backlog: usize, record: Option<Arc<ClientRecord>>) -> Listener {
         let queue = Arc::new(Queue::new(backlog));
         let kept = {
             let mut sockets = self.net.pod.sockets.lock();
@@ -622,7 +662,8 @@ impl Bound {
             // The pod has gone meanwhile.
             queue.close();
         }
-        Listener::new(self, queue)
+        let tapped = record.map(|record| TappedPort::new(record, &queue));
+        Listener::new(self, queue, tapped)
     }
 
     /// Connects from this address. The address is free again once the connection is made.
@@ -635,9 +676,10 @@ impl Bound {
     }
 
     /// Counts a connection that was accepted here.
-    pub(crate) fn count(&self, stream: Stream) -> Stream {
-        let edge = self.net.switch.edge(&self.net.pod, &stream);
-        stream.with_edge(edge)
+    pub(crate) fn count(&self, stream: Stream, tapped: Option<&Arc<TappedPort>>) -> Stream {
+        let edge = self.net.is_from_client(&stream).then(|| self.net.switch.edge(&self.net.pod, &stream));
+        let tap = tapped.and_then(|port| port.tap(edge.clone(), self.net.is_from_ingress(&stream)));
+        stream.with_counters(edge, tap)
     }
 }
 

@@ -5,6 +5,7 @@
 //! In the same way, a Pod uses the stream of a link to another node directly. All kinds offer `AsyncRead + AsyncWrite`
 //! and non-blocking byte-level calls.
 
+pub(crate) mod coalescing;
 pub(crate) mod host_stream;
 pub(crate) mod pipe;
 pub(crate) mod remote_stream;
@@ -16,6 +17,7 @@ use crate::descriptors::PortPermit;
 use crate::edges::Edge;
 use crate::error::{ReadError, Reset};
 use crate::pod::Registration;
+use crate::record::tap::Tap;
 use crate::switch::BoxFuture;
 use bytes::Bytes;
 use dhow_heap::Allowance;
@@ -67,6 +69,8 @@ pub struct Stream {
     payer: Payer,
     /// Covers the state of a connection that a guest has accepted.
     allowance: Option<Allowance>,
+    /// Observes the byte-level calls on a connection that a guest has accepted.
+    tap: Option<Box<Tap>>,
     /// Set from a ready [`Stream::poll_writable`] to the next write, for the window may shrink in between.
     is_room_promised: AtomicBool,
 }
@@ -140,6 +144,7 @@ impl Stream {
             permit: None,
             payer: Payer::default(),
             allowance: None,
+            tap: None,
             is_room_promised: AtomicBool::new(false),
         }
     }
@@ -170,14 +175,15 @@ impl Stream {
     }
 
     /// Counts the connection among those that came to its pod.
-    pub(crate) fn with_edge(mut self, edge: Arc<Edge>) -> Stream {
+    pub(crate) fn with_counters(mut self, edge: Option<Arc<Edge>>, tap: Option<Box<Tap>>) -> Stream {
+        self.tap = tap;
         if let Some(registration) = &mut self.registration {
-            registration.edge = Some(edge);
+            registration.edge = edge;
         }
         self
     }
 
-    /// The counters of who has called, for a connection that came to a pod.
+    /// The counters of who has called, for an accepted connection. Probes and the Pod's own connections have none.
     pub fn edge(&self) -> Option<Arc<Edge>> {
         self.registration.as_ref()?.edge.clone()
     }
@@ -235,6 +241,11 @@ impl Stream {
         };
         if let (Some(registration), Ok(Some(bytes))) = (&self.registration, &read) {
             registration.count_received(bytes.len());
+        }
+        match (&self.tap, &read) {
+            (Some(tap), Ok(Some(bytes))) => tap.received(bytes),
+            (Some(tap), Err(end)) => tap.client_ended(*end),
+            _ => {}
         }
         read
     }
@@ -298,11 +309,13 @@ impl Stream {
             return Err(Reset);
         }
         self.is_room_promised.store(false, Ordering::Relaxed);
-        payer.pay(|| match &self.end {
+        self.tap.iter().for_each(|tap| tap.sent(&bytes));
+        let written = payer.pay(|| match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].try_write(payer.adopt(bytes)),
-            End::Host(host) => host.try_write(payer.adopt(bytes)),
+            End::Host(host) => host.try_write(payer.adopt(bytes), payer.window().is_none()),
             End::Remote(remote) => remote.try_write(&bytes),
-        })
+        });
+        written.inspect_err(|_| self.tap.iter().for_each(|tap| tap.client_ended(ReadError::Reset)))
     }
 
     /// Ready when [`Stream::writable_bytes`] is not zero.
@@ -330,6 +343,7 @@ impl Stream {
 
     /// Nothing more will be written; the other side reads what is on its way and then the end.
     pub fn shutdown_write(&self) {
+        self.note_end();
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].finish(),
             End::Host(host) => host.shutdown_write(),
@@ -362,6 +376,16 @@ impl Stream {
         }
     }
 
+    /// Tells the tap that nothing more will be written.
+    fn note_end(&self) {
+        if let Some(tap) = &self.tap {
+            if self.is_left() {
+                tap.client_ended(ReadError::Reset);
+            }
+            tap.server_ended();
+        }
+    }
+
     /// Counts what was written.
     fn sent(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let (Some(registration), Poll::Ready(Ok(bytes))) = (&self.registration, &written) {
@@ -387,6 +411,7 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
+        self.note_end();
         match &self.end {
             End::Pipe { pipe, side } if pipe.halves[*side].leave() => pipe.halves[1 - side].abort(),
             End::Pipe { pipe, side } => pipe.halves[1 - side].finish(),

@@ -205,13 +205,13 @@ impl Switch {
                 pod
             }
         };
-        PodNet { pod, switch: self.clone() }
+        PodNet::new(pod, self)
     }
 
     /// The network of a pod that has been let in.
     pub fn pod(&self, uid: &Uid) -> Option<PodNet> {
         let pod = self.0.pods.read().by_uid.get(uid).cloned()?;
-        Some(PodNet { pod, switch: self.clone() })
+        Some(PodNet::new(pod, self))
     }
 
     /// Takes a pod out: its connections break, whoever waits on its sockets is woken with an error.

@@ -2,6 +2,8 @@
 //!
 //! Statistics and eviction visit only the Pods that were awake lately: the usage of a dormant Pod does not change.
 
+pub(crate) mod listeners;
+pub(crate) mod load;
 mod outcomes;
 pub(crate) mod probe_successes;
 pub(crate) mod usage;
@@ -87,6 +89,8 @@ pub(crate) struct RunningContainer {
     pub(crate) container: Container,
     pub(crate) meter: MeterSlot,
     pub(crate) probes: probe_successes::Successes,
+    /// Whether an event has said that a probe or hook names a command that the image lacks.
+    pub(crate) lacks_command: bool,
 }
 
 /// What the kubelet API needs to know of a pod, also when it has ended.

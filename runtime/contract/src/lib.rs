@@ -293,18 +293,6 @@ pub struct LogConfig {
     pub max_files: u32,
 }
 
-/// The HTTP requests of a container's clients so far.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClientRequests {
-    /// How many have come.
-    pub asked: u64,
-    /// Those of them that were answered with an error of the container: a status of 500 or more.
-    #[serde(default)]
-    pub failed: u64,
-    /// For how long the container has worked on them, all taken together: two at a time for a second are two seconds.
-    pub busy_ns: u64,
-}
-
 /// Counts of work that has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finished {
@@ -327,19 +315,10 @@ pub struct Usage {
     pub cpu_throttled_periods: u64,
     /// For how long it was held back.
     pub cpu_throttled_ns: u64,
-    /// HTTP requests that it has been asked.
+    /// Calls of its handlers, including probes and events.
     pub http_requests: u64,
     /// Those of them that it did not answer: it failed, took too long, or there was no room for it.
     pub http_failures: u64,
-    /// The requests of clients, if it answers any. Those of the node's probes are not among them.
-    #[serde(default)]
-    pub clients: Option<ClientRequests>,
-    /// Responses to clients.
-    #[serde(default)]
-    pub responses: Finished,
-    /// The status of the last response that counts as failed; 0 if the handler hung.
-    #[serde(default)]
-    pub last_error_status: u16,
     /// Events of triggers.
     #[serde(default)]
     pub events: Finished,

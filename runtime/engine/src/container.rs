@@ -13,7 +13,7 @@ use std::iter;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use dhow_host::{Accounts, FileAccount, MemoryBounds, Setup, SetupError, Template};
@@ -22,7 +22,7 @@ use dhow_runtime_contract::{
     Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, Finished, HttpServing, MemoryInUse, PodLimits,
     RequestFault, SpinComponent, Usage,
 };
-use dhow_switch::PodNet;
+use dhow_switch::{ClientRecord, PodNet};
 use dhow_tasks::now;
 use dhow_types::Time;
 use parking_lot::Mutex;
@@ -41,7 +41,6 @@ use crate::io::logs::LogPipe;
 use crate::io::output::{Capture, Channel, Sink};
 use crate::io::pipe::BytePipe;
 use crate::io::tee::Tee;
-use crate::serve::client_requests::ClientMeter;
 use crate::serve::wagi::Wagi;
 use crate::{command, serve, triggers};
 use connect::{InputSource, StdioEnds, connect};
@@ -142,11 +141,7 @@ pub(crate) struct Requests {
     pub(crate) self_contained: AtomicU64,
     /// Those that the program did not answer.
     pub(crate) failed: AtomicU64,
-    pub(crate) clients: ClientMeter,
-    responses: OutcomeCounter,
-    last_error_status: AtomicU16,
-    /// See [`Container::take_first_failure`].
-    first_failure: Mutex<Option<Time>>,
+    pub(crate) clients: Arc<ClientRecord>,
     pub(crate) events: OutcomeCounter,
     calls: OutcomeCounter,
     last_failed_call: Mutex<Option<Box<str>>>,
@@ -171,32 +166,6 @@ impl OutcomeCounter {
 }
 
 impl Requests {
-    /// Counts a response to a client.
-    pub(crate) fn respond(&self, status: u16) {
-        let has_failed = dhow_health::work::is_failure(status);
-        if has_failed {
-            self.note_failure(status);
-        }
-        if status >= 500 {
-            self.clients.fail();
-        }
-        self.responses.count(has_failed);
-    }
-
-    /// Counts a handler that was terminated after its client had left, unless every request has got a response.
-    pub(crate) fn abandon(&self) {
-        let Finished { succeeded, failed } = self.responses.read();
-        if self.clients.read().asked > succeeded + failed {
-            self.note_failure(0);
-            self.responses.count(true);
-        }
-    }
-
-    fn note_failure(&self, status: u16) {
-        self.last_error_status.store(status, Ordering::Relaxed);
-        self.first_failure.lock().get_or_insert_with(now);
-    }
-
     fn called(&self, failure: Option<String>) {
         let has_failed = failure.is_some();
         if let Some(failure) = failure {
@@ -269,7 +238,7 @@ impl Container {
     }
 
     /// Ends it in order. An HTTP container takes no more connections and has `grace` to answer what it has begun, as has a
-    /// command that imports `dhow:pod/lifecycle` to end by itself. Any other has no way to hear of it and ends at once.
+    /// command that expects the stop notice to end by itself. Any other has no way to hear of it and ends at once.
     pub fn stop(&self, grace: Duration) {
         let deadline = Instant::now() + grace;
         self.shared.wake_with(|desired| match *desired {
@@ -323,9 +292,6 @@ impl Container {
             cpu_throttled_ns: throttling.throttled_ns,
             http_requests: requests.asked.load(Ordering::Relaxed),
             http_failures: requests.failed.load(Ordering::Relaxed),
-            clients: (self.shared.entry == EntryPoint::Http).then(|| requests.clients.read()),
-            responses: requests.responses.read(),
-            last_error_status: requests.last_error_status.load(Ordering::Relaxed),
             events: requests.events.read(),
             calls: requests.calls.read(),
             log_bytes: self.log_bytes(),
@@ -364,9 +330,9 @@ impl Container {
         self.shared.requests.faults.lock().as_ref().map(|faults| faults.last.clone())
     }
 
-    /// Returns when a client's request first failed since the previous call.
-    pub fn take_first_failure(&self) -> Option<Time> {
-        self.shared.requests.first_failure.lock().take()
+    /// Returns the record of its clients.
+    pub fn clients(&self) -> &ClientRecord {
+        &self.shared.requests.clients
     }
 
     /// Describes the last outgoing HTTP request that failed.
@@ -377,6 +343,11 @@ impl Container {
     /// Returns the name and last error of the first subscription that is without its broker.
     pub fn lost_subscription(&self) -> Option<String> {
         self.shared.outages.lock().iter().find_map(Outage::reason)
+    }
+
+    /// Lists the folders in which it has written files outside its volumes, if they have changed since the previous call.
+    pub fn take_unsaved_folders(&self) -> Option<String> {
+        self.shared.accounts.files.take_unsaved_folders()
     }
 
     /// Describes the messages that its triggers have set aside, if there are any.
@@ -619,6 +590,7 @@ pub(crate) fn start(
         core_dump,
         stdin: tokio::sync::Mutex::new(stdin),
     });
+    let net = net.with_record(shared.requests.clients.clone());
     let container = Container { shared: shared.clone() };
     let id = engine.register(container.clone());
     let setups = specs.into_iter().map(|spec| spec.into_setup(engine, &net, &shared.accounts, &sink)).collect();

@@ -7,7 +7,6 @@
 //! selected by request path ([`routes`]).
 
 mod buffer_sizes;
-pub(crate) mod client_requests;
 mod clients;
 mod concurrent_instances;
 pub(crate) mod connection_timeouts;
@@ -39,7 +38,7 @@ use bytes::Bytes;
 use dhow_host::{LocalCalls, Template};
 use dhow_runtime_contract::{ExitReason, FaultReason, HttpServing};
 use dhow_spans::{Owner, Span, Tracer};
-use dhow_switch::{BoxFuture, Edge, PodNet, ReadError, Stream};
+use dhow_switch::{BoxFuture, Edge, OpenRequest, PodNet, ReadError, Stream};
 use http::uri::Authority;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use http_body_util::{BodyExt, Full};
@@ -55,7 +54,6 @@ use crate::cpu::meter::{Meter, Metered};
 use crate::engine::Engine;
 use crate::host_file_threads::FileThreads;
 use crate::io::output::Sink;
-use client_requests::OpenRequest;
 use clients::{Guests, InlineHandler};
 use concurrent_instances::ConcurrentInstances;
 use connection_timeouts::{Protocol, TimedStream};
@@ -324,7 +322,7 @@ struct Caller {
     is_ingress: bool,
     /// What [`CLIENT_IDENTITY`] says of it.
     identity: Option<HeaderValue>,
-    /// Its counters.
+    /// Its counters, if its requests belong in the record of clients.
     edge: Option<Arc<Edge>>,
 }
 
@@ -411,12 +409,13 @@ impl Server {
             span.note("url.scheme", scheme::of(&request).as_str());
         }
         let address = caller.addr.ip();
-        let response = self.reply(request, caller, guests).await;
+        let record = &self.shared.requests().clients;
+        let response = self.reply(request, caller, guests, edge.map(|_| record.begin(begun))).await;
         if let Some(span) = span {
             self.end(span, address, edge, response.status());
         }
         if let Some(edge) = edge {
-            edge.count_request(response.status().is_server_error(), begun.elapsed());
+            record.respond(response.status().as_u16(), edge, begun.elapsed());
         }
         response
     }
@@ -434,7 +433,7 @@ impl Server {
                 edge.destination().clone()
             }
             None => {
-                let pod = self.instances.net().identity();
+                let pod = self.instances.net().workload();
                 (pod.namespace.clone(), pod.name.clone())
             }
         };
@@ -446,6 +445,7 @@ impl Server {
         mut request: Request<RequestBody>,
         caller: &Caller,
         guests: &Mutex<Guests>,
+        open: Option<OpenRequest>,
     ) -> Response<WasiBody> {
         if request.version() == Version::HTTP_10 {
             // There, nobody has to say whom they ask, and health checks do not.
@@ -462,7 +462,6 @@ impl Server {
             Err(response) => return *response,
         };
         self.shared.requests().asked.fetch_add(1, Ordering::Relaxed);
-        let open = (caller.requester == Requester::Client).then(|| OpenRequest::new(&self.shared));
         // A component's call gets an instance of its own, which can then know the depth of the call.
         let answer = if server.instances.are_shared() && caller.requester != Requester::Component {
             let answer = server.answer_shared(request, caller.requester, guests).await;
@@ -474,7 +473,7 @@ impl Server {
         if answer.is_err() {
             self.shared.requests().failed.fetch_add(1, Ordering::Relaxed);
         }
-        let response = match answer {
+        match answer {
             // A probe promises nothing, and must not restart the container because a copy is slow.
             Ok(response) => match server.instances.held_volumes().filter(|_| caller.requester != Requester::Node) {
                 Some(volumes) => Box::pin(held_responses::hold(response, volumes)).await.unwrap_or_else(|_| {
@@ -497,11 +496,7 @@ impl Server {
                 server.instances.note_fault(FaultReason::Refused, &format!("the program responded with error {code}"));
                 page(StatusCode::INTERNAL_SERVER_ERROR, "the program responded with an error; see its log\n")
             }
-        };
-        if caller.requester == Requester::Client {
-            self.shared.requests().respond(response.status().as_u16());
         }
-        response
     }
 
     /// Who answers the request: the only program, or the one whose route fits. An error is what the client hears instead.

@@ -93,17 +93,19 @@ fn use_of(container: &Tree, resource: &str) -> Option<Value> {
     value(container, milli, window_ms)
 }
 
-/// The load of a container by its clients; none if it answers no requests.
+/// The load of a container by its clients; none if it serves none. A connection that is not HTTP/1 counts as one request.
 fn requests_of(container: &Tree, metric: &str) -> Option<Value> {
-    let field = match metric {
-        HTTP_ERRORS => "http.milliErrorsPerSecond",
-        metric if metric == HTTP_METRICS[0] => "http.milliRequestsPerSecond",
-        _ => "http.milliRequestsInFlight",
+    let numbers = |paths: [&'static str; 2]| paths.into_iter().filter_map(|path| number(container, path));
+    let sum = |paths| numbers(paths).reduce(u64::saturating_add);
+    let per_s = sum(["http.milliRequestsPerSecond", "tcp.milliConnectionsPerSecond"])?;
+    let in_flight = sum(["http.milliRequestsInFlight", "tcp.milliConnectionsOpen"])?;
+    let milli = match metric {
+        HTTP_ERRORS => number(container, "http.milliErrorsPerSecond")?,
+        // Neither a long request, such as a stream of events, nor a very short one may look like idleness.
+        metric if metric == HTTP_METRICS[0] => per_s.max(in_flight.min(1)),
+        _ => in_flight.max(per_s.min(1)),
     };
-    // A request that is still worked on, such as a stream of events, is reason enough to keep a pod.
-    let is_busy = field != "http.milliErrorsPerSecond" && number(container, "http.milliRequestsInFlight")? > 0;
-    let milli = number(container, field)?.max(is_busy.into());
-    value(container, milli, number(container, "http.windowMilliseconds")?)
+    value(container, milli, numbers(["http.windowMilliseconds", "tcp.windowMilliseconds"]).next()?)
 }
 
 #[cfg(test)]
@@ -126,5 +128,13 @@ mod tests {
             "milliRequestsInFlight": 1000, "windowMilliseconds": 5_000}});
         assert_eq!(read(requests_of(&stream, "http_requests_per_second")), Some((1, 5_000)));
         assert_eq!(read(requests_of(&stream, "http_errors_per_second")), Some((0, 5_000)));
+        let quick =
+            json!({"http": {"milliRequestsPerSecond": 200, "milliRequestsInFlight": 0, "windowMilliseconds": 5}});
+        assert_eq!(read(requests_of(&quick, "http_requests_in_flight")), Some((1, 5)));
+        let tls = json!({"tcp": {"milliConnectionsPerSecond": 0, "milliConnectionsOpen": 2000,
+            "windowMilliseconds": 5_000}});
+        assert_eq!(read(requests_of(&tls, "http_requests_per_second")), Some((1, 5_000)));
+        assert_eq!(read(requests_of(&tls, "http_requests_in_flight")), Some((2000, 5_000)));
+        assert_eq!(read(requests_of(&tls, "http_errors_per_second")), None);
     }
 }

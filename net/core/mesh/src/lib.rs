@@ -1,5 +1,5 @@
 //! Routing decisions of the service network: endpoint selection, the node of a Pod address, name resolution, network
-//! policies, retries, and the path between two nodes.
+//! policies, retries, and the path between two nodes. [`http1`] reads the outcomes of requests from a connection's bytes.
 //!
 //! [`Update`]s are parsed from Services, EndpointSlices, Nodes, Namespaces and NetworkPolicies. [`Tables`] applies them
 //! and answers lookups. A lookup is at most logarithmic in the table's size; the first one for a Service also iterates
@@ -16,6 +16,7 @@ mod conversations;
 mod flows;
 mod guard;
 mod health;
+pub mod http1;
 mod names;
 mod path;
 mod policies;

@@ -23,7 +23,7 @@ impl Switch {
     pub(crate) fn handler(&self, pod: &Arc<Pod>, to: SocketAddr) -> Option<Handler> {
         let interceptor = self.interceptor()?;
         let (service, port) = self.tables().cluster_port(to)?;
-        interceptor.handler(&PodNet { pod: pod.clone(), switch: self.clone() }, &service, &port)
+        interceptor.handler(&PodNet::new(pod.clone(), self), &service, &port)
     }
 }
 

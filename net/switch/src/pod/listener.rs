@@ -6,6 +6,8 @@ use crate::error::NetError;
 use crate::node_ports::reset_on_drop;
 use crate::pod::{Bound, PodNet};
 use crate::policy::{Contact, Verdict};
+use crate::record::HUNG_AFTER;
+use crate::record::tap::TappedPort;
 use crate::stream::Stream;
 use crate::stream::host_stream::HostStream;
 use dhow_mesh::{LoadGuard, Proto};
@@ -15,6 +17,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 /// The longest queue a guest can ask for; Linux' `somaxconn`. A connect to a full queue is refused.
 pub(crate) const BACKLOG_MAX: usize = 4096;
@@ -61,12 +64,25 @@ struct State {
     waiting: VecDeque<Incoming>,
     wakers: Vec<Waker>,
     open: bool,
+    /// When a connection first found others waiting, since the last accept.
+    stalled_at: Option<Instant>,
 }
 
 impl Queue {
     pub(crate) fn new(backlog: usize) -> Queue {
-        let state = State { waiting: VecDeque::new(), wakers: Vec::new(), open: true };
+        let state = State { waiting: VecDeque::new(), wakers: Vec::new(), open: true, stalled_at: None };
         Queue { state: Mutex::new(state), backlog: backlog.clamp(1, BACKLOG_MAX) }
+    }
+
+    pub(crate) fn waiting(&self) -> usize {
+        self.state.lock().waiting.len()
+    }
+
+    /// Whether a connection that comes now has no prospect of being accepted. A queue that is merely full does not
+    /// count: the connections that have woken a workload fill it, and are tried again.
+    pub(crate) fn is_stuck(&self) -> bool {
+        let mut state = self.state.lock();
+        !state.waiting.is_empty() && state.stalled_at.get_or_insert_with(Instant::now).elapsed() >= HUNG_AFTER
     }
 
     /// Puts a connection at the end, or gives it back if there is no room.
@@ -114,6 +130,7 @@ impl Queue {
 
     fn take(&self) -> Option<Result<Incoming, NetError>> {
         let mut state = self.state.lock();
+        state.stalled_at = None;
         match state.waiting.pop_front() {
             Some(incoming) => Some(Ok(incoming)),
             None if !state.open => Some(Err(NetError::Reset)),
@@ -145,11 +162,12 @@ impl Queue {
 pub struct Listener {
     bound: Bound,
     queue: Arc<Queue>,
+    tapped: Option<Arc<TappedPort>>,
 }
 
 impl Listener {
-    pub(crate) fn new(bound: Bound, queue: Arc<Queue>) -> Listener {
-        Listener { bound, queue }
+    pub(crate) fn new(bound: Bound, queue: Arc<Queue>, tapped: Option<Arc<TappedPort>>) -> Listener {
+        Listener { bound, queue, tapped }
     }
 
     /// The address it listens on.
@@ -175,7 +193,7 @@ impl Listener {
                 }
                 (allowance, _) => allowance.ok().flatten(),
             };
-            return Some(stream.map(|stream| self.bound.count(stream).with_allowance(allowance)));
+            return Some(stream.map(|stream| self.bound.count(stream, self.tapped.as_ref()).with_allowance(allowance)));
         }
     }
 

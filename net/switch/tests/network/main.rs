@@ -11,6 +11,7 @@ mod names;
 mod node_ports;
 mod policies;
 mod proxied;
+mod record;
 mod services;
 
 use bytes::Bytes;

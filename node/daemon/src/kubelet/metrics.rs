@@ -16,7 +16,7 @@ use std::time::Duration;
 use dhow_agent::k8s::Container;
 use dhow_agent::spec;
 use dhow_api::quantity::Quantity;
-use dhow_ingress::ProxyError;
+use dhow_ingress::{ErrorReading, ProxyError};
 use dhow_mesh::{CallsReading, Direction, ServiceId};
 use dhow_metrics::{Family, Histogram, Labels, Page, plain};
 use dhow_quic::Path as LinkPath;
@@ -156,13 +156,13 @@ pub(crate) fn containers(reading: &Reading, data_dir: &Path) -> Result<String, f
     );
     page.counter(
         "dhow_container_http_requests",
-        "HTTP requests received by the container",
-        of_containers(reading, |_, container| Some(container.usage.http_requests as f64)),
+        "HTTP requests of clients to the container",
+        of_containers(reading, |_, container| Some(container.outcomes?.total() as f64)),
     );
     page.counter(
         "dhow_container_http_failures",
-        "HTTP requests that the container failed to respond to",
-        of_containers(reading, |_, container| Some(container.usage.http_failures as f64)),
+        "HTTP requests of clients that failed",
+        of_containers(reading, |_, container| Some(container.outcomes?.failed as f64)),
     );
     page.counter(
         "dhow_container_log_bytes",
@@ -279,9 +279,11 @@ fn traffic(page: &mut Page, edges: &[EdgeReading]) {
     counter("dhow_traffic_connections", "TCP connections accepted", |edge| edge.connections);
     counter("dhow_traffic_received_bytes", "Bytes that the destination received", |edge| edge.received_bytes);
     counter("dhow_traffic_sent_bytes", "Bytes that the destination sent", |edge| edge.sent_bytes);
-    counter("dhow_traffic_requests", "HTTP requests", |edge| edge.requests);
-    counter("dhow_traffic_failures", "HTTP requests with a response status of 500 or above", |edge| edge.failures);
+    // The requests of other edges are unknown, not zero.
     let asked = edges.iter().filter(|edge| edge.requests > 0);
+    let of_asked = |value: fn(&EdgeReading) -> u64| asked.clone().map(|it| (labels(it), value(it) as f64)).collect();
+    page.counter("dhow_traffic_requests", "HTTP requests", of_asked(|edge| edge.requests));
+    page.counter("dhow_traffic_failures", "HTTP requests that failed", of_asked(|edge| edge.failures));
     let times = asked
         .map(|edge| (labels(edge), Histogram { sum: edge.seconds, count: edge.requests, buckets: edge.times.clone() }));
     page.histogram("dhow_traffic_answer_seconds", "Time until the start of the HTTP response", times.collect());
@@ -311,7 +313,7 @@ fn denials(page: &mut Page, network: &Network) {
     page.gauge("dhow_traffic_last_denial_age_seconds", "Time since the last denial", ages.collect());
 }
 
-fn proxy_errors(page: &mut Page, errors: &[(ProxyError, u64, Time)], now: Time) {
+fn proxy_errors(page: &mut Page, errors: &[ErrorReading], now: Time) {
     let labels = |ProxyError { route, service, status, reason }: &ProxyError| -> Labels {
         let (namespace, route) = route.as_ref().map_or(("", ""), |route| (&*route.namespace, &*route.name));
         let service = service.as_ref().filter(|service| !service.name.is_empty());
@@ -325,10 +327,15 @@ fn proxy_errors(page: &mut Page, errors: &[(ProxyError, u64, Time)], now: Time) 
     };
     // A sum is then 0, and not absent, on a node without errors.
     let mut counts = plain(errors.is_empty().then_some(0.0));
-    counts.extend(errors.iter().map(|(error, count, _)| (labels(error), *count as f64)));
+    counts.extend(errors.iter().map(|it| (labels(&it.error), it.count as f64)));
     page.counter("dhow_ingress_errors", "Errors that the proxy produced itself", counts);
-    let ages = errors.iter().map(|(error, _, last)| (labels(error), now.ms_since(*last) as f64 / 1e3));
+    let ages = errors.iter().map(|it| (labels(&it.error), now.ms_since(it.last) as f64 / 1e3));
     page.gauge("dhow_ingress_last_error_age_seconds", "Time since the last of these errors", ages.collect());
+    let recent = || errors.iter().filter_map(|it| Some((labels(&it.error), it.recent?)));
+    let failed = recent().map(|(labels, recent)| (labels, recent.failed as f64));
+    page.gauge("dhow_ingress_recent_errors", "Recent requests with this error", failed.collect());
+    let passed = recent().map(|(labels, recent)| (labels, recent.succeeded as f64));
+    page.gauge("dhow_ingress_recent_passed", "Requests that the route passed on in the same time", passed.collect());
 }
 
 fn ends(source: &WorkloadName, destination: &WorkloadName) -> Labels {
@@ -362,7 +369,7 @@ pub(crate) struct Network {
     pub(crate) edges: Vec<EdgeReading>,
     pub(crate) denials: Vec<(Denial, u64)>,
     pub(crate) denial_ages: Vec<(Denial, Duration)>,
-    pub(crate) proxy_errors: Vec<(ProxyError, u64, Time)>,
+    pub(crate) proxy_errors: Vec<ErrorReading>,
     /// By the clock of the switch.
     pub(crate) now: Time,
     /// By service and port.
@@ -485,7 +492,6 @@ mod tests {
             memory_bytes: 4096,
             cpu_periods: 5,
             cpu_throttled_periods: 3,
-            http_requests: 7,
             fs_reads: 2,
             fs_read_bytes: 300,
             fs_written_bytes: 400,
@@ -498,7 +504,8 @@ mod tests {
             started_at: Time::from_ms(1_000),
             usage,
             rate: None,
-            load: None,
+            load: Default::default(),
+            outcomes: Some(dhow_health::work::Outcomes { succeeded: 6, failed: 1 }),
         };
         let bytes = Availability { capacity: 1000, available: 600 };
         let file_system = Some(FileSystem { bytes, inodes: Availability { capacity: 50, available: 20 } });

@@ -59,6 +59,17 @@ struct OfContainer<'a> {
     /// Not a kubelet's field: what autoscalers follow.
     #[serde(skip_serializing_if = "Option::is_none")]
     http: Option<Http>,
+    /// The same for connections that cannot be read as HTTP/1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tcp: Option<Tcp>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Tcp {
+    milli_connections_per_second: u64,
+    milli_connections_open: u64,
+    window_milliseconds: u64,
 }
 
 #[derive(Serialize)]
@@ -177,10 +188,16 @@ fn container_stats<'a>(
     extent: SummaryScope,
 ) -> Stats<'a, OfContainer<'a>> {
     let usage = &container.usage;
-    let http = container.load.map(|load| Http {
-        milli_requests_per_second: load.per_s_milli,
+    let load = container.load;
+    let http = load.requests.map(|requests| Http {
+        milli_requests_per_second: requests.per_s_milli,
         milli_errors_per_second: load.failed_per_s_milli,
-        milli_requests_in_flight: load.at_a_time_milli,
+        milli_requests_in_flight: requests.at_a_time_milli,
+        window_milliseconds: load.window_ms,
+    });
+    let tcp = load.opaque.map(|connections| Tcp {
+        milli_connections_per_second: connections.per_s_milli,
+        milli_connections_open: connections.at_a_time_milli,
         window_milliseconds: load.window_ms,
     });
     let mut more = Map::new();
@@ -189,7 +206,7 @@ fn container_stats<'a>(
         more.extend([("rootfs".to_owned(), disk(at, fs, own)), ("logs".to_owned(), disk(at, fs, logs))]);
     }
     Stats {
-        own: OfContainer { name: &container.name, http },
+        own: OfContainer { name: &container.name, http, tcp },
         start_time: Some(container.started_at.to_rfc3339()),
         cpu: cpu(time, container.rate, usage.cpu_ns),
         memory: Memory {
@@ -230,7 +247,7 @@ fn disk(at: Time, fs: Option<FileSystem>, used: FileTotals) -> Value {
 mod tests {
     use super::*;
     use crate::disk_use::{DiskUse, Medium};
-    use crate::sandbox::usage::ClientLoad;
+    use crate::sandbox::load::{ClientLoad, Load};
     use crate::small_map::SmallMap;
     use dhow_agent::eviction::Availability;
     use dhow_runtime_contract::Usage;
@@ -249,12 +266,12 @@ mod tests {
             started_at: Time::from_ms(1_000),
             usage: Usage { cpu_ns, memory_bytes: 100, memory_limit: Some(150), ..Usage::default() },
             rate: Some(Rate { per_s, window_ms: 15_000 }),
-            load: (name == "a").then_some(ClientLoad {
-                per_s_milli: 2500,
-                failed_per_s_milli: 0,
-                at_a_time_milli: 300,
+            load: ClientLoad {
+                requests: (name == "a").then_some(Load { per_s_milli: 2500, at_a_time_milli: 300 }),
                 window_ms: 5_000,
-            }),
+                ..ClientLoad::default()
+            },
+            outcomes: None,
         };
         let taken = |bytes| FileTotals { bytes, files: 1 };
         let disk = DiskUse {

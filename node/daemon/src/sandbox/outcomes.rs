@@ -4,8 +4,10 @@ use dhow_agent::Degradation;
 use dhow_engine::Container;
 use dhow_health::work::{EXPIRY_MS, Outcomes, Work};
 use dhow_runtime_contract::{Finished, Usage};
-use dhow_switch::Connections;
+use dhow_switch::{ClientReading, Connections, Ending, PodNet, Refusal};
 use dhow_types::Time;
+
+use crate::sandbox::listeners;
 
 /// The counts of a container at its previous sample.
 #[derive(Clone, Default)]
@@ -23,14 +25,16 @@ impl OutcomeMeter {
         at: Time,
         container: &Container,
         usage: &Usage,
-        connections: Connections,
+        clients: &ClientReading,
+        net: Option<&PodNet>,
     ) -> Vec<Degradation> {
+        let connections = net.map(PodNet::take_connections).unwrap_or_default();
+        let responses = Finished { succeeded: clients.outcomes.succeeded, failed: clients.outcomes.failed };
         let since = |known: &mut Finished, now: Finished| {
             let before = std::mem::replace(known, now);
             Outcomes { succeeded: now.succeeded - before.succeeded, failed: now.failed - before.failed }
         };
-        let (requests, messages) =
-            (since(&mut self.requests, usage.responses), since(&mut self.messages, usage.events));
+        let (requests, messages) = (since(&mut self.requests, responses), since(&mut self.messages, usage.events));
         let calls = since(&mut self.calls, usage.calls);
         let has_fault = std::mem::replace(&mut self.unanswered, usage.http_failures) != usage.http_failures;
         if requests.failed + messages.failed + calls.failed + u64::from(connections.refused) > 0 {
@@ -40,9 +44,10 @@ impl OutcomeMeter {
             return Vec::new();
         }
         let error = container.last_fault().filter(|_| has_fault).map(|fault| fault.message);
-        let error = error.unwrap_or_else(|| match usage.last_error_status {
-            0 => "the handler hung until after its client had left".to_owned(),
-            status => format!("the program responded with status {status}"),
+        let error = error.unwrap_or_else(|| match clients.last_failure {
+            Some(Ending::Dropped) => "the program closed the connection without a response".to_owned(),
+            Some(Ending::Hung) | None => "the handler hung until after its client had left".to_owned(),
+            Some(Ending::Status(status)) => format!("the program responded with status {status}"),
         });
         let call = container.last_failed_call().filter(|_| calls.failed > 0);
         // A failed call explains the failed work only if there is one for each item.
@@ -50,17 +55,28 @@ impl OutcomeMeter {
         let error =
             call.as_ref().filter(|_| explains).map_or_else(|| error.clone(), |call| format!("{error}, after {call}"));
         let work = [
-            (Work::Requests, requests, container.take_first_failure(), error.clone()),
+            (Work::Requests, requests, container.clients().take_first_failure(), error.clone()),
             (Work::Messages, messages, None, error),
             (Work::Calls, calls, None, call.unwrap_or_default()),
         ];
         let work = work.into_iter().filter(|(_, outcomes, ..)| outcomes.total() > 0);
-        let Connections { accepted, refused, first_refusal, refused_port: port, is_on_loopback } = connections;
-        let outcomes = Outcomes { succeeded: accepted.into(), failed: refused.into() };
-        let connected =
-            (outcomes.total() > 0).then_some(Degradation::Connected { outcomes, first_refusal, port, is_on_loopback });
         work.map(|(work, outcomes, first_failure, error)| Degradation::Worked { work, outcomes, first_failure, error })
-            .chain(connected)
+            .chain(net.and_then(|net| connected(connections, net)))
             .collect()
     }
+}
+
+fn connected(connections: Connections, net: &PodNet) -> Option<Degradation> {
+    let Connections { accepted, refused, first_refusal, refused_port: port, refusal } = connections;
+    let outcomes = Outcomes { succeeded: accepted.into(), failed: refused.into() };
+    let error = match refusal {
+        _ if refused == 0 => String::new(),
+        Refusal::NoListener => {
+            format!("nothing listens on port {port}{}", listeners::elsewhere(&net.listeners(), port))
+        }
+        Refusal::OnLoopback => format!("the program listens on port {port} only at its loopback address"),
+        Refusal::NotAccepting => format!("the program listens on port {port}, but does not accept connections in time"),
+    };
+    let has_listener = refusal != Refusal::NoListener;
+    (outcomes.total() > 0).then_some(Degradation::Connected { outcomes, first_refusal, port, has_listener, error })
 }

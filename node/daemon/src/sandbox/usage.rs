@@ -11,8 +11,9 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::rate::{Rate, SAMPLE_EVERY_MS, Sample, Samples};
 use dhow_agent::{ContainerRef, Degradation, In};
 use dhow_engine::Container;
-use dhow_runtime_contract::{ClientRequests, Usage};
-use dhow_switch::{Connections, Traffic};
+use dhow_health::work::Outcomes;
+use dhow_runtime_contract::Usage;
+use dhow_switch::{PodNet, Traffic};
 use dhow_tasks::{Stop, now};
 use dhow_types::{Time, Uid};
 use parking_lot::{Mutex, MutexGuard};
@@ -21,6 +22,7 @@ use tokio::sync::mpsc;
 use crate::disk_use::{DiskUse, Medium};
 use crate::host;
 use crate::layout::Layout;
+use crate::sandbox::load::{ClientLoad, ClientSamples, has_had_clients};
 use crate::sandbox::outcomes::OutcomeMeter;
 use crate::sandbox::{LivePod, RunningContainer, Sandboxes};
 
@@ -80,21 +82,20 @@ impl Meter {
     /// Fills in the samples until `at` that were skipped while the container was dormant.
     fn hold_until(&mut self, at: Time) {
         self.samples.hold_until(at);
-        if let Some(ClientSamples { asked, failed, busy_ns }) = self.clients.as_deref_mut() {
-            [asked, failed, busy_ns].into_iter().for_each(|samples| samples.hold_until(at));
-        }
+        self.clients.iter_mut().for_each(|samples| samples.hold_until(at));
     }
 
     /// Takes a sample. Gives what the container has suffered since the last one, which was taken at `before`.
-    fn sample(&mut self, at: Time, before: Time, container: &Container, connections: Connections) -> Vec<Degradation> {
+    fn sample(&mut self, at: Time, before: Time, container: &Container, net: Option<&PodNet>) -> Vec<Degradation> {
         let usage = container.usage();
         self.hold_until(before);
         self.peaks.rotate_right(1);
         self.peaks[0] = (at, container.take_peak_memory().max(usage.memory_bytes));
         self.samples.push(Sample { at, count: usage.cpu_ns });
-        if let Some(clients) = usage.clients.filter(|clients| clients.asked > 0) {
+        let clients = container.clients().read();
+        if has_had_clients(&clients) {
             let begun = || Box::new(ClientSamples::beginning(before.max(container.started_at())));
-            self.clients.get_or_insert_with(begun).push(at, clients);
+            self.clients.get_or_insert_with(begun).push(at, &clients);
         }
         let ms = usage.cpu_throttled_ns.saturating_sub(self.throttled_ns) / 1_000_000;
         self.throttled_ns = usage.cpu_throttled_ns;
@@ -109,53 +110,10 @@ impl Meter {
             fault.map(|fault| Degradation::Unanswered { requests, fault }),
             container.lost_subscription().map(|why| Degradation::Unsubscribed { why }),
             container.set_aside_messages().map(|messages| Degradation::SetAside { messages }),
+            container.take_unsaved_folders().map(|folders| Degradation::WroteOutsideVolumes { folders }),
         ];
-        strains.into_iter().flatten().chain(self.outcomes.sample(at, container, &usage, connections)).collect()
+        strains.into_iter().flatten().chain(self.outcomes.sample(at, container, &usage, &clients, net)).collect()
     }
-}
-
-/// The last samples of the requests of a container's clients.
-#[derive(Clone)]
-struct ClientSamples {
-    /// In thousandths.
-    asked: Samples,
-    /// In thousandths.
-    failed: Samples,
-    busy_ns: Samples,
-}
-
-impl ClientSamples {
-    /// Nobody had asked by then.
-    fn beginning(at: Time) -> Self {
-        Self { asked: Samples::since(at), failed: Samples::since(at), busy_ns: Samples::since(at) }
-    }
-
-    fn push(&mut self, at: Time, now: ClientRequests) {
-        self.asked.push(Sample { at, count: now.asked.saturating_mul(1000) });
-        self.failed.push(Sample { at, count: now.failed.saturating_mul(1000) });
-        self.busy_ns.push(Sample { at, count: now.busy_ns });
-    }
-
-    fn load(&self, at: Time, now: ClientRequests) -> ClientLoad {
-        let asked = self.asked.recent_rate(Sample { at, count: now.asked.saturating_mul(1000) });
-        let busy = self.busy_ns.recent_rate(Sample { at, count: now.busy_ns });
-        let failed = self.failed.recent_rate(Sample { at, count: now.failed.saturating_mul(1000) });
-        ClientLoad {
-            per_s_milli: asked.per_s,
-            failed_per_s_milli: failed.per_s,
-            at_a_time_milli: busy.per_s / 1_000_000,
-            window_ms: asked.window_ms,
-        }
-    }
-}
-
-/// The requests of a container's clients in the last seconds, in thousandths.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ClientLoad {
-    pub(crate) per_s_milli: u64,
-    pub(crate) failed_per_s_milli: u64,
-    pub(crate) at_a_time_milli: u64,
-    pub(crate) window_ms: u64,
 }
 
 impl UsageMeters {
@@ -201,8 +159,9 @@ pub(crate) struct ContainerReading {
     /// The most memory in the last seconds. A handler holds none between its requests.
     pub(crate) peak_bytes: u64,
     pub(crate) rate: Option<Rate>,
-    /// `None` if it answers no requests.
-    pub(crate) load: Option<ClientLoad>,
+    pub(crate) load: ClientLoad,
+    /// Of its clients' requests, if those are measured.
+    pub(crate) outcomes: Option<Outcomes>,
 }
 
 impl PodReading {
@@ -243,12 +202,14 @@ fn pod_reading(inner: &Inner, live: LivePod, at: Time) -> PodReading {
         let mut meter = running.meter.lock().as_deref().cloned().unwrap_or_else(|| Meter::new(&running.container));
         meter.hold_until(inner.sampled);
         let rate = meter.samples.rate(sample);
-        let load = usage.clients.map(|clients| match &meter.clients {
-            Some(samples) => samples.load(at, clients),
-            None => ClientSamples::beginning(inner.sampled.max(started_at)).load(at, clients),
-        });
+        let (entry, clients) = (running.container.entry(), running.container.clients().read());
+        let load = match &meter.clients {
+            Some(samples) => samples.load(at, entry, &clients),
+            None => ClientSamples::beginning(inner.sampled.max(started_at)).load(at, entry, &clients),
+        };
+        let outcomes = load.requests.map(|_| clients.outcomes);
         let peak_bytes = meter.peak_memory(at).max(running.container.peak_memory()).max(usage.memory_bytes);
-        ContainerReading { name, attempt: running.attempt, started_at, usage, peak_bytes, rate, load }
+        ContainerReading { name, attempt: running.attempt, started_at, usage, peak_bytes, rate, load, outcomes }
     });
     let containers = containers.collect();
     PodReading { uid, pod, traffic, containers, disk: disk.unwrap_or_default() }
@@ -282,12 +243,12 @@ fn take_samples(meters: &UsageMeters) -> Vec<In> {
     let last = std::mem::replace(&mut inner.sampled, at);
     let mut degraded = Vec::new();
     for LivePod { uid, running, .. } in awake {
-        // They are the Pod's, and go with the sample of its first container.
-        let mut connections = meters.sandboxes.with(&uid, |sandbox| sandbox.net.take_connections());
+        // Connections are the Pod's, and go with the sample of its first container.
+        let mut net = meters.sandboxes.with(&uid, |sandbox| sandbox.net.clone());
         for (name, RunningContainer { container, meter, .. }) in running {
             let mut meter = meter.lock();
             let meter = meter.get_or_insert_with(|| Box::new(Meter::new(&container)));
-            let strains = meter.sample(at, last, &container, connections.take().unwrap_or_default());
+            let strains = meter.sample(at, last, &container, net.take().as_ref());
             let at = || ContainerRef { uid: uid.clone(), container: name.clone() };
             degraded.extend(strains.into_iter().map(|strain| In::Degraded { at: at(), strain }));
         }

@@ -129,8 +129,12 @@ async fn a_handler_that_outlives_its_client_for_too_long_is_terminated_and_logge
         let line = "terminated a handler that was still running 100ms after its client had left\n";
         until(|| output(&container) == line).await;
         idle(&container).await;
-        let usage = container.usage();
-        assert_eq!((usage.responses.failed, usage.last_error_status), (1, 0), "{program} {reuse}");
+        let clients = container.clients().read();
+        assert_eq!(
+            (clients.outcomes.failed, clients.last_failure),
+            (1, Some(dhow_switch::Ending::Hung)),
+            "{program} {reuse}"
+        );
         end(container).await;
     }
 }
@@ -148,7 +152,7 @@ async fn a_queued_request_whose_client_leaves_is_never_started() {
     until(|| container.usage().http_requests == 2).await;
     queued.reset();
     // With one request open, the busy time grows no faster than the clock.
-    let busy = || Duration::from_nanos(container.usage().clients.unwrap().busy_ns);
+    let busy = || Duration::from_micros(container.clients().read().requests.busy_us);
     until(|| {
         let (began, before) = (Instant::now(), busy());
         std::thread::sleep(Duration::from_millis(2));

@@ -27,11 +27,11 @@ pub(crate) struct WatchedWork {
 }
 
 /// The refused connections of one sample. See [`crate::Degradation::Connected`].
-#[derive(Clone, Copy)]
 pub(super) struct Refusals {
     pub(super) first: Option<Time>,
     pub(super) port: u16,
-    pub(super) is_on_loopback: bool,
+    pub(super) has_listener: bool,
+    pub(super) error: String,
 }
 
 /// The time that a container has to begin listening if no probe tells when it is ready: what a default probe allows.
@@ -97,18 +97,14 @@ impl PodRun {
 
     /// A refusal is the fault of a ready Pod that declares the port. One that declares none must at least listen on it.
     pub(super) fn connected(&mut self, now: Time, at: usize, outcomes: Outcomes, refusals: Refusals) {
-        let Refusals { first, port, is_on_loopback } = refusals;
+        let Refusals { first, port, has_listener, error } = refusals;
         let containers = || self.pod.spec.iter().flat_map(|spec| &spec.containers);
         let owner = containers().find(|it| it.ports.iter().flatten().any(|it| it.container_port == i32::from(port)));
         let declares_none = containers().all(|it| it.ports.iter().flatten().next().is_none());
-        let is_offered = owner.is_some() || (declares_none && is_on_loopback);
+        let is_offered = owner.is_some() || (declares_none && has_listener);
         let is_probed = |it: &Container| it.readiness_probe.is_some() || it.startup_probe.is_some();
-        let grace_ms = if is_on_loopback || owner.is_some_and(is_probed) { 0 } else { LISTEN_MS };
+        let grace_ms = if has_listener || owner.is_some_and(is_probed) { 0 } else { LISTEN_MS };
         if outcomes.failed == 0 || (is_offered && self.had_served(grace_ms, first)) {
-            let error = match is_on_loopback {
-                true => format!("the program listens on port {port} only at its loopback address"),
-                false => format!("nothing listens on port {port}"),
-            };
             self.worked(now, at, Work::Connections, outcomes, error);
         }
     }

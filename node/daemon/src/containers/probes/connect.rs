@@ -6,17 +6,28 @@ use std::time::Duration;
 use dhow_agent::k8s::{Container, IntOrString, Pod};
 use dhow_outbound::Resolver;
 use dhow_switch::{NetError, Stream, Switch};
+use dhow_types::Uid;
+
+use crate::sandbox::listeners;
 
 /// The network for a Pod's probes and hooks. Lookups count toward the share of the Pod's namespace.
 #[derive(Clone, Copy)]
 pub(crate) struct Network<'a> {
     switch: &'a Switch,
     namespace: &'a str,
+    uid: &'a str,
 }
 
 impl<'a> Network<'a> {
     pub(crate) fn of(switch: &'a Switch, pod: &'a Pod) -> Self {
-        Self { switch, namespace: pod.metadata.namespace.as_deref().unwrap_or_default() }
+        let text = |value: &'a Option<String>| value.as_deref().unwrap_or_default();
+        Self { switch, namespace: text(&pod.metadata.namespace), uid: text(&pod.metadata.uid) }
+    }
+
+    /// Names the ports on which the Pod listens, if the refused address is its own.
+    fn other_ports(self, refused: SocketAddr) -> String {
+        let net = self.switch.pod(&Uid::new(self.uid)).filter(|net| net.identity().ips.has(refused.ip()));
+        net.map(|net| listeners::elsewhere(&net.listeners(), refused.port())).unwrap_or_default()
     }
 }
 
@@ -44,7 +55,7 @@ pub(super) async fn connect(network: Network<'_>, host: &str, port: u16, timeout
         for to in addresses.into_iter().map(|ip| SocketAddr::new(ip, port)) {
             let why = match network.switch.dial(to).await {
                 Ok(stream) => return Ok(stream),
-                Err(NetError::Refused) => "connect: connection refused".to_owned(),
+                Err(NetError::Refused) => format!("connect: connection refused{}", network.other_ports(to)),
                 Err(NetError::HostUnreachable) => "connect: no route to host".to_owned(),
                 Err(err) => err.to_string(),
             };

@@ -5,7 +5,7 @@ use dhow_runtime_contract::{FaultReason, RequestFault};
 
 use super::*;
 use crate::Degradation;
-use crate::pod::health::{FAILING, THROTTLED, UNSUBSCRIBED};
+use crate::pod::health::{FAILING, OUTSIDE_VOLUMES, THROTTLED, UNSUBSCRIBED};
 
 /// How often a node looks at its containers.
 const LOOK_MS: u64 = 5_000;
@@ -52,6 +52,16 @@ fn who_is_held_back_for_a_quarter_of_a_minute_is_throttled() {
         let events = sim.events.iter().filter(|event| event.starts_with("CPUThrottled: Container c was throttled"));
         assert_eq!(events.count(), usize::from(about.is_some()), "{ms}: {:?}", sim.events);
     }
+}
+
+#[test]
+fn files_outside_volumes_stay_in_the_status_without_further_writes() {
+    let mut sim = running();
+    let before = sim.statuses.len();
+    sim.strain(Degradation::WroteOutsideVolumes { folders: "`/data`".into() });
+    sim.pass(600_000);
+    assert!(sim.told(OUTSIDE_VOLUMES).unwrap().starts_with("True NoVolume Container c has written files in `/data`"));
+    assert_eq!(sim.statuses.len(), before + 1);
 }
 
 #[test]
@@ -185,16 +195,16 @@ fn outgoing_requests_fail_only_while_none_succeeds() {
 #[test]
 fn only_refusals_on_a_port_that_the_pod_offers_count() {
     let (declared, none) = (json!([{"containerPort": 80}]), json!([]));
-    for (ports, port, is_on_loopback, expected) in
+    for (ports, port, has_listener, expected) in
         [(&declared, 80, false, true), (&declared, 81, true, false), (&none, 80, false, false), (&none, 80, true, true)]
     {
         let mut pod = pod(json!({}));
         pod["spec"]["containers"][0]["ports"] = ports.clone();
         let mut sim = Sim::new(pod);
         sim.apply();
-        sim.pass(if is_on_loopback { 2_000 } else { 31_000 });
+        sim.pass(if has_listener { 2_000 } else { 31_000 });
         let (outcomes, first_refusal) = (Outcomes { succeeded: 0, failed: 5 }, Some(sim.now));
-        sim.strain(Degradation::Connected { outcomes, first_refusal, port, is_on_loopback });
+        sim.strain(Degradation::Connected { outcomes, first_refusal, port, has_listener, error: String::new() });
         assert_eq!(sim.told(CONDITION).is_some_and(|it| it.starts_with("True ConnectionsFailing")), expected);
     }
 }
@@ -255,7 +265,13 @@ fn fails_after(mut sim: Sim, work: Work, script: &str) -> bool {
             "delete" => sim.delete(30),
             "fail" => first = Some(sim.now),
             "sample" if work == Work::Connections => {
-                sim.strain(Degradation::Connected { outcomes, first_refusal: first, port: 80, is_on_loopback: false });
+                sim.strain(Degradation::Connected {
+                    outcomes,
+                    first_refusal: first,
+                    port: 80,
+                    has_listener: false,
+                    error: String::new(),
+                });
             }
             "sample" => sim.strain(Degradation::Worked { work, outcomes, first_failure: first, error: "503".into() }),
             seconds => sim.pass(seconds.parse::<u64>().unwrap() * 1000),

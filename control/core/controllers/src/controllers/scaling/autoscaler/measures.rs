@@ -65,6 +65,9 @@ pub(super) fn judge(
         Source::Pods(id) => {
             let fault = |why: String| Fault::new("FailedGetPodsMetric", "pods metric value", why);
             let unable = |why: String| fault(format!("unable to get metric {}: {why}", id.name));
+            if is_http(id) && answer.as_ref().is_ok_and(Vec::is_empty) {
+                return Err(unable(NO_SERVER.to_owned()));
+            }
             let values = values(answer, "custom").map_err(unable)?;
             let Goal::Average(goal) = metric.goal else { return Err(fault(NO_TARGET.to_owned())) };
             let judged = target_pods.by_use(values, &UsageTarget::Average(goal), false).map_err(fault)?;
@@ -117,6 +120,8 @@ pub(super) fn judge(
     }
 }
 
+const NO_SERVER: &str =
+    "no running Pod handles HTTP requests or listens on a TCP port, or their nodes do not report it";
 const NO_TARGET: &str = "neither a value target nor an average value target was set";
 
 fn by_resource(

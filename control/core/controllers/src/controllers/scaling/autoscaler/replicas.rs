@@ -79,6 +79,8 @@ impl UsageTarget<'_> {
         let average = clamp(total / (used.len().max(1) as i128));
         match self {
             Self::Average(goal) => {
+                // One open stream among several pods must not be rounded to no load, which would end them all.
+                let average = if total > 0 { average.max(1) } else { average };
                 Ok((average as f64 / *goal as f64, MetricResult { replicas: 0, percent: None, value: average }))
             }
             Self::Requests { percent, of } => {
@@ -418,6 +420,12 @@ mod tests {
             asked("old", true).unwrap_err(),
             "did not receive metrics for targeted pods (pods might be unready)"
         );
+    }
+
+    #[test]
+    fn the_least_load_is_not_averaged_away() {
+        let (ratio, _) = UsageTarget::Average(100_000).ratio(&BTreeMap::from([("a", 1), ("b", 0)])).unwrap();
+        assert_eq!(whole(ratio * 2.0), 1);
     }
 
     #[test]
