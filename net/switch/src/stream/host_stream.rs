@@ -1,17 +1,20 @@
 //! A host socket with the same interface as an in-memory pipe.
 //!
-//! Reads and writes go directly to the kernel. The exception is a byte-level write that the kernel accepts only in
-//! part: its caller may never poll again, so the remainder goes to a bounded queue that one task drains.
+//! Reads and writes go directly to the kernel, apart from [`coalescing`]. The kernel may accept a byte-level write only
+//! in part. Its caller may never poll again, so the remainder goes to a bounded queue that one task drains.
 
 use crate::error::{ReadError, Reset};
+use crate::stream::coalescing::{self, HELD_BYTES_MAX};
 use crate::stream::pipe::PIPE_BYTES_MAX;
 use crate::stream::{Breaker, KeepAlive};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use dhow_tasks::Share;
 use parking_lot::Mutex;
+use rustix::net::RecvFlags;
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::VecDeque;
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::Shutdown;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
@@ -53,6 +56,8 @@ pub(crate) struct Socket {
 /// Accepted bytes that the kernel has not taken yet.
 #[derive(Default)]
 struct Rest {
+    /// See [`coalescing`]. It is empty while the queue is in use.
+    held: Vec<u8>,
     queue: VecDeque<Bytes>,
     len: usize,
     /// A task is at work; it alone writes until the queue is empty.
@@ -88,6 +93,7 @@ impl HostStream {
     }
 
     pub(crate) fn try_read(&self, max: usize) -> Result<Option<Bytes>, ReadError> {
+        coalescing::release();
         self.check_open()?;
         let mut ahead = self.ahead.lock();
         if ahead.is_empty() {
@@ -146,13 +152,24 @@ impl HostStream {
 
     /// Asks the kernel. An end is remembered, since the kernel tells of a reset only once.
     fn read_kernel(&self, max: usize) -> Result<Option<Bytes>, ReadError> {
-        let mut buffer = BytesMut::with_capacity(max);
-        match self.read.as_ref().try_read_buf(&mut bytes::BufMut::limit(&mut buffer, max)) {
-            Ok(0) => {
+        let (socket, mut short) = (self.read.as_ref(), None);
+        let read = socket.try_io(Interest::READABLE, || {
+            let mut buffer = [MaybeUninit::uninit(); READ_BYTES_MAX];
+            let ((bytes, room), _) = rustix::net::recv(socket, &mut buffer[..max], RecvFlags::empty())?;
+            let bytes = Bytes::copy_from_slice(bytes);
+            if bytes.is_empty() || room.is_empty() {
+                return Ok(bytes);
+            }
+            // A short read has emptied the socket. Telling tokio so saves the call that would find that out.
+            short = Some(bytes);
+            Err(io::ErrorKind::WouldBlock.into())
+        });
+        match short.map_or(read, Ok) {
+            Ok(bytes) if bytes.is_empty() => {
                 self.read_ended.store(true, Ordering::Release);
                 Err(ReadError::Eof)
             }
-            Ok(_) => Ok(Some(buffer.freeze())),
+            Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
             Err(_) => {
                 self.socket.reset.store(true, Ordering::Release);
@@ -189,29 +206,19 @@ impl HostStream {
         room
     }
 
-    pub(crate) fn try_write(&self, mut bytes: Bytes) -> Result<(), Reset> {
+    /// Bytes that are held back do not count toward the window, so the caller says whether it has room for them.
+    pub(crate) fn try_write(&self, bytes: Bytes, may_hold: bool) -> Result<(), Reset> {
+        let may_hold = may_hold && coalescing::hold(&self.socket);
         let mut rest = self.socket.rest.lock();
         if rest.broken || rest.finished {
             return Err(Reset);
         }
-        while !rest.draining && !bytes.is_empty() {
-            match self.socket.write.as_ref().try_write(&bytes) {
-                Ok(count) => bytes.advance(count),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    rest.draining = true;
-                    self.socket.runtime.spawn(drain(self.socket.clone()));
-                }
-                Err(_) => {
-                    rest.broken = true;
-                    return Err(Reset);
-                }
-            }
+        if may_hold && !rest.draining && rest.held.len() + bytes.len() <= HELD_BYTES_MAX {
+            rest.held.extend_from_slice(&bytes);
+        } else {
+            self.socket.send(&mut rest, bytes);
         }
-        if !bytes.is_empty() {
-            rest.len += bytes.len();
-            rest.queue.push_back(bytes);
-        }
-        Ok(())
+        if rest.broken { Err(Reset) } else { Ok(()) }
     }
 
     pub(crate) fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<()> {
@@ -242,6 +249,9 @@ impl HostStream {
     /// Ready when the kernel has everything.
     pub(crate) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut rest = self.socket.rest.lock();
+        if !rest.held.is_empty() {
+            self.socket.send(&mut rest, Bytes::new());
+        }
         if rest.broken {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
@@ -253,11 +263,13 @@ impl HostStream {
     }
 
     pub(crate) fn is_flushed(&self) -> bool {
+        self.socket.release();
         let rest = self.socket.rest.lock();
         rest.broken || !rest.draining
     }
 
     pub(crate) fn shutdown_write(&self) {
+        self.socket.release();
         let mut rest = self.socket.rest.lock();
         let first = !std::mem::replace(&mut rest.finished, true);
         if first && !rest.draining {
@@ -271,11 +283,37 @@ impl HostStream {
     }
 
     pub(crate) fn reset(&self) {
+        self.socket.release();
         self.socket.reset();
     }
 }
 
 impl Socket {
+    /// Sends the bytes that are held back.
+    pub(super) fn release(self: &Arc<Self>) {
+        self.send(&mut self.rest.lock(), Bytes::new());
+    }
+
+    /// Sends the bytes that are held back and then these, and queues what the kernel does not take.
+    fn send(self: &Arc<Self>, rest: &mut Rest, bytes: Bytes) {
+        for mut bytes in [std::mem::take(&mut rest.held).into(), bytes] {
+            while !bytes.is_empty() && !rest.draining && !rest.broken {
+                match self.write.as_ref().try_write(&bytes) {
+                    Ok(count) => bytes.advance(count),
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                        rest.draining = true;
+                        self.runtime.spawn(drain(self.clone()));
+                    }
+                    Err(_) => rest.broken = true,
+                }
+            }
+            if !bytes.is_empty() && !rest.broken {
+                rest.len += bytes.len();
+                rest.queue.push_back(bytes);
+            }
+        }
+    }
+
     pub(crate) fn fd(&self) -> RawFd {
         self.write.as_ref().as_raw_fd()
     }

@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use dhow_host::{Sponsor, with_sponsor};
+use dhow_switch::coalesce_writes;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
@@ -372,7 +373,7 @@ pub(crate) fn slice<F: Future>(
     let reading = READING.get().renewed(began_ns, thread_cpu_ns);
     let computing = ticker.computing();
     // SAFETY: this task runs the guest, and is not called from one.
-    let result = unsafe { with_sponsor(&|| cpu.clone() as Arc<dyn Sponsor>, || guest.poll(cx)) };
+    let result = unsafe { with_sponsor(&|| cpu.clone() as Arc<dyn Sponsor>, || coalesce_writes(|| guest.poll(cx))) };
     drop(computing);
     let now_ns = clock_ns();
     let (spent_ns, reading) = reading.spent_since(began_ns, now_ns, thread_cpu_ns);

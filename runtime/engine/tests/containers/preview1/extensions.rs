@@ -42,12 +42,14 @@ async fn script(steps: &[Step]) -> Program {
     };
     let imports: String = steps.iter().map(import).collect::<BTreeSet<_>>().into_iter().collect();
     let calls: String = steps.iter().map(|(name, arguments)| call(name, arguments) + "(call $check)").collect();
-    // At 52 is an `addrinfo`, at 84 a pointer to it, and at 88 its `sockaddr`.
+    // At 52 is an `addrinfo`, at 84 a pointer to it, and at 88 its `sockaddr`. At 512 are subscriptions for the input of
+    // descriptor 5 and for a timer of zero.
     let module = format!(
         r#"(module {imports} (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
             (memory (export "memory") 1)
             (data (i32.const 0) (i32 32 2 34 4 256 6 256 128) "hi\7f\00\00\01localhosthttp")
             (data (i32.const 52) (i32 0x10000 0 0 88 0 0 0 0 52 0 14 256))
+            (data (i32.const 512) (i64 0 1 5 0 0 0) (i64 0 0 1 0 0 0))
             (func $check (param i32) (if (local.get 0) (then (call $exit (local.get 0)))))
             (func (export "_start") {calls}))"#
     );
@@ -93,6 +95,29 @@ async fn sockets_work_in_both_versions_of_the_extension() {
         let (exit, output) = run(&script(steps).await, spec(&[]), Net::new().pod(2)).await;
         assert_eq!(exit.code, code, "{steps:?}: {exit:?}");
         assert!(code != 0 || output.trim_end_matches('\0') == printed, "{steps:?}: {output:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_poll_sees_every_change_of_a_connection_that_was_idle() {
+    const ACCEPT: Step = ("sock_accept", &[3, 4, OUT]);
+    const POLL: Step = ("poll_oneoff", &[512, 1024, 2, 256]);
+    const SEND: Step = ("fd_write", &[4, HI, 1, OUT]);
+    const READ: Step = ("fd_read", &[5, PRINTED, 1, OUT]);
+    let cases: [(&[Step], bool); 7] = [
+        (&[], false),
+        (&[SEND], true),
+        (&[SEND, POLL], true),
+        (&[SEND, POLL, READ], false),
+        (&[SEND, READ, POLL, SEND], true),
+        (&[("fd_close", &[4])], true),
+        // Another socket gets its number. One without a connection is always ready.
+        (&[("fd_close", &[5]), TCP], true),
+    ];
+    for (change, is_ready) in cases {
+        let steps = [&[TCP, BIND, LISTEN, TCP, CONNECT, ACCEPT, POLL], change, &[POLL]].concat();
+        let (_, events) = run(&script(&steps).await, spec(&[]), Net::new().pod(2)).await;
+        assert_eq!(events.bytes().next(), Some(1 + u8::from(is_ready)), "{change:?}");
     }
 }
 
