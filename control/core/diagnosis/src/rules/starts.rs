@@ -37,7 +37,9 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
     if !is_misdirected && if is_foreign { super::is_new(cluster, pod) } else { start::is_in_time(pod, cluster.now) } {
         return None;
     }
-    let cause = probe.or(events.first()).copied().or(ready).map_or("no node has reported on the Pod yet", message);
+    // A Pod that the scheduler still refuses does not get here.
+    let latest = events.iter().find(|event| event["reason"] != "FailedScheduling");
+    let cause = probe.or(latest).copied().or(ready).map_or("no node has reported on the Pod yet", message);
     let problem = if is_foreign {
         Problem::error("UnknownScheduler", "No scheduler has placed it")
             .cause(format!("The Pod waits for the scheduler `{}`.", meta::text(pod, "spec.schedulerName")))

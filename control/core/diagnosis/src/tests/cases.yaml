@@ -100,6 +100,12 @@ a Pod that serves its own node has no substitute:
     - {metadata: {name: replica}, spec: {nodeName: n3}, status: {phase: Running}}
   codes: [NotReady, NotReady, NotReady]
   says: ["error: DaemonSet a/x", "error: Pod a/port", "warning: Pod a/replica", "its work on node `n3`"]
+an earlier wait for a node does not explain a slow start:
+  Node: *cordoned
+  Pod: [{spec: {nodeName: n3}}]
+  Event: [{involvedObject: {kind: Pod, namespace: a, name: x}, reason: FailedScheduling, message: a missing claim}]
+  codes: [SlowStart]
+  omits: missing claim
 a Job's retry is a note:
   Job: [{metadata: {uid: job}, status: {failed: 1}}]
   Pod: &attempt
@@ -776,11 +782,11 @@ no backup includes external storage:
 a wait for optimized code is no slow start:
   Pod: [{status: {phase: Pending, conditions: [{type: dhow.dev/QuickCode, status: "True", reason: Waiting, lastTransitionTime: "2026-01-01T11:57:30Z"}]}}]
   codes: []
-  omits: unoptimized
+  says: [within 150 s]
 a wait for optimized code that never ends:
   Pod: [{status: {phase: Pending, conditions: [{type: dhow.dev/QuickCode, status: "True", reason: Waiting, lastTransitionTime: "2026-01-01T11:55:00Z"}]}}]
   codes: [SlowStart]
 a server whose optimization failed:
   Pod: [{status: {phase: Running, conditions: [{type: Ready, status: "True"}, {type: dhow.dev/QuickCode, status: "True", reason: OptimizationFailed, message: too large}]}}]
   codes: []
-  says: [unoptimized, large, new build]
+  says: [unoptimized, large, replace the Pod]
