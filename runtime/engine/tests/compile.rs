@@ -59,6 +59,7 @@ fn main() -> ExitCode {
         tiers::a_namespace_does_not_wait_for_the_backlog_of_another(),
         tiers::a_container_pays_for_its_compiles_within_its_limit(),
         tiers::a_handler_that_was_replaced_is_not_optimized(),
+        tiers::a_later_start_retries_an_optimization_that_the_node_failed(),
         versions::the_code_for_released_agents_does_not_change(),
         versions::code_for_another_version_stays_until_the_update_ends("here"),
         versions::code_for_another_version_stays_until_the_update_ends("remote"),

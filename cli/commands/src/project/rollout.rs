@@ -3,6 +3,7 @@
 use crate::kube::{Discovery, Resource, Session, escape, items, name_of};
 use crate::output;
 use crate::verbs::objects::apply::{self, DryRun};
+use crate::waiting::explaining;
 use anyhow::{Context as _, anyhow, bail};
 use dhow_cli_core::project::objects::{self, Images};
 use dhow_cli_core::project::rollout::{has_crashed, has_images_of, is_complete, is_running, is_serving, is_workload};
@@ -211,7 +212,9 @@ impl<'a> Rollout<'a> {
     /// Waits until all workloads run their new version, or a Pod of that version fails.
     pub(crate) async fn wait(&self) -> anyhow::Result<()> {
         let completions = self.workloads.iter().map(|workload| async {
-            self.completion(&workload.at).await.with_context(|| format!("rolling out {}", workload.at.label()))
+            let completion = self.completion(&workload.at);
+            let completed = explaining(self.session, &workload.at.namespace, &workload.manifest, completion).await;
+            completed.with_context(|| format!("rolling out {}", workload.at.label()))
         });
         tokio::select! {
             completed = try_join_all(completions) => completed.map(drop),

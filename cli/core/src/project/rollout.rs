@@ -1,6 +1,7 @@
 //! Decides whether the rollout of a workload is complete.
 
 use super::objects::images_of;
+use dhow_health::code;
 use serde_json::Value as Tree;
 
 /// Checks for a kind whose rollout can be awaited.
@@ -36,6 +37,13 @@ pub fn has_images_of(workload: &Tree, pod: &Tree) -> bool {
 /// Checks that a Pod is ready and not terminating.
 pub fn is_serving(pod: &Tree) -> bool {
     pod["metadata"]["deletionTimestamp"].is_null() && dhow_api::meta::is_ready(pod)
+}
+
+/// Explains the delay of a Pod that waits for optimized code.
+pub fn code_wait(pod: &Tree) -> Option<String> {
+    let (name, max_s) = (dhow_api::meta::name(pod), code::WAIT_MAX_MS / 1000);
+    (dhow_api::meta::condition(pod, code::CONDITION)?["reason"] == code::WAITING)
+        .then(|| format!("Pod {name} waits up to {max_s} s for optimized code, while the old Pods serve"))
 }
 
 /// The statuses of a Pod's init containers and containers.

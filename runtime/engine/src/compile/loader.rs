@@ -181,8 +181,8 @@ impl Loader {
             });
             drop(admitted);
             sender.send(result).ok();
-            if let Some(quick) = quick {
-                loader.optimize(&source, &slot, quick).await;
+            while let Some(program) = quick {
+                quick = loader.optimize(&source, &slot, program).await;
             }
         });
         receiver.await.unwrap_or_else(|_| Err(aborted(&wasm)))
@@ -292,7 +292,8 @@ impl Loader {
     }
 
     /// Replaces the quick code of a program. Holding `quick` keeps it loaded for commands that run again meanwhile.
-    async fn optimize(self: &Arc<Self>, source: &Arc<Source>, slot: &Slot, quick: Program) {
+    /// Returns the program if it is to be tried again.
+    async fn optimize(self: &Arc<Self>, source: &Arc<Source>, slot: &Slot, quick: Program) -> Option<Program> {
         let mut failures = 0;
         let optimized = loop {
             tokio::time::sleep(OPTIMIZE_AFTER).await;
@@ -303,7 +304,7 @@ impl Loader {
                 if quick.is_server() && Arc::strong_count(&quick.inner) == 1 {
                     *loaded = WeakProgram::default();
                     self.sources.lock().remove(&source.digest);
-                    return;
+                    return None;
                 }
             }
             let job = turn.job.clone();
@@ -314,7 +315,7 @@ impl Loader {
                 Err(error) => {
                     failures += 1;
                     if failures == OPTIMIZE_FAILURES_MAX || error.clone_if_permanent().is_some() {
-                        break Err(Chain(&error).to_string());
+                        break Err(error);
                     }
                 }
             }
@@ -327,10 +328,14 @@ impl Loader {
             }
             Err(error) => tracing::warn!(digest, %error, "optimizing a program failed; it keeps its quick code"),
         }
-        if let Some(successor) = &quick.optimized {
-            // Only this task sets it.
-            successor.set(optimized).ok();
+        let is_transient = optimized.as_ref().is_err_and(|error| error.clone_if_permanent().is_none());
+        let retry = is_transient.then(|| Program { inner: quick.inner, optimized: Some(Arc::default()) });
+        if let Some(retry) = &retry {
+            *slot.program.lock().await = WeakProgram::of(retry);
         }
+        // Only this task sets it.
+        quick.optimized?.set(optimized.map_err(|error| Chain(&error).to_string())).ok();
+        loaded_again(slot, retry?).await
     }
 
     /// Removes the code of a program. Returns `false` if it is in use, and stays.
@@ -374,6 +379,21 @@ impl Loader {
         let (loader, own) = (self.clone(), source.clone());
         let done = self.runtime.spawn_blocking(move || work(&loader.cache, &own)).await;
         done.unwrap_or_else(|_| Err(aborted(&source.wasm)))
+    }
+}
+
+/// Waits until a new container has taken the program from its slot. Returns `None` once its code is unused.
+async fn loaded_again(slot: &Slot, quick: Program) -> Option<Program> {
+    loop {
+        tokio::time::sleep(OPTIMIZE_AFTER).await;
+        let mut loaded = slot.program.lock().await;
+        if loaded.optimized.strong_count() > 1 {
+            return Some(quick);
+        }
+        if loaded.inner.strong_count() == 1 {
+            *loaded = WeakProgram::default();
+            return None;
+        }
     }
 }
 

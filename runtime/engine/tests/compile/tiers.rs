@@ -196,6 +196,21 @@ pub(crate) async fn optimization_gives_way_to_a_first_compile_and_outlives_its_c
     assert_eq!((node.compiles().as_str(), node.cache().len()), ("quick host host ", 2));
 }
 
+pub(crate) async fn a_later_start_retries_an_optimization_that_the_node_failed() {
+    let (node, wasm) = (Node::new(), large(wat(EMPTY)));
+    node.pause("quick");
+    let (first, _stages) = node.load("a", &wasm);
+    until(|| node.compiles() == "quick ").await;
+    fs::remove_file(node.rig.dir.path().join("a")).unwrap();
+    node.resume("quick");
+    let first = first.await.unwrap().unwrap();
+    assert!(first.optimization().await.unwrap_err().contains("No such file"));
+    let second = node.loaded("a", &wasm).await;
+    second.optimization().await.unwrap();
+    assert!(second.is_quick() && !second.as_command().unwrap().is_quick());
+    assert_eq!(node.compiles(), "quick host ");
+}
+
 pub(crate) async fn a_handler_that_was_replaced_is_not_optimized() {
     let node = Node::new();
     node.loaded("old", &large(fs::read(guests().join("http.wasm")).unwrap())).await;

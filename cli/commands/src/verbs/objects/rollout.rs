@@ -7,7 +7,7 @@ use crate::kube::{Discovery, Global, Session, escape, items, name_of};
 use crate::listing::Format;
 use crate::output;
 use crate::selection::{Selection, Target};
-use crate::waiting::Timeout;
+use crate::waiting::{Timeout, explaining};
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use dhow_cli_core::yaml;
@@ -119,7 +119,9 @@ async fn status(session: &Session, target: &Target<'_>, watch: bool) -> anyhow::
     // A watch would retry a refusal for ever.
     let object = session.client.get(&target.path()).await?;
     let (done, text) = progress::of(&target.resource.plural, &object, &target.name)?;
-    output::line(if watch && !done { wait(session, &target.collection(), &target.name).await? } else { text });
+    let (collection, namespace) = (target.collection(), dhow_api::meta::namespace(&object));
+    let rollout = explaining(session, namespace, &object, wait(session, &collection, &target.name));
+    output::line(if watch && !done { rollout.await? } else { text });
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Servers that run the slower code of a quick compile.
+//! Servers that wait for optimized code, or run the slower code of a quick compile.
 
 use crate::findings::Findings;
 use crate::report::{Problem, Ref};
@@ -8,21 +8,23 @@ use dhow_api::meta;
 use dhow_health::code;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
-    for view in cluster.observed.pods().filter(|pod| pod.is_active() && pod.is_ready()) {
+    for view in cluster.observed.pods().filter(|pod| pod.is_active()) {
         let object = view.object();
         if !std::str::from_utf8(object.json()).is_ok_and(|json| json.contains(code::CONDITION)) {
             continue;
         }
         let (pod, subject) = (object.only("status"), cluster.subject_of(view));
         let Some(state) = condition(&pod, code::CONDITION, "True") else { continue };
-        let next = match meta::text(state, "reason") {
-            code::OPTIMIZING => "Check again in a few minutes.".to_owned(),
-            code::RESTART_NEEDED => format!("Optimized code is ready: {}.", restart(&subject)),
-            code::FAILED => "Remove that cause, and deploy a new build.".to_owned(),
-            _ => continue,
+        let running = Problem::expected("QuickCode", "Runs unoptimized code");
+        let note = match meta::text(state, "reason") {
+            code::WAITING => Problem::expected("AwaitsCode", "The rollout waits while the old Pods serve")
+                .next(format!("It continues within {} s.", code::WAIT_MAX_MS / 1000)),
+            _ if !view.is_ready() => continue,
+            code::OPTIMIZING => running.next("Check again in a few minutes."),
+            code::RESTART_NEEDED => running.next(format!("Optimized code is ready: {}.", restart(&subject))),
+            _ => running.next(format!("If the cause is the node, repair it and {}.", restart(&subject))),
         };
-        let note = Problem::expected("QuickCode", "Runs unoptimized code").stated_in(state).next(next);
-        found.add_to(subject, Problem { pods: vec![object.key.name.to_string()], ..note });
+        found.add_to(subject, Problem { pods: vec![object.key.name.to_string()], ..note.stated_in(state) });
     }
 }
 
