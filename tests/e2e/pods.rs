@@ -21,6 +21,13 @@ spec:
 ---
 apiVersion: v1
 kind: Pod
+metadata: {name: unsaved}
+spec:
+  restartPolicy: Never
+  containers: [{name: c, image: 'tool:1.0', args: [write, /opt/result, text]}]
+---
+apiVersion: v1
+kind: Pod
 metadata: {name: last-lines}
 spec:
   restartPolicy: Never
@@ -314,6 +321,10 @@ fn a_container_finds_its_files_and_is_heard_after_its_end() {
         })
     };
     assert_eq!(ended("last-word"), "it was nice");
+    eventually(|| {
+        let status = status(&cluster, "unsaved").to_string();
+        status.contains("has written files in `/opt`").then_some(()).ok_or(status)
+    });
     let lines = ended("last-lines");
     assert!(lines.contains("as I was told") && lines.contains("wasm trap"), "{lines}");
     assert_eq!(ended("one-file"), "from the environment");

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::k8s::Pod;
-use dhow_agent::{ContainerRef, In, PullFault, StartFault};
+use dhow_agent::{ContainerRef, Degradation, In, PullFault, StartFault};
 use dhow_engine::Container;
 use dhow_image::Image;
 use dhow_runtime_contract::{Exit, PullPolicy};
@@ -121,6 +121,9 @@ pub(crate) async fn finish(
 ) -> Option<In> {
     let Attempt { at, number: attempt, last_word, lease } = attempt;
     let needs_record = saved_exits::is_needed(&containers, &at);
+    // A short run ends before its first sample.
+    let unsaved =
+        containers.sandboxes.with(&at.uid, |it| it.running.get(&at.container)?.container.take_unsaved_folders());
     containers.sandboxes.ended(&at.uid, &at.container, attempt);
     if let Some(last_word) = last_word {
         exit.message = last_word.read(&exit).await;
@@ -131,6 +134,12 @@ pub(crate) async fn finish(
     let finished = if needs_record { saved_exits::save(&containers, &at, attempt, &exit).await } else { None };
     clean_up(&containers, &at, attempt).await;
     drop((containers, lease));
+    if let Some(folders) = unsaved.flatten() {
+        answers
+            .send(In::Degraded { at: at.clone(), strain: Degradation::WroteOutsideVolumes { folders } })
+            .await
+            .ok()?;
+    }
     answers.send(In::Exited { at, attempt, exit }).await.ok()?;
     // Afterwards, so that the status does not wait for the disk.
     saved_exits::sync(finished?).await;

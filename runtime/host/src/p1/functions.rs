@@ -86,7 +86,9 @@ impl WasiSnapshotPreview1 for Guest {
                 file.flags = (file.flags - changeable) | flags;
             }
             Entry::File(_) => return Err(Errno::Inval.into()),
-            Entry::Output { .. } | Entry::Directory(_) => return Err(Errno::Badf.into()),
+            // A write always appends, and waits for room.
+            Entry::Output { .. } => {}
+            Entry::Directory(_) => return Err(Errno::Badf.into()),
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use crate::snapshot::{Snapshot, condition};
 const CONDITION: &str = "dhow.dev/FilesOutsideVolumes";
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
-    for view in cluster.observed.pods().filter(|pod| pod.is_active()) {
+    for view in cluster.observed.pods().filter(|pod| !pod.object().index.deleting) {
         let object = view.object();
         if !std::str::from_utf8(object.json()).is_ok_and(|json| json.contains(CONDITION)) {
             continue;
