@@ -65,7 +65,7 @@ fn requests_count_on_every_path_and_probes_do_not(app: &App<'_>) {
 }
 
 fn unanswered_requests_fail(app: &App<'_>) {
-    let at = app.deploy(1, &json!({"readinessProbe": probe(8080)}));
+    let at = app.deploy(1, &json!({}));
     app.wait_for_problem("Requests are failing", || drop(get_once(at, "/silent")));
 }
 
