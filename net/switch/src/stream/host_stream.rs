@@ -152,19 +152,13 @@ impl HostStream {
 
     /// Asks the kernel. An end is remembered, since the kernel tells of a reset only once.
     fn read_kernel(&self, max: usize) -> Result<Option<Bytes>, ReadError> {
-        let (socket, mut short) = (self.read.as_ref(), None);
-        let read = socket.try_io(Interest::READABLE, || {
-            let mut buffer = [MaybeUninit::uninit(); READ_BYTES_MAX];
-            let ((bytes, room), _) = rustix::net::recv(socket, &mut buffer[..max], RecvFlags::empty())?;
-            let bytes = Bytes::copy_from_slice(bytes);
-            if bytes.is_empty() || room.is_empty() {
-                return Ok(bytes);
-            }
-            // A short read has emptied the socket. Telling tokio so saves the call that would find that out.
-            short = Some(bytes);
-            Err(io::ErrorKind::WouldBlock.into())
-        });
-        match short.map_or(read, Ok) {
+        let (socket, mut buffer) = (self.read.as_ref(), [MaybeUninit::uninit(); READ_BYTES_MAX]);
+        // A short read does not show that the socket is empty: Linux also stops at a mark of urgent data.
+        let receive = || {
+            let ((bytes, _), _) = rustix::net::recv(socket, &mut buffer[..max], RecvFlags::empty())?;
+            Ok(Bytes::copy_from_slice(bytes))
+        };
+        match socket.try_io(Interest::READABLE, receive) {
             Ok(bytes) if bytes.is_empty() => {
                 self.read_ended.store(true, Ordering::Release);
                 Err(ReadError::Eof)
@@ -410,3 +404,6 @@ impl Rest {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
