@@ -50,7 +50,7 @@ struct Args {
     what: What,
     /// Number of single-Pod Deployments for `latency` [default: 100], of rounds per case for `outage` [default: 3], of
     /// starts for `offline` [default: 5], of saves for `reload` [default: 20], or of rounds for `network`, `apps`,
-    /// `update` and `dormant` [default: 5], or of `power-cuts` [default: 500]
+    /// `update`, `sockets` and `dormant` [default: 5], or of `power-cuts` [default: 500]
     #[arg(long)]
     rounds: Option<usize>,
     /// For `links` and `services`: runs only these cases and paths, such as `kept,same,other`
@@ -94,7 +94,7 @@ struct Args {
     /// For `api`: divides the object counts by this, for a quick trial
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     divisor: u32,
-    /// For `update` and `gateway`: the agent that is installed on the device [default: `dhow` beside this program]. For `commits`: another
+    /// For `update` and `gateway`: the agent that is installed on the device [default: `dhow` beside this program]. For `commits` and `sockets`: another
     /// binary to compare with
     #[arg(long, value_name = "FILE")]
     agent_binary: Option<PathBuf>,
@@ -129,6 +129,8 @@ enum What {
     Runtime,
     /// Requests per second through an Ingress, compared with `nginx` and `traefik`
     Ingress,
+    /// Processor time of a request to an axum server and a Go server, compared with their native builds
+    Sockets,
     /// Requests per second with one PostgreSQL query each, and the logins that they cause
     Postgres,
     /// A request that opens a key-value store on a claim and reads one key, with 3 and with 100,000 keys
@@ -264,6 +266,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Reload) {
         runtime::reload(args.rounds.unwrap_or(20).max(1))?;
+    }
+    if wants(What::Sockets) {
+        runtime::sockets(rounds, seconds, args.agent_binary.clone()).await?;
     }
     if wants(What::Postgres) {
         runtime::postgres(args.seconds).await?;

@@ -10,6 +10,7 @@ mod limits;
 mod neighbours;
 mod postgres;
 mod reload;
+mod sockets;
 mod sqlite;
 mod weights;
 
@@ -32,6 +33,7 @@ pub(crate) use limits::measure as limits;
 pub(crate) use neighbours::measure as neighbours;
 pub(crate) use postgres::measure as postgres;
 pub(crate) use reload::measure as reload;
+pub(crate) use sockets::measure as sockets;
 pub(crate) use sqlite::measure as sqlite;
 pub(crate) use weights::measure as weights;
 

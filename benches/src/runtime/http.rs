@@ -166,8 +166,14 @@ fn answering(port: u16) -> anyhow::Result<()> {
 }
 
 pub(super) fn wrk(port: u16, seconds: u32) -> anyhow::Result<Load> {
+    wrk_with(port, 32, seconds)
+}
+
+/// The same with any number of connections.
+pub(super) fn wrk_with(port: u16, connections: u32, seconds: u32) -> anyhow::Result<Load> {
     let output = Command::new("wrk")
-        .args(["-t1", "-c32", "--latency", &format!("-d{seconds}s"), &format!("http://127.0.0.1:{port}/")])
+        .args(["-t1", &format!("-c{connections}"), "--latency", &format!("-d{seconds}s")])
+        .arg(format!("http://127.0.0.1:{port}/"))
         .output()
         .context("running wrk")?;
     let text = String::from_utf8_lossy(&output.stdout);
