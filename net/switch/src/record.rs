@@ -18,7 +18,7 @@ use tokio::time::Instant;
 /// longer than usual long polls and slow requests, from which a server recovers.
 pub(crate) const HUNG_AFTER: Duration = Duration::from_secs(120);
 
-/// How a request has ended.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// With a response of this status.
@@ -43,7 +43,7 @@ pub struct Demand {
 pub struct ClientReading {
     /// HTTP requests.
     pub requests: Demand,
-    /// How they have ended. One whose client gave up has no outcome.
+    /// The outcomes of the requests. A cancelled request has none.
     pub outcomes: Outcomes,
     pub last_failure: Option<Ending>,
     /// Connections that cannot be read as HTTP/1. `None` unless the program has listened on a socket of its own.

@@ -12,7 +12,7 @@ use framing::{Body, Doubt, Framer, Part};
 /// Maximum length of a method. The longest registered one has 17 letters.
 const METHOD_BYTES_MAX: usize = 20;
 
-/// What the bytes of a connection have shown.
+/// An event observed in the bytes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The server has read a request line.

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// How long a failure is reported after it last occurred.
 const RECENT_S: f64 = 60.0;
-/// How the reason begins with which the proxy turns one client away.
+/// The prefix of the proxy's reason for rejecting one client.
 const RATE_LIMITED: &str = "your address";
 
 /// The families with the count of failures, the age of the last one, and for the proxy the recent failures and successes.

@@ -19,7 +19,7 @@ pub(super) enum Body {
 }
 
 pub(super) enum Part<'a> {
-    /// What has come of a start line so far.
+    /// The part of a start line received so far.
     Unfinished(&'a [u8]),
     /// A start line. An empty one begins no message.
     Start(&'a [u8]),
