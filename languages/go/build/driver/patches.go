@@ -1,0 +1,56 @@
+// Edits copies of the toolchain's files.
+
+package main
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// patches replace text in the toolchain's files. Each must match, and none changes a line number.
+var patches = []struct{ files, old, new string }{
+	{"net/net_fake.go", "func socket(", "func simulatedSocket("},
+	{"net/fd_fake.go", ") accept(", ") acceptUnnamed("},
+	{"net/lookup_unix.go", ") lookupHost(", ") lookupHostByDNS("},
+	{"net/lookup_unix.go", ") lookupIP(", ") lookupIPByDNS("},
+	{"net/interface_stub.go", "func interfaceTable(", "func noInterfaces("},
+	{"net/interface_stub.go", "func interfaceAddrTable(", "func noAddresses("},
+	{"net/sockopt_fake.go", "syscall.ENOPROTOOPT", "ignoreOption(syscall.ENOPROTOOPT)"},
+	{"net/tcpsockopt_stub.go", "syscall.ENOPROTOOPT", "ignoreOption(syscall.ENOPROTOOPT)"},
+	{"net/http/transport_default_wasm.go", "return nil", "return dialer.DialContext"},
+	{"os/signal/signal.go", "\tsignalWaitUntilIdle()", "\t"},
+	{"os/signal/signal_unix.go", "watchSignalLoop = loop", "watchStopNotice()"},
+	{"os/signal/signal_unix.go", "signal_enable(uint32(sig))", "ignored[sig] = false"},
+	{"os/signal/signal_unix.go", "signal_disable(uint32(sig))", "ignored[sig] = false"},
+	{"os/signal/signal_unix.go", "signal_ignore(uint32(sig))", "ignored[sig] = true"},
+	{"os/signal/signal_unix.go", "signal_ignored(uint32(sig))", "ignored[sig]"},
+	{"os/executable_wasm.go", "func executable(", "func noExecutable("},
+	{"crypto/x509/root*.go", "func loadSystemRoots(", "func loadRootsFromFiles("},
+	{"time/zoneinfo_wasip1.go", "func initLocal(", "func initUTC("},
+	{"syscall/syscall_wasip1.go", "func Kill(", "func terminate("},
+	{"syscall/syscall_wasip1.go", `return "wasip1", nil`, "return hostname(), nil"},
+	{"syscall/net_wasip1.go", "func SetsockoptInt(", "func noSetsockoptInt("},
+	{"syscall/fs_wasip1.go", "HasPrefix(path, p.name)", "HasPrefix(path, p.name) && endsAtSlash(path, p.name)"},
+}
+
+func patch(src string) {
+	for _, p := range patches {
+		isApplied := false
+		for _, file := range must(fs.Glob(os.DirFS(src), p.files)) {
+			path := filepath.Join(src, file)
+			current, isPatched := overlay[path]
+			if !isPatched {
+				current = path
+			}
+			if text := string(must(os.ReadFile(current))); strings.Contains(text, p.old) {
+				overlay[path] = write("src/"+file+".patched", []byte(strings.ReplaceAll(text, p.old, p.new)))
+				isApplied = true
+			}
+		}
+		if !isApplied {
+			fail("%s differs from the toolchains that Dhow knows: %s lacks %q\nhint: upgrade Dhow, or use another release of Go", env.GOVERSION, p.files, p.old)
+		}
+	}
+}
