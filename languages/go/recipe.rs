@@ -13,7 +13,7 @@ const PROGRAM: &str = ".dhow/go/build.go";
 
 const FILES: [Layer; 4] = [
     folder!("go/build" => "go/"),
-    folder!("go/packages" => "go/drivers/"),
+    folder!("go/packages" => "go/packages/"),
     folder!("go/runtime/std" => "go/std/"),
     layer!("go/runtime" => "go/": "handler.go"),
 ];
@@ -33,12 +33,13 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
             "with `[app]`, the `command` in {SETTINGS} must run `go run {PROGRAM}` instead of `go build`, with the same flags"
         ));
     }
-    let output = if app.include.is_empty() { ".dhow/image/app.wasm" } else { IMAGE };
+    let output = if app.include.is_empty() && app.commands.is_empty() { ".dhow/image/app.wasm" } else { IMAGE };
     let mut recipe = Recipe::new(&[&format!("go run {PROGRAM}")], Output::Path(output.to_owned()));
     recipe.selector = (!app.include.is_empty()).then_some(Function(selection::included));
     // The program itself runs on this machine.
     recipe.steps[0].env = ["GOOS", "GOARCH"].map(|name| (name.to_owned(), String::new())).to_vec();
-    let text = json!({"entry": app.entry.as_deref().unwrap_or("."), "include": app.include}).to_string();
+    let entry = app.entry.as_deref().unwrap_or(".");
+    let text = json!({"entry": entry, "commands": app.commands, "include": app.include}).to_string();
     let embedded = FILES.into_iter().flatten().map(|it| File { path: it.path, text: it.text.to_owned() });
     recipe.files = embedded.chain([File { path: "go/settings.json", text }]).collect();
     Ok(Some(recipe))

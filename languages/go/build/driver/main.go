@@ -7,14 +7,16 @@ package main
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -24,22 +26,8 @@ const (
 	image     = ".dhow/image"
 )
 
-// drivers maps the SQLite drivers that cannot be built for WebAssembly to their replacements below drivers/.
-var drivers = map[string]string{
-	"github.com/glebarez/go-sqlite": "modernc",
-	"github.com/mattn/go-sqlite3":   "mattn",
-	"modernc.org/sqlite/lib":        "modernc", // A project can vendor this package without the one above it.
-}
-
-// portableFiles work in WebAssembly, but their build constraints exclude it. Many servers use these libraries.
-var portableFiles = map[string][]string{
-	"github.com/charmbracelet/bubbletea": {"signals_unix.go", "tty_unix.go"},
-	"github.com/lib/pq":                  {"user_other.go"},
-	"github.com/muesli/termenv":          {"termenv_other.go"},
-}
-
 var (
-	env       struct{ GOVERSION, GOROOT, GOMODCACHE, GOMOD string }
+	env       struct{ GOVERSION, GOROOT, GOMODCACHE, GOMOD, GOWORK, GOFLAGS string }
 	goCommand = "go"
 	// overlay maps the path that Go reads to the file with its contents. An empty value hides a file.
 	overlay = map[string]string{}
@@ -47,16 +35,22 @@ var (
 
 // listed is a package in the output of `go list`.
 type listed struct {
-	ImportPath, Name, Dir string
-	GoFiles, Imports      []string
-	Module                *struct{ Path, GoMod string }
-	Error                 *struct{ Err string }
+	ImportPath, Name, Dir   string
+	IgnoredGoFiles, Imports []string
+	Module                  *module
+	Error                   *struct{ Err string }
+}
+
+type module struct {
+	Path, Version, Dir, GoMod string
+	Main                      bool
+	Replace                   *module
 }
 
 func main() {
 	var settings struct {
-		Entry   string
-		Include []string
+		Entry             string
+		Commands, Include []string
 	}
 	check(json.Unmarshal(must(os.ReadFile(home+"/settings.json")), &settings))
 	check(os.RemoveAll(image))
@@ -76,35 +70,91 @@ func main() {
 	}
 
 	flags := os.Args[1:]
-	entry := list(flags, "-find", settings.Entry)
-	if len(entry) != 1 || entry[0].Name != "main" {
-		if len(entry) == 1 && entry[0].Error != nil {
-			fmt.Fprintln(os.Stderr, entry[0].Error.Err)
+	buildTags = tagsIn(append(strings.Fields(env.GOFLAGS), flags...))
+	entry := findProgram(flags, settings.Entry, "set `entry` under `[app]` in dhow.toml, such as \"./cmd/server\"")
+	programs, outputs := []string{settings.Entry}, []string{"app.wasm"}
+	for _, command := range settings.Commands {
+		p := findProgram(flags, command, "list main packages in `commands` under `[app]` in dhow.toml, such as \"./cmd/probe\"")
+		file := "bin/" + programName(p) + ".wasm"
+		if i := slices.Index(outputs, file); i >= 0 {
+			fail("`%s` and `%s` would both be /%s\nhint: remove one from `commands` under `[app]` in dhow.toml", programs[i], command, file)
 		}
-		fail("`%s` is not one main package\nhint: set `entry` under `[app]` in dhow.toml, such as \"./cmd/server\"", settings.Entry)
+		programs, outputs = append(programs, command), append(outputs, file)
 	}
-	if strings.Contains(strings.Join(flags, " "), "c-shared") {
-		// A handler has no sockets. Its file's name sorts last, so that it is initialized after the program's own.
-		add(home+"/std/dhow/wasmhttp", root+"/src/dhow/wasmhttp")
-		overlay[entry[0].Dir+"/zz_dhow.go"] = home + "/handler.go"
-	} else {
+	if !strings.Contains(strings.Join(flags, " "), "c-shared") {
 		add(home+"/std", root+"/src")
 		patch(root + "/src")
-		replaceDrivers()
-		enablePortableFiles()
-	}
-	flags = append(flags, "-overlay="+write("overlay.json", must(json.Marshal(map[string]any{"Replace": overlay}))))
-
-	var messages bytes.Buffer
-	build := exec.Command(goCommand, append(append([]string{"build", "-o", image + "/app.wasm"}, flags...), settings.Entry)...)
-	build.Stderr = io.MultiWriter(os.Stderr, &messages)
-	if build.Run() != nil {
-		explain(messages.String(), list(flags, "-deps", settings.Entry))
-		os.Exit(1)
+		extendSyscall(root + "/src/syscall")
+		buildPrograms(flags, programs, outputs)
+	} else if len(settings.Commands) > 0 {
+		fail("a handler's image has no further programs\nhint: remove `commands` under `[app]` in dhow.toml")
+	} else {
+		// A handler has no sockets. Its file's name sorts last, so that it is initialized after the program's own.
+		add(home+"/std/dhow/wasmhttp", root+"/src/dhow/wasmhttp")
+		overlay[entry.Dir+"/zz_dhow.go"] = home + "/handler.go"
+		if messages, isBuilt := compile(flags, settings.Entry, "app.wasm"); !isBuilt {
+			giveUp(messages, list(withOverlay(flags), "-deps", settings.Entry))
+		}
 	}
 	if len(settings.Include) > 0 {
 		include()
 	}
+}
+
+// findProgram returns the main package that a setting names.
+func findProgram(flags []string, pattern, hint string) listed {
+	found := list(flags, "-find", "--", pattern)
+	if len(found) == 1 {
+		p := found[0]
+		isMain := func(file *source) bool { return file.syntax.Name.Name == "main" }
+		if p.Name == "main" || p.isExcluded() && slices.ContainsFunc(append(linuxVariant(p.Dir).added, cgoFiles(p.Dir)...), isMain) {
+			return p
+		} else if p.Error != nil {
+			fmt.Fprintln(os.Stderr, p.Error.Err)
+		}
+	}
+	fail("`%s` is not one main package\nhint: %s", pattern, hint)
+	return listed{}
+}
+
+// programName returns the name of a main package without a major version, like `go build`.
+func programName(p listed) string {
+	if p.ImportPath == "command-line-arguments" {
+		return filepath.Base(p.Dir)
+	}
+	return path.Base(regexp.MustCompile(`/v([2-9]|[1-9]\d+)$`).ReplaceAllString(p.ImportPath, ""))
+}
+
+// buildPrograms repeats a failed build as long as that shows more modules that need their files for Linux.
+func buildPrograms(flags, programs, outputs []string) {
+	plan := resumePlan(slices.Concat(flags, programs))
+	for i := 0; i < len(programs); {
+		packages := plan.settle(flags, programs[i])
+		if messages, isBuilt := compile(flags, programs[i], outputs[i]); isBuilt {
+			i++
+		} else if plan.extend(messages, packages) {
+			i = 0 // All programs get the same variant of a module.
+		} else {
+			giveUp(messages, packages)
+		}
+	}
+	plan.save()
+}
+
+func compile(flags []string, program, file string) (messages string, isBuilt bool) {
+	arguments := slices.Concat([]string{"build", "-o", filepath.Join(image, file)}, withOverlay(flags), []string{program})
+	text, err := exec.Command(goCommand, arguments...).CombinedOutput()
+	if err == nil {
+		os.Stderr.Write(text)
+	} else if len(text) == 0 {
+		fail("`go build` failed: %v", err)
+	}
+	return string(text), err == nil
+}
+
+func giveUp(messages string, packages []listed) {
+	fmt.Fprint(os.Stderr, messages, explain(messages, packages))
+	os.Exit(1)
 }
 
 // add overlays a directory with the files below another one.
@@ -114,65 +164,14 @@ func add(from, to string) {
 	}
 }
 
-// replaceDrivers makes the project's SQLite drivers use the node's SQLite.
-func replaceDrivers() {
-	for _, driver := range find(drivers) {
-		module := driver.Module.Path
-		directory := strings.TrimSuffix(driver.Dir, strings.TrimPrefix(driver.ImportPath, module))
-		if isBelow(directory, env.GOMODCACHE) {
-			// With the original's go.mod, the versions of all other modules stay the same.
-			directory = filepath.Dir(write(module+"/go.mod", must(os.ReadFile(driver.Module.GoMod))))
-			replaceModule(module, directory)
-		}
-		for _, file := range files(directory) {
-			if filepath.Base(file) != "go.mod" {
-				overlay[file] = ""
-			}
-		}
-		add(home+"/drivers/"+drivers[driver.ImportPath], directory)
-	}
+// replaceFile overlays a file with a text.
+func replaceFile(path, text string) {
+	overlay[path] = write(fmt.Sprintf("files/%x.patched", sha256.Sum256([]byte(path))), []byte(text))
 }
 
-// enablePortableFiles removes the build constraints of those files, unless their package supports WASI by now.
-func enablePortableFiles() {
-	constraint := regexp.MustCompile(`(?m)^//(go:| \+)build .*`)
-	for _, p := range find(portableFiles) {
-		directory, has := p.Dir, strings.Join(p.GoFiles, " ")
-		if strings.Contains(has, "wasi") || strings.Contains(has, "wasm") {
-			continue
-		} else if isBelow(directory, env.GOMODCACHE) {
-			directory = link(p.ImportPath, directory)
-			replaceModule(p.ImportPath, directory)
-		}
-		for _, name := range portableFiles[p.ImportPath] {
-			if text, err := os.ReadFile(filepath.Join(directory, name)); err == nil {
-				overlay[filepath.Join(directory, name)] = write(p.ImportPath+"."+name+".patched", constraint.ReplaceAll(text, nil))
-			}
-		}
-	}
-}
-
-// find returns the packages of a table that the project has.
-func find[T any](table map[string]T) (found []listed) {
-	arguments := []string{"-find"}
-	for path := range table {
-		arguments = append(arguments, path)
-	}
-	for _, p := range list(nil, arguments...) {
-		if p.Dir != "" && p.Module != nil {
-			found = append(found, p)
-		}
-	}
-	return found
-}
-
-// replaceModule adds a replace directive to a copy of the project's go.mod.
-func replaceModule(path, directory string) {
-	if overlay[env.GOMOD] == "" {
-		overlay[env.GOMOD] = write("project.mod", must(os.ReadFile(env.GOMOD)))
-	}
-	relative := must(filepath.Rel(filepath.Dir(env.GOMOD), directory))
-	output("mod", "edit", "-replace", path+"=./"+relative, overlay[env.GOMOD])
+// withOverlay adds the current overlay to the flags of a go command.
+func withOverlay(flags []string) []string {
+	return append(slices.Clip(flags), "-overlay="+write("overlay.json", must(json.Marshal(map[string]any{"Replace": overlay}))))
 }
 
 // link gives a directory of the module cache another path, because Go refuses an overlay for paths in there.
@@ -181,34 +180,6 @@ func link(name, directory string) string {
 	check(os.MkdirAll(filepath.Dir(path), 0o777))
 	check(os.Symlink(directory, path))
 	return path
-}
-
-// explain adds the reason to the compiler's messages, if WebAssembly is the reason.
-func explain(messages string, packages []listed) {
-	importer := map[string]string{}
-	for _, p := range packages {
-		for _, imported := range p.Imports {
-			importer[imported] = p.ImportPath
-		}
-	}
-	needsSystem := regexp.MustCompile(`undefined: (syscall|unix)\.|syscall\.(SysProcAttr|Stat_t)`)
-	for _, p := range packages {
-		_, own, _ := strings.Cut("\n"+messages, "\n# "+p.ImportPath+"\n")
-		own, _, _ = strings.Cut(own, "\n# ")
-		isDependency := p.Module != nil && p.Module.GoMod != env.GOMOD
-		isExcluded := p.Error != nil && strings.Contains(p.Error.Err, "build constraints exclude all Go files")
-		if regexp.MustCompile(`undefined: sqlite3?\.|(SQLiteConn|SQLiteDriver|sqlite\.Driver) has no field`).MatchString(own) {
-			fmt.Fprintf(os.Stderr, "note: %s uses a part of its SQLite driver that the node's SQLite lacks, such as functions in Go or hooks\n", p.ImportPath)
-		} else if isExcluded || needsSystem.MatchString(own) || isDependency && own != "" {
-			fmt.Fprintf(os.Stderr, "note: %s does not compile for WebAssembly (GOOS=wasip1), which lacks cgo, memory-mapped files, file locks and many other system calls\n", p.ImportPath)
-			// Import cycles are an error, but the list can still have one.
-			for at, left := importer[p.ImportPath], len(packages); at != "" && left > 0; at, left = importer[at], left-1 {
-				fmt.Fprintf(os.Stderr, "      imported by %s\n", at)
-			}
-			fmt.Fprintln(os.Stderr, "hint: replace it, or keep its use in files that begin with `//go:build !wasip1`")
-			return
-		}
-	}
 }
 
 // include copies the data files that `dhow build` selects into the image.
@@ -241,7 +212,7 @@ func files(root string) (found []string) {
 }
 
 func list(flags []string, arguments ...string) (packages []listed) {
-	command := append([]string{"list", "-e", "-json=ImportPath,Name,Dir,GoFiles,Imports,Module,Error"}, flags...)
+	command := append([]string{"list", "-e", "-json=ImportPath,Name,Dir,IgnoredGoFiles,Imports,Module,Error"}, flags...)
 	for decoder := json.NewDecoder(bytes.NewReader(output(append(command, arguments...)...))); decoder.More(); {
 		packages = append(packages, listed{})
 		check(decoder.Decode(&packages[len(packages)-1]))

@@ -29,9 +29,11 @@ var patches = []struct{ files, old, new string }{
 	{"os/executable_wasm.go", "func executable(", "func noExecutable("},
 	{"crypto/x509/root*.go", "func loadSystemRoots(", "func loadRootsFromFiles("},
 	{"time/zoneinfo_wasip1.go", "func initLocal(", "func initUTC("},
-	{"syscall/syscall_wasip1.go", "func Kill(", "func terminate("},
 	{"syscall/syscall_wasip1.go", `return "wasip1", nil`, "return hostname(), nil"},
-	{"syscall/net_wasip1.go", "func SetsockoptInt(", "func noSetsockoptInt("},
+	{"syscall/syscall_wasip1.go", "(Dirent{}", "(WASIDirent{}"},
+	{"os/dirent_wasip1.go", "syscall.Dirent{}", "syscall.WASIDirent{}"},
+	{"os/dir_unix.go", "syscall.Dirent{}", "syscall.WASIDirent{}"},
+	{"internal/poll/fd_wasip1.go", "syscall.Dirent{}", "syscall.WASIDirent{}"},
 	{"syscall/fs_wasip1.go", "HasPrefix(path, p.name)", "HasPrefix(path, p.name) && endsAtSlash(path, p.name)"},
 }
 

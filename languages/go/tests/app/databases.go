@@ -80,6 +80,7 @@ func libraries(http.ResponseWriter, *http.Request) any {
 	}
 	maps.Copy(checks, useDatabaseFiles())
 	maps.Copy(checks, useStandardLibrary())
+	maps.Copy(checks, makeSystemCalls())
 	return checks
 }
 

@@ -18,23 +18,7 @@ func Kill(pid int, signal Signal) error {
 	if isOwn && (signal == 0 || signal != SIGKILL && DeliverSignal != nil && DeliverSignal(signal)) {
 		return nil
 	}
-	return terminate(pid, signal)
-}
-
-// The operations of Flock.
-const (
-	LOCK_SH = 1 << iota
-	LOCK_EX
-	LOCK_NB
-	LOCK_UN
-)
-
-// EWOULDBLOCK is the same error as EAGAIN, as on Linux.
-const EWOULDBLOCK = EAGAIN
-
-// Flock always fails, because WASI has no file locks. It exists so that programs with optional locks compile.
-func Flock(fd, how int) error {
-	return ENOSYS
+	return wasi_Kill(pid, signal)
 }
 
 func hostname() string {

@@ -1,0 +1,200 @@
+// Makes Linux's system calls with WASI, on the descriptors of package os. A call that WASI lacks fails with ENOSYS.
+
+package syscall
+
+import "unsafe"
+
+// dispatch makes a system call. Its error is an Errno.
+func dispatch(trap uintptr, a [6]uintptr) (int, error) {
+	fd := int(int32(a[0]))
+	switch trap {
+	case SYS_OPENAT:
+		return Openat(fd, stringAt(a[1]), int(a[2]), uint32(a[3]))
+	case SYS_CLOSE:
+		return 0, Close(fd)
+	case SYS_READ:
+		return Read(fd, bytesAt(a[1], a[2]))
+	case SYS_WRITE:
+		return Write(fd, bytesAt(a[1], a[2]))
+	case SYS_PREAD64:
+		return Pread(fd, bytesAt(a[1], a[2]), int64(a[3]))
+	case SYS_PWRITE64:
+		return Pwrite(fd, bytesAt(a[1], a[2]), int64(a[3]))
+	case SYS_LSEEK:
+		offset, err := Seek(fd, int64(a[1]), int(a[2]))
+		return int(offset), err
+	case SYS_FTRUNCATE:
+		return 0, Ftruncate(fd, int64(a[1]))
+	case SYS_TRUNCATE:
+		return 0, Truncate(stringAt(a[0]), int64(a[1]))
+	case SYS_FSYNC, SYS_FDATASYNC:
+		return 0, Fsync(fd)
+	case SYS_SYNC:
+		// Its callers cannot get an error, and would take their data for stored.
+		panic("syscall: a Pod cannot sync all files at once: call Sync on each file")
+	case SYS_FCNTL:
+		return control(fd, a[1], a[2])
+	case SYS_FSTAT:
+		return 0, statInto(a[1], func(st *Stat_t) error { return Fstat(fd, st) })
+	case SYS_FSTATAT:
+		return 0, statInto(a[2], func(st *Stat_t) error { return Fstatat(fd, stringAt(a[1]), st, int(a[3])) })
+	case SYS_CHDIR:
+		return 0, Chdir(stringAt(a[0]))
+	case SYS_GETCWD:
+		if len(cwd) >= int(a[1]) {
+			return 0, ERANGE
+		}
+		return copy(bytesAt(a[0], a[1]), cwd+"\x00"), nil
+	case SYS_SETSOCKOPT:
+		return 0, setOption(a[1], a[2])
+	case SYS_SHUTDOWN:
+		return 0, Shutdown(fd, int(a[1]))
+	case SYS_GETPID, SYS_GETTID:
+		return Getpid(), nil
+	case SYS_GETPPID:
+		return Getppid(), nil
+	case SYS_GETUID, SYS_GETEUID:
+		return Getuid(), nil
+	case SYS_GETGID, SYS_GETEGID:
+		return Getgid(), nil
+	case SYS_UMASK:
+		return Umask(int(a[0])), nil
+	case SYS_KILL:
+		return 0, Kill(fd, Signal(a[1]))
+	case SYS_EXIT_GROUP:
+		Exit(fd)
+	case SYS_GETRANDOM:
+		return int(a[1]), RandomGet(bytesAt(a[0], a[1]))
+	case SYS_GETTIMEOFDAY:
+		return 0, Gettimeofday(at[Timeval](a[0]))
+	case SYS_CLOCK_GETTIME:
+		if a[0] <= uintptr(clockMonotonic) {
+			var now timestamp
+			errno := clock_time_get(clockid(a[0]), 0, &now)
+			at[Timespec](a[1]).setTimestamp(now)
+			return 0, errnoErr(errno)
+		}
+	}
+	return dispatchPath(trap, a)
+}
+
+// dispatchPath makes the calls that take a directory and a path, if that is the working directory.
+func dispatchPath(trap uintptr, a [6]uintptr) (int, error) {
+	isCurrent := func(i int) bool { return int32(a[i]) == _AT_FDCWD }
+	switch {
+	case trap == SYS_SYMLINKAT && isCurrent(1):
+		return 0, Symlink(stringAt(a[0]), stringAt(a[2]))
+	case !isCurrent(0):
+	case trap == SYS_MKDIRAT:
+		return 0, Mkdir(stringAt(a[1]), uint32(a[2]))
+	case trap == SYS_UNLINKAT && a[2] == _AT_REMOVEDIR:
+		return 0, Rmdir(stringAt(a[1]))
+	case trap == SYS_UNLINKAT:
+		return 0, Unlink(stringAt(a[1]))
+	case trap == SYS_READLINKAT:
+		return Readlink(stringAt(a[1]), bytesAt(a[2], a[3]))
+	case trap == SYS_RENAMEAT && isCurrent(2):
+		return 0, Rename(stringAt(a[1]), stringAt(a[3]))
+	case trap == SYS_LINKAT && isCurrent(2) && a[4] == 0:
+		return 0, Link(stringAt(a[1]), stringAt(a[3]))
+	case trap == SYS_FACCESSAT:
+		// WASI has no permissions.
+		return 0, Stat(stringAt(a[1]), new(Stat_t))
+	}
+	return 0, ENOSYS
+}
+
+// control is fcntl without locks and duplicates.
+func control(fd int, command, argument uintptr) (int, error) {
+	var stat fdstat
+	if errno := fd_fdstat_get(int32(fd), &stat); errno != 0 {
+		return 0, errno
+	}
+	flags := O_RDWR
+	if stat.rightsBase&RIGHT_FD_WRITE == 0 {
+		flags = O_RDONLY
+	} else if stat.rightsBase&RIGHT_FD_READ == 0 {
+		flags = O_WRONLY
+	}
+	for _, pair := range [][2]int{{FDFLAG_APPEND, O_APPEND}, {FDFLAG_NONBLOCK, O_NONBLOCK}, {FDFLAG_SYNC, O_SYNC}} {
+		if int(stat.fdflags)&pair[0] != 0 {
+			flags |= pair[1]
+		}
+	}
+	switch {
+	case command == F_GETFD:
+		return FD_CLOEXEC, nil
+	case command == F_SETFD:
+		return 0, nil
+	case command == F_GETFL:
+		return flags, nil
+	case command == F_SETFL && (int(argument)^flags)&(O_APPEND|O_ASYNC|O_DIRECT) == 0:
+		return 0, SetNonblock(fd, argument&O_NONBLOCK != 0)
+	}
+	return 0, ENOSYS
+}
+
+// statInto stores a file's status in the kernel's layout.
+func statInto(address uintptr, stat func(*Stat_t) error) error {
+	var st Stat_t
+	err := stat(&st)
+	if err == nil {
+		*at[linux_Stat_t](address) = linux_Stat_t{
+			Dev: st.Dev, Ino: st.Ino, Mode: st.Mode, Nlink: uint32(st.Nlink), Size: st.Size,
+			Blksize: int32(st.Blksize), Blocks: st.Blocks, Atim: st.Atim, Mtim: st.Mtim, Ctim: st.Ctim,
+		}
+	}
+	return err
+}
+
+// at returns the pointer in an argument. The directive uintptrescapes keeps its target alive and off the stack.
+func at[T any](address uintptr) *T {
+	return *(**T)(unsafe.Pointer(&address))
+}
+
+func bytesAt(address, length uintptr) []byte {
+	return unsafe.Slice(at[byte](address), length)
+}
+
+func stringAt(address uintptr) string {
+	length := uintptr(0)
+	for *at[byte](address + length) != 0 {
+		length++
+	}
+	return string(bytesAt(address, length))
+}
+
+// kernel is dispatch with the results of a raw system call.
+func kernel(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2, errno uintptr) {
+	result, err := dispatch(trap, [6]uintptr{a1, a2, a3, a4, a5, a6})
+	if err != nil {
+		return ^uintptr(0), 0, uintptr(err.(Errno))
+	}
+	return uintptr(result), 0, 0
+}
+
+//go:uintptrescapes
+func Syscall6(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2 uintptr, err Errno) {
+	r1, r2, errno := kernel(trap, a1, a2, a3, a4, a5, a6)
+	return r1, r2, Errno(errno)
+}
+
+//go:uintptrescapes
+func Syscall(trap, a1, a2, a3 uintptr) (r1, r2 uintptr, err Errno) {
+	return Syscall6(trap, a1, a2, a3, 0, 0, 0)
+}
+
+//go:uintptrescapes
+func RawSyscall6(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2 uintptr, err Errno) {
+	return Syscall6(trap, a1, a2, a3, a4, a5, a6)
+}
+
+//go:uintptrescapes
+func RawSyscall(trap, a1, a2, a3 uintptr) (r1, r2 uintptr, err Errno) {
+	return Syscall6(trap, a1, a2, a3, 0, 0, 0)
+}
+
+func rawSyscallNoError(trap, a1, a2, a3 uintptr) (r1, r2 uintptr) {
+	r1, r2, _ = Syscall(trap, a1, a2, a3)
+	return r1, r2
+}
