@@ -34,6 +34,14 @@ func dispatch(trap uintptr, a [6]uintptr) (int, error) {
 		panic("syscall: a Pod cannot sync all files at once: call Sync on each file")
 	case SYS_FCNTL:
 		return control(fd, a[1], a[2])
+	case SYS_IOCTL:
+		return 0, controlPort(fd, uint32(a[1]), a[2])
+	case SYS_PIPE2:
+		return 0, openPipe(at[[2]int32](a[0]), int(a[1]))
+	case SYS_PSELECT6:
+		return selectStreams(fd, at[descriptorSet](a[1]), at[descriptorSet](a[2]), at[descriptorSet](a[3]), at[Timespec](a[4]))
+	case SYS_PPOLL:
+		return pollStreams(at[pollRequest](a[0]), int(a[1]), at[Timespec](a[2]))
 	case SYS_FSTAT:
 		return 0, statInto(a[1], func(st *Stat_t) error { return Fstat(fd, st) })
 	case SYS_FSTATAT:
@@ -120,6 +128,11 @@ func control(fd int, command, argument uintptr) (int, error) {
 		if int(stat.fdflags)&pair[0] != 0 {
 			flags |= pair[1]
 		}
+	}
+	if s, found := streamAt(fd); found && s.blocks {
+		flags &^= O_NONBLOCK
+	} else if found {
+		flags |= O_NONBLOCK
 	}
 	switch {
 	case command == F_GETFD:
