@@ -2,6 +2,7 @@
 //!
 //! `start` pulls and starts a container, using `prepare` and `linking`. `exec` and `toolbox` run commands alongside it.
 
+mod commands;
 mod env_files;
 pub(crate) mod exec;
 pub(crate) mod hooks;

@@ -1,5 +1,6 @@
 //! The node's image store: programs and image files by digest, and the mapping from names to images.
 
+mod commands;
 mod inventory;
 mod parts;
 
@@ -63,6 +64,8 @@ pub struct Image {
     pub defaults: Defaults,
     /// The application's other programs, each as if it were an image of its own.
     pub others: Vec<Image>,
+    /// The digests of the programs in its `/bin`, by name.
+    pub commands: BTreeMap<String, String>,
 }
 
 impl Image {
@@ -70,6 +73,7 @@ impl Image {
     pub fn digests(&self) -> impl Iterator<Item = &String> {
         let all = [self].into_iter().chain(&self.others);
         all.flat_map(|one| [&one.digest].into_iter().chain(one.files.as_ref().map(|files| &files.digest)))
+            .chain(self.commands.values())
     }
 }
 
@@ -134,7 +138,7 @@ impl Store {
         fs::create_dir_all(&blobs).and_then(|()| dhow_files::remove_unfinished(&blobs)).map_err(io_at(&blobs))?;
         if_found(fs::remove_dir_all(dir.join(SCRATCH))).map_err(io_at(&dir))?;
         let names = dir.join(NAMES);
-        let names = match mirrored::read(&names, Access::Public, |text| {
+        let mut names = match mirrored::read(&names, Access::Public, |text| {
             serde_json::from_slice::<BTreeMap<String, Record>>(text).is_ok()
         }) {
             // The map only saves questions: one that cannot be read is forgotten, and names are asked for again.
@@ -148,8 +152,11 @@ impl Store {
         fs::create_dir_all(&files)
             .and_then(|()| inventory::remove_unreferenced(&files, &names))
             .map_err(io_at(&files))?;
-        let state = Mutex::new(State { names, ..State::default() });
-        Ok(Self { inner: Arc::new(Inner { dir, state, changes: AtomicU64::new(0), fetching: Mutex::default() }) })
+        let inner = Inner { dir, state: Mutex::default(), changes: AtomicU64::new(0), fetching: Mutex::default() };
+        let store = Self { inner: Arc::new(inner) };
+        store.add_missing_commands(&mut names);
+        store.inner.state.lock().names = names;
+        Ok(store)
     }
 
     /// The program that `reference` names.
@@ -265,6 +272,7 @@ impl Store {
             already_present,
             defaults: parts.defaults.clone(),
             others: Vec::new(),
+            commands: parts.commands.clone(),
         };
         Image { others: record.parts.others.iter().map(image).collect(), ..image(&record.parts) }
     }
@@ -284,6 +292,11 @@ impl Store {
 
     /// Whether all of an image is here.
     pub(crate) async fn has(&self, parts: &Parts) -> Result<bool, PullError> {
+        for digest in parts.commands.values() {
+            if self.whole(digest).await?.is_none() {
+                return Ok(false);
+            }
+        }
         for one in parts.each() {
             let files = one.files.as_ref().is_none_or(|files| {
                 self.touch(&files.digest);

@@ -2,8 +2,8 @@
 //! that container's usage and limits. It needs no request to the API server, so exec probes keep working while that is
 //! unreachable.
 //!
-//! A Wasm image holds one program, so the command's first word selects the program to run: a `.wasm` file visible to
-//! the container; otherwise an applet of the toolbox, which every node has; otherwise the container's own program,
+//! The command's first word selects the program to run: a `.wasm` file visible to the container; otherwise a program in
+//! the image's `/bin`; otherwise an applet of the toolbox, which every node has; otherwise the image's main program,
 //! which receives all the words. If that has another name, the user is told.
 
 use std::sync::Arc;
@@ -12,10 +12,11 @@ use std::time::Duration;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, EventKind, PodEvent, StartFault, spec};
 use dhow_engine::{Container, Io};
+use dhow_image::Image;
 use dhow_runtime_contract::{EntryPoint, MqttHome};
 
 use crate::containers::prepare::{SpecRequest, container_spec};
-use crate::containers::{Containers, mqtt_home, toolbox};
+use crate::containers::{Containers, commands, mqtt_home, toolbox};
 use crate::events::warning;
 use crate::images::file_programs::{Allowed, FileError, FileRequest};
 use crate::images::toolbox::is_toolbox;
@@ -90,16 +91,18 @@ pub(crate) struct Command {
 /// The program that a command means.
 enum Program {
     File(WritableFile),
+    Named(Box<Image>),
     Toolbox,
     Own,
 }
 
-fn program_of(words: &[String], view: &ContainerFiles) -> Program {
+fn program_of(words: &[String], view: &ContainerFiles, named: Option<Image>) -> Program {
     let Some(word) = words.first() else { return Program::Own };
-    match view.locate(word).filter(|_| word.ends_with(".wasm")) {
-        Some(file) => Program::File(file),
-        None if dhow_toolbox::applet(word).is_some() => Program::Toolbox,
-        None => Program::Own,
+    match (view.locate(word).filter(|_| word.ends_with(".wasm")), named) {
+        (Some(file), _) => Program::File(file),
+        (_, Some(image)) => Program::Named(Box::new(image)),
+        _ if dhow_toolbox::applet(word).is_some() => Program::Toolbox,
+        _ => Program::Own,
     }
 }
 
@@ -134,9 +137,9 @@ pub(crate) async fn start(
     let given = within.env();
     let request = SpecRequest { pod, at, attempt, ips, volumes: &volumes, env: given.clone(), number: 0, image: &own };
     let (mut spec, view) = container_spec(containers, request).await.map_err(fault)?;
-    let which = program_of(&words, &view);
+    let which = program_of(&words, &view, commands::named(containers, &own, &words));
     let is_toolbox = matches!(which, Program::Toolbox) || (matches!(which, Program::Own) && is_toolbox(&own));
-    let is_file = matches!(which, Program::File(_));
+    let is_file = matches!(which, Program::File(_) | Program::Named(_));
     if !matches!(which, Program::Own) {
         // The manifest describes the image's own program only.
         spec.spin = None;
@@ -159,6 +162,7 @@ pub(crate) async fn start(
             }
         }
         Program::Toolbox => images.program(pod, &images.toolbox().await?).await.map_err(fault),
+        Program::Named(image) => images.program(pod, &image).await.map_err(fault),
         Program::Own => images.program(pod, &own).await.map_err(fault),
     };
     let program = loaded.inspect_err(|why| {
@@ -233,8 +237,8 @@ mod tests {
             ("", "own"),
         ] {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-            let found = match program_of(&words, &view) {
-                Program::File(_) => "file",
+            let found = match program_of(&words, &view, None) {
+                Program::File(_) | Program::Named(_) => "file",
                 Program::Toolbox => "toolbox",
                 Program::Own => "own",
             };

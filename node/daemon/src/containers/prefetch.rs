@@ -7,7 +7,7 @@ use dhow_tasks::now;
 use tokio::sync::mpsc;
 
 use crate::containers::linking::{self, ProgramRequest};
-use crate::containers::{AttemptRef, Containers, quick_code};
+use crate::containers::{AttemptRef, Containers, commands, quick_code};
 
 /// Puts the code of a container's pulled image into the node's cache, and returns a successful exit.
 pub(super) async fn compile(
@@ -19,12 +19,13 @@ pub(super) async fn compile(
     let started_at = now();
     let gone = || StartFault::Run("the Pod no longer exists".to_owned());
     let image = containers.sandboxes.with(&at.uid, |sandbox| sandbox.images.get(&at.container).cloned());
-    let image = image.flatten().ok_or_else(gone)?;
+    let image = commands::main(containers, pod, at, image.flatten().ok_or_else(gone)?);
     let private = containers.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
     let mut lease = containers.slots.lease(image.clone())?;
     let request = ProgramRequest { pod, at, image: &image, dir: &private.on_disk };
     let program = linking::program(containers, answers, request, &mut lease).await?;
     quick_code::wait(containers, answers, AttemptRef { at, attempt }, program).await;
+    commands::load_helpers(containers, answers, pod, at, (&image, &mut lease)).await?;
     for other in &image.others {
         containers.images.program_for(pod, at, other, answers).await?;
     }

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use crate::containers::linking::{self, ProgramRequest};
 use crate::containers::slots::Lease;
 use crate::containers::termination_message::TerminationMessage;
-use crate::containers::{AttemptRef, Containers, env_files, mqtt_home, quick_code, toolbox};
+use crate::containers::{AttemptRef, Containers, commands, env_files, mqtt_home, quick_code, toolbox};
 use crate::events::warning;
 use crate::images::apply_defaults;
 use crate::images::toolbox::is_toolbox;
@@ -62,7 +62,7 @@ pub(super) async fn prepare(
         .sandboxes
         .with(&at.uid, |s| (s.net.clone(), s.ips, s.volumes.clone(), s.images.get(&at.container).cloned()))
         .ok_or_else(gone)?;
-    let image = image.ok_or_else(gone)?;
+    let image = commands::main(containers, &pod, at, image.ok_or_else(gone)?);
     let hardware = containers.sandboxes.with(&at.uid, |sandbox| sandbox.hardware.clone()).ok_or_else(gone)?;
     hardware.get_or_try_init(|| containers.hardware.allocate(&pod)).await.map_err(StartFault::Config)?;
     // What is left of earlier ones, because the agent was stopped or a command was begun as they ended.
@@ -100,6 +100,7 @@ pub(super) async fn prepare(
     let program = linking::program(containers, answers, request, &mut lease).await?;
     let program = choose_entry(containers, &pod, at, program, &spec)?;
     let program = quick_code::wait(containers, answers, AttemptRef { at, attempt }, program).await;
+    commands::load_helpers(containers, answers, &pod, at, (&image, &mut lease)).await?;
     let mut others = Vec::new();
     for (image, spec) in image.others.iter().zip(specs) {
         others.push((containers.images.program_for(&pod, at, image, answers).await?, spec));

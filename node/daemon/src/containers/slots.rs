@@ -53,6 +53,8 @@ pub(crate) struct Lease {
     started: Option<(Uid, bool)>,
     /// The memory of its environment.
     pub(crate) environment: Reserved,
+    /// The programs of its probes and hooks, which stay loaded between their runs.
+    pub(crate) helpers: Vec<dhow_engine::Program>,
 }
 
 fn digests(image: &Image) -> impl Iterator<Item = &String> {
@@ -82,7 +84,14 @@ impl Slots {
         let before = inner.programs.len();
         digests(&image).for_each(|digest| *inner.programs.entry(digest.clone()).or_default() += 1);
         inner.used.slots += (inner.programs.len() - before) as u64;
-        Ok(Lease { slots: self.clone(), image, own: 0, started: None, environment: Reserved::default() })
+        Ok(Lease {
+            slots: self.clone(),
+            image,
+            own: 0,
+            started: None,
+            environment: Reserved::default(),
+            helpers: Vec::new(),
+        })
     }
 
     fn check(&self, inner: &mut Inner, wanted: u64) -> Result<(), StartFault> {
@@ -177,6 +186,7 @@ mod tests {
             already_present: true,
             defaults: Default::default(),
             others: Vec::new(),
+            commands: Default::default(),
         };
         let mut lease = slots.lease(Arc::new(image))?;
         lease.start(&Uid::new(pod), is_command).map(|()| lease)

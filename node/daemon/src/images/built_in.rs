@@ -58,6 +58,7 @@ impl BuiltIn {
                 already_present: true,
                 defaults: Defaults::default(),
                 others: Vec::new(),
+                commands: Default::default(),
             })
         });
         image.await.cloned()

@@ -27,12 +27,12 @@ impl Pull<'_> {
         if self.store.whole(&taken.digest).await?.is_none() {
             self.store.adopt(&taken.digest, taken.path).await?;
         }
-        let files = if archive.has_more() {
-            Some(self.files(scratch, archive, layers, self.store.path(&taken.digest)).await?)
-        } else {
-            None
-        };
-        Ok(Parts { files, defaults, ..Parts::bare(taken.digest, taken.size) })
+        let program = Parts { defaults, ..Parts::bare(taken.digest, taken.size) };
+        if !archive.has_more() {
+            return Ok(program);
+        }
+        let files = self.files(scratch, archive, layers, self.store.path(&program.program)).await?;
+        Ok(Parts { commands: self.store.adopt_commands(&files).await?, files: Some(files), ..program })
     }
 
     /// What a part of the image says about the others.

@@ -37,13 +37,16 @@ pub(crate) struct Parts {
     /// The other programs of an application.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) others: Vec<Parts>,
+    /// The digests of the programs in its `/bin`, by name. The size of `files` includes them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) commands: BTreeMap<String, String>,
 }
 
 impl Parts {
     /// Of an image that is nothing but a program.
     pub(crate) fn bare(program: String, size: u64) -> Self {
-        let defaults = Defaults::default();
-        Self { program, size, files: None, defaults, complete: true, grants_read: true, others: Vec::new() }
+        let (defaults, others, commands) = Default::default();
+        Self { program, size, files: None, defaults, complete: true, grants_read: true, others, commands }
     }
 
     /// Whether the record has everything that this release takes from an image.
@@ -69,7 +72,8 @@ impl Parts {
 
     /// What the store keeps for it: digests and sizes.
     pub(super) fn kept(&self) -> BTreeMap<&str, u64> {
-        let programs = self.each().map(|one| (one.program.as_str(), one.size));
+        let commands = self.commands.values().map(|digest| (digest.as_str(), 0));
+        let programs = commands.chain(self.each().map(|one| (one.program.as_str(), one.size)));
         programs.chain(self.all_files().map(|files| (files.digest.as_str(), files.size))).collect()
     }
 

@@ -318,6 +318,23 @@ async fn images_that_share_a_program_keep_and_lose_their_own_files() {
 }
 
 #[tokio::test]
+async fn the_programs_in_bin_are_found_also_if_an_older_agent_pulled_the_image() {
+    let registry = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
+    let mut node = Node::new();
+    node.told(&json!([{"prefix": registry.authority, "plainHttp": true}]));
+    let name = push_script(&registry, "1", "script").await;
+    let expected = [("run".to_owned(), digest_of(WASM))].into();
+    assert_eq!(node.pull(&name).await.unwrap().commands, expected);
+    let names = node.store.dir().join("names.json");
+    let mut records: Value = serde_json::from_slice(&std::fs::read(&names).unwrap()).unwrap();
+    records[&name].as_object_mut().unwrap().remove("commands").unwrap();
+    dhow_files::mirrored::write(&names, records.to_string().as_bytes(), dhow_files::Access::Public).unwrap();
+    node.store = Store::open(node.store.dir()).unwrap();
+    let image = node.pull(&name).await.unwrap();
+    assert_eq!((image.already_present, image.commands), (true, expected));
+}
+
+#[tokio::test]
 async fn files_that_an_older_agent_left_out_come_when_the_registry_is_asked() {
     let registry = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
     let mut node = Node::new();
