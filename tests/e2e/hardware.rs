@@ -1,13 +1,12 @@
 //! Tests agents on devices: `samples/sensor` with a pseudo-terminal as its serial port, and a small address space.
 
-use crate::harness::{TIMEOUT, eventually, get_once, http_get, own_address};
+use crate::harness::{TIMEOUT, eventually, get_once, http_get, own_address, plug};
 use crate::members::Member;
 use dhow_testing::{Launch, Lines};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -32,19 +31,6 @@ const LIBRARY: &str = r#"(component
         (with "" (instance (export "memory" (memory $memory)) (export "names" (func $names))))))
     (func $check (result (result)) (canon lift (core func $m "check")))
     (instance (export "acme:shop/stock@1.0.0") (export "check" (func $check))))"#;
-
-/// Links `path` to a new pseudo-terminal, and returns the sensor's side.
-fn plug(path: &Path) -> File {
-    let master = File::options().read(true).write(true).open("/dev/ptmx").unwrap();
-    let mut number: libc::c_uint = 0;
-    // SAFETY: the descriptor is open, and TIOCGPTN writes one integer.
-    unsafe {
-        assert_eq!(libc::unlockpt(master.as_raw_fd()), 0);
-        assert_eq!(libc::ioctl(master.as_raw_fd(), libc::TIOCGPTN, &mut number), 0);
-    }
-    std::os::unix::fs::symlink(format!("/dev/pts/{number}"), path).unwrap();
-    master
-}
 
 fn device(server: &Member, dir: &Path) -> Launch {
     server.agent(dir.join("device"), "device").flag("--compile", "control-node")

@@ -6,6 +6,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
@@ -300,4 +301,17 @@ fn converse(at: SocketAddr, bytes: &[u8], then: AfterSending) -> Result<String, 
         Ok(answer)
     };
     work().map(|answer| text(&answer)).map_err(|err| err.to_string())
+}
+
+/// Links `path` to a new pseudo-terminal, and returns the device's side.
+pub fn plug(path: &Path) -> std::fs::File {
+    let master = std::fs::File::options().read(true).write(true).open("/dev/ptmx").unwrap();
+    let mut number: libc::c_uint = 0;
+    // SAFETY: the descriptor is open, and TIOCGPTN writes one integer.
+    unsafe {
+        assert_eq!(libc::unlockpt(master.as_raw_fd()), 0);
+        assert_eq!(libc::ioctl(master.as_raw_fd(), libc::TIOCGPTN, &mut number), 0);
+    }
+    std::os::unix::fs::symlink(format!("/dev/pts/{number}"), path).unwrap();
+    master
 }

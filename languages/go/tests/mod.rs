@@ -1,5 +1,7 @@
 //! The Go templates. Compiling is slow, so one program contains all three servers.
 
+mod meter;
+
 use crate::behaviours::Trial;
 use crate::gateway::Gateway;
 use crate::notes::check_released_notes;

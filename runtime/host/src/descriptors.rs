@@ -8,6 +8,7 @@ use wasmtime_wasi::p1::types::Fdflags;
 use wasmtime_wasi::p2::bindings::filesystem::types::DirectoryEntry;
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
 
+use crate::device::serial::Connection;
 use crate::socket::posix::Socket;
 use crate::socket::readiness::{ByNumber, Poller, Signal};
 
@@ -32,6 +33,12 @@ pub(crate) enum Entry {
     File(File),
     Directory(Directory),
     Socket(Box<Socket>),
+    Serial(Serial),
+}
+
+pub(crate) struct Serial {
+    pub(crate) connection: Arc<Connection>,
+    pub(crate) is_blocking: bool,
 }
 
 pub(crate) struct File {

@@ -15,6 +15,7 @@ mod functions;
 mod metadata;
 mod poll;
 mod replies;
+mod serial;
 mod sockets;
 mod transfer;
 

@@ -1,26 +1,18 @@
 //! `dhow:serial`: the serial ports that a container requests.
-//!
-//! Reads and writes are non-blocking and hold no thread. Opening and closing a terminal can block, so they run on a
-//! blocking thread and hold the device's one permit: a device never occupies more than one such thread.
 
 use std::io;
 use std::os::fd::OwnedFd;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_types::ColdSort as _;
-use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 use rustix::io::Errno;
 use rustix::termios::{self, ControlModes, InputModes, OptionalActions, QueueSelector, Termios};
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
-use tokio::runtime::Handle;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use wasmtime::component::{HasSelf, Linker, Resource};
 
-use crate::device::serial::Device;
+use crate::device::serial::{Connection, Device};
 use crate::guest::Guest;
 use crate::pod::StopNotice;
 use bindings::dhow::serial::ports::{self, Error, Parity, Settings};
@@ -47,40 +39,22 @@ mod bindings {
 const READ_BYTES_MAX: u32 = 4096;
 /// The most that one `write` takes. The program has to pass the rest again.
 const WRITE_BYTES_MAX: usize = 64 << 10;
-/// Maximum time that `open` waits for the previous user to close the port. Then it fails with `busy`.
-const BUSY_MAX: Duration = Duration::from_secs(1);
-/// Timeout for a driver to open its device.
-const OPEN_MAX: Duration = Duration::from_secs(5);
 
 impl Device {
     async fn connect(&self, settings: Settings) -> Result<Connection, Error> {
-        let permit = timeout(BUSY_MAX, self.permit.clone().acquire_owned()).await.map_err(|_| Error::Busy)?;
-        let (path, permit) = (self.path.clone(), permit.expect("the semaphore is never closed"));
-        let opening = dhow_tasks::spawn_blocking(move || {
-            #[allow(deprecated, reason = "it is sound with an owned descriptor, and embedders may lock an older Tokio")]
-            let fd = AsyncFd::new(open_terminal(&path, settings)?).map_err(|error| classify(&error))?;
-            Ok(Connection { open: Some((fd, permit)), runtime: Handle::current() })
-        });
-        let opened = timeout(OPEN_MAX, opening).await.ok().and_then(Result::ok);
-        opened.unwrap_or_else(|| Err(Error::Other("the device is not responding".to_owned())))
+        self.open(move |fd| set_up(fd, settings)).await
     }
 }
 
-/// Opens, locks and configures a terminal. Blocks.
-fn open_terminal(path: &Path, settings: Settings) -> Result<OwnedFd, Error> {
-    let failed = |errno: Errno| classify(&errno.into());
-    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let fd = rustix::fs::open(path, flags, Mode::empty()).map_err(failed)?;
-    // Excludes a second name for the same device, and other programs that lock it.
-    flock(&fd, FlockOperation::NonBlockingLockExclusive).map_err(failed)?;
-    let mut line = termios::tcgetattr(&fd).map_err(failed)?;
+/// Configures a terminal, and discards its input. Blocks.
+fn set_up(fd: &OwnedFd, settings: Settings) -> Result<(), Error> {
+    let mut line = termios::tcgetattr(fd)?;
     configure(&mut line, settings).map_err(|why| Error::InvalidSettings(why.to_owned()))?;
-    termios::tcsetattr(&fd, OptionalActions::Now, &line).map_err(|errno| match errno {
+    termios::tcsetattr(fd, OptionalActions::Now, &line).map_err(|errno| match errno {
         Errno::INVAL => Error::InvalidSettings("the driver refuses these settings".to_owned()),
-        other => failed(other),
+        other => other.into(),
     })?;
-    termios::tcflush(&fd, QueueSelector::IFlush).map_err(failed)?;
-    Ok(fd)
+    Ok(termios::tcflush(fd, QueueSelector::IFlush)?)
 }
 
 fn configure(line: &mut Termios, settings: Settings) -> Result<(), &'static str> {
@@ -117,6 +91,7 @@ fn classify(error: &io::Error) -> Error {
     match Errno::from_io_error(error) {
         Some(Errno::NOENT | Errno::NXIO | Errno::NODEV | Errno::IO) => Error::Disconnected,
         Some(Errno::BUSY | Errno::AGAIN) => Error::Busy,
+        Some(Errno::TIMEDOUT) => Error::Other("the device is not responding".into()),
         Some(Errno::NOTTY) => Error::Other("the device is not a serial port; check the agent's --serial-port".into()),
         Some(Errno::ACCESS | Errno::PERM) => Error::Other(
             "the agent may not open the device; add its user to the device's group, such as dialout".into(),
@@ -125,24 +100,9 @@ fn classify(error: &io::Error) -> Error {
     }
 }
 
-/// An open device.
-struct Connection {
-    /// `None` only while it is dropped.
-    open: Option<(AsyncFd<OwnedFd>, OwnedSemaphorePermit)>,
-    runtime: Handle,
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        let Some((fd, permit)) = self.open.take() else { return };
-        let fd = fd.into_inner();
-        // Closing waits for pending output, for up to 30 s.
-        self.runtime.spawn_blocking(move || {
-            // A child process that is being started may hold a copy of the descriptor.
-            let _unlocked = flock(&fd, FlockOperation::Unlock);
-            drop(fd);
-            drop(permit);
-        });
+impl From<Errno> for Error {
+    fn from(errno: Errno) -> Self {
+        classify(&errno.into())
     }
 }
 
@@ -170,7 +130,7 @@ impl Port {
             Some(connection) => connection,
             None => self.device.connect(self.settings).await?,
         };
-        let (fd, _) = connection.open.as_ref().expect("the connection is not being dropped");
+        let fd = connection.fd();
         let mut attempt = |fd: &OwnedFd| match operation(fd) {
             // The terminal was hung up.
             Ok(0) => Err(io::Error::from(Errno::IO)),
@@ -206,7 +166,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
 }
 
 impl Guest {
-    fn serial_devices(&self) -> impl Iterator<Item = &Arc<Device>> {
+    pub(crate) fn serial_devices(&self) -> impl Iterator<Item = &Arc<Device>> {
         self.services.hardware.iter().filter_map(|interface| interface.serial.as_ref())
     }
 }

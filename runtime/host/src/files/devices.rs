@@ -28,6 +28,8 @@ pub(crate) enum Device {
     Null,
     Zero,
     Random,
+    /// The node's CA certificates as PEM.
+    CaBundle,
     Stdin,
     Stdout,
     Stderr,
@@ -42,6 +44,7 @@ impl Device {
             "/dev/null" => Self::Null,
             "/dev/zero" => Self::Zero,
             "/dev/random" | "/dev/urandom" => Self::Random,
+            "/dev/ca-bundle" => Self::CaBundle,
             "/dev/stdin" | "/dev/fd/0" | "/proc/self/fd/0" => Self::Stdin,
             "/dev/stdout" | "/dev/fd/1" | "/proc/self/fd/1" => Self::Stdout,
             "/dev/stderr" | "/dev/fd/2" | "/proc/self/fd/2" => Self::Stderr,
@@ -60,7 +63,7 @@ impl Device {
             return Err(Errno::NOTDIR.into());
         } else if open.create && open.exclusive {
             return Err(Errno::EXIST.into());
-        } else if open.write && self.is_input() {
+        } else if open.write && (self.is_input() || self == Self::CaBundle) {
             return Err(Errno::ACCESS.into());
         }
         let mut file = self.host_file()?;
@@ -79,6 +82,7 @@ impl Device {
             Self::Null => File::open("/dev/null")?,
             Self::Zero => File::open("/dev/zero")?,
             Self::Random => File::open("/dev/urandom")?,
+            Self::CaBundle => File::open(dhow_http::system_bundle().ok_or(Errno::NOENT)?.0)?,
             Self::Stdin | Self::Stdout | Self::Stderr | Self::StopNotice => OwnedFd::from(io::pipe()?.0).into(),
         };
         Ok(shared.get_or_init(|| wasi::File::new(file, FsPerms::ReadOnly, OpenMode::READ, false)).clone())
@@ -91,7 +95,7 @@ impl Device {
         notice: &Arc<StopNotice>,
     ) -> wasmtime::Result<Option<DynInputStream>> {
         Ok(match self {
-            Self::Zero | Self::Random => None,
+            Self::Zero | Self::Random | Self::CaBundle => None,
             Self::Null | Self::Stdout | Self::Stderr => Some(Box::new(ClosedInputStream)),
             Self::StopNotice => Some(Box::new(UntilStop(notice.clone()))),
             Self::Stdin => {

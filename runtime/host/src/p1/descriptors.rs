@@ -7,8 +7,8 @@ use wasmtime_wasi::p1::types::{Errno, Error, Fd, Fdflags, Lookupflags, Oflags, R
 use wasmtime_wasi::p2::bindings::cli::{stderr, stdin, stdout, terminal_stderr, terminal_stdin, terminal_stdout};
 use wasmtime_wasi::p2::bindings::filesystem::types::{DescriptorFlags, HostDescriptor};
 
-use super::Result;
-use crate::descriptors::{Directory, Entry, File, Handle};
+use super::{Result, serial};
+use crate::descriptors::{Directory, Entry, File, Handle, Serial};
 use crate::files::devices::Device;
 use crate::guest::Guest;
 
@@ -82,7 +82,9 @@ impl Guest {
     pub(super) fn seekable(&mut self, fd: Fd) -> Result<&mut File> {
         match self.entry(fd)? {
             Entry::File(file) => Ok(file),
-            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => Err(Errno::Spipe.into()),
+            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) | Entry::Serial(_) => {
+                Err(Errno::Spipe.into())
+            }
             Entry::Directory(_) => Err(Errno::Badf.into()),
         }
     }
@@ -91,7 +93,7 @@ impl Guest {
         match self.entry(fd)? {
             Entry::Directory(directory) => Ok(directory),
             Entry::File(_) => Err(Errno::Notdir.into()),
-            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => Err(Errno::Badf.into()),
+            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) | Entry::Serial(_) => Err(Errno::Badf.into()),
         }
     }
 
@@ -104,7 +106,9 @@ impl Guest {
         match self.entry(fd)? {
             Entry::File(File { handle, .. }) | Entry::Directory(Directory { handle, .. }) => Ok(handle.borrow()),
             // As on Linux. Loggers sync their output, and ignore this error.
-            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => Err(Errno::Inval.into()),
+            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) | Entry::Serial(_) => {
+                Err(Errno::Inval.into())
+            }
         }
     }
 
@@ -120,6 +124,13 @@ impl Guest {
         let OpenOptions { lookup, open, rights, flags } = options;
         // Before the file is opened, which would otherwise stay open without a number.
         self.free_number()?;
+        if let Some(device) = self.serial_at(base, &path)? {
+            if open.contains(Oflags::DIRECTORY) {
+                return Err(Errno::Notdir.into());
+            }
+            let connection = device.open(|_| Ok(())).await.map_err(serial::errno)?.into();
+            return self.insert(Entry::Serial(Serial { connection, is_blocking: !flags.contains(Fdflags::NONBLOCK) }));
+        }
         let wanted = [
             (rights.contains(Rights::FD_READ), DescriptorFlags::READ),
             (rights.contains(Rights::FD_WRITE), DescriptorFlags::WRITE),
@@ -152,7 +163,7 @@ impl Guest {
             Some(Device::Stdout | Device::Stderr) => {
                 files.device_output(opened)?.map(|stream| Entry::Output { stream, is_terminal })
             }
-            Some(Device::Null | Device::Zero | Device::Random) | None => None,
+            Some(Device::Null | Device::Zero | Device::Random | Device::CaBundle) | None => None,
         })
     }
 

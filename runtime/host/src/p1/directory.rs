@@ -30,7 +30,8 @@ impl Guest {
         cookie: u64,
     ) -> Result<u32> {
         if cookie == 0 || self.directory(fd)?.listing.is_none() {
-            let listing = self.list(fd).await?;
+            let mut listing = self.list(fd).await?;
+            listing.extend(self.serial_entries(fd));
             self.limit_listings();
             self.directory(fd)?.listing = Some(listing);
         }
@@ -40,8 +41,9 @@ impl Guest {
             let Some(entry) = listing.as_ref().and_then(|listing| listing.get(next)).cloned() else { break };
             next += 1;
             let directory = handle.borrow();
-            // The parent of a preopened directory is out of reach, so both dots have the directory's own inode.
-            let hash = if next <= DOTS.len() {
+            // The parent of a preopened directory is out of reach, so both dots have the directory's own inode. So do
+            // serial ports, which have no file in it.
+            let hash = if next <= DOTS.len() || self.serial_at(fd, &entry.name)?.is_some() {
                 self.guarded_files().metadata_hash(directory).await
             } else {
                 self.guarded_files().metadata_hash_at(directory, PathFlags::empty(), entry.name.clone()).await

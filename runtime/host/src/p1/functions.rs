@@ -81,6 +81,7 @@ impl WasiSnapshotPreview1 for Guest {
         let changeable = Fdflags::APPEND | Fdflags::NONBLOCK;
         match self.entry(fd)? {
             Entry::Socket(socket) => socket.is_blocking = !flags.contains(Fdflags::NONBLOCK),
+            Entry::Serial(port) => port.is_blocking = !flags.contains(Fdflags::NONBLOCK),
             Entry::Input { is_blocking, .. } => *is_blocking = !flags.contains(Fdflags::NONBLOCK),
             Entry::File(file) if (file.flags | changeable).contains(flags) => {
                 file.flags = (file.flags - changeable) | flags;

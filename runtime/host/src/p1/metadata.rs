@@ -57,6 +57,9 @@ impl Guest {
             Entry::Socket(socket) => {
                 status(socket_type(socket.protocol), stream_flags(socket.is_blocking), SOCKET_RIGHTS)
             }
+            Entry::Serial(port) => {
+                status(Filetype::CharacterDevice, stream_flags(port.is_blocking), Rights::FD_READ | Rights::FD_WRITE)
+            }
             Entry::Output { is_terminal, .. } => status(stream_type(*is_terminal), Fdflags::empty(), Rights::FD_WRITE),
             Entry::Directory(_) => Fdstat {
                 fs_rights_inheriting: DIRECTORY_RIGHTS | FILE_RIGHTS,
@@ -76,9 +79,8 @@ impl Guest {
 
     pub(super) async fn file_status(&mut self, fd: Fd) -> Result<Filestat> {
         let handle = match self.entry(fd)? {
-            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) => {
-                let filetype = self.descriptor_status(fd).await?.fs_filetype;
-                return Ok(Filestat { dev: 0, ino: 0, filetype, nlink: 0, size: 0, atim: 0, mtim: 0, ctim: 0 });
+            Entry::Input { .. } | Entry::Output { .. } | Entry::Socket(_) | Entry::Serial(_) => {
+                return Ok(only_type(self.descriptor_status(fd).await?.fs_filetype));
             }
             Entry::File(file) => file.handle,
             Entry::Directory(directory) => directory.handle,
@@ -88,11 +90,18 @@ impl Guest {
     }
 
     pub(super) async fn path_status(&mut self, base: Fd, lookup: Lookupflags, path: String) -> Result<Filestat> {
+        if self.serial_at(base, &path)?.is_some() {
+            return Ok(only_type(Filetype::CharacterDevice));
+        }
         let base = self.directory(base)?.handle;
         let mut files = self.guarded_files();
         let stat = files.stat_at(base.borrow(), lookup.into(), path.clone()).await?;
         filestat(stat, files.metadata_hash_at(base.borrow(), lookup.into(), path).await?)
     }
+}
+
+fn only_type(filetype: Filetype) -> Filestat {
+    Filestat { dev: 0, ino: 0, filetype, nlink: 0, size: 0, atim: 0, mtim: 0, ctim: 0 }
 }
 
 /// The hash covers device and inode, so it serves as the inode number of a single device.

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 use wasmtime_wasi::clocks::WasiClocksView;
 use wasmtime_wasi::p1::types::{
@@ -125,10 +126,10 @@ impl Guest {
             SubscriptionU::FdWrite(write) => (Eventtype::FdWrite, write.file_descriptor),
         };
         match (kind, self.entry(fd)?) {
-            (Eventtype::FdRead, Entry::Input { .. } | Entry::Socket(_)) => {
+            (Eventtype::FdRead, Entry::Input { .. } | Entry::Socket(_) | Entry::Serial(_)) => {
                 Ok((kind, Condition::Stream(index(fd), Interest::Read)))
             }
-            (Eventtype::FdWrite, Entry::Output { .. } | Entry::Socket(_)) => {
+            (Eventtype::FdWrite, Entry::Output { .. } | Entry::Socket(_) | Entry::Serial(_)) => {
                 Ok((kind, Condition::Stream(index(fd), Interest::Write)))
             }
             (_, Entry::File(_)) => Ok((kind, Condition::Elapsed(Duration::ZERO))),
@@ -159,6 +160,13 @@ impl Guest {
                     match entries.nth(number - std::mem::replace(&mut next, number + 1)).and_then(Option::as_mut) {
                         Some(Entry::Input { stream, .. }) => streams.push((keys[0], stream.ready())),
                         Some(Entry::Output { stream, .. }) => streams.push((keys[0], stream.ready())),
+                        Some(Entry::Serial(port)) => streams.extend(keys.iter().map(|key| {
+                            let interest = match key.1 {
+                                Interest::Read => tokio::io::Interest::READABLE,
+                                Interest::Write => tokio::io::Interest::WRITABLE,
+                            };
+                            (*key, port.connection.clone().ready(interest).boxed())
+                        })),
                         Some(Entry::Socket(socket)) => ready.extend(keys.iter().filter(|(_, interest)| {
                             if *interest == Interest::Read && socket.is_connected() {
                                 let signal = signals.slot(number as u32).get_or_insert_with(|| poller.signal());

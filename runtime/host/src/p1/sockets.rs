@@ -119,6 +119,9 @@ impl Guest {
             ) => {
                 self.socket(fd)?;
             }
+            ("sock_setsockopt", &[_, super::serial::IOCTL_LEVEL, request, argument, _]) => {
+                self.ioctl(memory, fd, request, argument).await?;
+            }
             ("sock_send", &[_, list, count, _flags, out]) => {
                 self.socket(fd)?;
                 let buffers = Buffers::for_writing(memory, CiovecArray::new((list, count)))?;

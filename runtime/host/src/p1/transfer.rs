@@ -139,6 +139,7 @@ impl Guest {
                 bytes.truncate(len as usize);
                 return Ok(bytes);
             }
+            (Entry::Serial(port), Start::Position) => return port.read(len).await,
             (Entry::Input { stream, is_blocking, .. }, Start::Position) => {
                 let read =
                     if *is_blocking { stream.blocking_read(len as usize).await } else { stream.read(len as usize) };
@@ -148,7 +149,9 @@ impl Guest {
                     read => Ok(read?),
                 };
             }
-            (Entry::Input { .. } | Entry::Socket(_), Start::Offset(_)) => return Err(Errno::Spipe.into()),
+            (Entry::Input { .. } | Entry::Socket(_) | Entry::Serial(_), Start::Offset(_)) => {
+                return Err(Errno::Spipe.into());
+            }
             (Entry::Output { .. } | Entry::Directory(_), _) => return Err(Errno::Badf.into()),
         };
         let (chunk, _is_end) = self.guarded_files().read(handle.borrow(), len.into(), offset).await?;
@@ -189,9 +192,12 @@ impl Guest {
         let len = chunk.len() as u64;
         let (handle, offset) = match (self.entry(fd)?, start) {
             (Entry::Input { .. } | Entry::Directory(_), _) => return Err(Errno::Badf.into()),
-            (Entry::Output { .. } | Entry::Socket(_), Start::Offset(_)) => return Err(Errno::Spipe.into()),
+            (Entry::Output { .. } | Entry::Socket(_) | Entry::Serial(_), Start::Offset(_)) => {
+                return Err(Errno::Spipe.into());
+            }
             (Entry::Socket(socket), Start::Position) => return Ok(socket.send(chunk.into(), None).await? as u64),
             _ if len == 0 => return Ok(0),
+            (Entry::Serial(port), Start::Position) => return Ok(port.write(&chunk).await? as u64),
             (Entry::Output { stream, .. }, Start::Position) => {
                 stream.blocking_write_and_flush(chunk.into()).await?;
                 return Ok(len);

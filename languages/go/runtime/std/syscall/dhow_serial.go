@@ -32,8 +32,12 @@ type serialPort struct {
 	closed pipeEnd
 }
 
+var takeOverLock sync.Mutex
+
 // portAt takes over a descriptor at its first use as a terminal.
 func portAt(fd int) (*serialPort, error) {
+	takeOverLock.Lock()
+	defer takeOverLock.Unlock()
 	s, _ := streamAt(fd)
 	if port, isPort := s.stream.(*serialPort); isPort {
 		return port, nil

@@ -3,6 +3,9 @@
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
+use std::path::Path;
+
+use tokio::time::timeout;
 
 use super::*;
 
