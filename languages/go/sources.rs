@@ -10,8 +10,6 @@ const GO_PLATFORMS: &str = "aix android darwin dragonfly freebsd illumos ios js 
 /// The longest `//go:build` line that is evaluated. A file with a longer one counts as excluded.
 const CONSTRAINT_BYTES_MAX: usize = 1024;
 
-const UNPORTED: &str = "it is not built for WebAssembly. If its package needs it, add a file with `//go:build wasip1`";
-
 pub(super) fn of(folder: Folder<'_>, entry: &str) -> Option<Sources> {
     let manifest = folder.text("go.mod")?;
     let module = regex(r#"(?m)^\s*module\s+"?([^\s"]+)"#).captures(&manifest)?.get(1)?.as_str();
@@ -22,27 +20,13 @@ pub(super) fn of(folder: Folder<'_>, entry: &str) -> Option<Sources> {
         }
         let is_source =
             |path: &&String| path.ends_with(".go") && !path.ends_with("_test.go") && parent(path) == package;
-        let (mut only_linux, mut has_counterpart, before) = (None, false, sources.files.len());
         for path in folder.paths.iter().filter(is_source) {
             let text = folder.text(path).unwrap_or_default();
-            let is_for_linux = is_built(path, &text, &["linux", "unix", "amd64", "cgo"]);
-            if !is_built(path, &text, &["wasip1", "wasm"]) {
-                only_linux = only_linux.or(is_for_linux.then(|| path.clone()));
-                continue;
+            if is_built(path, &text, &["wasip1", "wasm"]) || is_built(path, &text, &["linux", "unix"]) {
+                let own = go_imports(&text).into_iter().filter(|name| is_within(name, module));
+                pending.extend(own.map(|name| name[module.len()..].trim_start_matches('/').to_owned()));
+                sources.files.push((path.clone(), text));
             }
-            has_counterpart |= !is_for_linux;
-            for name in go_imports(&text) {
-                match is_within(name, module) {
-                    true => pending.push(name[module.len()..].trim_start_matches('/').to_owned()),
-                    false => sources.imports.extend([name.to_owned()]),
-                }
-            }
-            sources.files.push((path.clone(), text));
-        }
-        sources.unported.extend(only_linux.filter(|_| !has_counterpart).map(|path| (path, UNPORTED)));
-        // The package may be generated, or ignored by Git.
-        if sources.files.len() == before {
-            sources.imports.insert(format!("./{package}"));
         }
     }
     Some(sources)
@@ -77,11 +61,4 @@ fn is_built(path: &str, text: &str, tags: &[&str]) -> bool {
         line = format!("{before}{}{after}", flat(inner));
     }
     is_named && flat(&line)
-}
-
-pub(super) fn imported(sources: &Sources, declared: Vec<String>) -> Vec<String> {
-    let imports = sources.imports.iter().map(String::as_str);
-    let outside = imports.filter(|name| name.split('/').next().is_some_and(|host| host.contains('.')));
-    let module = |name| declared.iter().filter(|it| is_within(name, it)).max_by_key(|it| it.len());
-    outside.map(|name| module(name).map_or(name, String::as_str).to_owned()).collect()
 }

@@ -6,9 +6,6 @@ use std::collections::BTreeSet;
 /// The endings that a bundler tries for an import.
 const SCRIPT_ENDINGS: [&str; 9] = [".ts", ".tsx", ".js", ".jsx", ".mts", ".mjs", ".cjs", "/index.ts", "/index.js"];
 
-/// The imports that are not libraries, and that the rules of `doctor.toml` judge.
-const BUILTINS: &str = "^(node:|bun(:|$)|cloudflare:|(assert|async_hooks|buffer|child_process|cluster|crypto|dgram|dns|events|fs|https?|http2|module|net|os|path|perf_hooks|process|querystring|readline|stream|timers|tls|tty|url|util|vm|worker_threads|zlib)(/|$))";
-
 pub(super) fn of(folder: Folder<'_>, entry: &str) -> Sources {
     let import = regex(r#"(?:(?:^|[\s}])from|^\s*import|\b(?:import|require)\s*\()\s*['"`]([^'"`\s]+)['"`]"#);
     let paths: BTreeSet<&str> = folder.paths.iter().map(String::as_str).collect();
@@ -27,7 +24,7 @@ pub(super) fn of(folder: Folder<'_>, entry: &str) -> Sources {
             code_lines(&text).filter(|(_, line)| ["from", "import", "require"].iter().any(|it| line.contains(it)));
         for (_, line) in lines.filter(|(_, line)| !line.contains("import type ") && !line.contains("export type ")) {
             for name in import.captures_iter(line).filter_map(|groups| Some(groups.get(1)?.as_str())) {
-                // The usual aliases of `tsconfig.json`. Another one ends up as a package that is not checked.
+                // The usual aliases of `tsconfig.json`. Others are not followed.
                 let alias = name.trim_start_matches(['@', '~', '#']).trim_start_matches('/');
                 let own = match name.starts_with('.') {
                     true => resolve(&join(parent(&path), name)),
@@ -35,23 +32,10 @@ pub(super) fn of(folder: Folder<'_>, entry: &str) -> Sources {
                     false if alias == name && !name.contains('/') => None,
                     false => resolve(&format!("src/{alias}")).or_else(|| resolve(alias)),
                 };
-                match own {
-                    Some(own) => pending.push(own),
-                    None => sources.imports.extend([name.to_owned()]),
-                }
+                pending.extend(own);
             }
         }
         sources.files.push((path, text));
     }
     sources
-}
-
-pub(super) fn imported(sources: &Sources, _: Vec<String>) -> Vec<String> {
-    let imports = sources.imports.iter().map(String::as_str);
-    let builtins = regex(BUILTINS);
-    let parts = |name: &str| {
-        if name.starts_with('.') { usize::MAX } else { 1 + usize::from(name.starts_with('@')) }
-    };
-    let package = |name: &str| name.split('/').take(parts(name)).collect::<Vec<_>>().join("/");
-    imports.filter(|name| !builtins.is_match(name)).map(package).collect()
 }

@@ -60,6 +60,8 @@ fn with_added_adapter(read: Read<'_>) -> Result<Recipe, String> {
     recipe.selector = Some(Function(packing::select));
     recipe.files = templates::build_files();
     recipe.files.push(File { path: "requirements.txt", text: requirements::python(read)?.join("\n") });
+    // Before `dhow init`, the settings of `dhow doctor` are not in the project.
+    recipe.files.push(File { path: "settings.toml", text: read(SETTINGS).unwrap_or_default() });
     recipe.tools.push(venv());
     Ok(recipe)
 }

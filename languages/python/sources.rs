@@ -1,6 +1,5 @@
 //! Finds the modules of a Python program.
 
-use crate::libraries;
 use crate::sources::{Folder, Sources, regex};
 
 /// Python files that a server does not import.
@@ -16,15 +15,7 @@ pub(super) fn of(folder: Folder<'_>, entry: &str) -> Option<Sources> {
     let unused = regex(PYTHON_UNUSED);
     let others = folder.paths.iter().filter(|path| path.ends_with(".py") && *path != main && !unused.is_match(path));
     let files = [main].into_iter().chain(others).filter_map(|path| Some((path.clone(), folder.text(path)?)));
-    Some(Sources { files: files.collect(), ..Sources::default() })
-}
-
-/// Python's lists of dependencies also have optional drivers, and the dependencies of other packages.
-pub(super) fn may_import(sources: &Sources, module: &str) -> bool {
-    let module = libraries::normalize(module).replace('-', "_");
-    let mut lines = sources.files.iter().flat_map(|(_, text)| text.lines()).filter(|it| it.contains("import "));
-    let names = |line: &str| line.split([' ', '\t', ',', '.']).any(|word| word.eq_ignore_ascii_case(&module));
-    lines.any(names)
+    Some(Sources { files: files.collect() })
 }
 
 /// Checks for the variable of a Python loop over a folder. The loop's own line is judged instead.

@@ -34,6 +34,8 @@ pub struct Applications {
     pub default_entry: Option<&'static str>,
     /// A build fails without the project file.
     pub needs_project_file: bool,
+    /// The node serves HTTP for it. Otherwise it listens on its own sockets.
+    pub(crate) is_handler: bool,
     /// The start of a container's command that runs one of `commands` under `[app]`.
     pub command_prefix: Option<&'static str>,
     /// The default working directory, where the project's files appear. Empty means `/`.
@@ -44,10 +46,6 @@ pub struct Applications {
     pub vendored: &'static [&'static str],
     /// Follows the imports from an entry.
     pub(crate) sources: fn(Folder<'_>, &str) -> Option<Sources>,
-    /// Returns the libraries that the sources use, given the declared ones.
-    pub imported: fn(&Sources, Vec<String>) -> Vec<String>,
-    /// Whether the sources may import one of those themselves.
-    pub may_import: fn(&Sources, &str) -> bool,
     /// Whether a variable at `PATH:LINE` is that of a loop over a folder. The loop's own line is judged instead.
     pub is_listed: fn(&Sources, &str, &str) -> bool,
 }
@@ -78,7 +76,7 @@ impl Language {
 }
 
 impl Applications {
-    /// The rules of `dhow doctor` in TOML: the language's own, and then those of all languages.
+    /// The rules in TOML: the language's own, and then those of all languages.
     pub fn rules(&self) -> String {
         [self.rules, include_str!("../common/doctor.toml")].concat()
     }

@@ -7,7 +7,7 @@
 //! | `templates` | the files that `dhow new`, `init`, `refresh` and `wit` write |
 //! | `settings`, `recipe`, `tools` | `dhow.toml`, the commands of a build, and the programs that they need |
 //! | `selection`, `packing` | the files that `include` matches, and those that stay out because Git ignores them |
-//! | `sources`, `libraries` | the source files and dependencies that `dhow doctor` judges |
+//! | `sources`, `libraries` | the source files that `dhow init` reads, and the dependencies that `dhow doctor` looks up |
 //!
 //! Invariants: no clock, randomness or I/O; the caller reads a project's files. The shared modules reach a language only
 //! through [`ALL`]. Agents do not link this crate.

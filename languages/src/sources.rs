@@ -1,9 +1,8 @@
-//! Follows the imports from an entry, so that tests, scripts and tools do not affect a verdict.
+//! Follows the imports from an entry, so that tests, scripts and tools do not affect the manifests.
 
 use crate::Applications;
 use crate::recipe::Read;
 use regex_lite::Regex;
-use std::collections::BTreeSet;
 
 /// A folder that may hold an application.
 #[derive(Clone, Copy)]
@@ -27,10 +26,6 @@ impl Folder<'_> {
 pub struct Sources {
     /// Paths and texts, starting with the entry's.
     pub files: Vec<(String, String)>,
-    /// The imports that lead to no file of the project. A language need not list them.
-    pub imports: BTreeSet<String>,
-    /// Files that have no counterpart for WebAssembly, each with the advice.
-    pub unported: Vec<(String, &'static str)>,
 }
 
 impl Sources {

@@ -98,9 +98,14 @@ fn make_released(project: &Path, language: &str) -> BTreeMap<PathBuf, String> {
     current
 }
 
-/// Returns the report, whether or not the tools are installed.
+/// Returns the report. It finds no tools, and so builds nothing.
 fn doctor(project: &Path) -> String {
-    let output = launcher().command().current_dir(project).args(["doctor", "--kubeconfig", "missing"]).output_in_time();
+    let output = launcher()
+        .command()
+        .current_dir(project)
+        .env("PATH", project)
+        .args(["doctor", "--kubeconfig", "missing"])
+        .output_in_time();
     text(&output.unwrap().stdout)
 }
 

@@ -301,35 +301,21 @@ fn each_deployment_runs_its_migration_before_it_changes_a_workload() {
 }
 
 #[test]
-fn init_overwrites_nothing_and_doctor_exits_with_its_verdict() {
+fn init_overwrites_nothing_and_doctor_asks_for_it() {
     let dir = tempfile::tempdir().unwrap();
     let folder =
         Folder::new(dir.path(), &[("api/app.py", "from flask import Flask\nimport numpy\napp = Flask(__name__)\n")]);
-    let doctor = |requirements: &str| {
-        // As PowerShell saves it.
-        let units = format!("\u{feff}{requirements}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-        folder.save("api/requirements.txt", units);
-        // The tools are not the subject here.
-        let mut command = folder.command(None, &["doctor"]);
-        let output = command.env("PATH", folder.0.join(".bin")).output_in_time().unwrap();
-        (output.status.code().unwrap(), text(&output.stdout))
-    };
-    std::fs::create_dir(folder.0.join(".bin")).unwrap();
-    std::os::unix::fs::symlink("/bin/true", folder.0.join(".bin/sh")).unwrap();
-    let (code, report) = doctor("flask");
-    assert!(code == 1 && report.contains("change   run `dhow init`"), "{report}");
+    // As PowerShell saves it.
+    let units = "\u{feff}flask\r\nnumpy".encode_utf16().flat_map(u16::to_le_bytes);
+    folder.save("api/requirements.txt", units.collect::<Vec<_>>());
+    // Without tools, nothing is built.
+    let output = folder.command(None, &["doctor"]).env("PATH", &folder.0).output_in_time().unwrap();
+    let report = text(&output.stdout);
+    assert!(report.contains("change   run `dhow init`") && report.contains("numpy does not work"), "{report}");
     assert!(folder.run(None, &["init"]).1.contains("name the application's own folder"));
 
     let (has_adopted, output) = folder.run(None, &["init", "api"]);
     assert!(has_adopted && output.contains("wrote dhow.toml\nwrote k8s/deployment.yaml"), "{output}");
-    for (requirements, expected, says) in [
-        ("flask", 0, "verdict  runs"),
-        ("flask\r\nsurely-unknown", 3, "not checked: surely-unknown"),
-        ("flask\r\nnumpy", 1, "verdict  cannot run"),
-    ] {
-        let (code, report) = doctor(requirements);
-        assert!(code == expected && report.contains(says), "{code}: {report}");
-    }
 
     let settings = "name = 'other'\napp.entry = 'app:app'";
     folder.save("api/dhow.toml", settings);
@@ -339,7 +325,58 @@ fn init_overwrites_nothing_and_doctor_exits_with_its_verdict() {
         "{output}"
     );
     assert_eq!(std::fs::read_to_string(folder.0.join("api/dhow.toml")).unwrap(), settings);
-    assert!(doctor("flask").1.contains("no manifest in `k8s` has `image: other`"));
+}
+
+#[test]
+fn doctor_reports_what_it_sees_in_its_sandbox() {
+    let (dir, temporary) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let folder = Folder::new(dir.path(), &[("dhow.toml", &format!("name = 'a'\n{COPY}"))]);
+    folder.save_program("tests/guests/tool.wasm", 0);
+    let service = TcpListener::bind("127.0.0.1:0").unwrap();
+    let host = format!("host.dhow.internal:{}", service.local_addr().unwrap().port());
+    let doctor = |pods: &[(&str, &str)]| {
+        let pod = |(fields, _): &(&str, &str)| {
+            let policy = if fields.contains("ports") { "Always" } else { "Never" };
+            format!(
+                "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{restartPolicy: {policy}, containers: \
+                 [{{name: a, image: a, volumeMounts: [{{name: v, mountPath: /v}}], args: {fields}}}], \
+                 volumes: [{{name: v, persistentVolumeClaim: {{claimName: v}}}}]}}}}\n"
+            )
+        };
+        folder.save("k8s/pods.yaml", pods.iter().map(pod).collect::<String>());
+        let mut command = folder.command(None, &["doctor"]);
+        command.env("TMPDIR", temporary.path());
+        command
+    };
+    let secret = "[exit, '1'], env: [{name: URL, valueFrom: {secretKeyRef: {name: db, key: url}}}]";
+    let working = [
+        ("[echo, '70'], ports: [{containerPort: 70}]", "listens on port 70\n  ok       answers"),
+        ("[write, /v/a, b]", "wrote in volumes: /v/a"),
+        ("[call, 'db.invalid:5432', a]", "a PostgreSQL database at db.invalid:5432"),
+        (&format!("[call, '{host}', a]"), &host),
+    ];
+    for (code, pods) in [
+        (0, &working[..]),
+        (3, &[(secret, "lacks the variable URL from the Secret `db`")]),
+        (1, &[("[panic]", "as I was told"), ("[write, /a, b]", "wrote outside volumes: /a")]),
+    ] {
+        let output = doctor(pods).output_in_time().unwrap();
+        let report = text(&output.stdout) + &text(&output.stderr);
+        assert!(report.starts_with("This runs the project's code") && output.status.code() == Some(code), "{report}");
+        assert!(pods.iter().all(|(_, says)| report.contains(says)), "{report}");
+    }
+    service.set_nonblocking(true).unwrap();
+    assert!(service.accept().is_err());
+
+    let mut process = Process::spawn(&mut doctor(&[("[sleep]", "")])).unwrap();
+    let sandboxes = || temporary.path().read_dir().unwrap().flatten();
+    let has_volume =
+        |it: std::fs::DirEntry| it.path().join("sandbox/volumes").read_dir().is_ok_and(|it| it.count() > 0);
+    eventually(|| sandboxes().any(has_volume).then_some(()).ok_or("no Pod has started".to_owned()));
+    process.signal(libc::SIGINT).unwrap();
+    assert!(!process.wait_in_time().unwrap().success() && sandboxes().count() == 0);
+    folder.save("broken", "");
+    assert!(folder.run(None, &["doctor"]).1.contains("fails    does not build"));
 }
 
 #[test]

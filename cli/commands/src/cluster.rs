@@ -59,7 +59,7 @@ pub(crate) enum Verb {
     Build(project::Args),
     /// Build a project and apply it to the current cluster
     Deploy(develop::deploy::Args),
-    /// Check whether a project runs on Dhow, and which tools it lacks
+    /// Build a project, start it in a sandbox, and report what happens
     Doctor(project::Args),
     /// Update the adapters that `dhow new` copied into a project
     Refresh(develop::refresh::Args),

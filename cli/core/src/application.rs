@@ -4,15 +4,14 @@
 
 mod databases;
 mod files;
-mod mounts;
 mod paths;
 mod reads;
 mod rules;
 #[cfg(test)]
 mod tests;
-pub mod verdict;
 
 use crate::project::objects::name_from;
+use dhow_languages::libraries::{self, Library};
 use dhow_languages::recipe::{Read, SETTINGS};
 use dhow_languages::settings::Settings;
 use dhow_languages::sources::{Folder, Sources};
@@ -51,7 +50,7 @@ pub enum Unrecognized {
         markers()
     )]
     Nothing,
-    #[error("`dhow build` knows this project already\nhint: `dhow doctor` checks its tools and libraries")]
+    #[error("`dhow build` knows this project already\nhint: `dhow doctor` builds and starts it")]
     OwnBuild,
     #[error("it is written in {0}, and Dhow builds existing applications only in {names}", names = Language::adoptable_names("and"))]
     OtherLanguage(&'static str),
@@ -130,11 +129,9 @@ impl<'a> Application<'a> {
         chosen.include = app.map(|app| app.include.clone()).unwrap_or_default();
         // These scripts are a part of the same program.
         for script in app.into_iter().flat_map(|app| &app.commands) {
-            let missing = || Sources { imports: [format!("./{script}")].into(), ..Sources::default() };
             let mut scripted = Language::adoptable().filter(|(_, it)| it.command_prefix.is_some());
-            let more = scripted.find_map(|(_, it)| Sources::of(it, folder, script)).unwrap_or_else(missing);
+            let more = scripted.find_map(|(_, it)| Sources::of(it, folder, script)).unwrap_or_default();
             chosen.sources.files.extend(more.files);
-            chosen.sources.imports.extend(more.imports);
         }
         let declared = chosen.hits(&chosen.rules.name).into_iter().map(|hit| hit.value).filter(|_| app.is_none());
         let mut names = declared.chain([folder.name.to_owned()]).map(|name| name_from(&name));
@@ -226,11 +223,17 @@ impl<'a> Application<'a> {
         let script = needs.migration.and_then(|command| command.strip_prefix(self.support.command_prefix?));
         text.extend(script.map(|script| format!("commands = {}\n", json!([script]))));
         text.extend((!include.is_empty()).then(|| format!("include = {}\n", json!(include))));
-        let manifests = needs.manifests();
-        let containers = self.containers_or(|| manifests.iter().map(|file| file.text.clone()).collect());
-        let findings = verdict::fold(containers.iter().flat_map(|it| self.database_findings(it)).collect());
-        let changes = findings.into_iter().filter(|(level, _)| *level > verdict::Level::Note).map(|it| it.1).collect();
+        let (manifests, changes) = (needs.manifests(), self.database_changes(&needs.folders));
         Some(Adoption { facts, settings: File { path: SETTINGS, text }, manifests, changes })
+    }
+
+    /// The declared dependencies with their rows, except those that the build replaces.
+    pub fn libraries(&self) -> Vec<(String, Option<Library>)> {
+        let unused = self.values(&self.rules.unused).join(" ");
+        // The build reports an invalid file.
+        let mut names = libraries::direct(self.language, self.folder.read).unwrap_or_default();
+        names.retain(|name| !unused.split(' ').any(|it| it == libraries::normalize(name)));
+        libraries::look_up(self.language, names)
     }
 
     fn hits(&self, rules: &[Rule]) -> Vec<Hit> {

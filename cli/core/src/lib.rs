@@ -7,7 +7,8 @@
 //! | `yaml` | YAML as `kubectl` reads and writes it |
 //! | `describe`, `members`, `usage`, `volumes` | output of `describe`, `member`, `status`, `certificate`, `top` and `volume` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
-//! | `application` | existing applications: the files that `init` writes, and the verdict of `doctor` |
+//! | `application` | existing applications: the files that `init` writes |
+//! | `doctor` | the Pods that `doctor` starts, and its report on them |
 //! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
 //! | `compose`, `variables` | Compose files as Kubernetes objects; env files and interpolation |
 //! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
@@ -20,6 +21,7 @@ pub mod columns;
 pub mod compose;
 pub mod copy;
 pub mod describe;
+pub mod doctor;
 pub mod hosts;
 pub mod images;
 pub mod kubeconfig;

@@ -31,7 +31,7 @@ LOCKS = ("uv.lock", "poetry.lock", "pdm.lock")
 
 
 def main() -> None:
-    settings = tomllib.loads(read("dhow.toml")).get("app", {})
+    settings = tomllib.loads(read(BUILD / "settings.toml")).get("app", {})
     entry = settings.get("entry")
     roots = module_roots(entry)
     install()

@@ -411,7 +411,10 @@ impl Waiting {
                     dial.accepted(addr);
                     return Ok(made);
                 }
-                Err(error) => dial.failed(addr, error),
+                Err(error) => {
+                    dial.switch.note_unreached(dial.source.as_deref(), dial.to);
+                    dial.failed(addr, error);
+                }
             }
         }
     }

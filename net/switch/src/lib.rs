@@ -36,6 +36,7 @@ mod stream;
 mod switch;
 
 pub use census::{BufferGauge, CountedSocket};
+pub use dhow_mesh::Proto;
 pub use dial::held::{ServiceWatch, Waiting};
 pub use dial::intercept::{Handler, Interceptor};
 pub use edges::{Edge, EdgeReading, WORKLOAD_NAME_BYTES_MAX, WorkloadName};

@@ -1,6 +1,7 @@
 //! The switch: the node's Pods, the service network's tables, and the routes to other nodes and external hosts.
 
 mod connect;
+mod isolation;
 mod resolve;
 
 pub use connect::Connecting;
@@ -33,8 +34,8 @@ use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
@@ -121,6 +122,7 @@ struct Inner {
     node: NodeName,
     address: NodeAddress,
     egress: RwLock<Egress>,
+    isolation: OnceLock<Mutex<isolation::Isolation>>,
     control_nodes: RwLock<Vec<SocketAddr>>,
     /// Locked after `tables` where both are held.
     denied: RwLock<DeniedRanges>,
@@ -167,6 +169,7 @@ impl Switch {
             node,
             address: NodeAddress::new(node_ip),
             egress: RwLock::new(egress),
+            isolation: OnceLock::new(),
             control_nodes: RwLock::default(),
             denied: RwLock::default(),
             loopback: Loopback::default(),

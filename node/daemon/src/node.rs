@@ -167,6 +167,12 @@ impl Node {
         self.network.switch.route_loopback_ports(routes);
     }
 
+    /// For `dhow doctor`, which isolates and observes the Pods.
+    #[doc(hidden)]
+    pub fn parts(&self) -> (&dhow_switch::Switch, &dhow_engine::Engine) {
+        (&self.network.switch, &self.pods.containers.engine)
+    }
+
     /// Stops the node, and gives containers up to [`SHUTDOWN_GRACE`] to exit. Its Pods resume at the next start.
     pub async fn stop(self) {
         self.stop_containers(SHUTDOWN_GRACE).await;

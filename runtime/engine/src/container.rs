@@ -546,6 +546,7 @@ pub(crate) fn start(
             let memory = pod.as_ref().map(|pod| pod.memory.clone());
             let files = FileAccount::new(engine.quotas(), &spec.size_limits)
                 .with_volumes(engine.volumes().clone())
+                .with_list(engine.written_files(&spec.pod))
                 .in_namespace(&net.identity().namespace);
             let cpu = Cpu::new((spec.bounds.cpu_request_m, spec.bounds.cpu_limit_m), pod, file_threads);
             cpu.set_namespace(files.namespace());

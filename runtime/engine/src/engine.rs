@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use dhow_host::{ApiAccess, ClusterApi, ClusterBuckets, HostInterface, NodeMemory, Quotas};
+use dhow_host::{ApiAccess, ClusterApi, ClusterBuckets, HostInterface, NodeMemory, Quotas, WrittenFiles};
 use dhow_runtime_contract::ContainerSpec;
 use dhow_spans::Tracer;
 use dhow_switch::PodNet;
@@ -135,8 +135,11 @@ pub struct Engine {
     inner: Arc<Inner>,
 }
 
+type FilesByPod = BTreeMap<String, Arc<Mutex<WrittenFiles>>>;
+
 struct Inner {
     loader: Arc<Loader>,
+    written: OnceLock<Mutex<FilesByPod>>,
     containers: Mutex<Containers>,
     next_id: AtomicU64,
     instance_slots: InstanceSlots,
@@ -212,6 +215,7 @@ impl Engine {
         let engine = Engine {
             inner: Arc::new(Inner {
                 loader: Loader::new(cache, runtime.handle().clone()),
+                written: OnceLock::new(),
                 containers: Mutex::default(),
                 next_id: AtomicU64::new(0),
                 instance_slots,
@@ -416,6 +420,17 @@ impl Engine {
 
     pub(crate) fn meter(&self, cpu: &Arc<Cpu>) -> Arc<Meter> {
         Arc::new(Meter { cpu: cpu.clone(), ticker: self.inner.ticker.clone(), lane: self.inner.lane.clone() })
+    }
+
+    /// For the short-lived node of `dhow doctor`: keeps quick code, and lists the files that Pods write.
+    pub fn observe(&self) {
+        self.inner.loader.keep_quick_code();
+        self.inner.written.get_or_init(Mutex::default);
+    }
+
+    /// Returns the list of the Pod with this name, after [`Engine::observe`].
+    pub fn written_files(&self, pod: &str) -> Option<Arc<Mutex<WrittenFiles>>> {
+        Some(self.inner.written.get()?.lock().entry(pod.to_owned()).or_default().clone())
     }
 
     pub(crate) fn spans(&self) -> &Tracer {

@@ -69,7 +69,7 @@ pub use accounts::background::{
     FILE_THREADS_MAX, FileWork, Sponsor, metered, spawn_file_work, sponsored, with_sponsor,
 };
 pub use accounts::cpu::{add_delegated_cpu_ns, take_delegated_cpu_ns};
-pub use accounts::file_account::{FileAccount, FilePermit, FileUse};
+pub use accounts::file_account::{FileAccount, FilePermit, FileUse, WrittenFiles};
 pub use accounts::memory::{
     Charge, HeldByHost, IdleInstances, MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory,
     NodeOutOfMemory, OutOfMemory, Pages, Purpose, written_bytes,

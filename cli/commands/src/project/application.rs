@@ -10,7 +10,7 @@ use dhow_types::ColdSort as _;
 use std::collections::VecDeque;
 use std::path::Path;
 
-/// The files and folders of one application. More are an error, because a verdict must not rest on a part of them.
+/// The files and folders of one application. More are an error, because manifests must not rest on a part of them.
 const ENTRIES_MAX: usize = 200_000;
 
 /// Passes the application in `directory` to `then`.

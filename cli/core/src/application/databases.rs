@@ -1,14 +1,13 @@
-//! Finds an application's SQLite databases, and judges whether they would outlive a Pod.
+//! Finds an application's SQLite databases, and folders in which they outlive a Pod.
 
 use super::Application;
-use super::files::{Finding, TEMPORARY, finding, matches};
-use super::mounts::Container;
+use super::files::{TEMPORARY, matches};
 use super::paths::{IN_MEMORY, Known, absolute};
 use super::rules::Hit;
-use super::verdict::Level;
 use dhow_languages::sources::{code_lines, is_within};
+use std::collections::BTreeSet;
 
-/// The label of the templates' database, and the volume that also stores the databases outside all mounts.
+/// The label of the templates' database, which the volume of that name stores.
 const DEFAULT: &str = "default";
 
 impl Application<'_> {
@@ -27,35 +26,24 @@ impl Application<'_> {
         self.databases().into_iter().filter_map(mount).collect()
     }
 
-    /// Every database is reported, unless it is known to be in a claim.
-    pub(super) fn database_findings(&self, container: &Container) -> Vec<Finding> {
-        let has_volume = |name: &str| container.mounts.iter().any(|(it, _)| it == name);
-        let judge = |(hit, known): (Hit, Option<Known>)| {
+    /// The advice for each database that is not known to be in one of these folders.
+    pub(super) fn database_changes(&self, mounts: &[&str]) -> Vec<String> {
+        let advise = |(Hit { place, .. }, known): (Hit, Option<Known>)| {
             let Some(known) = known else {
-                let mounts = container.mounts.iter().map(|(_, path)| format!("`{path}`"));
-                let mounts = mounts.reduce(|all, next| format!("{all} or {next}"));
-                let text = format!(
-                    "the database's path is computed. Make sure that it is in {}, or else its rows are lost or refused",
-                    mounts.as_deref().unwrap_or("a mounted claim")
-                );
-                return (!has_volume(DEFAULT)).then(|| finding(Level::Unchecked, &hit, &text));
+                let mounts = mounts.join("` or `");
+                return Some(format!("{place}: the database's path is computed. Make sure that it is in `{mounts}`"));
             };
-            if container.keeps(&known.path) || has_volume(&known.path) {
-                return None;
-            }
-            let full = absolute(&container.directory, &known.path);
-            let is_mounted = container.volumes.iter().any(|mount| is_within(&full, mount));
-            if has_volume(DEFAULT) && !is_mounted {
-                let text = format!("the volume `{DEFAULT}` stores `{full}`, so there is no file at that path");
-                return Some(finding(Level::Note, &hit, &text));
-            }
-            // Another kind of volume may be deliberate, and beside PostgreSQL, SQLite may serve only development.
-            let is_certain = !is_mounted && self.first(&self.rules.postgres).is_none();
-            let level = if is_certain { Level::Change } else { Level::Unchecked };
-            let text = format!("the database in `{full}` needs a claim. {}", self.remedy(container, &known));
-            Some((level, self.only_place_of(&known.path).unwrap_or(hit.place), text))
+            let (full, (folder, name)) = (absolute(self.home(), &known.path), known.split());
+            let (new, place) = (self.new_folder_in(folder), self.only_place_of(&known.path).unwrap_or(place));
+            let remedy = match name {
+                _ if mounts.iter().any(|mount| is_within(&full, mount)) => return None,
+                DEFAULT => format!("In `k8s`, mount one as the volume `{DEFAULT}`"),
+                "" => format!("Change its folder to `{}`", absolute(&full, new)),
+                name => format!("Change `{name}` to `{new}/{name}`"),
+            };
+            Some(format!("{place}: the database in `{full}` needs a claim. {remedy}"))
         };
-        self.databases().into_iter().filter_map(judge).collect()
+        BTreeSet::from_iter(self.databases().into_iter().filter_map(advise)).into_iter().collect()
     }
 
     /// The places that open a database that is meant to last, with their paths.
@@ -68,32 +56,13 @@ impl Application<'_> {
         let is_exempt = |Known { path, .. }: &Known| {
             let is_packed =
                 |own: String| self.folder.paths.contains(&own) && self.include.iter().any(|it| matches(it, &own));
-            path == IN_MEMORY || is_within(path, TEMPORARY) || self.in_project(self.home(), path).is_some_and(is_packed)
+            path == IN_MEMORY || is_within(path, TEMPORARY) || self.in_project(path).is_some_and(is_packed)
         };
         let with_path = |hit: Hit| {
             let known = self.path_of(&hit.value).or_else(|| self.path_from_module(&hit));
             (!known.as_ref().is_some_and(is_exempt)).then_some((hit, known))
         };
         hits.into_iter().filter_map(with_path).collect()
-    }
-
-    fn remedy(&self, container: &Container, known: &Known) -> String {
-        let (folder, name) = known.split();
-        let (parent, new) = (absolute(&container.directory, folder), self.new_folder_in(folder));
-        let target = absolute(&parent, new);
-        let change = match name {
-            "" => format!("Change its folder to `{target}`"),
-            name => format!("Change `{name}` to `{new}/{name}`"),
-        };
-        if known.path == DEFAULT {
-            format!("In `k8s`, mount one as the volume `{DEFAULT}`")
-        } else if container.keeps(&target) {
-            change
-        } else if self.can_mount(folder) {
-            format!("In `k8s`, mount one at `{parent}`")
-        } else {
-            format!("{change}, and mount one at `{target}`")
-        }
     }
 
     /// A claim cannot take the place of a folder whose code or files the program needs.
@@ -106,7 +75,7 @@ impl Application<'_> {
             self.folder.paths.iter().any(|path| is_within(path, &own) && wanted.iter().any(|it| matches(it, path)))
         };
         let mount = self.mount_path(folder);
-        mount.is_some_and(|mount| !self.in_project(self.home(), &mount).is_some_and(is_needed))
+        mount.is_some_and(|mount| !self.in_project(&mount).is_some_and(is_needed))
     }
 
     /// The name of a subfolder for the databases of a folder that cannot be mounted.

@@ -1,10 +1,8 @@
-//! Finds the files and databases that an application uses, and judges whether they would be there and last.
+//! Finds the folders that an application writes into.
 
 use super::Application;
-use super::mounts::Container;
 use super::paths::{Known, absolute};
 use super::rules::Hit;
-use super::verdict::Level;
 use dhow_languages::sources::is_within;
 use dhow_types::ColdSort;
 
@@ -12,9 +10,6 @@ use dhow_types::ColdSort;
 pub(super) const TEMPORARY: &str = "/tmp";
 /// The folders that get no mount.
 const SYSTEM: [&str; 5] = [TEMPORARY, "/dev", "/etc", "/proc", "/sys"];
-
-/// A level, a place and a text.
-pub(super) type Finding = (Level, String, String);
 
 impl Application<'_> {
     /// The default working directory, where the project's files appear.
@@ -24,8 +19,8 @@ impl Application<'_> {
 
     /// The mount paths for the folders that the program creates or writes into. None is inside another.
     pub(super) fn folders(&self) -> Vec<Hit> {
-        let mount = |(hit, known): (Hit, Option<Known>)| {
-            let known = known.filter(|known| !self.is_project_file(known))?;
+        let mount = |(hit, known): (Hit, Known)| {
+            let known = Some(known).filter(|known| !self.is_project_file(known))?;
             Some(Hit { value: self.mount_path(known.split().0)?, ..hit })
         };
         let mut found: Vec<_> = self.targets().into_iter().filter_map(mount).chain(self.database_folders()).collect();
@@ -66,84 +61,12 @@ impl Application<'_> {
         narrowed
     }
 
-    /// Reports the files and databases that the program would miss or lose.
-    pub(super) fn file_findings(&self) -> Vec<Finding> {
-        let containers = self.containers();
-        let mut findings = self.mount_findings(&containers);
-        for container in &containers {
-            findings.extend(self.read_findings(container));
-            findings.extend(self.write_findings(container));
-            findings.extend(self.database_findings(container));
-        }
-        findings
-    }
-
-    fn mount_findings(&self, containers: &[Container]) -> Vec<Finding> {
-        let is_in = |patterns: &[String], path: &str| patterns.iter().any(|pattern| matches(pattern, path));
-        let mut findings = Vec::new();
-        if self.support.mounts_hide_files {
-            let wanted = [self.wanted_files(), self.include.clone()].concat();
-            for (_, mount) in containers.iter().flat_map(|container| &container.mounts) {
-                let mut paths = self.folder.paths.iter().filter(|path| is_within(&absolute("", path), mount));
-                findings.extend(paths.find(|path| is_in(&wanted, path) && !is_hidden(path)).map(|path| {
-                    let advice = "Copy them into the volume, or let the program write to another folder";
-                    (
-                        Level::Unchecked,
-                        path.clone(),
-                        format!("the volume at `{mount}` hides the files of this folder. {advice}"),
-                    )
-                }));
-            }
-        }
-        findings
-    }
-
-    /// Every write is reported, unless its target is known to be in a claim or to be temporary.
-    fn write_findings(&self, container: &Container) -> Vec<Finding> {
-        let full = |known: &Known| absolute(&container.directory, &known.path);
-        let mut findings = Vec::new();
-        for (hit, known) in self.targets() {
-            let text = match known {
-                None => "the path that is written here is computed. Check that it is in a mounted claim, or else its \
-                         files are lost or refused"
-                    .to_owned(),
-                Some(known) if self.is_project_file(&known) => format!(
-                    "`{}` is a file of the project, which the program cannot change. Write into a mounted claim",
-                    known.path
-                ),
-                Some(known) if container.keeps(&known.path) || is_within(&full(&known), TEMPORARY) => continue,
-                Some(known) => format!(
-                    "`{}` is in no claim that `k8s` mounts, so its data is lost or refused. Write to a folder, and \
-                     mount a claim there",
-                    full(&known)
-                ),
-            };
-            findings.push(finding(Level::Unchecked, &hit, &text));
-        }
-        for hit in self.hits(&self.rules.removes) {
-            let Some(path) = self.path_of(&hit.value).filter(|it| it.is_whole).map(|it| full(&it)) else { continue };
-            if container.mounts.iter().any(|(_, mount)| is_within(mount, &path)) {
-                let text = format!("`{path}` has a mount and cannot be removed. Remove the files in it instead");
-                findings.push(finding(Level::Change, &hit, &text));
-            }
-        }
-        findings
-    }
-
-    /// The places that create a folder or write a file, with their paths.
-    pub(super) fn targets(&self) -> Vec<(Hit, Option<Known>)> {
-        let mut targets: Vec<(Hit, _)> = Vec::new();
-        for (rules, is_file) in [(&self.rules.folder, false), (&self.rules.writes, true)] {
-            let earlier = targets.len();
-            for hit in self.hits(rules) {
-                let known = self.path_of(&hit.value).map(|it| Known { is_whole: it.is_whole && is_file, ..it });
-                // A rule for folders has understood the line.
-                if known.is_some() || targets[..earlier].iter().all(|(other, _)| other.place != hit.place) {
-                    targets.push((hit, known));
-                }
-            }
-        }
-        targets
+    /// The places that create a folder or write a file at a known path.
+    pub(super) fn targets(&self) -> Vec<(Hit, Known)> {
+        let with_path = |hit: Hit| self.path_of(&hit.value).map(|known| (hit, known));
+        let folders = self.hits(&self.rules.folder).into_iter().filter_map(with_path);
+        let files = self.hits(&self.rules.writes).into_iter().filter_map(with_path);
+        folders.map(|(hit, known)| (hit, Known { is_whole: false, ..known })).chain(files).collect()
     }
 
     fn is_project_file(&self, known: &Known) -> bool {
@@ -169,8 +92,4 @@ pub(super) fn matches(pattern: &str, path: &str) -> bool {
 /// A pattern for a folder leaves out hidden files, such as `.gitkeep`.
 pub(super) fn is_hidden(path: &str) -> bool {
     path.contains("/.")
-}
-
-pub(super) fn finding(level: Level, hit: &Hit, text: &str) -> Finding {
-    (level, hit.place.clone(), text.to_owned())
 }

@@ -1,11 +1,9 @@
-//! Finds the files that an application reads, and judges whether they would be in its image.
+//! Finds the files that an application reads, and so needs in its image.
 
 use super::Application;
-use super::files::{Finding, TEMPORARY, finding, is_hidden, matches};
-use super::mounts::Container;
+use super::files::{is_hidden, matches};
 use super::paths::{Known, absolute, first_argument};
 use super::rules::Hit;
-use super::verdict::Level;
 use dhow_languages::sources::{is_within, regex};
 use std::collections::BTreeSet;
 
@@ -24,13 +22,13 @@ const CONFIGURATION: &str = r"(?i)conf|settings|users|\.(cfg|ini|toml|ya?ml)$";
 impl Application<'_> {
     /// The patterns for the project's files that the program reads and does not write.
     pub(super) fn wanted_files(&self) -> Vec<String> {
-        let mut read: Vec<_> = self.reads().into_iter().map(|(_, known)| known).collect();
+        let mut read = self.reads();
         if read.contains(&None) {
             read.extend(self.likely_read().into_iter().map(|path| Some(Known { path, is_whole: true })));
         }
-        let in_project = |known: Known| self.in_project(self.home(), &known.path);
+        let in_project = |known: Known| self.in_project(&known.path);
         let read: BTreeSet<_> = read.into_iter().flatten().filter_map(in_project).collect();
-        let written: Vec<_> = self.targets().into_iter().filter_map(|(_, known)| in_project(known?)).collect();
+        let written: Vec<_> = self.targets().into_iter().filter_map(|(_, known)| in_project(known)).collect();
         let [private, mixed] = [PRIVATE, MIXED].map(regex);
         let mut patterns = self.values(&self.rules.include);
         for path in read.iter().filter(|path| !self.has_sources(path)) {
@@ -46,32 +44,8 @@ impl Application<'_> {
         patterns
     }
 
-    /// Every read is reported, unless its path is known to be in the image, in a volume or temporary.
-    pub(super) fn read_findings(&self, container: &Container) -> Vec<Finding> {
-        let include = if self.is_adopted { self.include.clone() } else { self.wanted_files() };
-        let mut findings = Vec::new();
-        for (hit, known) in self.reads() {
-            let Some(Known { path, .. }) = known else {
-                let text = "the path that is read here is computed. Check that its files are in `include` or mounted";
-                findings.push(finding(Level::Unchecked, &hit, text));
-                continue;
-            };
-            let (full, own) = (absolute(&container.directory, &path), self.in_project(&container.directory, &path));
-            let missing = match own.as_ref().and_then(|own| self.files_at(own, &include)) {
-                _ if is_within(&full, TEMPORARY) || container.volumes.iter().any(|it| is_within(&full, it)) => None,
-                Some(files) => files.into_iter().next(),
-                // Hidden and ignored files are not listed.
-                None if own.is_some_and(|own| include.iter().any(|it| is_within(it, &own))) => None,
-                None => Some(path),
-            };
-            let text = missing.map(|path| format!("`{path}` is not in the image. Add it to `include`, or mount it"));
-            findings.extend(text.map(|text| finding(Level::Unchecked, &hit, &text)));
-        }
-        findings
-    }
-
-    /// The places that read a file or a folder, with their paths.
-    fn reads(&self) -> Vec<(Hit, Option<Known>)> {
+    /// The paths of the files and folders that are read. A computed one is `None`.
+    fn reads(&self) -> Vec<Option<Known>> {
         let mut hits = self.hits(&self.rules.reads);
         for Hit { value, place } in self.hits(&self.rules.reads_each) {
             let arguments = std::iter::successors(Some(value.trim_start()), |rest| {
@@ -80,13 +54,10 @@ impl Application<'_> {
             hits.extend(arguments.map(|text| Hit { value: text.to_owned(), place: place.clone() }));
         }
         // A folder of code says nothing about which of its files are read.
-        let is_data = |it: &Known| self.in_project(self.home(), &it.path).is_none_or(|it| !self.has_sources(&it));
-        let with_path = |hit: Hit| {
-            let known = self.path_of(&hit.value).or_else(|| self.path_from_module(&hit));
-            (hit, known.filter(is_data))
-        };
+        let is_data = |it: &Known| self.in_project(&it.path).is_none_or(|it| !self.has_sources(&it));
+        let path = |hit: Hit| self.path_of(&hit.value).or_else(|| self.path_from_module(&hit)).filter(is_data);
         let is_listed = |hit: &Hit| (self.support.is_listed)(&self.sources, &hit.place, first_argument(&hit.value));
-        hits.into_iter().filter(|hit| !is_listed(hit)).map(with_path).collect()
+        hits.into_iter().filter(|hit| !is_listed(hit)).map(path).collect()
     }
 
     /// The paths that a computed read may use. As guesses, they leave out configuration and folders without assets.
@@ -101,9 +72,9 @@ impl Application<'_> {
         paths
     }
 
-    /// Resolves a path from a working directory, and makes it relative to the project.
-    pub(super) fn in_project(&self, directory: &str, path: &str) -> Option<String> {
-        let full = absolute(directory, path);
+    /// Resolves a path from the working directory, and makes it relative to the project.
+    pub(super) fn in_project(&self, path: &str) -> Option<String> {
+        let full = absolute(self.home(), path);
         is_within(&full, self.home()).then(|| full[self.home().len()..].trim_start_matches('/').to_owned())
     }
 

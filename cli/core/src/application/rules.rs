@@ -5,14 +5,11 @@ use dhow_languages::sources::{Folder, Sources, code_lines, regex};
 use serde::Deserialize;
 
 /// A language's rules. Where one value is needed, the first hit of the first rule decides.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Rules {
     /// The meaning of `entry`, for messages.
     pub(super) entry_is: String,
-    /// Relative paths start at the default directory, whatever `workingDir` says.
-    #[serde(default)]
-    pub(super) ignores_working_dir: bool,
     /// Signs of a toolchain for WebAssembly, or of a copied adapter.
     pub(super) own_build: Vec<Rule>,
     pub(super) name: Vec<Rule>,
@@ -23,23 +20,15 @@ pub(super) struct Rules {
     /// A regular expression for the paths that the build packs without `include`.
     pub(super) packed: Option<String>,
     /// Source text that starts with the path of a file or folder that the program reads.
-    #[serde(default)]
     pub(super) reads: Vec<Rule>,
     /// Likewise, with a list of such paths.
-    #[serde(default)]
     pub(super) reads_each: Vec<Rule>,
     /// Relative paths that a computed read may use, such as the defaults of flags.
-    #[serde(default)]
     pub(super) defaults: Vec<Rule>,
     /// Source text that starts with the path of a file that the program writes. Other text counts as a computed path.
-    #[serde(default)]
     pub(super) writes: Vec<Rule>,
     /// Source text that starts with the path of a folder that the program creates.
-    #[serde(default)]
     pub(super) folder: Vec<Rule>,
-    /// Likewise, of a folder that it removes.
-    #[serde(default)]
-    pub(super) removes: Vec<Rule>,
     /// Likewise, of a SQLite database that it opens.
     pub(super) database: Vec<Rule>,
     /// Likewise, of a database that a computed path may name.
@@ -49,16 +38,7 @@ pub(super) struct Rules {
     /// The command of a Job.
     pub(super) migration: Vec<Rule>,
     /// Names of dependencies that the build replaces or the program does not use, separated by spaces.
-    #[serde(default)]
     pub(super) unused: Vec<Rule>,
-    /// Names of packages that work as the dependencies of a known library, separated by spaces.
-    #[serde(default)]
-    pub(super) indirect: Vec<Rule>,
-    // The findings of `dhow doctor`.
-    pub(super) fails: Vec<Rule>,
-    pub(super) change: Vec<Rule>,
-    pub(super) unchecked: Vec<Rule>,
-    pub(super) note: Vec<Rule>,
 }
 
 /// A search for lines that are not comments. Without `text` and `pattern`, it finds the files themselves.

@@ -1,4 +1,3 @@
-use super::verdict::Level::{self, Change, Fails, Unchecked};
 use super::*;
 
 type Files<'a> = &'a [(&'a str, &'a str)];
@@ -33,21 +32,6 @@ fn examine<T>(files: Files<'_>, then: impl FnOnce(Application<'_>) -> T) -> Resu
 
 fn adopt(files: Files<'_>) -> Adoption {
     examine(files, |found| found.adoption()).unwrap().unwrap()
-}
-
-/// Checks the findings after `dhow init`.
-#[track_caller]
-fn check(files: Files<'_>, verdict: Level, says: &str) {
-    assert_eq!(mismatch(files, verdict, says), None);
-}
-
-fn mismatch(files: Files<'_>, verdict: Level, says: &str) -> Option<String> {
-    let Adoption { settings, manifests, .. } = adopt(files);
-    let written: Vec<_> = manifests.iter().chain([&settings]).map(|file| (file.path, file.text.as_str())).collect();
-    let findings = examine(&[files, &written].concat(), |found| found.findings()).unwrap();
-    let heaviest = findings.last().map_or(Level::Ok, |(level, _)| *level);
-    let is_said = says.is_empty() || findings.iter().any(|(level, text)| *level == verdict && text.contains(says));
-    (heaviest != verdict || !is_said).then(|| format!("{files:?}: {findings:?}"))
 }
 
 #[test]
@@ -155,83 +139,11 @@ fn databases_and_each_created_folder_have_their_own_mount() {
 }
 
 #[test]
-fn files_and_addresses_that_would_fail_are_reported() {
-    use self::Language::{Go, Python};
-    for (language, text, verdict, says) in [
-        (Go, "os.ReadFile(\"./config.json\")\nos.Open(\"/tmp/a\")", Level::Ok, ""),
-        (Go, "os.Open(\"absent\")", Unchecked, "`absent` is not in the image"),
-        (Go, "os.ReadFile(\"/etc/a\")", Unchecked, "`/etc/a` is not in the image"),
-        (Go, "os.Mkdir(\"a\", 0)\nos.ReadDir(\"a\")\nos.Open(\"a/\" + b)", Level::Ok, ""),
-        (Go, "os.Open(a)\nos.Open(b)\nos.Open(c)\nos.Open(d)", Unchecked, "main.go:5, main.go:6 and 1 more: the"),
-        (Go, "user.Current()", Unchecked, "`HOME`"),
-        (Go, "os.UserHomeDir()", Unchecked, "`HOME`"),
-        (Go, "os.Pipe()", Unchecked, "`os.Pipe`"),
-        (Python, "Path.home()", Unchecked, "`HOME`"),
-        (Python, "os.pipe()", Unchecked, "`os.pipe`"),
-        (Go, "s := &http.Server{Addr: \"localhost:8000\"}", Unchecked, "only its own Pod"),
-        (Go, "s := &http.Server{\n\tAddr:  \"127.0.0.1:8000\",\n}", Unchecked, "only its own Pod"),
-        (Python, "open('config.json')", Level::Ok, ""),
-        (Python, "'HOST': 'localhost',", Unchecked, "the Pod itself"),
-    ] {
-        with_source(language, text, |files| check(files, verdict, says));
-    }
-    for (language, text, settings) in
-        [(Go, "os.Open(\"config.json\")", "[app]"), (Python, "open('config.json')", "app.entry = 'app:app'")]
-    {
-        let check = |files: Files<'_>| check(&[files, &[(SETTINGS, settings)]].concat(), Unchecked, "not in the image");
-        with_source(language, text, check);
-    }
+fn the_port_of_a_go_server_may_be_on_its_own_line() {
     for server in ["http.Server{Addr: \"localhost:8000\"}", "http.Server{\nAddr: \"localhost:8000\",\n}"] {
         let facts = adopt(&[GO_MOD, ("main.go", &format!("func main() {{\n{server}"))]).facts;
         assert!(facts.iter().any(|(label, value)| *label == "port" && value.starts_with("8000")), "{facts:?}");
     }
-}
-
-#[test]
-fn a_program_runs_only_if_its_writes_are_known_to_last() {
-    use self::Language::{Go, Python};
-    let (lost, computed) = ("is in no claim", "is computed");
-    let upload = "app.config['UPLOAD_FOLDER'] = 'a'\nb = os.path.join(app.config['UPLOAD_FOLDER'], c)\nf.save(b)";
-    let media = "BASE_DIR = Path(__file__).resolve().parent.parent\nMEDIA_ROOT = BASE_DIR / 'a'\nmodels.FileField()";
-    let rows = [
-        (Go, "os.Create(\"a.log\")", Unchecked, "main.go:4: `/a.log` is in no claim"),
-        (Go, "os.Create(\"config.json\")", Unchecked, "a file of the project"),
-        (Go, "os.Create(\"a/b\")\nos.WriteFile(\"/tmp/a\", b, 0)\nos.CreateTemp(\"\", \"a\")", Level::Ok, ""),
-        (Go, "os.OpenFile(\"config.json\", os.O_RDONLY, 0)\nos.Stat(a)", Level::Ok, ""),
-        (Go, "r, _ := os.OpenRoot(\".\")\nr.WriteFile(\"a\", b, 0)", Unchecked, "`os.Root`"),
-        (Go, "var a = \"b\"\nflag.StringVar(&a, \"a\", \"/c\", \"\")\nos.Create(a + \"/d\")", Unchecked, computed),
-        (Python, "tempfile.NamedTemporaryFile(dir='.')", Unchecked, computed),
-        (Python, "tempfile.NamedTemporaryFile()\nf.write('a')", Level::Ok, ""),
-        (Python, "E.ElementTree(a).write('s.xml')", Unchecked, lost),
-        (Go, "os.MkdirAll(config.Dir, 0)", Unchecked, computed),
-        (Go, "os.OpenFile(\na, flags, 0)", Unchecked, computed),
-        (Go, "os.Rename(f(a, \"b/c\"), \"d\")", Unchecked, "`/d` is in no claim"),
-        (Go, "c.SaveUploadedFile(file, name)", Unchecked, computed),
-        (Go, "a := \"b/c\"\nfunc save(a string) {\nos.Create(a)", Unchecked, computed),
-        (Go, "os.Create(filepath.Join(\"a\", b, \"..\"))", Unchecked, computed),
-        (Go, "http.Dir(\"static\")\nos.Create(\"static/\" + a)", Unchecked, "`/static` hides"),
-        (Go, "http.Dir(\"static\")\nos.Create(\"static/up/\" + a)", Level::Ok, ""),
-        (Go, "os.Mkdir(\"a\", 0)\nos.RemoveAll(\"a\")", Change, "cannot be removed"),
-        (Python, upload, Level::Ok, ""),
-        (Python, media, Level::Ok, ""),
-        (Python, "a.save()\nb.save(commit=False)\nsuper().save(*args)\nopen('config.json', 'rb')", Level::Ok, ""),
-        (Python, "open('a.txt', 'w')", Unchecked, "`/app/a.txt` is in no claim"),
-        (Python, "logging.FileHandler('a.log')", Unchecked, lost),
-        (Python, "shutil.copy('a/b', 'c')", Unchecked, lost),
-        (Python, "open('static/a.css', mode='a')", Unchecked, "a file of the project"),
-        (Python, "with open(name, 'wb') as f:", Unchecked, computed),
-        (Python, "with name.open('w') as f:", Unchecked, computed),
-        (Python, "(a / b).write_text(c)", Unchecked, computed),
-        (Python, "open(name, how)", Unchecked, computed),
-        (Python, "open(os.path.join('static', 'a.css'))\nopen(os.path.join('static', b), encoding=c)", Level::Ok, ""),
-        (Python, "f.save(name)", Unchecked, computed),
-        (Python, "MEDIA_ROOT = env('A')", Unchecked, computed),
-        (Python, "a = models.FileField()", Unchecked, "`MEDIA_ROOT`"),
-        (Python, "os.mkdir('a')\nshutil.rmtree('a')", Change, "cannot be removed"),
-        (Python, "os.mkdir('a')\nshutil.rmtree(os.path.join('a', b))", Level::Ok, ""),
-    ];
-    let wrong = rows.map(|(language, text, level, says)| with_source(language, text, |it| mismatch(it, level, says)));
-    assert_eq!(wrong.into_iter().flatten().collect::<Vec<_>>(), [""; 0]);
 }
 
 #[test]
@@ -242,41 +154,36 @@ fn a_database_is_in_a_claim_after_at_most_one_named_change() {
     let django = "BASE_DIR = Path(__file__).resolve().parent.parent\n'ENGINE': 'django.db.backends.sqlite3',\n\
         'NAME': BASE_DIR / 'a.db',\n'NAME': 'django.contrib.auth.password_validation.MinimumLengthValidator',";
     let beside = "here = os.path.dirname(__file__)\nURL = 'sqlite:///' + os.path.join(here, 'a.db')";
-    for (language, text, mount, verdict, place) in [
-        (Python, django, "/app/data", Change, "shop/settings.py:3"),
-        (Python, beside, "/app/shop/data", Change, "shop/settings.py:2"),
-        (Python, "create_engine('sqlite:///./a.db')", "/app/data", Change, "shop/settings.py:1"),
-        (Python, "sqlite3.connect('/a.db')", "/data", Change, "shop/settings.py:1"),
-        (Python, "create_engine('sqlite:////srv/a.db')", "/srv", Level::Ok, ""),
-        (Python, "import flask_sqlalchemy\nURI = 'sqlite:///a.db'", "/app/instance", Level::Ok, ""),
-        (Python, "URL = os.getenv('A', 'sqlite:///a.db')", "/app/data", Unchecked, "shop/settings.py:1"),
-        (Python, "sqlite3.connect(':memory:')\nsqlite3.connect('/tmp/a.db')", "", Level::Ok, ""),
-        (Python, "sqlite3.connect(':memory:' if a else b)", "/app/data", Unchecked, "shop/settings.py:1"),
-        (Go, &go("\"file:a.db?_fk=1\""), "/data", Change, "main.go:5"),
-        (Go, &go("\"static/a.db\"\nhttp.Dir(\"static\")"), "/static/data", Change, "main.go:5"),
-        (Go, &go("\"./db/a.db\"\nos.Stat(name)"), "/db", Level::Ok, ""),
-        (Go, &go("\"file:a?mode=memory\""), "", Level::Ok, ""),
-        (Go, &go("env(\"DB\", \"/var/shop/a.db\")"), "/var/shop", Unchecked, "main.go:6"),
+    for (language, text, mount, place) in [
+        (Python, django, "/app/data", "shop/settings.py:3"),
+        (Python, beside, "/app/shop/data", "shop/settings.py:2"),
+        (Python, "create_engine('sqlite:///./a.db')", "/app/data", "shop/settings.py:1"),
+        (Python, "sqlite3.connect('/a.db')", "/data", "shop/settings.py:1"),
+        (Python, "create_engine('sqlite:////srv/a.db')", "/srv", ""),
+        (Python, "import flask_sqlalchemy\nURI = 'sqlite:///a.db'", "/app/instance", ""),
+        (Python, "URL = os.getenv('A', 'sqlite:///a.db')", "/app/data", "shop/settings.py:1"),
+        (Python, "sqlite3.connect(':memory:')\nsqlite3.connect('/tmp/a.db')", "", ""),
+        (Python, "sqlite3.connect(':memory:' if a else b)", "/app/data", "shop/settings.py:1"),
+        (Go, &go("\"file:a.db?_fk=1\""), "/data", "main.go:5"),
+        (Go, &go("\"static/a.db\"\nhttp.Dir(\"static\")"), "/static/data", "main.go:5"),
+        (Go, &go("\"./db/a.db\"\nos.Stat(name)"), "/db", ""),
+        (Go, &go("\"file:a?mode=memory\""), "", ""),
+        (Go, &go("env(\"DB\", \"/var/shop/a.db\")"), "/var/shop", "main.go:6"),
     ] {
-        let Adoption { facts, changes, manifests, .. } = with_source(language, text, adopt);
+        let Adoption { facts, changes, .. } = with_source(language, text, adopt);
         let mounts = facts.iter().filter(|(label, _)| *label == "volume").filter_map(|(_, it)| it.split(' ').next());
         assert_eq!(mounts.collect::<String>(), mount, "{text}");
         assert_eq!(changes.iter().filter_map(|it| it.split(": ").next()).collect::<String>(), place, "{text}");
-        with_source(language, text, |files| check(files, verdict, &changes.concat()));
-        if verdict == Change {
-            assert!(changes[0].ends_with("Change `a.db` to `data/a.db`"), "{changes:?}");
-            let (changed, written) = (text.replace("a.db", "data/a.db"), (manifests[0].path, &*manifests[0].text));
-            with_source(language, &changed, |files| check(&[files, &[written]].concat(), Level::Ok, ""));
+        if changes.concat().ends_with("Change `a.db` to `data/a.db`") {
+            assert!(with_source(language, &text.replace("a.db", "data/a.db"), adopt).changes.is_empty(), "{text}");
+        } else {
+            assert!(changes.iter().all(|it| it.contains("is computed")), "{changes:?}");
         }
-    }
-    for (path, verdict) in [("a.db", Change), ("data/a.db", Level::Ok)] {
-        let text = format!("import Database from 'better-sqlite3'\nnew Database('{path}', {{}});");
-        check(&[("package.json", "{}"), HONO, ("src/a.ts", &text)], verdict, "");
     }
 }
 
 #[test]
-fn a_program_runs_only_if_the_files_that_it_reads_are_included() {
+fn the_files_that_a_program_reads_are_included() {
     use self::Language::{Go, Python};
     let more = [
         "web/a",
@@ -291,69 +198,37 @@ fn a_program_runs_only_if_the_files_that_it_reads_are_included() {
     ];
     let base = "BASE_DIR = Path(__file__).resolve().parent.parent\n(BASE_DIR/'web'/'a').read_text()";
     let rows = [
-        (Go, "os.ReadDir(\"web\")", "web/**/*", Level::Ok),
-        (Go, "const file = \"config.json\"\nos.ReadFile(file)", "config.json", Level::Ok),
-        (Go, "os.Open(\"web/a\")\nfilepath.Glob(\"./web/*\")", "web/**/*", Level::Ok),
-        (Go, "t.ParseFiles(\"web/a\", \"static/a.css\")", "static/a.css web/a", Level::Ok),
-        (Go, "t.ParseFiles(\"web/a\", page)", "web/a", Unchecked),
-        (Go, "a := flag.String(\"static\", \"./web\", \"\")\nhttp.Dir(*a)", "web/**/*", Unchecked),
-        (Go, "flag.StringVar(&b.Root, \"a\", \"web\",\nos.OpenRoot(Root)", "web/**/*", Unchecked),
-        (Go, "File = \"web/a\"\nzip.OpenReader(path)", "web/a", Unchecked),
-        (Go, "File = \"web/a\"", "", Level::Ok),
-        (Go, "http.Dir(\".\")", "", Unchecked),
-        (Go, "http.Dir(\"mixed\")", "mixed/a", Unchecked),
-        (Go, "os.Open(\".env\")\nos.Open(\"secrets.json\")\nos.Open(\"mixed/a.db\")", "", Unchecked),
-        (Go, "http.Dir(\"web\")\nos.Open(\"web/.env\")", "web/**/*", Unchecked),
-        (Python, base, "web/a", Level::Ok),
-        (Python, "(Path(__file__).parent / 'a.json').read_text()", "shop/a.json", Level::Ok),
-        (Python, "open(os.path.join(os.path.dirname(__file__), 'a.json'))", "shop/a.json", Level::Ok),
-        (Python, "json.loads(Path('config.json').read_text())", "config.json", Level::Ok),
-        (Python, "os.listdir('web')\nopen('static/a.css')", "web/**/*", Level::Ok),
-        (Python, "for a in Path('web').iterdir():\n  a.read_text()", "web/**/*", Level::Ok),
-        (Go, "dir = \"./mixed\"\nfile = \"config.json\"\nos.Open(a)", "", Unchecked),
-        (Python, "open(name)", "", Unchecked),
+        (Go, "os.ReadDir(\"web\")", "web/**/*"),
+        (Go, "const file = \"config.json\"\nos.ReadFile(file)", "config.json"),
+        (Go, "os.Open(\"web/a\")\nfilepath.Glob(\"./web/*\")", "web/**/*"),
+        (Go, "t.ParseFiles(\"web/a\", \"static/a.css\")", "static/a.css web/a"),
+        (Go, "t.ParseFiles(\"web/a\", page)", "web/a"),
+        (Go, "a := flag.String(\"static\", \"./web\", \"\")\nhttp.Dir(*a)", "web/**/*"),
+        (Go, "flag.StringVar(&b.Root, \"a\", \"web\",\nos.OpenRoot(Root)", "web/**/*"),
+        (Go, "File = \"web/a\"\nzip.OpenReader(path)", "web/a"),
+        (Go, "File = \"web/a\"", ""),
+        (Go, "http.Dir(\".\")", ""),
+        (Go, "http.Dir(\"mixed\")", "mixed/a"),
+        (Go, "os.Open(\".env\")\nos.Open(\"secrets.json\")\nos.Open(\"mixed/a.db\")", ""),
+        (Go, "http.Dir(\"web\")\nos.Open(\"web/.env\")", "web/**/*"),
+        (Python, base, "web/a"),
+        (Python, "(Path(__file__).parent / 'a.json').read_text()", "shop/a.json"),
+        (Python, "open(os.path.join(os.path.dirname(__file__), 'a.json'))", "shop/a.json"),
+        (Python, "json.loads(Path('config.json').read_text())", "config.json"),
+        (Python, "os.listdir('web')\nopen('static/a.css')", "web/**/*"),
+        (Python, "for a in Path('web').iterdir():\n  a.read_text()", "web/**/*"),
+        (Go, "dir = \"./mixed\"\nfile = \"config.json\"\nos.Open(a)", ""),
+        (Python, "open(name)", ""),
     ];
-    let wrong = rows.map(|(language, text, expected, verdict)| {
+    let wrong = rows.map(|(language, text, expected)| {
         with_source(language, text, |files| {
             let files = [files, &more.map(|path| (path, ""))].concat();
             let facts = adopt(&files).facts.into_iter().filter(|(label, _)| *label == "include");
             let include = facts.map(|(_, it)| it).collect::<Vec<_>>().join(" ");
-            (include != expected).then(|| format!("{text}: {include}")).or_else(|| mismatch(&files, verdict, ""))
+            (include != expected).then(|| format!("{text}: {include}"))
         })
     });
     assert_eq!(wrong.into_iter().flatten().collect::<Vec<_>>(), [""; 0]);
-}
-
-#[test]
-fn the_templates_read_only_files_that_they_include() {
-    for (kind, language) in templates::combinations() {
-        let project = templates::project(templates::Request { name: "shop", language, kind }).unwrap();
-        let files: Vec<_> = project.files.iter().map(|file| (file.path, file.text.as_str())).collect();
-        let findings = examine(&files, |found| found.read_findings(&found.containers()[0])).unwrap_or_default();
-        assert!(findings.is_empty(), "{kind} {language:?}: {findings:?}");
-    }
-}
-
-#[test]
-fn the_projects_own_manifests_decide_what_lasts() {
-    let (claim, database) = ("persistentVolumeClaim: {claimName: a}", "sqlite3.connect('data/a.db')");
-    for (text, name, at, source, verdict) in [
-        (database, "default", "/a", "emptyDir: {}", Change),
-        (database, "default", "/.claim", claim, Level::Note),
-        (database, "other", "/app/data", "emptyDir: {}", Unchecked),
-        ("sqlite3.connect('default')", "default", "/a", claim, Level::Ok),
-        ("sqlite3.connect('default')", "other", "/a", claim, Change),
-        (database, "other", "/a", claim, Change),
-        (database, "other", "/app/data/", claim, Level::Ok),
-        ("os.mkdir('data')", "default", "/data", claim, Unchecked),
-        ("os.mkdir('data')", "other", "/app/data, readOnly: true", claim, Unchecked),
-    ] {
-        let container = format!("{{image: 'my-folder:1', volumeMounts: [{{name: {name}, mountPath: {at}}}]}}");
-        let pod = format!("spec: {{containers: [{container}], volumes: [{{name: {name}, {source}}}]}}");
-        with_source(Language::Python, text, |it| check(&[it, &[("k8s/deployment.yaml", &pod)]].concat(), verdict, ""));
-    }
-    let own = [("package.json", "{}"), HONO, ("src/a.ts", "import 'better-sqlite3'"), ("k8s/deployment.yaml", "")];
-    check(&own, Unchecked, "src/a.ts:1: the database's path is computed");
 }
 
 #[test]
@@ -365,8 +240,6 @@ fn go_includes_nothing_that_a_volume_hides() {
         let include: Vec<_> = facts.into_iter().filter(|(label, _)| *label == "include").map(|(_, it)| it).collect();
         assert_eq!(include.join(" "), expected);
     }
-    let uploads = "http.Dir(\"up\")\nos.Create(filepath.Join(\"up\", name))";
-    with_source(Language::Go, uploads, |files| check(&[files, &[("up/.gitkeep", "")]].concat(), Level::Ok, ""));
 }
 
 #[test]
@@ -392,69 +265,24 @@ fn other_projects_are_left_alone() {
 }
 
 #[test]
-fn only_the_go_files_of_the_program_count() {
-    let main = "package main\nimport (\n\t// \"a.b/c\"\n\tx \"example.com/shop/v2/x\"\n\t\"github.com/go-chi/chi/v5/m\"\n)\nfunc main() {}";
-    let constrained = |line: &str| format!("//go:build {line}\n\npackage x\nimport \"C\"");
-    for (path, text, verdict, says) in [
-        ("x/a.go", "import \"C\"", Fails, "x/a.go:1: cgo"),
-        ("x/a.go", &constrained("!(linux || (a && b)) && go1.20"), Fails, "cgo"),
-        ("x/a.go", &constrained("!wasm && windows || ignore"), Level::Ok, "github.com/go-chi/chi"),
-        ("x/a_test.go", "import \"C\"", Level::Ok, ""),
-        ("x/a_windows_amd64.go", "import \"C\"", Level::Ok, ""),
-        ("tool/a.go", "import \"C\"", Level::Ok, ""),
-        ("x/a_linux.go", "", Unchecked, "x/a_linux.go: it is not built"),
-        ("x/a.go", "import \"a.b/c\"", Unchecked, "not checked: a.b/c"),
-        ("x/a.go", "import \"example.com/shop/v2/generated\"", Unchecked, "not checked: ./generated"),
-        ("x/a.go", "syscall.Flock(a)", Unchecked, "`syscall.Flock`"),
-        ("x/a.go", "f(syscall.SIGTERM, syscall.Flock)", Unchecked, "`syscall.Flock`"),
-        ("x/a.go", "f(syscall.SIGTERM)\n// exec.Command()", Level::Ok, ""),
+fn only_the_files_of_the_program_count() {
+    let main = "package main\nimport (\n\tx \"example.com/shop/v2/x\"\n)\nfunc main() {}";
+    let go = [GO_MOD, ("main.go", main)];
+    let scripts = [("package.json", "{}"), HONO, ("src/a.ts", "export * from '../lib/b'\n} from \"@/c\";")];
+    for (files, path, first_line, counts) in [
+        (&go[..], "x/a_linux.go", "", true),
+        (&go, "x/a.go", "//go:build !(linux || (a && b)) && go1.20", true),
+        (&go, "x/a.go", "//go:build !wasm && windows || ignore", false),
+        (&go, "x/a_test.go", "", false),
+        (&go, "x/a_windows_amd64.go", "", false),
+        (&go, "tool/a.go", "", false),
+        (&scripts, "lib/b/index.js", "", true),
+        (&scripts, "src/c.ts", "", true),
+        (&scripts, "src/d.ts", "", false),
+        (&[("Pipfile", ""), FLASK], "tests/a.py", "", false),
     ] {
-        check(&[GO_MOD, ("main.go", main), ("x/x.go", ""), (path, text)], verdict, says);
-    }
-}
-
-#[test]
-fn only_the_scripts_that_the_entry_imports_count() {
-    for (text, verdict, says) in [
-        ("import type { A } from 'express';\n// import 'node:fs'", Level::Ok, "libraries: hono"),
-        ("import express from \"express\"", Fails, "express: "),
-        ("export * from '../lib/b'", Change, "lib/b/index.js:1: the module `fs`"),
-        ("} from \"@/c\";", Change, "src/c.ts:1: `Buffer`"),
-        ("await import('@a/b/c'); require('d/e')", Unchecked, "not checked: @a/b, d"),
-        ("import './absent.js'", Unchecked, "not checked: ./absent.js"),
-    ] {
-        let others = [("lib/b/index.js", "const fs = require('fs')"), ("src/c.ts", "Buffer.from(a)")];
-        check(&[&[("package.json", "{}"), HONO, ("src/a.ts", text)], &others[..]].concat(), verdict, says);
-    }
-    let (database, script) = (("src/a.ts", "import 'better-sqlite3'"), ("migrate.js", "import 'node:fs'"));
-    check(&[("package.json", "{}"), HONO, database, script], Change, "migrate.js:1: the module `node:fs`");
-    check(&[("package.json", "{"), HONO, ("src/a.ts", "")], Change, "cannot be read: package.json");
-}
-
-#[test]
-fn python_is_judged_by_its_dependencies_and_modules() {
-    for (requirements, file, verdict, says) in [
-        ("Flask==3", ("tests/a.py", "import fcntl"), Level::Ok, "libraries: Flask"),
-        ("asgiref==3.9\nDjango==5.2\nsqlparse==0.5\nflask\nMarkupSafe==3", FLASK, Level::Ok, "asgiref"),
-        ("flask\nasgiref", FLASK, Unchecked, "not checked: asgiref"),
-        ("django", ("a/models.py", "import django\na = models.ImageField()"), Change, "needs Pillow"),
-        ("flask\nsurely-unknown", FLASK, Unchecked, "not checked: surely-unknown"),
-        ("flask\nNumPy>1", ("a.py", "from numpy.a import b"), Fails, "NumPy: "),
-        ("flask\nNumPy>1", FLASK, Change, "does not import it"),
-        ("flask\ngunicorn", FLASK, Level::Note, "not used: gunicorn"),
-        ("Flask==1.1", FLASK, Unchecked, "requirements.txt:1"),
-        ("-r absent.txt", FLASK, Change, "includes `absent.txt`"),
-        ("flask", ("a/b.py", "import fcntl"), Change, "a/b.py:1: the module `fcntl`"),
-        ("flask", ("a/b.py", "threading.Thread(target=f)"), Unchecked, "threads"),
-    ] {
-        check(&[("requirements.txt", requirements), FLASK, file], verdict, says);
-    }
-}
-
-#[test]
-fn an_application_without_its_entry_or_settings_needs_a_change() {
-    for (settings, says) in [(("a", ""), "run `dhow init`"), ((SETTINGS, "app.entry = 'absent:app'"), "set `entry`")] {
-        let findings = examine(&[("requirements.txt", "flask"), FLASK, settings], |found| found.findings()).unwrap();
-        assert!(findings.last().is_some_and(|(level, text)| *level == Change && text.contains(says)), "{findings:?}");
+        let text = format!("{first_line}\nos.Mkdir(\"a\", 0)\nuse('better-sqlite3')");
+        let facts = adopt(&[files, &[(path, &text)]].concat()).facts;
+        assert_eq!(facts.iter().any(|(label, _)| *label == "volume"), counts, "{path}: {first_line}");
     }
 }

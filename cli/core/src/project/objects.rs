@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 pub type Images = BTreeMap<String, String>;
 
 /// The lists of a Pod's containers.
-pub(super) const CONTAINER_LISTS: [&str; 2] = ["initContainers", "containers"];
+pub(crate) const CONTAINER_LISTS: [&str; 2] = ["initContainers", "containers"];
 
 /// Kinds that other objects depend on, in the order in which they are applied.
 const FIRST: [&str; 10] = [

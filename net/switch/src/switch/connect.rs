@@ -98,7 +98,11 @@ impl Switch {
         if payer.is_exhausted() {
             return Connecting(State::Done(Some(Err(NetError::NoBuffers))));
         }
-        payer.pay(|| self.start_connect(source, bound, to, avoided))
+        let connecting = payer.pay(|| self.start_connect(source, bound, to, avoided));
+        if matches!(connecting.0, State::Done(Some(Err(_)))) {
+            self.note_unreached(source.map(Arc::as_ref), canonical(to));
+        }
+        connecting
     }
 
     fn start_connect(

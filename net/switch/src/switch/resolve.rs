@@ -60,7 +60,7 @@ impl Switch {
                 Err(ips) => Ok(ips),
             },
         };
-        Resolving(Resolution::Done(Some(known)))
+        Resolving(Resolution::Done(Some(self.note_lookup(name, known))))
     }
 
     pub(crate) fn governed(&self, pod: &Arc<Pod>, host: &str, port: u16) -> Option<(SocketAddr, Arc<Backends>)> {

@@ -354,6 +354,10 @@ impl Loader {
         true
     }
 
+    pub(crate) fn keep_quick_code(&self) {
+        self.queue.close_background();
+    }
+
     /// Stops the optimization that is running, if any.
     pub(crate) fn cancel_optimization(&self) {
         self.queue.cancel_optimization();

@@ -45,6 +45,7 @@ struct Demand {
     first_compiles: usize,
     /// Cancels the latest optimization.
     optimization: CompileJob,
+    is_background_closed: bool,
 }
 
 /// Stops the compiler processes of one program, and adds up their processor time.
@@ -100,6 +101,11 @@ impl CompileQueue {
         turn
     }
 
+    /// Gives no further turns to optimizations.
+    pub(crate) fn close_background(&self) {
+        self.demand.lock().is_background_closed = true;
+    }
+
     /// Stops the optimization that is running, if any.
     pub(crate) fn cancel_optimization(&self) {
         self.demand.lock().optimization.canceled.store(true, Ordering::Relaxed);
@@ -111,7 +117,7 @@ impl CompileQueue {
         loop {
             {
                 let mut demand = self.demand.lock();
-                if demand.first_compiles == 0 {
+                if demand.first_compiles == 0 && !demand.is_background_closed {
                     demand.optimization = CompileJob::default();
                     return BackgroundTurn { job: demand.optimization.clone(), _permit: permit };
                 }

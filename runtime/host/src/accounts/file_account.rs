@@ -15,11 +15,23 @@ use parking_lot::Mutex;
 use wasmtime_wasi::filesystem::Descriptor;
 
 use crate::accounts::quota::{Quota, Quotas, path_of};
-use crate::accounts::unsaved::UnsavedFolders;
+use crate::accounts::unsaved::{UnsavedFolders, is_temporary};
 
 /// Files and directories that a container may have open, what a Linux process may unless it is told otherwise. The node
 /// has a descriptor for each. Beyond it opening fails.
 pub(crate) const OPEN_FILES_MAX: usize = 1024;
+
+/// The paths in each list of [`WrittenFiles`]. Further ones are left out.
+const WRITTEN_FILES_MAX: usize = 100;
+
+/// The files that were opened for writing, except temporary ones.
+#[derive(Clone, Debug, Default)]
+pub struct WrittenFiles {
+    /// Those in volumes.
+    pub in_volumes: BTreeSet<String>,
+    /// Those that end with their container.
+    pub unsaved: BTreeSet<String>,
+}
 
 /// What the guests of one container do with files.
 #[derive(Debug, Default)]
@@ -36,6 +48,7 @@ pub struct FileAccount {
     /// The claims of the node.
     volumes: Option<Volumes>,
     unsaved: Mutex<Option<Box<UnsavedFolders>>>,
+    written: Option<Arc<Mutex<WrittenFiles>>>,
 }
 
 /// The files that are open, and those that are being opened. A stream keeps its file open after the guest has let go of
@@ -70,6 +83,11 @@ impl FileAccount {
     /// Makes changes in the directories of these claims pass their volumes.
     pub fn with_volumes(self, volumes: Volumes) -> Self {
         Self { volumes: Some(volumes), ..self }
+    }
+
+    /// Lists the files that it writes.
+    pub fn with_list(self, written: Option<Arc<Mutex<WrittenFiles>>>) -> Self {
+        Self { written, ..self }
     }
 
     /// Counts its files toward this namespace's share of the node's descriptors.
@@ -141,9 +159,22 @@ impl FileAccount {
     /// Records that the container writes a file, given by its absolute path, that is in no volume.
     pub fn note_unsaved(&self, file: &Path) {
         self.unsaved.lock().get_or_insert_default().add(file);
+        self.list(file, |written| &mut written.unsaved);
     }
 
-    /// Lists the folders of those files, if they have changed since the previous call.
+    /// Likewise, for a file in a volume.
+    pub fn note_saved(&self, file: &Path) {
+        self.list(file, |written| &mut written.in_volumes);
+    }
+
+    fn list(&self, file: &Path, select: fn(&mut WrittenFiles) -> &mut BTreeSet<String>) {
+        let Some(mut written) = self.written.as_ref().map(|it| it.lock()) else { return };
+        if select(&mut written).len() < WRITTEN_FILES_MAX && !is_temporary(file) {
+            select(&mut written).insert(file.to_string_lossy().into_owned());
+        }
+    }
+
+    /// Lists the folders of the unsaved files, if they have changed since the previous call.
     pub fn take_unsaved_folders(&self) -> Option<String> {
         self.unsaved.lock().as_mut()?.take_change()
     }

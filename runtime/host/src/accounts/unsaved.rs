@@ -46,7 +46,7 @@ impl UnsavedFolders {
     }
 }
 
-fn is_temporary(file: &Path) -> bool {
+pub(super) fn is_temporary(file: &Path) -> bool {
     TEMPORARY_PATHS.iter().any(|dir| file.starts_with(dir))
         || file.iter().any(|name| TEMPORARY_NAMES.iter().any(|it| name == *it))
         || file.extension().is_some_and(|extension| TEMPORARY_EXTENSIONS.iter().any(|it| extension == *it))

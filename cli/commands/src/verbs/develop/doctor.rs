@@ -1,140 +1,183 @@
-//! `dhow doctor`: checks a project's tools, adapters, libraries and source, and says how to fix each problem.
+//! `dhow doctor`: builds a project, starts it in a sandbox, and reports what it saw.
+
+mod sandbox;
 
 use crate::kube::Global;
-use crate::output;
-use crate::project::image::Image;
-use crate::project::{self, DEPTH_MAX, Project, application, build};
+use crate::project::{self, Component, DEPTH_MAX, MANIFESTS, Project, application, build};
 use crate::verbs::admin::status::Unhealthy;
-use dhow_cli_core::application::verdict::Level;
-use dhow_cli_core::application::{Application, Unrecognized};
+use crate::{output, signals};
+use anyhow::Context as _;
+use dhow_cli_core::application::{Adoption, Application, Unrecognized};
+use dhow_cli_core::doctor::plan::Plan;
+use dhow_cli_core::doctor::{Finding, Level};
 use dhow_cli_core::project::ignore::Rules;
 use dhow_cli_core::project::objects::{self, Images};
+use dhow_cli_core::project::recipe;
+use dhow_cli_core::yaml;
 use dhow_languages::libraries::{self, Status};
 use dhow_languages::recipe::{Profile, SETTINGS};
 use dhow_languages::templates::adapters;
 use dhow_languages::tools::Tool;
-use std::collections::BTreeSet;
+use sandbox::Cluster;
+use serde_json::Value as Tree;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The time that the cluster has to answer.
+/// The time that the user's own cluster has to answer.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The exit code if nothing is known to be wrong with an application, but parts of it were not checked.
 const EXIT_UNCHECKED: u8 = 3;
 
-type Findings = BTreeSet<(Level, String)>;
+/// An application before `dhow init`, with the files that it would get or the reason why it gets none.
+type Candidate = (PathBuf, Result<Adoption, Finding>);
+
+/// The heaviest finding so far.
+#[derive(Default)]
+struct Report(Level);
+
+impl Report {
+    fn add(&mut self, level: Level, text: impl AsRef<str>) {
+        output::line(format!("  {:<8} {}", level.label(), text.as_ref().trim_end().replace('\n', "\n           ")));
+        self.0 = self.0.max(level);
+    }
+}
 
 pub(crate) async fn run(args: project::Args, global: &Global) -> anyhow::Result<()> {
-    let project = Project::search(&args.directory, Profile::Release)?;
-    // Beside a component that is set up for Dhow, other folders hold tools or the sources of another platform.
-    let is_set_up =
-        |directory: &PathBuf| [SETTINGS, adapters::LOCK, "spin.toml"].iter().any(|it| directory.join(it).exists());
-    let has_manifests = !project.components.is_empty() && project.manifest_directories().iter().any(|it| it.is_dir());
-    let mut others = Vec::new();
-    if !has_manifests && !project.components.iter().any(|component| is_set_up(&component.directory)) {
-        search(&project, &project.root, Rules::default(), DEPTH_MAX, &mut others)?;
-    }
-    let (manifests, mut problems, mut verdicts) = (project.manifests(), 0, Vec::new());
-    for component in &project.components {
-        problems += report(&component.name, &component.recipe.tools(), &component.directory).await;
-        report_adapters(&component.directory);
-        if let Ok(path) = build::locate(component, "")
-            && let Ok(image) = Image::load(&path).await
-            && let Some(err) = image.problem
-        {
-            output::line(format!("  warning  {err}"));
-        }
-        if let Some(mut findings) = findings(&component.directory, Subject::Component)? {
-            let image = Images::from([(component.name.clone(), String::new())]);
-            if manifests.as_ref().is_ok_and(|all| !objects::plan(all.clone(), &image).unused.is_empty()) {
-                findings.insert((Level::Change, format!("no manifest in `k8s` has `image: {}`", component.name)));
-            }
-            verdicts.push(report_findings(findings));
-        } else {
-            report_libraries(&component.directory);
-            output::line("  verdict  none: the source of this kind of project is not checked");
-        }
-    }
-    for (directory, findings) in others {
-        output::line(directory.display().to_string());
-        verdicts.push(report_findings(findings));
-    }
-    if project.components.is_empty() && verdicts.is_empty() {
+    let project = Project::search(&args.directory, Profile::Development)?;
+    let (mut candidates, mut report) = (Vec::new(), Report::default());
+    search(&project, &project.root, Rules::default(), DEPTH_MAX, &mut candidates)?;
+    if project.components.is_empty() && candidates.is_empty() {
         output::line("This folder has no project, so only the tools of all languages are checked.");
         for (language, tools) in Tool::by_language() {
-            report(language, &tools, &project.root).await;
+            report_tools(language, &tools, &project.root).await;
         }
-    } else if let Err(err) = manifests {
-        output::line(format!("manifests\n  invalid  {err:#}"));
-        problems += 1;
+    } else {
+        output::line(
+            "This runs the project's code: its build on this machine, with your permissions, and then its program in a \
+             temporary sandbox without network access.",
+        );
+        let mut cluster = Cluster::default();
+        let checked = signals::unless_stopped(check(project, candidates, &mut cluster, &mut report)).await;
+        cluster.stop().await;
+        checked??;
+        output::line(format!("verdict    {}", report.0.verdict()));
     }
-    problems += verdicts.iter().filter(|level| **level > Level::Unchecked).count();
     let answer = async { anyhow::Ok(global.session()?.client.get("/version").await?) };
     output::line(match tokio::time::timeout(CLUSTER_TIMEOUT, answer).await {
         Ok(Ok(_)) => "cluster\n  ok       it is running",
         _ => "cluster\n  stopped  `dhow dev` or `dhow up` starts a local one",
     });
-    anyhow::ensure!(problems == 0, "the project has {problems} {}", if problems == 1 { "problem" } else { "problems" });
-    if verdicts.contains(&Level::Unchecked) { Err(Unhealthy(EXIT_UNCHECKED).into()) } else { Ok(()) }
+    match report.0 {
+        Level::Ok | Level::Note => Ok(()),
+        Level::Unchecked => Err(Unhealthy(EXIT_UNCHECKED).into()),
+        Level::Change | Level::Fails => Err(Unhealthy(1).into()),
+    }
 }
 
-/// The reason why a folder is examined.
-#[derive(Clone, Copy, PartialEq)]
-enum Subject {
-    Component,
-    /// It is the given folder, and has no component.
-    Given,
-    Other,
-}
-
-/// Returns `None` for a folder that gets no verdict, such as a static site or a project with its own build.
-fn findings(directory: &Path, subject: Subject) -> anyhow::Result<Option<Findings>> {
-    let is_judged =
-        |found: &Application<'_>| found.is_adopted || found.framework.is_some() || subject == Subject::Given;
-    Ok(match application::examine(directory, |found| is_judged(&found).then(|| found.findings()))? {
-        Err(err @ Unrecognized::OtherLanguage(_)) if subject != Subject::Component => {
-            Some([(Level::Fails, err.to_string())].into())
-        }
-        found => found.ok().flatten(),
-    })
-}
-
-/// Finds the applications that are not components yet.
-fn search(
-    project: &Project,
-    at: &Path,
-    rules: Rules,
-    depth: usize,
-    found: &mut Vec<(PathBuf, Findings)>,
+async fn check(
+    mut project: Project,
+    candidates: Vec<Candidate>,
+    cluster: &mut Cluster,
+    report: &mut Report,
 ) -> anyhow::Result<()> {
-    if project.components.iter().any(|component| component.directory == at) {
+    let mut manifests = Vec::new();
+    for (directory, adoption) in candidates {
+        output::line(directory.display().to_string());
+        project.components.retain(|component| component.directory != directory);
+        match adoption {
+            Ok(adoption) => {
+                report.add(Level::Change, "run `dhow init`. This check uses the files that it would write");
+                project.components.push(adopt(directory, &adoption, &mut manifests)?);
+            }
+            Err((level, text)) => report.add(level, text),
+        }
+    }
+    manifests.extend(project.manifests()?);
+    let mut built = Vec::new();
+    for component @ Component { name, directory, recipe } in &project.components {
+        let missing = report_tools(name, &recipe.tools(), directory).await;
+        report_adapters(directory);
+        report_libraries(directory, report)?;
+        if missing > 0 {
+            report.add(Level::Change, "install the missing tools. Nothing was built");
+            continue;
+        }
+        match build::build(component).await {
+            Ok(image) => {
+                report.add(Level::Ok, "builds");
+                built.push((name, image));
+            }
+            Err(err) => report.add(Level::Fails, format!("does not build; see the output above\n{err:#}")),
+        }
+    }
+    if built.is_empty() {
         return Ok(());
     }
-    if let Some(findings) = findings(at, Subject::Other)? {
-        found.push((at.to_owned(), findings));
-    } else if depth > 0 {
-        let rules = project::with_gitignore(rules, at);
-        for folder in project::subfolders(at, &rules) {
-            search(project, &folder, rules.clone(), depth - 1, found)?;
+    output::note("starting the sandbox");
+    let (sandbox, mut images) = (cluster.start().await.context("starting the sandbox")?, Images::new());
+    for (name, image) in built {
+        images.insert(name.clone(), image.push(&sandbox.session, name).await?);
+    }
+    let objects = objects::plan(manifests, &images).objects;
+    let plan = Plan::new(&objects, &images.values().map(String::as_str).collect::<Vec<_>>());
+    for (name, image) in &images {
+        if !plan.runs.iter().any(|run| objects::images_of(&run.pod).any(|used| used == image)) {
+            report.add(Level::Change, format!("no workload in `k8s` has `image: {name}`, so it was not started"));
         }
     }
-    if depth == DEPTH_MAX && found.is_empty() && project.components.is_empty() {
-        found.extend(findings(at, Subject::Given)?.map(|findings| (at.to_owned(), findings)));
+    for (run, seen) in sandbox.run(&plan).await? {
+        output::line(&run.label);
+        seen.findings(run, &plan.objects).into_iter().for_each(|(level, text)| report.add(level, text));
     }
     Ok(())
 }
 
-/// Prints the findings and the verdict, and returns the latter.
-fn report_findings(findings: Findings) -> Level {
-    let verdict = findings.last().map_or(Level::Ok, |(level, _)| *level);
-    findings.into_iter().for_each(|(level, text)| output::line(format!("  {:<8} {text}", level.label())));
-    output::line(format!("  verdict  {}", verdict.verdict()));
-    verdict
+/// Returns the component and adds the manifests that `dhow init` would create, without writing them.
+fn adopt(directory: PathBuf, adoption: &Adoption, manifests: &mut Vec<Tree>) -> anyhow::Result<Component> {
+    let read = |file: &str| {
+        if file == SETTINGS { Some(adoption.settings.text.clone()) } else { project::read(&directory, file) }
+    };
+    let mut recipe = recipe::detect(&read, Profile::Development)?.expect("settings make a component");
+    // Otherwise npm writes a lock file.
+    recipe.setup.iter_mut().for_each(|it| it.step.env.push(("npm_config_save".to_owned(), "false".to_owned())));
+    for file in adoption.manifests.iter().filter(|_| !directory.join(MANIFESTS).is_dir()) {
+        manifests.extend(yaml::read(&file.text)?);
+    }
+    Ok(Component { name: recipe.name.clone().unwrap_or_default(), directory, recipe })
+}
+
+/// Finds the servers that need `dhow init`. If there is nothing else, the given folder need not hold a server.
+fn search(project: &Project, at: &Path, rules: Rules, depth: usize, found: &mut Vec<Candidate>) -> anyhow::Result<()> {
+    let adoption = |it: &Application<'_>| it.adoption().ok_or_else(|| (Level::Change, it.entry_advice()));
+    let of_server = |it: Application<'_>| (!it.is_adopted && it.framework.is_some()).then(|| adoption(&it));
+    let is_component = project.components.iter().any(|component| component.directory == at);
+    // Beside a component that is set up for Dhow, other folders hold tools or the sources of another platform.
+    let is_set_up = |it: &Component| {
+        let own = [SETTINGS, MANIFESTS, adapters::LOCK, "spin.toml"].map(|file| it.directory.join(file));
+        project.root.join(MANIFESTS).is_dir() || own.iter().any(|path| path.exists())
+    };
+    let is_examined = is_component || !project.components.iter().any(is_set_up);
+    match if is_examined { application::examine(at, of_server)? } else { Ok(None) } {
+        Ok(Some(adoption)) => found.push((at.to_owned(), adoption)),
+        _ if is_component => {}
+        Err(err @ Unrecognized::OtherLanguage(_)) => found.push((at.to_owned(), Err((Level::Fails, err.to_string())))),
+        _ if depth > 0 => {
+            let rules = project::with_gitignore(rules, at);
+            for folder in project::subfolders(at, &rules) {
+                search(project, &folder, rules.clone(), depth - 1, found)?;
+            }
+        }
+        _ => {}
+    }
+    if depth == DEPTH_MAX && found.is_empty() && project.components.is_empty() {
+        found.extend(application::examine(at, |it| (at.to_owned(), adoption(&it)))?);
+    }
+    Ok(())
 }
 
 /// Prints the state of each tool, and returns the number of missing ones.
-async fn report(heading: &str, tools: &[Tool], directory: &Path) -> usize {
+async fn report_tools(heading: &str, tools: &[Tool], directory: &Path) -> usize {
     output::line(heading);
     let mut missing = 0;
     for tool in tools {
@@ -161,14 +204,20 @@ fn report_adapters(directory: &Path) {
     }
 }
 
-fn report_libraries(directory: &Path) {
+/// A start may not reach the code that uses a library, so one that fails leaves an application's verdict open.
+fn report_libraries(directory: &Path, report: &mut Report) -> anyhow::Result<()> {
+    let own = application::examine(directory, |it| (it.is_adopted || it.framework.is_some()).then(|| it.libraries()))?;
+    let (rows, level) = match own {
+        Ok(Some(rows)) => (rows, Level::Unchecked),
+        _ => (libraries::check(&|file| project::read(directory, file)), Level::Note),
+    };
     let (mut working, mut untested) = (Vec::new(), Vec::new());
-    for (name, row) in libraries::check(&|file| project::read(directory, file)) {
+    for (name, row) in rows {
         match row.map(|row| (row.status, row.note)) {
             None => untested.push(name),
             Some((Status::Works, _)) => working.push(name),
-            Some((Status::Change, note)) => output::line(format!("  note     {name} needs a change. {note}")),
-            Some((Status::Fails, note)) => output::line(format!("  warning  {name} does not work. {note}")),
+            Some((Status::Change, note)) => report.add(Level::Note, format!("{name} needs a change. {note}")),
+            Some((Status::Fails, note)) => report.add(level, format!("{name} does not work. {note}")),
         }
     }
     for (label, names) in [("ok", working), ("untested", untested)] {
@@ -176,4 +225,5 @@ fn report_libraries(directory: &Path) {
             output::line(format!("  {label:<8} libraries: {}", names.join(", ")));
         }
     }
+    Ok(())
 }

@@ -21,7 +21,7 @@ pub(crate) fn run(args: &project::Args) -> anyhow::Result<()> {
     new.iter().for_each(|file| output::line(format!("wrote {}", file.path)));
     let kept = kept.iter().map(|file| file.path).chain(has_manifests.then_some(MANIFESTS));
     kept.for_each(|path| output::line(format!("kept your {path}")));
-    if !adoption.changes.is_empty() {
+    if !adoption.changes.is_empty() && !has_manifests {
         output::line("\nTo keep the application's data:\n");
         adoption.changes.iter().for_each(|change| output::line(format!("  {change}")));
     }

@@ -57,11 +57,13 @@ impl FilesystemView<'_> {
         Ok(())
     }
 
-    /// Reports a file that is in no volume, unless the node provides it, like that for the termination message.
+    /// Reports a file, unless the node provides it, like that for the termination message.
     pub(crate) fn note_written(&self, Location { area, path }: &Location) {
         let path = Path::new(path);
         let beside = self.scratch.iter().filter(|dir| path.parent() == Some(Path::new(&dir.guest)));
-        if *area != Area::Volume && !beside.flat_map(|dir| &dir.files).any(|(name, _)| path.ends_with(name)) {
+        if *area == Area::Volume {
+            self.account.note_saved(path);
+        } else if !beside.flat_map(|dir| &dir.files).any(|(name, _)| path.ends_with(name)) {
             self.account.note_unsaved(path);
         }
     }

@@ -128,6 +128,9 @@ impl Container {
             }
             _ => {
                 let file = plain(access == Access::Connect)?;
+                if file.is_some() && is_in_volume && is_writable && access != Access::Read {
+                    self.account.note_saved(path);
+                }
                 if let Some(file) = file.as_ref().filter(|_| is_writable && !is_in_volume && !is_temporary) {
                     // The mount of a single file is a hard link.
                     if access != Access::Read && file.stat(DATABASE)?.is_some_and(|stat| stat.st_nlink > 1) {
