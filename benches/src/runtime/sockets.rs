@@ -3,6 +3,8 @@
 //!
 //! Needs `wrk`, Go, and the Rust release [`RUST`] with the target `wasm32-wasip2`.
 
+mod busy;
+
 use super::http::{COMPONENT, runs, wrk_with};
 use super::ingress::free_port;
 use super::median;
@@ -111,7 +113,7 @@ pub(crate) async fn measure(rounds: usize, seconds: u32, peer: Option<PathBuf>) 
             figure(&name, format!("{cost:.1} µs{}", ratio.unwrap_or_default()));
         }
     }
-    Ok(())
+    busy::measure(&targets.iter().filter(|target| target.server == "go").collect::<Vec<_>>(), rounds)
 }
 
 /// Builds both native servers, and axum's component.
@@ -162,19 +164,20 @@ async fn deploy(binary: &Path, built: &Path, dir: &Path) -> anyhow::Result<(Node
 
 /// Returns a connection on which a request has succeeded.
 fn connect(port: u16) -> anyhow::Result<TcpStream> {
-    let attempt = || {
-        let (mut stream, mut response) = (TcpStream::connect(("127.0.0.1", port))?, [0; 1024]);
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.write_all(b"GET / HTTP/1.1\r\nhost: server\r\n\r\n")?;
-        let len = stream.read(&mut response)?;
-        ensure!(response.starts_with(b"HTTP/1.1 200"), "port {port}: {}", String::from_utf8_lossy(&response[..len]));
-        Ok(stream)
-    };
     let began = Instant::now();
     loop {
-        match attempt() {
+        match get(port, "/") {
             Err(_) if began.elapsed() < TIMEOUT => std::thread::sleep(Duration::from_millis(50)),
             result => return result,
         }
     }
+}
+
+fn get(port: u16, path: &str) -> anyhow::Result<TcpStream> {
+    let (mut stream, mut response) = (TcpStream::connect(("127.0.0.1", port))?, [0; 1024]);
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: server\r\n\r\n").as_bytes())?;
+    let len = stream.read(&mut response)?;
+    ensure!(response.starts_with(b"HTTP/1.1 200"), "port {port}: {}", String::from_utf8_lossy(&response[..len]));
+    Ok(stream)
 }

@@ -28,6 +28,8 @@ func useStandardLibrary() object {
 		"tcp":        connectsToItself(),
 		"udp":        exchangesDatagrams("udp4") && exchangesDatagrams("udp"),
 		"signals":    <-signals == syscall.SIGUSR1,
+		"preemption": sharesTheThread() && iteratesBesideLockedThread(),
+		"profiler":   profilerSleeps(),
 		"time zones": time.Unix(0, 0).In(berlin).Hour() == 1,
 	}
 }
