@@ -142,7 +142,8 @@ func (s *source) edited() string {
 // enable adds the edited file to a package's directory, with a name and a constraint that exclude no system.
 func (s *source) enable(directory string) {
 	header := s.header()
-	text := "//line " + s.path + ":1:1\n" + constraintLine.ReplaceAllString(header, "//") + s.edited()[len(header):]
+	// A path through a link in the project would keep projects from sharing the build cache.
+	text := "//line " + must(filepath.EvalSymlinks(s.path)) + ":1:1\n" + constraintLine.ReplaceAllString(header, "//") + s.edited()[len(header):]
 	// A constraint also sets the file's version of the language.
 	if condition, err := constraint.Parse(constraintLine.FindString(header)); err == nil && constraint.GoVersion(condition) != "" {
 		text = "//go:build " + constraint.GoVersion(condition) + "\n\n" + text
