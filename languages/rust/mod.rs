@@ -1,11 +1,13 @@
-//! Rust, which Cargo builds for WASI without an adapter.
+//! Rust, which Cargo builds for WASI. For an application, a driver first edits copies of tokio and a few other crates.
 
+mod program;
 mod recipe;
+mod sources;
 mod templates;
 
-use crate::Language;
 use crate::libraries::Libraries;
 use crate::tools::{Tool, Toolchain};
+use crate::{Applications, Language};
 use toml::Value;
 
 pub use recipe::CARGO;
@@ -19,6 +21,7 @@ pub(crate) static LANGUAGE: Language = Language {
         default: || Some(("Rust", vec![Tool::program("cargo"), rust_target("wasm32-wasip2")])),
         of_arguments: targets,
         modernize: recipe::with_current_target,
+        check_program: Some(program::check),
         lock_files: &["Cargo.lock"],
         generated: &["target/"],
         ..Toolchain::NONE
@@ -28,8 +31,26 @@ pub(crate) static LANGUAGE: Language = Language {
         direct: |read| Ok(read("Cargo.toml").and_then(|text| dependencies(&text)).unwrap_or_default()),
         are_linked: |_| true,
     }),
-    applications: None,
+    applications: Some(Applications {
+        rules: include_str!("doctor.toml"),
+        is_used: |read| read("Cargo.toml").is_some(),
+        marker: "Cargo.toml",
+        is_entry: Some(is_entry),
+        default_entry: None,
+        needs_project_file: true,
+        is_handler: false,
+        command_prefix: None,
+        home: "",
+        mounts_hide_files: true,
+        vendored: &["/vendor/"],
+        sources: sources::of,
+        is_listed: |_, _, _| false,
+    }),
 };
+
+fn is_entry(entry: &str) -> bool {
+    entry.ends_with(".rs")
+}
 
 fn targets(program: &str, arguments: &[&str]) -> Vec<Tool> {
     arguments.iter().copied().filter(|it| program == "cargo" && it.starts_with("wasm32-")).map(rust_target).collect()

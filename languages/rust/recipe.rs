@@ -1,7 +1,12 @@
 //! The build of a Rust component.
 
-use crate::recipe::{Function, Output, Profile, Read, Recipe, Reporter, table};
-use serde_json::Value as Tree;
+use crate::recipe::{Function, IMAGE, Output, Profile, Read, Recipe, Reporter, SETTINGS, table};
+use crate::selection;
+use crate::settings::{App, Build, Settings};
+use crate::templates::File;
+use crate::templates::catalog::Layer;
+use crate::tools::Tool;
+use serde_json::{Value as Tree, json};
 use std::path::{Path, PathBuf};
 
 /// Cargo's JSON messages name the result.
@@ -10,6 +15,10 @@ pub static CARGO: Reporter = Reporter {
     command: "cargo build --target wasm32-wasip2 --release",
     output: "target/wasm32-wasip*/release/*.wasm",
 };
+
+const DRIVER: &str = ".dhow/rust/build.sh";
+
+const FILES: [Layer; 2] = [folder!("rust/build" => "rust/"), folder!("rust/runtime" => "rust/runtime/")];
 
 const CARGO_BUILD: &str = "cargo build --target wasm32-wasip2";
 
@@ -46,8 +55,29 @@ pub(super) fn recipe(text: &str, read: Read<'_>, profile: Profile) -> Result<Opt
     let is_cdylib = types.into_iter().flatten().any(|kind| kind.as_str() == Some("cdylib"));
     let is_program = is_cdylib || manifest.contains_key("bin") || read("src/main.rs").is_some();
     let profile = if profile == Profile::Development { CARGO_DEVELOPMENT } else { "--release" };
+    let settings = read(SETTINGS).map(|text| Settings::parse(&text)).transpose()?.unwrap_or_default();
+    if let Some(app) = settings.app.filter(|app| app.entry.as_deref().is_some_and(super::is_entry)) {
+        return application(&app, &settings.build, profile).map(Some);
+    }
     let command = format!("{CARGO_BUILD} {profile} --message-format json-render-diagnostics");
     Ok((manifest.contains_key("package") && is_program).then(|| Recipe::new(&[&command], Output::Reported(&CARGO))))
+}
+
+fn application(App { entry, commands, include }: &App, build: &Build, profile: &str) -> Result<Recipe, String> {
+    // Otherwise the result of an earlier build would be deployed.
+    if build.output.is_none() && build.command.as_ref().is_some_and(|command| !command.contains(DRIVER)) {
+        return Err(format!(
+            "with `[app]`, the `command` in {SETTINGS} must run `sh {DRIVER}` instead of `cargo build`, with the same flags"
+        ));
+    }
+    let output = if include.is_empty() && commands.is_empty() { ".dhow/image/app.wasm" } else { IMAGE };
+    let mut recipe = Recipe::new(&[&format!("sh {DRIVER}")], Output::Path(output.to_owned()));
+    recipe.selector = (!include.is_empty()).then_some(Function(selection::included));
+    recipe.tools = Tool::of_command(CARGO_BUILD);
+    let text = json!({"entry": entry, "commands": commands, "include": include, "profile": shlex::split(profile)});
+    let embedded = FILES.into_iter().flatten().map(|it| File { path: it.path, text: it.text.to_owned() });
+    recipe.files = embedded.chain([File { path: "rust/settings.json", text: text.to_string() }]).collect();
+    Ok(recipe)
 }
 
 fn cargo_artifacts(messages: &str, directory: &Path) -> Vec<PathBuf> {

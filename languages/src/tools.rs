@@ -17,6 +17,8 @@ pub struct Tool {
 /// A heading for `dhow doctor`, and the tools below it.
 type Group = (&'static str, Vec<Tool>);
 
+type ProgramCheck = fn(&[u8]) -> Result<(), &'static str>;
+
 /// A language's tools, and the files that they write.
 pub struct Toolchain {
     /// Installation commands by program.
@@ -29,6 +31,8 @@ pub struct Toolchain {
     pub(crate) of_files: fn(Read<'_>) -> Option<Tool>,
     /// Adapts a command of `spin.toml` to current tools.
     pub modernize: fn(&str, Read<'_>) -> String,
+    /// Refuses a built program that is known to fail without an error.
+    pub check_program: Option<ProgramCheck>,
     /// Files that a build updates before it uses them, so that their change needs no further build.
     pub lock_files: &'static [&'static str],
     /// Files that are never sources, in the syntax of `.gitignore`.
@@ -46,6 +50,7 @@ impl Toolchain {
         of_arguments: |_, _| Vec::new(),
         of_files: |_| None,
         modernize: |command, _| command.to_owned(),
+        check_program: None,
         lock_files: &[],
         generated: &[],
         module_folders: &[],

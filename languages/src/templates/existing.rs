@@ -35,6 +35,7 @@ impl Needs<'_> {
         let template = self.language.templates.first().expect("each language has a template");
         let holds = |condition: &str| match condition {
             "server" => self.port.is_some(),
+            "handler" => self.language.applications.as_ref().is_some_and(|it| it.is_handler),
             "volume" => !self.folders.is_empty(),
             "migration" => self.migration.is_some(),
             "postgres" => self.has_postgres,

@@ -76,6 +76,7 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
             .and_then(|()| messages.read_to_string(&mut text))
             .context("reading the compiler's messages")?;
         let result = locate(component, &text)?;
+        check_programs(directory, &result)?;
         if result == *directory && site::is_site(directory) {
             ignored = Ignored::find(directory, Packing { packer: Packer::OwnSite, ..recipe.packing() });
         }
@@ -112,6 +113,18 @@ async fn run_steps(component: &Component, messages: &std::fs::File) -> anyhow::R
         let is_reported = matches!(component.recipe.output, Output::Reported(_));
         let stdout = if is_reported { messages.try_clone()?.into() } else { std::io::stderr().into() };
         run(component, step, stdout).await?;
+    }
+    Ok(())
+}
+
+/// Lets the component's languages examine the result.
+fn check_programs(directory: &Path, result: &Path) -> anyhow::Result<()> {
+    let used = dhow_languages::ALL.iter().filter(|it| it.project.is_some_and(|it| directory.join(it.0).exists()));
+    for check in used.filter_map(|it| it.toolchain.check_program) {
+        for file in if result.is_dir() { matching(result, "*.wasm") } else { vec![result.to_owned()] } {
+            let program = std::fs::read(&file).with_context(|| format!("reading `{}`", file.display()))?;
+            check(&program).map_err(anyhow::Error::msg)?;
+        }
     }
     Ok(())
 }

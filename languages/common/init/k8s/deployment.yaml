@@ -15,7 +15,7 @@ spec:
     metadata:
       labels:
         app: {{name}}
-{{reuse}}
+?handler {{reuse}}
     spec:
       containers:
         - name: {{name}}

@@ -1,0 +1,14 @@
+//! The certificate authorities of rustls-platform-verifier.
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+pub(crate) fn load() -> Result<Vec<CertificateDer<'static>>, String> {
+    let read = |file: &str| CertificateDer::pem_file_iter(file)?.collect::<Result<Vec<_>, _>>();
+    if let Ok(file) = std::env::var("SSL_CERT_FILE") {
+        return read(&file).map_err(|err| format!("reading `{file}` (SSL_CERT_FILE): {err}"));
+    }
+    // A small or an older node has no bundle.
+    let of_node = read("/dev/ca-bundle").ok().filter(|roots| !roots.is_empty());
+    Ok(of_node.unwrap_or_else(|| webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec()))
+}
