@@ -92,8 +92,9 @@ impl Project {
         Self { name: name.to_owned(), shared: self.shared.clone() }
     }
 
+    /// Like [`Project::created_by`], in a cluster whose Pods can reach these ports of the machine.
     #[track_caller]
-    fn create(command: &str, name: &str, needs: &[&str], ports: &[u16]) -> Option<Self> {
+    pub fn create(command: &str, name: &str, needs: &[&str], ports: &[u16]) -> Option<Self> {
         if !tools::has(&[needs, &["curl"]].concat()) {
             return None;
         }

@@ -209,6 +209,8 @@ impl<'a> Application<'a> {
         facts.extend(folders.iter().map(|hit| fact("volume", hit)));
         facts.extend(database.iter().map(|hit| fact("database", hit)));
         facts.extend(migration.iter().map(|hit| fact("migration", hit)));
+        let advice = format!(".env is not packed: put those that it needs into the Secret `{}-env`", self.name);
+        facts.extend(self.folder.text(".env").map(|_| ("variables", advice)));
         let needs = Needs {
             name: &self.name,
             language: self.language,

@@ -1,5 +1,7 @@
 //! The Rust templates.
 
+mod application;
+
 use crate::gateway::Gateway;
 use crate::project::Project;
 use crate::running::{check_cron, check_http, check_sources};

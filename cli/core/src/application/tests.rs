@@ -43,6 +43,16 @@ fn the_name_entry_and_needs_are_found() {
     for (files, expected) in [
         (&[GO_MOD, ("main.go", GO_SERVER), ("Dockerfile", "EXPOSE 80")][..], "shop, Go, net/http, ., 3000 (main.go:3)"),
         (
+            &[
+                ("Cargo.toml", "name = \"shop\""),
+                ("src/main.rs", "fn main() {}"),
+                ("src/bin/b.rs", "axum::serve(tokio::net::TcpListener::bind(\"0.0.0.0:81\"))"),
+                (".env", ""),
+            ],
+            "shop, Rust, axum, src/bin/b.rs, 81 (src/bin/b.rs:1), .env is not packed: put those that it needs into the \
+             Secret `shop-env`",
+        ),
+        (
             &[GO_MOD, ("package.json", "{}"), ("cmd/a/a.go", "func main() {}"), ("cmd/b/b.go", GO_SERVER)],
             "shop, Go, net/http, ./cmd/b, 3000 (cmd/b/b.go:3)",
         ),
@@ -255,6 +265,8 @@ fn other_projects_are_left_alone() {
     for (files, expected) in [
         (&[("README.md", "")][..], Unrecognized::Nothing),
         (&[("package.json", "{}"), ("Gemfile", "")], Unrecognized::OtherLanguage("Ruby")),
+        (&[("Cargo.toml", ""), ("src/main.rs", "")], Unrecognized::OwnBuild),
+        (&[("Cargo.toml", "wstd = '1'\ntokio = '1'"), ("src/main.rs", "axum::Router")], Unrecognized::OwnBuild),
         (&[GO_MOD, ("main.go", GO_SERVER), (SETTINGS, "")], Unrecognized::OwnBuild),
         (&[GO_MOD, ("main.go", GO_SERVER), ("internal/wasmhttp/doc.go", "")], Unrecognized::OwnBuild),
         (&[("package.json", r#"{"scripts": {"build": "jco"}}"#), HONO], Unrecognized::OwnBuild),

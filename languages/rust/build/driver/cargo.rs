@@ -95,9 +95,7 @@ impl Cargo {
             command.args(profile);
         }
         command.args(programs.iter().flat_map(|it| ["--package", it.package, "--bin", it.name]));
-        command
-            
-            .envs(clang.map(|it| ("CC_wasm32_wasip2", it)));
+        command.envs(clang.map(|it| ("CC_wasm32_wasip2", it)));
         let printed = output(&mut command, &format!("compiling for {TARGET}"))?;
         // A macro may print other lines.
         let messages: Vec<_> =

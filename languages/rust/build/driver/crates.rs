@@ -264,7 +264,10 @@ pub const EDITS: &[Edit] = &[
         tested: "0.1.0",
         reason: "it has no functions on WASI",
         until: "tracing-appender does without it",
-        changes: &[("src/lib.rs", Append("pub use std::fs::{remove_file as remove_symlink_file, soft_link as symlink_file};"))],
+        changes: &[(
+            "src/lib.rs",
+            Append("pub use std::fs::{remove_file as remove_symlink_file, soft_link as symlink_file};"),
+        )],
     },
     Edit {
         name: "libsqlite3-sys",

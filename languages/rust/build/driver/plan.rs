@@ -39,7 +39,9 @@ pub fn check(used: &[Used], copies: &[Copy]) -> Result<Vec<String>> {
     if !outdated.is_empty() {
         // Without `--recursive`, the locked versions of their dependencies can hold them back.
         let list = Vec::from_iter(outdated).join(" ");
-        return Err(format!("Cargo.lock has versions that are too old for WASI\nhint: run `cargo update --recursive {list}`. If this error remains, a requirement in Cargo.toml holds them back"));
+        return Err(format!(
+            "Cargo.lock has versions that are too old for WASI\nhint: run `cargo update --recursive {list}`. If this error remains, a requirement in Cargo.toml holds them back"
+        ));
     }
     let mut warnings = Vec::new();
     for obstacle in OBSTACLES {
