@@ -368,7 +368,7 @@ fn doctor_reports_what_it_sees_in_its_sandbox() {
     service.set_nonblocking(true).unwrap();
     assert!(service.accept().is_err());
 
-    let mut process = Process::spawn(&mut doctor(&[("[sleep]", "")])).unwrap();
+    let mut process = Process::spawn(doctor(&[("[sleep]", "")]).stdout(Stdio::null()).stderr(Stdio::null())).unwrap();
     let sandboxes = || temporary.path().read_dir().unwrap().flatten();
     let has_volume =
         |it: std::fs::DirEntry| it.path().join("sandbox/volumes").read_dir().is_ok_and(|it| it.count() > 0);

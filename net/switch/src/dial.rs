@@ -95,6 +95,7 @@ impl Dial {
             (Some(backends), _) => Way::Service(backends),
             (None, Some(pod)) => Way::Straight(Target::Pod(pod)),
             (None, None) if switch.is_dns(to, Proto::Tcp) => Way::Straight(Target::Dns),
+            (None, None) if host_alias(to.ip()).is_some() && switch.is_isolated() => return Err(NetError::Denied),
             (None, None) if host_alias(to.ip()).is_some() => Way::Straight(Target::Outside),
             (None, None) => match switch.route(source.map(Arc::as_ref), to, Proto::Tcp) {
                 Route::Service(backends) => Way::Service(backends),
@@ -411,10 +412,7 @@ impl Waiting {
                     dial.accepted(addr);
                     return Ok(made);
                 }
-                Err(error) => {
-                    dial.switch.note_unreached(dial.source.as_deref(), dial.to);
-                    dial.failed(addr, error);
-                }
+                Err(error) => dial.failed(addr, error),
             }
         }
     }

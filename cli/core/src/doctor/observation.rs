@@ -22,6 +22,8 @@ const LINE_CHARS_MAX: usize = 400;
 
 /// A line of output that complains about a variable. A program gets all variables at once, so no read can be seen.
 const COMPLAINT: &str = r"(?i)KeyError|NotPresent|\b(not|be|n't) (set|provided)|missing|required|\bunset|\benv\w* var";
+/// Such a line that is not about the cause of a failure, or not about a variable.
+const HARMLESS: &str = r"(?i)\b(warn|warning|info|debug|default|disabled|skipping|field)\b";
 /// A variable's name in such a line. Without `_`, it could be a log level or an abbreviation.
 const VARIABLE: &str = r#"\b([A-Z][A-Z\d]*_[A-Z\d_]+)(?:[^\w=]|$)|(?:KeyError: '|variable\W+|\$)([A-Z]{3,})\b|\b([A-Z]{3,})\W? (?:must be set|(?:is )?not set|env)"#;
 
@@ -45,21 +47,26 @@ pub struct Observation {
 impl Observation {
     /// Whether the start is over, for a program that has run for this long.
     pub fn has_settled(&self, run: &Run, age: Duration) -> bool {
-        let is_awaited = run.is_job || (!run.ports.is_empty() && self.listeners.is_empty());
-        let is_serving = !run.is_job && !run.ports.is_empty() && run.ports.iter().all(|port| self.listens_on(*port));
-        is_serving
-            || self.exit().is_some()
-            || age >= if is_awaited && self.unreached.is_empty() { PATIENCE } else { WATCH }
+        let (named, listens) = (named_ports(run), |port: &u16| self.listens_on(*port));
+        let is_awaited =
+            run.is_job || !run.needed_ports.iter().all(listens) || !(named.is_empty() || named.iter().any(listens));
+        let is_serving = !run.is_job && !named.is_empty() && named.iter().all(listens);
+        let limit = if is_awaited && self.unreached.is_empty() { PATIENCE } else { WATCH };
+        is_serving || self.exit().is_some() || age >= limit
     }
 
     /// The port for the request.
     pub fn port(&self, run: &Run) -> Option<u16> {
-        run.ports.iter().copied().chain(self.listeners.iter().map(SocketAddr::port)).find(|it| self.listens_on(*it))
+        let named = run.probe.iter().map(|probe| &probe.0).chain(&run.needed_ports).chain(&run.ports).copied();
+        named.chain(self.listeners.iter().map(SocketAddr::port)).find(|port| self.listens_on(*port))
     }
 
     /// `settings` are the sandbox's ConfigMaps and Secrets, among other objects.
     pub fn findings(&self, run: &Run, settings: &[Tree]) -> Vec<Finding> {
-        let mut findings = self.obstacle.clone().map_or_else(|| self.behavior(run), |obstacle| vec![obstacle]);
+        if let Some(obstacle) = &self.obstacle {
+            return vec![obstacle.clone()];
+        }
+        let mut findings = self.behavior(run);
         let has_failed = findings.iter().any(|(level, _)| matches!(level, Level::Unchecked | Level::Fails));
         let unreached = self.unreached.iter().filter(|(host, port)| host != "localhost" || !self.listens_on(*port));
         let variables = self.missing_variables(run, settings).into_iter().filter(|_| has_failed);
@@ -92,10 +99,14 @@ impl Observation {
 
     fn behavior(&self, run: &Run) -> Vec<Finding> {
         if let Some(exit) = self.exit() {
-            let (code, message) = (&exit["exitCode"], excerpt(meta::text(exit, "message")));
+            let (code, message) =
+                (&exit["exitCode"], excerpt(meta::text(exit, "message").lines().next().unwrap_or_default()));
             return vec![match meta::text(exit, "reason") {
                 "OOMKilled" => (Level::Change, "runs out of memory. Raise `resources.limits.memory`".to_owned()),
-                _ if code != 0 => (Level::Fails, format!("exits with code {code}\n{message}")),
+                _ if code != 0 => (
+                    Level::Fails,
+                    format!("exits with code {code}. If it lacks a setting or a file, add that in `k8s`\n{message}"),
+                ),
                 _ if run.is_job => (Level::Ok, "exits with code 0".to_owned()),
                 _ => (
                     Level::Fails,
@@ -106,19 +117,25 @@ impl Observation {
         let is_open = |port: &u16| self.listeners.iter().any(|it| it.port() == *port && !it.ip().is_loopback());
         let name = |port| format!("{port}{}", if is_open(&port) { "" } else { " (only on the Pod's loopback)" });
         let ports = BTreeSet::from_iter(self.listeners.iter().map(SocketAddr::port)).into_iter().map(name);
-        let state = match (list(ports), list(run.ports.iter().filter(|port| !is_open(port)))) {
+        let is_reachable = run.needed_ports.iter().all(is_open) && named_ports(run).iter().any(is_open);
+        // It may open further ports once it has connected.
+        let mismatch = if self.unreached.is_empty() { Level::Change } else { Level::Unchecked };
+        let state = match (list(ports), list(named_ports(run).iter().filter(|port| !is_open(port)))) {
             _ if run.is_job => (Level::Unchecked, "starts, but has not ended yet".to_owned()),
             (None, None) => (Level::Ok, "keeps running, and listens on no TCP port".to_owned()),
             (None, Some(named)) => (Level::Unchecked, format!("starts, but does not listen on port {named} yet")),
             (Some(ports), None) => (Level::Ok, format!("listens on port {ports}")),
             (Some(ports), Some(named)) => (
-                if run.ports.iter().any(is_open) { Level::Note } else { Level::Change },
-                format!("listens on port {ports}, but the manifest expects it on 0.0.0.0 with port {named}"),
+                if is_reachable { Level::Note } else { mismatch },
+                format!("listens on port {ports}, but the manifests expect port {named} on all addresses"),
             ),
         };
         let answer = self.answer.as_ref().map(|(port, bytes)| {
-            let (request, text) = (format!("`GET {}` on port {port}", run.path), String::from_utf8_lossy(bytes));
+            let (request, text) = (format!("`GET {}` on port {port}", run.path(*port)), String::from_utf8_lossy(bytes));
             match text.strip_prefix("HTTP/").and_then(|rest| rest.split(' ').nth(1)?.parse::<u16>().ok()) {
+                Some(status @ 400..500) if run.probe.as_ref().is_some_and(|probe| probe.0 == *port) => {
+                    (Level::Change, format!("answers {request} with {status}, so its readiness probe would fail"))
+                }
                 Some(status) => {
                     (if status < 500 { Level::Ok } else { Level::Fails }, format!("answers {request} with {status}"))
                 }
@@ -140,10 +157,10 @@ impl Observation {
     }
 
     fn missing_variables(&self, run: &Run, settings: &[Tree]) -> BTreeSet<String> {
-        let [complaint, variable] = [COMPLAINT, VARIABLE].map(regex);
+        let [complaint, harmless, variable] = [COMPLAINT, HARMLESS, VARIABLE].map(regex);
         let defined: String = settings.iter().chain([&run.pod]).map(Tree::to_string).collect();
         let mut missing = BTreeSet::new();
-        for line in self.output.lines().filter(|line| complaint.is_match(line)) {
+        for line in self.output.lines().filter(|line| complaint.is_match(line) && !harmless.is_match(line)) {
             let names = variable.captures_iter(line).filter_map(|groups| groups.iter().flatten().last());
             let names = names.map(|name| name.as_str()).filter(|name| !defined.contains(&format!("\"{name}\"")));
             missing.extend(names.map(|name| format!("the variable {name}")));
@@ -152,6 +169,10 @@ impl Observation {
         missing.extend((missing.is_empty() && self.output.contains("NotPresent")).then(|| "a variable".to_owned()));
         missing
     }
+}
+
+fn named_ports(run: &Run) -> BTreeSet<u16> {
+    run.ports.iter().chain(&run.needed_ports).copied().collect()
 }
 
 fn destination((host, port): &(String, u16)) -> String {
@@ -171,9 +192,9 @@ fn list(items: impl IntoIterator<Item = impl ToString>) -> Option<String> {
     shown.reduce(|all, next| format!("{all}, {next}"))
 }
 
-/// Go prints the cause of a crash first, and Python last.
+/// Go prints the cause of a crash first, and Python last. Colors and the frames of Wasm backtraces are left out.
 fn excerpt(output: &str) -> String {
-    let plain = regex(r"\x1b\[[\d;]*m").replace_all(output.trim(), "");
+    let plain = regex(r"\x1b\[[\d;]*m|\n +\d+: .*(\n +at .*)?").replace_all(output.trim(), "");
     let mut lines: Vec<String> = plain.lines().map(|line| line.chars().take(LINE_CHARS_MAX).collect()).collect();
     if lines.len() > 2 * EDGE_LINES {
         lines.splice(EDGE_LINES..lines.len() - EDGE_LINES, ["…".to_owned()]);

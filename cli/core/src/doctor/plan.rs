@@ -29,15 +29,19 @@ pub struct Plan {
 pub struct Run {
     /// The workload, such as `deployment/shop`.
     pub label: String,
+    /// That object for validation, if it is of a built-in kind with a Pod template.
+    pub workload: Option<Tree>,
     pub pod: Tree,
     /// It is meant to exit.
     pub is_job: bool,
     /// It runs to its end before the others start.
     pub is_first: bool,
-    /// The path of the request: that of a readiness probe, or `/`.
-    pub path: String,
-    /// The TCP ports that the manifest names, beginning with that probe's.
+    /// The port and path of a readiness probe that is a plain HTTP request.
+    pub probe: Option<(u16, String)>,
+    /// The TCP ports that its containers declare.
     pub ports: Vec<u16>,
+    /// The ports without which it gets no clients: those of its probes, and the first one of each Service.
+    pub needed_ports: Vec<u16>,
     /// The parts of the manifest that it runs without.
     pub lacks: Vec<String>,
 }
@@ -54,8 +58,13 @@ impl Plan {
             let template = places.iter().find_map(|place| meta::at(object, place)).unwrap_or(object);
             if crate::project::objects::images_of(template).any(|image| built.contains(&image)) {
                 let mut run = plan.run(object, template, built);
+                // Otherwise the port may be that of a container that was left out.
+                if run.lacks.is_empty() && !run.is_job {
+                    run.needed_ports.extend(objects.iter().filter_map(|it| target_port(it, template)));
+                }
                 make_optional(&mut run.pod["spec"], objects, &mut run.lacks, None);
-                if objects.iter().any(|it| meta::kind(it).ends_with("RoleBinding")) {
+                let account = template["spec"]["serviceAccountName"].as_str().unwrap_or("default");
+                if objects.iter().flat_map(|binding| meta::list(binding, "subjects")).any(|it| it["name"] == account) {
                     run.lacks.push("permissions for the cluster's API".to_owned());
                 }
                 plan.runs.push(run);
@@ -71,9 +80,10 @@ impl Plan {
             label: format!("{}/{name}", meta::kind(object).to_lowercase()),
             pod: json!({"apiVersion": "v1", "kind": "Pod", "spec": select(spec, POD_FIELDS),
                 "metadata": select(&template["metadata"], "labels annotations")}),
+            workload: matches!(meta::api_version(object), "apps/v1" | "batch/v1")
+                .then(|| select(object, "apiVersion kind metadata.name metadata.annotations spec")),
             is_job: matches!(meta::text(spec, "restartPolicy"), "Never" | "OnFailure"),
             is_first: is_before_rollout(object),
-            path: "/".to_owned(),
             ..Run::default()
         };
         meta::set_name(&mut run.pod, &format!("{name}-{ordinal}"));
@@ -109,6 +119,11 @@ impl Plan {
 }
 
 impl Run {
+    /// The path of the request to a port.
+    pub fn path(&self, port: u16) -> &str {
+        self.probe.as_ref().filter(|probe| probe.0 == port).map_or("/", |probe| &probe.1)
+    }
+
     fn container(&mut self, container: &Tree, built: &[&str]) -> Option<Tree> {
         let image = meta::text(container, "image");
         if !built.contains(&image) && image.trim_end_matches(":latest") != "dhow.dev/toolbox" {
@@ -117,23 +132,42 @@ impl Run {
         }
         let resources = meta::map(container, "resources.limits").into_iter().flatten();
         self.lacks.extend(resources.filter(|(name, _)| name.contains('/')).map(|it| format!("the device `{}`", it.0)));
-        let (probe, mut kept) = (&container["readinessProbe"]["httpGet"], select(container, CONTAINER_FIELDS));
+        let mut kept = select(container, CONTAINER_FIELDS);
         for port in kept.get_mut("ports").and_then(Tree::as_array_mut).into_iter().flatten() {
             *port = select(port, "name containerPort protocol");
-            let number = port["containerPort"].as_u64().and_then(|number| u16::try_from(number).ok());
-            let Some(number) = number.filter(|_| port["protocol"] != "UDP") else { continue };
-            match probe["path"].as_str().filter(|_| probe["port"] == number || probe["port"] == port["name"]) {
-                Some(path) => {
-                    self.path = format!("/{}", path.trim_start_matches('/'));
-                    self.ports.insert(0, number);
-                }
-                None => self.ports.push(number),
-            }
+            self.ports.extend(number(&port["containerPort"]).filter(|_| port["protocol"] != "UDP"));
+        }
+        let port_of = |action: &Tree| {
+            let port = action.get("port")?;
+            number(
+                meta::list(container, "ports")
+                    .iter()
+                    .find(|it| it["name"] == *port)
+                    .map_or(port, |it| &it["containerPort"]),
+            )
+        };
+        let probes = ["readinessProbe", "livenessProbe", "startupProbe"].map(|probe| container[probe].as_object());
+        self.needed_ports.extend(probes.into_iter().flatten().flat_map(|probe| probe.values()).filter_map(port_of));
+        let get = &container["readinessProbe"]["httpGet"];
+        if let Some(port) = port_of(get).filter(|_| get["scheme"] != "HTTPS" && get["httpHeaders"].is_null()) {
+            self.probe = Some((port, format!("/{}", meta::text(get, "path").trim_start_matches('/'))));
         }
         // A limit alone would also be the request, which the machine may not have.
         meta::set(&mut kept, "resources.requests.memory", "0");
         Some(kept)
     }
+}
+
+/// The first target port of a Service that selects the Pod, if it is a number.
+fn target_port(service: &Tree, pod: &Tree) -> Option<u16> {
+    let selector = meta::map(service, "spec.selector").filter(|it| service["kind"] == "Service" && !it.is_empty())?;
+    let is_selected = selector.iter().all(|(key, value)| pod["metadata"]["labels"][key] == *value);
+    let port = &service["spec"]["ports"][0];
+    number(port.get("targetPort").unwrap_or(&port["port"])).filter(|_| is_selected && port["protocol"] != "UDP")
+}
+
+fn number(port: &Tree) -> Option<u16> {
+    port.as_u64()?.try_into().ok()
 }
 
 /// Lets a Pod start without the Secrets and ConfigMaps that the project does not define, and names them.

@@ -32,7 +32,11 @@ impl Switch {
         self.0.isolation.get().and_then(|it| it.lock().unreached.get(pod).cloned()).unwrap_or_default()
     }
 
-    pub(crate) fn note_unreached(&self, pod: Option<&Pod>, to: SocketAddr) {
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.0.isolation.get().is_some()
+    }
+
+    pub(super) fn note_unreached(&self, pod: Option<&Pod>, to: SocketAddr) {
         let Some((isolation, pod)) = self.0.isolation.get().zip(pod) else { return };
         let mut isolation = isolation.lock();
         let name =

@@ -29,8 +29,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(100);
 /// The time for a crash that follows the request to show.
 const AFTERMATH: Duration = Duration::from_secs(1);
-/// The part of a container's output that is read.
-const OUTPUT_LIMITS: &str = "tailLines=1000&limitBytes=1048576";
+/// The last lines of a container's output that are read. The rotation of its log bounds their size.
+const OUTPUT_LINES_MAX: usize = 1000;
 
 /// The parts that have started. They outlive an interrupted check, so that they stop in order.
 #[derive(Default)]
@@ -87,14 +87,18 @@ impl Sandbox<'_> {
         }
         let mut started = Vec::new();
         for group in plan.runs.chunk_by(|one, next| !one.is_first && !next.is_first) {
-            started.extend(try_join_all(group.iter().map(|run| self.start(run))).await?);
+            started.extend(try_join_all(group.iter().map(|run| self.start(run, &discovery))).await?);
         }
         try_join_all(plan.runs.iter().zip(started).map(|(run, seen)| self.finish(run, seen))).await
     }
 
-    async fn start(&self, run: &Run) -> anyhow::Result<Observation> {
+    async fn start(&self, run: &Run, discovery: &Discovery) -> anyhow::Result<Observation> {
         let mut seen = Observation::default();
-        if let Err(err) = self.session.client.create(PODS, &run.pod).await {
+        if let Some(workload) = &run.workload
+            && let Err(err) = apply_one(&self.session, discovery, workload, DryRun::Server).await
+        {
+            seen.obstacle = Some((Level::Change, format!("its manifest is invalid: {err:#}")));
+        } else if let Err(err) = self.session.client.create(PODS, &run.pod).await {
             seen.obstacle = Some((Level::Fails, format!("its Pod is refused: {err}")));
         }
         let (created, mut began) = (Instant::now(), None);
@@ -121,7 +125,8 @@ impl Sandbox<'_> {
             let mut answer = Vec::new();
             let exchange = async {
                 let mut stream = self.node.parts().0.dial_pod(&Uid::new(meta::uid(&seen.pod)), port)?;
-                let request = format!("GET {} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n", run.path);
+                let request =
+                    format!("GET {} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n", run.path(port));
                 stream.write_all(request.as_bytes()).await?;
                 (&mut stream).take("HTTP/1.1 200".len() as u64).read_to_end(&mut answer).await?;
                 anyhow::Ok(stream)
@@ -136,7 +141,7 @@ impl Sandbox<'_> {
         }
         for status in container_statuses(&seen.pod).filter(|status| status["state"]["waiting"].is_null()) {
             let (pod, name) = (meta::name(&run.pod), meta::text(status, "name"));
-            let path = format!("{PODS}/{pod}/log?container={name}&{OUTPUT_LIMITS}");
+            let path = format!("{PODS}/{pod}/log?container={name}&tailLines={OUTPUT_LINES_MAX}");
             // A container that could not start has no log.
             let log = self.session.client.text(http::Method::GET, &path, None).await.unwrap_or_default();
             seen.output += &String::from_utf8_lossy(&log);
