@@ -8,6 +8,7 @@ use crate::templates::catalog::Layer;
 use crate::tools::Tool;
 use serde_json::{Value as Tree, json};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Cargo's JSON messages name the result.
 pub static CARGO: Reporter = Reporter {
@@ -17,6 +18,9 @@ pub static CARGO: Reporter = Reporter {
 };
 
 const DRIVER: &str = ".dhow/rust/build.sh";
+
+/// The first build of a large service takes more than the usual limit on a small machine.
+const APPLICATION_TIMEOUT: Duration = Duration::from_secs(3600);
 
 const FILES: [Layer; 2] = [folder!("rust/build" => "rust/"), folder!("rust/runtime" => "rust/runtime/")];
 
@@ -73,6 +77,7 @@ fn application(App { entry, commands, include }: &App, build: &Build, profile: &
     let output = if include.is_empty() && commands.is_empty() { ".dhow/image/app.wasm" } else { IMAGE };
     let mut recipe = Recipe::new(&[&format!("sh {DRIVER}")], Output::Path(output.to_owned()));
     recipe.selector = (!include.is_empty()).then_some(Function(selection::included));
+    recipe.timeout = APPLICATION_TIMEOUT;
     recipe.tools = Tool::of_command(CARGO_BUILD);
     let text = json!({"entry": entry, "commands": commands, "include": include, "profile": shlex::split(profile)});
     let embedded = FILES.into_iter().flatten().map(|it| File { path: it.path, text: it.text.to_owned() });

@@ -140,7 +140,7 @@ impl Recipe {
         self.tools.extend(Toolchain::all().filter_map(|it| (it.of_files)(read)));
         self.ignore.extend(build.ignore);
         self.include.extend(app.into_iter().flat_map(|app| app.include));
-        let timeout = build.timeout_seconds.map_or(TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
+        let timeout = build.timeout_seconds.map_or(self.timeout, |seconds| Duration::from_secs(seconds.into()));
         Self { name, watch: build.watch, timeout, ..self }
     }
 

@@ -47,7 +47,6 @@ fn a_tokio_service_behaves_as_natively() {
     let (before, cluster) = (fingerprint(), project.cluster());
     assert!(project.run("dhow init").contains("3000 (server/src/main.rs:"));
     project.edit("dhow.toml", "include = [", "commands = ['server/src/bin/probe.rs']\ninclude = ['ca.crt', ");
-    project.edit("dhow.toml", "[app]", &format!("build.timeout-seconds = {}\n[app]", COLD_BUILD.as_secs()));
     std::fs::copy(servers.postgres.ca_file(), project.path("ca.crt")).unwrap();
     project.edit("k8s/service.yaml", "\nspec:", "\nspec:\n  type: NodePort");
     let data = servers.variables(HOST);

@@ -13,6 +13,8 @@ pub const OUTDATED: &[(&str, &str)] = &[
     ("reqwest", "0.12..0.12.23"),
     ("reqwest", "0.13..0.13.3"),
     ("rustls-native-certs", "0.8..0.8.1"),
+    ("aws-lc-rs", "1..1.17.3"),
+    ("whoami", "1..1.5"),
     ("ring", "0.17..0.17.14"),
     ("tempfile", "3..3.24"),
     ("url", "2..2.5.5"),
