@@ -138,6 +138,7 @@ func buildPrograms(flags, programs, outputs []string) {
 			giveUp(messages, packages)
 		}
 	}
+	plan.reportSkippedLocks()
 	plan.save()
 }
 

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,6 +31,8 @@ type plan struct {
 	Linux set
 	// Adapted has the packages with an overlay, by import path.
 	Adapted map[string]listed
+	// kept has the variants that were not needed, by import path.
+	kept map[string]variant
 }
 
 // originals maps the stand-ins of modules in the module cache to those modules.
@@ -47,7 +50,7 @@ func resumePlan(arguments []string) *plan {
 		text, _ := os.ReadFile(file) // Most are optional.
 		digest.Write(text)
 	}
-	next := &plan{fmt.Sprintf("%x", digest.Sum(nil)), set{}, map[string]listed{}}
+	next := &plan{fmt.Sprintf("%x", digest.Sum(nil)), set{}, map[string]listed{}, map[string]variant{}}
 	var last plan
 	if text, err := os.ReadFile(planFile); err == nil && json.Unmarshal(text, &last) == nil && last.Key == next.Key {
 		for _, p := range last.Adapted {
@@ -63,6 +66,15 @@ func resumePlan(arguments []string) *plan {
 
 func (plan *plan) save() {
 	check(os.WriteFile(planFile, must(json.Marshal(plan)), 0o666))
+}
+
+// reportSkippedLocks names the packages that pretend to lock. With their files for Linux, they would stop working.
+func (plan *plan) reportSkippedLocks() {
+	for _, path := range slices.Sorted(maps.Keys(plan.kept)) {
+		if name := plan.kept[path].skippedLock(); name != "" {
+			fmt.Fprintf(os.Stderr, "warning: %s locks or syncs files on Linux, but its `%s` does nothing in WebAssembly\n", path, name)
+		}
+	}
 }
 
 // settle adapts packages until their new files import no more that need it, and returns all packages of a program.
@@ -107,8 +119,10 @@ func (plan *plan) adapt(p listed) {
 	default:
 		v := linuxVariant(p.Dir)
 		if !plan.Linux[p.Module.Path] && !v.improvesOnStubs() {
+			plan.kept[p.ImportPath] = v
 			return
 		}
+		delete(plan.kept, p.ImportPath)
 		v.apply(p)
 	}
 	plan.Adapted[p.ImportPath] = p

@@ -116,7 +116,24 @@ func (v variant) improvesOnStubs() bool {
 	return true
 }
 
-var baudRate = regexp.MustCompile(`\.(B9600|BOTHER)\b`)
+// skippedLock returns a function that succeeds without doing anything, where the file for Linux locks or syncs.
+func (v variant) skippedLock() string {
+	locking := names(slices.DeleteFunc(slices.Clone(v.added), func(file *source) bool { return !lockOrSync.MatchString(file.text) })...)
+	for _, file := range v.removed {
+		for _, d := range file.declarations() {
+			if f := d.function; locking[d.name] && f != nil && f.Body != nil && isStub(f) && success.MatchString(file.textOf(f.Body)) {
+				return d.name
+			}
+		}
+	}
+	return ""
+}
+
+var (
+	baudRate   = regexp.MustCompile(`\.(B9600|BOTHER)\b`)
+	lockOrSync = regexp.MustCompile(`\b(syscall|unix)\.(Flock|FcntlFlock|Fsync|Fdatasync)\(`)
+	success    = regexp.MustCompile(`(?m)(\breturn (.*, )?nil\s*(//|\}|$)|\A\{\s*\})`)
+)
 
 // isStub reports whether a function calls nothing, except to fail.
 func isStub(function *ast.FuncDecl) bool {

@@ -24,6 +24,7 @@ func makeSystemCalls() object {
 	syscall.Syscall(syscall.SYS_WRITE, uintptr(fd), uintptr(unsafe.Pointer(&raw)), 3)
 	var status unix.Stat_t
 	check(errors.Join(unix.Fdatasync(fd), unix.Rename(folder+"/a", folder+"/b"), unix.Stat(folder+"/b", &status)))
+	check(errors.Join(unix.Fchmod(fd, 0o600), unix.Access(folder, unix.W_OK), unix.Access(folder+"/b", unix.W_OK)))
 	info := must(file.Stat())
 	return object{
 		"descriptors": string(must(os.ReadFile(folder+"/b"))) == "os unix raw" &&

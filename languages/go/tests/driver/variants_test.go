@@ -25,6 +25,7 @@ func when(condition, code string) string {
 
 func TestFilesForLinux(t *testing.T) {
 	const f, g, serial = "package p; func f() {}", "package p; func g() {}", "package p; func f() { set(unix.B9600) }"
+	const lock = "package p; func f() error { return unix.Flock(0, 0) }"
 	const stop = `import "os/signal"; func f() { signal.Notify(c, syscall.SIGTERM) }`
 	for name, row := range map[string]struct {
 		files tree
@@ -40,6 +41,8 @@ func TestFilesForLinux(t *testing.T) {
 		"serial stub":   {tree{"a_linux.go": serial, "a_wasm.go": `package p; func f() error { return errors.New("no") }`}, "-a_wasm.go +a_linux.go always"},
 		"signal stub":   {tree{"a.go": when("!wasm", stop), "a_wasm.go": f}, "-a_wasm.go +a.go always"},
 		"other stub":    {tree{"a_linux.go": f, "a_wasm.go": f}, "-a_wasm.go +a_linux.go"},
+		"skipped lock":  {tree{"a_linux.go": lock, "a_wasm.go": "package p; func f() error { return nil }"}, "-a_wasm.go +a_linux.go warns"},
+		"refused lock":  {tree{"a_linux.go": lock, "a_wasm.go": "package p; func f() (*T, error) { return nil, errNo }"}, "-a_wasm.go +a_linux.go"},
 		"real port":     {tree{"a_linux.go": serial, "a_wasm.go": "package p; func f() { open() }"}, "-a_wasm.go +a_linux.go"},
 	} {
 		v, got := linuxVariant(row.files.writeTo(t.TempDir())), []string{}
@@ -48,6 +51,9 @@ func TestFilesForLinux(t *testing.T) {
 		}
 		for _, file := range v.added {
 			got = append(got, "+"+filepath.Base(file.path))
+		}
+		if v.skippedLock() != "" {
+			got = append(got, "warns")
 		}
 		if v.improvesOnStubs() {
 			got = append(got, "always")

@@ -46,6 +46,8 @@ func dispatch(trap uintptr, a [6]uintptr) (int, error) {
 		return 0, statInto(a[1], func(st *Stat_t) error { return Fstat(fd, st) })
 	case SYS_FSTATAT:
 		return 0, statInto(a[2], func(st *Stat_t) error { return Fstatat(fd, stringAt(a[1]), st, int(a[3])) })
+	case SYS_FCHMOD:
+		return 0, Fchmod(fd, uint32(a[1]))
 	case SYS_CHDIR:
 		return 0, Chdir(stringAt(a[0]))
 	case SYS_GETCWD:
@@ -101,15 +103,40 @@ func dispatchPath(trap uintptr, a [6]uintptr) (int, error) {
 		return 0, Unlink(stringAt(a[1]))
 	case trap == SYS_READLINKAT:
 		return Readlink(stringAt(a[1]), bytesAt(a[2], a[3]))
-	case trap == SYS_RENAMEAT && isCurrent(2):
+	case trap == SYS_RENAMEAT && isCurrent(2), trap == SYS_RENAMEAT2 && isCurrent(2) && a[4] == 0:
 		return 0, Rename(stringAt(a[1]), stringAt(a[3]))
 	case trap == SYS_LINKAT && isCurrent(2) && a[4] == 0:
 		return 0, Link(stringAt(a[1]), stringAt(a[3]))
 	case trap == SYS_FACCESSAT:
-		// WASI has no permissions.
-		return 0, Stat(stringAt(a[1]), new(Stat_t))
+		return 0, access(stringAt(a[1]), a[2])
+	case trap == SYS_FCHMODAT:
+		return 0, Chmod(stringAt(a[1]), uint32(a[2]))
 	}
 	return 0, ENOSYS
+}
+
+// access finds out by trying whether a path is writable, because WASI has no permissions to read.
+func access(path string, mode uintptr) error {
+	const execute, write = 1, 2
+	var st Stat_t
+	switch err := Stat(path, &st); {
+	case err != nil:
+		return err
+	case mode&execute != 0 && st.Filetype != FILETYPE_DIRECTORY:
+		return EACCES
+	case mode&write != 0 && st.Filetype == FILETYPE_DIRECTORY:
+		// A read-only mount refuses before it looks for the name.
+		if err := Rmdir(path + "/.dhow-access"); err != ENOENT {
+			return err
+		}
+	case mode&write != 0 && st.Filetype == FILETYPE_REGULAR_FILE:
+		fd, err := Open(path, O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		return Close(fd)
+	}
+	return nil
 }
 
 // control is fcntl without locks and duplicates.
