@@ -37,10 +37,11 @@ pub fn check(used: &[Used], copies: &[Copy]) -> Result<Vec<String>> {
     let outdated: BTreeSet<_> =
         used.iter().filter(is_outdated).map(|it| format!("{}@{}", it.name, it.version)).collect();
     if !outdated.is_empty() {
-        // Without `--recursive`, the locked versions of their dependencies can hold them back.
+        // An update of only these can change nothing, because other locked crates hold them back.
         let list = Vec::from_iter(outdated).join(" ");
         return Err(format!(
-            "Cargo.lock has versions that are too old for WASI\nhint: run `cargo update --recursive {list}`. If this error remains, a requirement in Cargo.toml holds them back"
+            "Cargo.lock has versions that are too old for WASI: {list}\nhint: run `cargo update`. If this \
+             error remains, a requirement in Cargo.toml holds them back"
         ));
     }
     let mut warnings = Vec::new();
@@ -103,7 +104,7 @@ mod tests {
         let copies = [copy("1.51.0", Ok("a".into())), copy("1.100.0", Err("misfit".into()))];
         for (tree, expected) in [
             ("1|net|tokio v1.51.0 (/a b)\n2||mio v1.2.0\n1|bundled|libsqlite3-sys v0.30.1", "Ok([])"),
-            ("1||tokio v1.9.0\n2||mio v1.0.3\n1||tokio v1.9.0 (*)", "`cargo update --recursive mio@1.0.3 tokio@1.9.0`"),
+            ("1||tokio v1.9.0\n2||mio v1.0.3\n1||tokio v1.9.0 (*)", "WASI: mio@1.0.3 tokio@1.9.0\\nhint"),
             ("1||tokio v1.100.0", "Err(\"misfit"),
             ("1||tokio v1.52.0 (/fork)", "Err(\"Dhow cannot edit"),
             ("1||a v1.0.0\n1||b v1.0.0\n2||openssl-sys v0.9.1", "Err(\"app > b > openssl-sys 0.9.1: "),
