@@ -48,17 +48,16 @@ def main() -> None:
             for number in range(args.apps):
                 cluster.deploy(f"idle-{number}", pod)
             after = usage(servers.Server(cluster.pid), args.seconds)
-            mib, millicores = ((new - old) / args.apps for old, new in zip(before, after, strict=True))
-            figure("tokio: a further idle Pod with its probe", f"{mib:.1f} MiB, {millicores:.2f} millicores")
-            figure("tokio: one in `dhow top`", " ".join(cluster.dhow("top", "pods").split()[-2:]))
+            figure("tokio: a further idle Pod with its probe", f"{(after - before) / args.apps:.2f} millicores")
+            figure("tokio: its memory in `dhow top`", cluster.dhow("top", "pods").split()[-1])
 
 
-def usage(node: servers.Server, seconds: int) -> tuple[float, float]:
-    """Returns MiB and millicores."""
+def usage(node: servers.Server, seconds: int) -> float:
+    """Returns millicores."""
     time.sleep(SETTLE_SECONDS)
     start = node.processor_seconds()
     time.sleep(seconds)
-    return node.memory_mib(), (node.processor_seconds() - start) * 1000 / seconds
+    return (node.processor_seconds() - start) * 1000 / seconds
 
 
 if __name__ == "__main__":
