@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"syscall"
 	"time"
 
 	tarm "github.com/tarm/serial"
@@ -22,6 +23,10 @@ func main() {
 	fmt.Println("device:", must(os.Stat(path)).Mode()&os.ModeCharDevice != 0)
 	_, err := os.Open(path + "-of-another-pod")
 	fmt.Println("other port is missing:", errors.Is(err, os.ErrNotExist))
+
+	fd := must(syscall.Open(path, syscall.O_RDWR|syscall.O_NOCTTY|syscall.O_NONBLOCK, 0))
+	_, err = syscall.Read(fd, make([]byte, 1))
+	fmt.Println("would block:", err == syscall.EAGAIN, syscall.Close(fd))
 
 	// This library reads a blocking os.File, and its timeout is VTIME.
 	file := must(tarm.OpenPort(&tarm.Config{Name: path, Baud: 9600}))

@@ -34,7 +34,7 @@ type serialPort struct {
 
 var takeOverLock sync.Mutex
 
-// portAt takes over a descriptor at its first use as a terminal.
+// portAt takes over a descriptor if it is a serial port.
 func portAt(fd int) (*serialPort, error) {
 	takeOverLock.Lock()
 	defer takeOverLock.Unlock()

@@ -56,6 +56,19 @@ func setStream(fd int, s stream, blocks bool) {
 	}
 }
 
+// Open opens a file. Go's own function ignores O_NONBLOCK, which matters only for devices.
+func Open(path string, flags int, mode uint32) (int, error) {
+	fd, err := wasi_Open(path, flags, mode)
+	if err == nil && len(path) > 5 && path[:5] == "/dev/" {
+		// Both calls fail harmlessly for files of other kinds.
+		portAt(fd)
+		if flags&O_NONBLOCK != 0 {
+			SetNonblock(fd, true)
+		}
+	}
+	return fd, err
+}
+
 // Read reads from a descriptor.
 func Read(fd int, p []byte) (int, error) {
 	if s, found := streamAt(fd); found && len(p) > 0 {
