@@ -26,11 +26,16 @@ const FILES: [Layer; 2] = [folder!("rust/build" => "rust/"), folder!("rust/runti
 
 const CARGO_BUILD: &str = "cargo build --target wasm32-wasip2";
 
-/// The release profile with source lines for traps, and without the settings that make a rebuild slow.
+/// The release profile without the settings that make a rebuild slow.
 const CARGO_DEVELOPMENT: &str = "--profile dhow-dev --config 'profile.dhow-dev.inherits=\"release\"' \
-    --config 'profile.dhow-dev.debug=\"line-tables-only\"' --config profile.dhow-dev.strip=false \
     --config profile.dhow-dev.lto=false --config profile.dhow-dev.incremental=true \
     --config profile.dhow-dev.codegen-units=256";
+
+/// Source lines for traps.
+const LINES: &str = "--config 'profile.dhow-dev.debug=\"line-tables-only\"' --config profile.dhow-dev.strip=false";
+
+/// Only the names of functions. Wasmtime reads the lines at every exit, which takes seconds in a large program.
+const NAMES: &str = "--config profile.dhow-dev.debug=false --config 'profile.dhow-dev.strip=\"debuginfo\"'";
 
 /// Replaces `wasm32-wasi`, which Rust 1.84 removed, unless the project selects a toolchain by its version.
 pub(super) fn with_current_target(command: &str, read: Read<'_>) -> String {
@@ -58,12 +63,15 @@ pub(super) fn recipe(text: &str, read: Read<'_>, profile: Profile) -> Result<Opt
     let types = manifest.get("lib").and_then(|lib| lib.get("crate-type").or(lib.get("crate_type"))?.as_array());
     let is_cdylib = types.into_iter().flatten().any(|kind| kind.as_str() == Some("cdylib"));
     let is_program = is_cdylib || manifest.contains_key("bin") || read("src/main.rs").is_some();
-    let profile = if profile == Profile::Development { CARGO_DEVELOPMENT } else { "--release" };
+    let flags = |debug: &str| match profile {
+        Profile::Development => format!("{CARGO_DEVELOPMENT} {debug}"),
+        Profile::Release => "--release".to_owned(),
+    };
     let settings = read(SETTINGS).map(|text| Settings::parse(&text)).transpose()?.unwrap_or_default();
     if let Some(app) = settings.app.filter(|app| app.entry.as_deref().is_some_and(super::is_entry)) {
-        return application(&app, &settings.build, profile).map(Some);
+        return application(&app, &settings.build, &flags(NAMES)).map(Some);
     }
-    let command = format!("{CARGO_BUILD} {profile} --message-format json-render-diagnostics");
+    let command = format!("{CARGO_BUILD} {} --message-format json-render-diagnostics", flags(LINES));
     Ok((manifest.contains_key("package") && is_program).then(|| Recipe::new(&[&command], Output::Reported(&CARGO))))
 }
 
