@@ -34,11 +34,17 @@ pub(super) async fn load_helpers(
     let probes = [&container.startup_probe, &container.readiness_probe, &container.liveness_probe];
     let hooks = container.lifecycle.iter().flat_map(|it| [&it.post_start, &it.pre_stop]).flatten();
     let actions = probes.into_iter().flatten().map(|it| &it.exec).chain(hooks.map(|it| &it.exec)).flatten();
-    let images = actions.filter_map(|it| named(containers, image, it.command.as_ref()?));
-    let images: BTreeMap<String, Image> = images.map(|it| (it.digest.clone(), it)).collect();
-    for image in images.values() {
+    let commands = actions.filter_map(|it| it.command.as_ref());
+    let images: BTreeMap<String, Image> = commands
+        .filter_map(|words| Some((spec::program_name(words.first()?), named(containers, image, words)?)))
+        .collect();
+    for (name, image) in &images {
         lease.take_own()?;
-        lease.helpers.push(containers.images.program_for(pod, at, image, answers).await?);
+        let program = containers.images.program_for(pod, at, image, answers).await;
+        lease.helpers.push(program.map_err(|fault| match fault {
+            StartFault::Create(why) => StartFault::Create(format!("/bin/{name}.wasm: {why}")),
+            other => other,
+        })?);
     }
     Ok(())
 }

@@ -172,7 +172,8 @@ pub(crate) async fn start(
     // The command of a handler exists to interpret such words, as in `python manage.py migrate`.
     let is_second_instance = !is_toolbox && !is_file && program.entry() == EntryPoint::Command;
     let image = spec::container(pod, &at.container).and_then(|container| container.image.as_ref());
-    let own_names: Vec<&str> = spec.args.first().into_iter().chain(image).map(String::as_str).collect();
+    let main_name = spec.args.first().filter(|_| commands::named(containers, &own, &spec.args).is_none());
+    let own_names: Vec<&str> = main_name.into_iter().chain(image).map(String::as_str).collect();
     let substitution = words.first().filter(|_| is_second_instance).and_then(|word| substitution(word, &own_names));
     let Some(program) = program.as_command() else {
         if is_file {
