@@ -16,3 +16,12 @@ tool_javascript-libraries() {
 
 # `.ci/install` leaves it out if PATH has a recent version.
 tool_node() { conda_install nodejs=22 && expose env/bin/node && expose env/bin/npm && expose env/bin/npx; }
+
+# The build's own cache outlasts this tool, so a change in a script compiles no Rust. Clippy needs that cache too.
+tool_node-runtime() {
+    local sources=$root/languages/javascript/node/runtime
+    WASI_SDK_PATH=$(realpath "$tools/wasi-sdk") && export WASI_SDK_PATH
+    npm --version
+    node "$sources/make.mjs" runtime
+    node "$root/languages/javascript/tests/clippy.mjs"
+}

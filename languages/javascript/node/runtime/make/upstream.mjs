@@ -1,0 +1,72 @@
+// Reads the skeleton's tables of modules, which are Rust source.
+
+const SOURCE = "wasm-rquickjs/skeleton/src";
+
+/** The modules of features that `Cargo.toml.in` leaves out. */
+const DISABLED = ["node_http", "sqlite"];
+
+/** @typedef {import("./sources.mjs").Sources} Sources */
+
+/**
+ * Returns the source of each module. `exports` is a source with a public module's exports.
+ * @param {Sources} sources
+ * @returns {Map<string, { source: string, exports?: string }>}
+ */
+export function modules(sources) {
+  const table = new Map();
+  const entry =
+    /\.with_(syncable_)?module(?:_exports)?\(\s*"(.+?)",\s*(\w+::\w+_JS)(?:,\s*(\w+::\w+_JS))?/g;
+  for (const [, isPublic, name, source, exports] of String(
+    sources.original(`${SOURCE}/builtin/mod.rs`),
+  ).matchAll(entry))
+    if (!/golem|websocket/.test(name))
+      table.set(name, {
+        source: constant(sources, `builtin::${source}`),
+        exports: isPublic && constant(sources, `builtin::${exports ?? source}`),
+      });
+  for (const [, name, file] of sources
+    .edited(`${SOURCE}/builtin/internal/mod.rs`)
+    .matchAll(/"(.+?)",\s*include_str!\("(.+?)"/g))
+    table.set(name, {
+      source: sources.edited(`${SOURCE}/builtin/internal/${file}`),
+    });
+  return table;
+}
+
+/**
+ * Returns the module that defines the globals.
+ * @param {Sources} sources
+ * @returns {string}
+ */
+export function globals(sources) {
+  const parts =
+    String(sources.original(`${SOURCE}/builtin/mod.rs`)).match(
+      /\w+::WIRE_JS/g,
+    ) ?? [];
+  return [
+    ...parts
+      .filter((name) => !name.startsWith("websocket"))
+      .map((name) => constant(sources, `builtin::${name}`)),
+    "globalThis.global = globalThis;",
+    constant(sources, "internal::module_loading::IMPORT_META_RESOLVE_JS"),
+    constant(sources, "internal::module_loading::IMPORT_ATTRS_VALIDATE_JS"),
+  ].join("\n");
+}
+
+/**
+ * @param {Sources} sources
+ * @param {string} item Such as `builtin::fs::FS_JS`.
+ * @returns {string}
+ */
+function constant(sources, item) {
+  const [folder, module, name] = item.split("::");
+  const text = sources.edited(
+    `${SOURCE}/${folder}/${module}${DISABLED.includes(module) ? "_disabled" : ""}.rs`,
+  );
+  const value = /\s*(?:include_str!\("(.+?)"\)|r#"([\s\S]*?)"#|"(.*)"|(\w+));/;
+  const found = text.match(`const ${name}: &str =${value.source}`);
+  if (!found) throw new Error(`wasm-rquickjs has no constant ${item}`);
+  const [, file, raw, plain, other] = found;
+  if (file) return sources.edited(`${SOURCE}/${folder}/${file}`);
+  return raw ?? plain ?? constant(sources, `${folder}::${module}::${other}`);
+}
