@@ -378,6 +378,7 @@ stage_release() {
         case $file in
             ./man/*) place=man/man1/${file##*/} ;;
             ./samples/*) place=dhow-samples/${file#./samples/} ;;
+            ./node-runtime/*) place=dhow-${file#./} ;;
             ./completions/dhow.bash) place=bash-completion/completions/dhow ;;
             ./completions/dhow.zsh) place=zsh/site-functions/_dhow ;;
             ./completions/dhow.fish) place=fish/vendor_completions.d/dhow.fish ;;
@@ -495,6 +496,7 @@ remove_installation() {
     for service in $running; do check_unused; done
     recorded file | while IFS= read -r file; do rm -f "$root$file"; done
     rmdir "$root$prefix/share/dhow-samples/hello-http" "$root$prefix/share/dhow-samples" 2>/dev/null || true
+    (cd "$root$prefix/share" && rmdir -p dhow-node-runtime/usr/lib/node) 2>/dev/null || true
     rm -f "$root$config/installed"
     if [ "$services" ] && has_systemd; then manager daemon-reload; fi
     if [ -z "$purge" ]; then

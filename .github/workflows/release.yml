@@ -28,9 +28,11 @@ jobs:
       - name: Install tools
         run: |
           sudo apt-get update
-          sudo apt-get install --yes qemu-user
+          sudo apt-get install --yes debian-archive-keyring qemu-user
           rustup default "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
-          rustup target add {x86_64,aarch64}-unknown-linux-musl
+          rustup target add {x86_64,aarch64}-unknown-linux-musl wasm32-wasip2
+          .ci/install wasi-sdk
+          echo "WASI_SDK_PATH=$PWD/target/guest-tools/wasi-sdk" >>"$GITHUB_ENV"
           python3 -m venv "$RUNNER_TEMP/zig"
           "$RUNNER_TEMP/zig/bin/pip" install -r xtask/release-tools.txt
           echo "$RUNNER_TEMP/zig/bin" >>"$GITHUB_PATH"

@@ -10,6 +10,7 @@ mod chart;
 mod deb;
 mod folder;
 mod meter;
+mod node_runtime;
 mod oci;
 mod pack;
 mod sign;
@@ -45,7 +46,7 @@ struct SizeLimits {
 impl SizeLimits {
     fn of(build: Build) -> Self {
         match (build.variant, build.arch) {
-            (Variant::Full, _) => Self { binary: 88_000_000, archive: 30_000_000 },
+            (Variant::Full, _) => Self { binary: 88_000_000, archive: 34_000_000 },
             (Variant::Small, Arch::Aarch64) => Self { binary: 26_000_000, archive: 11_000_000 },
             (Variant::Small, Arch::X86_64) => Self { binary: 32_000_000, archive: 11_500_000 },
             (Variant::Slim, Arch::Aarch64) => Self { binary: 19_300_000, archive: 8_000_000 },
@@ -134,10 +135,11 @@ fn make(options: &Options, kept: Option<&Builds>, say: &impl Fn(&str)) -> anyhow
     binaries.iter().try_for_each(Binary::check_version)?;
     let out = options.out.clone().unwrap_or(cargo::target_dir()?.join("dist/release"));
     let mut folder = Folder::open(&out)?;
-    let mut image = None;
+    let (mut image, mut node_runtime) = (None, Vec::new());
     if has_full && options.packs(Variant::Full) {
         image = Some(oci::Image::new(oci::authorities(options.ca_file.as_deref())?));
         folder.add(&format!("dhow-{VERSION}.tgz"), &chart::package(&cargo::root()?.join("deploy/chart"))?)?;
+        node_runtime = node_runtime::build()?;
     }
 
     if let Some(kept) = kept {
@@ -153,7 +155,7 @@ fn make(options: &Options, kept: Option<&Builds>, say: &impl Fn(&str)) -> anyhow
     binaries.sort_unstable_by_key(|binary| binary.build);
     for binary in binaries.iter().filter(|binary| options.packs(binary.build.variant)) {
         say(&format!("packing {}", binary.build));
-        let archive = add_packages(binary, options, &mut folder, image.as_mut())?;
+        let archive = add_packages(binary, Parts::of(binary, &node_runtime)?, options, &mut folder, image.as_mut())?;
         if !options.no_test {
             smoke::test(&archive, binary, &binaries, say).with_context(|| format!("testing {}", binary.build))?;
         }
@@ -176,13 +178,14 @@ fn make(options: &Options, kept: Option<&Builds>, say: &impl Fn(&str)) -> anyhow
 /// Adds the files that contain a binary, and returns the path of its archive.
 fn add_packages(
     binary: &Binary,
+    parts: Parts,
     options: &Options,
     folder: &mut Folder,
     image: Option<&mut oci::Image>,
 ) -> anyhow::Result<PathBuf> {
     let Build { variant, arch } = binary.build;
     let effort = if options.fast { Effort::Fast } else { Effort::Best };
-    let (name, parts) = (binary.build.name(VERSION), Parts::of(binary)?);
+    let name = binary.build.name(VERSION);
     let archive = folder.add(&format!("{name}.tar.xz"), &pack::xz(&archive::tar(&name, &parts)?, effort)?)?;
     if !options.fast {
         check_size(&archive, SizeLimits::of(binary.build).archive)?;

@@ -1,6 +1,7 @@
 //! The files that ship with a binary, and the archive that the install script unpacks.
 
 use super::binary::{Binary, Variant};
+use super::node_runtime::Files;
 use super::pack::{self, Entry};
 use super::{list, read};
 use crate::{cargo, docs};
@@ -18,7 +19,7 @@ pub(super) const DEFAULTS: [(&str, &str); 2] = [
 /// For users without a checkout, by their paths below `samples`.
 const SAMPLES: [&str; 2] = ["hello-http/hello-http.wasm", "hello-http/hello-http.yaml"];
 
-/// The contents of an archive or package. The agents have no manual, completions or samples.
+/// The contents of an archive or package. The agents have no manual, completions, samples or Node.js runtime.
 #[derive(Default)]
 pub(super) struct Parts {
     pub(super) binary: Vec<u8>,
@@ -29,16 +30,19 @@ pub(super) struct Parts {
     /// By shell.
     pub(super) completions: Vec<(&'static str, Vec<u8>)>,
     pub(super) samples: Vec<(&'static str, Vec<u8>)>,
+    /// By path.
+    pub(super) node_runtime: Files,
 }
 
 impl Parts {
-    pub(super) fn of(binary: &Binary) -> anyhow::Result<Self> {
+    pub(super) fn of(binary: &Binary, node_runtime: &Files) -> anyhow::Result<Self> {
         let (root, is_static) = (cargo::root()?, binary.is_static);
         let mut parts =
             Self { binary: read(&binary.path)?, is_static, licence: read(&root.join("LICENSE"))?, ..Self::default() };
         if binary.build.variant != Variant::Full {
             return Ok(parts);
         }
+        parts.node_runtime.clone_from(node_runtime);
         let pages = tempfile::tempdir()?;
         docs::output(binary.launcher()?.command().args(["reference", "man"]).arg(pages.path()))?;
         for page in list(pages.path())? {
@@ -62,6 +66,7 @@ pub(super) fn tar(name: &str, parts: &Parts) -> anyhow::Result<Vec<u8>> {
     entries.extend(parts.manual.iter().map(|(page, text)| file(&format!("man/{page}"), text)));
     entries.extend(parts.completions.iter().map(|(shell, text)| file(&format!("completions/dhow.{shell}"), text)));
     entries.extend(parts.samples.iter().map(|(path, bytes)| file(&format!("samples/{path}"), bytes)));
+    entries.extend(parts.node_runtime.iter().map(|(path, bytes)| file(&format!("node-runtime/{path}"), bytes)));
     entries.extend(UNITS.map(|(unit, text)| file(&format!("systemd/{unit}"), text.as_bytes())));
     entries.extend(DEFAULTS.map(|(service, text)| file(&format!("systemd/{service}.default"), text.as_bytes())));
     pack::tar(&entries)

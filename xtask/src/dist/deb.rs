@@ -77,6 +77,9 @@ fn files(parts: &Parts) -> anyhow::Result<Vec<Entry>> {
     for (path, bytes) in &parts.samples {
         files.push(Entry::file(format!("usr/share/dhow-samples/{path}"), bytes.clone()));
     }
+    for (path, bytes) in &parts.node_runtime {
+        files.push(Entry::file(format!("usr/share/dhow-node-runtime/{path}"), bytes.clone()));
+    }
     files.extend(UNITS.map(|(unit, text)| Entry::file(format!("usr/lib/systemd/system/{unit}"), text.into())));
     files.push(Entry::file("usr/lib/sysusers.d/dhow.conf", SYSUSERS.into()));
     files.extend(DEFAULTS.map(|(file, text)| Entry::file(format!("usr/share/dhow/{file}.default"), text.into())));

@@ -16,6 +16,7 @@ fn parts() -> Parts {
         manual: vec![("dhow.1".to_owned(), b".TH dhow 1".to_vec())],
         completions: vec![("bash", b"complete".to_vec()), ("zsh", Vec::new()), ("fish", Vec::new())],
         samples: vec![("hello-http/hello-http.wasm", b"\0asm".to_vec())],
+        node_runtime: vec![("usr/lib/node/node=fs+promises".to_owned(), b"code".to_vec())],
     }
 }
 
@@ -196,6 +197,7 @@ fn dpkg_takes_the_package() {
     for path in ["usr/bin/dhow", "usr/lib/systemd/system/dhow-server.service", "usr/share/man/man1/dhow.1.gz"] {
         assert!(files.contains(path), "{path} in {files}");
     }
+    assert!(files.contains("usr/share/dhow-node-runtime/usr/lib/node/node=fs+promises"), "{files}");
     assert!(files.contains("usr/share/dhow-samples/hello-http/hello-http.wasm"), "{files}");
 
     fs::write(&path, deb::package(&Parts { is_static: true, ..parts() }, Arch::Aarch64, Effort::Fast).unwrap())

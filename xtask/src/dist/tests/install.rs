@@ -195,6 +195,7 @@ fn a_mirror_and_a_folder_install_the_same_files() {
         mirror.join().unwrap();
         assert!(output.contains("only as trustworthy as this script's source"), "{output}");
         assert_eq!(machine.succeeds("'home/a b/bin/dhow' --version"), "0.9.0 Full\n");
+        assert_eq!(machine.text("home/a b/share/dhow-node-runtime/usr/lib/node/node=fs+promises"), "code");
         assert_eq!(machine.text("home/a b/share/dhow-samples/hello-http/hello-http.wasm"), "\0asm");
         assert!(machine.succeeds("sh v9/install.sh --user").contains("No file changed"));
     }
