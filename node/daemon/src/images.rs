@@ -194,6 +194,11 @@ impl Images {
             PullFault::NotPresent => format!("image `{name}` is not on the node and its pull policy is `Never`"),
             PullFault::Unsigned(why) | PullFault::Failed(why) => why,
         })?;
+        if !image.layers.is_empty() {
+            return Err(format!(
+                "image `{name}` has a shared runtime and cannot be a volume; push the files separately"
+            ));
+        }
         let files = image.files.as_ref().map(|files| self.store.files(files));
         let files = files.ok_or_else(|| format!("image `{name}` has no files other than its program"))?;
         Ok((image, files))
@@ -259,7 +264,8 @@ impl Images {
         // It has room for both stages.
         #[expect(clippy::disallowed_methods, reason = "one for each load")]
         let (observer, mut stages) = mpsc::channel(2);
-        let options = LoadOptions { observer: Some(observer), ..load_options(pod) };
+        let options =
+            LoadOptions { observer: Some(observer), is_shared: !image.layers.is_empty(), ..load_options(pod) };
         let mut loading = pin!(self.engine.load_with(&image.path, &image.digest, options));
         let mut began = None;
         let loaded = loop {

@@ -76,6 +76,8 @@ pub(crate) struct Archive {
     nodes: BTreeMap<String, Node>,
     /// Which of these files is the program, once it was taken out.
     program: Option<Source>,
+    /// Whether files get the times in their layers, by which programs tell whether their caches are current.
+    pub(crate) keeps_times: bool,
 }
 
 /// What lies at a path.
@@ -114,7 +116,7 @@ impl Archive {
     /// Looks through layers that lie over each other in this order.
     pub(crate) fn open(layers: Vec<PathBuf>, limits: Limits) -> Result<Self, ArchiveError> {
         let nodes = visible(&layers, limits)?;
-        Ok(Self { layers, limits, nodes, program: None })
+        Ok(Self { layers, limits, nodes, program: None, keeps_times: true })
     }
 
     /// Whether there is more than the program and the directories that it lies in.
@@ -187,7 +189,8 @@ impl Archive {
                 if entry.header().entry_type().is_file()
                     && let Some(places) = wanted.remove(name_of(&entry)?.as_str())
                 {
-                    size += write(entry, &places)?;
+                    let modified_s = entry.header().mtime().ok().filter(|_| self.keeps_times);
+                    size += write(entry, &places, modified_s)?;
                 }
             }
             if let Some(name) = wanted.keys().next() {
@@ -216,10 +219,9 @@ impl Archive {
     }
 }
 
-/// Writes a file under all of its names. Its time is kept, by which programs tell whether what they made of it is still
-/// good. Gives its size.
-fn write(entry: tar::Entry<'_, impl Read>, places: &[PathBuf]) -> Result<u64, ArchiveError> {
-    let modified = entry.header().mtime().ok().and_then(|s| UNIX_EPOCH.checked_add(Duration::from_secs(s)));
+/// Writes a file under all of its names, and returns its size.
+fn write(entry: tar::Entry<'_, impl Read>, places: &[PathBuf], modified_s: Option<u64>) -> Result<u64, ArchiveError> {
+    let modified = modified_s.and_then(|s| UNIX_EPOCH.checked_add(Duration::from_secs(s)));
     let mut new = File::options();
     let mut file = new.write(true).create_new(true).mode(FILE_MODE).open(&places[0]).map_err(unusable)?;
     let size = copy(entry, |piece| file.write_all(piece))?;

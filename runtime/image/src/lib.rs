@@ -4,6 +4,7 @@
 //! node's store, the cluster's own registry, any other registry or its mirrors, or, if allowed, a file on the node.
 //! [`Registries`] is the node's registry configuration, and [`Keyring`] holds the credentials from pull secrets.
 //! [`push`] uploads a program to the cluster's registry, and [`pack`] adds the files in its directory.
+//! The layers of an interpreted application are not merged: each is a [`MountedLayer`] that images share.
 //! [`SpinApp`] packs a Spin application from its manifest. [`release`] pushes and fetches releases of Dhow itself.
 //!
 //! Invariants:
@@ -38,12 +39,12 @@ pub use config::{ConfigError, Registries, Thresholds};
 pub use credentials::{Credential, InvalidKeyring, Keyring};
 pub use download::{Download, Downloads};
 pub use manifest::Defaults;
-pub use pack::{PackError, pack, pack_site};
+pub use pack::{PackError, own_files, pack, pack_site};
 pub use pull::{PullError, Sources};
 pub use push::{PushError, Upload, push, push_spin_app};
 pub use reference::{InvalidReference, Reference};
 pub use spin_app::{SpinApp, SpinAppError};
-pub use store::{Files, Image, Kept, NamedImage, PullPlan, Store};
+pub use store::{Files, Image, Kept, MountedLayer, NamedImage, PullPlan, Store};
 
 /// The largest program that is taken in, far above the biggest seen (13 MiB).
 pub const IMAGE_BYTES_MAX: u64 = 256 << 20;

@@ -28,10 +28,15 @@ pub(crate) const WASM_LAYERS: [&str; 4] = [
 pub(crate) const FILES_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 /// Its layers, as they are pushed here.
 pub(crate) const FILES_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
+pub(crate) const GZIP_LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
+/// The annotation of a layer that holds all of one directory, except for the directories of other layers.
+pub(crate) const DIRECTORY: &str = "dhow.dev/directory";
+/// Maximum layers that are mounted, each with an open directory in every container. More are merged.
+pub(crate) const MOUNTED_LAYERS_MAX: usize = 8;
 /// Layers that are archives of files.
 const ARCHIVES: [&str; 6] = [
     FILES_LAYER,
-    "application/vnd.oci.image.layer.v1.tar+gzip",
+    GZIP_LAYER,
     "application/vnd.oci.image.layer.v1.tar+zstd",
     "application/vnd.docker.image.rootfs.diff.tar",
     "application/vnd.docker.image.rootfs.diff.tar.gzip",

@@ -1,15 +1,16 @@
 //! Packs a directory as an image: a program with the files that it reads.
 
+mod interpreted;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use dhow_types::ColdSort as _;
 use tar::{Builder, Header, HeaderMode};
 
 use crate::IMAGE_BYTES_MAX;
-use crate::push::{Layer, Upload};
+use crate::push::{Layers, Upload};
 
 /// Why a directory is no image.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +29,16 @@ pub enum PackError {
         /// The directory.
         dir: PathBuf,
     },
+    /// Nodes would refuse the sum of its layers.
+    #[error("the image has {found} {what}, mostly in `{largest}`; the limit is {limit}")]
+    Exceeds {
+        /// The unit of both numbers.
+        what: &'static str,
+        found: u64,
+        limit: u64,
+        /// The directory of the largest layer.
+        largest: String,
+    },
     /// The disk said no.
     #[error("reading `{}` failed", path.display())]
     Io {
@@ -40,7 +51,12 @@ pub enum PackError {
 }
 
 /// Packs all that is in a directory. The one `.wasm` file at its top is the program. The same files make the same image.
+///
+/// A directory with a `dhow-image.json` is an interpreted application instead, whose program is that of its runtime.
 pub fn pack(dir: &Path) -> Result<Upload, PackError> {
+    if dir.join(interpreted::DESCRIPTION).is_file() {
+        return interpreted::pack(dir);
+    }
     let is_program = |path: &PathBuf| path.extension().is_some_and(|end| end == "wasm") && path.is_file();
     let programs: Vec<PathBuf> = entries(dir)?.into_iter().filter(is_program).collect();
     let [program] = programs.as_slice() else {
@@ -51,7 +67,12 @@ pub fn pack(dir: &Path) -> Result<Upload, PackError> {
     let archive = archive.into_inner().map_err(|source| PackError::Io { path: dir.to_owned(), source })?;
     let entrypoint = format!("/{}", program.file_name().unwrap_or_default().to_string_lossy());
     let program = fs::read(program).map_err(|source| PackError::Io { path: program.clone(), source })?;
-    Ok(Upload { program: program.into(), files: Some(Layer { archive: Bytes::from(archive), entrypoint }) })
+    Ok(Upload { program: program.into(), files: Some(Layers::single(archive, &entrypoint)) })
+}
+
+/// Returns the folder in an image's directory that has the project's own files.
+pub fn own_files(dir: &Path) -> PathBuf {
+    if dir.join(interpreted::DESCRIPTION).is_file() { dir.join(interpreted::APP) } else { dir.to_owned() }
 }
 
 /// Packs a static site as `/www`, with `server` as the program. Dot files such as `.git` and `.env` are left out, except
@@ -68,7 +89,7 @@ pub fn pack_site(dir: &Path, server: Vec<u8>) -> Result<Upload, PackError> {
         (!is_hidden || name == Path::new(".well-known")).then(|| Path::new("www").join(name))
     };
     add(&mut archive, dir, dir, &place)?;
-    let layer = Layer { archive: archive.into_inner().map_err(failed)?.into(), entrypoint: format!("/{SERVER}") };
+    let layer = Layers::single(archive.into_inner().map_err(failed)?, &format!("/{SERVER}"));
     Ok(Upload { program: server.into(), files: Some(layer) })
 }
 
@@ -76,6 +97,8 @@ fn new_archive() -> Builder<Vec<u8>> {
     let mut archive = Builder::new(Vec::new());
     archive.mode(HeaderMode::Deterministic);
     archive.follow_symlinks(false);
+    // Nodes refuse sparse entries.
+    archive.sparse(false);
     archive
 }
 
@@ -122,7 +145,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(path, "x")).unwrap();
         }
         let layer = pack_site(dir.path(), b"server".to_vec()).unwrap().files.unwrap();
-        let mut archive = tar::Archive::new(&*layer.archive);
+        let mut archive = tar::Archive::new(&*layer.layers[0].archive);
         let files =
             archive.entries().unwrap().map(Result::unwrap).filter(|entry| entry.header().entry_type().is_file());
         let names: Vec<String> = files.map(|entry| entry.path().unwrap().display().to_string()).collect();
@@ -139,12 +162,12 @@ mod tests {
         std::os::unix::fs::symlink("READ.me", dir.path().join("README")).unwrap();
         let image = pack(dir.path()).unwrap();
         let layer = image.files.unwrap();
-        assert_eq!((&*layer.entrypoint, &*image.program), ("/web.wasm", &b"x"[..]));
-        let mut archive = tar::Archive::new(&*layer.archive);
+        assert_eq!((layer.start["Entrypoint"][0].as_str().unwrap(), &*image.program), ("/web.wasm", &b"x"[..]));
+        let mut archive = tar::Archive::new(&*layer.layers[0].archive);
         let names = archive.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().display().to_string());
         let wanted = ["READ.me", "README", "assets", "assets/img", "assets/img/a.png", "assets/other.wasm", "web.wasm"];
         assert_eq!(names.map(|name| name.trim_end_matches('/').to_owned()).collect::<Vec<_>>(), wanted);
-        assert_eq!(pack(dir.path()).unwrap().files.unwrap().archive, layer.archive);
+        assert_eq!(pack(dir.path()).unwrap().files.unwrap().layers[0].archive, layer.layers[0].archive);
         write("second.wasm");
         assert!(matches!(pack(dir.path()), Err(PackError::Programs { found: 2, .. })));
     }

@@ -3,6 +3,7 @@
 pub(crate) mod artifact;
 mod layers;
 pub(crate) mod lock;
+mod mounted;
 mod spin;
 
 use std::collections::BTreeSet;

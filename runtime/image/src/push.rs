@@ -55,21 +55,46 @@ pub struct Upload {
     /// The component, or preview 1 module.
     pub program: Bytes,
     /// The program with the files beside it.
-    pub(crate) files: Option<Layer>,
+    pub(crate) files: Option<Layers>,
 }
 
-/// An archive of files, one of which is the program.
+/// Archives of files, one of which is the program.
+#[derive(Clone, Debug)]
+pub(crate) struct Layers {
+    pub(crate) layers: Vec<Layer>,
+    /// The `config` of the image's configuration.
+    pub(crate) start: Value,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Layer {
+    pub(crate) descriptor: Descriptor,
+    /// The digest before compression.
+    pub(crate) diff_id: String,
     pub(crate) archive: Bytes,
-    /// The program's path in the image.
-    pub(crate) entrypoint: String,
+}
+
+impl Layers {
+    /// Describes one uncompressed archive, which has the program at `entrypoint`.
+    pub(crate) fn single(archive: Vec<u8>, entrypoint: &str) -> Self {
+        let descriptor = Descriptor::of(FILES_LAYER, &archive);
+        let layer = Layer { diff_id: descriptor.digest.clone(), descriptor, archive: archive.into() };
+        Self { layers: vec![layer], start: json!({"Entrypoint": [entrypoint]}) }
+    }
+
+    fn diff_ids(&self) -> Vec<&str> {
+        self.layers.iter().map(|layer| layer.diff_id.as_str()).collect()
+    }
 }
 
 impl Upload {
-    /// The digest of the layer that holds the program and its files.
+    /// A digest of its content: that of the layer, if there is only one.
     pub fn digest(&self) -> String {
-        digest_of(self.files.as_ref().map_or(&self.program, |files| &files.archive))
+        let Some(files) = &self.files else { return digest_of(&self.program) };
+        match files.diff_ids().as_slice() {
+            [only] => (*only).to_owned(),
+            all => digest_of(json!([all, files.start]).to_string().as_bytes()),
+        }
     }
 }
 
@@ -83,20 +108,20 @@ impl From<Vec<u8>> for Upload {
 pub async fn push(client: &Client, upload: impl Into<Upload>, reference: &Reference) -> Result<String, PushError> {
     let Upload { program, files } = upload.into();
     let os = system(&program)?;
-    let (layer, config) = match files {
+    let (layers, config) = match files {
         None => {
             let config = WasmConfig { architecture: "wasm", os, layer_digests: vec![digest_of(&program)] };
-            ((WASM_LAYER, program), (WASM_CONFIG, json!(config)))
+            (vec![described((WASM_LAYER, program))], (WASM_CONFIG, json!(config)))
         }
-        Some(Layer { archive, entrypoint }) => {
+        Some(files) => {
             let config = json!({
-                "architecture": "wasm", "os": os, "config": {"Entrypoint": [entrypoint]},
-                "rootfs": {"type": "layers", "diff_ids": [digest_of(&archive)]},
+                "architecture": "wasm", "os": os, "config": files.start,
+                "rootfs": {"type": "layers", "diff_ids": files.diff_ids()},
             });
-            ((FILES_LAYER, archive), (FILES_CONFIG, config))
+            (files.layers.into_iter().map(|layer| (layer.descriptor, layer.archive)).collect(), (FILES_CONFIG, config))
         }
     };
-    publish(client, reference, config, vec![described(layer)]).await
+    publish(client, reference, config, layers).await
 }
 
 /// Puts a Spin application into the cluster's registry, and returns the manifest's digest.

@@ -2,6 +2,7 @@
 
 mod commands;
 mod inventory;
+mod mounted;
 mod parts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ use crate::pull::{self, PullError, Sources};
 use crate::{IMAGE_BYTES_MAX, Reference};
 
 pub use inventory::{Kept, NamedImage};
+pub use mounted::MountedLayer;
 pub use parts::Files;
 pub(crate) use parts::{Parts, Record};
 
@@ -56,6 +58,8 @@ pub struct Image {
     pub path: PathBuf,
     /// All that it has, if that is more than its program; [`Store::files`] says where.
     pub files: Option<Files>,
+    /// The layers that it has in place of `files`, with the root first. Its program is then a runtime that images share.
+    pub layers: Vec<MountedLayer>,
     /// How many bytes the image has here.
     pub size: u64,
     /// Whether it was there before it was asked for.
@@ -74,6 +78,7 @@ impl Image {
         let all = [self].into_iter().chain(&self.others);
         all.flat_map(|one| [&one.digest].into_iter().chain(one.files.as_ref().map(|files| &files.digest)))
             .chain(self.commands.values())
+            .chain(self.layers.iter().map(|layer| &layer.digest))
     }
 }
 
@@ -107,6 +112,8 @@ struct Inner {
 struct State {
     /// By full name.
     names: BTreeMap<String, Record>,
+    /// By digest. Those that no name refers to are removed at the next start.
+    layers: BTreeMap<String, MountedLayer>,
     /// When programs were last asked for, by digest.
     used: BTreeMap<String, SystemTime>,
     /// Digests whose files have been checked since the start.
@@ -155,6 +162,9 @@ impl Store {
         let inner = Inner { dir, state: Mutex::default(), changes: AtomicU64::new(0), fetching: Mutex::default() };
         let store = Self { inner: Arc::new(inner) };
         store.add_missing_commands(&mut names);
+        let layers = names.values().flat_map(|record| &record.parts.layers);
+        let layers = layers.map(|layer| (layer.digest.clone(), layer.clone())).collect();
+        store.inner.state.lock().layers = layers;
         store.inner.state.lock().names = names;
         Ok(store)
     }
@@ -267,7 +277,8 @@ impl Store {
             digest: parts.program.clone(),
             manifest: record.manifest.clone(),
             path: self.path(&parts.program),
-            files: parts.files.clone(),
+            files: parts.merged_files().cloned(),
+            layers: parts.layers.clone(),
             size: parts.all_bytes(),
             already_present,
             defaults: parts.defaults.clone(),
@@ -297,8 +308,13 @@ impl Store {
                 return Ok(false);
             }
         }
+        for layer in &parts.layers {
+            if self.known_layer(&layer.digest).await?.is_none() {
+                return Ok(false);
+            }
+        }
         for one in parts.each() {
-            let files = one.files.as_ref().is_none_or(|files| {
+            let files = one.merged_files().is_none_or(|files| {
                 self.touch(&files.digest);
                 self.files(files).exists()
             });

@@ -20,7 +20,7 @@ use crate::containers::{Containers, commands, mqtt_home, toolbox};
 use crate::events::warning;
 use crate::images::file_programs::{Allowed, FileError, FileRequest};
 use crate::images::toolbox::is_toolbox;
-use crate::volumes::container_files::{ContainerFiles, WritableFile};
+use crate::volumes::container_files::{ContainerFiles, ImageDir, WritableFile};
 
 /// What is kept of the output of a probe's or hook's command for its message.
 const OUTPUT_BYTES_MAX: usize = 10 * 1024;
@@ -150,7 +150,8 @@ pub(crate) async fn start(
             let private = containers.layout.private(&at.uid, &at.container, attempt);
             let dir = private.ok_or("the container no longer exists")?.on_disk.join("exec");
             let allowed = if images.forbids_unsigned_files() {
-                let files = own.files.as_ref().map(|files| images.store().files(files));
+                let dirs = ImageDir::all(images.store(), &own);
+                let files = ImageDir::innermost(&dirs, &words[0]).map(|dir| dir.root.clone());
                 Allowed::FromImage { files, path: words[0].trim_start_matches('/').into() }
             } else {
                 Allowed::Any

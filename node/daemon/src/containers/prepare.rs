@@ -1,6 +1,5 @@
 //! Prepares the program, environment and files of a container before it starts.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use dhow_agent::entry::{self, Entry, Exports};
@@ -26,7 +25,7 @@ use crate::images::toolbox::is_toolbox;
 use crate::layout::{AttemptDir, Layout};
 use crate::logs::files::{FILE_BYTES_MAX, FILES_MAX};
 use crate::set_up_memory::Reserved;
-use crate::volumes::container_files::{ContainerFiles, TMP};
+use crate::volumes::container_files::{ContainerFiles, ImageDir, TMP};
 use crate::volumes::set_up::PodVolumes;
 
 /// Where an attempt keeps what its program stores in no volume, among the files of its own.
@@ -241,14 +240,15 @@ pub(crate) async fn container_spec(
     let stores = private.on_disk.join(STORES);
     let private = private.of_program(number);
     let own_dir = private.on_disk.clone();
-    let files = image.files.as_ref().map(|files| containers.images.store().files(files));
-    let view = if plans.is_empty() && files.is_none() {
-        ContainerFiles::make(&private, Vec::new(), own, None).map_err(|err| Chain(&err).to_string())
+    let mut files = ImageDir::all(containers.images.store(), image);
+    files.iter_mut().for_each(|dir| dir.is_writable &= !spec::has_read_only_root(container));
+    let view = if plans.is_empty() && files.is_empty() {
+        ContainerFiles::make(&private, Vec::new(), own, &[]).map_err(|err| Chain(&err).to_string())
     } else {
         volumes.check_shares(&containers.mounter.shares).await.map_err(StartFault::Config)?;
         let volumes = volumes.clone();
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-        containers.mounter.on_disk(namespace, move || look(&private, &volumes, &plans, own, files.as_deref())).await
+        containers.mounter.on_disk(namespace, move || look(&private, &volumes, &plans, own, &files)).await
     };
     let mut view = view.map_err(StartFault::Config)?;
     view.add_dev(&own_dir);
@@ -286,7 +286,7 @@ fn look(
     volumes: &PodVolumes,
     plans: &[volumes::MountPlan],
     own: Vec<(String, String)>,
-    image: Option<&Path>,
+    image: &[ImageDir],
 ) -> Result<ContainerFiles, String> {
     let mounted = plans.iter().map(|plan| volumes.mount(plan, private)).collect::<Result<Vec<_>, String>>();
     let view = mounted
@@ -315,7 +315,7 @@ mod tests {
         let plan =
             volumes::MountPlan { volume, sub_path, guest, read_only: false, frozen: false, is_persistent: false };
         let made = || {
-            look(&private, &volumes, std::slice::from_ref(&plan), Vec::new(), None).unwrap();
+            look(&private, &volumes, std::slice::from_ref(&plan), Vec::new(), &[]).unwrap();
             dir.path().join("pods/u1").exists()
         };
         assert!(made());

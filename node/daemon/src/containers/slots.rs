@@ -187,6 +187,7 @@ mod tests {
             defaults: Default::default(),
             others: Vec::new(),
             commands: Default::default(),
+            layers: Vec::new(),
         };
         let mut lease = slots.lease(Arc::new(image))?;
         lease.start(&Uid::new(pod), is_command).map(|()| lease)

@@ -59,6 +59,7 @@ impl BuiltIn {
                 defaults: Defaults::default(),
                 others: Vec::new(),
                 commands: Default::default(),
+                layers: Vec::new(),
             })
         });
         image.await.cloned()

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use dhow_agent::files::MESSAGE_BYTES_MAX;
 use dhow_files::Found;
+use dhow_image::{Image, Store};
 use dhow_runtime_contract::{Mount, Scratch};
 
 use crate::layout::AttemptDir;
@@ -27,10 +28,37 @@ const DEV: &str = "/dev";
 pub(crate) struct ContainerFiles {
     pub(crate) mounts: Vec<Mount>,
     pub(crate) scratch: Vec<Scratch>,
-    /// The files of the image, seen where nothing else is; none if something else is seen at `/`.
-    pub(crate) image: Option<Mount>,
+    /// The read-only directories of the image that nothing else replaces.
+    pub(crate) image: Vec<Mount>,
     /// Whether a file is mounted into [`TMP`] that may be written.
     pub(crate) writes_in_tmp: bool,
+}
+
+/// A directory that an image provides: all its files, or those of a mounted layer.
+#[derive(Debug)]
+pub(crate) struct ImageDir {
+    /// Has the files under their full paths.
+    pub(crate) root: PathBuf,
+    pub(crate) guest: String,
+    /// Whether the container gets a copy of its own.
+    pub(crate) is_writable: bool,
+}
+
+impl ImageDir {
+    /// Lists the directories of an image. A layer that is mounted at the working directory is writable.
+    pub(crate) fn all(store: &Store, image: &Image) -> Vec<Self> {
+        let merged = image.files.iter().map(|files| (store.files(files), "/"));
+        let mounted = image.layers.iter().map(|layer| (store.layer(layer), layer.directory.as_str()));
+        let writable = image.defaults.working_dir.as_deref().filter(|dir| *dir != "/");
+        let all = merged.chain(mounted);
+        all.map(|(root, guest)| Self { root, guest: guest.to_owned(), is_writable: writable == Some(guest) }).collect()
+    }
+
+    /// Returns the directory that has a path.
+    pub(crate) fn innermost<'a>(all: &'a [Self], path: &str) -> Option<&'a Self> {
+        let above = all.iter().filter(|dir| same(&dir.guest, path) || inside(path, &dir.guest).is_some());
+        above.max_by_key(|dir| dir.guest.len())
+    }
 }
 
 /// Why a view cannot be made.
@@ -61,19 +89,19 @@ pub(crate) enum ContainerFilesError {
 }
 
 impl ContainerFiles {
-    /// From what the container mounts, directories and files, the files that it has anyway, and the directory with those of
+    /// From what the container mounts, directories and files, the files that it has anyway, and the directories of
     /// its image; `private` is a directory for what is made for this container alone. What is there of an earlier call stays.
     pub(crate) fn make(
         private: &AttemptDir,
         mounted: Vec<Mount>,
         own: Vec<(String, String)>,
-        image: Option<&Path>,
+        image: &[ImageDir],
     ) -> Result<Self, ContainerFilesError> {
         let (files, mounts): (Vec<_>, Vec<_>) = mounted.into_iter().partition(is_file);
         let writes_in_tmp = files.iter().any(|file| !file.read_only && split(&file.guest).0 == TMP);
         let mut view = ContainerFiles { mounts, writes_in_tmp, ..ContainerFiles::default() };
         let replaced = files.iter().map(|file| &file.guest).chain(own.iter().map(|(path, _)| path));
-        let below = image.map(|root| Below { root, replaced: replaced.cloned().collect() });
+        let below = Below { image, replaced: replaced.cloned().collect() };
         let mut groups: BTreeMap<&str, Vec<(&str, &Mount)>> = BTreeMap::new();
         for file in &files {
             let (parent, name) = split(&file.guest);
@@ -84,27 +112,41 @@ impl ContainerFiles {
         }
         let groups = groups.into_iter().map(|(parent, files)| {
             // In a volume, the image is not seen.
-            let below = below.as_ref().filter(|_| !view.covers(parent));
+            let below = Some(&below).filter(|_| !view.covers(parent));
             group(private, parent, &files, below)
         });
         let groups: Vec<Mount> = groups.collect::<Result<_, _>>()?;
         view.add_own(&private.on_disk, &groups, own)?;
         view.add_tmp(&private.on_disk, &groups);
+        view.add_image(&private.on_disk, &groups, image);
         view.mounts.extend(groups);
-        if let Some(below) = below {
-            for Scratch { guest, host, .. } in &view.scratch {
-                below.fill(guest, host, copy)?;
-            }
-            view.image = (!view.covers("/")).then(|| Mount {
-                host: below.root.to_owned(),
-                below: PathBuf::new(),
-                guest: "/".to_owned(),
-                read_only: true,
-                volume: None,
-                is_persistent: false,
-            });
+        for Scratch { guest, host, .. } in &view.scratch {
+            below.fill(guest, host, copy)?;
         }
         Ok(view)
+    }
+
+    /// Adds the image's directories, except in volumes and where the container already has a directory of its own.
+    fn add_image(&mut self, private: &Path, groups: &[Mount], image: &[ImageDir]) {
+        for ImageDir { root, guest, is_writable } in image {
+            let mut own = groups.iter().map(|group| &group.guest).chain(self.scratch.iter().map(|dir| &dir.guest));
+            if self.is_mounted(guest) || own.any(|own| same(own, guest)) {
+                continue;
+            }
+            if *is_writable {
+                let host = private.join(encode(guest));
+                self.scratch.push(Scratch { host, guest: guest.clone(), files: Vec::new(), read_only: false });
+            } else {
+                self.image.push(Mount {
+                    host: root.clone(),
+                    below: guest.trim_start_matches('/').into(),
+                    guest: guest.clone(),
+                    read_only: true,
+                    volume: None,
+                    is_persistent: false,
+                });
+            }
+        }
     }
 
     /// The files that lie in a volume are the volume's; those that lie beside mounted files go to them.
@@ -157,7 +199,7 @@ impl ContainerFiles {
     /// Lets the container write everywhere, unless its image or a volume is at the root. The directory is made when a program
     /// first asks for directories.
     pub(crate) fn add_root(&mut self, private: &Path) {
-        if self.image.is_none() && !self.covers("/") {
+        if self.image.is_empty() && !self.covers("/") {
             let (host, guest) = (private.join(encode("/")), "/".to_owned());
             self.scratch.push(Scratch { host, guest, files: Vec::new(), read_only: false });
         }
@@ -247,7 +289,7 @@ impl WritableFile {
 
 /// The files of an image, for directories that are seen in the place of its own.
 struct Below<'a> {
-    root: &'a Path,
+    image: &'a [ImageDir],
     /// The paths at which other files are seen.
     replaced: Vec<String>,
 }
@@ -255,7 +297,8 @@ struct Below<'a> {
 impl Below<'_> {
     /// Puts what the image has in the directory `guest` into `dir`, unless that was made before.
     fn fill(&self, guest: &str, dir: &Path, share: Share) -> Result<(), ContainerFilesError> {
-        let found = Found::open(self.root, Path::new(guest.trim_start_matches('/'))).ok();
+        let Some(ImageDir { root, .. }) = ImageDir::innermost(self.image, guest) else { return Ok(()) };
+        let found = Found::open(root, Path::new(guest.trim_start_matches('/'))).ok();
         match found.filter(|found| found.is_dir().unwrap_or_default() && !dir.exists()) {
             None => Ok(()),
             Some(found) => {

@@ -495,7 +495,7 @@ mod tests {
             mount("secret", "sub", "/sub"),
             mount("conf", "a", "/srv/conf"),
         ];
-        let view = ContainerFiles::make(&private, mounted, Vec::new(), None).unwrap();
+        let view = ContainerFiles::make(&private, mounted, Vec::new(), &[]).unwrap();
         let seen = |path: &str| fs::read_to_string(view.locate(path).unwrap().open().unwrap().path()).unwrap();
         let found = ["/etc/word", "/etc/conf", "/sub/b", "/srv/conf"].map(seen);
         assert_eq!(found, ["secret", "conf", "secret", "conf"]);

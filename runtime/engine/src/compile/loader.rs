@@ -47,6 +47,8 @@ pub struct LoadOptions {
     pub observer: Option<mpsc::Sender<CompileStage>>,
     /// Pays for the compiler's time. The program is then optimized at once, so no work or use of its file follows.
     pub account: Option<CompileAccount>,
+    /// Whether it is the runtime of many images. That is compiled so rarely that it is optimized at once.
+    pub is_shared: bool,
 }
 
 /// The programs of a node.
@@ -106,6 +108,7 @@ struct Source {
     digest: String,
     namespace: String,
     account: Option<CompileAccount>,
+    is_shared: bool,
 }
 
 impl Loader {
@@ -129,9 +132,10 @@ impl Loader {
         self: &Arc<Self>,
         wasm: &Path,
         digest: &str,
-        LoadOptions { namespace, observer, account }: LoadOptions,
+        LoadOptions { namespace, observer, account, is_shared }: LoadOptions,
     ) -> Result<Program, LoadError> {
-        let source = Arc::new(Source { wasm: wasm.to_owned(), digest: digest.to_owned(), namespace, account });
+        let source =
+            Arc::new(Source { wasm: wasm.to_owned(), digest: digest.to_owned(), namespace, account, is_shared });
         let program = self.load_source(source.clone(), observer).await?;
         if program.inner.is_go.get().is_none() {
             let is_go = |_: &Cache, source: &Source| match go::is_go(&source.wasm) {
@@ -248,6 +252,7 @@ impl Loader {
         progress.report(CompileStage::Compiling);
         if size == Size::Large
             && source.account.is_none()
+            && (!source.is_shared || self.queue.is_background_closed())
             && let Some(quick) =
                 self.blocking(source, |cache, source| cache.compile_quickly(&source.wasm, &source.digest)).await?
         {

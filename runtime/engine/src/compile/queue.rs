@@ -106,6 +106,10 @@ impl CompileQueue {
         self.demand.lock().is_background_closed = true;
     }
 
+    pub(crate) fn is_background_closed(&self) -> bool {
+        self.demand.lock().is_background_closed
+    }
+
     /// Stops the optimization that is running, if any.
     pub(crate) fn cancel_optimization(&self) {
         self.demand.lock().optimization.canceled.store(true, Ordering::Relaxed);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 
-use super::{Pull, PullError};
+use super::{Pull, PullError, mounted};
 use crate::IMAGE_BYTES_MAX;
 use crate::archive::{Archive, ArchiveError, LIMITS};
 use crate::manifest::{Descriptor, ImageConfig, MANIFEST_BYTES_MAX, digest_of};
@@ -17,6 +17,9 @@ impl Pull<'_> {
         let config = self.configuration::<ImageConfig>(config).await?;
         config.check(layers.len()).map_err(|why| self.corrupt(why))?;
         let (program, defaults) = config.start();
+        if let Some(command) = mounted::command_of(program.as_deref(), layers) {
+            return self.mounted(command, defaults, layers).await;
+        }
         let (scratch, paths) = self.fetched(layers).await?;
         let looked = self.unpack(scratch, move |dir| {
             let mut archive = Archive::open(paths, LIMITS)?;
@@ -32,7 +35,8 @@ impl Pull<'_> {
             return Ok(program);
         }
         let files = self.files(scratch, archive, layers, self.store.path(&program.program)).await?;
-        Ok(Parts { commands: self.store.adopt_commands(&files).await?, files: Some(files), ..program })
+        let commands = self.store.adopt_commands(self.store.files(&files)).await?;
+        Ok(Parts { commands, files: Some(files), ..program })
     }
 
     /// What a part of the image says about the others.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use dhow_files::if_found;
 
-use super::{Files, Image, Record, Store, blocking, io_at};
+use super::{Image, Record, Store, blocking, io_at};
 use crate::pull::PullError;
 
 /// Programs of one image that are found by name. Later ones in the order of names remain plain files.
@@ -21,9 +21,9 @@ impl Store {
     }
 
     /// Stores the programs among an image's files, and returns their digests by name.
-    pub(crate) async fn adopt_commands(&self, files: &Files) -> Result<BTreeMap<String, String>, PullError> {
-        let (store, dir) = (self.clone(), self.files(files));
-        blocking(move || store.link_commands(&dir)).await.map_err(io_at(&self.files(files)))
+    pub(crate) async fn adopt_commands(&self, root: PathBuf) -> Result<BTreeMap<String, String>, PullError> {
+        let (store, dir) = (self.clone(), root.clone());
+        blocking(move || store.link_commands(&dir)).await.map_err(io_at(&root))
     }
 
     /// Completes the records of releases before 0.6. Blocks.

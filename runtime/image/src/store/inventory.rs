@@ -54,7 +54,7 @@ impl Store {
         record.iter().flat_map(|record| record.parts.kept().into_keys()).map(str::to_owned).collect()
     }
 
-    /// The programs and files that only images of `dhow dev` refer to.
+    /// The programs and files that only images of `dhow dev` refer to. A shared runtime is left for the next session.
     pub fn development_only(&self) -> BTreeSet<String> {
         let state = self.inner.state.lock();
         let of = |is_development: bool| -> BTreeSet<&str> {
@@ -62,7 +62,10 @@ impl Store {
                 state.names.iter().filter(|(name, _)| name.starts_with(DEVELOPMENT_REPOSITORIES) == is_development);
             names.flat_map(|(_, record)| record.parts.kept().into_keys()).collect()
         };
-        of(true).difference(&of(false)).map(|digest| (*digest).to_owned()).collect()
+        let runtimes = state.layers.values().filter(|layer| layer.directory == "/");
+        let mut kept = of(false);
+        kept.extend(runtimes.flat_map(|layer| layer.commands.values().chain([&layer.digest])).map(String::as_str));
+        of(true).difference(&kept).map(|digest| (*digest).to_owned()).collect()
     }
 
     /// All programs that are here, and all files of images.
@@ -83,7 +86,8 @@ impl Store {
         }
         let state = self.inner.state.lock();
         let files = state.names.values().flat_map(|record| record.parts.all_files());
-        let files: BTreeMap<_, _> = files.map(|files| (&files.digest, files.size)).collect();
+        let layers = state.layers.values().map(|layer| (&layer.digest, layer.size));
+        let files: BTreeMap<_, _> = files.map(|files| (&files.digest, files.size)).chain(layers).collect();
         for (digest, size) in files {
             if let Ok(modified) = fs::metadata(self.files_at(digest)).and_then(|meta| meta.modified()) {
                 found.push((digest.clone(), size, modified));
@@ -111,7 +115,8 @@ impl Store {
                     return Ok(false);
                 }
                 if_found(fs::remove_file(&target))?;
-                let before = files_of(&state.names);
+                let mut before = files_of(&state.names);
+                before.extend(state.layers.remove(&digest).map(|layer| layer.digest));
                 state.names.retain(|_, record| !record.parts.kept().contains_key(digest.as_str()));
                 // Each in one step, so that none is ever there in part.
                 for files in before.difference(&files_of(&state.names)) {
@@ -138,7 +143,8 @@ fn files_of(names: &BTreeMap<String, Record>) -> BTreeSet<String> {
 
 /// Removes files that no name refers to, which remain if the node stopped before naming them.
 pub(super) fn remove_unreferenced(dir: &Path, names: &BTreeMap<String, Record>) -> io::Result<()> {
-    let named = files_of(names);
+    let mut named = files_of(names);
+    named.extend(names.values().flat_map(|record| &record.parts.layers).map(|layer| layer.digest.clone()));
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if !named.iter().any(|digest| entry.file_name() == hex(digest)) {

@@ -4,7 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::MountedLayer;
 use crate::manifest::Defaults;
+
+/// Stands for the files of an image with mounted layers. Releases before 0.6 find no such directory and pull the image
+/// again; without it, they would run the program alone.
+const NOT_MERGED: &str = "not-merged";
 
 /// A directory with the files of an image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,13 +45,27 @@ pub(crate) struct Parts {
     /// The digests of the programs in its `/bin`, by name. The size of `files` includes them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) commands: BTreeMap<String, String>,
+    /// The layers that are mounted in place of `files`, with the root first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) layers: Vec<MountedLayer>,
 }
 
 impl Parts {
     /// Of an image that is nothing but a program.
     pub(crate) fn bare(program: String, size: u64) -> Self {
-        let (defaults, others, commands) = Default::default();
-        Self { program, size, files: None, defaults, complete: true, grants_read: true, others, commands }
+        let (defaults, others, commands, layers) = Default::default();
+        Self { program, size, files: None, defaults, complete: true, grants_read: true, others, commands, layers }
+    }
+
+    /// Of an image with mounted layers. The size of the first includes the program.
+    pub(crate) fn mounted(program: String, layers: Vec<MountedLayer>) -> Self {
+        let files = Some(Files { digest: NOT_MERGED.to_owned(), size: 0, below: None });
+        Self { files, commands: layers[0].commands.clone(), layers, ..Self::bare(program, 0) }
+    }
+
+    /// Its files, unless they are in mounted layers.
+    pub(super) fn merged_files(&self) -> Option<&Files> {
+        self.files.as_ref().filter(|_| self.layers.is_empty())
     }
 
     /// Whether the record has everything that this release takes from an image.
@@ -67,14 +86,15 @@ impl Parts {
 
     /// The files that its programs see; they may share them.
     pub(super) fn all_files(&self) -> impl Iterator<Item = &Files> {
-        self.each().filter_map(|one| one.files.as_ref())
+        self.each().filter_map(Self::merged_files)
     }
 
     /// What the store keeps for it: digests and sizes.
     pub(super) fn kept(&self) -> BTreeMap<&str, u64> {
         let commands = self.commands.values().map(|digest| (digest.as_str(), 0));
         let programs = commands.chain(self.each().map(|one| (one.program.as_str(), one.size)));
-        programs.chain(self.all_files().map(|files| (files.digest.as_str(), files.size))).collect()
+        let layers = self.layers.iter().map(|layer| (layer.digest.as_str(), layer.size));
+        programs.chain(layers).chain(self.all_files().map(|files| (files.digest.as_str(), files.size))).collect()
     }
 
     pub(super) fn all_bytes(&self) -> u64 {

@@ -51,7 +51,7 @@ pub(crate) async fn registry(dir: &Path) -> (Client, tokio::task::JoinHandle<()>
 }
 
 /// Pulls as a node does that was told nothing about registries.
-async fn get(
+pub(crate) async fn get(
     store: &Store,
     name: &str,
     policy: PullPolicy,

@@ -6,6 +6,7 @@
 
 mod cluster;
 mod faults;
+mod mounted;
 mod registry;
 mod release;
 mod spin;

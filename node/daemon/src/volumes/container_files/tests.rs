@@ -19,6 +19,10 @@ fn mount(host: &Path, guest: &str, read_only: bool) -> Mount {
     }
 }
 
+fn merged(root: &Path) -> ImageDir {
+    ImageDir { root: root.to_owned(), guest: "/".to_owned(), is_writable: false }
+}
+
 /// Where the guest sees directories of the container's own, and the files in them.
 fn scratch(view: &ContainerFiles) -> Vec<String> {
     let names = |s: &Scratch| s.files.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(",");
@@ -35,7 +39,7 @@ fn a_file_is_mounted_by_a_directory_of_its_own_and_writes_reach_it() {
     }
     let (a, b) = (volume.join("a"), volume.join("b"));
     let mounted = vec![mount(&a, "/etc/a.conf", false), mount(&b, "/etc/b.conf", true), mount(&volume, "/v", true)];
-    let view = ContainerFiles::make(&own_dir.clone().into(), mounted.clone(), own(), None).unwrap();
+    let view = ContainerFiles::make(&own_dir.clone().into(), mounted.clone(), own(), &[]).unwrap();
     let guests: Vec<_> = view.mounts.iter().map(|m| (m.guest.as_str(), m.read_only)).collect();
     assert_eq!(guests, [("/v", true), ("/etc", false)]);
     assert_eq!(scratch(&view), ["/dev: termination-log", "/tmp: "], "the others went to the mounted files");
@@ -46,7 +50,7 @@ fn a_file_is_mounted_by_a_directory_of_its_own_and_writes_reach_it() {
     assert_eq!(fs::read_to_string(&b).unwrap(), "b", "a read-only one is out of reach");
     assert_eq!(fs::read_to_string(etc.join("hosts")).unwrap(), "h");
     // Another command in the same container sees what is there.
-    ContainerFiles::make(&own_dir.clone().into(), mounted, own(), None).unwrap();
+    ContainerFiles::make(&own_dir.clone().into(), mounted, own(), &[]).unwrap();
     assert_eq!(fs::read_to_string(etc.join("b.conf")).unwrap(), "new");
 }
 
@@ -57,7 +61,7 @@ fn nothing_is_written_through_links_of_a_guest() {
     let file = root.path().join("f");
     fs::write(&file, "").unwrap();
     let mounted = vec![mount(&file, "/etc/a", true), mount(&file, "/etc/b", false)];
-    let make = || ContainerFiles::make(&root.path().join("p").into(), mounted.clone(), own(), None).unwrap();
+    let make = || ContainerFiles::make(&root.path().join("p").into(), mounted.clone(), own(), &[]).unwrap();
     let etc = make().mounts[0].host.clone();
     for name in ["a", "b", "hosts"] {
         fs::remove_file(etc.join(name)).unwrap();
@@ -74,7 +78,7 @@ fn no_path_leads_to_what_the_container_has_besides() {
     let private = Path::new("/p");
     for path in ["../x", "./x", "..", "stores/x", "state/x", "/etc/../x"] {
         let view =
-            ContainerFiles::make(&private.to_owned().into(), Vec::new(), vec![(path.to_owned(), String::new())], None);
+            ContainerFiles::make(&private.to_owned().into(), Vec::new(), vec![(path.to_owned(), String::new())], &[]);
         for Scratch { host, .. } in view.unwrap().scratch {
             let below = host.strip_prefix(private).unwrap().components();
             let names: Vec<_> = below.map(|part| part.as_os_str().to_str().unwrap()).collect();
@@ -90,16 +94,15 @@ fn a_file_does_not_go_into_another_volume() {
     let file = root.path().join("f");
     fs::write(&file, "").unwrap();
     let mounted = vec![mount(root.path(), "/etc/app/", false), mount(&file, "/etc/app/x", false)];
-    let error = ContainerFiles::make(&root.path().join("p").into(), mounted, Vec::new(), None).unwrap_err().to_string();
+    let error = ContainerFiles::make(&root.path().join("p").into(), mounted, Vec::new(), &[]).unwrap_err().to_string();
     assert!(error.contains("`/etc/app/x`") && error.contains("`/etc/app/`"), "{error}");
 }
 
 #[test]
 fn what_lies_in_a_volume_is_the_volumes() {
     let root = tempfile::tempdir().unwrap();
-    let view =
-        ContainerFiles::make(&root.path().join("p").into(), vec![mount(root.path(), "/dev", false)], own(), None)
-            .unwrap();
+    let view = ContainerFiles::make(&root.path().join("p").into(), vec![mount(root.path(), "/dev", false)], own(), &[])
+        .unwrap();
     assert_eq!(scratch(&view), ["/etc: hosts,hostname", "/tmp: "]);
     let message = view.locate("/dev/termination-log").unwrap();
     fs::write(root.path().join("termination-log"), "bye").unwrap();
@@ -122,7 +125,7 @@ fn every_container_can_write_to_tmp_unless_a_volume_is_there() {
     ] {
         let own = vec![(message.to_owned(), String::new())];
         let view =
-            ContainerFiles::make(&root.path().join(at).into(), vec![mount(host, guest, true)], own, None).unwrap();
+            ContainerFiles::make(&root.path().join(at).into(), vec![mount(host, guest, true)], own, &[]).unwrap();
         assert_eq!(scratch(&view), expected, "{at}");
         assert_eq!(view.mounts[0].read_only, at != "a file", "{at}");
     }
@@ -137,7 +140,8 @@ fn the_root_can_be_written_unless_something_is_there() {
         ("an image", "/data", Some(root.path()), false),
     ] {
         let mounted = vec![mount(root.path(), guest, false)];
-        let mut view = ContainerFiles::make(&root.path().join(at).into(), mounted, own(), image).unwrap();
+        let mut view =
+            ContainerFiles::make(&root.path().join(at).into(), mounted, own(), image.map(merged).as_slice()).unwrap();
         view.add_root(&root.path().join(at));
         assert_eq!(view.scratch.iter().any(|own| own.guest == "/" && !own.read_only), expected, "{at}");
         assert!(view.locate("/srv/x").is_some(), "{at}");
@@ -147,7 +151,7 @@ fn the_root_can_be_written_unless_something_is_there() {
 #[test]
 fn a_protected_container_can_write_its_last_word() {
     let root = tempfile::tempdir().unwrap();
-    let mut view = ContainerFiles::make(&root.path().to_owned().into(), Vec::new(), own(), None).unwrap();
+    let mut view = ContainerFiles::make(&root.path().to_owned().into(), Vec::new(), own(), &[]).unwrap();
     view.protect("/dev/termination-log");
     let found: Vec<_> = view.scratch.iter().map(|scratch| (scratch.guest.as_str(), scratch.read_only)).collect();
     assert_eq!(found, [("/etc", true), ("/dev", false), ("/tmp", true)]);
@@ -155,7 +159,7 @@ fn a_protected_container_can_write_its_last_word() {
     fs::write(&file, "").unwrap();
     for read_only in [true, false] {
         let private = root.path().join(read_only.to_string()).into();
-        let mut view = ContainerFiles::make(&private, vec![mount(&file, "/tmp/f", read_only)], own(), None).unwrap();
+        let mut view = ContainerFiles::make(&private, vec![mount(&file, "/tmp/f", read_only)], own(), &[]).unwrap();
         view.protect("/dev/termination-log");
         assert_eq!(view.mounts[0].read_only, read_only);
     }
@@ -186,7 +190,7 @@ fn the_image_is_seen_where_nothing_else_is_and_never_written() {
         ("volume at the root", vec![mount(&volume, "/", true)], "/srv/conf", ""),
     ] {
         let private = root.path().join(at);
-        let view = ContainerFiles::make(&private.into(), mounted, own(), Some(&image)).unwrap();
+        let view = ContainerFiles::make(&private.into(), mounted, own(), &[merged(&image)]).unwrap();
         // As the runtime does it.
         for Scratch { host, files, .. } in &view.scratch {
             fs::create_dir_all(host).unwrap();
@@ -204,6 +208,31 @@ fn the_image_is_seen_where_nothing_else_is_and_never_written() {
         }
         let read = |path: &str| fs::read_to_string(image.join(path)).unwrap();
         assert_eq!((read("etc/ssl/ca").as_str(), read("srv/lib/x").as_str()), ("ca", "x"), "{at}");
+    }
+}
+
+#[test]
+fn each_path_comes_from_its_innermost_layer_and_the_writable_one_is_copied() {
+    let root = tempfile::tempdir().unwrap();
+    let layers = [("runtime", "/"), ("packages", "/app/lib"), ("own", "/app")].map(|(name, guest)| {
+        let dir = root.path().join(name).join(&guest[1..]);
+        fs::create_dir_all(&dir).and_then(|()| fs::write(dir.join("x"), name)).unwrap();
+        ImageDir { root: root.path().join(name), guest: guest.to_owned(), is_writable: name == "own" }
+    });
+    let (volume, file) = (root.path().join("v"), root.path().join("v/x"));
+    fs::create_dir(&volume).and_then(|()| fs::write(&file, "volume")).unwrap();
+    for (at, mounted, expected, is_copied) in [
+        ("alone", None, ["runtime", "own", "packages"], true),
+        ("file in the root", Some((&file, "/y")), ["runtime", "own", "packages"], true),
+        ("file", Some((&file, "/app/y")), ["runtime", "own", "packages"], false),
+        ("inner volume", Some((&volume, "/app/lib")), ["runtime", "own", "volume"], true),
+        ("outer volume", Some((&volume, "/app")), ["runtime", "volume", ""], false),
+    ] {
+        let mounted = mounted.map(|(host, guest)| mount(host, guest, true)).into_iter().collect();
+        let view = ContainerFiles::make(&root.path().join(at).into(), mounted, own(), &layers).unwrap();
+        assert_eq!(["/x", "/app/x", "/app/lib/x"].map(|path| view.locate(path).unwrap().read_end()), expected, "{at}");
+        let copy = view.scratch.iter().find(|dir| dir.guest == "/app");
+        assert_eq!(copy.map(|dir| fs::write(dir.host.join("x"), "changed").unwrap()).is_some(), is_copied, "{at}");
     }
 }
 
