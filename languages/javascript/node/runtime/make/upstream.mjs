@@ -3,7 +3,7 @@
 const SOURCE = "wasm-rquickjs/skeleton/src";
 
 /** The modules of features that `Cargo.toml.in` leaves out. */
-const DISABLED = ["node_http", "sqlite"];
+const DISABLED = ["node_http", "sqlite", "zlib"];
 
 /** @typedef {import("./sources.mjs").Sources} Sources */
 
@@ -19,7 +19,7 @@ export function modules(sources) {
   for (const [, isPublic, name, source, exports] of String(
     sources.original(`${SOURCE}/builtin/mod.rs`),
   ).matchAll(entry))
-    if (!/golem|websocket/.test(name))
+    if (!/golem|websocket|^(base64-js|formdata-node|ieee754|web-streams-polyfill)$/.test(name))
       table.set(name, {
         source: constant(sources, `builtin::${source}`),
         exports: isPublic && constant(sources, `builtin::${exports ?? source}`),
@@ -45,9 +45,10 @@ export function globals(sources) {
     ) ?? [];
   return [
     ...parts
-      .filter((name) => !name.startsWith("websocket"))
+      .filter((name) => !/^(base64|http|intl|module|websocket|worker_threads)::/.test(name))
       .map((name) => constant(sources, `builtin::${name}`)),
-    "globalThis.global = globalThis;",
+    "import 'node:module'; import '__wasm_rquickjs_builtin/dhow/globals';",
+    "globalThis.global = globalThis; delete globalThis.buffer;",
     constant(sources, "internal::module_loading::IMPORT_META_RESOLVE_JS"),
     constant(sources, "internal::module_loading::IMPORT_ATTRS_VALIDATE_JS"),
   ].join("\n");

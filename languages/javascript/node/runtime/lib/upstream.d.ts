@@ -1,0 +1,3 @@
+// Upstream's private modules have no types.
+
+declare module "__wasm_rquickjs_builtin/*";

@@ -1,0 +1,27 @@
+// What the runtime lacks throws when it is used, and not when it is loaded.
+
+const assert = require("node:assert/strict");
+
+for (const name of require("node:module").builtinModules) require(name);
+
+for (const use of [
+  () => require("node:child_process").execSync("echo"),
+  () => require("node:child_process").spawn(process.execPath, ["-v"]),
+  () => require("node:cluster").on("exit", assert.fail).fork(),
+  () => require("node:dns").setServers(["127.0.0.1"]),
+  () => require("node:fs").statfsSync("/"),
+  () => require("node:inspector").open(),
+  () => require("node:os").totalmem(),
+  () => require("node:vm").runInNewContext("1", {}, { timeout: 1 }),
+  () => new (require("node:worker_threads").Worker)(__filename),
+  () => (1).toLocaleString("de-DE"),
+  () => (1).toLocaleString("en", { notation: "compact" }),
+  () => new Date().toLocaleDateString("en-GB"),
+  () => new Intl.PluralRules("pl"),
+  () => "ä".localeCompare("z", "sv"),
+  () => "I".toLocaleLowerCase("tr"),
+  () => Object.assign(process.env, { TZ: "Europe/Nowhere" }),
+])
+  assert.throws(use, { code: "ERR_FEATURE_UNAVAILABLE_ON_PLATFORM" }, `${use}`);
+
+console.log("ok");
