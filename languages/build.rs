@@ -16,7 +16,7 @@ include!("list.rs");
 
 /// The parts of a language that can be embedded. Cargo watches all that is below them, so tests, lint settings and
 /// installed tools belong beside them.
-const PARTS: [&str; 5] = ["build", "packages", "released", "runtime", "templates"];
+const PARTS: [&str; 6] = ["build", "node", "packages", "released", "runtime", "templates"];
 
 /// The endings of what tools and editors leave behind.
 const LEFTOVERS: [&str; 9] =

@@ -40,6 +40,7 @@ pub(crate) static LANGUAGE: Language = Language {
         vendored: &["/vendor/"],
         sources: sources::of,
         is_listed: |_, _, _| false,
+        variant: None,
     }),
 };
 

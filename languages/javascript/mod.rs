@@ -1,6 +1,7 @@
-//! JavaScript and TypeScript, whose adapter provides the web platform's APIs.
+//! JavaScript and TypeScript, as handlers whose adapter provides the web platform's APIs. `server` has programs for Node.js.
 
 mod recipe;
+mod server;
 mod sources;
 mod templates;
 
@@ -32,21 +33,24 @@ pub(crate) static LANGUAGE: Language = Language {
         direct: dependencies,
         are_linked: has_compiler,
     }),
-    applications: Some(Applications {
-        rules: include_str!("doctor.toml"),
-        is_used: |read| read("package.json").is_some(),
-        marker: "package.json",
-        is_entry: Some(is_script),
-        default_entry: None,
-        needs_project_file: true,
-        is_handler: true,
-        command_prefix: Some("node "),
-        home: "",
-        mounts_hide_files: false,
-        vendored: &[],
-        sources: |folder, entry| Some(sources::of(folder, entry)),
-        is_listed: |_, _, _| false,
-    }),
+    applications: Some(Applications { variant: Some(&server::LANGUAGE), ..HANDLERS }),
+};
+
+const HANDLERS: Applications = Applications {
+    rules: concat!(include_str!("doctor.toml"), include_str!("doctor-shared.toml")),
+    is_used: |read| read("package.json").is_some(),
+    marker: "package.json",
+    is_entry: Some(is_script),
+    default_entry: None,
+    needs_project_file: true,
+    is_handler: true,
+    command_prefix: Some("node "),
+    home: "",
+    mounts_hide_files: false,
+    vendored: &[],
+    sources: |folder, entry| Some(sources::of(folder, entry)),
+    is_listed: |_, _, _| false,
+    variant: None,
 };
 
 fn dependencies(read: Read<'_>) -> Result<Vec<String>, String> {

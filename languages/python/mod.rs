@@ -32,7 +32,7 @@ pub(crate) static LANGUAGE: Language = Language {
         rules: include_str!("doctor.toml"),
         is_used: |read| requirements::FILES.iter().any(|(file, _)| read(file).is_some()),
         marker: "file of Python dependencies, such as requirements.txt",
-        is_entry: Some(|entry| entry.contains(':')),
+        is_entry: Some(|entry| entry.split_once(':').is_some_and(|(module, _)| !module.trim().contains(' '))),
         default_entry: None,
         needs_project_file: false,
         is_handler: true,
@@ -42,6 +42,7 @@ pub(crate) static LANGUAGE: Language = Language {
         vendored: &[],
         sources: sources::of,
         is_listed: sources::is_listed,
+        variant: None,
     }),
 };
 

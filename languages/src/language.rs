@@ -48,6 +48,8 @@ pub struct Applications {
     pub(crate) sources: fn(Folder<'_>, &str) -> Option<Sources>,
     /// Whether a variable at `PATH:LINE` is that of a loop over a folder. The loop's own line is judged instead.
     pub is_listed: fn(&Sources, &str, &str) -> bool,
+    /// Another way to run the language, with its own form of `entry`. It takes precedence.
+    pub(crate) variant: Option<&'static Language>,
 }
 
 impl Language {
@@ -62,6 +64,12 @@ impl Language {
         ALL.iter().rev().filter_map(|language| Some((*language, language.applications.as_ref()?)))
     }
 
+    /// The same, each after its variant.
+    pub fn with_variants() -> impl Iterator<Item = (&'static Self, &'static Applications)> {
+        let all = Self::adoptable().flat_map(|(language, it)| it.variant.into_iter().chain([language]));
+        all.filter_map(|language| Some((language, language.applications.as_ref()?)))
+    }
+
     /// Their names, for messages.
     pub fn adoptable_names(conjunction: &str) -> String {
         enumerate(Self::adoptable().map(|(language, _)| language.name), conjunction)
@@ -69,7 +77,7 @@ impl Language {
 
     /// The form of an entry tells its language. Files cannot, because a `package.json` may only build assets.
     pub fn of_entry(entry: &str) -> (&'static Self, &'static Applications) {
-        let found = Self::adoptable().find(|(_, it)| it.is_entry.is_some_and(|is_entry| is_entry(entry)));
+        let found = Self::with_variants().find(|(_, it)| it.is_entry.is_some_and(|is_entry| is_entry(entry)));
         let found = found.or_else(|| Self::adoptable().find(|(_, it)| it.is_entry.is_none()));
         found.expect("one language takes all other entries")
     }

@@ -110,7 +110,8 @@ mod tests {
     fn the_docs_show_the_tables() {
         let page = include_str!("../../docs/reference/libraries.md");
         let mut lines = vec![page.split("\n## ").next().unwrap().to_owned()];
-        for (table, title) in ALL.iter().filter_map(|it| Some((it.libraries.as_ref()?.table, it.name))) {
+        let all = ALL.iter().flat_map(|it| [Some(*it), it.applications.as_ref().and_then(|it| it.variant)]).flatten();
+        for (table, title) in all.filter_map(|it| Some((it.libraries.as_ref()?.table, it.name))) {
             lines.push(format!("\n## {title}\n\n| Library | Version | Result | Note |\n|---|---|---|---|\n"));
             let (mut rows, mut seen) = (rows(table), BTreeSet::new());
             rows.cold_sort_by_key(|row| row.status);

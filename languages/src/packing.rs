@@ -40,13 +40,13 @@ pub enum Packer {
     Output,
     /// Dhow packs the component itself as a site, which has no products.
     OwnSite,
-    /// The build packs them into the program.
+    /// The build packs files unasked, into the program or beside it.
     Embedded(&'static Embedding),
     /// Dhow packs the `files` of `spin.toml`.
     Spin,
 }
 
-/// The rules of a build that packs files into its program.
+/// The rules of a build that packs files itself.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Embedding {
     pub(crate) defaults: &'static [&'static str],
@@ -56,7 +56,7 @@ pub struct Embedding {
 }
 
 impl Packer {
-    /// Whether the files end up in the program, so that the build itself must leave them out.
+    /// Whether the build itself must leave files out.
     pub fn embeds(self) -> bool {
         matches!(self, Self::Embedded(_))
     }

@@ -15,7 +15,7 @@ pub struct Settings {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct App {
-    /// Go's main package, JavaScript's main file, or Python's `module:application`.
+    /// Go's main package, a JavaScript handler's main file, the command of a Node.js program, or Python's `module:application`.
     pub entry: Option<String>,
     /// The JavaScript files that a container's `command` can run.
     pub commands: Vec<String>,

@@ -111,7 +111,7 @@ impl<'a> Application<'a> {
         let entry = app.and_then(|app| app.entry.as_deref().or(default_entry));
         let used = match entry {
             Some(entry) => vec![Language::of_entry(entry)],
-            None => Language::adoptable().filter(|(_, it)| (it.is_used)(folder.read)).collect(),
+            None => Language::with_variants().filter(|(_, it)| (it.is_used)(folder.read)).collect(),
         };
         let mut found: Vec<_> = used.into_iter().map(|(language, it)| Self::new(folder, language, it, entry)).collect();
         let others = ALL.iter().filter(|it| it.applications.is_none()).filter_map(|it| Some(it.project?.0));

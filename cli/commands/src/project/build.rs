@@ -150,8 +150,9 @@ async fn pack(directory: &Path, result: &Path, ignored: &Ignored<'_>) -> anyhow:
     }
     let mut selected = Vec::new();
     let mut image = if inside == Path::new(IMAGE) {
-        for copy in matching(result, "**/*").into_iter().filter(|copy| copy.is_file()) {
-            let folder = copy.strip_prefix(result)?.parent().and_then(|folder| resolve(directory, folder));
+        let own = dhow_image::own_files(result);
+        for copy in matching(&own, "**/*").into_iter().filter(|copy| copy.is_file()) {
+            let folder = copy.strip_prefix(&own)?.parent().and_then(|folder| resolve(directory, folder));
             let Some(file) = folder.zip(copy.file_name()).map(|(folder, name)| folder.join(name)) else { continue };
             if withheld.contains(&file) {
                 std::fs::remove_file(&copy).with_context(|| format!("removing `{}`", copy.display()))?;
@@ -233,6 +234,8 @@ async fn run(component: &Component, step: &Step, stdout: Stdio) -> anyhow::Resul
     let workdir = directory.join(&step.directory);
     let mut command = shell(&workdir, &step.command);
     command.envs(step.env.iter().cloned()).stdout(stdout).process_group(0);
+    // A driver finds the other files of a release from here.
+    command.envs(std::env::current_exe().map(|binary| ("DHOW_BINARY", binary)));
     if let Some(environment) = recipe.setup.as_ref().filter(|setup| setup.step != *step).and_then(|it| it.virtual_env) {
         let (environment, inherited) = (directory.join(environment), std::env::var_os("PATH").unwrap_or_default());
         let path = std::env::join_paths([environment.join("bin")].into_iter().chain(std::env::split_paths(&inherited)));

@@ -3,7 +3,7 @@
 use super::Application;
 use super::paths::{Known, absolute};
 use super::rules::Hit;
-use dhow_languages::sources::is_within;
+use dhow_languages::sources::{is_within, regex};
 use dhow_types::ColdSort;
 
 /// The folder whose files are not meant to last.
@@ -79,7 +79,14 @@ impl Application<'_> {
         let path = path.trim_start_matches("./");
         let mut outer = path.match_indices('/').map(|(end, _)| &path[..end]).filter(|_| !path.starts_with('/'));
         let mount = absolute(self.home(), outer.find(is_new).unwrap_or(path));
-        (!mount.is_empty() && mount != self.home() && !SYSTEM.iter().any(|it| is_within(&mount, it))).then_some(mount)
+        let is_system = mount.is_empty() || mount == self.home() || SYSTEM.iter().any(|it| is_within(&mount, it));
+        (!is_system && !self.hides_packed_files(&mount)).then_some(mount)
+    }
+
+    fn hides_packed_files(&self, mount: &str) -> bool {
+        let packed = self.rules.packed.as_deref().filter(|_| self.support.mounts_hide_files).map(regex);
+        let Some((packed, folder)) = packed.zip(self.in_project(mount)) else { return false };
+        self.folder.paths.iter().any(|path| is_within(path, &folder) && packed.is_match(path))
     }
 }
 

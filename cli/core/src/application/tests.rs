@@ -88,6 +88,42 @@ fn the_name_entry_and_needs_are_found() {
 }
 
 #[test]
+fn a_program_that_listens_runs_on_node() {
+    let (listens, found) = ("app.listen(port)", "a program that listens");
+    let uploads = "require('express')\nmulter({ dest: path.join(__dirname, '..', 'up') })\nfs.mkdirSync('src')";
+    let hono = "import { Hono } from 'hono'\nimport { serve } from '@hono/node-server'";
+    for (package, files, framework, entry, volumes) in [
+        (
+            r#"{"scripts": {"start": "yarn a", "a": "node dist/b"}}"#,
+            &[("src/b.ts", listens)][..],
+            found,
+            "npm start",
+            "",
+        ),
+        (
+            r#"{"scripts": {"start": "pm2 start a.json"}}"#,
+            &[("src/index.js", uploads)],
+            "express",
+            "npm start",
+            "/app/up",
+        ),
+        (r#"{"scripts": {"start:prod": "node a"}}"#, &[("a.js", listens)], found, "npm run start:prod", ""),
+        (r#"{"bin": {"a": "lib/bin.js"}}"#, &[("src/bin.ts", listens)], found, "node lib/bin.js", ""),
+        (r#"{"main": "absent.js"}"#, &[("src/index.ts", hono)], "hono", "node src/index.ts", ""),
+        ("{}", &[("Dockerfile", r#"CMD ["node","a.js", "-v" ]"#), ("a.js", listens)], found, "node a.js -v", ""),
+        (r#"{"scripts": {"start": "bun src/index.ts"}}"#, &[HONO], "hono", "src/index.ts", ""),
+    ] {
+        let Adoption { facts, manifests, .. } = adopt(&[&[("package.json", package)], files].concat());
+        let fact = |name: &str| -> String {
+            facts.iter().filter(|it| it.0 == name).filter_map(|it| it.1.split(" (").next()).collect()
+        };
+        assert_eq!(["server", "entry", "volume"].map(fact), [framework, entry, volumes], "{package}");
+        assert_eq!(fact("language"), dhow_languages::Language::of_entry(entry).0.name);
+        assert_eq!(manifests[1].path, "k8s/service.yaml");
+    }
+}
+
+#[test]
 fn the_job_has_the_variables_and_the_claim_of_the_deployment() {
     let read = |file: &File| crate::yaml::read(&file.text).unwrap().remove(0);
     let objects: Vec<_> = adopt(DJANGO).manifests.iter().map(read).collect();

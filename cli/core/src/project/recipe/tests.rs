@@ -31,6 +31,11 @@ fn each_kind_of_project_runs_its_own_build() {
             &["sh .dhow/build.sh a.ts 'b c.ts'"],
             path(".dhow/app.wasm"),
         ),
+        (
+            &[("package.json", PACKAGE), ("dhow.toml", "app.entry = 'node a.js'")],
+            &["node .dhow/node/project/build.mjs"],
+            path(".dhow/image"),
+        ),
         (&[("package.json", PACKAGE), ("pnpm-lock.yaml", "")], &["pnpm run build"], Output::Search),
         (&[("go.mod", "module a")], &["GOOS=wasip1 GOARCH=wasm go build -o app.wasm"], Output::Search),
         (&[("spin.toml", spin), ("Cargo.toml", CDYLIB)], &["one", "two"], path("spin.toml")),

@@ -1,0 +1,224 @@
+// The build of a Node.js project: how it reads scripts and lock files, and what it puts into the image.
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import fs from "node:fs";
+import os from "node:os";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { describeAddons, findAddons } from "../../node/project/addons.mjs";
+import { managerOf } from "../../node/project/managers.mjs";
+import { plan } from "../../node/project/start.mjs";
+import { below, read, remove, write } from "../../node/project/system.mjs";
+
+const SETTINGS = {
+  "pm2.json": {
+    apps: [{ script: "a.js", args: "-v", env: { A: 1 }, env_live: { A: 2 } }],
+  },
+  "two.json": { apps: [{}, {}] },
+  "watch.json": { exec: "ts-node a.ts" },
+};
+
+/** Shows the steps of the build in brackets, and then each program. */
+function planned(start, scripts) {
+  const project = {
+    manifest: { scripts: { ...(start && { start }), ...scripts } },
+    load: (file) => SETTINGS[file],
+  };
+  const { build, before, program } = plan("npm start", project);
+  const show = ({ env, options, file, args }) =>
+    [
+      ...Object.entries(env).map((it) => it.join("=")),
+      ...options.flat().filter(Boolean),
+      file,
+      ...args,
+    ].join(" ");
+  return (
+    build.map(({ text }) => `[${text}] `).join("") +
+    [...before, program].map(show).join(", ")
+  );
+}
+
+test("a start script becomes build steps and one program", () => {
+  for (const [start, expected, scripts] of [
+    ["", "server.js"],
+    ["node ./bin/www --watch '$a'", "bin/www --watch $a"],
+    [
+      "A=1 cross-env B='x y' node --watch -r c a | pino-pretty",
+      "A=1 B=x y -r c a",
+    ],
+    [
+      `export A=\${A:-1}; B=$B NODE_OPTIONS='-r c' exec node a 2>&1`,
+      "A=1 -r c a",
+    ],
+    ["dotenv -e .env.live -- node a", "--env-file .env.live a"],
+    ["yarn serve -v", "a -v", { serve: "node a", postserve: "node b" }],
+    ["npm run serve --silent -- -v", "a -v", { serve: "node a" }],
+    ["nodemon -L a.js --watch src -v", "a.js -v"],
+    ["nodemon", "."],
+    ["nodemon -e ts --exec 'ts-node -T' a.ts", "a.ts"],
+    ["nodemon --config watch.json", "a.ts"],
+    ["npx tsx watch --clear-screen=false a.ts", "a.ts"],
+    ["ts-node-dev --respawn -P b.json a.ts", "TS_NODE_PROJECT=b.json a.ts"],
+    ["pm2 start pm2.json --no-daemon --env live", "A=2 a.js -v"],
+    ["pm2-runtime a.js -i max -- -v", "a.js -v"],
+    [
+      "fastify start -l info a.js",
+      "node_modules/.bin/fastify start -l info a.js",
+    ],
+    ["nest start --watch", "[nest build] dist/main"],
+    [
+      "nest start",
+      "[rimraf dist] [npm run build] dist/main",
+      { prestart: "rimraf dist", build: "x" },
+    ],
+    ["node a", "[npm run build] a", { build: "tsc" }],
+    ["node a", "a", { build: "docker build ." }],
+    ["npm ci && tsc && node a", "[tsc] a", { build: "tsc" }],
+    ["run-s css serve", "[sass a/*] a", { css: "sass a/*", serve: "node a" }],
+    [
+      "npm run build:db && node a",
+      "node_modules/.bin/knex up, b, a",
+      { prestart: "knex up", "build:db": "node b" },
+    ],
+  ])
+    assert.equal(planned(start, scripts), expected, start);
+});
+
+test("a start script that one process cannot run is refused", () => {
+  for (const [start, says] of [
+    ["node a & node b", /`&` needs a shell/],
+    ["node a --port $PORT", /`\$PORT` needs a shell/],
+    ["cd api && node a", /working directory/],
+    ["./start.sh", /no shell/],
+    ["next start", /Next\.js/],
+    ["concurrently a b", /child processes/],
+    ["pm2 start two.json", /exactly one/],
+    ["npm start", /runs itself/],
+    ["npm start -w api", /another package/],
+    ["npm run absent", /no script `absent`/],
+    ["tsc", /starts no program/],
+  ])
+    assert.throws(() => planned(start), says, start);
+});
+
+test("the lock file chooses the package manager", () => {
+  for (const [files, packageManager, expected] of [
+    [{}, "", "npm"],
+    [{ "yarn.lock": "", "package-lock.json": "" }, "", "npm"],
+    [
+      { "yarn.lock": "", "package-lock.json": "" },
+      "yarn@1.2.3+sha",
+      "yarn@1.2.3",
+    ],
+    [{ "yarn.lock": "\n__metadata:" }, "", "@yarnpkg/cli-dist@4"],
+    [{ "pnpm-lock.yaml": "lockfileVersion: '6.0'" }, "", "pnpm@8"],
+  ]) {
+    const { name, fallback } = managerOf(
+      { packageManager },
+      (file) => files[file],
+    );
+    assert.equal(fallback?.join("@") ?? name, expected);
+  }
+});
+
+function folderWith(context, files) {
+  const root = fs.mkdtempSync(`${os.tmpdir()}/dhow-`);
+  context.after(() => remove(root));
+  for (const [file, content] of Object.entries(files))
+    write(
+      `${root}/${file}`,
+      typeof content === "string" ? content : JSON.stringify(content),
+    );
+  return root;
+}
+
+test("a needed addon is named with the package that brings it", (context) => {
+  const root = folderWith(context, {
+    "package.json": {
+      dependencies: { orm: "", tool: "", bcrypt: "", hash: "" },
+    },
+    "node_modules/orm/package.json": {
+      dependencies: { driver: "", orm: "" },
+      optionalDependencies: { fast: "" },
+    },
+    "node_modules/tool/package.json": { dependencies: { driver: "" } },
+    "node_modules/hash/package.json": {
+      optionalDependencies: { "hash-x64": "" },
+    },
+    "node_modules/hash-x64/package.json": { cpu: ["x64"] },
+    "node_modules/hash-x64/a.node": "",
+    "node_modules/bcrypt/binding.gyp": "",
+    "node_modules/driver/binding.gyp": "",
+    "node_modules/fast/binding.gyp": "",
+  });
+  const lines = describeAddons(
+    findAddons(root, "."),
+    (name) => ({ orm: "db.js" })[name],
+  );
+  assert.deepEqual(
+    lines.slice(0, -1).map((line) => line.split(": ").pop()),
+    ["db.js → orm → driver", "package.json → hash"],
+  );
+});
+
+test("an image has compiled TypeScript and only production dependencies", (context) => {
+  const root = folderWith(context, {
+    "package.json": {
+      type: "module",
+      scripts: { start: "A=1 tsx a.ts" },
+      dependencies: { used: "file:used" },
+      devDependencies: { tool: "file:tool" },
+    },
+    "tsconfig.json": { compilerOptions: { paths: { "@/*": ["./lib/*"] } } },
+    "a.ts":
+      'import { B, T } from "@/b"; import c from "./c.json"; import d from "used"; console.log(B.x as T, c, d);',
+    "lib/b/index.ts": "export enum B { x = 1 }; export type T = number;",
+    "c.json": 2,
+    "used/package.json": { name: "used", version: "1.0.0" },
+    "used/index.js": "module.exports = 3;",
+    "tool/package.json": { name: "tool", version: "1.0.0" },
+    ".npmrc": "prefer-offline=true",
+    ".dhow/select.sh": "find * -type f -print0",
+    ".dhow/node-settings.json": { entry: "npm start", commands: [], files: [] },
+    ".dhow/runtime/app.wasm": "",
+    ".dhow/runtime/usr/lib/node/index": "",
+  });
+  const env = { ...process.env, DHOW_NODE_RUNTIME: ".dhow/runtime" };
+  const node = (cwd, ...args) =>
+    spawnSync(process.execPath, args, { cwd, env, encoding: "utf8" });
+  const driver = fileURLToPath(
+    new URL("../../node/project/build.mjs", import.meta.url),
+  );
+  const before = fs.readdirSync(root);
+  const built = node(root, driver);
+  assert.equal(built.status, 0, built.stderr);
+  assert.deepEqual(fs.readdirSync(root), before);
+  assert.deepEqual(below(`${root}/.dhow/production/node_modules`).sort(), [
+    "used/index.js",
+    "used/package.json",
+  ]);
+  const image = JSON.parse(read(`${root}/.dhow/image/dhow-image.json`));
+  assert.deepEqual(image.env, { NODE_ENV: "production", A: "1" });
+  fs.symlinkSync(
+    image.dependencies.node_modules,
+    `${root}/.dhow/image/node_modules`,
+  );
+  assert.equal(
+    node(`${root}/.dhow/image/app`, ...image.args).stdout,
+    "1 2 3\n",
+  );
+
+  write(
+    `${root}/.dhow/node-settings.json`,
+    JSON.stringify({
+      entry: "node used && npm start",
+      commands: [],
+      files: [],
+    }),
+  );
+  assert.match(
+    node(root, driver).stderr,
+    /^error: the start script first runs `node used\/index.js`/,
+  );
+});
