@@ -63,12 +63,16 @@ export function licences(sources, work, env) {
     ),
     "wasm-rquickjs",
   );
+  add(
+    fs.readFileSync(path.join(work, "node_modules/undici/LICENSE"), "utf8"),
+    "undici",
+  );
   const edited = Object.entries(CRATES).map(
     ([name, [version]]) => `${name} ${version}`,
   );
   return [
     `Dhow's Node.js runtime is under the Apache License 2.0. It contains modified parts of ${edited.join(", ")}.\n` +
-      "They include QuickJS, Node.js and llhttp (Copyright Fedor Indutny), all under the MIT License.\n" +
+      "They include QuickJS, Node.js and llhttp (Copyright Fedor Indutny), all under the MIT License, whose text is below.\n" +
       "Rust's standard library and wasi-libc are under the Apache License 2.0 or the MIT License.",
     ...[...owners].map(
       ([text, names]) => `===== ${[...names].join(", ")}\n\n${text}`,

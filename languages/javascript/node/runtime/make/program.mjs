@@ -2,14 +2,16 @@
 
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
+import os from "node:os";
 import path from "node:path";
 import { below, HERE, run, update } from "./system.mjs";
 
 export const TARGET = "wasm32-wasip2";
+const RUST_MINOR = 95;
 
 /** The parts of crates that are compiled. */
 const COMPILED = [
-  "deno_node/ops/llhttp/c",
+  "deno_node/ops/llhttp",
   "rquickjs-sys",
   "wasm-rquickjs/skeleton",
 ];
@@ -58,6 +60,11 @@ export function toolchain() {
     throw new Error(
       `building the Node.js runtime needs Rust for WASI\nhint: install it from https://rustup.rs, and run \`rustup target add ${TARGET}\``,
     );
+  const version = run(["rustc", "--version"], { cwd: "/" }).split(" ")[1];
+  if (Number(version.split(".")[1]) < RUST_MINOR)
+    throw new Error(
+      `building the Node.js runtime needs Rust 1.${RUST_MINOR}, not ${version}\nhint: run \`rustup update\``,
+    );
   const sysroot = process.env.WASI_SYSROOT
     ? [`--sysroot=${process.env.WASI_SYSROOT}`]
     : [];
@@ -86,6 +93,8 @@ export function toolchain() {
   );
   return {
     ...Object.fromEntries(inherited),
+    // The messages of panics would put the home folder into every image.
+    CARGO_ENCODED_RUSTFLAGS: `--remap-path-prefix=${os.homedir()}=~`,
     CARGO_TARGET_DIR: "target",
     CC_wasm32_wasip2: clang,
     RQUICKJS_SYS_NO_WASI_SDK: "1",
