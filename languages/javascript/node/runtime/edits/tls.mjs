@@ -1,0 +1,34 @@
+// Edits for `tls` and `https`.
+
+/** @type {import("../make/sources.mjs").Edit[]} */
+export default [
+  {
+    reason: "Only Deno's `http` has this second name for its server.",
+    test: "tls.js",
+    file: "deno_node/polyfills/https.ts",
+    replace: [["ServerImpl: HttpServer", "Server: HttpServer"]],
+  },
+  {
+    reason:
+      "With constants that are zero, `secureOptions` would forbid nothing.",
+    test: "tls.js",
+    file: "wasm-rquickjs/skeleton/src/builtin/web-crypto.js",
+    replace: [
+      ["SSL_OP_NO_TLSv1_2: 0", "SSL_OP_NO_TLSv1_2: 1 << 27"],
+      ["SSL_OP_NO_TLSv1_3: 0", "SSL_OP_NO_TLSv1_3: 1 << 29"],
+    ],
+  },
+  {
+    reason:
+      "What a proxy sends after its answer must not pass for the server's data. `tls` itself adds the extra roots.",
+    test: "tls.dhow.js",
+    file: "deno_node/polyfills/https.ts",
+    replace: [
+      [
+        "tlsSocket.unshift?.(remainder);",
+        'return cb(new ERR_PROXY_TUNNEL("The proxy sent data before TLS"), void tlsSocket.destroy());',
+      ],
+      ['return tls.getCACertificates("default");', ""],
+    ],
+  },
+];

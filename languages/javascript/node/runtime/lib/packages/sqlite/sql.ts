@@ -1,0 +1,1 @@
+../../../../../runtime/src/dhow/sql.ts
