@@ -1,0 +1,3 @@
+// The ports that `make/deno.mjs` takes have no types.
+
+declare module "ext:deno_node/*";
