@@ -49,7 +49,7 @@ try {
 async function build({ entry, commands, files: embedded }) {
   const manifest = manifestIn(".");
   const { build: steps, before, program } = plan(entry, { manifest, load });
-  const manager = managerOf(manifest, read);
+  const manager = managerOf(manifest, read, entry);
   const inputs = inputsOf(manager);
   const runtimeFolder = await findRuntime(embedded);
 

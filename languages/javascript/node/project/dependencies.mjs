@@ -148,7 +148,9 @@ export function installProduction(manager, inputs) {
   ];
   if (read(stamp)?.endsWith(`"${input}"}`))
     return JSON.parse(String(read(stamp)));
-  console.error(`installing the production dependencies with ${manager.name}`);
+  console.error(
+    `installing the production dependencies of ${manager.lock ?? "package.json"} with ${manager.name}`,
+  );
   if (!manager.lock)
     console.error(
       "note: the project's folder has no lock file, so these are the newest versions that package.json allows",

@@ -23,14 +23,18 @@ const PNPM_BY_LOCK_VERSION = { 5: "7", 6: "8" };
 /**
  * @param {import("./system.mjs").Manifest} manifest
  * @param {(file: string) => string | undefined} read
+ * @param {string} entry Decides between several lock files if `packageManager` does not.
  * @returns {Manager}
  */
-export function managerOf(manifest, read) {
+export function managerOf(manifest, read, entry = "") {
   const [, declared, version] =
     /^(npm|pnpm|yarn)@([\w.-]+)/.exec(manifest.packageManager ?? "") ?? [];
   const present = LOCKS.filter(([, file]) => read(file) !== undefined);
   const [name = declared ?? "npm", lock] =
-    present.find(([name]) => name === declared) ?? present[0] ?? [];
+    present.find(([name]) => name === declared) ??
+    present.find(([name]) => name !== "npm" && entry.startsWith(name)) ??
+    present[0] ??
+    [];
   const [text, pinned] = [
     (lock && read(lock)) ?? "",
     name === declared ? version : undefined,

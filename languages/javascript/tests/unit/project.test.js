@@ -103,7 +103,8 @@ test("a start script that one process cannot run is refused", () => {
 });
 
 test("the lock file chooses the package manager", () => {
-  for (const [files, packageManager, expected] of [
+  for (const [files, packageManager, expected, entry] of [
+    [{ "yarn.lock": "", "package-lock.json": "" }, "", "yarn@1", "yarn start"],
     [{}, "", "npm"],
     [{ "yarn.lock": "", "package-lock.json": "" }, "", "npm"],
     [
@@ -117,6 +118,7 @@ test("the lock file chooses the package manager", () => {
     const { name, fallback } = managerOf(
       { packageManager },
       (file) => files[file],
+      entry,
     );
     assert.equal(fallback?.join("@") ?? name, expected);
   }
