@@ -1,10 +1,27 @@
 //! The program `node`: the engine and the native modules. It runs `lib/main.ts`.
 
+mod engine;
+mod event_loop;
+mod brotli;
+mod bytes;
+mod files;
 mod library;
-
-use upstream::internal::{async_exported_function, call_js_export};
+mod llhttp;
+mod tcp;
+mod zlib;
+mod zones;
+mod owned;
+mod password;
+mod sqlite;
+mod tls;
 
 fn main() {
     library::install();
-    async_exported_function(call_js_export::<_, ()>("node", &["run"], ()));
+    if let Some(folder) = wasip2::cli::environment::initial_cwd().or_else(|| std::env::var("PWD").ok())
+        && let Err(err) = std::env::set_current_dir(&folder)
+    {
+        eprintln!("node: cannot enter the working directory {folder}: {err}");
+        std::process::exit(1);
+    }
+    event_loop::run();
 }
