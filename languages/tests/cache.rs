@@ -67,12 +67,12 @@ impl Cache {
         }
     }
 
-    /// Keeps only what this run has used: the code of the programs in the cluster's registry, and its steps.
+    /// Keeps only what this run has used: the code of the programs in the registry or on the node, and its steps.
     pub fn keep_results(&self, data: &Path) {
         fs::remove_dir_all(self.directory.join("code")).unwrap();
         for node in entries(&data.join("nodes")) {
-            for blob in entries(&data.join("server/registry/blobs")) {
-                let prefix = format!("sha256-{}.", blob.file_name().unwrap().display());
+            for blob in entries(&data.join("server/registry/blobs")).chain(entries(&node.join("images/sha256"))) {
+                let prefix = format!("sha256-{}.", blob.file_stem().unwrap().display());
                 // A failure only makes the next run compile. The node may just have removed the file.
                 let _kept = self.code.add_from(&node.join("compiled"), &prefix);
             }

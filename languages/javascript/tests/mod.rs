@@ -1,6 +1,8 @@
 //! The JavaScript and TypeScript templates. A build is slow, so one program contains all but the first,
 //! and the Pod's name selects one.
 
+mod node;
+
 use crate::behaviours::Trial;
 use crate::harness::eventually;
 use crate::notes::{check_notes, check_released_notes};
@@ -69,6 +71,8 @@ fn javascript_templates_behave_as_natively() {
     deploy_http(project);
     trial.compare("javascript", "exec node --import tsx src/native.ts");
     check_drizzle(&trial);
+    project.request("/t/unhandled", "");
+    check_log(project, "deployment/ts-app", &["Error: lost result", "Error: lost callback"]);
     check_logs_and_delete(project);
     check_refused_import(project);
     project.run("mv original.json package.json");
@@ -158,7 +162,7 @@ fn check_log(project: &Project, object: &str, parts: &[&str]) {
 fn check_refused_import(project: &Project) {
     let import = r#"echo 'import "node:os"; import "@hono/node-server/serve-static";' >src/server.ts"#;
     let output = project.run(&format!("{import}; ! dhow build 2>&1 || exit 1; rm src/server.ts"));
-    for part in ["`src/server.ts` imports `node:os`, but Dhow has no", "the package `@hono/node-server` imports `"] {
+    for part in ["`src/server.ts` imports `node:os`, but a handler has no", "the package `@hono/node-server` imports `"] {
         assert!(output.contains(part), "{output}");
     }
 }

@@ -1,0 +1,23 @@
+//! The Node.js runtime. One test has both parts, so that a node compiles the runtime only once.
+
+use crate::project::Project;
+use crate::tools::{self, LANGUAGES};
+use dhow_testing::{Server, ServerKind, ServerOptions};
+
+const RUNTIME: &str = "$TOOLS/node-runtime/runtime";
+
+#[test]
+fn node_programs_behave_as_natively() {
+    if !tools::has(&["npm", &format!(r#"test -f "{RUNTIME}/app.wasm""#)]) {
+        return;
+    }
+    let options = ServerOptions { tls_name: Some("host.dhow.internal"), config: "" };
+    let Some(postgres) = Server::start_with(ServerKind::Postgres, options) else { return };
+    let (sources, port) = (format!("{LANGUAGES}/javascript/tests/node"), postgres.port());
+    let Some(project) = Project::create(&format!("cp -R '{sources}/express' shop"), "shop", &[], &[port]) else {
+        return;
+    };
+    let node = format!(r#"DHOW_NODE_RUNTIME="{RUNTIME}" node"#);
+    project.run(&format!("{node} '{sources}/run-cases.mjs'"));
+    project.run(&format!("{node} '{sources}/run-express.mjs' {port} '{}'", postgres.ca_file().display()));
+}
