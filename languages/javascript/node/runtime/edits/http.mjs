@@ -76,6 +76,7 @@ export default [
     replace: [
       ["state, !req.upgrade)", "state, false)"],
       ["if (!server.listening)", "if (false)"],
+      ["if (keepAliveTimeout)", "if (keepAliveTimeout && socket.setTimeout)"],
       [
         "keepAliveTimeout + 1000",
         "keepAliveTimeout + server.keepAliveTimeoutBuffer",
@@ -175,12 +176,18 @@ export default [
   },
   {
     reason:
-      "Of upstream's `net`, only `BlockList` and `SocketAddress` are used.",
+      "Of upstream's `net`, only `BlockList` and `SocketAddress` are used. The latter took any text.",
+    test: "net.js",
     file: "wasm-rquickjs/skeleton/src/builtin/net.js",
     replace: [
-      [/^import Duplex[^]*net_native';/, ""],
-      [/\/\/ --- Socket \([^]*(?=\/\/ --- BlockList)/, ""],
-      [/\/\/ --- Factory[^]*/, "export { BlockList, SocketAddress };"],
+      [
+        "this.port = options.port || 0;",
+        "$& if ('ipv' + isIP(this.address) !== this.family.toLowerCase()) throw makeError('ERR_INVALID_ADDRESS', 'Invalid socket address');",
+      ],
+      ["options.address || ", "$& options.family === 'ipv6' && '::' || "],
+      [/^import Duplex[\s\S]*net_native';/, ""],
+      [/\/\/ --- Socket \([\s\S]*(?=\/\/ --- BlockList)/, ""],
+      [/\/\/ --- Factory[\s\S]*/, "export { BlockList, SocketAddress };"],
     ],
   },
 ];

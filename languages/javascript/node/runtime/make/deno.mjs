@@ -125,6 +125,8 @@ function convert(file, sources, esbuild) {
       /(?<=(?:from|^import) ")(?:ext|node):.+?(?=")/gm,
       (specifier) => resolve(specifier, sources),
     )
+    // The traces for `NODE_DEBUG` cost time even while they are off.
+    .replace(/^ +(?=debug\()/gm, "$&false && ")
     .replace(/\b__bootstrap\b/g, () => load("ext:core/mod.js"))
     .replace(/core\.loadExtScript\(\s*"(.+?)"\s*\)/g, (_, specifier) =>
       load(specifier),

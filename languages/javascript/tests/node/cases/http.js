@@ -109,6 +109,18 @@ run({
     );
   },
 
+  async "`enterWith` lasts while the body arrives"() {
+    const storage = new AsyncLocalStorage();
+    const server = await serve((req, res) => {
+      storage.enterWith("kept");
+      req.on("data", () => res.end(storage.getStore()));
+    });
+    const client = dial(server, get("/", `${CLOSE}Content-Length: 1\r\n`));
+    await once(server, "request");
+    client.write("a");
+    assert.match(await client.all, /kept$/);
+  },
+
   async "an upgrade"() {
     const server = await serve();
     server.on("upgrade", (_req, socket, head) =>

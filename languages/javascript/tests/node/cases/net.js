@@ -91,6 +91,9 @@ run({
   },
 
   async "a block list"() {
+    assert.throws(() => new net.SocketAddress({ address: "x" }), {
+      code: "ERR_INVALID_ADDRESS",
+    });
     const list = new net.BlockList();
     list.addSubnet("10.0.0.0", 8);
     assert.deepEqual(

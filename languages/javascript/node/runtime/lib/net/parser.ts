@@ -2,7 +2,7 @@
 
 import { Buffer } from "node:buffer";
 import process from "node:process";
-import { getContext, setContext } from "../native/engine.js";
+import { type Context, getContext, setContext } from "../native/engine.js";
 import { type Event, type Head, Parser } from "../native/llhttp.js";
 
 const HTTP =
@@ -43,7 +43,9 @@ export class HTTPParser {
 
   #native?: Parser;
   #kind = 0;
-  #context?: ReturnType<typeof getContext>;
+  #context: Context;
+  /** What a listener enters with `enterWith` lasts until the next message. */
+  #messageContext: Context;
 
   initialize(
     kind: number,
@@ -76,7 +78,7 @@ export class HTTPParser {
   }
 
   remove(): void {
-    this.#native = this.#context = undefined;
+    this.#native = this.#context = this.#messageContext = undefined;
   }
 
   free(): void {}
@@ -86,6 +88,7 @@ export class HTTPParser {
   #dispatch(events: Event[], data: Buffer): number | Error {
     const native = this.#native;
     const outer = getContext();
+    setContext(this.#messageContext);
     try {
       // A callback may hand this object to another connection.
       for (
@@ -94,9 +97,9 @@ export class HTTPParser {
         index++
       ) {
         const event = events[index];
-        setContext(this.#context);
         switch (event[0]) {
           case "begin":
+            setContext(this.#context);
             this[HTTPParser.kOnMessageBegin]?.();
             break;
           case "head":
@@ -124,6 +127,7 @@ export class HTTPParser {
       if (native === this.#native) this.remove();
       throw error;
     } finally {
+      if (native === this.#native) this.#messageContext = getContext();
       setContext(outer);
     }
   }

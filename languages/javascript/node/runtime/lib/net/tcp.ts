@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import type { AddressInfo, DropArgument } from "node:net";
 import { setImmediate } from "node:timers";
 import { status } from "../deno/errno.js";
-import { getContext, setContext } from "../native/engine.js";
+import { type Context, getContext, setContext } from "../native/engine.js";
 import { Socket } from "../native/tcp.js";
 import { Handle } from "../process/loop.js";
 import { unsupported } from "../unsupported.js";
@@ -25,7 +25,7 @@ export const [kArrayBufferOffset, kBytesWritten, kLastWriteWasAsync] = [
 
 class Request {
   declare oncomplete?: (status: number, ...results: unknown[]) => void;
-  declare context: ReturnType<typeof getContext>;
+  declare context: Context;
 }
 
 export {
