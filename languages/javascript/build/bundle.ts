@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { resolve } from "node:path";
-import { type Node, parse } from "acorn";
+import { type Expression, type Node, parse } from "acorn";
 import { simple } from "acorn-walk";
 import {
   type BuildFailure,
@@ -105,7 +105,7 @@ export async function bundleProgram(
     banner: { js: "/* The function's head takes this line. */" },
   });
   const mapUrl = `data:application/json;base64,${Buffer.from(map).toString("base64")}`;
-  let wrapped = `${toFunction(code)}\n//# sourceMappingURL=${mapUrl}\n`;
+  let wrapped = `${toFunction(code, { isCommand })}\n//# sourceMappingURL=${mapUrl}\n`;
   // runtime/rejections.ts cannot see the promises of the engine's own async functions.
   if (isCommand)
     wrapped = (
@@ -127,11 +127,17 @@ export async function bundleAll(
 
 /**
  * Moves a module's code into a function, and its imports to the end. Passes regular expressions that may have
- * properties to runtime/regexp.ts. All code keeps its line.
+ * properties to runtime/regexp.ts, and a handler's discarded results to runtime/rejections.ts. All code keeps its line.
  */
-function toFunction(code: string): string {
+function toFunction(
+  code: string,
+  { isCommand }: { isCommand: boolean },
+): string {
   const characters = code.split("");
-  const imports = [`import { $RegEx } from "../src/runtime/regexp.js";`];
+  const imports = [
+    `import { $RegEx } from "../src/runtime/regexp.js";`,
+    `import { $discard, $discarding } from "../src/runtime/rejections.js";`,
+  ];
   const replace = ({ start, end }: Node, text: string): void => {
     characters.fill("", start, end)[start] =
       text + code.slice(start, end).replace(/[^\n]/g, "");
@@ -140,7 +146,17 @@ function toFunction(code: string): string {
   const redirect = ({ callee }: { callee: Node & { name?: string } }): void => {
     if (hasProperties && callee.name === "RegExp") replace(callee, "$RegEx");
   };
+  // The bundler starts the code of each file with its path.
+  const files = [...code.matchAll(/^\/\/ (.+\.[cm]?[jt]sx?)$/gm)].reverse();
   simple(parse(code, { ecmaVersion: "latest", sourceType: "module" }), {
+    ExpressionStatement({ expression }) {
+      const file = files.find(({ index }) => index < expression.start)?.[1];
+      if (isCommand || !file || /node_modules\/|^\.dhow\//.test(file)) return;
+      for (const [wrapper, { start, end }] of discarded(expression)) {
+        characters[start] = `${wrapper}(${characters[start]}`;
+        characters[end - 1] += ")";
+      }
+    },
     CallExpression: redirect,
     NewExpression: redirect,
     Literal(node) {
@@ -154,6 +170,29 @@ function toFunction(code: string): string {
     },
   });
   return `${characters.join("").replace(/.*/, "export default async function () {")}}\n${imports.join("\n")}`;
+}
+
+/** Returns the parts of a statement that may drop a promise, each with its wrapper. */
+function discarded(node: Expression): [string, Node][] {
+  if (node.type === "UnaryExpression" && node.operator === "void")
+    return discarded(node.argument);
+  if (node.type === "LogicalExpression") return discarded(node.right);
+  if (node.type === "ConditionalExpression")
+    return [node.consequent, node.alternate].flatMap(discarded);
+  const call = node.type === "ChainExpression" ? node.expression : node;
+  if (call.type !== "CallExpression" && call.type !== "NewExpression")
+    return [];
+  const {
+    callee,
+    arguments: [first],
+  } = call;
+  const isLoop =
+    callee.type === "MemberExpression" &&
+    callee.property.type === "Identifier" &&
+    callee.property.name === "forEach";
+  const mayBeAsync =
+    first && (first.type === "Identifier" || ("async" in first && first.async));
+  return [isLoop && mayBeAsync ? ["$discarding", first] : ["$discard", node]];
 }
 
 async function bundle(
@@ -209,7 +248,10 @@ function explain(message: Message): Message {
     : "Use the web platform's APIs, such as `fetch`, `crypto` and `URL`.";
   return {
     ...message,
-    text: `${importer} imports \`${name}\`, but Dhow has no modules of ${name.startsWith("bun") ? "Bun" : "Node.js"}`,
-    notes: [{ text: advice, location: null }],
+    text: `${importer} imports \`${name}\`, but a handler has no modules of ${name.startsWith("bun") ? "Bun" : "Node.js"}`,
+    notes: [
+      advice,
+      'A server that listens can run on Node.js instead: set `entry = "npm start"` in dhow.toml.',
+    ].map((text) => ({ text, location: null })),
   };
 }

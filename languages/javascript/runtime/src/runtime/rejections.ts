@@ -1,7 +1,24 @@
 // Finds rejected promises without a handler, which the engine does not report. Otherwise a command that ends with
 // `main()` would succeed although `main` threw. The build turns a command's async functions into `new Promise`.
+//
+// That would double the time of a request with middleware, and cut its stacks. So in a handler, the build instead passes
+// the results that the project's own code discards to `$discard`.
 
-import { startTimer } from "../dhow/loop.js";
+import { hooks, startTimer } from "../dhow/loop.js";
+
+export function $discard(result: unknown): void {
+  if (result instanceof Promise) result.catch(hooks.uncaught);
+}
+
+/** Wraps a callback whose caller probably discards the result. */
+export function $discarding(callback: unknown): unknown {
+  if (typeof callback !== "function") return callback;
+  return function (this: unknown, ...values: unknown[]) {
+    const result = callback.apply(this, values);
+    $discard(result);
+    return result;
+  };
+}
 
 export function trackRejections(onUnhandled: (error: unknown) => void): void {
   const Native = Promise;

@@ -29,6 +29,15 @@ const startup = process.env.STARTUP_SETTING ?? "development";
 
 routes.onError((error, c) => c.text(`${error}`, 500));
 
+routes.get("/unhandled", (c) => {
+  const fail = async (what: string): Promise<void> => {
+    throw new Error(`lost ${what}`);
+  };
+  void fail("result");
+  ["callback"].forEach(fail);
+  return c.text("");
+});
+
 routes.all("/request/*", async (c) => {
   const body = await c.req.arrayBuffer();
   return c.json({
