@@ -15,6 +15,9 @@ const PIECE_BYTES = 64 << 10;
 /** Connections accepted in one turn of the event loop. Others wait for the next turn. */
 const ACCEPTS_MAX = 16;
 
+/** The most that a Pod gets. Beyond a backlog, Linux lets clients wait, but a Pod's network refuses them. */
+const BACKLOG = 4096;
+
 export const constants = { UV_TCP_IPV6ONLY: 1, UV_TCP_REUSEPORT: 2 };
 
 /** The results of the last operation. */
@@ -60,8 +63,8 @@ export class TCP {
     return status(this.#socket.bind(host, port));
   }
 
-  listen(backlog: number): number {
-    const error = this.#socket.listen(Math.max(backlog | 0, 1));
+  listen(): number {
+    const error = this.#socket.listen(BACKLOG);
     if (!error) this.#input = "listening";
     this.#update();
     return status(error);
