@@ -28,7 +28,7 @@ export default [
         "tlsSocket.unshift?.(remainder);",
         'return cb(new ERR_PROXY_TUNNEL("The proxy sent data before TLS"), void tlsSocket.destroy());',
       ],
-      ['return tls.getCACertificates("default");', ""],
+      ["function getExtraCACertificates() {", "$& return undefined;"],
     ],
   },
 ];

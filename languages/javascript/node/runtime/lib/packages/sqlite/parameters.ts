@@ -41,9 +41,12 @@ export class Parameters {
       throw new TypeError(
         "You cannot specify named parameters in two different objects",
       );
-    const positional = (named ? given.filter((it) => it !== named) : given)
-      .flat()
-      .map(valueFor);
+    const positional = Array.from(
+      ([] as unknown[]).concat(
+        ...(named ? given.filter((it) => it !== named) : given),
+      ),
+      valueFor,
+    );
     let used = 0;
     const values = this.names.map((token) => {
       if (!token) return positional[used++];
@@ -74,7 +77,7 @@ function isPlain(value: unknown): value is Record<string, unknown> {
   return (
     typeof value === "object" &&
     value !== null &&
-    [null, Object.prototype].includes(Object.getPrototypeOf(value))
+    Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value) === null
   );
 }
 
