@@ -111,7 +111,10 @@ impl ProbeRun {
                         self.counts_from = now + self.period_ms();
                     }
                     self.next = self.counts_from.min(now + eager);
-                    self.eager_ms = (eager < self.period_ms()).then_some(eager * 2);
+                    // A refused connection costs the program nothing, and doubling could double the time until it is ready.
+                    let is_cheap = self.kind == ProbeKind::Readiness && self.probe.tcp_socket.is_some();
+                    let growth = if is_cheap { eager / 5 } else { eager };
+                    self.eager_ms = (eager < self.period_ms()).then_some(eager + growth);
                     if !counts {
                         return ProbeFinding::Early;
                     }
@@ -197,6 +200,17 @@ mod tests {
                 }
             }
             assert_eq!(counted, counted_ms, "{answer_ms}");
+        }
+    }
+
+    #[test]
+    fn an_open_port_is_noticed_within_a_quarter_of_the_start() {
+        let mut p = run(ProbeKind::Readiness, Probe { tcp_socket: Some(Default::default()), ..Probe::default() });
+        let started = p.due().unwrap();
+        while let Some(now) = p.due().filter(|now| now.ms_since(started) < 10_000) {
+            p.ask(now);
+            p.answer(now, ProbeOutcome::Failure("refused".into()));
+            assert!(p.due().unwrap().ms_since(now) <= EAGER_FIRST_MS + now.ms_since(started) / 4);
         }
     }
 
