@@ -28,6 +28,9 @@ const PORT_DEFAULT: u16 = 8080;
 /// The entries whose imports are followed in search of a server. Further ones are not considered.
 const ENTRIES_MAX: usize = 16;
 
+/// Signs that an application takes variables from `.env`.
+const ENV_FILES: [&str; 4] = [".env", ".env.example", ".env.sample", ".example.env"];
+
 /// Files of projects that bring their own way to WebAssembly.
 const OWN_BUILDS: [&str; 3] = ["dhow.lock", "spin.toml", ".wash/config.yaml"];
 
@@ -175,6 +178,8 @@ impl<'a> Application<'a> {
                 break;
             }
         }
+        // A command may name a file that only the build makes.
+        this.entry = this.entry.or(given.filter(|entry| entry.contains(' ')).map(str::to_owned));
         this.framework = this.first(&this.rules.framework).map(|hit| hit.value);
         this
     }
@@ -210,7 +215,7 @@ impl<'a> Application<'a> {
         facts.extend(database.iter().map(|hit| fact("database", hit)));
         facts.extend(migration.iter().map(|hit| fact("migration", hit)));
         let advice = format!(".env is not packed: put those that it needs into the Secret `{}-env`", self.name);
-        facts.extend(self.folder.text(".env").map(|_| ("variables", advice)));
+        facts.extend(ENV_FILES.iter().find_map(|file| self.folder.text(file)).map(|_| ("variables", advice)));
         let needs = Needs {
             name: &self.name,
             language: self.language,

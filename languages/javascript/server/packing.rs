@@ -9,7 +9,22 @@ use std::path::{Path, PathBuf};
 
 /// The products are listed because an incremental compiler does not write its unchanged results again.
 pub(super) const EMBEDDING: Embedding = Embedding {
-    defaults: &["*.js", "*.?js", "*config*.json", "config", "lib", "out", "public", "src", "static", "views"],
+    defaults: &[
+        "*.js",
+        "*.?js",
+        "*config*.json",
+        "*.crt",
+        "*.key",
+        "*.pem",
+        "cert*",
+        "config",
+        "lib",
+        "out",
+        "public",
+        "src",
+        "static",
+        "views",
+    ],
     products: &["**/dist", "**/build", ".output"],
     include_under: Some(APP_TABLE),
 };

@@ -24,8 +24,8 @@ pub(super) fn of(folder: Folder<'_>, command: &str) -> Sources {
     let package: Tree = serde_json::from_str(&text).unwrap_or_default();
     let is_managed = MANAGERS.iter().any(|manager| command.starts_with(manager));
     let usual = package["main"].as_str().into_iter().chain(USUAL).filter(|_| is_managed);
-    let compiled = regex(r"^(\./)?(dist|build|lib|out)/");
-    let originals = |word: &str| ["src/", "", "$0"].map(|folder| compiled.replace(word, folder).into_owned());
+    let compiled = regex(r"(^|/)(dist|build|lib|out)/");
+    let originals = |word: &str| ["${1}src/", "$1", "$0"].map(|folder| compiled.replace(word, folder).into_owned());
     let is_program = |(path, text): &(String, String)| {
         let has_ending = path.rsplit('/').next().is_some_and(|name| name.contains('.'));
         (is_script(path) || (!has_ending && text.contains("node"))) && !path.contains(".config.")

@@ -81,7 +81,9 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
             ignored = Ignored::find(directory, Packing { packer: Packer::OwnSite, ..recipe.packing() });
         }
         let image = pack(directory, &result, &ignored).await?;
-        ignored.report(&image.selected);
+        if !ignored.packing.packer.embeds() {
+            ignored.report(&image.selected);
+        }
         if !recipe.steps.is_empty() {
             add_files(&directory.join(BUILD_DIRECTORY), ignored.products(&image.selected).as_slice())?;
         }

@@ -109,6 +109,7 @@ fn a_program_that_listens_runs_on_node() {
         ),
         (r#"{"scripts": {"start:prod": "node a"}}"#, &[("a.js", listens)], found, "npm run start:prod", ""),
         (r#"{"bin": {"a": "lib/bin.js"}}"#, &[("src/bin.ts", listens)], found, "node lib/bin.js", ""),
+        ("{}", &[(SETTINGS, "app.entry = 'node a/dist/b'"), ("a/src/b.ts", listens)], found, "node a/dist/b", ""),
         (r#"{"main": "absent.js"}"#, &[("src/index.ts", hono)], "hono", "node src/index.ts", ""),
         ("{}", &[("Dockerfile", r#"CMD ["node","a.js", "-v" ]"#), ("a.js", listens)], found, "node a.js -v", ""),
         (r#"{"scripts": {"start": "bun src/index.ts"}}"#, &[HONO], "hono", "src/index.ts", ""),

@@ -27,6 +27,7 @@ import {
   write,
 } from "./system.mjs";
 import { compile, compiledName, LOADER, SOURCE } from "./typescript.mjs";
+import { defer, PRELOAD, substitute, unmark } from "./variables.mjs";
 
 /** @import { Files } from "./files.mjs" */
 /** @import { Program } from "./start.mjs" */
@@ -59,7 +60,20 @@ async function build({ entry, commands, files: embedded }) {
     installAll(manager, inputs);
   const { folders, local, addons } = installProduction(manager, inputs);
   for (const { text, env } of steps)
-    run(text === "npm run build" ? `${manager.name} run build` : text, { env });
+    run(
+      text === "npm run build" ? `${manager.name} run build` : substitute(text),
+      {
+        env: {
+          ...packageVariables(manifest),
+          ...Object.fromEntries(
+            Object.entries(env).map(([name, value]) => [
+              name,
+              substitute(value),
+            ]),
+          ),
+        },
+      },
+    );
 
   const files = select();
   const main = { ...program, file: locate(program.file, files) };
@@ -84,15 +98,19 @@ async function build({ entry, commands, files: embedded }) {
   }
   warn(files, addons);
 
+  const { program: fixed, preload } = defer(main);
+  if (preload) files.set(PRELOAD, () => Buffer.from(preload));
   mirror(files, ".", `${IMAGE}/app`);
   for (const [place, source] of local)
     mirror(files, source, `${PRODUCTION}/${place}`);
-  const args = argumentsOf(main, { isCompiled: typed.length > 0 });
+  const [args, shown] = [fixed, main].map((it) =>
+    argumentsOf(it, { isCompiled: typed.length > 0 }),
+  );
   const env = {
+    HOME: "/app",
     NODE_ENV: "production",
-    npm_package_name: manifest.name,
-    npm_package_version: manifest.version,
-    ...main.env,
+    ...packageVariables(manifest),
+    ...fixed.env,
   };
   const dependencies = Object.fromEntries(
     folders.map((it) => [it, path.relative(IMAGE, `${PRODUCTION}/${it}`)]),
@@ -108,7 +126,26 @@ async function build({ entry, commands, files: embedded }) {
       dependencies,
     }),
   );
-  console.error(`the image runs \`node ${quote(args)}\``);
+  console.error(`the image runs \`node ${unmark(shown.join(" "))}\``);
+}
+
+/**
+ * The variables that npm gives a script.
+ * @param {import("./system.mjs").Manifest} manifest
+ * @returns {Record<string, string>}
+ */
+function packageVariables({ name, version, config = {} }) {
+  const all = [
+    ["name", name],
+    ["version", version],
+    ...Object.entries(config).map(([key, value]) => [`config_${key}`, value]),
+  ];
+  const plain = all.filter(
+    ([, value]) => value !== undefined && typeof value !== "object",
+  );
+  return Object.fromEntries(
+    plain.map(([key, value]) => [`npm_package_${key}`, String(value)]),
+  );
 }
 
 /** @type {import("./launchers.mjs").Project["load"]} */
@@ -141,7 +178,10 @@ function findRuntime(embedded) {
  */
 function requireJob(step, commands) {
   if (commands.includes(step.file)) return;
-  const words = ["node", ...argumentsOf(step, { isCompiled: true })];
+  const words = [
+    "node",
+    ...argumentsOf(step, { isCompiled: true }).map(unmark),
+  ];
   throw new Error(
     `the start script first runs \`${quote(words)}\`, but a container runs one program\n` +
       `hint: give a Job or an init container \`command: ${JSON.stringify(words)}\`, and add "${step.file}" to \`commands\` ` +
@@ -165,7 +205,9 @@ function needsCompiler(file) {
  * @param {string} [settings]
  */
 function replaceTypeScript(files, programs, settings) {
-  const sources = [...files.keys()].filter((file) => SOURCE.test(file));
+  const sources = [...files.keys()].filter(
+    (file) => SOURCE.test(file) && !/^(public|static)\//.test(file),
+  );
   for (const file of sources) files.delete(file);
   for (const [file, text] of compile(
     sources,

@@ -1,5 +1,6 @@
 // Installs dependencies: all of them in the project if its scripts need them, and those of the image in `.dhow`.
 
+import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
@@ -7,7 +8,6 @@ import { findAddons } from "./addons.mjs";
 import {
   addToPath,
   below,
-  digest,
   isFile,
   manifestIn,
   read,
@@ -106,6 +106,21 @@ function manifests(folder) {
     path.join(folder, "package.json"),
     ...inner.flatMap((it) => manifests(path.join(folder, it.name))),
   ];
+}
+
+/**
+ * Leaves out the project's version and ordinary scripts, which change often and install nothing.
+ * @param {string[]} inputs
+ * @returns {string}
+ */
+function digest(inputs) {
+  const { scripts, version: _, ...rest } = manifestIn(".");
+  const hash = createHash("sha256").update(
+    JSON.stringify([rest, scripts?.postinstall]),
+  );
+  for (const file of inputs.filter((it) => it !== "package.json"))
+    hash.update(`\0${file}\0`).update(fs.readFileSync(file));
+  return hash.digest("hex");
 }
 
 /**

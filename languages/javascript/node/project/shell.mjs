@@ -1,5 +1,7 @@
 // Splits a script into steps and words, as far as that is possible without a shell.
 
+import { mark } from "./variables.mjs";
+
 /**
  * @typedef {object} Step
  * @property {string} text
@@ -40,12 +42,12 @@ export function parse(script) {
     if (kept?.[2] !== undefined)
       step.words.push(`${kept[1]}=${unquote(kept[2])}`);
     if (kept || token === "2>&1") continue;
-    const expanded = token.replace(
+    const expanded = mark(token).replace(
       PART,
       (_, _single, double = "") => `_${double.replace(/\\./g, "")}`,
     );
     if (/^[|&<>()]|[$`]/.test(expanded)) step.obstacle ??= token;
-    step.words.push(unquote(token));
+    step.words.push(unquote(mark(token)));
   }
   return steps.filter((step) => step.words.length > 0);
 }

@@ -3,6 +3,7 @@
 import path from "node:path";
 import { LAUNCHERS, NODE_VALUED } from "./launchers.mjs";
 import { leadingOptions, parse, quote } from "./shell.mjs";
+import { hasVariable, unmark } from "./variables.mjs";
 
 /** @import { Project } from "./launchers.mjs" */
 /** @typedef {import("./shell.mjs").Step & {env: Record<string, string>, script?: string}} Step */
@@ -85,7 +86,7 @@ export function plan(command, project) {
       program: toProgram(last),
     };
   } catch (error) {
-    throw new Error(`${/** @type {Error} */ (error).message}\n${HINT}`);
+    throw new Error(`${unmark(/** @type {Error} */ (error).message)}\n${HINT}`);
   }
 }
 
@@ -209,11 +210,19 @@ function toProgram({
     options,
     rest: [file, ...rest],
   } = leadingOptions(
-    [...(parse(NODE_OPTIONS)[0]?.words ?? []), ...own],
+    [
+      ...(parse(unmark(NODE_OPTIONS).replace(/\$\{NODE_OPTIONS\}/, ""))[0]
+        ?.words ?? []),
+      ...own,
+    ],
     NODE_VALUED,
   );
   if (!file || options.some(([option]) => ["-e", "--eval"].includes(option)))
     throw new Error(`\`${text}\` runs no file`);
+  if (hasVariable([file, options].join()))
+    throw new Error(
+      `\`${text}\` has a variable in its file or in an option of Node.js`,
+    );
   return {
     options: options.filter(([option]) => !DROPPED.test(option)),
     file: path.posix.normalize(file.replace(/^\/app\//, "")),

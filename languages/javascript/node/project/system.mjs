@@ -1,7 +1,6 @@
 // Files, processes and messages. The working directory is the project.
 
 import { spawnSync } from "node:child_process";
-import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 
@@ -14,6 +13,7 @@ import path from "node:path";
  * @property {string} [packageManager]
  * @property {unknown} [workspaces]
  * @property {string[]} [cpu]
+ * @property {Record<string, unknown>} [config]
  * @property {Record<string, string>} [scripts]
  * @property {Record<string, string>} [dependencies]
  * @property {Record<string, string>} [devDependencies]
@@ -81,18 +81,6 @@ export function below(folder) {
           )
         : entry.name,
     );
-}
-
-/**
- * Returns a digest of the names and contents of files.
- * @param {string[]} files
- * @returns {string}
- */
-export function digest(files) {
-  const hash = createHash("sha256");
-  for (const file of files)
-    hash.update(`\0${file}\0`).update(fs.readFileSync(file));
-  return hash.digest("hex");
 }
 
 /**

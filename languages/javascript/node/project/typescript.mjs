@@ -121,10 +121,28 @@ export function compile(sources, scripts, settings = "tsconfig.json") {
     program.emit(
       parsedSources[index],
       (/** @type {string} */ _name, /** @type {string} */ text) =>
-        results.set(compiledName(file), withFullImports(file, text)),
+        results.set(
+          compiledName(file),
+          withFullImports(file, withLocation(text)),
+        ),
     );
   });
   return results;
+}
+
+/**
+ * tsx provides `import.meta` in CommonJS too.
+ * @param {string} text
+ * @returns {string}
+ */
+function withLocation(text) {
+  if (!text.includes('Object.defineProperty(exports, "__esModule"'))
+    return text;
+  return text.replace(/\bimport\.meta\.(dirname|filename|url)\b/g, (_, name) =>
+    name === "url"
+      ? 'require("node:url").pathToFileURL(__filename).href'
+      : `__${name}`,
+  );
 }
 
 /** The options about the kind and place of the compiler's results. */

@@ -10,6 +10,7 @@ import { describeAddons, findAddons } from "../../node/project/addons.mjs";
 import { managerOf } from "../../node/project/managers.mjs";
 import { plan } from "../../node/project/start.mjs";
 import { below, read, remove, write } from "../../node/project/system.mjs";
+import { defer } from "../../node/project/variables.mjs";
 
 const SETTINGS = {
   "pm2.json": {
@@ -88,7 +89,8 @@ test("a start script becomes build steps and one program", () => {
 test("a start script that one process cannot run is refused", () => {
   for (const [start, says] of [
     ["node a & node b", /`&` needs a shell/],
-    ["node a --port $PORT", /`\$PORT` needs a shell/],
+    ["node a `date`", /needs a shell/],
+    ["node $FILE", /variable in its file/],
     ["cd api && node a", /working directory/],
     ["./start.sh", /no shell/],
     ["next start", /Next\.js/],
@@ -100,6 +102,18 @@ test("a start script that one process cannot run is refused", () => {
     ["tsc", /starts no program/],
   ])
     assert.throws(() => planned(start), says, start);
+});
+
+test("variables get their values at the start, as in a shell", () => {
+  const words = `$A "$A" $NONE "$NONE" '$A' \\$A -p=\${PORT:=90} \${EMPTY:-1} "\${EMPTY-1}"`;
+  const env = { A: "x y", EMPTY: "" };
+  const expected = spawnSync("/bin/sh", ["-c", `printf '%s,' ${words}`], {
+    env,
+  }).stdout;
+  const { program } = plan(`B=/$A cross-env node a ${words}`, { manifest: {} });
+  const argv = [];
+  new Function("process", defer(program).preload)({ argv, env });
+  assert.deepEqual([`${argv},`, env.B], [String(expected), "/x y"]);
 });
 
 test("the lock file chooses the package manager", () => {
@@ -201,7 +215,7 @@ test("an image has compiled TypeScript and only production dependencies", (conte
     "used/package.json",
   ]);
   const image = JSON.parse(read(`${root}/.dhow/image/dhow-image.json`));
-  assert.deepEqual(image.env, { NODE_ENV: "production", A: "1" });
+  assert.deepEqual(image.env, { HOME: "/app", NODE_ENV: "production", A: "1" });
   fs.symlinkSync(
     image.dependencies.node_modules,
     `${root}/.dhow/image/node_modules`,

@@ -14,6 +14,7 @@ pub(crate) fn run(args: &project::Args) -> anyhow::Result<()> {
     }
     // Manifests that the project has already are applied too, and further ones could define their objects twice.
     let has_manifests = directory.join(MANIFESTS).read_dir().is_ok_and(|mut entries| entries.next().is_some());
+    let has_port = adoption.facts.iter().any(|(label, _)| *label == "port");
     let wanted = [adoption.settings].into_iter().chain(adoption.manifests.into_iter().filter(|_| !has_manifests));
     let (kept, new): (Vec<_>, Vec<_>) = wanted.partition(|file| directory.join(file.path).symlink_metadata().is_ok());
     scaffold::write(&directory, &new)?;
@@ -24,6 +25,9 @@ pub(crate) fn run(args: &project::Args) -> anyhow::Result<()> {
     if !adoption.changes.is_empty() && !has_manifests {
         output::line("\nTo keep the application's data:\n");
         adoption.changes.iter().for_each(|change| output::line(format!("  {change}")));
+    }
+    if !has_port && !has_manifests {
+        output::line("\nIf it does listen on a port, add a Service for it to `k8s`, which selects its label `app`.");
     }
     output::line("\nReview these files, then:\n\n  dhow doctor\n  dhow dev");
     Ok(())
