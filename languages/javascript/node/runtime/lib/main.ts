@@ -36,7 +36,11 @@ export function run(): void {
 
 /** Also loads the files of variables, which may set `NODE_OPTIONS`. */
 function readCommand(): Command {
-  const [program, ...words] = process.argv;
+  // As with Docker's image of Node.js, a container's `args` may be the whole command.
+  const first = process.argv[1]?.replace(/^(\/usr)?(\/local)?\/bin\//, "");
+  const [program, ...words] = process.argv.slice(
+    first === "node" || OTHER_PROGRAMS.test(first) ? 1 : 0,
+  );
   if (OTHER_PROGRAMS.test(path.basename(program)))
     refuse(
       `this image has no \`${program}\`\nhint: use \`node FILE\`, or leave out the command to run the start script`,
