@@ -55,6 +55,8 @@ export default [
         "$& return native.to_latin1(buf.subarray(start, end), 0xff);",
       ],
       [/^function hexSlice.*/m, "$& return buf.subarray(start, end).toHex();"],
+      // Node.js does not warn for packages, and this flag is a global.
+      ["!globalThis.__wasm_rquickjs_buffer_dep0005_warned", "false"],
       ["if (a === b) return 0", "return native.compare(a, b)"],
       [
         "function read (buf, i) {",

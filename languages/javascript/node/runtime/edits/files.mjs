@@ -33,6 +33,7 @@ export default [
       ["if (typeof path !== 'string') return false;", ""],
       [/Number\((statObj\.\w+Ms)\) : \1/g, "$& + 0.5"],
       ["const _default = {", "$& F_OK, R_OK, W_OK, X_OK,"],
+      [/$/, "WriteStream.prototype.destroySoon = function () { this.end(); };"],
     ],
   },
   {

@@ -74,10 +74,11 @@ export default [
   })),
   {
     reason:
-      "`require` scanned each source several times, and all that an ES module imports. Few sources need rewriting.",
+      "`require` scanned each source several times, and all that an ES module imports. An imported file was its own parent.",
     test: "loader.mjs",
     file: `${source}/builtin/module.js`,
     replace: [
+      [": require(filename);", ": Module._load(filename, undefined, false);"],
       ["= markRequireEsmGraph(esmIdentity)", "= []"],
       [
         "const isMainModule = isMainModuleOverride ||",
@@ -175,6 +176,50 @@ export default [
       [
         /\.with_module\("(base64-js|formdata-node|ieee754|web-streams-polyfill)"\)/g,
         "",
+      ],
+    ],
+  },
+  {
+    reason:
+      "The package undici ends the program when it is only loaded without `WebAssembly`, as cheerio does. It must fail when it connects.",
+    test: "refusals.dhow.js",
+    file: `${source}/builtin/module.js`,
+    replace: [
+      [
+        "// Strip shebang",
+        "if (filename.includes('/undici/')) source = source.replace('llhttpPromise.catch()', 'llhttpPromise.catch(() => {})');",
+      ],
+    ],
+  },
+  {
+    reason:
+      "A missing import must name its importer, and a comment may be in another encoding than UTF-8.",
+    test: "loader.mjs",
+    file: `${source}/internal/module_loading.rs`,
+    replace: [
+      [
+        /(impl Resolver for NodeModuleErrorResolver.*?Cannot find module '\{\}')/s,
+        "$1 imported from {_base}",
+      ],
+      [
+        /(fn read_module_source_or_throw.*?)(Err\(_\) => \{)/s,
+        "$1 $2 if let Ok(bytes) = std::fs::read(source_path) { return Ok(String::from_utf8_lossy(&bytes).into()); }",
+      ],
+    ],
+  },
+  {
+    reason:
+      "Every `import` looked for its file again. Only `require` remembered what it had found in `node_modules`.",
+    test: "loader.mjs",
+    file: `${source}/internal/module_loading.rs`,
+    replace: [
+      [
+        /state\.depth > 0(?=\s+&& state\.cache_enabled)/g,
+        '($& || normalized.contains("/node_modules/"))',
+      ],
+      [
+        /state\.depth == 0(?= \|\| !state\.cache_enabled)/,
+        '($& && !normalized.contains("/node_modules/"))',
       ],
     ],
   },

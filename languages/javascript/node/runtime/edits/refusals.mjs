@@ -171,4 +171,33 @@ export default [
       ],
     ],
   },
+  {
+    reason:
+      "`dgram` could not send, and hid the errors of `bind`. A socket that only sends must not keep a program running.",
+    test: "modules.js",
+    file: `${builtin}/dgram.js`,
+    replace: [
+      [
+        "new Uint8Array(data.buffer, data.byteOffset, data.byteLength)",
+        "[...data]",
+      ],
+      [
+        /callback = address;\s+address = port;\s+port = offset;/,
+        "[port, address, callback] = [offset, length, port];",
+      ],
+      [
+        /length = undefined;\s+\}/,
+        "$& if (typeof port === 'function') [port, callback] = [undefined, port];",
+      ],
+      [
+        /(?<=this\._queue = null;\s+if \()this\.listenerCount\('error'\) > 0/,
+        "this._handle",
+      ],
+      [
+        "function _startReceiving() {",
+        `$& if (this.listenerCount('message') === 0)
+        return void this.once('newListener', () => nextTick(() => this._handle && this._startReceiving()));`,
+      ],
+    ],
+  },
 ];

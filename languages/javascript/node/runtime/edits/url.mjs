@@ -65,6 +65,10 @@ export default [
     file: "deno_node/polyfills/url.ts",
     replace: [
       ["domainToASCII: idnaToASCII", "domainToASCIILegacy: idnaToASCII"],
+      [
+        "public urlParse(",
+        "parse(...args) { return this.urlParse(...args); } $&",
+      ],
       [/const isValid = [^;]*/, "const isValid = code !== 0x3a"],
       ["isWs = code === CHAR_SPACE", "isWs = code <= CHAR_SPACE"],
       ["!slashesDenoteHost && !hasHash", "$& && !/^[^?]*@/.test(rest)"],

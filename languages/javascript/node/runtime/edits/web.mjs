@@ -80,6 +80,11 @@ export default [
     test: "modules.js",
     file: `${builtin}/abort_controller.js`,
     replace: [
+      // Otherwise a temporary `Request` stops following its signal.
+      [
+        "this[_controllerSignal] = new AbortSignal(INTERNAL_TOKEN);",
+        "$& Object.defineProperty(this.signal, _controllerSignal, { value: this });",
+      ],
       [
         /(?<=call\(this, event\);\s+)\} catch \(e\) \{/g,
         "$& process.nextTick(() => { throw e; });",

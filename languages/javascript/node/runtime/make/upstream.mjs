@@ -3,7 +3,7 @@
 const SOURCE = "wasm-rquickjs/skeleton/src";
 
 /** The modules of features that `Cargo.toml.in` leaves out. */
-const DISABLED = ["node_http", "sqlite", "zlib"];
+const DISABLED = ["http", "node_http", "sqlite", "zlib"];
 
 /** @typedef {import("./sources.mjs").Sources} Sources */
 

@@ -114,6 +114,7 @@ const CASES = [
   [() => AbortSignal.abort() instanceof EventTarget, true],
   [() => require("node:http2").constants.HTTP_STATUS_NOT_FOUND, 404],
   [() => require("node:util").getSystemErrorName(-2), "ENOENT"],
+  [sendDatagram, "a"],
   [receiveLate, ["early"]],
   [() => typeof XMLHttpRequest, "undefined"],
 ];
@@ -123,6 +124,15 @@ async function receiveLate() {
   port1.postMessage("early");
   await new Promise(setImmediate);
   return once(port2, "message").finally(() => port1.close());
+}
+
+async function sendDatagram() {
+  const socket = require("node:dgram").createSocket("udp4");
+  await once(socket.bind(0, "127.0.0.1"), "listening");
+  socket.send("a", socket.address().port, "127.0.0.1");
+  const [message] = await once(socket, "message");
+  socket.close();
+  return `${message}`;
 }
 
 async function checkFetch() {
@@ -160,7 +170,7 @@ async function checkFetch() {
   server.once("request", (request) =>
     request.once("end", () => controller.abort()),
   );
-  await assert.rejects(fetch(`${origin}/silent`, controller), {
+  await assert.rejects(fetch(new Request(`${origin}/silent`, controller)), {
     name: "AbortError",
   });
   server.close().closeAllConnections();

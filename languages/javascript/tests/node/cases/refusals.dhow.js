@@ -24,4 +24,10 @@ for (const use of [
 ])
   assert.throws(use, { code: "ERR_FEATURE_UNAVAILABLE_ON_PLATFORM" }, `${use}`);
 
+// This would be an unhandled rejection.
+new module.constructor()._compile(
+  "const llhttpPromise = Promise.reject(); llhttpPromise.catch()",
+  "/undici/client.js",
+);
+
 console.log("ok");
