@@ -29,8 +29,9 @@ pub(super) const EMBEDDING: Embedding = Embedding {
     include_under: Some(APP_TABLE),
 };
 
-/// The hidden names that programs need. The last two keep a folder that has no other file.
-const HIDDEN_PACKED: [&str; 6] = [".env.example", ".output", ".sequelizerc", ".well-known", ".gitkeep", ".keep"];
+/// The hidden names that programs need. The last three keep a folder that has no other file.
+const HIDDEN_PACKED: [&str; 7] =
+    [".env.example", ".output", ".sequelizerc", ".well-known", ".gitignore", ".gitkeep", ".keep"];
 
 /// What no server reads. A test runner would also find the copy of a test.
 const UNUSED: &str = concat!(

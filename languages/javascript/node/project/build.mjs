@@ -76,6 +76,12 @@ async function build({ entry, commands, files: embedded }) {
     );
 
   const files = select();
+  // An image has only folders with a file.
+  for (const folder of steps.flatMap(({ words: [name, ...args] }) =>
+    name?.startsWith("mkdir") ? args : [],
+  ))
+    if (/^\w[\w/.-]*$/.test(path.normalize(folder)))
+      files.set(path.join(folder, ".keep"), () => Buffer.alloc(0));
   const main = { ...program, file: locate(program.file, files) };
   const others = commands.map((command) =>
     locate(
