@@ -104,9 +104,10 @@ export class TLSSocket extends Layer {
 
   _final(done: Done): void {
     this.#whenSecure(done, () => {
-      // A peer that has ended may be gone, and that is no error.
-      if (this.#hasEnded)
-        this.transport.prependListener("error", () => this.destroy());
+      // The peer may be gone before this last record. That is no error, and its data must still be read.
+      const write = this.transport._write.bind(this.transport);
+      this.transport._write = (bytes, encoding, next) =>
+        write(bytes, encoding, () => next());
       this.#session?.end();
       this.#flush();
       this.transport.end(() => done());
