@@ -73,7 +73,19 @@ export function findAddons(root, start) {
           if (!chains.has(next)) chains.set(next, [...chain, name]);
         }
     }
-    return found;
+    // A library such as an ORM loads its driver as a peer.
+    const hosts =
+      found.length > 0
+        ? needs(top).filter(
+            (name) =>
+              direct in
+              (manifestIn(locate(top, name) ?? top).peerDependencies ?? {}),
+          )
+        : [];
+    return found.flatMap((chain) => [
+      chain,
+      ...hosts.map((host) => [host, ...chain]),
+    ]);
   });
 }
 
@@ -84,13 +96,15 @@ export function findAddons(root, start) {
  * @returns {string[]}
  */
 export function describeAddons(addons, userOf) {
+  const named = new Set();
   const lines = addons.flatMap((chain) => {
     const user = userOf(chain[0]);
     // A library may load a direct dependency as its driver. Other packages that no file names are tools.
-    if (!user && chain.length > 1) return [];
+    if ((!user && chain.length > 1) || named.has(chain.at(-1))) return [];
+    named.add(chain.at(-1));
     return `warning: \`${chain.at(-1)}\` is a native addon, which cannot run: ${[user ?? "package.json", ...chain].join(" → ")}`;
   });
   const hint =
     "hint: loading an addon throws, so use a package in plain JavaScript. Only argon2, bcrypt and better-sqlite3 are replaced";
-  return lines.length > 0 ? [...new Set(lines), hint] : [];
+  return lines.length > 0 ? [...lines, hint] : [];
 }

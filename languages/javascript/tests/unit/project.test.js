@@ -152,11 +152,12 @@ function folderWith(context, files) {
 test("a needed addon is named with the package that brings it", (context) => {
   const root = folderWith(context, {
     "package.json": {
-      dependencies: { orm: "", tool: "", bcrypt: "", hash: "" },
+      dependencies: { orm: "", tool: "", bcrypt: "", hash: "", peer: "" },
     },
     "node_modules/orm/package.json": {
       dependencies: { driver: "", orm: "" },
       optionalDependencies: { fast: "" },
+      peerDependencies: { peer: "" },
     },
     "node_modules/tool/package.json": { dependencies: { driver: "" } },
     "node_modules/hash/package.json": {
@@ -164,6 +165,8 @@ test("a needed addon is named with the package that brings it", (context) => {
     },
     "node_modules/hash-x64/package.json": { cpu: ["x64"] },
     "node_modules/hash-x64/a.node": "",
+    "node_modules/peer/package.json": { dependencies: { core: "" } },
+    "node_modules/core/a.node": "",
     "node_modules/bcrypt/binding.gyp": "",
     "node_modules/driver/binding.gyp": "",
     "node_modules/fast/binding.gyp": "",
@@ -174,7 +177,11 @@ test("a needed addon is named with the package that brings it", (context) => {
   );
   assert.deepEqual(
     lines.slice(0, -1).map((line) => line.split(": ").pop()),
-    ["db.js → orm → driver", "package.json → hash"],
+    [
+      "db.js → orm → driver",
+      "package.json → hash",
+      "db.js → orm → peer → core",
+    ],
   );
 });
 
