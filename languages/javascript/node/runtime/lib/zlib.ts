@@ -9,6 +9,8 @@ const [DEFLATE, GZIP, GUNZIP, DEFLATERAW, INFLATERAW, UNZIP, BROTLI_ENCODE] = [
 const [OK, STREAM_END, NEED_DICT, BUF_ERROR] = [0, 1, 2, -5];
 const [FINISH, BROTLI_FINISH] = [4, 2];
 const GZIP_FIRST_BYTE = 0x1f;
+/** An encoder takes twice its window of memory at once, which is 8 MiB with the usual 22 bits. */
+const [BROTLI_PARAM_LGWIN, WINDOW_BITS] = [2, 18];
 const UNSET = 0xffff_ffff;
 
 type Write = [
@@ -187,6 +189,7 @@ class BrotliHandle extends Handle {
 
   reset(): void {
     this.stream = new Brotli(this.mode === BROTLI_ENCODE);
+    this.stream.set(BROTLI_PARAM_LGWIN, WINDOW_BITS);
   }
 
   close(): void {
