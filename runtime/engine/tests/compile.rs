@@ -54,6 +54,7 @@ fn main() -> ExitCode {
         tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http3.wasm"),
         tiers::quick_code_is_interrupted_metered_and_limited(),
         tiers::a_program_with_a_feature_that_winch_lacks_is_optimized_at_once(),
+        tiers::a_shared_runtime_gets_quick_code_only_if_optimizing_fails(),
         tiers::a_small_program_does_not_wait_for_large_ones(),
         tiers::optimization_gives_way_to_a_first_compile_and_outlives_its_command(),
         tiers::a_namespace_does_not_wait_for_the_backlog_of_another(),

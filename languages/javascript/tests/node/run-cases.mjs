@@ -58,15 +58,10 @@ apply({
   metadata: { name },
   spec: { containers: [container], terminationGracePeriodSeconds: 0 },
 });
-const started = await eventually(() => {
+await eventually(() => {
   const { status } = get("pod", name);
   assert.equal(status.phase, "Running", JSON.stringify(status));
-  return status;
 });
-assert.doesNotMatch(
-  JSON.stringify([started, get("pod", name).status]),
-  /QuickCode/,
-);
 for (const { args, code, output } of commands) {
   report(
     `node ${args.join(" ")}`,

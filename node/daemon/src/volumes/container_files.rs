@@ -123,7 +123,20 @@ impl ContainerFiles {
         for Scratch { guest, host, .. } in &view.scratch {
             below.fill(guest, host, copy)?;
         }
+        for dir in image.iter().filter(|dir| dir.is_writable) {
+            view.add_mount_points(&private.on_disk.join(encode(&dir.guest)), &dir.guest);
+        }
         Ok(view)
+    }
+
+    /// Creates the directories of mounts in the container's copy of `guest`, so that they and their parents are listed.
+    fn add_mount_points(&self, host: &Path, guest: &str) {
+        for path in self.mounts.iter().filter_map(|mount| inside(&mount.guest, guest)) {
+            // A file may be in the way. The mount works all the same.
+            if let Err(error) = Found::make(host, Path::new(path)) {
+                tracing::debug!(path, %error, "creating a mount point failed");
+            }
+        }
     }
 
     /// Adds the image's directories, except in volumes and where the container already has a directory of its own.
@@ -314,7 +327,10 @@ impl Below<'_> {
 type Share = fn(&Path, &Path) -> io::Result<()>;
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    create(&mut fs::File::open(from)?, to)
+    let (mut from, mut to) = (fs::File::open(from)?, fs::File::create_new(to)?);
+    io::copy(&mut from, &mut to)?;
+    // Web servers derive ETags from the time, which must not change at each restart.
+    to.set_modified(from.metadata()?.modified()?)
 }
 
 /// Makes a new file. A guest may have put something in its place, a link that leads out of its directory: nothing is written
@@ -353,15 +369,16 @@ fn fill(from: &Path, to: &Path, share: Share, leave: &dyn Fn(&str) -> bool) -> i
     Ok(())
 }
 
-/// A directory with these files, and with those of the image below them. If one of them may be written, those that may not
-/// are copies; and all lie on the disk, for what a guest adds is to count for its disk.
+/// A directory with these files, and with those of the image below them. If it or one of them is writable, read-only
+/// files are copies, and all are on the disk, so that what a guest adds counts as its storage.
 fn group(
     private: &AttemptDir,
     parent: &str,
     files: &[(&str, &Mount)],
     below: Option<&Below<'_>>,
 ) -> Result<Mount, ContainerFilesError> {
-    let read_only = parent != TMP && files.iter().all(|(_, file)| file.read_only);
+    let is_writable = below.and_then(|it| ImageDir::innermost(it.image, parent)).is_some_and(|dir| dir.is_writable);
+    let read_only = parent != TMP && !is_writable && files.iter().all(|(_, file)| file.read_only);
     let volumes = files.iter().filter(|_| read_only).map(|(_, file)| &*file.host);
     let dir = private.beside(volumes).join(encode(parent));
     if let Some(below) = below {

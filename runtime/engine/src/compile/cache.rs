@@ -246,6 +246,18 @@ impl Cache {
         }
     }
 
+    /// Optimizes a program within half of the usual time. A failure refuses nothing, because a quick compile follows.
+    pub(crate) fn try_optimizing(&self, wasm: &Path, digest: &str) -> Option<Linked> {
+        let Compiler::Worker(worker) = &self.compiler else { return None };
+        if self.codes[0] != Code::Native {
+            return None;
+        }
+        let wall_s = worker.limits.wall_s.div_ceil(2);
+        let brief = Compiler::Worker(Worker { limits: CompileLimits { wall_s, ..worker.limits }, ..worker.clone() });
+        let linked = self.check(wasm).and_then(|()| self.compile_with(&brief, wasm, digest, &CompileJob::default()));
+        linked.inspect_err(|error| tracing::warn!(digest, %error, "optimizing a program before its start failed")).ok()
+    }
+
     /// Compiles a program that already runs from quick code, and keeps the result.
     pub(crate) fn optimize(&self, wasm: &Path, digest: &str, job: &CompileJob) -> Result<Linked, LoadError> {
         let Compiler::Worker(worker) = &self.compiler else { return Err(LoadError::NoCompiler) };

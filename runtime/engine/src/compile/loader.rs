@@ -47,7 +47,7 @@ pub struct LoadOptions {
     pub observer: Option<mpsc::Sender<CompileStage>>,
     /// Pays for the compiler's time. The program is then optimized at once, so no work or use of its file follows.
     pub account: Option<CompileAccount>,
-    /// Whether it is the runtime of many images. That is compiled so rarely that it is optimized at once.
+    /// Whether it is the runtime of many images. That is compiled so rarely that quick code is only the fallback.
     pub is_shared: bool,
 }
 
@@ -251,8 +251,15 @@ impl Loader {
         }
         progress.report(CompileStage::Compiling);
         if size == Size::Large
+            && source.is_shared
+            && !self.queue.is_background_closed()
+            && let Some(linked) =
+                self.blocking(source, |cache, source| Ok(cache.try_optimizing(&source.wasm, &source.digest))).await?
+        {
+            return Ok(Program::of(linked));
+        }
+        if size == Size::Large
             && source.account.is_none()
-            && (!source.is_shared || self.queue.is_background_closed())
             && let Some(quick) =
                 self.blocking(source, |cache, source| cache.compile_quickly(&source.wasm, &source.digest)).await?
         {

@@ -19,13 +19,16 @@ use crate::rig::{Net, Rig, guests, memory_limit, spec, until};
 const PADDING_BYTES: usize = 2 << 20;
 const EMPTY: &str = r#"(module (memory (export "memory") 1) (func (export "_start")))"#;
 
-/// Runs in the compiler process: records the compile of a large program, and waits while its target is paused.
+/// Runs in the compiler process: records the compile of a large program, and fails or waits if the test asks.
 pub(crate) fn pause_if_asked(control: &Path, target: &str) {
     if fs::metadata("/dev/stdin").unwrap().len() < PADDING_BYTES as u64 {
         return;
     }
     let mut log = fs::File::options().create(true).append(true).open(control.join("log")).unwrap();
     log.write_all(format!("{target} ").as_bytes()).unwrap();
+    if control.join(format!("{target} fails")).exists() {
+        std::process::exit(1);
+    }
     while control.join(target).exists() {
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -127,6 +130,15 @@ pub(crate) async fn a_large_handler_serves_from_quick_code_and_then_from_optimiz
     drop(program);
     assert!(node.loaded("a", &wasm).await.is_optimized());
     assert_eq!(node.compiles(), "quick host ");
+}
+
+pub(crate) async fn a_shared_runtime_gets_quick_code_only_if_optimizing_fails() {
+    let (node, wasm) = (Node::new(), large(wat(EMPTY)));
+    let load = |name| node.load_with(name, &wasm, LoadOptions { is_shared: true, ..LoadOptions::default() }).0;
+    assert!(!load("a").await.unwrap().unwrap().is_quick());
+    assert_eq!(node.compiles(), "host ");
+    fs::write(node.control.path().join("host fails"), "").unwrap();
+    assert!(load("b").await.unwrap().unwrap().is_quick());
 }
 
 pub(crate) async fn quick_code_is_interrupted_metered_and_limited() {

@@ -224,15 +224,21 @@ fn each_path_comes_from_its_innermost_layer_and_the_writable_one_is_copied() {
     for (at, mounted, expected, is_copied) in [
         ("alone", None, ["runtime", "own", "packages"], true),
         ("file in the root", Some((&file, "/y")), ["runtime", "own", "packages"], true),
-        ("file", Some((&file, "/app/y")), ["runtime", "own", "packages"], false),
+        ("file", Some((&file, "/app/y")), ["runtime", "own", "packages"], true),
         ("inner volume", Some((&volume, "/app/lib")), ["runtime", "own", "volume"], true),
         ("outer volume", Some((&volume, "/app")), ["runtime", "volume", ""], false),
     ] {
         let mounted = mounted.map(|(host, guest)| mount(host, guest, true)).into_iter().collect();
         let view = ContainerFiles::make(&root.path().join(at).into(), mounted, own(), &layers).unwrap();
         assert_eq!(["/x", "/app/x", "/app/lib/x"].map(|path| view.locate(path).unwrap().read_end()), expected, "{at}");
-        let copy = view.scratch.iter().find(|dir| dir.guest == "/app");
-        assert_eq!(copy.map(|dir| fs::write(dir.host.join("x"), "changed").unwrap()).is_some(), is_copied, "{at}");
+        let copy = root.path().join(at).join(encode("/app"));
+        assert_eq!((copy.exists(), copy.join("lib").exists()), (is_copied, at == "inner volume"), "{at}");
+        if is_copied {
+            let modified = |dir: &Path| dir.join("x").metadata().unwrap().modified().unwrap();
+            assert_eq!(modified(&copy), modified(&root.path().join("own/app")), "{at}");
+            assert!(!view.mounts.iter().any(|mount| mount.host == copy && mount.read_only), "{at}");
+            fs::write(copy.join("x"), "changed").unwrap();
+        }
     }
 }
 
