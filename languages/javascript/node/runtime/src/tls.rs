@@ -3,7 +3,7 @@
 //! As in Node.js, the handshake proves only that the peer has the key of its certificate. The socket then judges that
 //! certificate, before it passes on any data.
 
-#![allow(deprecated, reason = "the provider with post-quantum key exchange does not build for WASI")]
+#![allow(deprecated, reason = "the provider with post-quantum key exchange needs a large C library")]
 
 mod verify;
 
