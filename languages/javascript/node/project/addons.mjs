@@ -10,6 +10,7 @@ const HARMLESS = [
   "bcrypt",
   "better-sqlite3",
   "bufferutil",
+  "oracledb",
   "utf-8-validate",
 ];
 
