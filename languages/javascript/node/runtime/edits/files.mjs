@@ -181,6 +181,7 @@ export default [
   {
     reason:
       "The folders above a mount may not exist, and the files in it had no real path.",
+    // The case checks only other paths, because it has no such mount.
     test: "files.js",
     file: `${builtin}/fs.rs`,
     replace: [

@@ -152,6 +152,7 @@ export default [
   },
   {
     reason: "`require` spent a third of its time on the characters of paths.",
+    // Only the time differs, so the case passes without this.
     test: "loader.mjs",
     file: `${source}/builtin/path.js`,
     replace: [
@@ -210,6 +211,7 @@ export default [
   {
     reason:
       "Every `import` looked for its file again. Only `require` remembered what it had found in `node_modules`.",
+    // Only the time differs, so the case passes without this.
     test: "loader.mjs",
     file: `${source}/internal/module_loading.rs`,
     replace: [
