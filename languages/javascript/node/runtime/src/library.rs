@@ -9,7 +9,17 @@ const FOLDER: &str = "/usr/lib/node";
 
 /// A module in `lib` imports one as `./native/NAME.js`.
 const NATIVE: &[(&str, Declare)] = &[
-    // ("example", |ctx, name| Module::declare_def::<crate::example::js_native, _>(ctx, name)),
+    ("brotli", |ctx, name| Module::declare_def::<crate::brotli::js_native, _>(ctx, name)),
+    ("bytes", |ctx, name| Module::declare_def::<crate::bytes::js_native, _>(ctx, name)),
+    ("files", |ctx, name| Module::declare_def::<crate::files::js_native, _>(ctx, name)),
+    ("zlib", |ctx, name| Module::declare_def::<crate::zlib::js_native, _>(ctx, name)),
+    ("zones", |ctx, name| Module::declare_def::<crate::zones::js_native, _>(ctx, name)),
+    ("password", |ctx, name| Module::declare_def::<crate::password::js_native, _>(ctx, name)),
+    ("sqlite", |ctx, name| Module::declare_def::<crate::sqlite::js_native, _>(ctx, name)),
+    ("llhttp", |ctx, name| Module::declare_def::<crate::llhttp::js_native, _>(ctx, name)),
+    ("tcp", |ctx, name| Module::declare_def::<crate::tcp::js_native, _>(ctx, name)),
+    ("tls", |ctx, name| Module::declare_def::<crate::tls::js_native, _>(ctx, name)),
+    ("engine", |ctx, name| Module::declare_def::<crate::engine::js_native, _>(ctx, name)),
 ];
 const NATIVE_PREFIX: &str = "__wasm_rquickjs_builtin/dhow/native/";
 
