@@ -7,7 +7,8 @@ use crate::tools::Toolchain;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The products are listed because an incremental compiler does not write its unchanged results again.
+/// The products are listed because an incremental compiler does not write its unchanged results again. The defaults
+/// select the ignored files that get a warning; `**/*.js` would also name those of coverage reports.
 pub(super) const EMBEDDING: Embedding = Embedding {
     defaults: &[
         "*.js",
@@ -18,14 +19,16 @@ pub(super) const EMBEDDING: Embedding = Embedding {
         "*.pem",
         "cert*",
         "config",
-        "lib",
-        "out",
+        "**/gen*",
+        "**/index.js",
+        "**/lib",
+        "**/out",
         "public",
         "src",
         "static",
         "views",
     ],
-    products: &["**/dist", "**/build", ".output"],
+    products: &["**/dist", "**/dist-*", "**/build", ".output"],
     include_under: Some(APP_TABLE),
 };
 
