@@ -39,7 +39,7 @@ export default [
   },
   {
     reason:
-      "`os` made up the host's name and its memory, and had no loopback interface.",
+      "`os` made up the host's name, memory, load and user, and had no loopback interface.",
     test: "refusals.dhow.js",
     file: `${builtin}/os.js`,
     replace: [
@@ -52,6 +52,12 @@ export default [
         "return hostname_native()",
         "return process.env.HOSTNAME ?? hostname_native()",
       ],
+      // winston reads the load while it reports an uncaught error, which another error would hide.
+      ["[0, 0, 0]", "[NaN, NaN, NaN]"],
+      [/\b(speed|user|nice|sys|idle|irq): 0/g, "$1: NaN"],
+      [/id: -1/g, "id: 0"],
+      [/"unknown"/g, '"root"'],
+      [/shell: .*/g, "shell: null,"],
       [/return (arch|platform)_native\(\)/g, "return process.$1"],
       [
         /export function networkInterfaces.*?\{/,

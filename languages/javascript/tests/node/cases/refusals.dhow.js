@@ -24,6 +24,9 @@ for (const use of [
 ])
   assert.throws(use, { code: "ERR_FEATURE_UNAVAILABLE_ON_PLATFORM" }, `${use}`);
 
+assert.deepEqual(require("node:os").loadavg(), [NaN, NaN, NaN]);
+assert.equal(require("node:os").userInfo().uid, process.getuid());
+
 // This would be an unhandled rejection.
 new module.constructor()._compile(
   "const llhttpPromise = Promise.reject(); llhttpPromise.catch()",
