@@ -51,10 +51,7 @@ export async function cached() {
 /** @returns {string} */
 function digest() {
   const hash = createHash("sha256");
-  // Dhow drops the ending `.in` when it writes a file.
   for (const file of below(HERE))
-    hash
-      .update(`\0${file.replace(/\.in$/, "")}\0`)
-      .update(fs.readFileSync(path.join(HERE, file)));
+    hash.update(`\0${file}\0`).update(fs.readFileSync(path.join(HERE, file)));
   return hash.digest("hex").slice(0, 16);
 }

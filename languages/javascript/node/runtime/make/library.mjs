@@ -3,7 +3,9 @@
 import fs from "node:fs";
 import { createRequire } from "node:module";
 import path from "node:path";
+import { addPorts } from "./deno.mjs";
 import { below, HERE, run, update } from "./system.mjs";
+import { undici } from "./undici.mjs";
 import * as upstream from "./upstream.mjs";
 
 /** Applications cannot import a name with this prefix. */
@@ -53,6 +55,8 @@ export function collect(sources, esbuild) {
       modules.set(`node:${file.slice(5, -3)}`, { source, exports: source });
     else modules.set(name, { source });
   }
+  modules.set(`${PRIVATE}/undici`, { source: undici(sources, esbuild) });
+  addPorts(modules, sources, esbuild);
   const library = new Map();
   for (const [name, { source, exports }] of modules) {
     const inner = `${PRIVATE}/sync-implementation/${name}`;
