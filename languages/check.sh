@@ -20,5 +20,5 @@ need() {
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-tar -c -C "$folder" --exclude node_modules . | tar -x -C "$work"
+tar -c --dereference -C "$folder" --exclude node_modules . | tar -x -C "$work"
 cd "$work"

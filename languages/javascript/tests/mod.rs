@@ -162,7 +162,8 @@ fn check_log(project: &Project, object: &str, parts: &[&str]) {
 fn check_refused_import(project: &Project) {
     let import = r#"echo 'import "node:os"; import "@hono/node-server/serve-static";' >src/server.ts"#;
     let output = project.run(&format!("{import}; ! dhow build 2>&1 || exit 1; rm src/server.ts"));
-    for part in ["`src/server.ts` imports `node:os`, but a handler has no", "the package `@hono/node-server` imports `"] {
+    for part in ["`src/server.ts` imports `node:os`, but a handler has no", "the package `@hono/node-server` imports `"]
+    {
         assert!(output.contains(part), "{output}");
     }
 }

@@ -19,7 +19,11 @@ export function modules(sources) {
   for (const [, isPublic, name, source, exports] of String(
     sources.original(`${SOURCE}/builtin/mod.rs`),
   ).matchAll(entry))
-    if (!/golem|websocket|^(base64-js|formdata-node|ieee754|web-streams-polyfill)$/.test(name))
+    if (
+      !/golem|websocket|^(base64-js|formdata-node|ieee754|web-streams-polyfill)$/.test(
+        name,
+      )
+    )
       table.set(name, {
         source: constant(sources, `builtin::${source}`),
         exports: isPublic && constant(sources, `builtin::${exports ?? source}`),
@@ -45,7 +49,10 @@ export function globals(sources) {
     ) ?? [];
   return [
     ...parts
-      .filter((name) => !/^(base64|http|intl|module|websocket|worker_threads)::/.test(name))
+      .filter(
+        (name) =>
+          !/^(base64|http|intl|module|websocket|worker_threads)::/.test(name),
+      )
       .map((name) => constant(sources, `builtin::${name}`)),
     "import 'node:module'; import '__wasm_rquickjs_builtin/dhow/globals';",
     "globalThis.global = globalThis; delete globalThis.buffer;",

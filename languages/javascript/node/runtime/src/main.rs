@@ -1,19 +1,19 @@
 //! The program `node`: the engine and the native modules. It runs `lib/main.ts`.
 
-mod engine;
-mod event_loop;
 mod brotli;
 mod bytes;
+mod engine;
+mod event_loop;
 mod files;
 mod library;
 mod llhttp;
-mod tcp;
-mod zlib;
-mod zones;
 mod owned;
 mod password;
 mod sqlite;
+mod tcp;
 mod tls;
+mod zlib;
+mod zones;
 
 fn main() {
     library::install();
