@@ -39,7 +39,7 @@ export default [
   },
   {
     reason:
-      "`os` made up the host's name, memory, load and user, and had no loopback interface.",
+      "`os` made up the host's name, memory, load and user, and had no interfaces.",
     test: "refusals.dhow.js",
     file: `${builtin}/os.js`,
     replace: [
@@ -61,8 +61,7 @@ export default [
       [/return (arch|platform)_native\(\)/g, "return process.$1"],
       [
         /export function networkInterfaces.*?\{/,
-        `$& return { lo: [
-        { address: '127.0.0.1', netmask: '255.0.0.0', family: 'IPv4', mac: '00:00:00:00:00:00', internal: true, cidr: '127.0.0.1/8' }] };`,
+        `import { own } from '${ours}/builtin'; $& return own('interfaces').networkInterfaces();`,
       ],
     ],
   },

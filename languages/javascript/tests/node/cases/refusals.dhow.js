@@ -26,6 +26,7 @@ for (const use of [
 
 assert.deepEqual(require("node:os").loadavg(), [NaN, NaN, NaN]);
 assert.equal(require("node:os").userInfo().uid, process.getuid());
+assert.equal(require("node:os").networkInterfaces().eth0[0].internal, false);
 
 // This would be an unhandled rejection.
 new module.constructor()._compile(
