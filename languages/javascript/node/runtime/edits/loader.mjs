@@ -30,6 +30,20 @@ export default [
   },
   {
     reason:
+      "`import { name }` did not find the names in CommonJS from esbuild, SWC, Babel or Rollup, such as the AWS SDK.",
+    test: "loader.mjs",
+    file: `${source}/internal/module_loading.rs`,
+    replace: [
+      [/if is_statement_boundary\(source, after_(object|call)\)/g, "if true"],
+      ['if target != "exports" {', "if target.is_empty() {"],
+      [
+        "parse_direct_exports_reexport_assignment(source, body_start, binding, key)",
+        "$&.or_else(|| parse_define_property_reexport(source, body_start, binding, key))",
+      ],
+    ],
+  },
+  {
+    reason:
       "An ES module keeps its line numbers and null characters, and may define `require` in any way.",
     test: "loader.mjs",
     file: `${source}/internal/module_loading.rs`,

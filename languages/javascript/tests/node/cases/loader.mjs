@@ -32,6 +32,22 @@ const FILES = {
   [`${store}/b/index.js`]: "exports.name = 'b';",
 };
 
+/** The ways in which compilers export `name` from CommonJS. */
+const COMPILED = {
+  esbuild: "Object.assign(exports, b); 0 && (module.exports = { name });",
+  swc: "Object.assign(exports, b); 0 && __export(require('./b.cjs')) && 0;",
+  babel: `var _exportNames = {};
+    Object.keys(b).forEach(function (key) {
+      if (key === "default" || key === "__esModule") return;
+      if (Object.prototype.hasOwnProperty.call(_exportNames, key)) return;
+      exports[key] = b[key];
+    });`,
+  rollup: `Object.keys(b).forEach(function (k) {
+      if (k !== 'default' && !Object.prototype.hasOwnProperty.call(exports, k))
+        Object.defineProperty(exports, k, { enumerable: true, get: function () { return b[k]; } });
+    });`,
+};
+
 const folder = fs.mkdtempSync(`${os.tmpdir()}/loader-`);
 process.chdir(folder);
 for (const [file, source] of Object.entries(FILES)) {
@@ -57,6 +73,12 @@ for (const [file, expected] of [
     expected,
     file,
   );
+
+fs.writeFileSync("b.cjs", "exports.name = 'b';");
+for (const [tool, source] of Object.entries(COMPILED)) {
+  fs.writeFileSync(`${tool}.cjs`, `var b = require('./b.cjs');\n${source}`);
+  assert.equal((await import(`${folder}/${tool}.cjs`)).name, "b", tool);
+}
 
 const load = createRequire(`${folder}/`);
 assert.equal(load("a").name, "b");
