@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use dhow_agent::files::MESSAGE_BYTES_MAX;
@@ -317,7 +317,7 @@ impl Below<'_> {
             Some(found) => {
                 let replaced = |name: &str| self.replaced.iter().any(|path| split(path) == (guest, name));
                 let failed = |source| ContainerFilesError::Io { file: guest.to_owned(), source };
-                fill(&found.path(), dir, share, &replaced).map_err(failed)
+                fill(&found.path(), dir, share, &replaced, &mut BTreeMap::new()).map_err(failed)
             }
         }
     }
@@ -349,7 +349,14 @@ fn link(from: &Path, to: &Path) -> io::Result<()> {
     fs::hard_link(from, to).or_else(|_| copy(from, to))
 }
 
-fn fill(from: &Path, to: &Path, share: Share, leave: &dyn Fn(&str) -> bool) -> io::Result<()> {
+/// Hard links stay links, because an image's limit counts their file once. `made` has the new path of each such inode.
+fn fill(
+    from: &Path,
+    to: &Path,
+    share: Share,
+    leave: &dyn Fn(&str) -> bool,
+    made: &mut BTreeMap<u64, PathBuf>,
+) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
@@ -359,11 +366,18 @@ fn fill(from: &Path, to: &Path, share: Share, leave: &dyn Fn(&str) -> bool) -> i
         }
         let (from, to) = (entry.path(), to.join(name));
         if kind.is_dir() {
-            fill(&from, &to, share, &|_| false)?;
+            fill(&from, &to, share, &|_| false, made)?;
         } else if kind.is_symlink() {
             symlink(fs::read_link(from)?, to)?;
         } else {
-            share(&from, &to)?;
+            let meta = entry.metadata()?;
+            match made.get(&meta.ino()) {
+                Some(first) => fs::hard_link(first, &to)?,
+                None => share(&from, &to)?,
+            }
+            if meta.nlink() > 1 {
+                made.entry(meta.ino()).or_insert(to);
+            }
         }
     }
     Ok(())

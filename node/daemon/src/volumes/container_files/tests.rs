@@ -243,6 +243,20 @@ fn each_path_comes_from_its_innermost_layer_and_the_writable_one_is_copied() {
 }
 
 #[test]
+fn a_file_with_several_names_is_copied_once() {
+    let root = tempfile::tempdir().unwrap();
+    let (layer, private) = (root.path().join("layer"), root.path().join("private"));
+    fs::create_dir_all(layer.join("app/inner")).and_then(|()| fs::write(layer.join("app/a"), "a")).unwrap();
+    fs::hard_link(layer.join("app/a"), layer.join("app/inner/b")).unwrap();
+    let image = [ImageDir { root: layer.clone(), guest: "/app".to_owned(), is_writable: true }];
+    ContainerFiles::make(&private.clone().into(), Vec::new(), own(), &image).unwrap();
+    let copy = private.join(encode("/app"));
+    let [original, first, second] =
+        [layer.join("app/a"), copy.join("a"), copy.join("inner/b")].map(|file| file.metadata().unwrap().ino());
+    assert!(first == second && first != original);
+}
+
+#[test]
 fn a_message_is_cut_and_links_are_not_followed() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("dev");
