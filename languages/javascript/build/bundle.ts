@@ -186,6 +186,8 @@ function discarded(node: Expression): [string, Node][] {
     callee,
     arguments: [first],
   } = call;
+  // In a subclass of `Promise`, the wrapper would construct that class again.
+  if (callee.type === "Super") return [];
   const isLoop =
     callee.type === "MemberExpression" &&
     callee.property.type === "Identifier" &&

@@ -33,6 +33,13 @@ routes.get("/unhandled", (c) => {
   const fail = async (what: string): Promise<void> => {
     throw new Error(`lost ${what}`);
   };
+  class Task extends Promise<void> {
+    constructor(run: (resolve: () => void) => void) {
+      super(run);
+      c.header("x-task", "made");
+    }
+  }
+  c.executionCtx.waitUntil(new Task((resolve) => resolve()));
   void fail("result");
   ["callback"].forEach(fail);
   return c.text("");
