@@ -19,6 +19,7 @@ pub(super) const EMBEDDING: Embedding = Embedding {
         "*.pem",
         "cert*",
         "config",
+        "**/build",
         "**/gen*",
         "**/index.js",
         "**/lib",
@@ -28,7 +29,7 @@ pub(super) const EMBEDDING: Embedding = Embedding {
         "static",
         "views",
     ],
-    products: &["**/dist", "**/dist-*", "**/build", ".output"],
+    products: &["**/dist", "**/dist-*", "build", ".output"],
     include_under: Some(APP_TABLE),
 };
 
@@ -44,7 +45,7 @@ const UNUSED: &str = concat!(
 );
 
 /// Variables and local databases, which stay out even if Git does not ignore them.
-const PRIVATE: &str = r"\.env$|\.(db|sqlite3?)(-journal|-shm|-wal)?$";
+const PRIVATE: &str = r"\.env$|(^|[/.])env\.(dev|local|prod|stag)[a-z]*$|\.(db|sqlite3?)(-journal|-shm|-wal)?$";
 
 pub(super) fn select(selection: &mut Selection<'_>, patterns: &[String]) -> Result<BTreeSet<PathBuf>, String> {
     let (tree, [unused, private]) = (selection.tree, [UNUSED, PRIVATE].map(regex));
@@ -88,6 +89,7 @@ mod tests {
             ("k8s/a.yaml compose.yaml test/a.js d/a.spec.ts d/test/a.js", "", "d/test/a.js", ""),
             (".env.example d/.well-known/a e/.gitkeep", "", ".env.example d/.well-known/a e/.gitkeep", ""),
             ("a.db d/prod.env link", "", "", "not packed: a.db, d/prod.env, link\n"),
+            ("env.js env.production a.env.local", "", "env.js", "not packed: a.env.local, env.production\n"),
             ("a.db .env", "a.db .env", ".env a.db", ""),
         ] {
             let (found, messages) = run(select, files, patterns).unwrap();

@@ -5,6 +5,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { findAddons } from "./addons.mjs";
+import { unlocked } from "./managers.mjs";
 import {
   addToPath,
   below,
@@ -169,6 +170,15 @@ export function installProduction(manager, inputs) {
   if (!manager.lock)
     console.error(
       "note: the project's folder has no lock file, so these are the newest versions that package.json allows",
+    );
+  const stale = unlocked(
+    manifestIn(".").dependencies ?? {},
+    manager,
+    (manager.lock && read(manager.lock)) ?? "",
+  );
+  if (stale.length > 0)
+    console.error(
+      `warning: ${manager.lock} does not match package.json for ${stale.join(", ")}, so the image may get other versions\nhint: run \`${manager.name} install\``,
     );
   remove(PRODUCTION);
   const packages = inputs

@@ -86,3 +86,28 @@ export function managerOf(manifest, read, entry = "") {
     production: `${install} --production --ignore-scripts`,
   };
 }
+
+/**
+ * Returns the dependencies whose range the lock file lacks. Only npm and Yarn 1 install such a project.
+ * @param {Record<string, string>} dependencies
+ * @param {Manager} manager
+ * @param {string} text
+ * @returns {string[]}
+ */
+export function unlocked(dependencies, { name, lock }, text) {
+  const wanted = Object.entries(dependencies);
+  if (lock && name === "npm") {
+    const { packages, dependencies: first = {} } = JSON.parse(text);
+    const { dependencies: plain, optionalDependencies } = packages?.[""] ?? {};
+    const ranges = { ...optionalDependencies, ...plain };
+    return wanted
+      .filter(([it, range]) => (packages ? ranges[it] !== range : !first[it]))
+      .map(([it]) => it);
+  }
+  if (!text.includes("# yarn lockfile v1")) return [];
+  // Packages of a workspace have no entry.
+  return wanted
+    .filter(([it]) => text.includes(`\n${it}@`) || text.includes(`"${it}@`))
+    .filter(([it, range]) => !text.includes(`${it}@${range}`))
+    .map(([it]) => it);
+}

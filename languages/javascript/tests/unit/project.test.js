@@ -7,7 +7,8 @@ import os from "node:os";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { describeAddons, findAddons } from "../../node/project/addons.mjs";
-import { managerOf } from "../../node/project/managers.mjs";
+import { keptFromDocker } from "../../node/project/files.mjs";
+import { managerOf, unlocked } from "../../node/project/managers.mjs";
 import { plan } from "../../node/project/start.mjs";
 import { below, read, remove, write } from "../../node/project/system.mjs";
 import { defer } from "../../node/project/variables.mjs";
@@ -244,4 +245,27 @@ test("an image has compiled TypeScript and only production dependencies", (conte
     node(root, driver).stderr,
     /^error: the start script first runs `node used\/index.js`/,
   );
+});
+
+test("a lock file that lacks a range is noticed", () => {
+  const wanted = { a: "^1.0.0", b: "^2.0.0" };
+  const root = { dependencies: { a: "^1.0.0", b: "^1.0.0" } };
+  for (const [name, text, stale] of [
+    ["npm", JSON.stringify({ packages: { "": root } }), ["b"]],
+    ["npm", JSON.stringify({ dependencies: { b: {} } }), ["a"]],
+    ["yarn", "# yarn lockfile v1\na@^1.0.0:\nb@^1.0.0:", ["b"]],
+    ["pnpm", "lockfileVersion: 9", []],
+  ])
+    assert.deepEqual(unlocked(wanted, { name, lock: "lock" }, text), stale);
+});
+
+test("possible secrets that Docker leaves out are named", () => {
+  const files = ["secrets.json", "a/b.key", "a/c.key", "token.js", "b.json"];
+  for (const [text, named] of [
+    ["", []],
+    ["# all\r\n/secrets.json\r\n*.key", ["secrets.json"]],
+    ["**/*.key\n!a/c.key", ["a/b.key"]],
+    ["a/\n*.js\nb.json", ["a/b.key", "a/c.key"]],
+  ])
+    assert.deepEqual(keptFromDocker(files, text), named);
 });
