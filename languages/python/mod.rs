@@ -1,4 +1,4 @@
-//! Python, whose adapter serves WSGI and ASGI applications.
+//! Python, whose adapter serves WSGI and ASGI applications as handlers, and runs commands such as uvicorn.
 
 pub(crate) mod packing;
 mod pathlib;
@@ -27,23 +27,42 @@ pub(crate) static LANGUAGE: Language = Language {
         environment_marker: Some("pyvenv.cfg"),
         ..Toolchain::NONE
     },
-    libraries: Some(Libraries { table: include_str!("libraries.toml"), direct: dependencies, are_linked: |_| true }),
+    libraries: Some(LIBRARIES),
+    applications: Some(Applications { variant: Some(&COMMANDS), ..HANDLERS }),
+};
+
+/// Programs whose `entry` is a command, such as `python main.py`.
+static COMMANDS: Language = Language {
+    project: Some(("pyproject.toml", recipe::recipe)),
+    libraries: Some(LIBRARIES),
     applications: Some(Applications {
-        rules: include_str!("doctor.toml"),
-        is_used: |read| requirements::FILES.iter().any(|(file, _)| read(file).is_some()),
-        marker: "file of Python dependencies, such as requirements.txt",
-        is_entry: Some(|entry| entry.split_once(':').is_some_and(|(module, _)| !module.trim().contains(' '))),
-        default_entry: None,
-        needs_project_file: false,
-        is_handler: true,
-        command_prefix: None,
-        home: "/app",
-        mounts_hide_files: false,
-        vendored: &[],
-        sources: sources::of,
-        is_listed: sources::is_listed,
-        variant: None,
+        rules: concat!(include_str!("doctor-command.toml"), include_str!("doctor-shared.toml")),
+        is_entry: Some(|entry| sources::command_module(entry).is_some()),
+        is_handler: false,
+        sources: sources::of_command,
+        ..HANDLERS
     }),
+    ..Language::new("Python", templates::TEMPLATES)
+};
+
+const LIBRARIES: Libraries =
+    Libraries { table: include_str!("libraries.toml"), direct: dependencies, are_linked: |_| true };
+
+const HANDLERS: Applications = Applications {
+    rules: concat!(include_str!("doctor.toml"), include_str!("doctor-shared.toml")),
+    is_used: |read| requirements::FILES.iter().any(|(file, _)| read(file).is_some()),
+    marker: "file of Python dependencies, such as requirements.txt",
+    is_entry: Some(|entry| entry.split_once(':').is_some_and(|(module, _)| !module.trim().contains(' '))),
+    default_entry: None,
+    needs_project_file: false,
+    is_handler: true,
+    command_prefix: None,
+    home: "/app",
+    mounts_hide_files: false,
+    vendored: &[],
+    sources: sources::of,
+    is_listed: sources::is_listed,
+    variant: None,
 };
 
 fn dependencies(read: Read<'_>) -> Result<Vec<String>, String> {

@@ -5,9 +5,13 @@ use crate::packing::{Packer, WITHHELD};
 use crate::recipe::{Function, Output, Profile, Read, Recipe, SETTINGS, Setup, Step, fingerprint, table};
 use crate::settings::Settings;
 use crate::templates::File;
+use std::time::Duration;
 use toml::Value;
 
 const TOOLS: &str = include_str!("build/tools.txt");
+
+/// A first build may compile several packages that are written in Rust.
+const TIMEOUT: Duration = Duration::from_secs(3600);
 
 pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
     if read(SETTINGS)
@@ -58,8 +62,10 @@ fn with_added_adapter(read: Read<'_>) -> Result<Recipe, String> {
     let mut recipe = Recipe::new(&["python3 -I .dhow/build.py"], Output::Path(".dhow/app.wasm".to_owned()));
     recipe.packer = Packer::Embedded(&packing::ADDED);
     recipe.selector = Some(Function(packing::select));
+    recipe.timeout = TIMEOUT;
     recipe.files = templates::build_files();
     recipe.files.push(File { path: "requirements.txt", text: requirements::python(read)?.join("\n") });
+    recipe.files.push(File { path: "pinned.txt", text: requirements::pinned(read).join("\n") });
     // Before `dhow init`, the settings of `dhow doctor` are not in the project.
     recipe.files.push(File { path: "settings.toml", text: read(SETTINGS).unwrap_or_default() });
     recipe.tools.push(venv());

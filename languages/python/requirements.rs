@@ -37,6 +37,11 @@ pub(super) fn python(read: Read<'_>) -> Result<Vec<String>, String> {
     Ok(Vec::new())
 }
 
+/// Returns the lines of `requirements.txt`, in which `pip-compile` pins the dependencies of a `pyproject.toml`.
+pub(super) fn pinned(read: Read<'_>) -> Vec<String> {
+    pip("requirements.txt", "", read).ok().flatten().unwrap_or_default()
+}
+
 /// Returns the package that a line of [`python`] installs, or the line itself if it has only a location.
 pub(super) fn package(line: &str) -> Option<&str> {
     let (name, rest) =

@@ -12,15 +12,31 @@ const ADAPTER: Adapter = Adapter {
         WIT_SQLITE,
         WIT_TLS,
     ],
-    except: &["dhow_wasi/database_files.py", "dhow_wasi/own_sqlite.py", "dhow_wasi/vfs.base64"],
+    except: &[
+        "dhow_wasi/database_files.py",
+        "dhow_wasi/nesting.base64",
+        "dhow_wasi/nesting.py",
+        "dhow_wasi/own_sqlite.py",
+        "dhow_wasi/serial_port.py",
+        "dhow_wasi/vfs.base64",
+    ],
     unrecorded: Some(Unrecorded {
         sign: ("wasi_wsgi.py", "def serve("),
         files: &[("app.py", "a2a6c859b55c88d5"), ("wasi_wsgi.py", "f2307db936a538db")],
     }),
 };
 
-const BUILD: &[Layer] =
-    &[folder!("python/build"), folder!("python/runtime"), WIT_IO, WIT_WASI, WIT_DATABASE, WIT_SQLITE, WIT_TLS];
+const BUILD: &[Layer] = &[
+    folder!("python/build"),
+    folder!("python/runtime"),
+    layer!("python": "libraries.toml"),
+    WIT_IO,
+    WIT_WASI,
+    WIT_DATABASE,
+    WIT_SERIAL,
+    WIT_SQLITE,
+    WIT_TLS,
+];
 
 /// Returns the files that a build adds to a project with `[app]`.
 pub(super) fn build_files() -> Vec<File> {

@@ -111,7 +111,9 @@ mod tests {
         let page = include_str!("../../docs/reference/libraries.md");
         let mut lines = vec![page.split("\n## ").next().unwrap().to_owned()];
         let all = ALL.iter().flat_map(|it| [Some(*it), it.applications.as_ref().and_then(|it| it.variant)]).flatten();
-        for (table, title) in all.filter_map(|it| Some((it.libraries.as_ref()?.table, it.name))) {
+        let mut tables: Vec<_> = all.filter_map(|it| Some((it.libraries.as_ref()?.table, it.name))).collect();
+        tables.dedup();
+        for (table, title) in tables {
             lines.push(format!("\n## {title}\n\n| Library | Version | Result | Note |\n|---|---|---|---|\n"));
             let (mut rows, mut seen) = (rows(table), BTreeSet::new());
             rows.cold_sort_by_key(|row| row.status);

@@ -63,8 +63,12 @@ impl Cache {
     /// Gives the compiled code to the cluster in `data`, which finds it by the digests of programs.
     pub fn give_code(&self, data: &Path) {
         for node in entries(&data.join("nodes")) {
-            self.code.copy_to(&node.join("compiled")).unwrap();
+            self.give_code_to_node(&node);
         }
+    }
+
+    pub fn give_code_to_node(&self, node: &Path) {
+        self.code.copy_to(&node.join("compiled")).unwrap();
     }
 
     /// Keeps only what this run has used: the code of the programs in the registry or on the node, and its steps.

@@ -132,6 +132,12 @@ impl Project {
         &self.shared.cluster
     }
 
+    /// Gives the code that the cluster's node has compiled so far to a new agent with this data directory.
+    pub fn give_code(&self, agent: &Path) {
+        self.shared.cache.keep_results(self.shared.data.path());
+        self.shared.cache.give_code_to_node(agent);
+    }
+
     /// Sends a request to the project's Service with curl, and returns the status and the body.
     #[track_caller]
     pub fn request(&self, path: &str, options: &str) -> (u16, String) {

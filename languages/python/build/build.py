@@ -6,11 +6,10 @@ Arguments replace the options that select componentize-py's world.
 import base64
 import json
 import os
-import re
+import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 if sys.version_info < (3, 11):  # noqa: UP036
@@ -18,117 +17,102 @@ if sys.version_info < (3, 11):  # noqa: UP036
 
 import tomllib
 
-BUILD = Path(".dhow")
-ENVIRONMENT = BUILD / "venv"
+# Python's option `-I` keeps this folder off the module path.
+sys.path.append(os.path.dirname(__file__))
+sys.dont_write_bytecode = True
+
+from dhow_build import packages, tools
+from dhow_build.system import BUILD, Failure, read
+
 # The only part of the project that code can read during the build.
 STAGE = BUILD / "stage"
 
-# The adapter stands in for psycopg's binding to libpq, which is not a stable interface.
-POSTGRES = ["psycopg>=3.1.8,<3.4", "scramp>=1.4,<2"]
-# They are native, and pip would try to compile some of them.
-UNUSED = {"psycopg-binary", "psycopg-c", "psycopg2", "psycopg2-binary", "uwsgi"}
-LOCKS = ("uv.lock", "poetry.lock", "pdm.lock")
-
 
 def main() -> None:
-    settings = tomllib.loads(read(BUILD / "settings.toml")).get("app", {})
-    entry = settings.get("entry")
-    roots = module_roots(entry)
-    install()
+    settings = tomllib.loads(read(BUILD / "settings.toml"))
+    entry = settings.get("app", {}).get("entry")
+    is_command = bool(entry) and " " in entry.partition(":")[0].strip()
+    command = shlex.split(entry) if is_command else []
+    module = module_of(command) if command else entry and entry.partition(":")[0]
+    # The program has no other source of time zones.
+    added = ["tzdata", "uvicorn"] if "uvicorn" in command[:3] else ["tzdata"]
+    missing = packages.install(added)
     stage()
     project = tomllib.loads(read("pyproject.toml"))
     scripts = project.get("tool", {}).get("poetry", {}).get("scripts", {})
     scripts |= project.get("project", {}).get("scripts", {})
-    program = {"app": entry, "roots": roots, "scripts": scripts}
+    program = {
+        "app": None if command else entry,
+        "command": command,
+        "missing": missing,
+        "module": module,
+        "name": settings.get("name", Path.cwd().name),
+        "roots": module_roots(module),
+        "scripts": scripts,
+    }
     (STAGE / "program.json").write_text(json.dumps(program))
-    run(
-        ENVIRONMENT / "bin/python",
-        *("-I", ENVIRONMENT / "bin/componentize-py", "-q", "-d", BUILD / "wit"),
-        *(sys.argv[1:] or ["-w", "dhow:program/python"]),
-        *("--import-interface-name", "wasi:http/types@0.2.12=types"),
-        *("--import-interface-name", "wasi:tls/types@0.2.0-draft=tls"),
-        *("componentize", "-p", STAGE, "dhow_entry", "-o", BUILD / "app.wasm"),
+    world = "dhow:program/command" if command else "dhow:program/python"
+    if (packages.SITE / "serial/serialposix.py").exists():
+        world += "-serial"
+    else:
+        # The project's own `wit` may have this package.
+        for file in ("wit/serial.wit", "wit/deps/serial.wit"):
+            (BUILD / file).unlink(missing_ok=True)
+    componentize(sys.argv[1:] or ["-w", world])
+
+
+def componentize(worlds: list[str]) -> None:
+    done = subprocess.run(
+        [
+            tools.folder() / "python",
+            *("-I", tools.folder() / "componentize-py", "-q", "-d", BUILD / "wit"),
+            *worlds,
+            *("--import-interface-name", "wasi:http/types@0.2.12=types"),
+            *("--import-interface-name", "wasi:tls/types@0.2.0-draft=tls"),
+            *("componentize", "-p", STAGE, "dhow_entry", "-o", BUILD / "app.wasm"),
+        ],
+        env=os.environ | {"VIRTUAL_ENV": str(packages.PROGRAM.absolute())},
+        stderr=subprocess.PIPE,
+        check=False,
     )
+    if problem := read(STAGE / "problem.txt"):
+        # The cause may pass, as with a failed download.
+        packages.STAMP.unlink()
+        raise Failure(problem)
+    sys.stderr.buffer.write(done.stderr)
+    if done.returncode:
+        sys.exit(done.returncode)
     sys.stderr.write(read(STAGE / "remarks.txt"))
 
 
-def read(path: str | Path) -> str:
-    return Path(path).read_text("utf-8-sig") if os.path.exists(path) else ""
+def module_of(command: list[str]) -> str | None:
+    """Returns the module with which the program of a command starts."""
+    match [word for word in command if word not in ("-u", "-B")]:
+        case ["uvicorn", *words] | [_, "-m", "uvicorn", *words]:
+            named = (word.partition(":") for word in words)
+            return next((m for m, _, app in named if app[:1].isidentifier()), None)
+        case [_, "-m", module, *_]:
+            return str(module)
+        case [_, script, *_] if not script.startswith("-"):
+            if not os.path.isfile(script):
+                raise Failure(f"dhow.toml: `entry` names the missing file {script}")
+            return os.path.normpath(script).removesuffix(".py").replace("/", ".")
+    return None
 
 
-def run(*command: str | Path) -> None:
-    environment = os.environ | {"VIRTUAL_ENV": str(ENVIRONMENT.absolute())}
-    if status := subprocess.run(command, env=environment, check=False).returncode:
-        sys.exit(status)
-
-
-def module_roots(entry: str | None) -> list[str]:
+def module_roots(module: str | None) -> list[str]:
     """Returns the project's directories on the module path."""
-    roots = [Path(), *Path().glob("src")]
-    if entry:
-        module = entry.partition(":")[0].replace(".", "/")
+    roots = [Path(), *Path().glob("src"), *packages.editable_roots()]
+    if module:
+        path = module.replace(".", "/")
         found = (
             root
             for root in [*roots, *sorted(Path().glob("[!.]*/"))]
-            if (root / f"{module}.py").is_file() or (root / module).is_dir()
+            if (root / f"{path}.py").is_file() or (root / path).is_dir()
         )
         # Otherwise it is in a dependency, or the adapter reports that it is missing.
         roots.insert(0, next(found, Path()))
     return list(dict.fromkeys(root.as_posix() for root in roots))
-
-
-def package(requirement: str) -> str:
-    name = re.split(r"[^\w.-]", requirement.strip(), maxsplit=1)[0]
-    return re.sub(r"[-_.]+", "-", name).lower()
-
-
-def install() -> None:
-    """Creates the environment anew whenever the dependencies have changed."""
-    lines = read(BUILD / "requirements.txt").splitlines()
-    names = set(map(package, lines))
-    pins = re.findall(r"(?m)^\w.*", read(BUILD / "tools.txt"))
-    tools = [pin for pin in pins if package(pin) not in names]
-    tools += POSTGRES if any(name.startswith("psycopg") for name in names) else []
-    # The program has no other source of time zones.
-    tools.append("tzdata")
-    wanted = "".join(
-        re.sub(r"(?i)^psycopg\[.*?]", "psycopg", line) + "\n"
-        for line in lines
-        if package(line) not in UNUSED
-    )
-    locked = "".join(f"{name}=={version}\n" for name, version in locked_versions())
-    stamp = ENVIRONMENT / "installed.json"
-    named = [read(BUILD / path) for path in re.findall(r"(?m)^-c (.+)", wanted)]
-    state = json.dumps([sys.version, os.getcwd(), wanted, locked, named, tools])
-    if read(stamp) == state:
-        return
-    print("installing the dependencies into", ENVIRONMENT, file=sys.stderr)
-    run(sys.executable, "-I", "-m", "venv", "--clear", ENVIRONMENT)
-    (BUILD / "wanted.txt").write_text(wanted, "utf-8")
-    (BUILD / "locked.txt").write_text(locked, "utf-8")
-    pip: list[str | Path] = [ENVIRONMENT / "bin/python", "-I", "-m", "pip", "install"]
-    pip += ["--quiet", "--disable-pip-version-check", "--no-compile"]
-    # With hashes, pip accepts no constraint or other package that lacks one.
-    constraints = [] if "--hash" in wanted else ["-c", str(BUILD / "locked.txt")]
-    if wanted.strip():
-        run(*pip, "-r", BUILD / "wanted.txt", *constraints)
-    run(*pip, *tools)
-    stamp.write_text(state)
-
-
-def locked_versions() -> Iterator[tuple[str, str]]:
-    """Leaves it to pip if a lock file has several versions, for different platforms."""
-    versions: dict[str, set[str]] = {}
-    lock = next(filter(None, map(read, LOCKS)), "")
-    for row in tomllib.loads(lock).get("package", []):
-        if "version" in row:
-            versions.setdefault(row["name"], set()).add(row["version"])
-    for name, row in (
-        json.loads(read("Pipfile.lock") or "{}").get("default", {}).items()
-    ):
-        if "version" in row:
-            versions.setdefault(name, {row["version"].lstrip("=")})
-    return ((name, *found) for name, found in versions.items() if len(found) == 1)  # type: ignore[misc]
 
 
 def stage() -> None:
@@ -151,5 +135,5 @@ def stage() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except (OSError, ValueError) as error:
+    except (Failure, OSError, ValueError) as error:
         sys.exit(f"error: {error}")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Compiles an extension into the adapter, as text, so that projects need no C compiler. Needs the WASI SDK in WASI_SDK_PATH.
-# Usage: build.sh kdf|vfs [OUTPUT]
+# Usage: build.sh kdf|nesting|vfs [OUTPUT]
 set -euo pipefail
 here=$(dirname "$0")
 library=$(mktemp)

@@ -24,5 +24,7 @@ int PyGILState_Ensure(void);
 void PyGILState_Release(int);
 object *PyModuleDef_Init(struct module *);
 object *PyObject_CallFunction(object *, const char *, ...);
+long PyUnicode_GetLength(object *);
+unsigned PyUnicode_ReadChar(object *, long);
 object *Py_BuildValue(const char *, ...);
 void Py_DecRef(object *);

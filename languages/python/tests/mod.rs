@@ -1,11 +1,12 @@
 //! The Python templates. A build is slow, so one program contains them all, and the Pod's name selects one.
 
 use crate::behaviours::Trial;
-use crate::harness::eventually;
+use crate::harness::{eventually, launcher};
 use crate::notes::{check_notes, check_released_notes};
 use crate::project::Project;
 use crate::running::{check_logs_and_delete, check_sources, deploy_http};
-use crate::tools::wants_latest;
+use crate::tools::{LANGUAGES, wants_latest};
+use dhow_testing::{ON_FULL_DISKS, Server, ServerKind, ServerOptions};
 use serde_json::{Value as Json, json};
 
 const VENV: &str = "python3 -c 'import ensurepip, tomllib'";
@@ -93,6 +94,32 @@ fn a_released_project_runs() {
     let Some(project) = Project::released("python", "0.4", &[VENV]) else { return };
     project.cache_steps(SLOW_STEPS, VERSIONS);
     check_released_notes(&project, "[]\n");
+}
+
+/// One program has the server and the script, so that it is built and compiled only once.
+#[test]
+fn fastapi_and_a_modbus_bridge_behave_as_natively() {
+    let options = ServerOptions { tls_name: Some("host.dhow.internal"), config: "" };
+    let Some(broker) = Server::start_with(ServerKind::Mosquitto, options) else { return };
+    let (copy, port) = (format!("cp -R '{LANGUAGES}/python/tests/edge' ."), broker.port());
+    let Some(project) = Project::create(&copy, "edge", &[VENV, "test -e $TOOLS/python-packages"], &[]) else { return };
+    project.cache_steps(SLOW_STEPS, VERSIONS);
+    assert!(project.run("dhow init 2>&1").contains("uvicorn main:app --host 0.0.0.0 --port $PORT"));
+    let remarks = project.run("dhow build 2>&1");
+    assert!(!remarks.contains("warning"), "{remarks}");
+    project.run("dhow push .dhow/app.wasm edge");
+    let compare = format!(".dhow/venv/bin/python '{LANGUAGES}/python/tests/compare.py'");
+    project.run(&format!("{compare} server"));
+
+    let dir = tempfile::tempdir().unwrap();
+    let (data, meter) = (dir.path().join("agent"), dir.path().join("meter"));
+    project.give_code(&data);
+    let token = project.run("dhow token create --agent");
+    let agent = launcher().agent(data, project.cluster().url()).args(ON_FULL_DISKS);
+    let agent =
+        agent.args(["--token", token.trim(), "--name", "device"]).flag("--allow-loopback-port", port.to_string());
+    let _agent = agent.flag("--serial-port", format!("meter={}", meter.display())).start().unwrap();
+    project.run(&format!("{compare} bridge {port} '{}' '{}'", broker.ca_file().display(), meter.display()));
 }
 
 fn check_starlette(project: &Project) {

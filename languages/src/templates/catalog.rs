@@ -89,6 +89,7 @@ pub(crate) const WIT_P3: Layer = wit!(
     "0.3/deps/random.wit",
     "0.3/deps/sockets.wit"
 );
+pub(crate) const WIT_SERIAL: Layer = wit!("deps/serial.wit");
 pub(crate) const WIT_SQLITE: Layer = wit!("deps/spin.wit");
 pub(crate) const WIT_DATABASE: Layer = wit!("deps/sqlite.wit");
 pub(crate) const WIT_POSTGRES: Layer = wit!("deps/postgres.wit");

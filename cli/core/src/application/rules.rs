@@ -117,6 +117,7 @@ pub(super) fn hits(rules: &[Rule], folder: Folder<'_>, sources: &Sources) -> Vec
 
 fn with_file(value: &str, path: &str) -> String {
     let package = path.rsplit_once('/').map_or(".".to_owned(), |(folder, _)| format!("./{folder}"));
-    let module = path.trim_start_matches("src/").trim_end_matches(".py").trim_end_matches("/__init__");
+    let module = path.trim_start_matches("src/").trim_end_matches(".py");
+    let module = module.trim_end_matches("/__init__").trim_end_matches("/__main__");
     value.replace("{path}", path).replace("{package}", &package).replace("{module}", &module.replace('/', "."))
 }

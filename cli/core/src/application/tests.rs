@@ -125,6 +125,37 @@ fn a_program_that_listens_runs_on_node() {
 }
 
 #[test]
+fn asgi_applications_and_python_scripts_run_as_commands() {
+    let (api, address) = ("from fastapi import FastAPI\napp = FastAPI()", "--host 0.0.0.0 --port $PORT");
+    let (factory, guard) = ("import fastapi\ndef create_app():\n  fastapi.FastAPI()", "if __name__ == '__main__':");
+    let docker = |line| ("Dockerfile", line);
+    for (files, entry, port) in [
+        (&[("app/main.py", api)][..], format!("uvicorn app.main:app {address}"), Some("8080")),
+        (&[("app.py", factory)], format!("uvicorn app:create_app --factory {address}"), Some("8080")),
+        (
+            &[docker(r#"CMD ["uvicorn", "a.b.c.d:app", "--port", "81"]"#), ("a/b/c/d.py", api)],
+            format!("uvicorn a.b.c.d:app {address}"),
+            Some("81"),
+        ),
+        (&[(SETTINGS, "app.entry = 'uvicorn a:app'"), ("a.py", api)], "uvicorn a:app".to_owned(), Some("8080")),
+        (&[(SETTINGS, "app.entry = 'a:app'"), ("a.py", api)], "a:app".to_owned(), Some("8080")),
+        (&[("setup.py", guard), ("a.py", ""), ("b-c.py", guard)], "python b-c.py".to_owned(), None),
+        (&[("a/__main__.py", "start_http_server(9000)")], "python -m a".to_owned(), Some("9000")),
+        (
+            &[docker(r#"CMD ["python3", "-u", "./b.py", "-v", "1,2"]"#), ("main.py", ""), ("b.py", "")],
+            "python b.py -v 1,2".to_owned(),
+            None,
+        ),
+        (&[FLASK, ("main.py", "import starlette\nstart_http_server(9000)")], "app:app".to_owned(), Some("8080")),
+    ] {
+        let Adoption { facts, manifests, .. } = adopt(&[files, &[("requirements.txt", "")]].concat());
+        let fact = |name: &str| facts.iter().find(|it| it.0 == name).and_then(|it| it.1.split(" (").next());
+        assert_eq!((fact("entry"), fact("port")), (Some(entry.as_str()), port), "{files:?}");
+        assert_eq!(manifests[0].text.contains("http-reuse"), !entry.contains(' '), "{entry}");
+    }
+}
+
+#[test]
 fn the_job_has_the_variables_and_the_claim_of_the_deployment() {
     let read = |file: &File| crate::yaml::read(&file.text).unwrap().remove(0);
     let objects: Vec<_> = adopt(DJANGO).manifests.iter().map(read).collect();

@@ -16,6 +16,7 @@ import json
 import os
 import pkgutil
 import sys
+import time
 import tomllib
 import traceback
 from collections.abc import Callable
@@ -24,7 +25,21 @@ from typing import Any
 from componentize_py_types import Err
 from wit_world.imports.types import IncomingRequest, ResponseOutparam
 
-from . import asgi, command, django_setup, files, hashing, imports, loop, snapshot, wsgi
+from . import (
+    asgi,
+    command,
+    django_setup,
+    files,
+    hashing,
+    imports,
+    locks,
+    loop,
+    signals,
+    snapshot,
+    threads,
+    waiting,
+    wsgi,
+)
 from .http import Request, Response
 
 SETTINGS = {"app": str, "include": list, "preload": list}
@@ -34,7 +49,7 @@ class Application:
     def __init__(self) -> None:
         settings = _added_settings() if files.IS_STAGED else _copied_settings()
         self.name: str | None = settings.get("app", "web:app")
-        self.scripts: dict[str, str] = settings.get("scripts", {})
+        self.settings: dict[str, Any] = settings
         self.handler: Callable[[Request, Response], None] | None = None
         self.sqlite: Any = None
 
@@ -50,13 +65,22 @@ class Application:
         if files.IS_STAGED and importlib.util.find_spec("wit_world.imports.database"):
             self.sqlite = importlib.import_module(".own_sqlite", __package__)
             self.sqlite.install()
+        if files.IS_STAGED:
+            importlib.import_module(".nesting", __package__).install()
         hashing.install()
+        vars(time)["sleep"] = waiting.sleep
+        locks.install()
+        threads.install()
+        signals.install()
         loop.install()
         snapshot.install()
-        imports.install()
+        imports.install(settings.get("missing", {}))
         entry = self.name and self.name.partition(":")[0]
         with snapshot.recording():
-            if not (files.IS_STAGED and entry and django_setup.prepare(entry)):
+            if words := settings.get("command"):
+                also = ["uvicorn.main"] if "uvicorn" in words[:3] else []
+                imports.preload(settings["module"], also)
+            elif not (files.IS_STAGED and entry and django_setup.prepare(entry)):
                 imports.preload(entry, settings.get("preload", []))
         files.pack(settings.get("include", []))
         # A collection in an instance would copy every page that holds an object.
@@ -85,7 +109,7 @@ class Application:
         # A command may choose other settings, and could not be started a second time.
         django_setup.discard()
         snapshot.check_environment()
-        command.run(self.scripts)
+        command.run(self.settings)
 
     def _start(self) -> Callable[[Request, Response], None]:
         if not self.name:

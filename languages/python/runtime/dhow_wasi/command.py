@@ -2,6 +2,7 @@
 """Runs a container's `command`, as a shell in the project's environment would."""
 
 import atexit
+import contextlib
 import importlib
 import os
 import pkgutil
@@ -10,13 +11,14 @@ import runpy
 import sys
 import traceback
 from types import ModuleType
+from typing import Any
 
-from . import files
+from . import files, signals, threads
 
 INTERPRETER = re.compile(r"python[\d.]*")
 # Output is always unbuffered, and no bytecode is written.
 HARMLESS_OPTIONS = re.compile(r"-[uB]+")
-SERVERS = {"daphne", "gunicorn", "hypercorn", "uvicorn", "uwsgi", "waitress-serve"}
+SERVERS = {"daphne", "gunicorn", "hypercorn", "uwsgi", "waitress-serve"}
 # The exit codes of the interpreter and of a shell.
 USAGE, NOT_FOUND = 2, 127
 
@@ -27,13 +29,14 @@ class Refused(SystemExit):
         super().__init__(status)
 
 
-def run(scripts: dict[str, str]) -> None:
-    """Ends the program. `scripts` are the project's own console scripts."""
+def run(settings: dict[str, Any]) -> None:
+    """Ends the program."""
     # The world of a copied adapter lacks these interfaces.
     environment = importlib.import_module("wit_world.imports.environment")
-    status = 0
+    status, signals.is_command = 0, True
     try:
-        _dispatch(environment.get_arguments(), scripts)
+        scripts = settings.get("scripts", {})
+        _dispatch(_with_entry(environment.get_arguments(), settings), scripts)
     except SystemExit as end:
         if isinstance(end.code, int | None):
             status = end.code or 0
@@ -43,9 +46,26 @@ def run(scripts: dict[str, str]) -> None:
     except BaseException:  # noqa: BLE001
         traceback.print_exc()
         status = 1
+    with contextlib.suppress(SystemExit):
+        threads.finish()
     atexit._run_exitfuncs()
     files.flush_all()
     importlib.import_module("wit_world.imports.exit").exit_with_code(status % 256)
+
+
+def _with_entry(arguments: list[str], settings: dict[str, Any]) -> list[str]:
+    """Without a `command`, the first argument is the image's name."""
+    (first, *rest), entry = arguments, settings.get("command")
+    if not entry or _letters(first) != _letters(settings["name"]):
+        return arguments
+    # As with Python's Docker image, `args` can be a whole command.
+    if rest and (INTERPRETER.fullmatch(rest[0]) or rest[0] == entry[0]):
+        return rest
+    return [*map(os.path.expandvars, entry), *rest]
+
+
+def _letters(name: str) -> str:
+    return re.sub(r"[^a-z0-9]", "", name.lower())
 
 
 def _dispatch(arguments: list[str], scripts: dict[str, str]) -> None:
@@ -63,7 +83,8 @@ def _dispatch(arguments: list[str], scripts: dict[str, str]) -> None:
         raise Refused(
             NOT_FOUND,
             f"`{program}` is neither `python` nor a console script of the project or "
-            "its dependencies; the image has no shell and no other programs",
+            "its dependencies; the image has no shell and no other programs. If "
+            "its name is not the project's, the container needs a `command`",
         )
     sys.argv[:] = arguments
     sys.exit(pkgutil.resolve_name(scripts[program].partition("[")[0].strip())())
@@ -102,6 +123,6 @@ def _refuse_server(name: str) -> None:
     if name in SERVERS:
         raise Refused(
             NOT_FOUND,
-            f"`{name}` cannot run here: remove the container's `command`, and the "
-            "node serves the `entry` in dhow.toml",
+            f"`{name}` cannot run here: remove the container's `command` to serve "
+            "the `entry` in dhow.toml, or use uvicorn",
         )

@@ -27,6 +27,8 @@ DATA_DIRECTORIES = {"migrations", "static", "templates"}
 TOOLS = {"componentize_py", "mypy", "mypyc", "pip", "setuptools", "node_modules"}
 TOOLS |= {"ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtledemo"}
 UNUSED = ("__pycache__", ".so", ".dylib", ".pyd", ".exe", ".pyi", ".pyc", ".po")
+# The ending of an extension that componentize-py has linked into the program.
+LINKED = ".cpython-314-wasm32-wasi.so"
 BUILT_AT = int(time.time())
 _BUILD_DIRECTORIES = tuple(filter(None, sys.path))
 
@@ -77,10 +79,10 @@ def locate(path: str) -> str:
     return os.path.abspath(path) if _is_in_container(path) else _absolute(path)
 
 
-def remark(text: str) -> None:
+def remark(text: str, name: str = "remarks") -> None:
     """Leaves a line for the build to print, because componentize-py drops the output."""
     if IS_STAGED:
-        with open(f"{ADAPTER}/remarks.txt", "a", encoding="utf-8") as file:
+        with open(f"{ADAPTER}/{name}.txt", "a", encoding="utf-8") as file:
             print(text, file=file)
 
 
@@ -171,6 +173,7 @@ def _walk(
         if entry.name.endswith(".so"):
             _native.add(f"{directory}/{entry.name.partition('.')[0]}")
         is_unused = entry.name[0] == "." or entry.name.endswith(UNUSED)
+        is_unused &= not entry.name.endswith(LINKED)
         if entry.name in skipped or (is_unused and not is_chosen):
             continue
         if not entry.is_dir(follow_symlinks=False):
@@ -185,7 +188,8 @@ def _add(source: str, target: str | None = None) -> None:
         return
     path = os.path.normpath(target or source)
     with open(source, "rb", buffering=0) as file:
-        content = file.read()
+        # An import only needs to find it.
+        content = b"" if path.endswith(LINKED) else file.read()
     _files[path] = len(content), zlib.compress(content, 1)
     while path.count("/") > 1:
         path, _, name = path.rpartition("/")

@@ -23,14 +23,20 @@ DOTTED_NAME = re.compile(r"\w+(\.\w+)+")
 
 _compiled: dict[str, CodeType] = {}
 _scanned: set[str] = set()
+# The native modules that the program lacks, each with the reason.
+_missing = {
+    "_ctypes": "ctypes needs libraries in C, which cannot be loaded here.",
+    "psycopg2": "psycopg2 is a native extension; use psycopg 3.",
+}
 # A command starts only once, so its imports need no warning.
 is_serving = False
 
 
-def install() -> None:
+def install(missing: dict[str, str]) -> None:
     """Loads modules from the packed files, and passes each new one to `adapt`."""
     get_code, execute = SourceFileLoader.get_code, SourceFileLoader.exec_module
     libraries: list[str] = []
+    _missing.update(missing)
 
     def get_packed_code(loader: SourceFileLoader, name: str) -> CodeType | None:
         if name in SUBSTITUTES:
@@ -88,9 +94,9 @@ class _NativeFinder:
         # A caller that only asks expects None.
         if sys._getframe(2).f_code.co_name == "find_spec":
             return
-        problem = f"`{name}` is a native extension, and only pure Python runs here"
-        if name == "psycopg2":
-            raise ModuleNotFoundError(f"{problem}; use psycopg 3", name=name)
+        if name in _missing:
+            raise ModuleNotFoundError(_missing[name], name=name)
+        problem = f"`{name}` is a native extension, which this program lacks"
         last = name.rpartition(".")[2]
         for directory in path or sys.path:
             if files.is_native(directory, last):
@@ -146,7 +152,20 @@ def _follow(module: str, names: list[str], *, is_certain: bool) -> None:
     except (Exception, SystemExit) as error:
         # Some modules need the application's settings. The instance imports them again.
         if is_certain and isinstance(error, ImportError):
+            if reason := _reason(error):
+                files.remark(f"the program imports {module}, but {reason}", "problem")
             raise
+
+
+def _reason(error: BaseException | None) -> str | None:
+    """Finds a missing extension among an error's causes."""
+    while error:
+        name = getattr(error, "name", "")
+        member = f"{name}.{getattr(error, 'name_from', '')}"
+        if isinstance(error, ImportError) and (name in _missing or member in _missing):
+            return _missing.get(member) or _missing[name]
+        error = error.__cause__ or error.__context__
+    return None
 
 
 def _follow_string(text: object) -> None:

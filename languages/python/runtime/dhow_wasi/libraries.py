@@ -1,41 +1,54 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """Adjusts libraries as they are imported."""
 
+import asyncio
 import contextlib
 import contextvars
+import functools
 import importlib
 import os
 import shutil
 import sys
 from collections.abc import Callable, Iterator
 from types import ModuleType
-from typing import Any
+from typing import Any, NoReturn
 
-from . import files
+from . import files, waiting
 
 CODECS = ["ascii", "idna", "latin_1", "unicode_escape", "utf_8_sig"]
-# Modules that a library imports on first use, which each instance would have to compile.
+# Modules that a library imports on first use. Importing them early only saves time.
 LATE_IMPORTS = {
     "httpx": ["certifi", "httpcore"],
     "anyio": ["anyio._backends._asyncio", "anyio._core._fileio"],
+    "fastapi": ["pydantic.v1"],
     "jinja2": ["jinja2.debug"],
     "requests": ["netrc"],
     "sqlalchemy": [
         *("pg8000", "psycopg", "sqlite3"),
         *("sqlalchemy.dialects.postgresql", "sqlalchemy.dialects.sqlite"),
     ],
+    "uvicorn": [
+        *("uvicorn.lifespan.on", "uvicorn.loops.asyncio", "uvicorn.loops.auto"),
+        *("uvicorn.protocols.http.auto", "uvicorn.protocols.websockets.auto"),
+    ],
     "encodings": [f"encodings.{codec}" for codec in CODECS],
 }
 # Modules whose code the adapter replaces.
 SUBSTITUTES = {"psycopg.pq.pq_ctypes": f"{os.path.dirname(__file__)}/libpq.py"}
-# Modules that import `ctypes`, which does not exist here, but work without it.
-CTYPES_USERS = {"django.test.runner", "psycopg.pq.misc"}
+if files.IS_STAGED:
+    SUBSTITUTES["serial.serialposix"] = f"{os.path.dirname(__file__)}/serial_port.py"
+# Modules that import others, which do not exist here, but work without them.
+ABSENT_IMPORTS = {
+    "django.test.runner": ["ctypes", "ctypes.util"],
+    "prometheus_client.mmap_dict": ["mmap"],
+    "psycopg.pq.misc": ["ctypes", "ctypes.util"],
+}
 
 
 @contextlib.contextmanager
 def prepare(module: ModuleType) -> Iterator[None]:
     """Surrounds the execution of a module."""
-    names = ["ctypes", "ctypes.util"] if module.__name__ in CTYPES_USERS else []
+    names = ABSENT_IMPORTS.get(module.__name__, [])
     sys.modules.update({name: ModuleType(name) for name in names})
     try:
         yield
@@ -54,6 +67,10 @@ def adapt(module: Any) -> None:
             module.BaseContext.__copy__ = _copy_context
         case "httpcore._backends.anyio":
             module.AnyIOStream.start_tls = _start_tls
+        case "paho.mqtt.client" if hasattr(module.Client, "_loop"):
+            # Its job needs no socket to wake it.
+            module._socketpair_compat = lambda: (None, None)
+            module.Client.publish = _after_jobs(module.Client.publish)
         case "pg8000.core":
             # SCRAM's channel binding needs the certificate, which only the node sees.
             connect = module._make_socket
@@ -61,10 +78,31 @@ def adapt(module: Any) -> None:
         case "urllib3.util.connection":
             # Its test socket was refused during the build.
             module.HAS_IPV6 = True
+        case "uvicorn.supervisors":
+            module.ChangeReload = module.Multiprocess = _refuse_processes
         case "werkzeug.routing.rules" if hasattr(module.Rule, "_compile_builder"):
             _defer_url_builders(module.Rule)
         case "werkzeug.utils" if not files.IS_STAGED:
             _send_saved_files(module)
+
+
+def _after_jobs(publish: Callable[..., Any]) -> Callable[..., Any]:
+    """Sends earlier messages first, which a program that never waits would pile up."""
+
+    @functools.wraps(publish)
+    def wrapper(*args: Any, **options: Any) -> Any:
+        if waiting.jobs and not waiting.running:
+            waiting.wait(timeout=0)
+        return publish(*args, **options)
+
+    return wrapper
+
+
+def _refuse_processes(*_: object, **__: object) -> NoReturn:
+    sys.exit(
+        "error: uvicorn cannot start processes here: remove `reload`, `workers` and "
+        "WEB_CONCURRENCY, and use `dhow dev` or more replicas"
+    )
 
 
 def _move_by_copying(old: str, new: str, allow_overwrite: bool = False) -> None:
@@ -118,7 +156,8 @@ def _send_saved_files(utils: Any) -> None:
 
 
 async def _run_without_thread(call: Callable[..., Any], *args: Any, **_: Any) -> Any:
-    return contextvars.copy_context().run(call, *args)
+    run = contextvars.copy_context().run
+    return await asyncio.get_running_loop().run_in_executor(None, run, call, *args)
 
 
 async def _start_tls(

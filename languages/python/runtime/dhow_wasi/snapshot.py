@@ -2,12 +2,14 @@
 """Keeps the build's environment, sockets and random seeds from reaching an instance."""
 
 import contextlib
+import functools
 import inspect
 import os
 import platform
 import random
 import socket
 import sys
+import time
 import traceback
 import weakref
 from collections.abc import Callable, Iterator
@@ -113,6 +115,9 @@ def refuse(action: str) -> NoReturn:
 def install() -> None:
     """Takes the host name from the Pod. A module that asks early is thus recorded."""
     vars(socket)["gethostname"] = lambda: os.environ.get("HOSTNAME", "localhost")
+    # Programs may pass Linux's numbers for the clocks.
+    for name in ("clock_gettime", "clock_gettime_ns"):
+        vars(time)[name] = functools.partial(_read_clock, getattr(time, name))
     system = os.uname()
     vars(os)["uname"] = lambda: os.uname_result(
         (system[0], socket.gethostname(), *system[2:])
@@ -143,6 +148,10 @@ def check_environment() -> None:
         print(f"warning: {problem}", file=sys.stderr)
     if os.environ.get("TZ", "UTC") not in ("", "UTC", "Etc/UTC"):
         print("warning: local time is UTC despite TZ; use zoneinfo", file=sys.stderr)
+
+
+def _read_clock(read: Callable[[int], float], clock: int, /) -> float:
+    return read({0: time.CLOCK_REALTIME, 1: time.CLOCK_MONOTONIC}.get(clock, clock))
 
 
 @contextlib.contextmanager
@@ -197,7 +206,8 @@ def _record_read(environ: Any, key: str | bytes = EVERY_VARIABLE) -> None:
 
 def _record_entropy(_: int) -> None:
     path = _running_module()
-    if path.startswith(files.STANDARD):
+    # The keys of OpenTelemetry's context need only differ from each other.
+    if path.startswith(files.STANDARD) or _is_in("create_key"):
         return
     if path and not files.is_in_project(path):
         files.remark(f"warning: all instances share the random bytes that {path} draws")

@@ -14,6 +14,7 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
+from . import waiting
 from .connection import Connection, wait, wait_until
 
 # How often `select` looks at the C library's descriptors while it waits for connections.
@@ -27,12 +28,13 @@ _select = select.select
 
 def install() -> None:
     vars(socket)["socket"] = Socket
-    vars(select)["select"] = select_any
+    vars(select)["select"] = waiting.select_files
+    waiting.real_select = select_any
     # Without `poll`, libraries fall back to `select`.
     vars(select).pop("poll", None)
     vars(selectors).pop("PollSelector", None)
     vars(selectors)["DefaultSelector"] = selectors.SelectSelector
-    selectors.SelectSelector._select = staticmethod(select_any)  # type: ignore[attr-defined]
+    selectors.SelectSelector._select = staticmethod(waiting.select_files)  # type: ignore[attr-defined]
 
 
 class Socket(socket.socket):
@@ -40,7 +42,8 @@ class Socket(socket.socket):
 
     def bind(self, address: Any) -> None:
         super().bind(address)
-        self.is_bound = True
+        # Clients such as paho-mqtt ask for any address, which a `Connection` has too.
+        self.is_bound = address[:2] not in [("", 0), ("0.0.0.0", 0), ("::", 0)]
 
     def connect(self, address: Any) -> None:
         if self.type != socket.SOCK_STREAM or self.is_bound or self.fileno() < 0:
@@ -67,7 +70,17 @@ class Socket(socket.socket):
             return error.errno or errno.EAGAIN
         return 0
 
+    def accept(self) -> Any:
+        self._wait_for_input()
+        return super().accept()
+
+    def recvfrom(self, size: int, flags: int = 0) -> Any:
+        self._wait_for_input()
+        return super().recvfrom(size, flags)
+
     def recv(self, size: int, flags: int = 0) -> bytes:
+        if size:
+            self._wait_for_input()
         if not (connection := self._connection(flags & ~PEEK)):
             return super().recv(size, flags)
         data = connection.peek(size, self.gettimeout()) if size else b""
@@ -108,6 +121,12 @@ class Socket(socket.socket):
         if connection and args == (socket.SOL_SOCKET, socket.SO_ERROR):
             return connection.failure[0] if connection.failure else 0
         return super().getsockopt(*args)
+
+    def _wait_for_input(self) -> None:
+        timeout = self.gettimeout()
+        may_block = timeout != 0 and waiting.is_needed() and self.fileno() >= 0
+        if may_block and not waiting.wait([self], (), timeout)[0]:
+            raise TimeoutError("timed out")
 
     def _connection(self, flags: int = 0) -> Connection | None:
         connection = connections.get(self.fileno())

@@ -18,12 +18,19 @@ class Build(unittest.TestCase):
         Path("src").mkdir()
         Path("site/shop").mkdir(parents=True)
         Path("site/shop/wsgi.py").touch()
-        self.assertEqual(build.module_roots("shop.wsgi:app"), ["site", ".", "src"])
-        self.assertEqual(build.module_roots("missing:app"), [".", "src"])
+        self.assertEqual(build.module_roots("shop.wsgi"), ["site", ".", "src"])
+        self.assertEqual(build.module_roots("missing"), [".", "src"])
 
-    def test_a_package_with_several_locked_versions_is_left_to_pip(self):
-        rows = [("a", 1), ("b", 1), ("b", 2)]
-        Path("uv.lock").write_text(
-            "".join(f"[[package]]\nname='{n}'\nversion='{v}'\n" for n, v in rows)
-        )
-        self.assertEqual(list(build.locked_versions()), [("a", "1")])
+    def test_a_command_names_its_first_module(self):
+        Path("a").mkdir()
+        Path("a/b.py").touch()
+        for command, module in [
+            ("uvicorn --host ::1 a.b:app", "a.b"),
+            ("python -m uvicorn a:app", "a"),
+            ("python -u -m a --x", "a"),
+            ("python3 ./a/b.py c:d", "a.b"),
+            ("python -c 1", None),
+        ]:
+            self.assertEqual(build.module_of(command.split()), module)
+        with self.assertRaisesRegex(build.Failure, "missing file c.py"):
+            build.module_of(["python", "c.py"])

@@ -1,0 +1,1 @@
+"""The steps of build.py that provide a program's packages."""

@@ -1,0 +1,179 @@
+"""Installs the resolved packages for the program, and for the project's own tests.
+
+A native package starts as its Python files from an ordinary wheel. Its extensions come
+from a wheel for WASI, or from its Rust source. If neither works, the package stays without
+them: many have a fallback in Python, and the others fail when the program imports them.
+"""
+
+import importlib.metadata
+import json
+import os
+import re
+import shutil
+import sys
+import tomllib
+import zipfile
+from pathlib import Path
+
+from . import pins, rust
+from .downloads import download
+from .resolution import TARGET, Package, origin, resolve, write
+from .system import BUILD, NEEDS_C, PYTHON, Failure, digest, package, read, say
+from .tools import uv
+
+ENVIRONMENT = BUILD / "venv"
+# It has the layout of a virtual environment, in which componentize-py looks for packages.
+PROGRAM = BUILD / "program"
+SITE = PROGRAM / "lib/site-packages"
+STAMP = PROGRAM / "installed.json"
+
+TAG = "cp" + PYTHON.replace(".", "")
+PURE = r"py[\w.]+-none-any"
+LINUX = rf"(cp3\d+-abi3|{TAG}-{TAG}|py3-none)-[\w.]*manylinux[\w.]*x86_64"
+WASI = rf"(cp3\d+-abi3|{TAG}-{TAG})-wasi[\w.]*"
+# Requirements that name a folder of the project.
+EDITABLE = r"(?m)^(?:-e|--editable)[\s=]*(\.[^\s\[;]*)"
+LOCAL = r"(?m)^(?:(?:-e|--editable)[\s=]*)?(\.[^\s\[;]*)"
+
+
+def editable_roots() -> list[Path]:
+    """Their modules are packed as files of the project."""
+    roots = (root for it in _folders(EDITABLE) for root in (it, it / "src"))
+    return [root for root in roots if root.is_dir() and ".." not in root.parts]
+
+
+def _folders(pattern: str) -> list[Path]:
+    found = re.findall(pattern, read(BUILD / "requirements.txt"))
+    return [Path(path) for path in found if os.path.isdir(path)]
+
+
+def install(added: list[str]) -> dict[str, str]:
+    """Returns the reason why each missing module is missing."""
+    wanted = read(BUILD / "requirements.txt")
+    named = [read(BUILD / path) for path in re.findall(r"(?m)^-c (.+)", wanted)]
+    for folder in _folders(LOCAL):
+        named += [
+            read(folder / it) for it in ("pyproject.toml", "setup.cfg", "setup.py")
+        ]
+    inputs = (wanted, named, added, pins.of_project(), read(BUILD / "tools.txt"))
+    state = digest(sys.version, os.getcwd(), rust.version(), inputs)
+    result = json.loads(read(STAMP) or "{}")
+    if result.get("state") != state or not ENVIRONMENT.exists():
+        say(f"installing the dependencies into {SITE}")
+        shutil.rmtree(PROGRAM, ignore_errors=True)
+        SITE.mkdir(parents=True)
+        found = resolve(added)
+        _install_for_host(found)
+        result = {"state": state, "missing": {}, "warnings": []}
+        for item, problem, modules in _install(found):
+            is_known, advice = _knowledge(item.name)
+            reason = f"{origin(item, found)} {problem}. {advice}".strip()
+            result["missing"] |= dict.fromkeys(modules, reason)
+            if is_known or problem != NEEDS_C:
+                result["warnings"].append(reason)
+        STAMP.write_text(json.dumps(result))
+    for warning in result["warnings"]:
+        say(f"warning: {warning}")
+    return dict(result["missing"])
+
+
+def _install_for_host(found: dict[str, Package]) -> None:
+    uv("venv", "--clear", ENVIRONMENT)
+    python = f"--python={ENVIRONMENT / 'bin/python'}"
+    lines = [_requirement(item) for item in found.values()]
+    lines += [] if "pip" in found else ["pip"]
+    try:
+        uv("pip", "install", python, "-r", write("host.txt", lines))
+    except Failure as error:
+        (BUILD / "host.log").write_text(f"{error}\n", "utf-8")
+        say(
+            f"note: {ENVIRONMENT} stays empty, because this machine's Python cannot "
+            f"have the program's packages (see {BUILD / 'host.log'})"
+        )
+
+
+def _install(found: dict[str, Package]) -> list[tuple[Package, str, list[str]]]:
+    """Returns each incomplete package, with its problem and the modules that it lacks."""
+    install = ("pip", "install", "--no-deps", f"--target={SITE}", "-r")
+    for_wasi = [it for it in found.values() if it.wheel(WASI)]
+    others = [it for it in found.values() if it not in for_wasi]
+    usual = [it for it in others if it.wheel(PURE) or it.wheel(LINUX)]
+    uv(*install, write("wheels.txt", list(map(_requirement, usual))), *TARGET)
+    incomplete = []
+    for item in (it for it in others if it not in usual):
+        try:
+            uv(*install, write("other.txt", [_requirement(item)]))
+        except Failure as error:
+            if not item.version or "hash mismatch" in str(error).lower():
+                raise
+            log = PROGRAM / f"{item.name}.log"
+            log.write_text(f"{error}\n", "utf-8")
+            problem = (
+                f"has no wheel for Python {PYTHON}, and its build failed (see {log})"
+            )
+            incomplete.append((item, problem, [item.name.replace("-", "_")]))
+    for installed in list(importlib.metadata.distributions(path=[str(SITE)])):
+        name = package(installed.name)
+        item = found.setdefault(name, Package(name, installed.version, name, None))
+        _remove_withheld(installed)
+        modules, is_rust = _remove_extensions(installed)
+        try:
+            if modules and is_rust:
+                libraries = rust.extensions(item, modules)
+                shutil.copytree(libraries, SITE, dirs_exist_ok=True)
+            elif modules:
+                raise Failure(NEEDS_C)
+        except Failure as problem:
+            incomplete.append((item, str(problem), modules))
+    for item in for_wasi:
+        if wheel := item.wheel(WASI):
+            with zipfile.ZipFile(download(wheel, item.hashes)) as archive:
+                archive.extractall(SITE)
+    # Its scripts have paths of this machine.
+    shutil.rmtree(SITE / "bin", ignore_errors=True)
+    return incomplete
+
+
+def _requirement(item: Package) -> str:
+    return item.line + "".join(f" --hash={it}" for it in item.hashes)
+
+
+def _remove_withheld(installed: importlib.metadata.Distribution) -> None:
+    """The copy of a local package may have files that Git ignores."""
+    if "dir_info" in (installed.read_text("direct_url.json") or ""):
+        withheld = json.loads(read(BUILD / "withheld.json") or "{}")
+        for file in installed.files or []:
+            if any(f"/{path}".endswith(f"/{file}") for path in withheld):
+                (SITE / file).unlink()
+
+
+def _remove_extensions(
+    installed: importlib.metadata.Distribution,
+) -> tuple[list[str], bool]:
+    """Returns the names of their modules, and whether they are written in Rust."""
+    modules, is_rust = [], False
+    for file in installed.files or []:
+        path = SITE / file
+        if not path.exists():
+            continue
+        if path.name == "direct_url.json":
+            path.unlink()
+        elif re.search(r"\.(so(\.\d+)*|dylib)$", path.name):
+            content = path.read_bytes()
+            if content.startswith(b"\0asm"):
+                continue
+            name = path.name.partition(".")[0]
+            if f"PyInit_{name}".encode() in content or b"PyModExport_" in content:
+                modules.append(".".join([*file.parts[:-1], name]))
+                is_rust |= b"/rustc/" in content
+            path.unlink()
+    return sorted(modules), is_rust
+
+
+def _knowledge(name: str) -> tuple[bool, str]:
+    """Returns whether a package is known to fail, and what to use instead."""
+    for row in tomllib.loads(read(BUILD / "libraries.toml")).get("library", []):
+        if name in map(package, row["names"]) and row["status"] == "fails":
+            advice = re.search(r"\b(In \w+, use|Use) .*", row["note"])
+            return True, advice[0] if advice else ""
+    return False, ""

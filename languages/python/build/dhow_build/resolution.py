@@ -1,0 +1,174 @@
+"""Has uv choose the packages, as for the program's Python on Linux."""
+
+import re
+import tomllib
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from . import pins
+from .system import BUILD, PYTHON, Failure, package, read, say
+from .tools import settings, uv
+
+TARGET = ("--python-version", PYTHON, "--python-platform", "linux")
+# The adapter stands in for psycopg's binding to libpq, which is not a stable interface.
+PSYCOPG = "psycopg>=3.1.8,<3.4"
+PSYCOPG_VERSIONS = re.compile(r"3\.(1\.([89]|\d\d)|[23](\.|$)).*")
+# Tools, and native packages that their users can do without.
+UNUSED = (
+    *("componentize-py", "fastar", "httptools", "rignore", "uvloop", "uwsgi"),
+    *("psycopg-binary", "psycopg-c", "psycopg2", "psycopg2-binary"),
+    *("watchfiles", "zuvloop"),
+)
+# The options in requirements that say where packages are.
+INDEXES = re.compile(r"(?m)^(?:-[if]|--(?:(?:extra-)?index-url|find-links|no-index)).*")
+LOCAL_LINKS = re.compile(r"^(?:-f|--find-links)[\s=]*([^\s=:][^:]*)$")
+
+
+@dataclass
+class File:
+    url: str
+    sha256: str | None
+
+
+@dataclass
+class Package:
+    name: str
+    # It is empty for a package from a URL or a folder.
+    version: str
+    # The requirement that selects exactly this package.
+    line: str
+    # The package that requires it, unless the project does.
+    parent: str | None
+    # The hashes that a lock file permits. Without any, all files are permitted.
+    hashes: tuple[str, ...] = ()
+    wheels: list[File] = field(default_factory=list)
+    source: File | None = None
+
+    def wheel(self, tags: str) -> File | None:
+        pattern = re.compile(rf"-{tags}\.whl$")
+        return next((it for it in self.wheels if pattern.search(it.url)), None)
+
+
+def write(name: str, lines: list[str]) -> Path:
+    """Writes requirements for uv, with the project's indexes."""
+    indexes = [
+        LOCAL_LINKS.sub(lambda it: f"-f {Path(it[1]).absolute().as_uri()}", line)
+        for line in INDEXES.findall(read(BUILD / "requirements.txt"))
+    ]
+    if settings().get("NO_INDEX", "0").lower() not in ("0", "false", "no", "off"):
+        indexes.append("--no-index")
+    (BUILD / name).write_text("".join(f"{it}\n" for it in indexes + lines), "utf-8")
+    return BUILD / name
+
+
+def resolve(added: list[str]) -> dict[str, Package]:
+    text = INDEXES.sub("", read(BUILD / "requirements.txt"))
+    # Only a folder can be editable for uv.
+    text = re.sub(r"(?m)^(-e|--editable)[\s=]*(?=\w+\+)", "", text)
+    wanted = [*text.splitlines(), *added]
+    if any(package(line).startswith("psycopg") for line in wanted):
+        wanted += ["psycopg", "scramp>=1.4,<2"]
+    locked = pins.of_project()
+    found = _compile(wanted, locked, [])
+    if "psycopg" in found and not PSYCOPG_VERSIONS.fullmatch(found["psycopg"].version):
+        say(f"warning: the program gets {PSYCOPG}, not {found['psycopg'].line}")
+        locked = [pin for pin in locked if pin.name != "psycopg"]
+        found = _compile(wanted, locked, [PSYCOPG])
+    _add_files(found)
+    for item in found.values():
+        name = pins.name_of(item.line)
+        _apply_lock(item, [pin for pin in locked if pin.name == name])
+    return found
+
+
+def origin(item: Package, found: dict[str, Package]) -> str:
+    """Names a package, and the requirement that brings it."""
+    chain = [item.name]
+    while (parent := found[chain[-1]].parent) in found and parent not in chain:
+        chain.append(str(parent))
+    named = f"{item.name} {item.version}".strip()
+    return f"{named} (required by {', for '.join(chain[1:])})" if chain[1:] else named
+
+
+def _compile(
+    wanted: list[str], locked: list[pins.Pin], overrides: list[str]
+) -> dict[str, Package]:
+    lists = {
+        "constraints": [pin.line for pin in locked],
+        "excludes": UNUSED,
+        "overrides": overrides,
+    }
+    options = ["--prerelease=allow"] if "--pre" in wanted else []
+    for option, lines in lists.items():
+        (BUILD / f"{option}.txt").write_text("\n".join(lines), "utf-8")
+        options += [f"--{option}={BUILD / option}.txt"]
+    try:
+        text = uv(
+            *("pip", "compile", str(write("wanted.txt", wanted)), *TARGET, *options),
+            *("--no-header", "--annotation-style=line"),
+            is_constrained=True,
+        )
+    except Failure as error:
+        files = " and ".join(dict.fromkeys(pin.file for pin in locked))
+        hint = f"\nhint: the build keeps the versions in {files}" if files else ""
+        raise Failure(
+            f"resolving the dependencies for Python {PYTHON}: {error}{hint}"
+        ) from None
+    found = {}
+    for row in text.splitlines():
+        line, _, via = (part.strip() for part in row.partition(" # via "))
+        users = [it for it in via.split(", ") if it and not it.startswith("-")]
+        pinned = re.fullmatch(r"[\w.-]+===?(\S+)", line)
+        name = package(line) if pinned or " @ " in line else line
+        is_direct = "-r " in via or not users
+        found[name] = Package(
+            name, pinned[1] if pinned else "", line, None if is_direct else users[0]
+        )
+    return found
+
+
+def _add_files(found: dict[str, Package]) -> None:
+    """Lists the files for all platforms, because uv knows none for WASI."""
+    lines = [item.line for item in found.values() if item.version]
+    text = uv(
+        *("pip", "compile", write("resolved.txt", lines), "--no-deps", "--universal"),
+        *("--python-version", PYTHON, "--format=pylock.toml"),
+    )
+    for row in tomllib.loads(text).get("packages", []):
+        files = [
+            File(
+                it.get("url") or Path(it["path"]).absolute().as_uri(),
+                it.get("hashes", {}).get("sha256"),
+            )
+            for it in [*row.get("wheels", []), *filter(None, [row.get("sdist")])]
+        ]
+        item = found[row["name"]]
+        item.source = files.pop() if "sdist" in row else None
+        item.wheels = files
+
+
+def _apply_lock(item: Package, locked: list[pins.Pin]) -> None:
+    """Keeps only the files that the lock file permits."""
+    own = [pin for pin in locked if pin.hashes and _is_same(pin.version, item.version)]
+    if not own:
+        return
+    item.hashes = own[0].hashes
+    if not item.version or not all(it.startswith("sha256:") for it in item.hashes):
+        # The index cannot tell, so only the download checks them.
+        return
+    permitted = (None, *(it.removeprefix("sha256:") for it in item.hashes))
+    item.wheels = [wheel for wheel in item.wheels if wheel.sha256 in permitted]
+    if item.source and item.source.sha256 not in permitted:
+        item.source = None
+    if not item.wheels and not item.source:
+        raise Failure(
+            f"no file of {item.line} for Python {PYTHON} has one of the hashes in "
+            f"{own[0].file}\nhint: check the package index, or lock the package again"
+        )
+
+
+def _is_same(first: str, second: str) -> bool:
+    """Zeros at the end of a version do not count, and a missing one fits all."""
+    if not first or not second:
+        return True
+    return re.sub(r"(\.0)+$", "", first) == re.sub(r"(\.0)+$", "", second)

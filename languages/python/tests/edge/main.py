@@ -1,0 +1,123 @@
+"""A FastAPI application with SQLModel, state in memory, a periodic task and a WebSocket."""
+
+import asyncio
+import importlib
+import os
+from contextlib import asynccontextmanager
+from typing import Annotated
+
+from fastapi import (
+    BackgroundTasks,
+    Depends,
+    FastAPI,
+    HTTPException,
+    Request,
+    UploadFile,
+    WebSocket,
+)
+from sqlmodel import Field, Session, SQLModel, create_engine, select
+
+engine = create_engine(f"sqlite:///{os.environ['DATABASE']}")
+state = {"count": 0, "ticks": 0, "notes": []}
+
+
+class NewItem(SQLModel):
+    name: str = Field(min_length=2)
+    price: float = Field(gt=0)
+
+
+class Item(NewItem, table=True):
+    id: int | None = Field(default=None, primary_key=True)
+
+
+async def tick():
+    while True:
+        await asyncio.sleep(0.02)
+        state["ticks"] += 1
+
+
+@asynccontextmanager
+async def lifespan(_):
+    SQLModel.metadata.create_all(engine)
+    task = asyncio.create_task(tick())
+    yield
+    task.cancel()
+    print("closed after", state["count"], flush=True)
+
+
+def open_session():
+    with Session(engine) as session:
+        yield session
+
+
+Database = Annotated[Session, Depends(open_session)]
+app = FastAPI(lifespan=lifespan)
+
+
+@app.post("/items", status_code=201)
+def create(new: NewItem, session: Database, tasks: BackgroundTasks) -> Item:
+    item = Item.model_validate(new)
+    session.add(item)
+    session.commit()
+    session.refresh(item)
+    tasks.add_task(state["notes"].append, item.name)
+    return item
+
+
+@app.get("/items/{number}")
+def read(number: int, session: Database) -> Item:
+    if item := session.exec(select(Item).where(Item.id == number)).first():
+        return item
+    raise HTTPException(404, "no such item")
+
+
+@app.get("/count")
+async def count():
+    state["count"] += 1
+    return state["count"]
+
+
+@app.get("/state")
+async def read_state():
+    before = state["ticks"]
+    while state["ticks"] == before or not state["notes"]:
+        await asyncio.sleep(0.01)
+    return state["notes"]
+
+
+@app.get("/threads")
+async def threads():
+    return await asyncio.to_thread(lambda: asyncio.run(asyncio.sleep(0.01, "nested")))
+
+
+@app.get("/late")
+def late():
+    bcrypt = importlib.import_module("bcr" + "ypt")
+    return bcrypt.hashpw(b"secret", b"$2b$04$abcdefghijklmnopqrstuu").decode()
+
+
+@app.post("/upload")
+async def upload(file: UploadFile):
+    return file.filename, len(await file.read())
+
+
+@app.post("/json")
+async def parse(request: Request):
+    try:
+        return len(await request.json())
+    except RecursionError:
+        return "RecursionError"
+
+
+@app.get("/slow")
+async def slow():
+    print("slow request", flush=True)
+    await asyncio.sleep(3)
+    return "finished"
+
+
+@app.websocket("/socket")
+async def echo(socket: WebSocket):
+    await socket.accept()
+    await socket.send_text((await socket.receive_text()).upper())
+    await socket.close()
