@@ -58,7 +58,8 @@ def answers(cluster: servers.Cluster, pod: servers.Server, node: servers.Server)
     while len(rounds) < ROUNDS or total < REQUESTS:
         requests, cost = load(pod)
         total += requests
-        rounds.append((cost, load(node)[1]))
+        if len(rounds) < ROUNDS:
+            rounds.append((cost, load(node)[1]))
     ours, theirs = (median(side) for side in zip(*rounds, strict=True))
     figure("Express: processor time of an answer", f"{ours:.0f} µs; Node.js {theirs:.0f} µs; {ours / theirs:.1f} times")
     memory = cluster.dhow("top", "pods", "-l", "app=loaded").split()[-1]
