@@ -14,7 +14,7 @@ BUILD = Path(".dhow")
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "dhow/python")
 # The version of the interpreter in componentize-py.
 PYTHON = "3.14"
-NEEDS_C = "needs C, which the build does not compile"
+NEEDS_C = "needs C for a native extension, which the build does not compile"
 
 
 class Failure(Exception):
