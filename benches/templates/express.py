@@ -78,6 +78,8 @@ def load(server: servers.Server) -> tuple[int, float]:
 
 
 def saves(cluster: servers.Cluster) -> None:
+    # `dhow dev` refuses to replace what `dhow deploy` has created.
+    cluster.dhow("delete", "-f", "k8s")
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     variables = [f"HOME={os.environ['HOME']}", f"KUBECONFIG={cluster.data}/dhow.kubeconfig"]
