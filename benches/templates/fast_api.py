@@ -66,7 +66,10 @@ def main() -> None:
             fresh = deploy(cluster, "fresh", "1", [])
             cluster.wait_for_optimized_code(1)
             command = ["uvicorn", "web:app", "--no-access-log", "--host=0.0.0.0", "--port=8080"]
-            sides = {"uvicorn": deploy(cluster, "uvicorn", "1", command), "handler": deploy(cluster, "kept", "10000", [])}
+            sides = {
+                "uvicorn": deploy(cluster, "uvicorn", "1", command),
+                "handler": deploy(cluster, "kept", "10000", []),
+            }
             with servers.peer(servers.Template("python", "", "", "", "uvicorn", "", PEER), project) as native:
                 sides["native"] = native
                 rounds = [{name: post_ms(it, cluster.data) for name, it in sides.items()} for _ in range(ROUNDS + 1)]
