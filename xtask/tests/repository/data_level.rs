@@ -8,6 +8,9 @@ use std::path::Path;
 const FOLDERS: [&str; 5] =
     ["lib/files/src", "node/daemon/src", "runtime/image/src", "runtime/interfaces/src/stores", "storage/volume/src"];
 
+/// Within those folders, the code that writes only to a project.
+const PACKING: &str = "runtime/image/src/pack";
+
 /// The formats of each level, from 1. A released level never changes.
 const LEVELS: &[&[&str]] = &[
     &["copy.rs 1", "journal.rs 2", "mirrored.rs 1", "retained.rs 1", "state_file.rs 1", "store.rs 1"],
@@ -22,6 +25,9 @@ fn constant(source: &str, name: &str) -> Option<usize> {
 }
 
 fn collect_formats(folder: &Path, formats: &mut BTreeSet<String>) -> std::io::Result<()> {
+    if folder.ends_with(PACKING) {
+        return Ok(());
+    }
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         if entry.path().is_dir() {
