@@ -7,7 +7,6 @@ They are the network loop of paho-mqtt, an event loop of asyncio, and a server o
 
 import _thread
 import asyncio
-import functools
 import selectors
 import sys
 import threading
@@ -26,6 +25,10 @@ IDLE_SECONDS, STALL_SECONDS = 60, 2
 TICK_SECONDS = 0.5
 # Version 1 of paho-mqtt has numbers for its states.
 MQTT_STATES = {2: "DISCONNECTING", 3: "CONNECT_ASYNC"}
+# The types of the packets that lead to `on_message`: PUBLISH and PUBREL.
+MESSAGE_PACKETS = (3, 6)
+# With this many postponed packets or bytes, a client stops reading from its broker.
+POSTPONED_MAX, POSTPONED_BYTES_MAX = 1000, 8 << 20
 REFUSAL = (
     "can't start new thread: Python on Dhow has no threads. Use an asyncio task or a "
     "loop with `time.sleep`, or run the work in its own container"
@@ -154,24 +157,53 @@ def _answer(process: Any, connection: Any, address: Any) -> Steps:
     process(connection, address)
 
 
+class _Inbox:
+    """Keeps messages, unacknowledged, that arrive while the program holds a lock."""
+
+    def __init__(self, client: Any) -> None:
+        self.client, self.size = client, 0
+        self.packets: deque[Any] = deque()
+
+    def is_full(self) -> bool:
+        return len(self.packets) >= POSTPONED_MAX or self.size >= POSTPONED_BYTES_MAX
+
+    def receive(self) -> Any:
+        packet = self.client._in_packet
+        must_wait = waiting.is_guarded or self.packets
+        if not (must_wait and packet["command"] >> 4 in MESSAGE_PACKETS):
+            return type(self.client)._packet_handle(self.client)
+        self.packets.append(packet)
+        self.size += len(packet["packet"])
+        return 0
+
+    def deliver(self) -> None:
+        partial = self.client._in_packet
+        try:
+            while self.packets:
+                packet = self.client._in_packet = self.packets.popleft()
+                self.size -= len(packet["packet"])
+                type(self.client)._packet_handle(self.client)
+        finally:
+            self.client._in_packet = partial
+
+
 def _run_mqtt(client: Any) -> Steps:
     """Behaves as `loop_forever(retry_first_connection=True)`, which cannot pause."""
     # Releases before 1.6 have only the public method.
     turn = getattr(client, "_loop", client.loop)
-
-    # Messages that have arrived while the program held a lock.
-    postponed: deque[Any] = deque()
-    deliver = functools.partial(type(client)._handle_on_message, client)
+    inbox = _Inbox(client)
 
     def advance() -> Any:
-        is_guarded = waiting.is_guarded
-        while postponed and not is_guarded:
-            deliver(postponed.popleft())
-        client._handle_on_message = postponed.append if is_guarded else deliver
+        if not waiting.is_guarded:
+            inbox.deliver()
+        client._packet_handle = inbox.receive
         try:
             return turn(0) if client.socket() else True
         finally:
-            del client._handle_on_message
+            del client._packet_handle
+
+    def unguarded() -> Wish:
+        return (), (), None if waiting.is_guarded else 0
 
     def is_in(*states: str) -> bool:
         name = getattr(client._state, "name", MQTT_STATES.get(client._state, ""))
@@ -183,7 +215,7 @@ def _run_mqtt(client: Any) -> Steps:
     def wish() -> Wish:
         sock = client.socket()
         is_idle = not (client._out_packet or client._out_messages)
-        has_message = postponed and not waiting.is_guarded
+        has_message = inbox.packets and not waiting.is_guarded
         if sock is None or has_message or (client._thread_terminate and is_idle):
             return (), (), 0
         return [sock], [sock] if client.want_write() else [], due
@@ -197,12 +229,15 @@ def _run_mqtt(client: Any) -> Steps:
                 except OSError:
                     getattr(client, "_handle_on_connect_fail", int)()
             while not advance():
-                if client._thread_terminate and not (
-                    client._out_packet or client._out_messages
-                ):
+                has_output = client._out_packet or client._out_messages
+                is_ending = client._thread_terminate and not has_output
+                if is_ending and not inbox.packets:
                     return
                 due = time.monotonic() + TICK_SECONDS
-                yield wish
+                yield unguarded if is_ending or inbox.is_full() else wish
+            if inbox.packets:
+                yield unguarded
+                inbox.deliver()
             if is_stopped() or not getattr(client, "_reconnect_on_failure", True):
                 return
             delay = 2 * (client._reconnect_delay or 0) or client._reconnect_min_delay
@@ -213,8 +248,6 @@ def _run_mqtt(client: Any) -> Steps:
                 return
             must_connect = True
     finally:
-        while postponed:
-            deliver(postponed.popleft())
         # Version 1 leaves this to `loop_stop`.
         if hasattr(client._state, "name"):
             client._thread = None

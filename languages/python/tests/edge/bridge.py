@@ -37,6 +37,8 @@ client = mqtt.Client(mqtt.CallbackAPIVersion.VERSION2)
 client.on_connect = lambda *_: client.subscribe("meter", qos=1)
 client.on_subscribe = lambda *_: subscribed.set()
 client.on_message = on_message
+log = []
+client.on_log = lambda _client, _data, _level, line: log.append(line)
 client.tls_set()
 client.connect_async(os.environ["MQTT_HOST"], int(os.environ["MQTT_PORT"]))
 client.loop_start()
@@ -54,7 +56,17 @@ for _ in range(3):
 with lock:
     client.publish("meter", "under the lock", qos=1).wait_for_publish(60)
     print("the callback has waited:", not stop.wait(0.5) and received.empty())
+    print("and its PUBACK:", sum("Sending PUBACK" in line for line in log) <= 3)
 print("received", received.get(), abs(time.clock_gettime(0) - time.time()) < 60)
+
+# More messages arrive under the lock than Dhow postpones.
+client.on_message = lambda _client, _data, message: received.put(int(message.payload))
+with lock:
+    for number in range(1100):
+        client.publish("meter", number)
+    time.sleep(0.5)
+print("in order:", [received.get() for _ in range(1100)] == [*range(1100)])
+client.on_message = on_message
 
 subscribed.clear()
 socket.socket.shutdown(client.socket(), socket.SHUT_RDWR)
