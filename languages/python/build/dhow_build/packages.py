@@ -82,6 +82,9 @@ def _install_for_host(found: dict[str, Package]) -> None:
     python = f"--python={ENVIRONMENT / 'bin/python'}"
     lines = [_requirement(item) for item in found.values()]
     lines += [] if "pip" in found else ["pip"]
+    # A lock for another Python lacks this one's wheels, and compiling takes minutes.
+    native = (it for it in found.values() if it.wheel(LINUX) and not it.wheel(PURE))
+    lines += [f"--only-binary={item.name}" for item in native]
     try:
         uv("pip", "install", python, "-r", write("host.txt", lines))
     except Failure as error:

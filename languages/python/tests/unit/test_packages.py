@@ -107,6 +107,17 @@ class Packages(unittest.TestCase):
         with self.assertRaisesRegex(Failure, "hash"):
             self.install("a\n-c ../c", c=f"a==1 \\\n --hash=sha256:{'0' * 64}")
 
+    def test_a_native_package_is_not_compiled_for_this_machine(self):
+        wheel("a", "1", LINUX)
+        os.mkdir("a-1")
+        Path("a-1/pyproject.toml").write_text(
+            "build-system = {requires = [], build-backend = 'b', backend-path = ['.']}"
+        )
+        Path("a-1/b.py").write_text(f"open({os.path.abspath('built')!r}, 'w')")
+        shutil.make_archive("wheels/a-1", "gztar", base_dir="a-1")
+        self.assertEqual(self.install("a"), {"a": "1"})
+        self.assertFalse(os.path.exists("built"))
+
     def test_a_local_package_brings_no_ignored_file(self):
         Path("lib/own").mkdir(parents=True)
         Path("lib/own/__init__.py").write_text("1")
