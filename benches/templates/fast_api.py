@@ -6,6 +6,7 @@ import re
 import shutil
 import subprocess
 import tempfile
+from contextlib import AbstractContextManager
 from pathlib import Path
 from statistics import median
 
@@ -70,8 +71,8 @@ def main() -> None:
                 "uvicorn": deploy(cluster, "uvicorn", "1", command),
                 "handler": deploy(cluster, "kept", "10000", []),
             }
-            with servers.peer(servers.Template("python", "", "", "", "uvicorn", "", PEER), project) as native:
-                sides["native"] = native
+            with peer(PEER, project) as native, peer(f"{PEER} --loop asyncio --http h11", project) as plain:
+                sides |= {"native": native, "native without accelerators": plain}
                 rounds = [{name: post_ms(it, cluster.data) for name, it in sides.items()} for _ in range(ROUNDS + 1)]
             costs = {name: median(one[name] for one in rounds[1:]) for name in sides}
             for name, cost in costs.items():
@@ -86,10 +87,16 @@ def deploy(cluster: servers.Cluster, name: str, reuse: str, command: list[str]) 
     return cluster.deploy(name, {"metadata": metadata, "spec": {"containers": [container]}})
 
 
+def peer(command: str, project: Path) -> AbstractContextManager[servers.Server]:
+    return servers.peer(servers.Template("python", "", "", "", "uvicorn", "", command), project)
+
+
 def post_ms(server: servers.Server, data: Path) -> float:
+    command = ["wrk", "-t1", "-c4", f"-s{data}/post.lua", f"http://127.0.0.1:{server.port}/items"]
+    # A handler's instances have ended since the last round.
+    subprocess.check_output([*command, "-d2"])
     before = server.processor_seconds()
-    command = ["wrk", "-t1", "-c4", f"-d{SECONDS}", f"-s{data}/post.lua", f"http://127.0.0.1:{server.port}/items"]
-    report = subprocess.check_output(command, text=True)
+    report = subprocess.check_output([*command, f"-d{SECONDS}"], text=True)
     found = re.search(r"(\d+) requests in", report)
     if not found or "Non-2xx" in report or "Socket errors" in report:
         raise RuntimeError(report)
