@@ -36,6 +36,12 @@ LINK = "--shared --experimental-pic --unresolved-symbols=import-dynamic --no-exp
 # Packages ask for link-time optimization, which takes several times longer.
 PROFILE = {"CODEGEN_UNITS": "4", "LTO": "off", "OPT_LEVEL": "2", "STRIP": "true"}
 TOO_OLD = re.compile(r"is newer than PyO3's maximum supported version")
+# Older releases of PyO3 use `std::os::wasi`, which is stable only for WASI 0.1.
+NEEDS_WASI_FEATURE = "unstable library feature `wasip2`"
+WRAPPER = """#!/bin/sh
+[ "$3" = pyo3 ] || exec "$@"
+RUSTC_BOOTSTRAP=pyo3 exec "$@" '-Zcrate-attr=feature(wasip2)'
+"""
 USES_C = re.compile(r"cc-rs|openssl|cffi|pkg-config", re.IGNORECASE)
 
 
@@ -126,6 +132,8 @@ def _cargo(work: Path, manifest: Path, features: list[str]) -> str:
         "PYTHON": str((BUILD / "venv/bin/python").absolute()),
         "RUSTUP_TOOLCHAIN": output("rustc", "--print=sysroot").strip(),
     }
+    wrapper = work / "rustc.sh"
+    variables |= {"RUSTC_WRAPPER": str(wrapper)} if wrapper.exists() else {}
     command = ["cargo", "rustc", "--lib", "--release", f"--target={TARGET}"]
     command += ["--locked"] if any((work / "source").rglob("Cargo.lock")) else []
     command += [f"--manifest-path={manifest}", f"--features={','.join(features)}"]
@@ -150,6 +158,10 @@ def _cargo(work: Path, manifest: Path, features: list[str]) -> str:
             if line.lstrip().startswith("Compiling "):
                 say(" ".join(line.split()[:3]))
     (work / "cargo.log").write_text("".join(log), "utf-8")
+    if cargo.returncode and NEEDS_WASI_FEATURE in "".join(log) and not wrapper.exists():
+        wrapper.write_text(WRAPPER)
+        wrapper.chmod(0o755)
+        return _cargo(work, manifest, features)
     if cargo.returncode:
         raise Failure(f"{explain(''.join(log))} (see {work / 'cargo.log'})")
     rows = map(json.loads, (work / "messages.json").read_text().splitlines())
