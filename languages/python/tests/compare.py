@@ -36,7 +36,10 @@ REQUESTS = [
     ("/json", b"[" * 200 + b"]" * 200),
     ("/upload", UPLOAD),
     *((path, None) for path in ("/items/1", "/items/2", "/items/x", "/state")),
-    *((path, None) for path in ("/threads", "/late", "/openapi.json", "/absent")),
+    *(
+        (path, None)
+        for path in ("/threads", "/back", "/late", "/openapi.json", "/absent")
+    ),
     *[("/count", None)] * 130,
 ]
 
@@ -121,9 +124,25 @@ def pod(name, port, *containers):
         yield address, log
 
 
+def burst(address):
+    """More requests arrive at once than SQLAlchemy's pool has connections."""
+    clients = [HTTPConnection(*address, timeout=TIMEOUT) for _ in range(36)]
+    for path in ("/absent", "/items/1"):
+        for client in clients:
+            client.request("GET", path)
+        answers = [
+            (it.status, len(it.read()))
+            for it in map(HTTPConnection.getresponse, clients)
+        ]
+    for client in clients:
+        client.close()
+    return answers
+
+
 def visit_server(address, log, stop):
     eventually(lambda: request(address, "/docs"))
     seen = [request(address, path, body) for path, body in REQUESTS]
+    seen.append(burst(address))
     with connect(f"ws://{address[0]}:{address[1]}/socket", proxy=None) as websocket:
         websocket.send("hello")
         seen.append(websocket.recv())

@@ -157,7 +157,12 @@ def _send_saved_files(utils: Any) -> None:
 
 async def _run_without_thread(call: Callable[..., Any], *args: Any, **_: Any) -> Any:
     run = contextvars.copy_context().run
-    return await asyncio.get_running_loop().run_in_executor(None, run, call, *args)
+    future = asyncio.get_running_loop().run_in_executor(None, run, call, *args)
+    if future.done():
+        return future.result()
+    # As with a thread, a cancellation does not skip the call.
+    with sys.modules["anyio"].CancelScope(shield=True):
+        return await future
 
 
 async def _start_tls(

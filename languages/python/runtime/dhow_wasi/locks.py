@@ -1,15 +1,12 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """Locks whose waits take their time, and let jobs and signal handlers run."""
 
+import asyncio
 import queue
 import threading
 from typing import Any
 
 from . import waiting
-
-
-class Deadlock(RuntimeError):
-    """If it leaves a job, it ends the program, which would go on without that job."""
 
 
 class Waiter:
@@ -24,13 +21,7 @@ class Waiter:
         if self.is_locked and blocking:
             if timeout < 0 and timeout != -1:
                 raise ValueError("timeout value must be a non-negative number")
-            if timeout < 0 and self._is_hopeless():
-                raise Deadlock(
-                    "this function waits for the code that it has "
-                    "interrupted, which would need a thread"
-                )
-            seconds = None if timeout < 0 else timeout
-            waiting.wait(timeout=seconds, is_done=lambda: not self.is_locked)
+            self._wait(None if timeout < 0 else timeout)
         if self.is_locked:
             return False
         self.is_locked = True
@@ -56,6 +47,17 @@ class Waiter:
     def _at_fork_reinit(self) -> None:
         """Libraries register it, but nothing forks."""
 
+    def _wait(self, seconds: float | None) -> None:
+        turn = waiting.paused_loops[-1] if waiting.paused_loops else None
+        # Other tasks may need a lock that is held.
+        is_free = not (waiting.held or waiting.running or asyncio._get_running_loop())
+        if turn and is_free:
+            turn(seconds, lambda: not self.is_locked)
+        elif seconds is None and self._is_hopeless():
+            raise waiting.Deadlock
+        else:
+            waiting.wait(timeout=seconds, is_done=lambda: not self.is_locked)
+
     def _is_hopeless(self) -> bool:
         has_interrupted = bool(waiting.running or waiting.paused_loops)
         return has_interrupted and len(waiting.running) == len(waiting.jobs)
@@ -76,6 +78,9 @@ class Lock(Waiter):
     def release(self) -> None:
         super().release()
         del waiting.held[self]
+        # The program may take it again before its next wait.
+        if waiting.is_guarded and not (waiting.held or waiting.running):
+            waiting.catch_up()
 
     def _is_hopeless(self) -> bool:
         return self.owner < len(waiting.running)

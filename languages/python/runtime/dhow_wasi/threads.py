@@ -12,23 +12,13 @@ import sys
 import threading
 import time
 import traceback
-from collections import deque
 from typing import Any
 
-from . import waiting
-from .locks import Deadlock
-from .waiting import Job, Steps, Wish
+from . import mqtt, waiting
+from .waiting import Deadlock, Job, Steps, Wish
 
 # How long a client of a server may be silent: before its request, and within it.
 IDLE_SECONDS, STALL_SECONDS = 60, 2
-# The interval at which paho-mqtt checks whether a keep-alive is due.
-TICK_SECONDS = 0.5
-# Version 1 of paho-mqtt has numbers for its states.
-MQTT_STATES = {2: "DISCONNECTING", 3: "CONNECT_ASYNC"}
-# The types of the packets that lead to `on_message`: PUBLISH and PUBREL.
-MESSAGE_PACKETS = (3, 6)
-# With this many postponed packets or bytes, a client stops reading from its broker.
-POSTPONED_MAX, POSTPONED_BYTES_MAX = 1000, 8 << 20
 REFUSAL = (
     "can't start new thread: Python on Dhow has no threads. Use an asyncio task or a "
     "loop with `time.sleep`, or run the work in its own container"
@@ -45,8 +35,7 @@ def install() -> None:
 def finish() -> None:
     """Does what threads would have done before the interpreter ends."""
     if waiting.jobs:
-        for _ in waiting.jobs:
-            waiting.wait(timeout=0)
+        waiting.catch_up()
         waiting.wait(is_done=lambda: all(it.daemon for it in _threads.values()))
 
 
@@ -67,7 +56,7 @@ def _start(thread: Any) -> None:
     elif method == "process_request_thread" and _is(owner, "http.server", "HTTPServer"):
         steps = _answer(thread._target, *thread._args)
     elif method == "_thread_main" and _is(owner, "paho.mqtt.client", "Client"):
-        steps = _run_mqtt(owner)
+        steps = mqtt.run(owner)
     else:
         raise RuntimeError(REFUSAL)
 
@@ -155,99 +144,3 @@ def _answer(process: Any, connection: Any, address: Any) -> Steps:
     yield lambda: ((), (), None) if waiting.is_guarded else ([connection], (), end)
     connection.settimeout(STALL_SECONDS if time.monotonic() < end else 0.001)
     process(connection, address)
-
-
-class _Inbox:
-    """Keeps messages, unacknowledged, that arrive while the program holds a lock."""
-
-    def __init__(self, client: Any) -> None:
-        self.client, self.size = client, 0
-        self.packets: deque[Any] = deque()
-
-    def is_full(self) -> bool:
-        return len(self.packets) >= POSTPONED_MAX or self.size >= POSTPONED_BYTES_MAX
-
-    def receive(self) -> Any:
-        packet = self.client._in_packet
-        must_wait = waiting.is_guarded or self.packets
-        if not (must_wait and packet["command"] >> 4 in MESSAGE_PACKETS):
-            return type(self.client)._packet_handle(self.client)
-        self.packets.append(packet)
-        self.size += len(packet["packet"])
-        return 0
-
-    def deliver(self) -> None:
-        partial = self.client._in_packet
-        try:
-            while self.packets:
-                packet = self.client._in_packet = self.packets.popleft()
-                self.size -= len(packet["packet"])
-                type(self.client)._packet_handle(self.client)
-        finally:
-            self.client._in_packet = partial
-
-
-def _run_mqtt(client: Any) -> Steps:
-    """Behaves as `loop_forever(retry_first_connection=True)`, which cannot pause."""
-    # Releases before 1.6 have only the public method.
-    turn = getattr(client, "_loop", client.loop)
-    inbox = _Inbox(client)
-
-    def advance() -> Any:
-        if not waiting.is_guarded:
-            inbox.deliver()
-        client._packet_handle = inbox.receive
-        try:
-            return turn(0) if client.socket() else True
-        finally:
-            del client._packet_handle
-
-    def unguarded() -> Wish:
-        return (), (), None if waiting.is_guarded else 0
-
-    def is_in(*states: str) -> bool:
-        name = getattr(client._state, "name", MQTT_STATES.get(client._state, ""))
-        return name.endswith(states)
-
-    def is_stopped() -> bool:
-        return client._thread_terminate or is_in("DISCONNECTING", "DISCONNECTED")
-
-    def wish() -> Wish:
-        sock = client.socket()
-        is_idle = not (client._out_packet or client._out_messages)
-        has_message = inbox.packets and not waiting.is_guarded
-        if sock is None or has_message or (client._thread_terminate and is_idle):
-            return (), (), 0
-        return [sock], [sock] if client.want_write() else [], due
-
-    try:
-        must_connect = is_in("CONNECT_ASYNC")
-        while True:
-            if must_connect:
-                try:
-                    client.reconnect()
-                except OSError:
-                    getattr(client, "_handle_on_connect_fail", int)()
-            while not advance():
-                has_output = client._out_packet or client._out_messages
-                is_ending = client._thread_terminate and not has_output
-                if is_ending and not inbox.packets:
-                    return
-                due = time.monotonic() + TICK_SECONDS
-                yield unguarded if is_ending or inbox.is_full() else wish
-            if inbox.packets:
-                yield unguarded
-                inbox.deliver()
-            if is_stopped() or not getattr(client, "_reconnect_on_failure", True):
-                return
-            delay = 2 * (client._reconnect_delay or 0) or client._reconnect_min_delay
-            client._reconnect_delay = min(delay, client._reconnect_max_delay)
-            due = time.monotonic() + client._reconnect_delay
-            yield lambda: ((), (), 0 if is_stopped() else due)  # noqa: B023
-            if is_stopped():
-                return
-            must_connect = True
-    finally:
-        # Version 1 leaves this to `loop_stop`.
-        if hasattr(client._state, "name"):
-            client._thread = None

@@ -27,6 +27,9 @@ Wish = tuple[Sequence[Any], Sequence[Any], float | None]
 # A job yields a function, because the program can change its wish.
 Steps = Generator[Callable[[], Wish], None, None]
 
+# Runs a paused event loop until a timeout, or until a function returns true.
+Turn = Callable[[float | None, Callable[[], object]], None]
+
 real_sleep = time.sleep
 # `sockets` replaces it.
 real_select: Callable[..., Any] = select.select
@@ -41,9 +44,20 @@ running: list["Job"] = []
 held: dict[object, float | None] = {}
 # Whether jobs should not call the program now, because it holds a lock that they may need.
 is_guarded = False
-# The event loops that cannot advance until a function returns.
-paused_loops = 0
+# Whether that wait is for an event or the like, which may need a callback all the same.
+expects_callback = False
+# The event loops that a function has interrupted, each with a way to turn it, if any.
+paused_loops: list[Turn | None] = []
 _signals_checked = 0.0
+
+
+class Deadlock(RuntimeError):
+    """If it leaves a job, it ends the program, which would go on without that job."""
+
+    def __str__(self) -> str:
+        return (
+            "this function waits for code that it has interrupted, which needs a thread"
+        )
 
 
 class Job:
@@ -68,9 +82,8 @@ class Job:
 
 
 @contextlib.contextmanager
-def outside_of_event_loop() -> Iterator[None]:
+def outside_of_event_loop(turn: Turn | None = None) -> Iterator[None]:
     """Lets code start its own event loop, as it could in another thread."""
-    global paused_loops
     loop = asyncio._get_running_loop()
     if loop is None:
         yield
@@ -78,13 +91,19 @@ def outside_of_event_loop() -> Iterator[None]:
     swap_task = vars(asyncio.tasks)["_swap_current_task"]
     task = swap_task(loop, None)
     asyncio._set_running_loop(None)
-    paused_loops += 1
+    paused_loops.append(turn)
     try:
         yield
     finally:
-        paused_loops -= 1
+        paused_loops.pop()
         asyncio._set_running_loop(loop)
         swap_task(loop, task)
+
+
+def catch_up() -> None:
+    """Gives each job a step."""
+    for _ in jobs:
+        wait(timeout=0)
 
 
 def is_needed() -> bool:
@@ -99,7 +118,7 @@ def wait(
     is_done: Callable[[], object] | None = None,
 ) -> Ready:
     """Returns the files that are ready. It also ends at the timeout, or once it is done."""
-    global _signals_checked, is_guarded
+    global _signals_checked, is_guarded, expects_callback
     end = None if timeout is None else time.monotonic() + timeout
     while True:
         now, times = time.monotonic(), [] if end is None else [end]
@@ -114,7 +133,7 @@ def wait(
         if jobs:
             is_for_job = timeout is None and not readers and is_done is not None
             guard_end = _guard_end(now, is_for_job=is_for_job)
-            is_guarded = guard_end > now
+            is_guarded, expects_callback = guard_end > now, is_done is not None
             times += [guard_end] if is_guarded else []
             wishes = {job: job.wish() for job in jobs if job not in running}
         all_readers, all_writers = [*readers], [*writers]

@@ -68,6 +68,21 @@ with lock:
 print("in order:", [received.get() for _ in range(1100)] == [*range(1100)])
 client.on_message = on_message
 
+
+def on_publish(*_):
+    with lock:
+        published.append(1)
+
+
+# The program never waits without the lock.
+published, client.on_publish = [], on_publish
+while len(published) < 3:
+    with lock:
+        client.publish("elsewhere", "")
+        time.sleep(0.05)
+    sum(range(100_000))
+client.on_publish = None
+
 subscribed.clear()
 socket.socket.shutdown(client.socket(), socket.SHUT_RDWR)
 subscribed.wait()

@@ -3,9 +3,11 @@
 import asyncio
 import importlib
 import os
+import threading
 from contextlib import asynccontextmanager
 from typing import Annotated
 
+import anyio
 from fastapi import (
     BackgroundTasks,
     Depends,
@@ -54,6 +56,11 @@ Database = Annotated[Session, Depends(open_session)]
 app = FastAPI(lifespan=lifespan)
 
 
+@app.middleware("http")
+async def interleave(request, call_next):
+    return await call_next(request)
+
+
 @app.post("/items", status_code=201)
 def create(new: NewItem, session: Database, tasks: BackgroundTasks) -> Item:
     item = Item.model_validate(new)
@@ -88,6 +95,21 @@ async def read_state():
 @app.get("/threads")
 async def threads():
     return await asyncio.to_thread(lambda: asyncio.run(asyncio.sleep(0.01, "nested")))
+
+
+@app.get("/back")
+async def back():
+    """One function calls back into the loop, and another waits for a later one."""
+    loop, event = asyncio.get_running_loop(), threading.Event()
+
+    def call():
+        return asyncio.run_coroutine_threadsafe(asyncio.sleep(0.01, 1), loop).result()
+
+    return await asyncio.gather(
+        asyncio.to_thread(call),
+        asyncio.to_thread(event.wait),
+        anyio.to_thread.run_sync(event.set),
+    )
 
 
 @app.get("/late")
