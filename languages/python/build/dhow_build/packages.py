@@ -5,6 +5,7 @@ from a wheel for WASI, or from its Rust source. If neither works, the package st
 them: many have a fallback in Python, and the others fail when the program imports them.
 """
 
+import contextlib
 import importlib.metadata
 import json
 import os
@@ -13,6 +14,7 @@ import shutil
 import sys
 import tomllib
 import zipfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from . import pins, rust
@@ -32,14 +34,14 @@ PURE = r"py[\w.]+-none-any"
 LINUX = rf"(cp3\d+-abi3|{TAG}-{TAG}|py3-none)-[\w.]*manylinux[\w.]*x86_64"
 WASI = rf"(cp3\d+-abi3|{TAG}-{TAG})-wasi[\w.]*"
 # Requirements that name a folder of the project.
-EDITABLE = r"(?m)^(?:-e|--editable)[\s=]*(\.[^\s\[;]*)"
-LOCAL = r"(?m)^(?:(?:-e|--editable)[\s=]*)?(\.[^\s\[;]*)"
+EDITABLE = r"(?m)^(?:-e|--editable)[\s=]*(?!\.\./)([\w.][^\s\[;]*)"
+LOCAL = r"(?m)^(?:(?:-e|--editable)[\s=]*|(?=[\w-]*[./]))([^\s\[;]+)"
 
 
 def editable_roots() -> list[Path]:
     """Their modules are packed as files of the project."""
     roots = (root for it in _folders(EDITABLE) for root in (it, it / "src"))
-    return [root for root in roots if root.is_dir() and ".." not in root.parts]
+    return [root for root in roots if root.is_dir()]
 
 
 def _folders(pattern: str) -> list[Path]:
@@ -55,6 +57,9 @@ def install(added: list[str]) -> dict[str, str]:
         named += [
             read(folder / it) for it in ("pyproject.toml", "setup.cfg", "setup.py")
         ]
+        if folder != Path() and folder not in _folders(EDITABLE):
+            files = sorted([*folder.glob("[!.]*/**/*.py"), *folder.glob("*.py")])
+            named += [f"{it} {it.stat().st_mtime_ns}" for it in files]
     inputs = (wanted, named, added, pins.of_project(), read(BUILD / "tools.txt"))
     state = digest(sys.version, os.getcwd(), rust.version(), inputs)
     result = json.loads(read(STAMP) or "{}")
@@ -63,9 +68,11 @@ def install(added: list[str]) -> dict[str, str]:
         shutil.rmtree(PROGRAM, ignore_errors=True)
         SITE.mkdir(parents=True)
         found = resolve(added)
-        _install_for_host(found)
+        with _without_leftovers():
+            _install_for_host(found)
+            incomplete = _install(found)
         result = {"state": state, "missing": {}, "warnings": []}
-        for item, problem, modules in _install(found):
+        for item, problem, modules in incomplete:
             is_known, advice = _knowledge(item.name)
             reason = f"{origin(item, found)} {problem}. {advice}".strip()
             result["missing"] |= dict.fromkeys(modules, reason)
@@ -75,6 +82,17 @@ def install(added: list[str]) -> dict[str, str]:
     for warning in result["warnings"]:
         say(f"warning: {warning}")
     return dict(result["missing"])
+
+
+@contextlib.contextmanager
+def _without_leftovers() -> Iterator[None]:
+    """setuptools copies a package into its folder `build`, with the ignored files."""
+    new = [it / "build" for it in _folders(LOCAL) if not (it / "build").exists()]
+    try:
+        yield
+    finally:
+        for folder in new:
+            shutil.rmtree(folder, ignore_errors=True)
 
 
 def _install_for_host(found: dict[str, Package]) -> None:
@@ -105,7 +123,10 @@ def _install(found: dict[str, Package]) -> list[tuple[Package, str, list[str]]]:
     incomplete = []
     for item in (it for it in others if it not in usual):
         try:
-            uv(*install, write("other.txt", [_requirement(item)]))
+            # uv's cache does not notice changed modules in a folder.
+            is_local = not item.version and not re.search(r"https?:|ssh:", item.line)
+            fresh = ["--reinstall"] if is_local else []
+            uv(*install, write("other.txt", [_requirement(item)]), *fresh)
         except Failure as error:
             if not item.version or "hash mismatch" in str(error).lower():
                 raise
@@ -145,8 +166,10 @@ def _remove_withheld(installed: importlib.metadata.Distribution) -> None:
     """The copy of a local package may have files that Git ignores."""
     if "dir_info" in (installed.read_text("direct_url.json") or ""):
         withheld = json.loads(read(BUILD / "withheld.json") or "{}")
+        # The ignored results of earlier builds say nothing about their sources.
+        sources = [path for path in withheld if "/build/lib" not in f"/{path}"]
         for file in installed.files or []:
-            if any(f"/{path}".endswith(f"/{file}") for path in withheld):
+            if any(f"/{path}".endswith(f"/{file}") for path in sources):
                 (SITE / file).unlink()
 
 

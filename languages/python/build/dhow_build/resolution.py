@@ -63,8 +63,8 @@ def write(name: str, lines: list[str]) -> Path:
 
 def resolve(added: list[str]) -> dict[str, Package]:
     text = INDEXES.sub("", read(BUILD / "requirements.txt"))
-    # Only a folder can be editable for uv.
-    text = re.sub(r"(?m)^(-e|--editable)[\s=]*(?=\w+\+)", "", text)
+    # Only the project's own folders are packed, so all others are installed as copies.
+    text = re.sub(r"(?m)^(-e|--editable)[\s=]*(?=\w+\+|file:|/|\.\./)", "", text)
     wanted = [*text.splitlines(), *added]
     if any(package(line).startswith("psycopg") for line in wanted):
         wanted += ["psycopg", "scramp>=1.4,<2"]

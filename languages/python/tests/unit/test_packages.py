@@ -130,8 +130,15 @@ class Packages(unittest.TestCase):
         Path(".dhow/withheld.json").write_text('{"lib/own/secret.py": 1}')
         self.assertEqual(self.install("./lib"), {"own": "1"})
         self.assertFalse(list(packages.SITE.rglob("secret.py")))
-        self.assertEqual(self.install("-e ./lib"), {})
-        self.assertEqual(packages.editable_roots(), [Path("lib")])
+        # The copy follows its source, whatever an earlier build has left.
+        Path("lib/own/__init__.py").write_text("2")
+        Path(".dhow/withheld.json").write_text('{"lib/build/lib/own/__init__.py": 1}')
+        self.assertEqual(self.install("./lib"), {"own": "2"})
+        outside = f"-e ../{Path.cwd().name}/lib"
+        self.assertEqual(self.install(outside), {"own": "2"})
+        for line in ("-e ./lib", "-e lib"):
+            self.assertEqual(self.install(line), {})
+            self.assertEqual(packages.editable_roots(), [Path("lib")])
 
     def test_a_lock_with_several_versions_chooses_by_their_markers(self):
         rows = [("1", "< '3.14'"), ("2", ">= '3.14'")]
