@@ -2,6 +2,7 @@
 //!
 //! The knowledge about each language is in `dhow-languages`. Nothing is built or run.
 
+mod commands;
 mod databases;
 mod files;
 mod paths;

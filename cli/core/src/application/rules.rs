@@ -4,6 +4,8 @@ use dhow_languages::Applications;
 use dhow_languages::sources::{Folder, Sources, code_lines, regex};
 use serde::Deserialize;
 
+use super::commands;
+
 /// A language's rules. Where one value is needed, the first hit of the first rule decides.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
@@ -47,6 +49,8 @@ pub(super) struct Rules {
 pub(super) struct Rule {
     /// A regular expression for paths. The default is the sources that the entry reaches.
     files: Option<String>,
+    /// The lines are the commands that the files start, as a shell would get them.
+    commands: bool,
     /// The line has one of these. It is much faster than `pattern` alone.
     text: Vec<String>,
     /// A regular expression that the line matches.
@@ -99,7 +103,10 @@ pub(super) fn hits(rules: &[Rule], folder: Folder<'_>, sources: &Sources) -> Vec
                 add(template, path.clone());
                 continue;
             }
-            for (number, line) in code_lines(text).filter(|(_, line)| is_wanted(line)) {
+            let commands = if rule.commands { commands::of(path, text) } else { Vec::new() };
+            let lines = code_lines(if rule.commands { "" } else { text });
+            let lines = lines.chain(commands.iter().map(|(number, line)| (*number, line.as_str())));
+            for (number, line) in lines.filter(|(_, line)| is_wanted(line)) {
                 let line = except.as_ref().map_or(line.into(), |except| except.replace_all(line, ""));
                 let mut value = String::new();
                 match pattern.as_ref().map(|pattern| pattern.captures(&line)) {

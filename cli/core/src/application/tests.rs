@@ -112,6 +112,7 @@ fn a_program_that_listens_runs_on_node() {
         ("{}", &[(SETTINGS, "app.entry = 'node a/dist/b'"), ("a/src/b.ts", listens)], found, "node a/dist/b", ""),
         (r#"{"main": "absent.js"}"#, &[("src/index.ts", hono)], "hono", "node src/index.ts", ""),
         ("{}", &[("Dockerfile", r#"CMD ["node","a.js", "-v" ]"#), ("a.js", listens)], found, "node a.js -v", ""),
+        ("{}", &[("Dockerfile", "ENTRYPOINT [\"node\"]\nCMD [\"a.js\"]"), ("a.js", listens)], found, "node a.js", ""),
         (r#"{"scripts": {"start": "bun src/index.ts"}}"#, &[HONO], "hono", "src/index.ts", ""),
     ] {
         let Adoption { facts, manifests, .. } = adopt(&[&[("package.json", package)], files].concat());
@@ -136,6 +137,40 @@ fn asgi_applications_and_python_scripts_run_as_commands() {
             &[docker(r#"CMD ["uvicorn", "a.b.c.d:app", "--port", "81"]"#), ("a/b/c/d.py", api)],
             format!("uvicorn a.b.c.d:app {address}"),
             Some("81"),
+        ),
+        (
+            &[
+                docker("CMD uvicorn --reload a:app --workers 4 \\\n  --root-path=/v1 --proxy-headers > log"),
+                ("a.py", api),
+            ],
+            format!("uvicorn a:app --root-path=/v1 --proxy-headers {address}"),
+            Some("8080"),
+        ),
+        (
+            &[docker(r#"CMD ["sh", "-c", "setup && uvicorn --factory a:make --loop uvloop; end"]"#), ("a.py", api)],
+            format!("uvicorn --factory a:make {address}"),
+            Some("8080"),
+        ),
+        (
+            &[docker("ENTRYPOINT [\"python\", \"b.py\"]\nCMD [\"-n\", \"a b\"]"), ("main.py", ""), ("b.py", "")],
+            "python b.py -n 'a b'".to_owned(),
+            None,
+        ),
+        (
+            &[docker("ENTRYPOINT [\"tini\", \"--\"]\nCMD [\"python\", \"b.py\"]"), ("main.py", ""), ("b.py", "")],
+            "python b.py".to_owned(),
+            None,
+        ),
+        (
+            &[("Procfile", "release: python a.py\nworker: python b.py -v"), ("a.py", ""), ("b.py", "")],
+            "python b.py -v".to_owned(),
+            None,
+        ),
+        (&[("app.py", api), ("b.py", "start_http_server(9000)")], format!("uvicorn app:app {address}"), Some("8080")),
+        (
+            &[docker("CMD poetry run python /code/b.py -v > log"), ("main.py", ""), ("b.py", "")],
+            "python b.py -v".to_owned(),
+            None,
         ),
         (&[(SETTINGS, "app.entry = 'uvicorn a:app'"), ("a.py", api)], "uvicorn a:app".to_owned(), Some("8080")),
         (&[(SETTINGS, "app.entry = 'a:app'"), ("a.py", api)], "a:app".to_owned(), Some("8080")),

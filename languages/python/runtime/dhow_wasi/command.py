@@ -18,6 +18,7 @@ from . import files, signals, threads
 INTERPRETER = re.compile(r"python[\d.]*")
 # Output is always unbuffered, and no bytecode is written.
 HARMLESS_OPTIONS = re.compile(r"-[uB]+")
+VARIABLE = re.compile(r"\$(\w+)|\$\{(\w+)(?::-([^}]*))?\}")
 SERVERS = {"daphne", "gunicorn", "hypercorn", "uwsgi", "waitress-serve"}
 # The exit codes of the interpreter and of a shell.
 USAGE, NOT_FOUND = 2, 127
@@ -61,7 +62,13 @@ def _with_entry(arguments: list[str], settings: dict[str, Any]) -> list[str]:
     # As with Python's Docker image, `args` can be a whole command.
     if rest and (INTERPRETER.fullmatch(rest[0]) or rest[0] == entry[0]):
         return rest
-    return [*map(os.path.expandvars, entry), *rest]
+    return [*(VARIABLE.sub(_value, word) for word in entry), *rest]
+
+
+def _value(use: re.Match[str]) -> str:
+    """A variable without a value or a default stays, so that errors can name it."""
+    value = os.environ.get(use[1] or use[2], use[0] if use[3] is None else "")
+    return value or use[3] or ""
 
 
 def _letters(name: str) -> str:
