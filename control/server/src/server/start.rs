@@ -120,7 +120,8 @@ async fn serve(
     let Opened { replica, links, store_keys, kept, file, member, is_founding, set_aside } = opened;
     let StoredKeys { ca: founding_ca, record, given } = kept;
     let ranges = Ranges::resolve(Ranges::stored(&replica.state()).as_ref(), wanted_ranges(&config))?;
-    let services = ranges.services()?;
+    let mut services = ranges.services()?;
+    services.node_mask = config.node_mask;
     let generation = Cluster::of(&replica.state()).map_or(0, |(cluster, _)| cluster.generation).max(file.generation);
     let store =
         Arc::new(Store::new(replica, services, config.store_bytes_max, clock_of(&founding_ca), (&tasks, &background)));

@@ -74,7 +74,8 @@ pub(crate) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -
         if !is_extra && all.iter().any(|other| *other != range && other.first().is_ipv4() == range.first().is_ipv4()) {
             return Err(refuse("a node can have only one range of each IP family"));
         }
-        if ctx.user.is_some_and(|user| user.node().is_some()) && !could_allocate(&cluster, &all) {
+        let is_agent = ctx.user.is_some_and(|user| user.node().is_some());
+        if is_agent && !could_allocate(&cluster, ctx.services.node_mask, &all) {
             return Err(refuse("an agent can only ask for a range that the cluster allocates; omit it to get one"));
         }
         // Of two concurrent writes of one range, only one finds this record unchanged. It is read before the Nodes.
@@ -93,11 +94,28 @@ pub(crate) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -
     Ok(ops)
 }
 
-/// Whether the allocator could have given a node these ranges.
-fn could_allocate(cluster: &[Cidr], ranges: &BTreeSet<Cidr>) -> bool {
+/// Whether the allocator could have given a node these ranges. A smaller one may be from an earlier `mask`.
+fn could_allocate(cluster: &[Cidr], mask: Option<u8>, ranges: &BTreeSet<Cidr>) -> bool {
     let mut ranges = ranges.iter().copied();
     let Some(first) = ranges.next() else { return false };
     NODE_PREFIXES.contains(&first.prefix())
+        && mask.is_none_or(|mask| first.prefix() >= mask)
         && first.first().is_ipv4()
         && ranges.all(|range| cluster.iter().any(|whole| whole.part_ending_in(first) == Some(range)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agent_cannot_ask_for_more_than_the_fixed_size() {
+        let cluster = ["198.18.0.0/16".parse().unwrap()];
+        for (mask, prefix, want) in
+            [(None, 18, true), (Some(22), 18, false), (Some(22), 22, true), (Some(22), 24, true)]
+        {
+            let range = format!("198.18.64.0/{prefix}").parse().unwrap();
+            assert_eq!(could_allocate(&cluster, mask, &BTreeSet::from([range])), want, "{mask:?} {prefix}");
+        }
+    }
 }

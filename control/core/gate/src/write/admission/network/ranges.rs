@@ -27,6 +27,8 @@ pub struct ServiceRanges {
     second: Option<Cidr>,
     /// The ranges of Pod addresses.
     pods: [Option<Cidr>; dhow_net_types::POD_RANGES_MAX],
+    /// The prefix length of each node's first Pod range, if that is fixed.
+    pub node_mask: Option<u8>,
     /// The first node port.
     pub node_port_min: u16,
     /// The last node port.
@@ -48,6 +50,7 @@ impl ServiceRanges {
             first,
             second,
             pods: Default::default(),
+            node_mask: None,
             node_port_min: *NODE_PORTS.start(),
             node_port_max: *NODE_PORTS.end(),
         })
