@@ -275,6 +275,8 @@ export interface Problem extends Explanation {
   since?: string;
   /** The Sites whose nodes or Pods it concerns. */
   sites?: string[];
+  /** The nodes of its Pods, if they belong to a Site. */
+  nodes?: string[];
   /** The tab with further evidence. */
   view?: "logs" | "program" | "events" | "yaml" | "scheduling" | "metrics";
   /** The container whose last output explains the problem. */

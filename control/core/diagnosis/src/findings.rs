@@ -53,6 +53,7 @@ impl Findings {
         same.since = same.since.into_iter().chain(problem.since).min();
         same.affects.extend(problem.affects);
         same.sites.extend(problem.sites);
+        same.nodes.extend(problem.nodes);
         same.effects.extend(problem.effects);
         if problem.pods.is_empty() || same.title != problem.title {
             same.note(&problem.cause);

@@ -88,6 +88,7 @@ pub static KINDS: &[Kind] = &[
     kind("PersistentVolume", "", "persistentvolumes", Shared, Tree),
     kind("Node", "", "nodes", Shared, Both),
     dhow("AgentUpdate", "agentupdates"),
+    dhow("Site", "sites"),
     kind("Namespace", "", "namespaces", Shared, Both),
     kind("PriorityClass", "scheduling.k8s.io", "priorityclasses", Shared, Names),
     kind("RuntimeClass", "node.k8s.io", "runtimeclasses", Shared, Names),

@@ -78,6 +78,9 @@ pub struct Problem {
     /// The Sites of the affected nodes and Pods.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub sites: BTreeSet<String>,
+    /// The nodes of the affected Pods, if they belong to a Site.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub nodes: BTreeSet<String>,
     pub evidence: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub view: Option<View>,
@@ -304,6 +307,9 @@ impl Problem {
         lines.extend(self.since.map(|since| format!("since: {}", since.to_rfc3339())));
         if !self.pods.is_empty() && self.object.kind != "Pod" {
             lines.push(format!("pods ({}): {}", self.pods.len(), some(&self.pods)));
+        }
+        for (what, names) in [("sites", &self.sites), ("nodes", &self.nodes)] {
+            lines.extend(names.first().map(|_| format!("{what} ({}): {}", names.len(), some(names))));
         }
         if !self.affects.is_empty() {
             lines.push(format!("affects: {}", some(&self.affects)));

@@ -70,7 +70,8 @@ const RULES: [fn(&Snapshot, &mut Findings); 23] = [
 
 pub fn diagnose(cluster: &Snapshot) -> Report {
     let (mut found, namespace) = (Findings::default(), cluster.namespace.as_deref());
-    for kind in KINDS.iter().filter(|kind| kind.is_read_for(namespace)) {
+    // Sites matter only while one is offline.
+    for kind in KINDS.iter().filter(|kind| kind.is_read_for(namespace) && kind.name != "Site") {
         if kind.is_required_for(namespace) || cluster.gap(kind.name) != Some(Gap::Forbidden) {
             found.needs(cluster, kind.name);
         }

@@ -141,8 +141,12 @@ export function Gaps({ value, error }: Loaded<Report>): JSX.Element {
   return <Notice tone="idle" text={error ? `Problems could not be checked. ${sentence(error.message)}` : gaps || undefined} />;
 }
 
+function place(kind: string, [first, ...others]: string[]): string {
+  return first === undefined ? "" : ` · ${kind} ${visible(first)}${others.length > 0 ? ` and ${others.length} more` : ""}`;
+}
+
 function ProblemCard({ problem, pod }: { problem: Problem; pod?: string }): JSX.Element {
-  const { object, pods, affects, evidence, since, view, output } = problem;
+  const { object, pods, affects, evidence, since, view, output, sites = [], nodes = [] } = problem;
   const { namespace = "" } = object;
   const resource = findKind(useCluster().resources, object.apiVersion, object.kind);
   const log = useLog(output && pod ? { namespace, pod, ...output, tail: OUTPUT_TAIL } : undefined);
@@ -159,6 +163,8 @@ function ProblemCard({ problem, pod }: { problem: Problem; pod?: string }): JSX.
         name
       )}
       {pods.length > 1 && ` · ${count(pods.length, "Pod")}`}
+      {place("Site", sites)}
+      {place("node", nodes)}
       {since && Date.parse(since) > 0 && (
         <>
           {" "}

@@ -576,6 +576,21 @@ fn a_restored_local_volume_and_its_pod_go_to_the_node_that_has_the_data() {
 }
 
 #[test]
+fn a_volume_is_not_given_up_while_its_whole_site_is_offline() {
+    let mut world = world(41, &["a", "b", "c"], &json!({}));
+    let profile = json!({"replacePodsAfter": "Never", "heartbeatInterval": "1s"});
+    crate::sites::add_site(&mut world, &["a", "b", "c"], profile);
+    start(&mut world, &["data"]);
+    let members = record_of(&volume(&world, "data")).unwrap().members;
+    let members: Vec<&str> = members.iter().map(NodeName::as_str).collect();
+    for (lost, reason) in [(&members[..], "NoCurrentCopy"), (&["a", "b", "c"], "SiteOffline")] {
+        world.lose(lost, true);
+        run(&mut world, 90);
+        assert!(state(&world, "data").ends_with(reason), "{}", state(&world, "data"));
+    }
+}
+
+#[test]
 fn a_site_delays_the_failover_of_a_pod() {
     let mut world = world(40, &["a", "b", "c"], &json!({"acrossSites": "true"}));
     crate::sites::add_site(&mut world, &["a"], json!({"replacePodsAfter": "1m", "heartbeatInterval": "1s"}));

@@ -22,6 +22,7 @@ pub(super) fn check(_: &Snapshot, found: &mut Findings) {
         cause.effects.extend(effect.pods.iter().map(|pod| Ref::core("Pod", &caller.namespace, pod)));
         cause.effects.extend(effect.effects);
         cause.sites.extend(effect.sites);
+        cause.nodes.extend(effect.nodes);
     }
 }
 

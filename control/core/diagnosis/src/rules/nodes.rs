@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Conditions with these endings are normal when true. All others are normal when false.
 const GOOD_WHEN_TRUE: [&str; 6] = ["Ready", "Reachable", "Connected", "Available", "Healthy", "Synced"];
 
-/// A Site may be closed for this long, which covers a weekend, before that is a problem.
+/// A Site without `maxOffline` may be closed for this long, which covers a weekend, before that is a problem.
 const CLOSED_MS_MAX: u64 = 72 * 3_600_000;
 
 /// The words that follow "3 nodes", and the problem of one of them.
@@ -25,10 +25,12 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let silent: BTreeSet<&str> = silent.filter_map(Tree::as_str).collect();
     let mut groups: BTreeMap<String, (Problem, Vec<&Tree>)> = BTreeMap::new();
     let wanted = WantedVersions::of(cluster);
-    let online = cluster.all("Node").filter(|node| condition(node, "Ready", "Unknown").is_none());
-    let open_sites: BTreeSet<&str> = online.filter_map(site::of_node).collect();
+    let closed_sites = closed_sites(cluster);
+    if !closed_sites.is_empty() && cluster.namespace.is_none() {
+        found.needs(cluster, "Site");
+    }
     for node in cluster.all("Node") {
-        let mut faults = Vec::from_iter(outage(cluster, node, &open_sites));
+        let mut faults = Vec::from_iter(outage(cluster, node, &closed_sites));
         // The other conditions of a node that has stopped reporting are outdated.
         if condition(node, "Ready", "Unknown").is_none() {
             faults.extend(meta::list(node, "status.conditions").iter().filter_map(abnormal));
@@ -54,7 +56,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         }
         problem.affects.extend(nodes[1..].iter().map(|node| Ref::of(node)));
         problem.sites.extend(nodes.iter().filter_map(|node| site::of_node(node)).map(str::to_owned));
-        let is_outage = matches!(problem.code, "NodeNotReady" | "NodeOffline");
+        let is_outage = matches!(problem.code, "NodeNotReady" | "NodeOffline" | "SiteOffline");
         found.add(nodes[0], problem);
         if is_outage {
             found.lead_with(nodes[0], &nodes[1..]);
@@ -67,7 +69,37 @@ pub(super) fn is_ready(node: &Tree) -> bool {
     condition(node, "Ready", "True").is_some()
 }
 
-fn outage(cluster: &Snapshot, node: &Tree, open_sites: &BTreeSet<&str>) -> Option<Fault> {
+/// Returns the Sites in which no node reports, each with the time since the last one was lost.
+fn closed_sites(cluster: &Snapshot) -> BTreeMap<&str, u64> {
+    let mut sites: BTreeMap<&str, Option<u64>> = BTreeMap::new();
+    for (name, node) in cluster.all("Node").filter_map(|node| Some((site::of_node(node)?, node))) {
+        let ms = condition(node, "Ready", "Unknown").map(|lost| cluster.age_ms(lost, "lastTransitionTime"));
+        sites.entry(name).and_modify(|least| *least = ms.min(*least)).or_insert(ms);
+    }
+    sites.into_iter().filter_map(|(name, ms)| Some((name, ms?))).collect()
+}
+
+/// Judges a node of a Site that has been offline for `ms`. `None` if the node has been lost for too long itself.
+fn closed(cluster: &Snapshot, name: &str, ms: u64, lost: &Tree) -> Option<Fault> {
+    let limit = cluster.get("Site", "", name).map(|site| meta::text(site, "spec.maxOffline")).unwrap_or_default();
+    match dhow_types::duration_ms(limit) {
+        Some(max) if ms >= max => {
+            let problem = Problem::error("SiteOffline", "Its Site has been offline for too long")
+                .cause(format!("No node of Site `{name}` has reported within its `maxOffline` of {limit}."))
+                .next("Check the Site's uplink and its power.");
+            Some(("of Sites that have been offline for too long".into(), problem))
+        }
+        max if cluster.age_ms(lost, "lastTransitionTime") >= max.unwrap_or(0).max(CLOSED_MS_MAX) => None,
+        _ => {
+            let problem = Problem::expected("NodeOffline", "Its Site is offline")
+                .cause("No node of the Site reports. Its Pods may still run and serve there.")
+                .next("If the Site should be online, check its uplink and its power.");
+            Some(("of Sites that are offline".into(), problem))
+        }
+    }
+}
+
+fn outage(cluster: &Snapshot, node: &Tree, closed_sites: &BTreeMap<&str, u64>) -> Option<Fault> {
     if node["spec"]["podCIDR"].is_null() {
         let problem = Problem::error("NoPodAddresses", "The node has no Pod addresses")
             .cause("It has not been given a part of the cluster's address ranges, so it cannot run Pods.")
@@ -78,16 +110,13 @@ fn outage(cluster: &Snapshot, node: &Tree, open_sites: &BTreeSet<&str>) -> Optio
         return None;
     }
     let lost = condition(node, "Ready", "Unknown");
-    let (words, problem) = match site::of_node(node).zip(lost) {
-        Some((site, lost))
-            if !open_sites.contains(site) && cluster.age_ms(lost, "lastTransitionTime") < CLOSED_MS_MAX =>
-        {
-            let problem = Problem::expected("NodeOffline", "Its Site is offline")
-                .stated_in(lost)
-                .cause("No node of the Site reports. Its Pods may still run and serve there.")
-                .next("If the Site should be online, check its uplink and its power.");
-            return Some(("of Sites that are offline".into(), problem));
-        }
+    let at_site = site::of_node(node).zip(lost);
+    if let Some((site, lost)) = at_site
+        && let Some((words, problem)) = closed_sites.get(site).and_then(|&ms| closed(cluster, site, ms, lost))
+    {
+        return Some((words, problem.since(meta::time(lost, "lastTransitionTime"))));
+    }
+    let (words, problem) = match at_site {
         Some(_) => ("offline at a Site", Problem::warning("NodeOffline", "The node is offline")),
         None => ("not ready", Problem::error("NodeNotReady", "The node is not ready")),
     };

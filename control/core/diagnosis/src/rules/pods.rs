@@ -81,10 +81,9 @@ fn report(cluster: &Snapshot, found: &mut Findings, view: ObservedPod<'_>, pod: 
     let problem = weigh(cluster, view, pod, Problem { next: step.unwrap_or(problem.next), ..problem });
     found.failed_calls.extend(callee.map(|service| (subject.clone(), problem.code, service)));
     let effects = node.map(Ref::of).into_iter().collect();
-    found.add_to(
-        subject,
-        Problem { pods: vec![object.key.name.to_string()], sites: sites.into_iter().collect(), effects, ..problem },
-    );
+    let nodes = node.filter(|_| sites.is_some()).map(|node| meta::name(node).to_owned()).into_iter().collect();
+    let (pods, sites) = (vec![object.key.name.to_string()], sites.into_iter().collect());
+    found.add_to(subject, Problem { pods, sites, nodes, effects, ..problem });
 }
 
 /// Sets the severity by whether another Pod, or another attempt, does the work instead.
@@ -131,9 +130,9 @@ fn faulty_claim(found: &mut Findings, pod: &Tree, code: &str) -> Option<Ref> {
     names.map(|name| Ref::core("PersistentVolumeClaim", meta::namespace(pod), name)).find(|claim| {
         match found.explaining(claim).map(|fault| fault.code) {
             Some("ClaimFull" | "DatabaseCorrupt") => FAILED_WORK.contains(&code),
-            Some("ClaimPending" | "ClaimLost" | "VolumeUnavailable" | "NodeNotReady" | "NodeOffline") => {
-                WITHOUT_VOLUME.contains(&code)
-            }
+            Some(
+                "ClaimPending" | "ClaimLost" | "VolumeUnavailable" | "NodeNotReady" | "NodeOffline" | "SiteOffline",
+            ) => WITHOUT_VOLUME.contains(&code),
             _ => false,
         }
     })

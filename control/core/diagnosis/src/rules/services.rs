@@ -79,7 +79,9 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 fn blame(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workloads: BTreeSet<Ref>) {
     for workload in workloads {
         // An offline Site keeps serving its own clients.
-        let Some(problem) = found.explaining(&workload).filter(|one| one.code != "NodeOffline" && !one.is_note())
+        let Some(problem) = found
+            .explaining(&workload)
+            .filter(|one| !matches!(one.code, "NodeOffline" | "SiteOffline") && !one.is_note())
         else {
             continue;
         };

@@ -41,7 +41,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             .collect();
         let is_out_of_sight =
             in_offline_site(cluster, found, claim).is_some_and(|node| found.fold(Ref::of(claim), &node).is_some());
-        problems.extend(copies(claim).filter(|problem| !is_out_of_sight || problem.code != "VolumeUnavailable"));
+        let is_explained = |problem: &Problem| matches!(problem.code, "VolumeUnavailable" | "VolumeAtOfflineSite");
+        problems.extend(copies(claim).filter(|problem| !(is_out_of_sight && is_explained(problem))));
         problems.cold_sort_by_key(|problem| problem.severity);
         for mut problem in problems {
             for pod in cluster.observed.pods_with(claim) {
@@ -78,13 +79,16 @@ pub(super) fn only_node<'a>(cluster: &'a Snapshot, claim: &Tree) -> Option<&'a s
 }
 
 /// Returns a node of a replicated volume that seems to have no current copy only because its whole Site is offline. It
-/// may well be in use there.
+/// may well be in use there. Control nodes before 0.6 give it the reason `NoCurrentCopy`.
 fn in_offline_site(cluster: &Snapshot, found: &mut Findings, claim: &Tree) -> Option<Ref> {
-    condition(claim, "Replicated", "False").filter(|state| state["reason"] == "NoCurrentCopy")?;
+    condition(claim, "Replicated", "False")
+        .filter(|state| matches!(meta::text(state, "reason"), "SiteOffline" | "NoCurrentCopy"))?;
     let volume = cluster.get("PersistentVolume", "", meta::text(claim, "spec.volumeName"))?;
     let record = Record::parse(meta::annotation(volume, RECORD_ANNOTATION)?).ok()?;
     let mut nodes = record.members.iter().map(|name| Ref::core("Node", "", name.as_str()));
-    let is_closed = |outage: &mut Problem| outage.code == "NodeOffline" && outage.severity == Severity::Note;
+    let is_closed = |outage: &mut Problem| {
+        outage.code == "SiteOffline" || (outage.code == "NodeOffline" && outage.severity == Severity::Note)
+    };
     let primary = record.leader().filter(|_| nodes.all(|node| found.explaining(&node).is_some_and(is_closed)))?;
     Some(Ref::core("Node", "", primary.as_str()))
 }
@@ -201,9 +205,11 @@ fn copies(claim: &Tree) -> impl Iterator<Item = Problem> {
         let reason = meta::text(state, "reason");
         let problem = match STILL_SERVING.contains(&reason) {
             true => Problem::warning("UnderReplicated", format!("The volume is not fully replicated ({reason})")),
+            false if reason == "SiteOffline" => Problem::expected("VolumeAtOfflineSite", "Its Site is offline"),
             false => Problem::error("VolumeUnavailable", format!("The volume is unavailable ({reason})")),
         };
         problem.stated_in(state).next(match reason {
+            "SiteOffline" => "If the Site should be online, check its uplink and its power.",
             "TooFewNodes" => "Add a node that can hold a copy, or use a StorageClass with fewer copies.",
             "Rebuilding" => "Wait for the rebuild. `dhow volume list` shows its progress.",
             _ => "Find the faulty copies with `dhow volume list`, and repair their nodes.",

@@ -215,8 +215,9 @@ fn denial(cluster: &Snapshot, found: &mut Findings, denied: &Failures<'_>) {
     if from.object.is_some()
         && let Some(effect) = found.take(&subject, "RequestsFailing").or_else(|| found.take(&subject, "CallsFailing"))
     {
-        problem =
-            Problem { pods: effect.pods, sites: effect.sites, ..problem }.since(effect.since).evidence([effect.cause]);
+        problem = Problem { pods: effect.pods, sites: effect.sites, nodes: effect.nodes, ..problem }
+            .since(effect.since)
+            .evidence([effect.cause]);
         problem.affects.extend(effect.affects);
     }
     found.add_to(subject.clone(), problem);

@@ -73,7 +73,8 @@ fn has_rule(cluster: &Snapshot, kind: &str, reason: &str) -> bool {
         ("Service", _) => "AllocationFailed PortTaken PortReserved PortNotAllowed",
         ("PersistentVolumeClaim", _) => {
             "ProvisioningFailed FailedBinding VolumeMismatch ClaimLost ClaimMisbound CopiesSetAside MoveBlocked Degraded \
-             TooFewNodes Misplaced CopyBlocked BelowMinimum NoCurrentCopy PrimaryLost PrimaryFailed Restoring Diverged"
+             TooFewNodes Misplaced CopyBlocked BelowMinimum NoCurrentCopy PrimaryLost PrimaryFailed Restoring Diverged \
+             SiteOffline"
         }
         ("VolumeSnapshot", _) => return reason.contains("Snapshot"),
         ("Node", _) => {

@@ -385,6 +385,37 @@ a replicated volume of a closed Site is no alarm:
   PersistentVolumeClaim: &no-copy
     - {spec: {volumeName: x}, status: {phase: Bound, conditions: [{type: Replicated, status: "False", reason: NoCurrentCopy}]}}
   codes: []
+a user of one namespace is not told to promote the volume of a closed Site:
+  namespace: a
+  Node: forbidden
+  PersistentVolume: forbidden
+  PersistentVolumeClaim: &out-of-sight
+    - {spec: {volumeName: x}, status: {phase: Bound, conditions: [{type: Replicated, status: "False", reason: SiteOffline}]}}
+  codes: []
+  says: [Its Site is offline]
+a Site that has been offline for longer than it may is one error:
+  Node: *closed-site
+  Site: [{metadata: {name: shop}, spec: {maxOffline: 9h59m}}]
+  Pod: [{spec: {nodeName: x}}]
+  PersistentVolume: *two-copies
+  PersistentVolumeClaim: *out-of-sight
+  codes: [SiteOffline]
+  says: ["error: Node x", "sites (1): shop", of 9h59m, Pod a/x, PersistentVolumeClaim a/x]
+a Site is offline since its last node has gone:
+  Node: [*closed, {metadata: {name: y, labels: {dhow.dev/site: shop}}, spec: *range, status: {conditions: [{type: Ready, status: Unknown, lastTransitionTime: "2026-01-01T11:00:00Z"}]}}]
+  Site: [{metadata: {name: shop}, spec: {maxOffline: 2h}}]
+  codes: []
+the limit of an offline Site must be readable:
+  {Node: *closed-site, Site: forbidden, codes: [], says: ["not checked:", sites]}
+a Site may be allowed a long holiday:
+  Node: [{metadata: {labels: {dhow.dev/site: shop}}, spec: *range, status: {conditions: [{type: Ready, status: Unknown, lastTransitionTime: "2025-12-20T00:00:00Z"}]}}]
+  Site: [{metadata: {name: shop}, spec: {maxOffline: 500h}}]
+  codes: []
+the problem of a device's Pod names its Site and node:
+  Node: [{metadata: {name: till, labels: {dhow.dev/site: shop}}, spec: *range, status: {conditions: [*ready]}}]
+  Pod: [{spec: {nodeName: till}, status: {conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True"}]}}]
+  codes: [SubscriptionLost]
+  says: ["sites (1): shop", "nodes (1): till"]
 a replicated volume without its nodes is an error in an open Site:
   Node: [*closed, {metadata: {name: y, labels: {dhow.dev/site: shop}}, spec: *range, status: {conditions: [*ready]}}]
   PersistentVolume: *two-copies

@@ -16,7 +16,7 @@ definitions:
       schema:
         openAPIV3Schema:
           type: object
-          title: Built into Dhow, revision 2
+          title: Built into Dhow, revision 3
           description: A Site holds the settings of the nodes whose label dhow.dev/site has its name.
           properties:
             apiVersion: {type: string, description: API group and version.}
@@ -34,6 +34,14 @@ definitions:
                     message: must be Never, or a duration in hours, minutes and seconds, such as 90s or 1h30m
                   default: '30m'
                   description: The time for which a node may be not ready before its Pods are replaced, or Never.
+                maxOffline:
+                  type: string
+                  minLength: 1
+                  maxLength: 32
+                  x-kubernetes-validations:
+                  - rule: self.matches('^([0-9]{1,5}[hms]){1,3}$')
+                    message: must be a duration in hours, minutes and seconds, such as 14h or 1h30m
+                  description: The time for which all its nodes may be offline before that is an error.
                 heartbeatInterval:
                   type: string
                   minLength: 1

@@ -5,6 +5,7 @@ use crate::conditions::{condition, remove_condition, set_condition};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Ctx, Plan, Planned};
+use crate::views::{ConditionStatus, Node};
 use dhow_api::{Tree, meta};
 use dhow_replication::steps::Health;
 use dhow_types::NodeName;
@@ -37,7 +38,8 @@ pub(super) fn report(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
         let status = if is_true { "True" } else { "False" };
         let before = condition(&old, kind).unwrap_or(&Tree::Null);
         if meta::text(before, "reason") != reason {
-            let note = if is_true || reason == "Rebuilding" { Note::normal } else { Note::warning };
+            let note =
+                if is_true || matches!(reason, "Rebuilding" | "SiteOffline") { Note::normal } else { Note::warning };
             done = Some(note(&claim.object, reason, message.clone()));
         } else if meta::text(before, "message") == message {
             continue;
@@ -80,6 +82,8 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
         doubt
     } else if record.in_sync.is_empty() {
         ("NoCurrentCopy", "No copy is known to have all data. Choose one with `dhow volume promote`.".to_owned())
+    } else if let Some(site) = (current == 0).then(|| offline_site(ctx, survey)).flatten() {
+        ("SiteOffline", format!("No node of Site {site} reports. The volume may be in use there."))
     } else if current == 0 {
         let nodes = list(&record.in_sync);
         let primary = &record.primary;
@@ -113,6 +117,15 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
     let members: Vec<String> = record.members.iter().map(|node| describe(survey, node)).collect();
     let message = format!("{current} of {} copies in sync. {}. {advice}", situation.copies, members.join("; "));
     Verdict { is_true: reason == "InSync", reason, message: message.trim_end().to_owned() }
+}
+
+/// Returns the Site that has all copies and a primary, if none of its nodes reports.
+fn offline_site<'a>(ctx: &Ctx<'a>, survey: &Survey<'_>) -> Option<&'a str> {
+    let site_of = |name: &NodeName| ctx.cache.named::<Node>(name.as_str())?.site();
+    let site = site_of(survey.record.leader()?)?;
+    let mut nodes = ctx.cache.all::<Node>("").filter(|node| node.site() == Some(site));
+    let has_all = survey.record.members.iter().all(|name| site_of(name) == Some(site));
+    (has_all && nodes.all(|node| node.ready == Some(ConditionStatus::Unknown))).then_some(site)
 }
 
 /// Returns the reason and the advice while a restore leaves it open which copy is current.
