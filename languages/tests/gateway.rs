@@ -34,7 +34,7 @@ impl Gateway {
         let (broker, listener) = (Server::start(ServerKind::Mosquitto)?, TcpListener::bind("127.0.0.1:0").unwrap());
         let ports = [broker.port(), listener.local_addr().unwrap().port()];
         let project = Project::with_loopback_ports("meters", options, &[], &ports)?;
-        project.edit("k8s/settings.yaml", ":1883\n", &format!(":{}\n", ports[0]));
+        project.edit("k8s/settings.yaml", ":1883\n", &format!(":{}?set_aside_after_secs=0\n", ports[0]));
         project.edit("k8s/settings.yaml", ":8000\n", &format!(":{}\n  SPIN_VARIABLE_OUTBOX_MIB: '1'\n", ports[1]));
         project.edit("spin.toml", "*/10 ", "* ");
         let receiver = Arc::<Mutex<Receiver>>::default();

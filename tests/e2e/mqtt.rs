@@ -63,7 +63,7 @@ spec:
 fn manifest(port: u16, topics: &[&str]) -> String {
     let mut text = format!(
         "spin_manifest_version = 2\n[application]\nname = 'shop'\n\
-         [application.trigger.mqtt]\naddress = 'mqtts://cloud.example:{port}'\n"
+         [application.trigger.mqtt]\naddress = 'mqtts://cloud.example:{port}?set_aside_after_secs=0'\n"
     );
     for name in topics {
         text += &format!(

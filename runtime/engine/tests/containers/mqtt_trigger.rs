@@ -66,13 +66,13 @@ async fn no_message_is_lost_to_a_failure_a_kill_or_a_restart_of_the_broker() {
         let Some(mut server) = broker("persistence true") else { return };
         let net = Net::new();
         let _broker = net.forward("broker", 1883, server.port());
-        // So many attempts keep the order, because nothing is set aside.
-        let (dir, address) = (tempfile::tempdir().unwrap(), "mqtt://broker?max_attempts=1000");
+        let (dir, address) = (tempfile::tempdir().unwrap(), "mqtt://broker");
         let run = async |fail: &str| running(&net, 2, guest, subscribed(dir.path(), address, "sales/#", fail)).await;
         let first = run("10").await;
         logged(&first, "subscribed with QoS 1").await;
         publish(&server, &lines(0..100)).await;
-        logged(&first, "retrying a message").await;
+        // This follows the fifth attempt.
+        logged(&first, "retrying a message of `sales/a` in 1.6s").await;
         first.kill();
         first.wait().await;
         assert_eq!(handled(&first), Vec::from_iter(0..10));
@@ -155,11 +155,13 @@ async fn a_failure_of_all_messages_sets_none_aside_for_good() {
     let data = tempfile::tempdir().unwrap();
     let env = [("RECORD".to_owned(), "/data/disk/record".to_owned())].into();
     let mounts = crate::rig::with_data(data.path(), false, &[]).mounts;
-    let spec = ContainerSpec { env, mounts, ..subscribed(dir.path(), "mqtt://broker", "sales/#", "") };
+    let address = "mqtt://broker?set_aside_after_secs=2";
+    let spec = ContainerSpec { env, mounts, ..subscribed(dir.path(), address, "sales/#", "") };
     let container = running(&net, 2, "mqtt", spec).await;
     logged(&container, "subscribed with").await;
     publish(&server, "1\n").await;
     logged(&container, "the message 000001 stays set aside").await;
+    assert!(!output(&container).contains("after attempt 5"), "{}", output(&container));
 
     // Without room on the node, a message waits at the broker. Its retries notice that the session is cleared.
     let full = dir.path().join("set-aside/000009");

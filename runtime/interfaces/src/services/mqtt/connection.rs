@@ -23,6 +23,9 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long after its last message a connection that is being replaced waits for the broker to close it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a failing message keeps its place by default: a minute, with a margin. The broker's queue grows meanwhile.
+const SET_ASIDE_AFTER: Duration = Duration::from_secs(75);
+
 const SCHEMES: &[Scheme] = &[
     Scheme { name: "mqtt", default_port: 1883, is_tls: false },
     Scheme { name: "tcp", default_port: 1883, is_tls: false },
@@ -74,6 +77,8 @@ pub(crate) struct Login {
     pub(super) is_clean: Option<bool>,
     /// Maximum attempts before a trigger drops a message. Without it, a message that fails is set aside.
     pub(super) attempts_max: Option<NonZeroU32>,
+    /// How long later messages wait for one that fails.
+    pub(super) set_aside_after: Duration,
     packet_bytes_max: usize,
 }
 
@@ -96,13 +101,16 @@ impl Login {
             (endpoint.user, endpoint.password) = (user, Some(password).filter(|password| !password.is_empty()));
         }
         let (mut client_id, mut is_clean, mut packet_bytes_max) = (String::new(), None, usize::MAX);
-        let mut attempts_max = None;
+        let (mut attempts_max, mut set_aside_after) = (None, SET_ASIDE_AFTER);
         for (name, value) in url.query_pairs() {
             match (&*name, &*value) {
                 ("client_id", _) => client_id = value.into_owned(),
                 ("clean_session", flag) => is_clean = Some(flag.parse::<bool>().map_err(|_| Error::InvalidAddress)?),
                 ("max_attempts", count) => {
                     attempts_max = Some(count.parse::<NonZeroU32>().map_err(|_| Error::InvalidAddress)?)
+                }
+                ("set_aside_after_secs", secs) => {
+                    set_aside_after = Duration::from_secs(secs.parse().map_err(|_| Error::InvalidAddress)?);
                 }
                 ("max_outgoing_packet_size_bytes", bytes) => {
                     packet_bytes_max = bytes.parse().map_err(|_| Error::InvalidAddress)?;
@@ -116,8 +124,16 @@ impl Login {
         }
         let keep_alive_secs = keep_alive_secs.try_into().unwrap_or(u16::MAX);
         let certificate = certificate.filter(|_| endpoint.is_tls);
-        let login =
-            Self { endpoint, certificate, client_id, keep_alive_secs, is_clean, attempts_max, packet_bytes_max };
+        let login = Self {
+            endpoint,
+            certificate,
+            client_id,
+            keep_alive_secs,
+            is_clean,
+            attempts_max,
+            set_aside_after,
+            packet_bytes_max,
+        };
         login.packet()?;
         Ok(login)
     }
@@ -130,7 +146,14 @@ impl Login {
     /// The same login without the options in which the users of one connection may differ.
     pub(super) fn pool_key(&self) -> Self {
         let is_clean = self.is_clean.or(Some(true));
-        Self { is_clean, keep_alive_secs: 0, attempts_max: None, packet_bytes_max: 0, ..self.clone() }
+        Self {
+            is_clean,
+            keep_alive_secs: 0,
+            attempts_max: None,
+            set_aside_after: Duration::ZERO,
+            packet_bytes_max: 0,
+            ..self.clone()
+        }
     }
 
     /// The memory that it holds.

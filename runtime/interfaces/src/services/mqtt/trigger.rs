@@ -3,6 +3,7 @@
 //! A message is acknowledged only after its handlers have succeeded or it is on the node's disk, so the broker sends it
 //! again after a crash or a lost connection.
 
+mod attempts;
 mod delivery;
 mod handlers;
 mod old_sessions;
@@ -121,7 +122,9 @@ pub(crate) async fn subscribe(components: &[(&SpinComponent, &Template)], log: N
     let owner = queues.next().map(|(name, queue)| {
         let source = Source::new(name, 1, queue, |stop| {
             let (stop, outage) = (boxed(stop.requested()).shared(), outage.clone());
-            let session = Session { dialer, login, link, pod, home, handlers, set_aside, stop, log, outage };
+            let gave_way_at = Default::default();
+            let session =
+                Session { dialer, login, link, pod, home, handlers, set_aside, gave_way_at, stop, log, outage };
             session.run(held.ok_or(turn), opened, old_sessions)
         });
         source.with_outage(outage)

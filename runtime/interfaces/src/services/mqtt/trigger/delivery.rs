@@ -1,21 +1,16 @@
 //! Takes one message from the broker to its handlers, or to the node's disk if they fail.
 
 use std::io;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
+use super::attempts::{ATTEMPTS_MIN, Attempts};
 use super::handlers::Handler;
 use super::session::Session;
 use super::{Error, Subscriber};
-use crate::events::RECONNECT;
 use crate::services::mqtt::connection::subscriber::Head;
 
-/// The attempts after which a message is set aside. They take 1.5 s, while the broker's queue grows.
-const ATTEMPTS_MAX: u32 = 5;
-/// The time after which it is set aside with fewer attempts.
-const ATTEMPTS_TIME_MAX: Duration = Duration::from_secs(30);
 /// The chunk size for copying a payload that exceeds the memory limit to the disk.
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -34,39 +29,45 @@ impl Session {
     /// Tries a message until it is handled, set aside or dropped, and acknowledges it. A stop leaves it at the broker.
     pub(super) async fn deliver(&self, subscriber: &mut Subscriber, mut delivery: Delivery<'_>) -> Result<(), Error> {
         let dropped_after = if delivery.head.id.is_none() { Some(1) } else { self.login.attempts_max.map(u32::from) };
-        let (began, mut backoff, topic) = (Instant::now(), RECONNECT, delivery.head.topic.clone());
+        let topic = delivery.head.topic.clone();
+        let mut attempts = Attempts::new(Instant::now(), self.login.set_aside_after, *self.gave_way_at.lock());
         // A broker refuses a publish by closing the connection, so such a handler can never acknowledge its message.
-        let is_stuck = delivery.interruptions >= dropped_after.unwrap_or(0).max(ATTEMPTS_MAX);
-        let mut attempts = if is_stuck { delivery.interruptions - 1 } else { 0 };
+        let is_stuck = delivery.interruptions >= dropped_after.unwrap_or(0).max(ATTEMPTS_MIN);
         if is_stuck {
+            attempts.count = delivery.interruptions - 1;
             (self.log)(&format!(
                 "the connection keeps ending during a message of `{topic}`; check that the broker accepts what the \
                  handler publishes, and that no publisher uses the client ID with another address or login"
             ));
         }
         while !delivery.handlers.is_empty() {
-            attempts = attempts.saturating_add(1);
+            let attempt = attempts.begin(Instant::now());
             self.read_body(subscriber, &mut delivery).await?;
-            if !is_stuck && let Some(body) = &delivery.body {
+            let is_called = !is_stuck && delivery.body.is_some();
+            if is_called && let Some(body) = &delivery.body {
                 subscriber.during(self.handlers.call(&mut delivery.handlers, &topic, body)).await;
             }
             if delivery.handlers.is_empty() {
                 break;
             }
-            if dropped_after.is_some_and(|max| attempts >= max) {
-                (self.log)(&format!("dropped a message of `{topic}` after attempt {attempts}"));
+            if dropped_after.is_some_and(|max| attempt >= max) {
+                (self.log)(&format!("dropped a message of `{topic}` after attempt {attempt}"));
                 break;
             }
-            if dropped_after.is_none() && (attempts >= ATTEMPTS_MAX || began.elapsed() >= ATTEMPTS_TIME_MAX) {
+            // Waiting does not help a message that no handler gets to see.
+            if dropped_after.is_none() && attempts.are_enough(Instant::now()) && (attempts.has_waited() || !is_called) {
                 match self.put_aside(subscriber, &delivery).await? {
                     Ok(name) => {
-                        (self.log)(&format!("set a message of `{topic}` aside as {name} after attempt {attempts}"));
+                        (self.log)(&format!("set a message of `{topic}` aside as {name} after attempt {attempt}"));
+                        if is_called {
+                            *self.gave_way_at.lock() = Some(Instant::now());
+                        }
                         return subscriber.acknowledge(&delivery.head).await;
                     }
                     Err(error) => self.report(&not_set_aside(&error)),
                 }
             }
-            let delay = backoff.next_delay();
+            let delay = attempts.next_delay(Instant::now());
             (self.log)(&format!("retrying a message of `{topic}` in {delay:?}; later ones wait"));
             if subscriber.unless_lost(self.unless_stopped(sleep(delay))).await?.is_none() {
                 return Ok(());

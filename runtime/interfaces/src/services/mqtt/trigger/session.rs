@@ -43,6 +43,8 @@ pub(super) struct Session {
     pub(super) home: MqttHome,
     pub(super) handlers: Handlers,
     pub(super) set_aside: SetAside,
+    /// When a message was last set aside because its handlers kept failing.
+    pub(super) gave_way_at: parking_lot::Mutex<Option<Instant>>,
     pub(super) stop: Shared<BoxFuture<'static, ()>>,
     pub(super) log: Notes,
     pub(super) outage: Outage,
