@@ -147,6 +147,9 @@ fn scenario() {
     node.terminate().unwrap();
     let _node = up("till");
     shows(logs, "to `stock/#`");
+    let suffix = dhow(r"get namespace kube-system -o jsonpath={.metadata.annotations.dhow\.dev/mqtt-suffix}");
+    let session = format!("`default:deployment:shop:c:dhow-1@{}`", suffix.trim());
+    shows(logs, &session);
 
     // HTTPS passes the proxy with the certificate.
     dhow("push tests/guests/outbound.wasm caller:1");
@@ -168,6 +171,9 @@ fn scenario() {
     shows("logs -l app=shop --tail 100", "standing by");
     dhow("scale deployment/shop --replicas 0");
     shows("get pods -l app=shop", "No resources");
+    // Without a Pod, the node reports the message and the session.
+    shows("status", "without a Pod: 1 in mqtt/default/deployment/shop/c");
+    shows("status", &format!("uses the MQTT session {session}"));
     publish("sales/1", "sale");
     publish("stock/1", "delivery");
     dhow("set image deployment/shop c=shop:2");

@@ -8,7 +8,7 @@ pub(crate) mod exec;
 pub(crate) mod hooks;
 pub(crate) mod limit_files;
 mod linking;
-mod mqtt_home;
+pub(crate) mod mqtt_home;
 mod prefetch;
 mod prepare;
 pub(crate) mod probes;

@@ -263,10 +263,20 @@ fn word(kind: EventKind) -> &'static str {
 
 /// Writes an event about this node. A failed write is not retried.
 pub(crate) async fn record_node_event(client: &Client, node: &NodeName, kind: EventKind, reason: &str, message: &str) {
+    try_node_event(client, node, kind, reason, message).await;
+}
+
+/// The same, and returns whether it was written.
+pub(crate) async fn try_node_event(
+    client: &Client,
+    node: &NodeName,
+    kind: EventKind,
+    reason: &str,
+    message: &str,
+) -> bool {
     let path = resource_path("", "v1", "events", Some("default"), None);
-    if let Err(err) = client.create(&path, &node_event(node, kind, reason, message, now())).await {
-        tracing::debug!(err = %Chain(&err), "writing an event failed");
-    }
+    let created = client.create(&path, &node_event(node, kind, reason, message, now())).await;
+    created.inspect_err(|err| tracing::debug!(err = %Chain(err), "writing an event failed")).is_ok()
 }
 
 fn node_event(node: &NodeName, kind: EventKind, reason: &str, message: &str, now: Time) -> Tree {

@@ -1,4 +1,4 @@
-//! Collects the faults of the node's network, which its Node shows as conditions while they last.
+//! Collects the node's faults, which its Node shows as conditions while they last.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use tokio::sync::watch;
 pub(crate) const ADDRESS_PROBLEM: &str = "AddressProblem";
 pub(crate) const DUPLICATE_IDENTITY: &str = "DuplicateIdentity";
 pub(crate) const LINK_DEGRADED: &str = "LinkDegraded";
-const CONDITIONS: [&str; 3] = [ADDRESS_PROBLEM, DUPLICATE_IDENTITY, LINK_DEGRADED];
+pub(crate) const MESSAGES_STRANDED: &str = "MessagesStranded";
+const CONDITIONS: [&str; 4] = [ADDRESS_PROBLEM, DUPLICATE_IDENTITY, LINK_DEGRADED, MESSAGES_STRANDED];
 
 /// The current faults, the oldest first. Cheap to clone.
 #[derive(Clone, Default)]
@@ -58,7 +59,7 @@ impl Drop for Raised {
 }
 
 /// Returns the entries of a strategic merge patch that sets these faults' conditions and removes the others.
-pub(crate) fn patch(shown: &[Fault], now: Time) -> [Tree; 3] {
+pub(crate) fn patch(shown: &[Fault], now: Time) -> [Tree; CONDITIONS.len()] {
     CONDITIONS.map(|name| match shown.iter().find(|fault| fault.condition == name) {
         Some(Fault { reason, message, since, .. }) => json!({
             "type": name, "status": "True", "reason": reason, "message": message,

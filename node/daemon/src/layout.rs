@@ -13,7 +13,9 @@
 //! limits-since                                    Pods that started before this time may have more variables and files
 //! pods/<uid>/volumes/<volume>/                    volumes that are removed with their Pod
 //! volumes/<handle>/                               volumes that outlive Pods
-//! mqtt/<ns>/<workload>/<container>/               the subscriptions of an MQTT session, and its failed messages
+//! mqtt/<ns>/<kind>/<workload>/<container>/        the subscriptions of an MQTT session, and its failed messages
+//! mqtt/<ns>/UID                                   the namespace that they belong to
+//! mqtt/<ns>.<uid>/                                the same of an earlier namespace with that name
 //! snapshots/<name>/                               snapshots of those volumes
 //! transfers/<n>/                                  unfinished copies of volumes and snapshots
 //! volumes/.replication/copies/<handle>/           copies of volumes whose primary is another node
@@ -279,9 +281,14 @@ impl Layout {
         self.local_volumes().join(".replication/set-aside")
     }
 
+    /// The directory of all MQTT sessions.
+    pub(crate) fn mqtt(&self) -> PathBuf {
+        self.root.join("mqtt")
+    }
+
     /// Returns the directory of a container's MQTT session; `None` if a name could leave the directory.
     pub(crate) fn mqtt_session(&self, names: [&str; 4]) -> Option<PathBuf> {
-        names.into_iter().try_fold(self.root.join("mqtt"), |dir, name| Some(dir.join(component(name)?)))
+        names.into_iter().try_fold(self.mqtt(), |dir, name| Some(dir.join(component(name)?)))
     }
 
     /// A volume that outlives pods; `None` if a name could leave the directory.

@@ -100,9 +100,13 @@ pub struct MqttHome {
     pub dir: PathBuf,
     /// The directory of all sessions of its namespace on this node, three levels above `dir`.
     pub namespace_dir: PathBuf,
+    /// Whether the default client IDs of release 0.4 cannot be this container's. They may be another cluster's.
+    pub skips_old_ids: bool,
 }
 
 impl MqttHome {
+    /// The annotation of `kube-system` that ends the default client IDs of new workloads. A new cluster gets a random one.
+    pub const SUFFIX_ANNOTATION: &str = "dhow.dev/mqtt-suffix";
     /// The total size of the messages that are set aside. Beyond it, a failing message stays at the broker.
     pub const SET_ASIDE_BYTES_MAX: u64 = 64 << 20;
     /// The path of those messages in the toolbox.

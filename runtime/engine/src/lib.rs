@@ -64,6 +64,7 @@ pub use dhow_host::{
     BucketId, Caller, Change, ClusterApi, ClusterBuckets, Entry, EventQueue, HostInterface, NodeMemory,
     SERIAL_RESOURCE_PREFIX, SendError, Value,
 };
+pub use dhow_interfaces::SavedSession;
 pub use engine::{Config, Engine, EngineError};
 
 /// The version of Wasmtime that runs the guests, as `Cargo.lock` has it.

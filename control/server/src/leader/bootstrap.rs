@@ -15,11 +15,14 @@ use dhow_gate::fairness::{default_flows, refresh_default_flow};
 use dhow_gate::options::DeleteOptions;
 use dhow_gate::rbac::refresh_default_role;
 use dhow_gate::write::{self as plan, Name, Part};
+use dhow_net_types::claims::SETTINGS_NAMESPACE;
+use dhow_runtime_contract::MqttHome;
 use dhow_state::Key;
 use dhow_tasks::boxed;
 use futures_util::future::try_join_all;
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 use tokio::try_join;
@@ -40,7 +43,6 @@ pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
     // In a task of their own, for another processor: they cost as much as all the others.
     let mut definitions = JoinSet::new();
     definitions.spawn(boxed(define_kinds(leader.clone())));
-    let namespace = |name| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
     let namespaces = try_join_all(NAMESPACES.map(|name| create_missing(leader, namespace(name))));
     try_join!(
         token_keys::ensure(&leader.access),
@@ -69,6 +71,16 @@ pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
         publish_authentication(leader)
     )
     .map(drop)
+}
+
+fn namespace(name: &str) -> Tree {
+    let mut tree = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+    // An existing cluster gets none, because its Pods would lose their sessions when they move.
+    if name == SETTINGS_NAMESPACE {
+        let suffix = format!("{:08x}", RandomState::new().hash_one(name) >> 32);
+        meta::set_annotation(&mut tree, MqttHome::SUFFIX_ANNOTATION, &suffix);
+    }
+    tree
 }
 
 /// The ranges that the addresses of Services are from. A cluster that began with one keeps it until somebody adds the second.

@@ -88,7 +88,8 @@ pub(super) async fn prepare(
         specs.push(spec_of(number, image).await?.0);
     }
     if let Some(home) = mqtt_home::of(&containers.layout, &pod, &at.container, &image) {
-        mqtt_home::assign(home, &mut spec, &mut specs).await;
+        let home = mqtt_home::open(&containers.last_known, &pod, home, attempt).await.map_err(StartFault::Config)?;
+        mqtt_home::assign(&home, &mut spec, &mut specs);
     }
     if toolbox::is_debug_container(&containers.sandboxes, &pod, at) {
         spec.mounts.extend(toolbox::window(containers, at, attempt, &view).await);

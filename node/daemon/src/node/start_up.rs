@@ -25,6 +25,7 @@ use crate::cluster::renew::Renewal;
 use crate::cluster::{join, server_choice};
 use crate::config::Config;
 use crate::config::options::StartOptions;
+use crate::containers::mqtt_home::stranded::Reporter;
 use crate::error::NodeError;
 use crate::events::Recorder;
 use crate::guests::credentials::LateCredentials;
@@ -320,6 +321,9 @@ impl Launch {
         pod_tasks.spawn("volumes", refresh_volumes(refresh, changed_pods, stop.clone()));
         pod_tasks.spawn("volume usage", report_usage(storage.clone(), stop.clone()));
         pod_tasks.spawn("deleted volumes", reclaim_volumes(storage, stop.clone()));
+        let Registration { client, node, faults, .. } = registration.clone();
+        let stranded = Reporter { containers: pods.containers.clone(), client, node, faults };
+        pod_tasks.spawn("stranded messages", stranded.run(stop.clone()));
         let (saved, sandboxes) = (pods.last_known.clone(), pods.sandboxes.clone());
         background.spawn("last known", last_known::keep(saved, move || sandboxes.known(), background.stop_token()));
         let is_offline = pods.last_known.is_offline();

@@ -254,6 +254,25 @@ async fn the_sessions_of_release_0_4_are_drained_and_removed() {
 }
 
 #[tokio::test]
+async fn two_clusters_with_one_client_id_report_it_and_a_new_one_leaves_old_ids_alone() {
+    let Some(server) = broker("") else { return };
+    let (net, dirs) = (Net::new(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
+    let broker = net.forward("broker", 1883, server.port());
+    let of = |dir: &Path| {
+        let mut spec = subscribed(dir, "mqtt://broker", "sales/#", "");
+        let SpinTrigger::Mqtt(trigger) = &mut Arc::make_mut(spec.spin.as_mut().unwrap()).triggers[0] else { panic!() };
+        trigger.home.skips_old_ids = true;
+        spec
+    };
+    let first = running(&net, 2, "mqtt", of(dirs[0].path())).await;
+    until(|| dirs[0].path().join("subscriptions").exists()).await;
+    assert_eq!(broker.connections(), 1);
+    let _second = running(&net, 3, "mqtt", of(dirs[1].path())).await;
+    until(|| first.lost_subscription().is_some_and(|why| why.contains("may be using the ID `session`"))).await;
+    assert!(output(&first).contains("closed the connection; subscribing again in 100ms"), "{}", output(&first));
+}
+
+#[tokio::test]
 async fn a_broker_that_ignores_client_ids_keeps_its_session_and_a_standby_needs_a_valid_login() {
     let Some(server) = broker("use_username_as_clientid true") else { return };
     let (net, dir) = (Net::new(), tempfile::tempdir().unwrap());

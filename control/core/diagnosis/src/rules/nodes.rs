@@ -157,6 +157,12 @@ fn abnormal(condition: &Tree) -> Option<Fault> {
                 .stated_in(condition)
                 .next("Run `timedatectl set-ntp true` on the node, or on the control nodes."),
         ),
+        "MessagesStranded" => (
+            "with stranded MQTT messages".into(),
+            Problem::warning("MessagesStranded", "No Pod handles MQTT messages that are set aside")
+                .stated_in(condition)
+                .next("Run the workload on this node again with the same names, or move or delete those files there."),
+        ),
         _ => (
             format!("with {kind}={status}"),
             Problem::warning("NodeCondition", format!("The node reports {kind}={status}"))

@@ -247,12 +247,16 @@ fn failing_work(pod: &Tree) -> Option<Problem> {
 
 fn unsubscribed(pod: &Tree) -> Option<Problem> {
     let state = condition(pod, "dhow.dev/SubscriptionLost", "True")?;
-    let (title, next) = match message(state).contains("cannot be set aside") {
-        true => (
+    let (title, next) = match message(state) {
+        why if why.contains("cannot be set aside") => (
             "A failing message holds up the others",
             "Repair the handler or free the node's disk, or remove files from /var/run/set-aside with `dhow exec`.",
         ),
-        false => (
+        why if why.contains("another client may be using the ID") => (
+            "Another client may have its MQTT client ID",
+            "Look for that ID in the broker's log. Give each cluster, and each node that runs the workload, its own `client_id`.",
+        ),
+        _ => (
             "It has no broker",
             "Check the broker, its address and the network policies. The Pod reconnects by itself.",
         ),

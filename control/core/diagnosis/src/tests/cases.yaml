@@ -174,6 +174,16 @@ a subscriber has lost its broker:
   Pod: [{status: {conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True", message: MQTT topic}]}}]
   codes: [SubscriptionLost]
   says: [MQTT topic]
+a subscriber keeps being disconnected:
+  Pod:
+    - status:
+        conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True", message: another client may be using the ID}]
+  codes: [SubscriptionLost]
+  says: [its own `client_id`]
+a node has messages without a Pod:
+  Node: [{spec: *range, status: {conditions: [*ready, {type: MessagesStranded, status: "True", message: 2 in mqtt/a}]}}]
+  codes: [MessagesStranded]
+  says: [2 in mqtt/a]
 a subscriber has set messages aside:
   Pod:
     - status: {conditions: [*ready, {type: dhow.dev/MessagesSetAside, status: "True"}]}

@@ -14,11 +14,12 @@ mod subscriptions;
 mod topics;
 mod turns;
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_host::{Notes, Template, Wasi};
-use dhow_runtime_contract::{MqttTrigger, SpinComponent};
+use dhow_runtime_contract::{MqttHome, MqttTrigger, SpinComponent};
 use dhow_tasks::boxed;
 use futures_util::FutureExt;
 use tokio::sync::mpsc;
@@ -70,6 +71,28 @@ enum HandlerError {
     Other(String),
 }
 
+/// What a node's disk has of an MQTT session.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SavedSession {
+    /// The client ID of the last persistent session that has subscribed.
+    pub client_id: Option<String>,
+    /// The number of messages that are set aside.
+    pub messages: usize,
+}
+
+impl SavedSession {
+    /// Reads the client ID alone. Blocks.
+    pub fn client_id(home: &MqttHome) -> Option<String> {
+        subscriptions::client_id(&home.dir)
+    }
+
+    /// Blocks.
+    pub fn read(home: &MqttHome) -> io::Result<Self> {
+        let messages = dhow_files::if_found(set_aside::list(&home.set_aside()))?.map_or(0, |files| files.len());
+        Ok(Self { client_id: Self::client_id(home), messages })
+    }
+}
+
 /// Opens the session of the components that have MQTT triggers, and returns a source for each. An unreachable broker is no
 /// error, because a device must be able to start offline.
 #[expect(clippy::disallowed_methods, reason = "one for each component")]
@@ -79,7 +102,7 @@ pub(crate) async fn subscribe(components: &[(&SpinComponent, &Template)], log: N
     let Some((trigger, template)) = first else { return Ok(Vec::new()) };
     let failed = |error: Error| format!("subscribing at the MQTT broker failed: {error}");
     let mut login = login(template, trigger).map_err(failed)?;
-    let old_sessions = old_sessions::names(&login, template.net().identity(), components);
+    let mut old_sessions = old_sessions::names(&login, template.net().identity(), components);
     if login.client_id.is_empty() {
         let pod = template.net().identity();
         login.client_id = match login.is_clean {
@@ -104,6 +127,11 @@ pub(crate) async fn subscribe(components: &[(&SpinComponent, &Template)], log: N
     Clients::of(template.services()).add_trigger(template.container_name().to_string(), login.clone(), link.clone());
     let turn = turns::of(&trigger.home.dir, &login.client_id);
     let held = turn.clone().try_lock_owned().ok();
+    if home.skips_old_ids && login.client_id == home.client_id {
+        // A container that stands by still needs a spare ID, whose session it removes like an old one.
+        let spare = || format!("{}.{}", login.client_id, template.net().identity().name);
+        old_sessions = Vec::from_iter(held.is_none().then(spare));
+    }
     let opened = match &held {
         None => {
             let spare = old_sessions.first().filter(|_| login.client_id == trigger.home.client_id);

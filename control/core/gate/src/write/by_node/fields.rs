@@ -64,7 +64,7 @@ fn parse<T: std::str::FromStr<Err: ToString>>(text: &str) -> Result<(), String> 
 
 pub(super) const NODE_STATUS: Shape = Fields(&[
     (&["capacity", "allocatable"], Map(16 * KIB, |_| Some(&WORD))),
-    (&["conditions"], Typed(8, |name| NODE_CONDITIONS.contains(&name).then_some(&CONDITION))),
+    (&["conditions"], Typed(NODE_CONDITIONS.len(), |name| NODE_CONDITIONS.contains(&name).then_some(&CONDITION))),
     (&["addresses"], Typed(8, node_address)),
     (&["images"], List(64, &Fields(&[(&["names"], CutList(2 * KIB)), (&["sizeBytes"], Scalar)]))),
     (
@@ -77,7 +77,7 @@ pub(super) const NODE_STATUS: Shape = Fields(&[
     (&["daemonEndpoints"], Fields(&[(&["kubeletEndpoint"], Fields(&[(&["Port"], Scalar)]))])),
 ]);
 
-const NODE_CONDITIONS: [&str; 8] = [
+const NODE_CONDITIONS: [&str; 9] = [
     "Ready",
     "MemoryPressure",
     "DiskPressure",
@@ -86,6 +86,7 @@ const NODE_CONDITIONS: [&str; 8] = [
     "AddressProblem",
     "DuplicateIdentity",
     "LinkDegraded",
+    "MessagesStranded",
 ];
 
 const CONDITION: Shape = Fields(&[

@@ -77,6 +77,11 @@ impl Subscriber {
         self.outbox.needs_release = self.connection.is_resumed;
     }
 
+    /// Whether the broker or the network has ended the connection.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.failure.is_some()
+    }
+
     /// Returns the number of messages of QoS 0 that found no memory since the last call.
     pub(crate) fn take_dropped(&mut self) -> u64 {
         std::mem::take(&mut self.inbox.dropped)

@@ -1,6 +1,7 @@
 //! Drains and removes the sessions that release 0.4 opened, one for each trigger.
 //!
-//! Every container looks for them at its start, because the node cannot know where the workload ran before.
+//! In a cluster that may have run 0.4, every container looks for them at its start, because the node cannot know where
+//! the workload ran before.
 
 use dhow_host::Template;
 use dhow_runtime_contract::SpinComponent;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::delivery::Delivery;
 use super::handlers::Handlers;
 use super::set_aside::SetAside;
-use super::subscriptions::Subscriptions;
+use super::subscriptions::{Subscriptions, forget_other};
 use super::topics::Filter;
 use super::turns::Turn;
 use super::{Error, Login, Subscriber};
@@ -25,6 +25,10 @@ use crate::services::mqtt::link::Link;
 
 /// A shorter connection does not reset the back-off. Two clients with one ID disconnect each other at once.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// Two clients with one ID lose their connections within this time, because the back-off is at most 30 s.
+const TAKEN_OVER_WITHIN: Duration = Duration::from_secs(45);
+/// So many such losses in a row, without a failed login between them, are reported as a possible duplicate ID.
+const TAKEOVERS_REPORTED: u32 = 5;
 /// The delay before reconnecting when a publish has ended the connection.
 const AFTER_PUBLISH: Duration = Duration::from_millis(100);
 /// The time after which a refused subscription is requested again.
@@ -97,6 +101,12 @@ impl Session {
                 held
             }
         };
+        // A persistent session replaces the file when it has subscribed.
+        if self.login.is_clean == Some(true)
+            && let Err(error) = forget_other(&self.home.dir, &self.login.client_id).await
+        {
+            (self.log)(&format!("removing the subscriptions of an earlier session failed: {error}"));
+        }
         let subscriptions = Subscriptions::load(&self.home.dir, &self.login.client_id, &self.pod).await;
         let has_subscribed = !subscriptions.settled.is_empty();
         let (is_draining, mut requested) = watch::channel(false);
@@ -118,7 +128,7 @@ impl Session {
     }
 
     async fn stay_connected(&self, mut first: Option<Result<Subscriber, Error>>, mut state: State) {
-        let mut backoff = RECONNECT;
+        let (mut backoff, mut takeovers) = (RECONNECT, 0_u32);
         loop {
             let opened = match first.take() {
                 None => self.unless_stopped(self.link.open(&self.dialer, &self.login, &self.handlers.budget)).await,
@@ -126,7 +136,10 @@ impl Session {
             };
             let error = match opened {
                 None => return,
-                Some(Err(error)) => error,
+                Some(Err(error)) => {
+                    takeovers = 0;
+                    error
+                }
                 Some(Ok(mut subscriber)) => {
                     let began = Instant::now();
                     let Err(error) = self.serve(&mut subscriber, &mut state).await else {
@@ -143,9 +156,18 @@ impl Session {
                         self.unless_stopped(sleep(AFTER_PUBLISH)).await;
                         continue;
                     }
+                    let is_suspect = subscriber.is_lost() && began.elapsed() < TAKEN_OVER_WITHIN;
+                    takeovers = if is_suspect { takeovers.saturating_add(1) } else { 0 };
                     error
                 }
             };
+            let mut error = error.to_string();
+            if takeovers >= TAKEOVERS_REPORTED {
+                // MQTT 3.1.1 does not tell a client why it is disconnected.
+                error += &format!(" repeatedly, so another client may be using the ID `{}`", self.login.client_id);
+                // The next connection may begin before the node looks.
+                self.outage.note(&error);
+            }
             self.outage.begin(&error);
             let delay = backoff.next_delay();
             (self.log)(&format!("{error}; subscribing again in {delay:?}"));

@@ -190,7 +190,7 @@ fn room_left(dir: &Path, depth: usize, mut room: u64) -> io::Result<u64> {
     Ok(room)
 }
 
-fn list(dir: &Path) -> io::Result<BTreeMap<u32, fs::DirEntry>> {
+pub(super) fn list(dir: &Path) -> io::Result<BTreeMap<u32, fs::DirEntry>> {
     let mut files = BTreeMap::new();
     for (count, entry) in fs::read_dir(dir)?.enumerate() {
         if count == ENTRIES_MAX {

@@ -14,6 +14,7 @@ use percent_encoding::{CONTROLS, percent_decode_str, utf8_percent_encode};
 use super::topics::Filter;
 use crate::stores::blocking;
 
+const FILE: &str = "subscriptions";
 /// The start of the file. The client ID follows, then a line with the Pod, and a line with the QoS and the text of each filter.
 const FORMAT: &str = "dhow-mqtt-subscriptions 1";
 /// Topics whose last message of QoS 0 is remembered, in 16 bytes each. A retained message of another topic is repeated.
@@ -34,7 +35,7 @@ pub(super) struct Subscriptions {
 impl Subscriptions {
     /// A missing or damaged file only repeats retained messages.
     pub(super) async fn load(dir: &Path, client_id: &str, pod: &str) -> Self {
-        let (file, heading) = (dir.join("subscriptions"), format!("{FORMAT} {}\n", escape(client_id)));
+        let (file, heading) = (dir.join(FILE), format!("{FORMAT} {}\n", escape(client_id)));
         let path = file.clone();
         let text = blocking(move || std::fs::read_to_string(path)).await.unwrap_or_default();
         let filter = |line: &str| {
@@ -77,6 +78,20 @@ impl Subscriptions {
     }
 }
 
+/// Removes the file if it is that of another client ID, so that the node reports that session as left.
+pub(super) async fn forget_other(dir: &Path, own_id: &str) -> io::Result<()> {
+    let (dir, own_id) = (dir.to_owned(), own_id.to_owned());
+    let is_other = move |id: String| id != own_id;
+    blocking(move || if client_id(&dir).is_some_and(is_other) { std::fs::remove_file(dir.join(FILE)) } else { Ok(()) })
+        .await
+}
+
+/// Returns the client ID in a directory's file. Blocks.
+pub(super) fn client_id(dir: &Path) -> Option<String> {
+    let text = std::fs::read_to_string(dir.join(FILE)).ok()?;
+    Some(unescape(text.lines().next()?.strip_prefix(FORMAT)?.strip_prefix(' ')?))
+}
+
 /// Makes a text fit on one line.
 pub(super) fn escape(text: &str) -> String {
     const ESCAPED: &percent_encoding::AsciiSet = &CONTROLS.add(b'%');
@@ -102,6 +117,10 @@ mod tests {
         for (pod, is_settled) in [("p", true), ("new", false)] {
             let loaded = Subscriptions::load(dir.path(), "till", pod).await;
             assert_eq!((&loaded.settled, loaded.is_settled(&filters[0])), (&filters, is_settled));
+        }
+        for (own_id, expected) in [("till", Some("till")), ("clean", None)] {
+            forget_other(dir.path(), own_id).await.unwrap();
+            assert_eq!(client_id(dir.path()).as_deref(), expected);
         }
     }
 }
