@@ -106,7 +106,7 @@ impl Reporter {
             return false;
         }
         let (kind, effect) = match is_of_node(id, self.node.as_str()) {
-            true => (EventKind::Warning, "Pods on other nodes do not get the messages that the broker keeps in it"),
+            true => (EventKind::Warning, "No other Pod gets the messages that the broker keeps in it"),
             false => (EventKind::Normal, "Unless a Pod on another node has it, its messages wait at the broker"),
         };
         let message = format!(
