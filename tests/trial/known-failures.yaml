@@ -20,8 +20,9 @@
 
 - name: closed-shop
   issue: 105
-  fault: A good release waits for an updated shop that has closed.
+  fault: A good release waits for a shop that has closed before its first pause ended, or during a switch.
   patterns:
+    - {broken: unattended stalled, saying: waiting for the return of, after: [night until check]}
     - {broken: unattended stalled, saying: went offline, after: [night until check]}
   replay: |
     shops 2

@@ -1,19 +1,30 @@
-//! What the controllers of AgentUpdates and DaemonSets share: the Sites as input to the waves, and their reports.
+//! What the controllers of AgentUpdates and DaemonSets share: the Sites and Pods as input to the waves, and their reports.
 
 use crate::cache::Cache;
 use crate::conditions::{condition, set_condition};
 use crate::events::Note;
 use crate::io::Write;
-use crate::plan::{Plan, Planned};
-use crate::views::{Node, Site};
+use crate::plan::{Ctx, Plan, Planned};
+use crate::views::{ConditionStatus, Node, Pod, Site};
 use dhow_api::field::Fault;
-use dhow_api::{Tree, meta};
-use dhow_fleet::waves::{Phase, Status, Window};
+use dhow_api::{Tree, meta, site};
+use dhow_fleet::waves::{Activity, Phase, Status, Window};
 use dhow_state::Object;
 use dhow_types::Time;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The interval at which a rollout looks at Pods whose state changes with time alone.
+pub(crate) const POLL_MS: u64 = 5_000;
+/// The time in which a node that is back reports its Pods, and in which a Pod shows the faults that it had before.
+const RETURN_MS: u64 = 60_000;
+/// Part of the message of a container that ended with its agent. Its exit code is the same as after a failed probe.
+const ENDED_WITH_AGENT: &str = "node agent was stopped";
+/// The reason of a Pod's condition `Ready`, and then of its waiting containers, when the agent stops in order.
+const AGENT_STOPPED: &str = "AgentStopped";
+/// The reason of a container that ended with an agent that did not stop in order.
+const LOST: &str = "ContainerStatusUnknown";
 
 /// Returns the name of a node's Site, if that exists.
 pub(crate) fn site_of<'a>(cache: &Cache, node: &'a Node) -> Option<&'a str> {
@@ -23,6 +34,53 @@ pub(crate) fn site_of<'a>(cache: &Cache, node: &'a Node) -> Option<&'a str> {
 /// Returns the update windows, by Site.
 pub(crate) fn windows(cache: &Cache) -> BTreeMap<&str, &Window> {
     cache.all::<Site>("").filter_map(|site| Some((&*site.name, site.window.as_ref()?))).collect()
+}
+
+/// Returns whether a Pod that should keep running fails its work, or has had its time to become ready.
+pub(crate) fn ails(ctx: &Ctx<'_>, pod: &Pod) -> bool {
+    if pod.ready() {
+        return pod.is_failing;
+    }
+    let tree = pod.object.tree();
+    should_run(&tree) && (pod.restarts > 0 || !dhow_health::start::is_in_time(&tree, ctx.now))
+}
+
+fn should_run(pod: &Tree) -> bool {
+    matches!(meta::text(pod, "spec.restartPolicy"), "" | "Always") && !is_waiting(pod, site::WAITING_FOR_SCHEDULE)
+}
+
+fn is_waiting(pod: &Tree, reason: &str) -> bool {
+    meta::list(pod, "status.containerStatuses").iter().any(|status| status["state"]["waiting"]["reason"] == reason)
+}
+
+/// Returns whether the `terminated` state of a container is due to the end of its agent.
+pub(crate) fn ended_with_agent(end: &Tree) -> bool {
+    end["reason"] == LOST || meta::text(end, "message").contains(ENDED_WITH_AGENT)
+}
+
+/// Returns what a Pod says about the last end of its node's agent. `pause_ms` is that of the rollout.
+pub(crate) fn activity(ctx: &Ctx<'_>, node: &Node, pod: &Pod, pause_ms: u64) -> Activity {
+    let is_within = |since: Option<Time>, ms: u64| since.is_some_and(|since| ctx.now.ms_since(since) < ms);
+    if pod.ready() {
+        // A node's clock may be ahead.
+        let since = pod.ready_since.filter(|since| pod.restarts > 0 && *since <= ctx.now + RETURN_MS);
+        return if is_within(since, pause_ms.min(RETURN_MS)) { Activity::Recovering } else { Activity::Running };
+    }
+    let tree = pod.object.tree();
+    if is_waiting(&tree, AGENT_STOPPED) || condition(&tree, "Ready").is_some_and(|it| it["reason"] == AGENT_STOPPED) {
+        return Activity::Stopped;
+    } else if node.ready != Some(ConditionStatus::True) || !should_run(&tree) || is_waiting(&tree, "CrashLoopBackOff") {
+        return Activity::Running;
+    }
+    let statuses = meta::list(&tree, "status.containerStatuses").iter();
+    let end = statuses.filter_map(|it| meta::at(it, "lastState.terminated")).find(|end| ended_with_agent(end));
+    let is_starting = is_within(ctx.cache.ready_seen(&node.object.key.name), RETURN_MS)
+        || (end.is_some() && dhow_health::start::is_in_time(&tree, ctx.now));
+    match end {
+        _ if !is_starting => Activity::Running,
+        Some(end) if end["reason"] != LOST => Activity::Stopped,
+        _ => Activity::Recovering,
+    }
 }
 
 /// Reports settings that did not pass admission, because an earlier release stored them.

@@ -7,7 +7,9 @@ use dhow_api::selector::{self, LabelSelector};
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
 
-use super::{Controls, Limit, Member, Order, Progress, Record, Rollout, Settings, Status, Window, most_common};
+use super::{
+    Activity, Controls, Limit, Member, Order, Progress, Record, Rollout, Settings, Status, Window, most_common,
+};
 use crate::{Phase, Reason, Report, Request, Version, wire};
 
 /// The name of the kind.
@@ -20,6 +22,9 @@ pub const PATH: &str = "/apis/dhow.dev/v1alpha1/agentupdates";
 pub const OWNER: &str = "dhow.dev/agent-update-owner";
 /// The label of a Namespace that says whether its workloads can stop an update.
 pub const GATES_LABEL: &str = "dhow.dev/gates-updates";
+
+/// The cause for which a node is skipped that has given up for a fault of its own, and keeps its version.
+pub(super) const NO_ROOM: &str = "its disk is full or cannot be written";
 
 /// Returns whether a namespace's workloads can stop an update. By default, those of an isolated tenant cannot.
 pub fn gates_updates(label: Option<&str>, is_isolated: bool) -> bool {
@@ -77,6 +82,7 @@ pub struct Agent<'a> {
     pub name: &'a str,
     pub site: Option<&'a str>,
     pub is_online: bool,
+    pub activity: Activity,
     pub heard: Time,
     pub ailments: &'a [String],
     pub limits: &'a [Limit],
@@ -109,7 +115,10 @@ pub fn plan(
             let Agent { name, site, is_online, heard, ailments, limits, .. } = *agent;
             let is_behind = agent.report.is_some_and(|report| is_behind(report, &spec.version));
             let progress = progress(agent, &spec.version, stored);
-            Member { name, site, is_online, heard, progress, is_behind, ailments, limits }
+            // The trials explain the stops of its Pods.
+            let is_trying = agent.report.is_some_and(|report| is_between_trials(report, &spec.version));
+            let activity = if is_trying { Activity::Running } else { agent.activity };
+            Member { name, site, is_online, activity, heard, progress, is_behind, ailments, limits }
         })
         .collect();
     let revision = spec.version.as_str();
@@ -140,6 +149,7 @@ pub fn plan(
             {
                 current.map(|it| Request { may_switch: false, ..it })
             }
+            (Progress::Skipped(why), _) if why == NO_ROOM => current,
             // Its installed binary is newer. A request would only replace its last failure with a refusal.
             (Progress::Skipped(_), _) if agent.report.is_some_and(|it| it.unable.is_none()) => None,
             // This lets the Node show that it is out of date.
@@ -186,6 +196,9 @@ fn progress(agent: &Agent<'_>, wanted: &Version, stored: &Record) -> Progress {
         }
         (wire::Progress::Done | wire::Progress::Unable, _) => {
             Progress::Skipped("its installed binary is newer".to_owned())
+        }
+        (wire::Progress::Failed, _) if failure.is_some_and(|it| it.reason == Reason::Disk) => {
+            Progress::Skipped(NO_ROOM.to_owned())
         }
         (progress, _) if progress == wire::Progress::Failed || has_relapsed => {
             Progress::Failed(failure.map(|failure| failure.message.clone()).unwrap_or_default())

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dhow_types::Time;
 
+use super::record::LIMITS;
 use super::{Controls, Phase, Record, Settings, Status, Window};
 use crate::wire::printable;
 
@@ -18,10 +19,8 @@ const CAUSE_BYTES_MAX: usize = 256;
 const SILENT_MAX: usize = 20;
 /// Beyond this many excuses, a workload that failed before its node's update counts against the revision.
 const EXCUSES_MAX: usize = 2000;
-/// In [`Record::started`], for a node that may start but has not.
+/// In [`Record::started`], for a node that may start but has not. In [`Record::watched`], for one that is not running.
 const UNTIMED: Time = Time::from_ms(0);
-/// The excuse of a node that may exceed its limits.
-const LIMITS: &str = "limits";
 
 /// The input of a decision.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +45,7 @@ pub struct Member<'a> {
     pub name: &'a str,
     pub site: Option<&'a str>,
     pub is_online: bool,
+    pub activity: Activity,
     /// Its last heartbeat, by the caller's clock.
     pub heard: Time,
     /// Its last known state, also if it is offline.
@@ -55,6 +55,17 @@ pub struct Member<'a> {
     /// Its workloads that are not healthy.
     pub ailments: &'a [String],
     pub limits: &'a [Limit],
+}
+
+/// What a node's Pods say about the last end of its agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Activity {
+    /// Nothing: they run, or the node is lost.
+    Running,
+    /// They have started too recently to show their ailments.
+    Recovering,
+    /// The agent has stopped them in order, and they are not back yet.
+    Stopped,
 }
 
 /// Something that a node's update takes away from for a while, such as a disruption budget.
@@ -70,7 +81,7 @@ pub struct Limit {
 pub enum Progress {
     /// It has nothing to update, and is not counted.
     Exempt,
-    /// It cannot update, for this reason.
+    /// It cannot update, or cannot show whether the revision works, for this reason.
     Skipped(String),
     Outdated,
     /// It was told to update, but does not run the revision yet.
@@ -110,9 +121,20 @@ struct Node<'a> {
     is_open: bool,
     /// True if an undo applies to it.
     is_returning: bool,
+    /// True if it is switched off or starting, and the revision is not a suspect.
+    is_resting: bool,
 }
 
 impl Node<'_> {
+    fn is_up(&self) -> bool {
+        self.member.is_online && !self.is_resting
+    }
+
+    /// Returns whether it has shut down in order with the revision.
+    fn rests_updated(&self) -> bool {
+        self.is_resting && matches!(self.member.progress, Progress::Starting | Progress::Updated)
+    }
+
     fn is_outdated(&self) -> bool {
         matches!(self.member.progress, Progress::Outdated | Progress::Preparing)
     }
@@ -151,6 +173,7 @@ pub fn plan(now: Time, rollout: &Rollout<'_>, stored: &Record) -> Decision {
         (Phase::Progressing, "resuming".to_owned())
     } else {
         round.record_failures();
+        round.record_health();
         advance::advance(&mut round)
     };
     let orders =
@@ -178,9 +201,22 @@ fn locate<'a>(now: Time, rollout: &Rollout<'a>, record: &Record) -> (Vec<Node<'a
         let site = member.site.map_or_else(|| Cow::Owned(format!("node/{}", member.name)), Cow::Borrowed);
         let is_returning = record.returns(member);
         let is_open = is_returning || !closed.contains(&*site);
-        Node { member, wave: waves.get(&*site).copied(), is_open, is_returning, site }
+        let wave = waves.get(&*site).copied();
+        let is_resting = !is_returning && is_resting(member, wave, record);
+        Node { member, wave, is_open, is_returning, is_resting, site }
     });
     (nodes.collect(), windows.filter_map(|(_, window)| window.next_change(now)).min())
+}
+
+fn is_resting(member: &Member<'_>, wave: Option<usize>, record: &Record) -> bool {
+    match (&member.progress, member.activity) {
+        (_, Activity::Running) | (Progress::Failed(_), _) => false,
+        // The update of an agent stops its Pods too.
+        (Progress::Outdated | Progress::Preparing, _) => !record.started.contains_key(member.name),
+        (_, Activity::Recovering) => false,
+        _ if wave.is_none() => record.is_stable(),
+        _ => record.passed.contains(member.name) || record.watched.contains_key(member.name),
+    }
 }
 
 impl Round<'_> {
@@ -197,7 +233,9 @@ impl Round<'_> {
         record.started.clear();
         record.attempt = record.next_attempt(self.now);
         record.resumed.clone_from(&self.rollout.controls.resumed);
-        let can_give_evidence = |node: &Node<'_>| node.wave.is_some() && node.member.is_online && node.takes_part();
+        let has_passed = |node: &Node<'_>| node.is_resting && record.passed.contains(node.member.name);
+        let can_give_evidence =
+            |node: &Node<'_>| node.wave.is_some() && node.takes_part() && (node.member.is_online || has_passed(node));
         if !record.has_spread() && !self.nodes.iter().any(can_give_evidence) {
             record.waves.clear();
         }
@@ -207,14 +245,16 @@ impl Round<'_> {
     fn record_failures(&mut self) {
         let (is_stopped, is_stable) = (self.is_halted() || self.rollout.controls.paused, self.record.is_stable());
         let started = std::mem::take(&mut self.record.started);
-        let unhealthy = self.nodes.iter().filter(|node| !self.is_healthy(node));
-        let unhealthy: BTreeSet<&str> = unhealthy.map(|node| node.member.name).collect();
+        let health: BTreeMap<&str, bool> = self.nodes.iter().map(|it| (it.member.name, self.is_healthy(it))).collect();
+        let is_unhealthy = |name: &str| health.get(name) == Some(&false);
         let Record { failures, accepted, excused, .. } = &mut self.record;
-        excused.retain(|name| unhealthy.contains(name.as_str()));
+        excused.retain(|name| is_unhealthy(name));
         failures.retain(|name, _| !is_stable && !accepted.contains(name));
-        accepted.retain(|excuse| excuse.contains('/') || unhealthy.contains(excuse.as_str()));
+        accepted.retain(|excuse| {
+            excuse.split_once('/').map_or(is_unhealthy(excuse), |(node, _)| health.contains_key(node))
+        });
         for node in self.nodes {
-            let Member { name, is_online, progress, .. } = node.member;
+            let Member { name, progress, .. } = node.member;
             let (known, ailment) = (started.get(*name).copied(), self.ailment(node));
             let may_start = known.is_some() && node.is_open && self.exceeded(node, &[].into()).is_none();
             let step = match (progress, ailment) {
@@ -222,7 +262,7 @@ impl Round<'_> {
                     self.fail(node, cause);
                     continue;
                 }
-                _ if !is_online || !(node.wave.is_some() || node.is_returning) => continue,
+                _ if !node.is_up() || !(node.wave.is_some() || node.is_returning) => continue,
                 (Progress::Preparing, _) if node.is_returning || (may_start && !is_stopped) => "get the revision",
                 (Progress::Outdated | Progress::Preparing, _) if may_start => {
                     self.record.started.insert((*name).to_owned(), UNTIMED);
@@ -241,6 +281,29 @@ impl Round<'_> {
         }
     }
 
+    /// Notes which nodes are no worse with the revision. A node that has stopped can no longer show that.
+    fn record_health(&mut self) {
+        for node in self.nodes.iter().filter(|node| node.wave.is_some()) {
+            let (name, is_healthy) = (node.member.name, self.is_healthy(node));
+            let Record { watched, passed, .. } = &mut self.record;
+            let since = watched.get(name).copied();
+            let next = match node.member.progress {
+                _ if !node.is_up() => since.map(|_| UNTIMED),
+                _ if is_healthy && passed.contains(name) => None,
+                _ if is_healthy => Some(since.filter(|it| *it != UNTIMED).map_or(self.now, |it| it.min(self.now))),
+                Progress::Skipped(_) => Some(UNTIMED),
+                _ => None,
+            };
+            if node.is_up() && !is_healthy {
+                passed.remove(name);
+            }
+            if next != since {
+                watched.remove(name);
+                watched.extend(next.map(|since| (name.to_owned(), since)));
+            }
+        }
+    }
+
     fn fail(&mut self, node: &Node<'_>, cause: &str) {
         // A node outside the waves cannot halt them.
         if !self.has_failed(node) && (node.wave.is_some() || self.record.is_stable()) {
@@ -252,24 +315,24 @@ impl Round<'_> {
     fn orders(&self, stored: &Record) -> Vec<Order> {
         let (is_halted, is_stopped) = (self.is_halted(), self.rollout.controls.paused || self.is_silenced());
         // Offline nodes have their own count, so that they neither hold up their Site nor all go down when they return.
-        let mut returning: BTreeMap<(&str, bool), usize> = BTreeMap::new();
+        let mut returning: BTreeMap<(Option<&str>, bool), usize> = BTreeMap::new();
         let has_begun = |node: &&Node<'_>| matches!(node.member.progress, Progress::Preparing | Progress::Starting);
         for node in self.nodes.iter().filter(|it| it.is_returning && !self.has_failed(it)).filter(has_begun) {
-            *returning.entry((&node.site, node.member.is_online)).or_default() += 1;
+            *returning.entry((node.member.site, node.member.is_online)).or_default() += 1;
         }
         let orders = self.nodes.iter().map(|node| {
             let Member { name, is_online, progress, .. } = node.member;
             let may_start = || [stored, &self.record].iter().all(|record| record.started.contains_key(*name));
             let may_update = match progress {
                 Progress::Outdated if node.is_returning => {
-                    let count = returning.entry((&node.site, *is_online)).or_default();
+                    let count = returning.entry((node.member.site, *is_online)).or_default();
                     *count += 1;
                     *count <= self.rollout.settings.nodes_per_site
                 }
                 _ if node.is_returning => true,
                 _ if node.wave.is_none() || is_halted => return Order::Hold,
                 Progress::Outdated | Progress::Preparing => !is_stopped && may_start(),
-                _ => *is_online && !self.rollout.controls.paused,
+                _ => node.is_up() && !self.rollout.controls.paused,
             };
             if may_update { Order::Update } else { Order::Wait }
         });
@@ -285,6 +348,7 @@ impl Round<'_> {
                 _ if self.has_failed(node) => {}
                 Progress::Skipped(why) => *status.skipped.entry(why.clone()).or_default() += 1,
                 Progress::Updated => status.updated += 1,
+                _ if node.rests_updated() => status.updated += 1,
                 _ => status.offline += usize::from(!node.member.is_online),
             }
         }
@@ -322,16 +386,17 @@ impl Round<'_> {
 
     /// Returns a workload that has stopped working on an updated node of this rollout.
     fn ailment<'n>(&self, node: &Node<'n>) -> Option<&'n String> {
-        let mut all = node.member.ailments.iter().filter(|_| node.wave.is_some() && node.member.is_online);
-        all.find(|it| node.member.progress == Progress::Updated && !self.record.accepted.contains(&node.excuse(it)))
+        let mut all = node.member.ailments.iter().filter(|_| node.wave.is_some() && node.is_up());
+        all.find(|it| node.member.progress == Progress::Updated && !self.record.had(node.member.name, it))
     }
 
     fn is_healthy(&self, node: &Node<'_>) -> bool {
-        node.member.is_online && node.member.progress == Progress::Updated && self.ailment(node).is_none()
+        node.is_up() && node.member.progress == Progress::Updated && self.ailment(node).is_none()
     }
 
     fn is_evidence(&self, node: &Node<'_>) -> bool {
-        node.wave.is_some() && self.is_healthy(node) && !self.has_failed(node)
+        let has_passed = node.rests_updated() && self.record.passed.contains(node.member.name);
+        node.wave.is_some() && (has_passed || self.is_healthy(node)) && !self.has_failed(node)
     }
 
     /// Returns a limit that has no room for a node's update, beside what others have `used`.
@@ -348,13 +413,14 @@ impl Round<'_> {
     /// Returns whether an online node has yet to update or fail.
     fn is_pending(&self, node: &Node<'_>) -> bool {
         let is_unfinished = node.is_outdated() || node.member.progress == Progress::Starting;
-        node.member.is_online && (is_unfinished || self.ailment(node).is_some()) && !self.has_failed(node)
+        node.is_up() && (is_unfinished || self.ailment(node).is_some()) && !self.has_failed(node)
     }
 
     /// Returns whether a node went offline after it started the revision, which may be the cause.
     fn is_silent(&self, node: &Node<'_>) -> bool {
         node.wave.is_some()
             && !node.member.is_online
+            && !node.is_resting
             && matches!(node.member.progress, Progress::Starting | Progress::Updated)
             && !self.record.excused.contains(node.member.name)
     }

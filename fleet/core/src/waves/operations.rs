@@ -72,6 +72,18 @@ pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Resul
     Ok(changed)
 }
 
+/// Returns whether a change ends the rollout that an AgentUpdate or a DaemonSet has the approval for. An approval that
+/// comes with the change, or was given in advance for another revision, is meant for the next rollout.
+pub fn is_approval_spent(old: &Tree, new: &Tree) -> bool {
+    let approved = meta::annotation(old, APPROVED).filter(|it| meta::annotation(new, APPROVED) == Some(*it));
+    let has_changed = |field: &str| old["spec"][field] != new["spec"][field];
+    approved.is_some_and(|approved| {
+        has_changed("nodeSelector")
+            || (has_changed("version") && old["spec"]["version"] == approved)
+            || (has_changed("template") && Status::of(old).is_some_and(|it| it.record.revision == approved))
+    })
+}
+
 /// Returns an AgentUpdate or a DaemonSet after a restore: paused, and without the evidence of the past. `None` if it has
 /// no rollout that could spread. A restored DaemonSet has its Pods, but agents may have left the restored version.
 pub fn restored(object: &Tree, now: Time) -> Option<Tree> {

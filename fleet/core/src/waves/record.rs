@@ -11,6 +11,8 @@ use super::{Member, Rollout};
 pub(super) const FORMAT: u32 = 1;
 /// Completed revisions that are remembered, as many as Helm keeps.
 const COMPLETED_MAX: usize = 10;
+/// The excuse of a node that may exceed its limits.
+pub(super) const LIMITS: &str = "limits";
 
 /// The state of a rollout that cannot be derived from its nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,10 +44,17 @@ pub struct Record {
     /// The nodes that have passed the gate and are not healthy yet, with the time at which each began.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub started: BTreeMap<String, Time>,
+    /// The nodes that the revision has not harmed so far, with the time since which each is healthy without a break.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub watched: BTreeMap<String, Time>,
+    /// The nodes that have left `watched` after a whole pause.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub passed: BTreeSet<String>,
     /// The failed nodes, with the causes of the first few.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<String, String>,
-    /// Problems that do not stop the rollout: `NODE` for a failed node, `NODE/WHAT` for a workload or limit.
+    /// Problems that do not stop the rollout: `NODE` for a failed node, `NODE/limits` for its limits, and `NODE/WHAT`
+    /// for an ailment that it had when its last update began.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted: BTreeSet<String>,
     /// The nodes whose silence does not stop it.
@@ -77,6 +86,11 @@ impl Record {
     /// Returns the number of a Site's wave, from 1. A node without a Site is `node/NAME`.
     pub fn wave_of(&self, site: &str) -> Option<usize> {
         self.waves.iter().position(|wave| wave.iter().any(|name| name == site)).map(|index| index + 1)
+    }
+
+    /// Returns whether a node had an ailment when its last update began.
+    pub(super) fn had(&self, node: &str, ailment: &str) -> bool {
+        !self.accepted.is_empty() && self.accepted.contains(&format!("{node}/{ailment}"))
     }
 
     /// Returns whether an undo applies to a node, which then ignores waves, windows and pauses.
@@ -125,6 +139,7 @@ impl Record {
             attempt: self.next_attempt(now),
             completed: self.completed.clone(),
             preferred: first.unwrap_or(&self.preferred).clone(),
+            accepted: self.accepted.iter().filter(|excuse| ailing_node(excuse).is_some()).cloned().collect(),
             resumed: self.resumed.clone(),
             ..Self::default()
         }
@@ -148,9 +163,16 @@ impl Record {
             self.completed.push(self.revision.clone());
             self.completed.drain(..self.completed.len().saturating_sub(COMPLETED_MAX));
         }
-        self.accepted.retain(|excuse| !excuse.contains('/'));
+        self.accepted.retain(|excuse| !excuse.contains('/') || ailing_node(excuse).is_some());
+        self.watched.clear();
+        self.passed.clear();
         self.observed_since = None;
         self.waves.clear();
         self.preferred.clear();
     }
+}
+
+/// Returns the node of an entry of [`Record::accepted`] that names an ailment.
+pub(super) fn ailing_node(excuse: &str) -> Option<&str> {
+    excuse.split_once('/').filter(|(_, what)| *what != LIMITS).map(|(node, _)| node)
 }

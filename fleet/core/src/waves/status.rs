@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use dhow_api::{Tree, meta};
 use serde::{Deserialize, Serialize};
 
+use super::agents::NO_ROOM;
 use super::record::{FORMAT, Record};
 
 /// The condition of a DaemonSet whose reason is the [`Phase`].
@@ -73,9 +74,12 @@ pub struct Status {
 }
 
 impl Status {
-    /// Returns whether a resumption has something to accept.
+    /// Returns whether a resumption has something to accept or to try again.
     pub fn can_resume(&self) -> bool {
-        self.failed > 0 || !self.record.silent.is_empty() || matches!(self.phase, Phase::Halted | Phase::Blocked)
+        self.failed > 0
+            || self.skipped.contains_key(NO_ROOM)
+            || !self.record.silent.is_empty()
+            || matches!(self.phase, Phase::Halted | Phase::Blocked)
     }
 
     /// Reads the status of an AgentUpdate or a DaemonSet. Returns `None` if it has no rollout in waves.

@@ -22,6 +22,7 @@ struct Fleet {
     /// A node that is dead, but still counts as online.
     mute: &'static str,
     record: Record,
+    message: String,
 }
 
 impl Fleet {
@@ -32,6 +33,7 @@ impl Fleet {
                 name,
                 site,
                 is_online: true,
+                activity: Activity::Running,
                 heard: Time::default(),
                 progress: Progress::Outdated,
                 is_behind: false,
@@ -50,6 +52,7 @@ impl Fleet {
             windows: BTreeMap::new(),
             mute: "",
             record: Record::default(),
+            message: String::new(),
         }
     }
 
@@ -71,6 +74,7 @@ impl Fleet {
             "resume" => self.controls.resumed = Some(self.record.attempt.to_string()),
             "mute" => self.mute = value,
             "delete" => self.members.retain(|member| member.name != value),
+            "join" => self.members.push(Member { name: value, ..Self::new().members.swap_remove(0) }),
             "window" => {
                 let site = json!({"spec": {"updateWindow": {"start": "01:00", "end": "02:00", "timeZone": "UTC"}}});
                 self.windows.insert(value, Window::of(&site).unwrap().unwrap());
@@ -78,7 +82,9 @@ impl Fleet {
             _ => {
                 for member in self.members.iter_mut().filter(|it| value.split(',').any(|to| it.name.starts_with(to))) {
                     match verb {
-                        "off" | "on" => member.is_online = verb == "on",
+                        "off" | "on" => (member.is_online, member.activity) = (verb == "on", Activity::Running),
+                        "night" => (member.is_online, member.activity) = (false, Activity::Stopped),
+                        "boot" => (member.is_online, member.activity) = (true, Activity::Stopped),
                         "behind" => member.is_behind = true,
                         "ail" => member.ailments = vec!["till".to_owned()].leak(),
                         "heal" => member.ailments = &[],
@@ -113,11 +119,13 @@ impl Fleet {
             assert!(wake.is_some() || status.phase != Phase::Observing);
             let mut words = vec![status.phase.as_str()];
             for (member, _) in members.iter().zip(orders).filter(|(_, order)| *order == Order::Update) {
-                let is_stored = self.record.undoing || self.record.wave_of(member.site.unwrap_or("node/x1")).is_some();
+                let is_stored = self.record.undoing
+                    || self.record.wave_of(member.site.unwrap_or(&format!("node/{}", member.name))).is_some();
                 assert!(is_stored && self.record.revision == self.revision, "{} is ahead of the record", member.name);
                 words.extend((member.progress == Progress::Outdated).then_some(member.name));
             }
             if status.record == self.record {
+                self.message = status.message;
                 return words.join(" ");
             }
             self.record = Status::of(&json!({"status": status})).unwrap().record;
@@ -139,6 +147,23 @@ fn rollouts_follow_their_scripts() {
 }
 
 #[test]
+fn the_message_says_what_each_node_waits_for() {
+    for (steps, expected) in [
+        (
+            "serial night=b off=c window=z budget0=x",
+            "updating a1; waiting for budget: x1; waiting for contact: c1; waiting for power: b1; \
+             waiting for the download and the switch: a1; waiting for their turn: a2; waiting for their window: z1",
+        ),
+        ("ok=a1,c,x,z start=a2 boot=b", "updating a2; waiting for readiness: a2; waiting for their Pods: b1"),
+    ] {
+        let mut fleet = Fleet::new();
+        steps.split_whitespace().for_each(|event| fleet.apply(event));
+        fleet.settle();
+        assert_eq!(fleet.message, expected);
+    }
+}
+
+#[test]
 fn the_record_names_the_offline_nodes_that_stop_the_rollout() {
     for (steps, expected) in [
         ("off=b1", ""),
@@ -146,6 +171,7 @@ fn the_record_names_the_offline_nodes_that_stop_the_rollout() {
         ("start=a2; off=a", "a2"),
         ("ok=a; off=a; on=a1", "a2"),
         ("ok=a; off=a1; resume", ""),
+        ("ok=a; night=a1 off=a2", "a2"),
         ("ok=a; off=a1; undo=v1 ok=a2,b,c,x,z old=a1", "a1"),
         ("tolerate ok=a; minutes=60; off=a1", ""),
         ("tolerate ok=a; minutes=60; off=a", "a1 a2"),

@@ -4,7 +4,7 @@ use super::device::Device;
 use super::{Checked, Context, Slot};
 use crate::Bug;
 use dhow_fleet::waves::config::{Tracking, Update};
-use dhow_fleet::waves::{Controls, Member, Order, Progress, Rollout, Settings, Status, plan};
+use dhow_fleet::waves::{Activity, Controls, Member, Order, Progress, Rollout, Settings, Status, plan};
 use dhow_types::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,7 +134,17 @@ impl App {
             _ => Progress::Updated,
         };
         let (is_online, heard) = (node.is_online(cx.now), node.silent_since.unwrap_or(cx.now));
-        Member { name, site: *site, is_online, heard, progress, is_behind: false, ailments: &[], limits: &[] }
+        Member {
+            name,
+            site: *site,
+            is_online,
+            activity: Activity::Running,
+            heard,
+            progress,
+            is_behind: false,
+            ailments: &[],
+            limits: &[],
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use super::releases::{Defect, Release};
 use super::{Checked, Context, Fleet};
 use dhow_fleet::update::{Record, TRIES_MAX};
 use dhow_fleet::waves::{self, agents::Decision, agents::Spec};
-use dhow_fleet::{Phase, Report, Request, Version};
+use dhow_fleet::{Phase, Reason, Report, Request, Version};
 use std::collections::BTreeSet;
 
 /// With the default trial of 90 s, this makes two minutes for Pods that exit at once.
@@ -57,6 +57,13 @@ impl Spread {
             let is_bad = request.as_ref().is_some_and(|it| it.may_switch && cx.releases.get(&it.version).is_bad());
             if is_bad && *request != device.node.asked.request {
                 self.sites.insert(device.site.unwrap_or(device.name));
+            }
+        }
+        // A device without room does not run the version, so another Site may take the place of its own.
+        for device in devices {
+            let failure = device.node.report.as_ref().and_then(|report| report.failure.as_ref());
+            if failure.is_some_and(|it| it.reason == Reason::Disk && !it.retrying && it.version == *version) {
+                self.sites.remove(device.site.unwrap_or(device.name));
             }
         }
         let is_within = match settings.first_sites.as_slice() {

@@ -6,7 +6,7 @@ use super::{Checked, Context, Slot};
 use crate::Bug;
 use dhow_fleet::Request;
 use dhow_fleet::waves::agents::{Agent, Spec, plan};
-use dhow_fleet::waves::{Controls, Settings, Status, Window};
+use dhow_fleet::waves::{Activity, Controls, Settings, Status, Window};
 use dhow_types::Time;
 use serde_json::json;
 
@@ -134,6 +134,7 @@ impl Control {
             site: *site,
             is_online: node.is_online(cx.now) || cx.bug == Bug::AwaitedOfflineNode || is_overlooked(node),
             heard: node.silent_since.filter(|_| !is_overlooked(node)).unwrap_or(cx.now),
+            activity: Activity::Running,
             ailments: &[],
             limits: &[],
             namespaces: None,

@@ -2,7 +2,6 @@
 
 use super::releases::LAST;
 use super::{Checked, Event, Fleet, control, device};
-use dhow_fleet::waves::Phase;
 use dhow_types::Time;
 
 impl Fleet {
@@ -41,7 +40,7 @@ impl Fleet {
 
     fn resume(&mut self) {
         let status = &self.control.status;
-        if status.failed > 0 || matches!(status.phase, Phase::Halted | Phase::Blocked) {
+        if status.can_resume() {
             self.control.spec.controls.resumed = Some(status.record.attempt.to_string());
         }
     }

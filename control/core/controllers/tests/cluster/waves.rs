@@ -90,6 +90,13 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
                 "restartCount": 1, "lastState": {"terminated": {"exitCode": 143, "message": message}}}]);
             world.update_status(pod).unwrap();
         }
+        "night" => {
+            let mut pod = pod.unwrap();
+            pod["status"]["conditions"] = json!([{"type": "Ready", "status": "False", "reason": "AgentStopped"}]);
+            world.update_status(pod).unwrap();
+            world.lose(&[value], true);
+        }
+        "break" => world.broken_images.extend([value.to_owned()]),
         "errors" => {
             let mut pod = pod.unwrap();
             let failing = json!({"type": "dhow.dev/WorkFailing", "status": "True", "reason": "RequestsFailing"});
@@ -133,8 +140,9 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
             let failure = request.map(|it| Failure::new(it.version, it.attempt, Reason::NoContact, "", ""));
             report.failure = failure.map(|failure| Failure { retrying: true, ..failure });
         }),
-        "fail" => report(world, value, |report, request| {
-            report.failure = request.map(|it| Failure::new(it.version, it.attempt, Reason::Exited, "it exited", ""));
+        "fail" | "full" => report(world, value, |report, request| {
+            let reason = if verb == "full" { Reason::Disk } else { Reason::Exited };
+            report.failure = request.map(|it| Failure::new(it.version, it.attempt, reason, "it failed", ""));
         }),
         _ => world.edit(resource, name, |set| meta::set_annotation(set, &format!("dhow.dev/{verb}"), value)),
     }
@@ -234,6 +242,55 @@ fn a_daemon_set_updates_site_by_site() {
         for strategy in [json!({"maxUnavailable": 1}), json!({"maxUnavailable": 0, "maxSurge": 1})] {
             check(&mut tills(seed, &strategy), SET, script, images);
         }
+    }
+}
+
+#[test]
+fn only_a_node_that_got_worse_stops_a_daemon_set() {
+    let scripts: [Script<'_>; 6] = [
+        &[
+            ("waves-approval=true image=v2 seconds=50", "AwaitingApproval v2 v2 v1 v1"),
+            ("night=a1 night=a2 seconds=200", "AwaitingApproval v2 v2 v1 v1"),
+            ("approve seconds=50", "Complete v2 v2 v2 v2"),
+        ],
+        &[
+            ("errors=a2 image=v2", "Observing v2 v2 v1 v1"),
+            ("errors=a2 seconds=80", "Complete v2 v2 v2 v2"),
+            ("undo", "Complete v1 v1 v1 v1"),
+            ("errors=a2", "Complete v1 v1 v1 v1"),
+            ("errors=a1", "Halted v1 v1 v1 v1"),
+        ],
+        &[("errors=a2 image=v2", "Observing v2 v2 v1 v1"), ("crash=a2", "Halted v2 v2 v1 v1")],
+        // What an abandoned revision has broken is no excuse for the next.
+        &[
+            ("image=v2", "Observing v2 v2 v1 v1"),
+            ("errors=a1", "Halted v2 v2 v1 v1"),
+            ("image=v3", "Observing v3 v3 v1 v1"),
+            ("errors=a1", "Halted v3 v3 v1 v1"),
+        ],
+        // Where all Pods are down, a bad revision stays in the first wave, and a good one repairs them.
+        &[
+            ("break=v1 evict=a1 evict=a2 evict=b1 evict=c1 waves-timeout=5m seconds=70", "Complete v1 v1 v1 v1"),
+            ("image=bad seconds=200", "Blocked bad bad v1 v1"),
+            ("image=v2 seconds=90", "Complete v2 v2 v2 v2"),
+        ],
+        &[("errors=a1 errors=a2 image=v2", "Observing v1 v1 v2 v1")],
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        for strategy in [json!({"maxUnavailable": 1}), json!({"maxUnavailable": 0, "maxSurge": 1})] {
+            check(&mut tills(seed, &strategy), SET, script, images);
+        }
+    }
+}
+
+#[test]
+fn an_agent_update_goes_on_after_an_orderly_shutdown() {
+    for (event, expected) in [("night=a1", "Progressing 1 1 - -"), ("off=a1", "Blocked 1 - - -")] {
+        let mut world = tills(1, &json!({}));
+        create(&mut world, waves::KIND, UPDATE.2, &json!({"version": "0.4.1", "waves": {"pause": "60s"}}));
+        let events = format!("{event} seconds=240");
+        let script = [("", "Progressing 1 - - -"), ("ok=a1", "Observing 1 - - -"), (&*events, expected)];
+        check(&mut world, UPDATE, &script, requested);
     }
 }
 
@@ -342,7 +399,15 @@ fn requested(_: &World, node: &Tree) -> String {
 
 #[test]
 fn agents_are_asked_site_by_site() {
-    let scripts: [Script<'_>; 6] = [
+    let scripts: [Script<'_>; 7] = [
+        &[
+            ("", "Progressing 1 - - -"),
+            ("full=a1", "Progressing 1 1 - -"),
+            ("full=a2", "Progressing 1 1 1 -"),
+            ("ok=b1 seconds=40", "Progressing 1 1 1 1"),
+            ("ok=c1 seconds=40", "Complete 1 1 1 1"),
+            ("resume", "Progressing 1 (1) 1 1"),
+        ],
         &[
             ("behind=c1 window=c version=0.4.2", "Progressing 2 - - -"),
             ("installed=a1 undo", "Undoing 1 - - -"),

@@ -2,14 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{EXCUSES_MAX, Node, Phase, Progress, Round, UNTIMED};
+use dhow_types::Time;
+
+use super::{Activity, EXCUSES_MAX, Node, Phase, Progress, Round, UNTIMED};
+use crate::waves::record::ailing_node;
 
 /// The silence that a restart or a rollback of an agent explains. A longer one needs an administrator's attention.
 const BRIEF_SILENCE_MS: u64 = 180_000;
 /// The interval at which a rollout looks for awaited heartbeats, which are too frequent to trigger decisions.
 const HEARTBEAT_POLL_MS: u64 = 1_000;
-/// Names in one message.
+/// Names in one list of a message.
 const NAMES_MAX: usize = 3;
+/// Lists of waiting nodes in one message. There are seven causes besides the limits.
+const WAITS_MAX: usize = 12;
 
 /// The phase in which a rollout stays for now, and why.
 type Stop = Option<(Phase, String)>;
@@ -33,8 +38,9 @@ const TRANSITIONS: [fn(&mut Round<'_>) -> Stop; 11] = [
 ];
 
 pub(super) fn advance(round: &mut Round<'_>) -> (Phase, String) {
-    if let Some(stop) = TRANSITIONS.iter().find_map(|transition| transition(round)) {
-        return stop;
+    if let Some((phase, message)) = TRANSITIONS.iter().find_map(|transition| transition(round)) {
+        let is_under_way = matches!(phase, Phase::Progressing | Phase::Observing | Phase::Waiting);
+        return (phase, if is_under_way { message + &round.waits() } else { message });
     }
     round.record.complete();
     let parts = [
@@ -89,26 +95,44 @@ fn silent(round: &mut Round<'_>) -> Stop {
 }
 
 fn observing(round: &mut Round<'_>) -> Stop {
-    round.nodes.iter().find(|node| round.is_evidence(node))?;
-    let since = round.observed_since.unwrap_or(round.now).max(round.rollout.leader_since).min(round.now);
+    let is_interrupted = |round: &Round<'_>, node: &Node<'_>| {
+        node.wave.is_some() && node.rests_updated() && round.record.watched.contains_key(node.member.name)
+    };
+    round.nodes.iter().find(|node| round.is_evidence(node) || is_interrupted(round, node))?;
+    let running: Vec<&Node<'_>> = round.nodes.iter().filter(|node| node.is_up() && round.is_evidence(node)).collect();
+    // A node that was ailing before may come and go for ever, so it has its pause without prolonging that of the others.
+    let sound = running.iter().filter(|node| node.member.ailments.is_empty());
+    let starts = sound.filter_map(|node| round.record.watched.get(node.member.name).copied());
+    let since = round.observed_since.unwrap_or(round.now).max(round.rollout.leader_since);
+    let since = starts.fold(since, Time::max).min(round.now);
     let end = since + round.rollout.settings.pause_ms;
     round.record.observed_since = Some(since);
     if !round.has_come(end) {
         return Some((Phase::Observing, format!("watching the updated nodes until {}", end.to_rfc3339())));
     }
     // A node counts as online for several heartbeats after its death, which may be longer than the pause.
-    let names = round.names(|node| since < end && round.is_evidence(node) && node.member.heard < end)?;
-    round.has_come(round.now + HEARTBEAT_POLL_MS);
-    Some((Phase::Observing, format!("waiting for a heartbeat from {names}")))
+    let (unheard, heard): (Vec<&Node<'_>>, _) = running.iter().partition(|it| since < end && it.member.heard < end);
+    for node in heard {
+        let (name, pause_ms) = (node.member.name, round.rollout.settings.pause_ms);
+        if round.record.watched.get(name).copied().is_some_and(|since| round.has_come(since + pause_ms)) {
+            round.record.watched.remove(name);
+            round.record.passed.insert(name.to_owned());
+        }
+    }
+    if let Some(names) = list(unheard.iter().map(|node| node.member.name)) {
+        round.has_come(round.now + HEARTBEAT_POLL_MS);
+        return Some((Phase::Observing, format!("waiting for a heartbeat from {names}")));
+    }
+    let names = round.names(|node| node.member.is_online && is_interrupted(round, node))?;
+    Some((Phase::Waiting, format!("the agent of {names} is stopping or starting")))
 }
 
 /// Fills the first wave, and starts the next nodes of the Sites whose wave has begun.
 fn continue_waves(round: &mut Round<'_>) -> Stop {
     let mut sites = Vec::new();
     if !round.record.has_spread() {
-        let (settings, size) = (round.rollout.settings, round.record.waves.first().map_or(0, Vec::len));
-        sites = match settings.first_sites.is_empty() {
-            true => round.next_sites(settings.first_size.saturating_sub(size), Round::is_due),
+        sites = match round.rollout.settings.first_sites.is_empty() {
+            true => round.choose_first_sites(),
             false => round.next_sites(usize::MAX, Round::is_named),
         };
     }
@@ -121,7 +145,7 @@ fn leave_first_wave(round: &mut Round<'_>) -> Stop {
     let mut nodes = round.nodes.iter().filter(|node| node.takes_part());
     if round.record.has_spread() {
         return None;
-    } else if nodes.clone().next().is_none() {
+    } else if round.record.waves.is_empty() && nodes.clone().next().is_none() {
         return Some((Phase::Blocked, "no selected node can update".to_owned()));
     }
     let Some(first) = round.record.waves.first() else {
@@ -133,9 +157,12 @@ fn leave_first_wave(round: &mut Round<'_>) -> Stop {
         }));
     };
     round.obstacle(|node| node.wave.is_some() || round.is_named(node)).or_else(|| {
-        if !nodes.any(|node| round.is_evidence(node)) {
+        if !nodes.any(|node| round.is_evidence(node) && round.record.passed.contains(node.member.name)) {
             let sites = list(first.iter().map(String::as_str))?;
-            return Some((Phase::Blocked, format!("no online node of the first wave ({sites}) runs {revision}")));
+            let stopped = round.names(|node| node.wave.is_some() && node.is_resting && node.takes_part());
+            let stopped = stopped.map(|names| format!("; waiting for the return of {names}")).unwrap_or_default();
+            let why = format!("no node of the first wave ({sites}) shows that {revision} works{stopped}");
+            return Some((Phase::Blocked, why));
         }
         (settings.approval && round.rollout.controls.approved.as_ref() != Some(revision))
             .then(|| (Phase::AwaitingApproval, format!("the first wave runs {revision}, which needs an approval")))
@@ -145,7 +172,8 @@ fn leave_first_wave(round: &mut Round<'_>) -> Stop {
 fn begin_wave(round: &mut Round<'_>) -> Stop {
     let sites = round.next_sites(round.rollout.settings.batch_size, Round::is_due);
     let is_stable = round.record.is_stable();
-    let works = |node: &Node<'_>| round.is_evidence(node) || (is_stable && round.is_healthy(node));
+    let works =
+        |node: &Node<'_>| round.is_evidence(node) || (is_stable && (round.is_healthy(node) || node.rests_updated()));
     let is_at_stake = if is_stable { !sites.is_empty() } else { !round.record.waves.is_empty() };
     let has_tried = |node: &Node<'_>| node.takes_part() && (!node.is_outdated() || (!is_stable && node.wave.is_some()));
     let names = round.names(has_tried).filter(|_| is_at_stake);
@@ -157,7 +185,9 @@ fn begin_wave(round: &mut Round<'_>) -> Stop {
 
 fn held_back(round: &mut Round<'_>) -> Stop {
     round.obstacle(|_| true).or_else(|| {
-        let works = |node: &Node<'_>| node.member.progress == Progress::Updated && !round.has_failed(node);
+        let works = |node: &Node<'_>| {
+            (node.member.progress == Progress::Updated || node.rests_updated()) && !round.has_failed(node)
+        };
         let names = round.names(|node| round.has_failed(node)).filter(|_| !round.nodes.iter().any(works))?;
         Some((Phase::Blocked, format!("{} failed on {names}, and works on no node", round.record.revision)))
     })
@@ -171,6 +201,30 @@ fn not_undone(round: &mut Round<'_>) -> Stop {
 }
 
 impl Round<'_> {
+    /// Returns the Sites that join an unnamed first wave. One that cannot give evidence leaves it for a sound one.
+    ///
+    /// Ailing Sites are only a last resort, and replace none: during a general outage, that would take in all.
+    fn choose_first_sites(&mut self) -> Vec<String> {
+        let first = self.record.waves.first().cloned().unwrap_or_default();
+        let room = self.rollout.settings.first_size.saturating_sub(first.len());
+        if first.is_empty() {
+            let sites =
+                self.next_sites(room, |round, it| round.is_sound(it) || (round.is_preferred(it) && round.is_due(it)));
+            return if sites.is_empty() { self.next_sites(room, Self::is_due) } else { sites };
+        }
+        let is_spent = |site: &&String| {
+            let mut nodes = self.nodes.iter().filter(|node| node.site == **site);
+            nodes.clone().any(|node| matches!(node.member.progress, Progress::Skipped(_)))
+                && nodes
+                    .all(|it| !it.takes_part() || (!it.member.is_online && it.member.progress == Progress::Outdated))
+        };
+        let spent: Vec<&String> = first.iter().filter(is_spent).collect();
+        let sites = self.next_sites(room + spent.len(), Self::is_sound);
+        let replaced = &spent[..sites.len().saturating_sub(room)];
+        self.record.waves[0].retain(|site| !replaced.contains(&site));
+        sites
+    }
+
     /// Returns the first few Sites that are outside the waves and have a node that is due.
     fn next_sites(&self, count: usize, is_due: fn(&Self, &Node<'_>) -> bool) -> Vec<String> {
         let candidates = self
@@ -184,20 +238,24 @@ impl Round<'_> {
 
     /// Adds Sites to a wave, and lets as many nodes of the waves start as their Sites and limits allow.
     fn start(&mut self, wave: usize, sites: Vec<String>) -> Stop {
-        let (mut in_site, mut used) = (BTreeMap::<&str, usize>::new(), BTreeMap::<&str, usize>::new());
+        let (mut in_site, mut used) = (BTreeMap::<Option<&str>, usize>::new(), BTreeMap::<&str, usize>::new());
         let mut names = Vec::new();
         for node in self.nodes {
             let (member, is_new) = (node.member, sites.iter().any(|site| *site == node.site));
-            if is_new && !member.is_online && member.progress == Progress::Updated {
+            if is_new && node.rests_updated() {
+                self.record.watched.insert(member.name.to_owned(), UNTIMED);
+            } else if is_new && !member.is_online && member.progress == Progress::Updated {
                 self.record.excused.insert(member.name.to_owned());
             }
-            let count = in_site.entry(&node.site).or_default();
+            // Nodes without a Site probably share their workloads, so they count as one Site here.
+            let count = in_site.entry(member.site).or_default();
             let is_next =
                 (is_new || node.wave.is_some()) && node.is_open && self.is_pending(node) && node.is_outdated();
             if is_next && *count < self.rollout.settings.nodes_per_site && self.exceeded(node, &used).is_none() {
                 *count += 1;
                 member.limits.iter().for_each(|limit| *used.entry(&limit.name).or_default() += limit.needed);
                 // What fails before the update says nothing about it.
+                self.record.accepted.retain(|excuse| ailing_node(excuse) != Some(member.name));
                 let room = EXCUSES_MAX.saturating_sub(self.record.accepted.len());
                 self.record.accepted.extend(member.ailments.iter().take(room).map(|workload| node.excuse(workload)));
                 self.record.started.insert(member.name.to_owned(), UNTIMED);
@@ -214,17 +272,46 @@ impl Round<'_> {
         Some((Phase::Progressing, format!("updating {names}")))
     }
 
-    /// Stops for the first of some nodes that a window or a limit holds back.
+    /// Stops for the first of some nodes that a window, a limit or its own start holds back.
     fn obstacle(&self, among: impl Fn(&Node<'_>) -> bool) -> Stop {
         let mut waiting = self.nodes.iter().filter(|node| self.is_pending(node) && node.is_outdated() && among(node));
         let closed: BTreeSet<&str> = waiting.clone().filter(|node| !node.is_open).map(|node| &*node.site).collect();
         let Some(names) = list(closed.iter().copied()) else {
-            let (name, limit) = waiting.find_map(|node| Some((node.member.name, self.exceeded(node, &[].into())?)))?;
+            let Some((node, limit)) = waiting.find_map(|node| Some((node, self.exceeded(node, &[].into())?))) else {
+                let names = self.names(|it| it.is_resting && it.member.is_online && it.is_outdated() && among(it))?;
+                return Some((Phase::Waiting, format!("the agent or a Pod of {names} is stopping or starting")));
+            };
+            let name = node.member.name;
             return Some((Phase::Blocked, format!("{name} cannot stop its Pods now because of {}", limit.name)));
         };
         Some(match closed.iter().filter_map(|site| self.rollout.windows.get(site)?.next_change(self.now)).min() {
             Some(at) => (Phase::Waiting, format!("waiting until {} for the update window of {names}", at.to_rfc3339())),
             None => (Phase::Blocked, format!("the update window of {names} is invalid")),
+        })
+    }
+
+    /// Lists the nodes that have yet to update, by what they wait for.
+    fn waits(&self) -> String {
+        let mut waits = BTreeMap::<&str, Vec<&str>>::new();
+        for node in self.nodes.iter().filter(|node| !self.has_failed(node)) {
+            self.wait_of(node).into_iter().for_each(|what| waits.entry(what).or_default().push(node.member.name));
+        }
+        let part =
+            |(what, names): (&str, Vec<&str>)| Some(format!("; waiting for {what}: {}", list(names.into_iter())?));
+        waits.into_iter().take(WAITS_MAX).filter_map(part).collect()
+    }
+
+    fn wait_of<'n>(&self, node: &Node<'n>) -> Option<&'n str> {
+        let has_started = self.record.started.contains_key(node.member.name);
+        Some(match node.member.progress {
+            Progress::Starting if has_started => "readiness",
+            _ if !node.is_outdated() => return None,
+            _ if !node.member.is_online && node.member.activity == Activity::Stopped => "power",
+            _ if !node.member.is_online => "contact",
+            _ if has_started => "the download and the switch",
+            _ if node.is_resting => "their Pods",
+            _ if !node.is_open => "their window",
+            _ => self.exceeded(node, &[].into()).map_or("their turn", |limit| &limit.name),
         })
     }
 
@@ -243,6 +330,10 @@ impl Round<'_> {
             false if self.record.is_stable() => false,
             false => self.is_pending(node) || (node.member.is_online && self.is_preferred(node)),
         }
+    }
+
+    fn is_sound(&self, node: &Node<'_>) -> bool {
+        node.member.ailments.is_empty() && self.is_due(node)
     }
 
     fn is_preferred(&self, node: &Node<'_>) -> bool {

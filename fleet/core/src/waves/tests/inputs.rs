@@ -5,7 +5,7 @@ use dhow_types::Time;
 use serde_json::json;
 
 use crate::waves::config::{Tracking, Update};
-use crate::waves::{Controls, Rollout, Settings, Status, Window, agents};
+use crate::waves::{Controls, Rollout, Settings, Status, Window, agents, is_approval_spent};
 
 fn site(text: &str) -> Tree {
     let words: Vec<&str> = text.split(' ').collect();
@@ -90,6 +90,23 @@ fn invalid_annotations_are_explained_and_leave_waves_on() {
         assert!(Settings::of_daemon_set(&set, &mut faults).is_some());
         Controls::of(&set, &mut faults);
         assert!(matches!(&faults[..], [it] if it.path.contains(key) && it.detail.contains(expected)), "{faults:?}");
+    }
+}
+
+#[test]
+fn an_approval_ends_with_its_rollout() {
+    for field in ["version", "template"] {
+        // The annotation before and after a write that changes the revision `1` to `next`.
+        for (before, after, next, expected) in
+            [("1", "1", "2", true), ("1", "1", "1", false), ("2", "2", "2", false), ("1", "2", "2", false)]
+        {
+            let object = |approved: &str, wanted: &str| {
+                json!({"metadata": {"annotations": {"dhow.dev/rollout-approved": approved}}, "spec": {field: wanted},
+                    "status": {"record": {"format": 1, "revision": "1"}}})
+            };
+            let is_spent = is_approval_spent(&object(before, "1"), &object(after, next));
+            assert_eq!(is_spent, expected, "{field}: {before} {after} {next}");
+        }
     }
 }
 

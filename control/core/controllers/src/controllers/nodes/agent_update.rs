@@ -11,7 +11,7 @@ use crate::views::{ConditionStatus, Node, Pod, resource};
 use crate::waves;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::agents::{self, Agent, Decision, Spec};
-use dhow_fleet::waves::{OWNER, RESOURCE, Status};
+use dhow_fleet::waves::{Activity, OWNER, Phase, RESOURCE, Status};
 use dhow_fleet::{REQUEST_ANNOTATION, Request};
 use dhow_state::{Key, Object};
 use dhow_types::ColdSort;
@@ -98,11 +98,12 @@ fn decide<'a>(ctx: &Ctx<'a>, update: &Tree, nodes: &[&'a Node], stored: &Status)
             return Decision { status, requests: vec![None; nodes.len()], wake: None };
         }
     };
-    let workloads = workloads::of(ctx, nodes.iter().map(|node| &*node.object.key.name));
+    let workloads = workloads::of(ctx, nodes, spec.settings.pause_ms);
     let members: Vec<Agent<'_>> = nodes
         .iter()
         .map(|node| (node, &workloads[&*node.object.key.name]))
         .map(|(node, workloads)| Agent {
+            activity: workloads.activity,
             ailments: &workloads.ailments,
             limits: &workloads.limits,
             namespaces: workloads.namespaces.as_deref(),
@@ -114,7 +115,12 @@ fn decide<'a>(ctx: &Ctx<'a>, update: &Tree, nodes: &[&'a Node], stored: &Status)
             report: node.agent.report.as_ref(),
         })
         .collect();
-    agents::plan((ctx.now, ctx.cache.watched_since), &spec, &members, &waves::windows(ctx.cache), &stored.record)
+    let windows = waves::windows(ctx.cache);
+    let mut decision = agents::plan((ctx.now, ctx.cache.watched_since), &spec, &members, &windows, &stored.record);
+    let is_in_flux = members.iter().any(|it| it.is_online && it.activity != Activity::Running);
+    let poll = (is_in_flux && decision.status.phase != Phase::Complete).then_some(ctx.now + waves::POLL_MS);
+    decision.wake = decision.wake.into_iter().chain(poll).min();
+    decision
 }
 
 fn with_status(ctx: &Ctx<'_>, update: &Tree, status: &Status) -> Tree {

@@ -13,13 +13,10 @@ use dhow_types::Rng;
 
 pub(super) const RESOURCES: &[&str] = &[waves::RESOURCE, site::RESOURCE, "daemonsets.apps"];
 
-/// Another selector begins a new rollout, which needs its own approval.
+/// An approval holds for one rollout.
 pub(super) fn withdraw_approval(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
-    let is_rescoped = attributes.old.is_some_and(|old| {
-        old["spec"]["nodeSelector"] != new["spec"]["nodeSelector"]
-            && meta::annotation(old, waves::APPROVED) == meta::annotation(new, waves::APPROVED)
-    });
-    if let Some(Tree::Object(annotations)) = meta::at_mut(new, "metadata.annotations").filter(|_| is_rescoped) {
+    let is_spent = attributes.old.is_some_and(|old| waves::is_approval_spent(old, new));
+    if let Some(Tree::Object(annotations)) = meta::at_mut(new, "metadata.annotations").filter(|_| is_spent) {
         annotations.retain(|key, _| key != waves::APPROVED);
     }
     Ok(())

@@ -2,16 +2,16 @@
 
 use crate::cache::Cache;
 use crate::plan::Ctx;
-use crate::views::{Budget, Pod, Volume, resource};
-use dhow_api::{meta, site};
-use dhow_fleet::waves::Limit;
+use crate::views::{Budget, ConditionStatus, Node, Pod, Volume, resource};
+use crate::waves::{activity, ails};
 use dhow_fleet::waves::agents::{GATES_LABEL, gates_updates};
+use dhow_fleet::waves::{Activity, Limit};
 use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The facts about one node.
-#[derive(Default)]
 pub(super) struct Workloads {
+    pub(super) activity: Activity,
     pub(super) ailments: Vec<String>,
     pub(super) limits: Vec<Limit>,
     /// The namespaces of its Pods that can stop an update, unless all of the cluster can.
@@ -19,7 +19,7 @@ pub(super) struct Workloads {
 }
 
 /// Returns the facts by node.
-pub(super) fn of<'a>(ctx: &Ctx<'a>, nodes: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, Workloads> {
+pub(super) fn of<'a>(ctx: &Ctx<'a>, nodes: &[&'a Node], pause_ms: u64) -> BTreeMap<&'a str, Workloads> {
     let cache = ctx.cache;
     let tenants = cache.everywhere_of(resource::NAMESPACES).filter(|namespace| {
         !gates_updates(
@@ -30,11 +30,17 @@ pub(super) fn of<'a>(ctx: &Ctx<'a>, nodes: impl Iterator<Item = &'a str>) -> BTr
     let tenants: BTreeSet<&str> = tenants.map(|namespace| &*namespace.key.name).collect();
     let mut all: BTreeMap<&str, Workloads> = BTreeMap::new();
     for node in nodes {
-        let pods = || cache.pods_on(node).filter(|pod| pod.active() && !tenants.contains(&*pod.object.key.namespace));
+        let name = &*node.object.key.name;
+        let is_trusted = |pod: &Pod| pod.active() && !tenants.contains(&*pod.object.key.namespace);
+        let pods = || cache.pods_on(name).filter(|pod| is_trusted(pod));
+        // Any Pod that has not ended can show that an offline node has stopped in order.
+        let is_offline = node.ready != Some(ConditionStatus::True);
+        let witnesses = cache.pods_on(name).filter(|pod| is_trusted(pod) || (is_offline && !pod.phase.is_terminal()));
+        let activity = witnesses.map(|pod| activity(ctx, node, pod, pause_ms)).max().unwrap_or(Activity::Running);
         let ailments: BTreeSet<String> = pods().filter(|pod| ails(ctx, pod)).map(|pod| workload(cache, pod)).collect();
         let namespaces = || pods().map(|pod| pod.object.key.namespace.to_string()).collect::<BTreeSet<String>>();
         let namespaces = (!tenants.is_empty()).then(|| Vec::from_iter(namespaces()));
-        all.insert(node, Workloads { ailments: Vec::from_iter(ailments), limits: Vec::new(), namespaces });
+        all.insert(name, Workloads { activity, ailments: Vec::from_iter(ailments), limits: Vec::new(), namespaces });
     }
     let mut limit = |node: &str, name: &str, needed: usize, left: usize| {
         all.get_mut(node).into_iter().for_each(|it| it.limits.push(Limit { name: name.to_owned(), needed, left }));
@@ -53,18 +59,6 @@ pub(super) fn of<'a>(ctx: &Ctx<'a>, nodes: impl Iterator<Item = &'a str>) -> BTr
         record.in_sync.iter().for_each(|node| limit(node.as_str(), &name, 1, usize::from(record.in_sync.len() > 1)));
     }
     all
-}
-
-/// Returns whether a Pod that should keep running fails its work, or has had its time to become ready.
-fn ails(ctx: &Ctx<'_>, pod: &Pod) -> bool {
-    if pod.ready() {
-        return pod.is_failing;
-    }
-    let tree = pod.object.tree();
-    let mut statuses = meta::list(&tree, "status.containerStatuses").iter();
-    matches!(meta::text(&tree, "spec.restartPolicy"), "" | "Always")
-        && !statuses.any(|status| status["state"]["waiting"]["reason"] == site::WAITING_FOR_SCHEDULE)
-        && (pod.restarts > 0 || !dhow_health::start::is_in_time(&tree, ctx.now))
 }
 
 fn workload(cache: &Cache, pod: &Pod) -> String {

@@ -6,15 +6,15 @@ use crate::controllers::workloads::history::History;
 use crate::events::Note;
 use crate::plan::Plan;
 use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH};
-use crate::waves::{report_faults, site_of, windows};
+use crate::waves::{POLL_MS, activity, ails, ended_with_agent, report_faults, site_of, windows};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
-use dhow_fleet::waves::{self, Controls, Decision, Member, Order, Progress, Rollout, Settings, Status};
+use dhow_fleet::waves::pods::{self, Health};
+use dhow_fleet::waves::{
+    self, Activity, Controls, Decision, Member, Order, Progress, Record, Rollout, Settings, Status,
+};
 use dhow_types::Time;
 use std::collections::BTreeSet;
-
-/// Part of the message of a container that ended with its agent. Its exit code is the same as after a failed probe.
-const AGENT_STOPPED: &str = "node agent was stopped";
 
 /// The rollout of a set with waves.
 pub(super) struct Waves<'a> {
@@ -63,7 +63,9 @@ impl Round<'_> {
             let Some(node) = self.ctx.cache.named::<Node>(spot.name) else { continue };
             let has_new = spot.pods.iter().any(|pod| pod.active() && self.is_present(pod));
             // The waves account for these nodes. If they used up `maxUnavailable`, a rollout could not be resumed.
-            let is_written_off = spot.is_offline || (has_new && status.record.failures.contains_key(spot.name));
+            let is_broken = status.record.failures.contains_key(spot.name)
+                || pods::before(&status.record, spot.name) == Health::Down;
+            let is_written_off = spot.is_offline || (has_new && is_broken);
             spot.may_update = order == Order::Update && !is_written_off;
             let has_old = spot.pods.iter().any(|pod| !self.is_present(pod));
             if stable.is_some() && !has_new && (order == Order::Hold || (order == Order::Wait && has_old)) {
@@ -91,20 +93,27 @@ impl Round<'_> {
         let older = stored.record.completed.split(|hash| hash == self.hash).next().unwrap_or_default();
         let is_older = |pod: &Pod| older.iter().any(|hash| pod.label(REVISION_HASH) == Some(hash.as_str()));
         let cache = self.ctx.cache;
-        let resumed_at = Time::default() + stored.record.attempt;
-        let members = self.spots.iter().map(|spot| {
+        let ailments = self.spots.iter().map(|spot| self.ailments(spot, &stored.record, baseline));
+        let ailments: Vec<Vec<String>> = ailments.collect();
+        let members = self.spots.iter().zip(&ailments).map(|(spot, ailments)| {
             let node = cache.named::<Node>(spot.name);
+            let newest = node.zip(spot.pods.iter().rfind(|pod| pod.active()));
+            let activity =
+                newest.map_or(Activity::Running, |(node, pod)| activity(self.ctx, node, pod, settings.pause_ms));
             Member {
                 name: spot.name,
                 site: node.and_then(|node| site_of(cache, node)),
                 is_online: node.is_some_and(|node| node.ready == Some(ConditionStatus::True)),
                 is_behind: !spot.pods.is_empty() && spot.pods.iter().all(|pod| is_older(pod)),
-                ailments: &[],
+                activity,
+                ailments,
                 limits: &[],
                 heard: cache.renewed(spot.name),
-                progress: node.map_or(Progress::Exempt, |node| self.progress(spot, node, is_stable, resumed_at)),
+                progress: node
+                    .map_or(Progress::Exempt, |node| self.progress(spot, node, activity, is_stable, &stored.record)),
             }
         });
+        let members: Vec<Member<'_>> = members.collect();
         let rollout = Rollout {
             revision: self.hash,
             scope: "",
@@ -112,28 +121,60 @@ impl Round<'_> {
             baseline: Some(baseline),
             settings: &settings,
             controls: &controls,
-            members: &members.collect::<Vec<Member<'_>>>(),
+            members: &members,
             windows: &windows(cache),
         };
         let mut decision = waves::plan(self.ctx.now, &rollout, &stored.record);
+        let is_in_flux = |it: &Member<'_>| {
+            it.activity != Activity::Running || (it.progress == Progress::Starting && !it.ailments.is_empty())
+        };
+        if decision.status.phase != waves::Phase::Complete && members.iter().any(|it| it.is_online && is_in_flux(it)) {
+            decision.wake = decision.wake.into_iter().chain([self.ctx.now + POLL_MS]).min();
+        }
         decision.status.warnings.clone_from(&stored.warnings);
         report_faults(&mut decision.status, &faults);
         Some((stored, decision, settings.timeout_ms))
     }
 
-    fn progress(&self, spot: &Spot<'_>, node: &Node, is_stable: bool, resumed_at: Time) -> Progress {
+    fn ailments(&self, spot: &Spot<'_>, stored: &Record, baseline: &str) -> Vec<String> {
+        let is_completed = |hash: &str| {
+            stored.completed.iter().any(|it| it == hash) || (stored.completed.is_empty() && hash == baseline)
+        };
+        let old = spot.pods.last().filter(|pod| !pod.deleting() && !self.is_present(pod));
+        let old = old.filter(|pod| pod.label(REVISION_HASH).is_some_and(is_completed));
+        pods::ailments(stored, spot.name, old.map(|pod| self.health(pod)))
+    }
+
+    fn health(&self, pod: &Pod) -> Health {
+        match ails(self.ctx, pod) {
+            true if pod.ready() => Health::Failing,
+            true if !is_unconfirmed(pod) => Health::Down,
+            _ => Health::Good,
+        }
+    }
+
+    fn progress(&self, spot: &Spot<'_>, node: &Node, activity: Activity, is_stable: bool, stored: &Record) -> Progress {
+        let resumed_at = Time::default() + stored.attempt;
         if let Some(new) = spot.pods.iter().rev().find(|pod| self.is_present(pod)) {
             let serves = !new.deleting() && (self.is_available(new) || (spot.is_offline && is_unconfirmed(new)));
             // A crash in the past says little once the template is stable, or an administrator has resumed since.
             // Timestamps are rounded down to seconds.
             let has_recovered = new.created + 1_000 < resumed_at && new.ready_since < Some(resumed_at);
             let is_past = serves && (is_stable || has_recovered);
-            return match failure(new).filter(|_| !is_past).or_else(|| failing_work(new)) {
+            let crash = failure(new);
+            let health = match activity {
+                _ if crash.is_some() && (!is_past || activity == Activity::Recovering) => Health::Down,
+                _ if new.is_failing => Health::Failing,
+                Activity::Stopped => Health::Good,
+                _ => self.health(new),
+            };
+            let progress = match crash.filter(|_| !is_past).or_else(|| failing_work(new)) {
                 Some(cause) => Progress::Failed(cause),
                 None if serves => Progress::Updated,
                 None if spot.is_offline && new.created > node.ready_changed => Progress::Preparing,
                 None => Progress::Starting,
             };
+            return pods::compare(stored, spot.name, activity, health, progress);
         }
         let is_fetching =
             spot.requests.iter().any(|pod| pod.label(PREFETCH) == Some(self.hash) && pod.phase != Phase::Succeeded);
@@ -170,7 +211,7 @@ fn failure(pod: &Pod) -> Option<String> {
         let end = meta::at(container, "lastState.terminated")?;
         let (reason, code) = (meta::text(end, "reason"), meta::int(end, "exitCode").unwrap_or(0));
         let container = meta::text(container, "name");
-        (reason != "ContainerStatusUnknown" && !meta::text(end, "message").contains(AGENT_STOPPED))
+        (!ended_with_agent(end))
             .then(|| format!("container {container} of Pod {name} exited with code {code} ({reason})"))
     })
 }

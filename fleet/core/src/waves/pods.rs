@@ -1,0 +1,42 @@
+//! DaemonSets: compares the new Pod of a node with the one that it has replaced.
+
+use super::{Activity, Progress, Record};
+
+/// The cause for which a node is skipped that is no worse with the revision.
+const BROKEN_BEFORE: &str = "its Pod failed before the update too";
+
+/// The state of a DaemonSet's Pod, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    /// It serves, or still has time to start.
+    Good,
+    /// It is ready, but its work fails.
+    Failing,
+    /// It crashes, or is not ready.
+    Down,
+}
+
+/// The names of the faults in a record.
+const FAULTS: [(Health, &str); 2] = [(Health::Failing, "work"), (Health::Down, "readiness")];
+
+/// Returns the [ailments](super::Member::ailments) of a node. `health` is that of its old Pod, if that has a completed
+/// revision. Any other Pod may owe its faults to its revision, so what the record knows remains.
+pub fn ailments(stored: &Record, node: &str, health: Option<Health>) -> Vec<String> {
+    let health = health.unwrap_or_else(|| before(stored, node));
+    FAULTS.iter().filter(|(level, _)| *level <= health).map(|(_, name)| (*name).to_owned()).collect()
+}
+
+/// Returns the progress of a node with a new Pod. One that fails no worse than before says nothing about the revision.
+pub fn compare(stored: &Record, node: &str, activity: Activity, health: Health, progress: Progress) -> Progress {
+    let before = before(stored, node);
+    // A stopped Pod shows no faults, but has them until it passes a pause.
+    let is_unproven = activity == Activity::Stopped && stored.watched.contains_key(node);
+    let health = if is_unproven { health.max(before) } else { health };
+    let is_unchanged = health != Health::Good && health <= before;
+    if is_unchanged { Progress::Skipped(BROKEN_BEFORE.to_owned()) } else { progress }
+}
+
+/// Returns the health that a node's Pod had when its update began.
+pub fn before(stored: &Record, node: &str) -> Health {
+    FAULTS.iter().rev().find(|(_, name)| stored.had(node, name)).map_or(Health::Good, |(level, _)| *level)
+}
