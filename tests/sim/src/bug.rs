@@ -93,9 +93,18 @@ pub enum Bug {
     UnpausedRestore,
     /// A trial does not look at a Pod that has replaced another.
     IgnoredReplacement,
+    /// A rollout takes a device that has shut down in order for a lost one.
+    IgnoredShutdown,
+    /// A rollout takes a lost device for one that has shut down in order.
+    TrustedSilence,
+    /// A rollout does not see what fails on a device before its update.
+    OverlookedAilment,
 }
 
 impl Bug {
+    /// The bugs for [`Scenario::Chain`](crate::Scenario::Chain).
+    pub const OF_CHAIN: [Bug; 3] = [Bug::IgnoredShutdown, Bug::TrustedSilence, Bug::OverlookedAilment];
+
     /// The bugs for [`Scenario::Updates`](crate::Scenario::Updates).
     pub const OF_UPDATES: [Bug; 14] = [
         Bug::UnkilledAgent,

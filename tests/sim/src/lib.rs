@@ -37,10 +37,15 @@
 //! which another is silent; no newer format is written without permission. Checked at rest: no device needs a visit,
 //! because each runs a working version; its Node shows why that is not the wanted one; a good version then reaches all.
 //!
+//! [`Scenario::Chain`] runs one release of agents or of a DaemonSet over a few shops, without an administrator. Shops
+//! close at night or have windows. Devices stay broken, have a full disk, are dead, or are shut down for good. A bad
+//! release crashes, is never ready, fails its work or loses contact, on all devices or some. Checked: every good release
+//! finishes and never halts; no device starts after one got worse; a defect of all devices stays in the first wave.
+//!
 //! [`Bug`]s can be planted in the driver to prove that the checks detect them.
 //!
-//! The tests run 200 seeds of the store, 24 with agents and 300 each with a volume and with updates. To run more, or
-//! to print the steps of one seed:
+//! The tests run 200 seeds of the store, 24 with agents and 300 each with a volume, with updates and with a chain. To run
+//! more, or to print the steps of one seed:
 //!
 //! ```text
 //! cargo run --release -p dhow-sim-tests -- --seeds 100000
@@ -48,6 +53,7 @@
 //! cargo run --release -p dhow-sim-tests -- --scenario agents --seeds 10000
 //! cargo run --release -p dhow-sim-tests -- --scenario volumes --seeds 100000
 //! cargo run --release -p dhow-sim-tests -- --scenario updates --seeds 100000
+//! cargo run --release -p dhow-sim-tests -- --scenario chain --seeds 100000
 //! ```
 //!
 //! Production code: consensus, the state, the Pod state machine (`Agent`, `SavedExit`), the renewal schedule
@@ -62,6 +68,7 @@
 //! and members, rebalancing, Pod deletion, starting from the last known state, controllers, and membership changes.
 
 mod bug;
+mod chain;
 mod clients;
 mod disk;
 mod faults;

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-const USAGE: &str = "usage: dhow-sim-tests [--scenario store|agents|volumes|updates] [--bug NAME] [--seeds COUNT] [--from SEED] [--replay SEED]";
+const USAGE: &str = "usage: dhow-sim-tests [--scenario store|agents|volumes|updates|chain] [--bug NAME] [--seeds COUNT] [--from SEED] [--replay SEED]";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -21,13 +21,18 @@ fn main() -> ExitCode {
                 "agents" => Scenario::Agents,
                 "volumes" => Scenario::Volumes,
                 "updates" => Scenario::Updates,
+                "chain" => Scenario::Chain,
                 _ => return usage(),
             };
             continue;
         }
         if name == "--bug" {
-            let mut bugs =
-                Bug::OF_STORE.into_iter().chain(Bug::OF_AGENTS).chain(Bug::OF_VOLUMES).chain(Bug::OF_UPDATES);
+            let mut bugs = Bug::OF_STORE
+                .into_iter()
+                .chain(Bug::OF_AGENTS)
+                .chain(Bug::OF_VOLUMES)
+                .chain(Bug::OF_UPDATES)
+                .chain(Bug::OF_CHAIN);
             let Some(known) = bugs.find(|bug| format!("{bug:?}") == *value) else { return usage() };
             bug = known;
             continue;
@@ -49,7 +54,8 @@ fn main() -> ExitCode {
 fn usage() -> ExitCode {
     println!("{USAGE}");
     println!("bugs that can be planted: {:?} in the store, {:?} with agents", Bug::OF_STORE, Bug::OF_AGENTS);
-    println!("{:?} with a volume, and {:?} with updates", Bug::OF_VOLUMES, Bug::OF_UPDATES);
+    println!("{:?} with a volume, {:?} with updates", Bug::OF_VOLUMES, Bug::OF_UPDATES);
+    println!("and {:?} with a chain", Bug::OF_CHAIN);
     ExitCode::FAILURE
 }
 

@@ -37,6 +37,8 @@ pub enum Scenario {
     Volumes,
     /// Devices that update their agents in waves, without the store.
     Updates,
+    /// Shops with nights and broken devices that get one release, without the store.
+    Chain,
 }
 
 /// What happens at a time.
@@ -126,7 +128,7 @@ pub struct Report {
     pub renewals: usize,
     /// Crashes and shutdowns of agents.
     pub agent_restarts: usize,
-    /// Containers that completed.
+    /// Containers or rollouts that completed.
     pub completions: usize,
     /// Copies of a volume that were set aside.
     pub set_aside: usize,
@@ -241,6 +243,7 @@ impl World {
         let run = std::panic::catch_unwind(|| match scenario {
             Scenario::Volumes => crate::volumes::run(seed, bug, keep_trace),
             Scenario::Updates => crate::updates::run(seed, bug, keep_trace),
+            Scenario::Chain => crate::chain::run(seed, bug, keep_trace),
             _ => World::new(scenario, seed, bug, keep_trace).run(),
         });
         run.unwrap_or_else(|panic| {

@@ -86,3 +86,28 @@ fn each_planted_bug_of_updates_is_detected_by_its_check() {
         assert!((0..10 * UPDATE_SEEDS).any(shows), "{bug:?} is not detected");
     }
 }
+
+const CHAIN_SEEDS: u64 = 300;
+
+#[test]
+fn good_releases_finish_unattended_and_bad_ones_are_contained() {
+    let mut sum = Report::default();
+    for seed in 0..CHAIN_SEEDS {
+        sum.add(&World::try_seed(Scenario::Chain, seed, Bug::Sound, false).unwrap_or_else(|violation| {
+            panic!("seed {seed}, {violation}\nreplay: cargo run -p dhow-sim-tests -- --scenario chain --replay {seed}")
+        }));
+    }
+    // A simulation in which little happens would pass any check.
+    let counts = [sum.completions * 3, sum.rollbacks * 12, sum.changes / 3, sum.outages / 3];
+    assert!(counts.iter().all(|count| *count > CHAIN_SEEDS as usize), "{sum:?}");
+}
+
+#[test]
+fn each_planted_bug_of_a_chain_is_detected_by_its_check() {
+    let symptoms: [&str; Bug::OF_CHAIN.len()] = ["does not finish", "got worse", "the good release halts"];
+    for (bug, symptom) in Bug::OF_CHAIN.into_iter().zip(symptoms) {
+        let shows =
+            |seed| World::try_seed(Scenario::Chain, seed, bug, false).is_err_and(|it| it.what.contains(symptom));
+        assert!((0..CHAIN_SEEDS).any(shows), "{bug:?} is not detected");
+    }
+}
