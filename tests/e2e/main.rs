@@ -61,6 +61,7 @@ mod traffic;
 mod updates;
 mod uplinks;
 mod volumes;
+mod waves;
 mod webhooks;
 mod workloads;
 
