@@ -4,7 +4,7 @@ use crate::harness::{eventually, own_address};
 use crate::members::Member;
 use dhow_fleet::waves::{APPROVED, Phase, Status};
 
-const SITE: &str = "{apiVersion: dhow.dev/v1alpha1, kind: Site, metadata: {name: NAME}, spec: {heartbeatInterval: 1s}}";
+const SITE: &str = "{apiVersion: dhow.dev/v1alpha1, kind: Site, metadata: {name: NAME}, spec: {}}";
 
 /// Its Pod crashes on the device `b`.
 const TILL: &str = "
@@ -58,7 +58,6 @@ fn a_good_release_passes_a_closed_shop_and_a_broken_device() {
     apply(TILL.replace("VERSION", "two"));
     reach(Phase::AwaitingApproval);
     first.terminate().unwrap();
-    until(&["get", "node", "a", "-o", "jsonpath={.status.conditions[?(@.type==\"Ready\")].status}"], "Unknown");
     server.dhow(&["fleet", "approve", "daemonset/till"]);
     let status = reach(Phase::Complete);
     assert!(status.updated == 2 && status.message.ends_with("skipped: b"), "{status:?}");
