@@ -36,9 +36,8 @@ def main() -> None:
     module = module_of(command) if command else entry and entry.partition(":")[0]
     # The program has no other source of time zones.
     added = ["tzdata", "uvicorn"] if "uvicorn" in command[:3] else ["tzdata"]
-    # A local package's build may copy files that Git ignores to other names.
-    stage()
     missing = packages.install(added)
+    stage()
     project = tomllib.loads(read("pyproject.toml"))
     scripts = project.get("tool", {}).get("poetry", {}).get("scripts", {})
     scripts |= project.get("project", {}).get("scripts", {})

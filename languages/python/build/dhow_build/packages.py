@@ -87,12 +87,18 @@ def install(added: list[str]) -> dict[str, str]:
 @contextlib.contextmanager
 def _without_leftovers() -> Iterator[None]:
     """setuptools copies a package into its folder `build`, with the ignored files."""
-    new = [it / "build" for it in _folders(LOCAL) if not (it / "build").exists()]
+    before = _copies()
     try:
         yield
     finally:
-        for folder in new:
-            shutil.rmtree(folder, ignore_errors=True)
+        for file in _copies() - before:
+            file.unlink()
+
+
+def _copies() -> set[Path]:
+    patterns = ("build/lib/**/*", "build/lib.*/**/*")
+    found = (it.glob(pattern) for it in _folders(LOCAL) for pattern in patterns)
+    return {path for paths in found for path in paths if path.is_file()}
 
 
 def _install_for_host(found: dict[str, Package]) -> None:
@@ -166,11 +172,17 @@ def _remove_withheld(installed: importlib.metadata.Distribution) -> None:
     """The copy of a local package may have files that Git ignores."""
     if "dir_info" in (installed.read_text("direct_url.json") or ""):
         withheld = json.loads(read(BUILD / "withheld.json") or "{}")
-        # The ignored results of earlier builds say nothing about their sources.
-        sources = [path for path in withheld if "/build/lib" not in f"/{path}"]
         for file in installed.files or []:
-            if any(f"/{path}".endswith(f"/{file}") for path in sources):
+            paths = (path for path in withheld if f"/{path}".endswith(f"/{file}"))
+            if not all(_is_copy_of_source(path, str(file)) for path in paths):
                 (SITE / file).unlink()
+
+
+def _is_copy_of_source(path: str, file: str) -> bool:
+    """An earlier build's copy is ignored for its folder, so its source decides."""
+    root, is_copy, _ = f"./{path}".partition("/build/lib")
+    parents = [Path(root), *Path(root).glob("*/")] if is_copy else []
+    return any((parent / file).exists() for parent in parents)
 
 
 def _remove_extensions(

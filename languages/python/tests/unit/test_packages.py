@@ -118,6 +118,16 @@ class Packages(unittest.TestCase):
         self.assertEqual(self.install("a"), {"a": "1"})
         self.assertFalse(os.path.exists("built"))
 
+    def test_only_the_new_copies_of_setuptools_are_removed(self):
+        Path(".dhow/requirements.txt").write_text("./a")
+        Path("a/build/lib").mkdir(parents=True)
+        Path("a/build/lib/old.py").touch()
+        with packages._without_leftovers():
+            Path("a/build/lib/secret.py").touch()
+            Path("a/build/page.html").touch()
+        left = {path.name for path in Path("a").rglob("*.*")}
+        self.assertEqual(left, {"old.py", "page.html"})
+
     def test_a_local_package_brings_no_ignored_file(self):
         Path("lib/own").mkdir(parents=True)
         Path("lib/own/__init__.py").write_text("1")
@@ -134,6 +144,10 @@ class Packages(unittest.TestCase):
         Path("lib/own/__init__.py").write_text("2")
         Path(".dhow/withheld.json").write_text('{"lib/build/lib/own/__init__.py": 1}')
         self.assertEqual(self.install("./lib"), {"own": "2"})
+        Path("lib/own/secret.py").unlink()
+        self.assertFalse(
+            packages._is_copy_of_source("lib/build/lib/own/secret.py", "own/secret.py")
+        )
         outside = f"-e ../{Path.cwd().name}/lib"
         self.assertEqual(self.install(outside), {"own": "2"})
         for line in ("-e ./lib", "-e lib"):
