@@ -21,6 +21,8 @@ use crate::Tree;
 pub const PATH: &str = "/dhow/v1/feed";
 /// The pseudo-resource that names the namespaces whose policies are all in the feed.
 pub const SCOPES: &str = "scopes";
+/// The pseudo-resource with the [identities](workload) of the Pods at a site that has network policies.
+pub const WORKLOADS: &str = "workloads";
 /// The entry of [`Request::volumes`] by which a node says that it has shares.
 pub const SHARES: &str = "/shares";
 /// The largest frame after decompression, which is also the limit of a list. A larger one is an error.
@@ -41,6 +43,11 @@ impl Line {
         let text = format!("{resource} {key} {object}");
         Self { id: hash(text.as_bytes()), text: text.into() }
     }
+}
+
+/// Describes a Pod as policies see it, by its node, namespace, ServiceAccount and labels. Nodes compare the text.
+pub fn workload(node: &str, (namespace, account): (&str, &str), labels: &BTreeMap<&String, &String>) -> Tree {
+    serde_json::json!({"node": node, "namespace": namespace, "serviceAccount": account, "labels": labels})
 }
 
 /// Returns the first 64 bits of the SHA-256 hash.

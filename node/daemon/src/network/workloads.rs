@@ -1,6 +1,6 @@
 //! Asks a control node whether another node runs the Pod that it reports, and caches the answers.
 //!
-//! A Site's node also saves its confirmations, so that policies still select its peers' Pods after an offline reboot.
+//! A Site's node also saves its confirmations and those in its feed, so that policies select its peers' Pods offline.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use dhow_api::feed::Collection;
 use dhow_client::Client;
 use dhow_mesh::Workload;
 use dhow_switch::Verifier;
 use dhow_types::{Chain, NodeName};
 use parking_lot::Mutex;
-use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -92,8 +92,7 @@ impl Workloads {
         if by_key.len() != labels.len() {
             return false;
         }
-        let claim =
-            json!({"node": node.as_str(), "namespace": namespace, "serviceAccount": service_account, "labels": by_key});
+        let claim = dhow_api::feed::workload(node.as_str(), (namespace, service_account), &by_key);
         let key: Key = Sha256::digest(claim.to_string()).into();
         let is_saved = || self.last_known.object::<serde_json::Value>(&saved_key(&claim)).is_some();
         let is_true = self.confirmations.check(key, is_saved, self.asking.get(&key, || self.ask(&claim))).await;
@@ -107,7 +106,7 @@ impl Workloads {
     async fn ask(&self, claim: &serde_json::Value) -> Option<bool> {
         match self.client.create(PATH, claim).await {
             Ok(answer) if answer["bound"] == true => {
-                self.save(claim);
+                save(&self.last_known, claim);
                 Some(true)
             }
             Ok(_) => {
@@ -120,15 +119,29 @@ impl Workloads {
             }
         }
     }
+}
 
-    fn save(&self, claim: &serde_json::Value) {
-        if !self.last_known.is_in_site() {
-            return;
-        }
-        let (key, json, saved) = (saved_key(claim), claim.to_string(), self.last_known.keys(SAVED));
-        if !saved.contains(&key) && saved.len() < SAVED_MAX && json.len() <= SAVED_BYTES_MAX {
-            self.last_known.put_json(key, json);
-        }
+/// Saves the confirmations that have appeared in the feed, and removes those that have left it.
+pub(crate) fn follow(last_known: &LastKnown, before: Option<&Collection>, now: Option<&Collection>) {
+    let only_in = |one: Option<&Collection>, other: Option<&Collection>| {
+        let lines =
+            one.into_iter().flat_map(|it| it.iter()).filter(|(key, _)| other.is_none_or(|it| !it.contains_key(*key)));
+        lines.filter_map(|(_, json)| serde_json::from_str(json).ok()).collect::<Vec<serde_json::Value>>()
+    };
+    only_in(before, now).iter().for_each(|claim| last_known.remove(&saved_key(claim)));
+    only_in(now, before).iter().for_each(|claim| put(last_known, claim));
+}
+
+fn save(last_known: &LastKnown, claim: &serde_json::Value) {
+    if last_known.is_in_site() {
+        put(last_known, claim);
+    }
+}
+
+fn put(last_known: &LastKnown, claim: &serde_json::Value) {
+    let (key, json, saved) = (saved_key(claim), claim.to_string(), last_known.keys(SAVED));
+    if !saved.contains(&key) && saved.len() < SAVED_MAX && json.len() <= SAVED_BYTES_MAX {
+        last_known.put_json(key, json);
     }
 }
 

@@ -111,6 +111,8 @@ fn a_site_learns_only_what_it_needs() {
     ] {
         assert_eq!(cluster.keys("a2", plural), expected);
     }
+    let workloads: Vec<Tree> = cluster.objects("a2", "workloads").into_iter().map(|(_, workload)| workload).collect();
+    assert_eq!(workloads, [json!({"node": "a1", "namespace": "shop", "serviceAccount": "", "labels": {"app": "web"}})]);
     assert_eq!(cluster.endpoints("a2"), "prices@core web@a1 web@a2");
     assert_eq!(cluster.keys("a1", "pods"), "shop/web-1");
     assert_eq!(cluster.lines("core"), None, "its label names no Site");

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use dhow_api::feed::{Line, SCOPES, SHARES};
+use dhow_api::feed::{self, Line, SCOPES, SHARES, WORKLOADS};
 use dhow_api::selector::LabelSelector;
 use dhow_net_types::INGRESS_RESTRICTED_NAMESPACE;
 use dhow_state::Key;
@@ -25,6 +25,9 @@ pub(super) const TERMS_MAX: usize = 1024;
 /// The terms of a namespace's Service selectors times the labels in its label sets: about a millisecond of matching. With
 /// more, the site gets all its Services.
 pub(super) const COMPARISONS_MAX: usize = 500_000;
+/// The Pods of a site whose identities its nodes get in advance, and the labels of each. Nodes ask for the others.
+const WORKLOADS_MAX: usize = 512;
+const WORKLOAD_LABELS_MAX: usize = 32;
 
 /// The objects that all nodes of a site get.
 #[derive(Default)]
@@ -171,8 +174,27 @@ impl Catalog {
             }
         }
         lines.extend(self.peer_namespaces(&policies));
+        if !policies.is_empty() && self.members_of(name).nth(1).is_some() {
+            lines.extend(self.workloads(name));
+        }
         lines.cold_sort_by_key(|line| line.id);
         Some(view)
+    }
+
+    /// Confirms the Pods of a site's nodes to each other, so that a first call during an outage passes its policies.
+    fn workloads(&self, site: &str) -> impl Iterator<Item = Line> {
+        let pods = self
+            .members_of(site)
+            .flat_map(|node| self.pods.get(node).into_iter().flatten().map(move |pod| (node, pod)));
+        let pods =
+            pods.take(WORKLOADS_MAX).filter(|(_, (_, pod))| pod.object.index.labels.len() <= WORKLOAD_LABELS_MAX);
+        pods.map(|(node, (key, pod))| {
+            let index = &pod.object.index;
+            let account = index.field("spec.serviceAccountName").unwrap_or_default();
+            let labels = index.labels.iter().map(|(key, value)| (key, value)).collect();
+            let workload = feed::workload(node, (&key.namespace, account), &labels);
+            Line::new(WORKLOADS, &format!("{:x}", feed::hash(workload.to_string().as_bytes())), &workload)
+        })
     }
 
     fn match_sizes(&self, pods: &BTreeSet<(Arc<str>, Labels)>) -> BTreeMap<Arc<str>, MatchSize> {

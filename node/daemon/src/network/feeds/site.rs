@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use dhow_api::feed::{Collection, Mirror, PATH, SCOPES, SHARES};
+use dhow_api::feed::{Collection, Mirror, PATH, SCOPES, SHARES, WORKLOADS};
 use dhow_client::{Frames, jitter};
 use dhow_types::{Backoff, Chain};
 use serde_json::value::RawValue;
@@ -12,9 +12,10 @@ use tokio::time::{Instant, sleep};
 use super::{Feeder, Kind, Origin, Table, Text};
 use crate::cluster::register::StoredNodeState;
 use crate::feed::{Source, plural_of};
+use crate::network::workloads;
 
 /// The delays between attempts to open the feed.
-const RETRY: Backoff = Backoff::from_ms(100, 10_000);
+const RETRY: Backoff = Backoff::from_ms(100, 20_000);
 /// The delays between requests for a feed while the node has a Site but the control node offers none.
 const REFUSED_RETRY: Backoff = Backoff::from_ms(100, 600_000);
 /// A feed that has lasted this long is resumed without a growing delay.
@@ -153,6 +154,7 @@ impl Applied {
                     || now.is_some_and(|now| now.contains_key(&format!("{namespace}/{name}")))
             });
         }
+        workloads::follow(&feeder.last_known, self.collections.get(WORKLOADS), mirror.collections().get(WORKLOADS));
         self.collections = mirror.collections().clone();
     }
 }
