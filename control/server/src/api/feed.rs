@@ -38,6 +38,8 @@ pub(crate) struct Feeds {
     /// The revision that the catalog has reached; `None` while there is none.
     applied: watch::Sender<Option<Revision>>,
     hub: Arc<Mutex<Hub>>,
+    /// Held by the feed that works on the hub or is next to. So the indexer, on which all depend, waits for one at most.
+    queue: Mutex<()>,
     compressions: Shares,
     opening: Opening,
 }
@@ -79,7 +81,15 @@ impl Feeds {
     pub(crate) fn new(store: Arc<Store>) -> Self {
         let compressions = Shares::new(COMPRESSIONS_MAX);
         let (wanted, applied) = (Notify::new(), watch::Sender::new(None));
-        Self { store, wanted, applied, hub: Arc::default(), compressions, opening: Opening::default() }
+        Self {
+            store,
+            wanted,
+            applied,
+            hub: Arc::default(),
+            queue: Mutex::default(),
+            compressions,
+            opening: Opening::default(),
+        }
     }
 
     /// Works on the hub outside the runtime's threads. Callers take turns in the order of their arrival.
@@ -89,6 +99,15 @@ impl Feeds {
     ) -> Result<T, ApiError> {
         let mut hub = self.hub.clone().lock_owned().await;
         dhow_tasks::spawn_blocking(move || work(&mut hub)).await.map_err(internal)
+    }
+
+    /// Does a feed's work on the hub.
+    async fn in_turn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Hub) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let _turn = self.queue.lock().await;
+        self.with_hub(work).await
     }
 
     async fn frame(&self, node: &str, had: Vec<u64>, wanted: Vec<Line>) -> Result<Bytes, ApiError> {
@@ -189,7 +208,7 @@ pub(crate) async fn open(feeds: &Arc<Feeds>, user: &User, body: RequestBody) -> 
         hub.wakes.insert(name.clone(), wake);
         hub.catalog.lines(&name, now())
     };
-    let lines = feeds.with_hub(subscribe).await?.ok_or_else(no_site)?;
+    let lines = feeds.in_turn(subscribe).await?.ok_or_else(no_site)?;
     let sent: Vec<u64> = lines.iter().map(|line| line.id).collect();
     let first = match digest {
         None => feeds.frame(&node, had, lines).await?,
@@ -228,7 +247,7 @@ impl Feed {
                 changed = changed => changed.ok()?,
             }
             let node = self.node.clone();
-            let lines = self.feeds.with_hub(move |hub| hub.catalog.lines(&node, now())).await.ok()??;
+            let lines = self.feeds.in_turn(move |hub| hub.catalog.lines(&node, now())).await.ok()??;
             // A rebuilt catalog does not know the node's volumes.
             self.woken.has_changed().ok()?;
             let ids: Vec<u64> = lines.iter().map(|line| line.id).collect();

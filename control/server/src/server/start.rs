@@ -54,7 +54,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -94,7 +94,7 @@ pub(crate) async fn start(config: Config) -> Result<Server, ServerError> {
         Ranges::resolve(None, wanted_ranges(&config))?;
     }
     wait_for_clock(&config).await;
-    let (listener, udp, bound) = bind_sockets(config.bind).await?;
+    let (listener, udp, bound) = bind_sockets(config.bind)?;
     let link_tasks = Tasks::new("links");
     let opened = open(&config, bound, &link_tasks).await;
     membership_file::record(&config);
@@ -780,14 +780,22 @@ fn founding(replica: &Replica, cluster: &Cluster, me: &Member) -> Vec<Op> {
 
 /// How often a free port is looked for when the system may choose one: TCP's choice may be taken for UDP.
 const BIND_ATTEMPTS: usize = 16;
+/// Connections that wait to be accepted, as when a fleet returns at once. Linux lowers it to `net.core.somaxconn`.
+const BACKLOG: u32 = 4_096;
 
 /// Binds TCP and UDP to the same address.
 #[expect(clippy::disallowed_methods, reason = "nodes reserve the control nodes' ports in their tables of claims")]
-async fn bind_sockets(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), ServerError> {
+fn bind_sockets(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), ServerError> {
     let failed = |source| ServerError::Bind { address: bind, source };
     let mut attempt = 1;
     loop {
-        let listener = TcpListener::bind(bind).await.map_err(failed)?;
+        let listen = || {
+            let socket = if bind.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+            socket.set_reuseaddr(true)?;
+            socket.bind(bind)?;
+            socket.listen(BACKLOG)
+        };
+        let listener = listen().map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         match UdpSocket::bind(address) {
             Ok(udp) => return Ok((listener, udp, address)),

@@ -51,6 +51,8 @@ pub(crate) const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadat
 /// Maximum images in the status. The largest are listed.
 const IMAGES_MAX: usize = 50;
 const REGISTER_RETRY: Backoff = Backoff::from_ms(100, 5_000);
+/// Between two writes for the same difference. The watch of an overloaded control node may not have shown the first yet.
+const AMEND_RETRY: Backoff = Backoff::from_ms(5_000, 300_000);
 const HEARTBEAT_RETRY: Backoff = Backoff::from_ms(200, 5_000);
 /// Linux' default for `vm.max_map_count`, where it cannot be read.
 const MAX_MAP_COUNT_DEFAULT: u64 = 65_530;
@@ -286,6 +288,8 @@ impl Registration {
         let mut written = (0, None, String::new());
         let (mut fault_changes, mut published_faults) = (self.faults.subscribe(), Vec::<Fault>::new());
         let mut former_standing = StoredNodeState::NotReady;
+        // Until the watch agrees with the last status: the time of the next attempt to amend it.
+        let (mut amend_retry, mut amend_at) = (AMEND_RETRY, None::<tokio::time::Instant>);
         loop {
             if stop.or(self.wait_while_deleted()).await.is_none() {
                 return;
@@ -294,7 +298,10 @@ impl Registration {
             let turned = since.turn(*self.pressure.borrow_and_update(), reach.holds(), now());
             let turned = since.turn_clock(offset_ms, now()) || turned;
             let standing = *self.standing.borrow_and_update();
-            let disputed = standing != since.standing();
+            if turned || standing == since.standing() {
+                (amend_retry, amend_at) = (AMEND_RETRY, None);
+            }
+            let disputed = standing != since.standing() && amend_at.is_none_or(|at| at <= tokio::time::Instant::now());
             // A Node that has not been seen as ready was not lost: its watch lags.
             let was_ready = std::mem::replace(&mut former_standing, standing) == StoredNodeState::Ready;
             if disputed && !turned && status_at.is_some() {
@@ -327,11 +334,7 @@ impl Registration {
             is_measured &= steps.observe(now(), began.elapsed().as_millis() as u64).is_none();
             // A change of the links often means that the API connection is dead, which only a request shows soon.
             if in_site && !status_due && is_measured && present.0 > 0 && present == written {
-                if stop
-                    .or(self.changes(&mut reach, &mut fault_changes).linger(since.standing(), LEASE_EVERY))
-                    .await
-                    .is_none()
-                {
+                if stop.or(self.changes(&mut reach, &mut fault_changes).linger(standing, LEASE_EVERY)).await.is_none() {
                     return;
                 }
                 continue;
@@ -374,8 +377,11 @@ impl Registration {
                         }
                     }
                     published_faults = faults;
-                    if status_at.is_none() || disputed {
+                    if (status_at.is_none() || disputed) && amend_at.is_none() {
                         self.say_whether_ready(since.reachable).await;
+                    }
+                    if disputed {
+                        amend_at = Some(tokio::time::Instant::now() + jitter(amend_retry.next_delay()));
                     }
                     if status_due {
                         self.ready.send_replace(since.reachable);
@@ -392,7 +398,7 @@ impl Registration {
                     jitter(backoff.next_delay())
                 }
             };
-            if stop.or(self.changes(&mut reach, &mut fault_changes).linger(since.standing(), wait)).await.is_none() {
+            if stop.or(self.changes(&mut reach, &mut fault_changes).linger(standing, wait)).await.is_none() {
                 return;
             }
         }
@@ -683,15 +689,15 @@ struct Changes<'a> {
 }
 
 impl Changes<'_> {
-    /// Waits for `wait`. After [`AMEND_MIN`], it returns early if the stored state differs from `own`, or another value
+    /// Waits for `wait`. After [`AMEND_MIN`], it returns early if the stored state is no longer `seen`, or another value
     /// changes.
-    async fn linger(&mut self, own: StoredNodeState, wait: Duration) {
+    async fn linger(&mut self, seen: StoredNodeState, wait: Duration) {
         let Self { standing, pressure, pods, links, faults } = self;
         let least = wait.min(AMEND_MIN);
         tokio::time::sleep(least).await;
         let doubted = async {
             let changed = tokio::select! {
-                doubted = standing.wait_for(|standing| *standing != own) => doubted.is_ok(),
+                doubted = standing.wait_for(|standing| *standing != seen) => doubted.is_ok(),
                 pressed = pressure.changed() => pressed.is_ok(),
                 resized = pods.changed() => resized.is_ok(),
                 linked = links.changed() => linked.is_ok(),
