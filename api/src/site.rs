@@ -94,6 +94,11 @@ impl Profile {
     }
 }
 
+/// Returns whether rollouts in waves leave a Site on the versions that it runs.
+pub fn is_held(site: &Tree) -> bool {
+    meta::truth(site, "spec.holdUpdates")
+}
+
 /// Returns the name of the Site that a Node's label names.
 pub fn of_node(node: &Tree) -> Option<&str> {
     meta::label(node, LABEL).filter(|name| !name.is_empty())

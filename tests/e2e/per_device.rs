@@ -88,8 +88,12 @@ fn each_device_has_its_own_objects_and_a_replacement_waits_for_a_decision_about_
           users: [{{name: c, user: {{client-certificate: '{cert}', client-key: '{key}'}}}}]}}"
     );
     let as_two = |object: &str| launcher().client(file("two.yaml", &kubeconfig)).args(["get", object]).try_run();
-    as_two("secret/key.node.two").unwrap();
-    for object in ["secret/key.node.one", "configmap/conf.node.one", "pvc/data.gateway.node.one", "secrets"] {
+    let secrets = server.dhow(&["get", "secrets", "-o", "name"]);
+    let copy = |node: &str| secrets.lines().find(|it| it.starts_with("secret/key-") && it.ends_with(node)).unwrap();
+    as_two(copy("two")).unwrap();
+    for object in
+        [copy("one"), "secret/key.node.one", "configmap/conf.node.one", "pvc/data.gateway.node.one", "secrets"]
+    {
         assert!(as_two(object).unwrap_err().contains("forbidden"), "{object}");
     }
 

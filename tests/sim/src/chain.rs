@@ -193,6 +193,7 @@ impl Chain {
             heard: seen.heard,
             ailments: if seen.health == Health::Good { &[] } else { &till },
             limits: &[],
+            is_held: false,
             namespaces: None,
             request: device.request.as_ref(),
             report: Some(&device.report),

@@ -76,7 +76,7 @@ fn each_planted_bug_of_updates_is_detected_by_its_check() {
         "does not reach every device",
         "does not end on a working version",
         "is silent with it",
-        "a bad configuration reaches",
+        "outside the waves",
         "a restore changes the version",
         "commits a bad version",
     ];

@@ -1,6 +1,6 @@
 //! Dhow's Pod annotations, and warnings about unknown or misplaced ones.
 
-use super::per_device::{CHOSEN, PER_NODE, PER_SITE};
+use super::per_device::{CHOSEN, CONFIGURATION, PER_NODE, PER_SITE};
 use super::serving::{self, HTTP_CLIENT_IDENTITY, HTTP_CONCURRENCY, HTTP_REQUESTS, HTTP_REUSE};
 use crate::field::{Fault, Faults, Path};
 use crate::{Tree, meta};
@@ -37,8 +37,8 @@ pub(super) fn validate(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
 pub(super) fn warnings(path: &Path<'_>, tree: &Tree) -> Vec<String> {
     let unknown = meta::annotations(tree).filter(|(key, _)| key.starts_with(PREFIX) && !KNOWN.contains(key));
     unknown
-        // `dhow compose` writes and reads the first, and the DaemonSet controller the second.
-        .filter(|(key, _)| !key.starts_with("dhow.dev/compose-") && *key != CHOSEN)
+        // `dhow compose` writes and reads the first, and the DaemonSet controller the others.
+        .filter(|(key, _)| !key.starts_with("dhow.dev/compose-") && ![CHOSEN, CONFIGURATION].contains(key))
         .map(|(key, _)| format!("{}: unknown annotation; known annotations are {}", path.key(key), KNOWN.join(", ")))
         .collect()
 }

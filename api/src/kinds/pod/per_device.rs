@@ -1,7 +1,7 @@
 //! The annotations of a DaemonSet's Pod template that give each node or Site its own Secrets, ConfigMaps and claims.
 //!
 //! A node can choose its name when it joins. So the name of an object contains its scope, and an entry's name has no dot:
-//! no choice then leads to the object of a Site, of another entry, or to a revision's copy.
+//! no choice then leads to the object of a Site, of another entry, or to a revision's copy, which is `ENTRY-VERSION.node.NODE`.
 
 use crate::field::{Fault, Faults, Path};
 use crate::kinds::persistentvolumeclaim;
@@ -14,6 +14,8 @@ pub const PER_NODE: &str = "dhow.dev/per-node";
 pub const PER_SITE: &str = "dhow.dev/per-site";
 /// Set on a Pod by its DaemonSet: the names that it chose, comma-separated, in the order of [`entries`].
 pub const CHOSEN: &str = "dhow.dev/device-objects";
+/// Set on a Pod by a DaemonSet with waves: identifies the versions of the ConfigMaps and Secrets that it got.
+pub const CONFIGURATION: &str = "dhow.dev/configuration";
 /// The resource of a `volume/` entry.
 pub const CLAIMS: &str = "persistentvolumeclaims";
 

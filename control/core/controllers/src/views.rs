@@ -10,6 +10,7 @@
 mod affinity;
 mod autoscaler;
 mod budget;
+mod content;
 mod ingress;
 mod job;
 mod neighbours;
@@ -32,6 +33,7 @@ mod workload;
 pub(crate) use affinity::Term;
 pub(crate) use autoscaler::{Autoscaler, Behavior, Goal, Identifier, Metric, Pace, Policy, Reference, Select, Source};
 pub(crate) use budget::Budget;
+pub(crate) use content::{COPY_OF, ConfigMap, Content, LEDGER, LEDGER_OF};
 pub(crate) use ingress::{ACME_SECRET, Ingress, Issuer, secret_of_attempts};
 pub(crate) use job::{Concurrency, CronJob, Job};
 pub(crate) use neighbours::{Label, Neighbours, PodTerm, Spread};
@@ -160,6 +162,7 @@ views! {
     SnapshotContent: SNAPSHOT_CONTENTS,
     Ingress: INGRESSES,
     Secret: SECRETS,
+    ConfigMap: CONFIG_MAPS,
 }
 
 /// The same where an object of its name has a view. Kinds that change often share with their former view what is the same.

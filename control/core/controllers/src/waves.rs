@@ -1,4 +1,4 @@
-//! What the controllers of AgentUpdates and DaemonSets share: the Sites and Pods as input to the waves, and their reports.
+//! Code that the controllers of AgentUpdates and DaemonSets share: reads Sites and Pods for the waves, and writes their status.
 
 use crate::cache::Cache;
 use crate::conditions::{condition, set_condition};
@@ -31,6 +31,11 @@ pub(crate) fn site_of<'a>(cache: &Cache, node: &'a Node) -> Option<&'a str> {
     node.site().filter(|_| cache.profile_of(node).is_some())
 }
 
+/// Returns whether a node's Site keeps its versions.
+pub(crate) fn is_held(cache: &Cache, node: &Node) -> bool {
+    node.site().and_then(|name| cache.named::<Site>(name)).is_some_and(|site| site.is_held)
+}
+
 /// Returns the update windows, by Site.
 pub(crate) fn windows(cache: &Cache) -> BTreeMap<&str, &Window> {
     cache.all::<Site>("").filter_map(|site| Some((&*site.name, site.window.as_ref()?))).collect()
@@ -58,7 +63,7 @@ pub(crate) fn ended_with_agent(end: &Tree) -> bool {
     end["reason"] == LOST || meta::text(end, "message").contains(ENDED_WITH_AGENT)
 }
 
-/// Returns what a Pod says about the last end of its node's agent. `pause_ms` is that of the rollout.
+/// Returns what a Pod shows about the last shutdown of its node's agent. `pause_ms` is that of the rollout.
 pub(crate) fn activity(ctx: &Ctx<'_>, node: &Node, pod: &Pod, pause_ms: u64) -> Activity {
     let is_within = |since: Option<Time>, ms: u64| since.is_some_and(|since| ctx.now.ms_since(since) < ms);
     if pod.ready() {

@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_changed_definition_has_a_new_revision() {
-        for (bundle, expected) in [(GATEWAY, (2, 0x1402_392b)), (SNAPSHOT, (1, 0xb26f_4f46)), (SITE, (3, 0x2c14_38f9))]
+        for (bundle, expected) in [(GATEWAY, (2, 0x1402_392b)), (SNAPSHOT, (1, 0xb26f_4f46)), (SITE, (4, 0x5efe_b901))]
         {
             let (definitions, parts) = bundle.parse();
             let all: Tree =

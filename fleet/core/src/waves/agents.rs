@@ -86,6 +86,8 @@ pub struct Agent<'a> {
     pub heard: Time,
     pub ailments: &'a [String],
     pub limits: &'a [Limit],
+    /// True if its Site keeps its version.
+    pub is_held: bool,
     /// See [`Request::namespaces`].
     pub namespaces: Option<&'a [String]>,
     pub request: Option<&'a Request>,
@@ -114,7 +116,7 @@ pub fn plan(
         .map(|agent| {
             let Agent { name, site, is_online, heard, ailments, limits, .. } = *agent;
             let is_behind = agent.report.is_some_and(|report| is_behind(report, &spec.version));
-            let progress = progress(agent, &spec.version, stored);
+            let progress = progress(agent, &spec.version, stored).held_if(agent.is_held);
             // The trials explain the stops of its Pods.
             let is_trying = agent.report.is_some_and(|report| is_between_trials(report, &spec.version));
             let activity = if is_trying { Activity::Running } else { agent.activity };
@@ -150,7 +152,7 @@ pub fn plan(
                 current.map(|it| Request { may_switch: false, ..it })
             }
             (Progress::Skipped(why), _) if why == NO_ROOM => current,
-            // Its installed binary is newer. A request would only replace its last failure with a refusal.
+            // It is held, or its installed binary is newer, so that a request would replace its last failure with a refusal.
             (Progress::Skipped(_), _) if agent.report.is_some_and(|it| it.unable.is_none()) => None,
             // This lets the Node show that it is out of date.
             (Progress::Skipped(_), _) => Some(Request { may_switch: false, ..Request::new(spec.version.clone(), 0) }),

@@ -1,60 +1,316 @@
-//! Decides when a revision's copy of a ConfigMap or Secret follows its source.
+//! The configuration of a DaemonSet's revisions: the version of each ConfigMap and Secret that their Pods get.
 //!
-//! A tool changes the source and the template in two writes, in either order. A change that is close in time to a new
-//! template belongs to that revision alone. Any other is meant for the Pods that run.
+//! A change of the template or of any such object is a new revision. So a bad value stays in the first wave, in
+//! whatever order and at whatever pace a tool writes the objects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use dhow_types::Time;
 use serde::{Deserialize, Serialize};
 
-/// The longest time between the two writes.
-pub const DELAY_MS: u64 = 30_000;
+use super::{Phase, Record, Status};
 
-/// Tracks changes to the source of the wanted revision's copy. Contents are stored as hashes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Tracking {
-    /// The number of its revision, which grows when a template returns.
-    pub number: i64,
-    /// When the copy was made for a new revision.
-    pub since: Time,
-    /// True if the revision has returned, and the source has not. It may hold what was undone.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_held: bool,
-    /// Another content of the source, and when it appeared.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub changed: Option<(u64, Time)>,
+/// The time without another change after which changed objects become a revision. It only keeps the first wave from
+/// starting on half of an upgrade.
+pub const SETTLE_MS: u64 = 5_000;
+/// A stored ledger of another format is ignored.
+const FORMAT: u32 = 1;
+/// The memory of a parsed ledger, with 100 bytes for each version. Users can write one, so a larger one is ignored too.
+const BYTES_MAX: usize = 32 << 20;
+
+/// The versions of objects, by a name that the caller chooses. The version of a missing object is empty.
+pub type Pins = BTreeMap<String, String>;
+
+/// The revisions of one DaemonSet. The first of a template is named by the template's hash, and later ones `HASH-N`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ledger {
+    pub wanted: String,
+    pub revisions: BTreeMap<String, Arc<Pins>>,
+    /// The versions that a return to an earlier revision has left. An original that still has one is no change.
+    pub undone: Pins,
+    /// The last `N` in a name.
+    count: u64,
 }
 
-/// The copies that take the content of the source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Update {
-    None,
-    /// Its Pods must start again, so that the first wave tries the content that later waves get.
-    Own,
-    /// Also the copies of other revisions that equal this one.
-    Shared,
+/// The objects that can fill one reference of a Pod.
+#[derive(Clone, Debug)]
+pub struct Choice {
+    /// The Pod gets the first that exists. All but the last belong to a node or a Site.
+    pub objects: Vec<String>,
+    /// The Site of that node, if the Pod can get an object of its own.
+    pub site: Option<String>,
+    pub is_optional: bool,
 }
 
-impl Tracking {
-    pub fn new(now: Time, number: i64) -> Self {
-        Self { number, since: now, is_held: false, changed: None }
+/// An object as its user wrote it.
+#[derive(Clone, Debug)]
+pub struct Original {
+    /// The version that has its content.
+    pub version: String,
+    /// True if its changes are meant for all revisions at once.
+    pub is_exempt: bool,
+}
+
+/// The input of [`Ledger::plan`].
+#[derive(Clone, Copy, Debug)]
+pub struct Input<'a> {
+    /// The hash of the wanted template.
+    pub template: &'a str,
+    pub status: &'a Status,
+    /// True if an administrator asks for an undo of the record's rollout.
+    pub is_undone: bool,
+    /// The choices of the wanted template and of those that are `in_use`, by their hashes.
+    pub choices: &'a BTreeMap<&'a str, Vec<Choice>>,
+    /// The objects of these choices that exist.
+    pub originals: &'a BTreeMap<String, Original>,
+    /// The revisions that new Pods can get, besides the wanted one.
+    pub in_use: &'a BTreeSet<&'a str>,
+    /// These, and the revisions to which an undo can return.
+    pub kept: &'a BTreeSet<&'a str>,
+}
+
+/// Changes that are not a revision yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pending {
+    /// The first changed object.
+    pub object: String,
+    /// A checksum of all changes.
+    mark: u32,
+    pub until: Time,
+}
+
+/// The stored form. Each object has a version for each revision, separated by commas: nothing for the same as before,
+/// `-` for a missing object, and `?` for one that the revision does not name.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    format: u32,
+    wanted: String,
+    count: u64,
+    revisions: Vec<String>,
+    objects: BTreeMap<String, String>,
+    undone: Pins,
+}
+
+/// Returns the hash of a revision's template.
+pub fn template_of(revision: &str) -> &str {
+    revision.split_once('-').map_or(revision, |(template, _)| template)
+}
+
+impl Ledger {
+    /// Returns the next ledger, which the caller stores before any Pod follows it.
+    pub fn plan(&self, now: Time, input: &Input<'_>) -> (Self, Option<Pending>) {
+        let (mut next, record) = (self.clone(), &input.status.record);
+        next.revisions.retain(|name, _| *name == self.wanted || input.kept.contains(name.as_str()));
+        input.in_use.iter().copied().chain([self.wanted.as_str()]).for_each(|name| next.bind(name, input));
+        if next != *self {
+            // The versions of the originals depend on the ledger.
+            return (next, input.status.pending.clone());
+        }
+        let target = record.undo_target().filter(|it| input.is_undone && template_of(it) == input.template);
+        if let Some((name, pins)) = target.and_then(|name| Some((name, Pins::clone(next.revisions.get(name)?)))) {
+            if name != next.wanted {
+                next.undone.extend(next.changes(input));
+                next.return_to(name, pins, record);
+            }
+        } else if template_of(&next.wanted) != input.template {
+            next.change_template(input);
+        } else if !next.merge(input) {
+            let pending = next.follow_originals(now, input);
+            return (next, pending);
+        }
+        (next, None)
     }
 
-    /// Returns the next state of the wanted revision's copy. Call it again at [`Self::due`]. `has_spread` is
-    /// [`Record::has_spread`](super::Record::has_spread).
-    pub fn follow(self, now: Time, number: i64, has_spread: bool, (own, source): (u64, u64)) -> (Self, Update) {
-        let current = Self { number, is_held: false, changed: None, ..self };
-        match self.changed.filter(|(content, _)| *content == source) {
-            _ if source == own => (current, Update::None),
-            _ if number != self.number || self.is_held => (Self { is_held: true, ..current }, Update::None),
-            _ if !has_spread && now < self.since + DELAY_MS => (current, Update::Own),
-            None => (Self { changed: Some((source, now)), ..self }, Update::None),
-            Some((_, at)) if now < at + DELAY_MS => (self, Update::None),
-            Some(_) => (current, Update::Shared),
+    /// Gives a revision the objects that no running Pod can miss: those of new nodes, and those that Pods wait for.
+    fn bind(&mut self, name: &str, input: &Input<'_>) {
+        let template = template_of(name);
+        let (Some(pins), Some(choices)) = (self.revisions.get_mut(name), input.choices.get(template)) else { return };
+        let before = Arc::clone(pins);
+        for choice in choices {
+            let is_missing = |object: &String| before.get(object).is_none_or(String::is_empty);
+            let is_awaited = !choice.is_optional && choice.objects.iter().all(is_missing);
+            for object in &choice.objects {
+                let original = input.originals.get(object);
+                let version = match (pins.get(object).map(String::as_str), original) {
+                    (None, _) => original.map_or("", |it| &it.version),
+                    // Pods already name the copy of a missing object by the hash of their template.
+                    (Some(""), Some(original)) if is_awaited || original.is_exempt => template,
+                    _ => continue,
+                };
+                Arc::make_mut(pins).insert(object.clone(), version.to_owned());
+            }
+        }
+        let named: BTreeSet<&String> = choices.iter().flat_map(|choice| &choice.objects).collect();
+        if named.len() < pins.len() {
+            Arc::make_mut(pins).retain(|object, _| named.contains(object));
         }
     }
 
-    pub fn due(&self) -> Option<Time> {
-        self.changed.map(|(_, at)| at + DELAY_MS)
+    /// A new template gets the originals. One that has been completed before gets its own configuration back, with the
+    /// changes that were made since without a template.
+    fn change_template(&mut self, input: &Input<'_>) {
+        let record = &input.status.record;
+        let completed = |template: &str| {
+            let names = record.completed.iter().filter(|name| template_of(name) == template);
+            names.filter_map(|name| self.revisions.get(name).cloned()).collect::<Vec<Arc<Pins>>>()
+        };
+        let (earlier, later) = (completed(input.template), completed(template_of(&self.wanted)));
+        if let Some(earlier) = earlier.last() {
+            let mut pins = Pins::clone(earlier);
+            for (object, version) in &mut pins {
+                let is_unchanged = later.first().is_some_and(|first| first.get(object) == Some(version));
+                later
+                    .last()
+                    .and_then(|last| last.get(object))
+                    .filter(|_| is_unchanged)
+                    .inspect(|it| version.clone_from(it));
+            }
+            let name = self.name_for(input.template, &pins, record);
+            return self.return_to(&name, pins, record);
+        }
+        let objects = input.choices.get(input.template).into_iter().flatten().flat_map(|choice| &choice.objects);
+        let pins = objects.map(|object| (object.clone(), version_of(input, object).to_owned())).collect();
+        self.undone.clear();
+        self.begin(input.template, pins, record);
     }
+
+    fn return_to(&mut self, name: &str, mut pins: Pins, record: &Record) {
+        // Nodes that have joined since get the last version that is known to work.
+        for (object, version) in record.stable().and_then(|it| self.revisions.get(it)).into_iter().flat_map(|it| &**it)
+        {
+            pins.entry(object.clone()).or_insert_with(|| version.clone());
+        }
+        for (object, version) in self.revisions.get(&self.wanted).into_iter().flat_map(|it| &**it) {
+            if pins.get(object).is_some_and(|earlier| earlier != version) {
+                self.undone.entry(object.clone()).or_insert_with(|| version.clone());
+            }
+        }
+        self.revisions.insert(name.to_owned(), Arc::new(pins));
+        name.clone_into(&mut self.wanted);
+    }
+
+    /// A completed change for one Site is no release. It becomes a part of the earlier revisions, so that an undo still
+    /// means the last release, and does not bring an old password back.
+    fn merge(&mut self, input: &Input<'_>) -> bool {
+        let record = &input.status.record;
+        let [.., before, last] = &record.completed[..] else { return false };
+        let is_due = *last == self.wanted && record.is_stable() && !record.undoing;
+        let both = self.revisions.get(before).cloned().zip(self.revisions.get(last).cloned());
+        let Some((old, new)) = both.filter(|_| is_due && template_of(before) == input.template) else { return false };
+        let differs = |object: &&String| old.get(*object).is_some_and(|version| new.get(*object) != Some(version));
+        let mut sites = BTreeSet::new();
+        for Choice { objects, site, .. } in input.choices.get(input.template).into_iter().flatten() {
+            let owner = |object: &String| site.as_ref().filter(|_| objects.last() != Some(object));
+            sites.extend(objects.iter().filter(differs).map(owner));
+        }
+        if sites.len() > 1 || sites.iter().any(|site| site.is_none_or(|site| record.held.contains_key(site))) {
+            return false;
+        }
+        for (object, version) in new.iter().filter(|(object, _)| differs(object)) {
+            for pins in self.revisions.values_mut().filter(|pins| pins.get(object) == old.get(object)) {
+                Arc::make_mut(pins).insert(object.clone(), version.clone());
+            }
+        }
+        self.revisions.remove(last);
+        self.revisions.insert(before.clone(), new);
+        self.wanted.clone_from(before);
+        true
+    }
+
+    fn follow_originals(&mut self, now: Time, input: &Input<'_>) -> Option<Pending> {
+        let mut pins = Arc::clone(self.revisions.get(&self.wanted)?);
+        self.undone.retain(|object, undone| {
+            version_of(input, object) == undone && pins.get(object).is_some_and(|version| version != undone)
+        });
+        let changes = self.changes(input);
+        let bytes = changes.iter().flat_map(|(object, version)| object.bytes().chain(version.bytes()));
+        let mark = bytes.fold(0_u32, |mark, byte| mark.wrapping_mul(31).wrapping_add(byte.into()));
+        let known = input.status.pending.as_ref().filter(|known| known.mark == mark);
+        let until = known.map_or(now + SETTLE_MS, |known| known.until.min(now + SETTLE_MS));
+        let object = changes.keys().next()?.clone();
+        // A new revision would end an undo that is under way.
+        if now < until || input.status.phase == Phase::Undoing {
+            return Some(Pending { object, mark, until });
+        }
+        Arc::make_mut(&mut pins).extend(changes);
+        self.begin(input.template, Arc::unwrap_or_clone(pins), &input.status.record);
+        None
+    }
+
+    /// Returns the originals that differ from the wanted revision. Pods keep the last object that they can get.
+    fn changes(&self, input: &Input<'_>) -> Pins {
+        let (pins, choices) = (self.revisions.get(&self.wanted), input.choices.get(template_of(&self.wanted)));
+        let choices = choices.into_iter().flatten();
+        let deleted =
+            choices.clone().filter(|it| !it.objects.iter().any(|object| input.originals.contains_key(object)));
+        let deleted: BTreeSet<&String> = deleted.flat_map(|it| &it.objects).collect();
+        let objects = choices.flat_map(|it| &it.objects).filter(|object| !deleted.contains(object));
+        let versions = objects.map(|object| (object, version_of(input, object)));
+        let changed = versions.filter(|(object, version)| {
+            let is_pinned = |pins: &Pins| pins.get(*object).is_some_and(|known| known == version);
+            !pins.is_some_and(|it| is_pinned(it)) && !is_pinned(&self.undone)
+        });
+        changed.map(|(object, version)| (object.clone(), version.to_owned())).collect()
+    }
+
+    fn begin(&mut self, template: &str, pins: Pins, record: &Record) {
+        self.wanted = self.name_for(template, &pins, record);
+        self.revisions.insert(self.wanted.clone(), Arc::new(pins));
+    }
+
+    /// Returns the name of the revision with this template and configuration, or a new name.
+    fn name_for(&mut self, template: &str, pins: &Pins, record: &Record) -> String {
+        let mut known = self.revisions.iter().filter(|(name, _)| template_of(name) == template).peekable();
+        if known.peek().is_none() {
+            return template.to_owned();
+        }
+        let same = known.filter(|(_, known)| ***known == *pins).map(|(name, _)| name);
+        same.max_by_key(|name| record.completed.iter().position(|it| it == *name)).cloned().unwrap_or_else(|| {
+            self.count += 1;
+            format!("{template}-{}", self.count)
+        })
+    }
+
+    /// Reads what [`Self::to_json`] wrote.
+    pub fn from_json(json: &str) -> Option<Self> {
+        let Stored { format, wanted, count, revisions, objects, undone } = serde_json::from_str(json).ok()?;
+        let bytes: usize = objects.iter().map(|(object, versions)| object.len() + versions.len() + 100).sum();
+        (format == FORMAT && bytes.saturating_mul(revisions.len()) <= BYTES_MAX).then_some(())?;
+        let mut all = vec![Pins::new(); revisions.len()];
+        for (object, versions) in &objects {
+            let mut last = "?";
+            for (pins, version) in all.iter_mut().zip(versions.split(',')) {
+                last = if version.is_empty() { last } else { version };
+                pins.extend((last != "?").then(|| (object.clone(), last.trim_matches('-').to_owned())));
+            }
+        }
+        let revisions = revisions.into_iter().zip(all.into_iter().map(Arc::new)).collect();
+        Some(Self { wanted, revisions, undone, count })
+    }
+
+    pub fn to_json(&self) -> String {
+        let names: BTreeSet<&String> = self.revisions.values().flat_map(|pins| pins.keys()).collect();
+        let row = |object: &String| {
+            let mut last = "?";
+            let versions = self.revisions.values().map(|pins| {
+                let version = pins.get(object).map_or("?", |it| if it.is_empty() { "-" } else { it });
+                if std::mem::replace(&mut last, version) == version { "" } else { version }
+            });
+            (object.clone(), versions.collect::<Vec<&str>>().join(","))
+        };
+        let stored = Stored {
+            format: FORMAT,
+            wanted: self.wanted.clone(),
+            count: self.count,
+            revisions: self.revisions.keys().cloned().collect(),
+            objects: names.into_iter().map(row).collect(),
+            undone: self.undone.clone(),
+        };
+        serde_json::json!(stored).to_string()
+    }
+}
+
+fn version_of<'a>(input: &Input<'a>, object: &str) -> &'a str {
+    input.originals.get(object).map_or("", |original| &original.version)
 }

@@ -57,7 +57,7 @@ pub struct Member<'a> {
     pub limits: &'a [Limit],
 }
 
-/// What a node's Pods say about the last end of its agent.
+/// What a node's Pods show about the last shutdown of its agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Activity {
     /// Nothing: they run, or the node is lost.
@@ -90,6 +90,17 @@ pub enum Progress {
     Starting,
     Updated,
     Failed(String),
+}
+
+impl Progress {
+    /// Returns the progress of a node whose Site may be held. What already runs the revision is judged as usual.
+    #[must_use]
+    pub fn held_if(self, is_held: bool) -> Self {
+        match self {
+            Self::Outdated | Self::Preparing if is_held => Self::Skipped("its Site is held".to_owned()),
+            other => other,
+        }
+    }
 }
 
 /// What a node may do.

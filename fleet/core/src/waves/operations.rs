@@ -4,6 +4,7 @@ use dhow_api::{Tree, meta};
 use dhow_types::Time;
 use serde_json::json;
 
+use super::config::template_of;
 use super::{APPROVED, PAUSED, Phase, RECORD_CONDITION, RESTORED, RESUMED, Status, UNDONE};
 
 /// An administrator's intervention.
@@ -61,7 +62,11 @@ pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Resul
             let target = record.undo_target().ok_or(OperationError::NoEarlierRevision)?;
             if is_daemon_set {
                 let gone = || OperationError::RevisionGone(target.to_owned());
-                meta::set(&mut changed, "spec.template", template(object, target, revisions).ok_or_else(gone)?);
+                meta::set(
+                    &mut changed,
+                    "spec.template",
+                    template(object, template_of(target), revisions).ok_or_else(gone)?,
+                );
             } else {
                 meta::set(&mut changed, "spec.version", target);
             }
@@ -80,7 +85,8 @@ pub fn is_approval_spent(old: &Tree, new: &Tree) -> bool {
     approved.is_some_and(|approved| {
         has_changed("nodeSelector")
             || (has_changed("version") && old["spec"]["version"] == approved)
-            || (has_changed("template") && Status::of(old).is_some_and(|it| it.record.revision == approved))
+            || (has_changed("template")
+                && Status::of(old).is_some_and(|it| template_of(&it.record.revision) == template_of(approved)))
     })
 }
 

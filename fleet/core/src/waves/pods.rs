@@ -1,6 +1,8 @@
 //! DaemonSets: compares the new Pod of a node with the one that it has replaced.
 
-use super::{Activity, Progress, Record};
+use std::collections::BTreeSet;
+
+use super::{Activity, Member, Progress, Record, Settings};
 
 /// The cause for which a node is skipped that is no worse with the revision.
 const BROKEN_BEFORE: &str = "its Pod failed before the update too";
@@ -34,6 +36,23 @@ pub fn compare(stored: &Record, node: &str, activity: Activity, health: Health, 
     let health = if is_unproven { health.max(before) } else { health };
     let is_unchanged = health != Health::Good && health <= before;
     if is_unchanged { Progress::Skipped(BROKEN_BEFORE.to_owned()) } else { progress }
+}
+
+/// Limits a rollout to the nodes whose configuration it changes. The `unaffected` ones are no evidence for it.
+pub fn narrow(members: &mut [Member<'_>], settings: &mut Settings, unaffected: &BTreeSet<&str>) {
+    if unaffected.is_empty() {
+        return;
+    }
+    let affected = members.iter().filter(|member| !unaffected.contains(member.name));
+    let affected = affected.filter(|member| !matches!(member.progress, Progress::Exempt | Progress::Skipped(_)));
+    let sites: BTreeSet<String> =
+        affected.map(|member| member.site.map_or_else(|| format!("node/{}", member.name), str::to_owned)).collect();
+    settings.first_sites.retain(|site| sites.contains(site));
+    settings.approval &= sites.len() > 1;
+    for member in members.iter_mut().filter(|it| unaffected.contains(it.name) && it.progress != Progress::Exempt) {
+        // If no node can get the change, there is nothing to wait for.
+        member.progress = if sites.is_empty() { Progress::Updated } else { Progress::Exempt };
+    }
 }
 
 /// Returns the health that a node's Pod had when its update began.

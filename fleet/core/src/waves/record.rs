@@ -19,7 +19,7 @@ pub(super) const LIMITS: &str = "limits";
 #[serde(default, rename_all = "camelCase")]
 pub struct Record {
     pub format: u32,
-    /// The wanted version, or the hash of the wanted Pod template.
+    /// The wanted version, or the name of the wanted [template and configuration](super::config::Ledger).
     pub revision: String,
     /// See [`Rollout::scope`]. Records of 0.4 have none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,6 +63,9 @@ pub struct Record {
     /// The first few nodes whose silence stops it or its undo. Each decision derives them again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
+    /// The revision of a DaemonSet that each held Site keeps. The caller maintains it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub held: BTreeMap<String, String>,
     /// The last value of [`RESUMED`](super::RESUMED) that was seen.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resumed: Option<String>,
@@ -107,6 +110,14 @@ impl Record {
         self.is_stable() || self.waves.len() > 1
     }
 
+    /// Forgets revisions. If the wanted one was stable, the one before takes its place without a rollout.
+    pub fn forget(&mut self, is_gone: impl Fn(&str) -> bool) {
+        let was_stable = self.is_stable();
+        self.completed.retain(|revision| !is_gone(revision));
+        self.held.retain(|_, revision| !is_gone(revision));
+        self.completed.last().filter(|_| was_stable).inspect(|stable| self.revision.clone_from(stable));
+    }
+
     /// Returns the record for the wanted rollout: this one, or a new one.
     pub(super) fn follow(&self, Rollout { revision, scope, controls, .. }: &Rollout<'_>, now: Time) -> Self {
         let earlier = self.completed.iter().position(|completed| completed == revision);
@@ -140,6 +151,7 @@ impl Record {
             completed: self.completed.clone(),
             preferred: first.unwrap_or(&self.preferred).clone(),
             accepted: self.accepted.iter().filter(|excuse| ailing_node(excuse).is_some()).cloned().collect(),
+            held: self.held.clone(),
             resumed: self.resumed.clone(),
             ..Self::default()
         }

@@ -6,6 +6,7 @@ use dhow_api::{Tree, meta};
 use serde::{Deserialize, Serialize};
 
 use super::agents::NO_ROOM;
+use super::config::Pending;
 use super::record::{FORMAT, Record};
 
 /// The condition of a DaemonSet whose reason is the [`Phase`].
@@ -70,6 +71,9 @@ pub struct Status {
     /// Warnings about differences between the configuration of a DaemonSet's Pods and its template.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Changes of a DaemonSet's configuration whose rollout is about to begin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pending: Option<Pending>,
     pub record: Record,
 }
 

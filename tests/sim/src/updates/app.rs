@@ -1,22 +1,25 @@
-//! An application that is released in waves beside the agents, with one ConfigMap that its Pods read when they start.
+//! An application that is released in waves beside the agents. Its Pods read a shared ConfigMap and one of their own
+//! when they start. A tool writes these and the template in any order, at any pace, and may fail in between.
 
 use super::device::Device;
 use super::{Checked, Context, Slot};
 use crate::Bug;
-use dhow_fleet::waves::config::{Tracking, Update};
-use dhow_fleet::waves::{Activity, Controls, Member, Order, Progress, Rollout, Settings, Status, plan};
+use dhow_fleet::waves::config::{Choice, Input, Ledger, Original, template_of};
+use dhow_fleet::waves::{Activity, Controls, Member, Order, Progress, Rollout, Settings, Status, plan, pods};
 use dhow_types::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest time between a tool's writes of the ConfigMap and the template.
-const APPLY_MS: u64 = 3_000;
+/// The longest times that a quick and a slow upgrade take.
+const APPLY_MS: [u64; 2] = [3_000, 60_000];
 const POD_START_MS: u64 = 400;
+const SHARED: &str = "shared";
 
 #[derive(Debug)]
 pub(super) enum Event {
     Reconcile,
-    /// The second write of an upgrade.
     Template,
+    /// Gives the ConfigMap of the device with this index, or else the shared one, a content.
+    Write(usize, u64),
 }
 
 /// A device's Pod. Its program crashes with an odd configuration.
@@ -24,43 +27,48 @@ pub(super) enum Event {
 pub(super) struct Pod {
     pub(super) uid: u64,
     pub(super) ready_at: Time,
-    revision: u64,
-    /// The configuration that it has read, and the agent's process in which it did.
-    config: Option<(u64, u64)>,
+    template: u64,
+    /// The contents of the copies that it names.
+    copies: [u64; 2],
+    /// The revision whose order created it.
+    revision: String,
+    /// The contents that it has read, and the agent's process in which it did.
+    read: Option<([u64; 2], u64)>,
 }
 
 #[derive(Default)]
 pub(super) struct App {
-    source: u64,
-    revision: u64,
-    /// Grows with each change of the template.
-    number: i64,
-    is_upgrading: bool,
-    copies: BTreeMap<u64, (u64, Tracking)>,
+    /// The contents of the ConfigMaps that are not 0. A content is its own version.
+    originals: BTreeMap<&'static str, u64>,
+    template: u64,
+    ledger: Ledger,
     controls: Controls,
     status: Status,
     timer: Option<Slot>,
 }
 
 impl App {
-    /// Upgrades the application with a good or a bad configuration, changes only that, or undoes.
-    pub(super) fn operate(&mut self, cx: &mut Context) {
-        let next = 2 * cx.events;
-        match cx.rng.below(4) {
-            _ if self.is_upgrading || self.copies.is_empty() => {}
-            0 => self.source = next,
-            1 => {
+    /// Changes the template, one ConfigMap or all, to a good or a bad content, or undoes.
+    pub(super) fn operate(&mut self, devices: usize, cx: &mut Context) {
+        let (content, within_ms) = (2 * cx.events + cx.rng.below(2), APPLY_MS[usize::from(cx.rng.chance(1, 3))]);
+        let one = cx.rng.below(devices as u64 + 1) as usize;
+        let objects = match cx.rng.below(4) {
+            _ if self.status.record.stable().is_none() => return,
+            0 => {
                 if let Some(target) = self.status.record.undo_target() {
-                    (self.revision, self.number) = (target.parse().expect("a revision is a number"), self.number + 1);
+                    self.template = template_of(target).parse().expect("a template is a number");
                     self.controls.undone = Some(self.status.record.attempt.to_string());
                 }
+                return self.notify(cx);
             }
-            kind => {
-                (self.source, self.is_upgrading) = (next + kind % 2, true);
-                cx.within(APPLY_MS, super::Event::App(Event::Template));
-            }
+            1 => one..one + 1,
+            2 => devices..devices + 1,
+            _ => 0..devices,
+        };
+        objects.for_each(|index| _ = cx.within(within_ms, super::Event::App(Event::Write(index, content))));
+        if cx.rng.chance(1, 2) {
+            cx.within(within_ms, super::Event::App(Event::Template));
         }
-        self.notify(cx);
     }
 
     pub(super) fn notify(&mut self, cx: &mut Context) {
@@ -69,16 +77,70 @@ impl App {
     }
 
     pub(super) fn step(&mut self, event: &Event, devices: &mut [Device], cx: &mut Context) -> Checked {
-        if matches!(event, Event::Template) {
-            (self.revision, self.number, self.is_upgrading) = (cx.events, self.number + 1, false);
-            self.notify(cx);
-            return Ok(());
+        match *event {
+            Event::Template => self.template = cx.events,
+            Event::Write(index, content) => {
+                _ = self.originals.insert(devices.get(index).map_or(SHARED, |it| it.name), content)
+            }
+            Event::Reconcile => {
+                self.timer = None;
+                let wake =
+                    if self.keep_ledger(devices, cx.now) { Some(cx.now + 1) } else { self.roll_out(devices, cx) };
+                cx.set_timer(&mut self.timer, wake, super::Event::App(Event::Reconcile));
+                return check(devices);
+            }
         }
-        self.timer = None;
-        let (revision, settings) = (self.revision.to_string(), Settings { pause_ms: 5_000, ..Settings::default() });
-        let members: Vec<Member<'_>> = devices.iter().map(|device| self.member(device, cx)).collect();
+        self.notify(cx);
+        Ok(())
+    }
+
+    fn original(&self, name: &str) -> u64 {
+        self.originals.get(name).copied().unwrap_or(0)
+    }
+
+    /// Returns whether the ledger has changed.
+    fn keep_ledger(&mut self, devices: &[Device], now: Time) -> bool {
+        self.status.record.forget(|name| !self.ledger.revisions.contains_key(name));
+        let (template, record) = (self.template.to_string(), &self.status.record);
+        let choice = |objects: &[&str], site| Choice {
+            objects: objects.iter().map(|it| (*it).to_owned()).collect(),
+            site,
+            is_optional: false,
+        };
+        let own = devices.iter().map(|it| choice(&[it.name, "default"], Some(it.site.unwrap_or(it.name).to_owned())));
+        let all: Vec<Choice> = own.chain([choice(&[SHARED], None)]).collect();
+        let original =
+            |name: &str| (name.to_owned(), Original { version: self.original(name).to_string(), is_exempt: false });
+        let input = Input {
+            template: &template,
+            status: &self.status,
+            is_undone: self.controls.undone == Some(record.attempt.to_string()),
+            choices: &[(&*template, all)].into(),
+            originals: &devices.iter().map(|it| it.name).chain([SHARED]).map(original).collect(),
+            in_use: &BTreeSet::new(),
+            kept: &record.completed.iter().chain([&record.revision]).map(String::as_str).collect(),
+        };
+        let (next, pending) = self.ledger.plan(now, &input);
+        self.status.pending = pending;
+        std::mem::replace(&mut self.ledger, next) != self.ledger
+    }
+
+    fn copies(&self, revision: &str, device: &Device) -> [u64; 2] {
+        [SHARED, device.name].map(|name| self.ledger.revisions[revision][name].parse().expect("a version is a number"))
+    }
+
+    /// Returns the time of the next decision.
+    fn roll_out(&mut self, devices: &mut [Device], cx: &mut Context) -> Option<Time> {
+        let (wanted, mut settings) = (self.ledger.wanted.clone(), Settings { pause_ms: 5_000, ..Settings::default() });
+        let is_present = |it: &Device| it.pod.template == self.template && it.pod.copies == self.copies(&wanted, it);
+        let mut members: Vec<Member<'_>> = devices.iter().map(|it| member(it, is_present(it), cx.now)).collect();
+        let stable = self.status.record.stable().filter(|it| *it != wanted && template_of(it) == template_of(&wanted));
+        let unaffected = devices
+            .iter()
+            .filter(|it| is_present(it) && stable.is_some_and(|name| self.copies(name, it) == it.pod.copies));
+        pods::narrow(&mut members, &mut settings, &unaffected.map(|it| it.name).collect());
         let rollout = Rollout {
-            revision: &revision,
+            revision: &wanted,
             scope: "",
             leader_since: cx.leaderless_until,
             baseline: Some("0"),
@@ -87,75 +149,54 @@ impl App {
             members: &members,
             windows: &BTreeMap::new(),
         };
-        let decision = plan(cx.now, &rollout, &self.status.record);
-        let has_changed = std::mem::replace(&mut self.status, decision.status) != self.status;
-        let mut wake = decision.wake.into_iter().chain(self.follow(devices, cx)).min();
-        cx.note(format_args!("  {} {:?} {:?}", self.source, self.copies, self.status));
+        let mut decision = plan(cx.now, &rollout, &self.status.record);
+        decision.status.pending.clone_from(&self.status.pending);
+        let mut has_changed = decision.status != self.status;
+        cx.note(format_args!("  {:?} {:?} {:?}", self.originals, self.ledger, decision.status));
         for (device, order) in devices.iter_mut().zip(decision.orders) {
-            if order == Order::Update && device.pod.revision != self.revision && device.is_connected(cx) {
+            if order == Order::Update && !is_present(device) && device.is_connected(cx) {
                 let (uid, ready_at) = (device.pod.uid + 1, cx.now + cx.rng.below(POD_START_MS));
-                device.pod = Pod { uid, ready_at, revision: self.revision, config: None };
+                let (template, copies) = (self.template, self.copies(&wanted, device));
+                device.pod = Pod { uid, ready_at, template, copies, revision: wanted.clone(), read: None };
+            }
+            if device.pod.read.is_none_or(|(_, process)| process != device.process) {
+                let originals = [SHARED, device.name].map(|name| self.original(name));
+                let contents = if cx.bug == Bug::SharedConfiguration { originals } else { device.pod.copies };
+                (device.pod.read, has_changed) = (Some((contents, device.process)), true);
             }
         }
-        for device in devices.iter_mut().filter(|it| it.pod.config.is_none_or(|(_, process)| process != it.process)) {
-            let own = self.copies.get(&device.pod.revision).map_or(0, |copy| copy.0);
-            device.pod.config =
-                Some((if cx.bug == Bug::SharedConfiguration { self.source } else { own }, device.process));
-            wake = Some(cx.now + 100);
-        }
-        if has_changed {
-            wake = Some(cx.now + 100);
-        }
-        cx.set_timer(&mut self.timer, wake, super::Event::App(Event::Reconcile));
-        check(devices)
-    }
-
-    /// Keeps the copy of the wanted revision, and returns when to do so again.
-    fn follow(&mut self, devices: &mut [Device], cx: &Context) -> Option<Time> {
-        let new = (self.source, Tracking::new(cx.now, self.number));
-        let (old, known) = *self.copies.entry(self.revision).or_insert(new);
-        let (tracking, update) = known.follow(cx.now, self.number, self.status.record.has_spread(), (old, self.source));
-        for (content, _) in self.copies.values_mut().filter(|it| update == Update::Shared && it.0 == old) {
-            *content = self.source;
-        }
-        for Device { pod, .. } in
-            devices.iter_mut().filter(|it| update == Update::Own && it.pod.revision == self.revision)
-        {
-            (pod.uid, pod.config) = (pod.uid + 1, None);
-        }
-        self.copies.insert(self.revision, (if update == Update::None { old } else { self.source }, tracking));
-        tracking.due()
-    }
-
-    fn member<'a>(&self, Device { name, site, node, pod, .. }: &'a Device, cx: &Context) -> Member<'a> {
-        let progress = match pod.config {
-            _ if pod.revision != self.revision => Progress::Outdated,
-            Some((config, _)) if config % 2 == 1 => Progress::Failed("it crashes".to_owned()),
-            _ => Progress::Updated,
-        };
-        let (is_online, heard) = (node.is_online(cx.now), node.silent_since.unwrap_or(cx.now));
-        Member {
-            name,
-            site: *site,
-            is_online,
-            activity: Activity::Running,
-            heard,
-            progress,
-            is_behind: false,
-            ailments: &[],
-            limits: &[],
-        }
+        self.status = decision.status;
+        let settled = self.status.pending.iter().map(|it| it.until).filter(|until| *until > cx.now);
+        if has_changed { Some(cx.now + 100) } else { decision.wake.into_iter().chain(settled).min() }
     }
 }
 
-/// Checks that each bad configuration stays in the first wave of its revision.
+impl Pod {
+    fn crashes(&self) -> bool {
+        self.read.is_some_and(|(contents, _)| contents.iter().any(|content| content % 2 == 1))
+    }
+}
+
+fn member(Device { name, site, node, pod, .. }: &Device, is_present: bool, now: Time) -> Member<'_> {
+    let progress = match pod.crashes() {
+        _ if !is_present => Progress::Outdated,
+        true => Progress::Failed("it crashes".to_owned()),
+        false => Progress::Updated,
+    };
+    let (is_online, heard) = (node.is_online(now), node.silent_since.unwrap_or(now));
+    let activity = Activity::Running;
+    Member { name, site: *site, is_online, activity, heard, progress, is_behind: false, ailments: &[], limits: &[] }
+}
+
+/// Checks that a Pod gets only what its revision pins, and that a bad shared content stays in the first wave of that.
 fn check(devices: &[Device]) -> Checked {
-    let mut sites = BTreeMap::<(u64, u64), BTreeSet<&str>>::new();
-    for device in devices {
-        let bad = device.pod.config.filter(|(config, _)| config % 2 == 1);
-        bad.inspect(|(config, _)| {
-            _ = sites.entry((*config, device.pod.revision)).or_default().insert(device.site.unwrap_or(device.name))
-        });
+    let mut sites = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for Device { name, site, pod, .. } in devices {
+        if pod.read.is_some_and(|(contents, _)| contents != pod.copies) {
+            return Err(format!("a configuration reaches {name} outside the waves"));
+        } else if pod.copies[0] % 2 == 1 {
+            sites.entry(&pod.revision).or_default().insert(site.unwrap_or(name));
+        }
     }
     match sites.values().find(|sites| sites.len() > 1) {
         Some(sites) => Err(format!("a bad configuration reaches {sites:?}")),

@@ -137,6 +137,7 @@ impl Control {
             activity: Activity::Running,
             ailments: &[],
             limits: &[],
+            is_held: false,
             namespaces: None,
             request: node.asked.request.as_ref(),
             report: node.report.as_ref(),

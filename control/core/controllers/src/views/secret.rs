@@ -1,5 +1,6 @@
 //! The view of a Secret.
 
+use super::Content;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_pki::{Identity, ServerCert};
@@ -11,11 +12,16 @@ use std::sync::{Arc, OnceLock};
 pub(crate) struct Secret {
     object: Arc<Object>,
     has_key: OnceLock<bool>,
+    content: OnceLock<Box<Content>>,
 }
 
 impl Secret {
     pub(super) fn read(object: &Arc<Object>) -> Self {
-        Self { object: Arc::clone(object), has_key: OnceLock::new() }
+        Self { object: Arc::clone(object), has_key: OnceLock::new(), content: OnceLock::new() }
+    }
+
+    pub(crate) fn content(&self) -> &Content {
+        self.content.get_or_init(|| Content::read(&self.object))
     }
 
     /// The value of a key as text; empty if it is missing.

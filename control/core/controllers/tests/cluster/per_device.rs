@@ -5,6 +5,7 @@ use crate::waves::{apply, fleet};
 use crate::world::{World, template};
 use dhow_api::{Tree, meta, site};
 use dhow_controllers::Propagation;
+use dhow_fleet::waves::Status;
 use serde_json::json;
 
 const SET: (&str, &str, &str) = ("daemonsets.apps", "default", "till");
@@ -46,6 +47,10 @@ fn run(world: &mut World, events: &str) {
             "image" => world.edit(SET.0, SET.2, |set| {
                 set["spec"]["template"]["spec"]["containers"][0]["image"] = value.into();
             }),
+            "phase" => {
+                let status = Status::of(&world.get(SET.0, SET.1, SET.2).unwrap()).unwrap();
+                assert_eq!(status.phase.as_str(), value, "{events}: {status:?}");
+            }
             "manual" => world.edit(SET.0, SET.2, |set| set["spec"]["updateStrategy"] = json!({"type": "OnDelete"})),
             _ => apply(world, SET, event),
         }
@@ -59,7 +64,7 @@ fn pod_on(world: &World, node: &str) -> Tree {
     own[0].clone()
 }
 
-/// Runs events, and then compares the Secret of each node's Pod. `*` marks a new Pod, and `copy` a revision's copy.
+/// Runs events, and then compares the Secret of each node's Pod. `*` marks a new Pod, and `+` a copy with edited content.
 fn check(world: &mut World, script: &[(&str, &str)]) {
     for (events, expected) in script {
         let before = world.pods();
@@ -68,11 +73,15 @@ fn check(world: &mut World, script: &[(&str, &str)]) {
             let pod = pod_on(world, meta::name(node));
             let name = meta::text(&pod["spec"]["volumes"][0], "secret.secretName");
             let is_new = !before.iter().any(|old| meta::uid(old) == meta::uid(&pod));
-            let is_copy = name == format!("key-{}", meta::label(&pod, "controller-revision-hash").unwrap());
-            assert_eq!(pod["spec"]["imagePullSecrets"][0]["name"], if is_copy { "key" } else { name });
+            let secret = world.get("secrets", "default", name).unwrap_or_default();
+            let original = meta::annotation(&secret, "dhow.dev/copy-of");
+            let is_edited = original.is_some() && secret["data"]["key"] == "BBBB";
+            let name = original.unwrap_or(name);
+            assert_eq!(pod["spec"]["imagePullSecrets"][0]["name"], name);
             format!(
-                "{}{}",
-                if is_copy { "copy" } else { name.trim_start_matches("key.") },
+                "{}{}{}",
+                name.trim_start_matches("key."),
+                if is_edited { "+" } else { "" },
                 if is_new { "*" } else { "" }
             )
         };
@@ -103,20 +112,42 @@ fn a_pod_follows_the_most_specific_secret_and_no_other_pod_restarts() {
 }
 
 #[test]
-fn waves_copy_only_the_default_and_a_held_node_keeps_its_revision() {
-    let mut world = start(2, set(true));
-    let script = [
-        ("add=key.node.a1 add=key.node.b1 add=key seconds=60", "node.a1 copy* node.b1 copy*"),
-        ("image=v2", "node.a1* copy* node.b1 copy"),
-        // The default belongs to the new revision, and only its users start again.
-        ("edit=key edit=key.node.b1", "node.a1 copy* node.b1 copy"),
-        ("seconds=60 add=key.node.c1 remove=key.node.b1", "node.a1 copy copy* node.c1*"),
+fn a_revision_pins_the_objects_of_devices() {
+    let before = ("add=key.node.a1 add=key.node.b1 add=key seconds=60 phase=Complete", "node.a1 key* node.b1 key*");
+    let scripts: [&[(&str, &str)]; 6] = [
+        // One upgrade changes the template and the objects of all devices.
+        &[
+            ("edit=key.node.a1 edit=key.node.b1 image=v2 seconds=60 evict=b1", "node.a1+* key* node.b1* key"),
+            ("phase=AwaitingApproval undo seconds=30 phase=Complete", "node.a1* key* node.b1 key"),
+        ],
+        // A change for one device needs no other Site and no approval, and an undo means the last release.
+        &[
+            ("image=v2 seconds=60 approve seconds=60 phase=Complete", "node.a1* key* node.b1* key*"),
+            ("waves-first-sites=a edit=key.node.b1 seconds=60 phase=Complete", "node.a1 key node.b1+* key"),
+            ("undo seconds=30 phase=Complete", "node.a1* key* node.b1+* key*"),
+        ],
+        &[
+            ("edit=key.node.b1 seconds=10 crash=b1 seconds=1 phase=Halted", "node.a1 key node.b1+* key"),
+            ("undo seconds=10 phase=Complete", "node.a1 key node.b1* key"),
+        ],
+        // A new object of a Site waits for the window.
+        &[
+            ("window=c add=key.site.c seconds=20 phase=Waiting evict=c1", "node.a1 key node.b1 key*"),
+            ("seconds=300 phase=Complete", "node.a1 key node.b1 site.c*"),
+        ],
+        // A device that joins during a rollout gets its own object, and the rollout does not begin again.
+        &[
+            ("image=v2 seconds=60 phase=AwaitingApproval", "node.a1* key* node.b1 key"),
+            ("add=key.node.c2 join=c2 seconds=10 phase=AwaitingApproval", "node.a1 key node.b1 key node.c2*"),
+        ],
+        &[
+            ("remove=key.node.b1 seconds=60 phase=Complete", "node.a1 key key* key"),
+            ("remove=key seconds=60 evict=b1 phase=Complete", "node.a1 key key* key"),
+        ],
     ];
-    check(&mut world, &script);
-    let images = ["a1", "b1", "c1"].map(|node| pod_on(&world, node)["spec"]["containers"][0]["image"].clone());
-    assert_eq!(images, ["v2", "v1", "v1"]);
-    assert_eq!(world.list("secrets").iter().filter(|it| meta::name(it).starts_with("key")).count(), 5);
-    check(&mut world, &[("undo", "node.a1* copy* copy node.c1")]);
+    for (seed, script) in (1..).zip(scripts) {
+        check(&mut start(seed, set(true)), &[&[before], script].concat());
+    }
 }
 
 #[test]

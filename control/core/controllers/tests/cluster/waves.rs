@@ -80,6 +80,9 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
         "window" => world.edit(site::RESOURCE, value, |site| {
             site["spec"]["updateWindow"] = json!({"start": "01:05", "end": "02:00", "timeZone": "Europe/Berlin"});
         }),
+        "hold" | "release" => {
+            world.edit(site::RESOURCE, value, |site| site["spec"]["holdUpdates"] = (verb == "hold").into())
+        }
         "image" => world.edit(resource, name, |set| set["spec"]["template"] = template("till", value)),
         "nowhere" => world.edit(resource, name, |set| meta::set(set, "spec.template.spec.nodeSelector.no", "node")),
         "evict" => world.delete("pods", "default", meta::name(&pod.unwrap()), Propagation::Background),
@@ -123,6 +126,7 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
             set["spec"]["template"]["spec"]["containers"][0]["envFrom"] = from;
             meta::set_annotation(&mut set["spec"]["template"], "checksum", value);
         }),
+        "released" => as_in_0_5(world, value == "undone"),
         "version" => world.edit(resource, name, |update| meta::set(update, "spec.version", value)),
         "rival" => create(world, waves::KIND, "another", &json!({"version": value})),
         "keyless" => report(world, value, |report, _| report.unable = Some(Unable::NoKey)),
@@ -145,6 +149,25 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
             report.failure = request.map(|it| Failure::new(it.version, it.attempt, reason, "it failed", ""));
         }),
         _ => world.edit(resource, name, |set| meta::set_annotation(set, &format!("dhow.dev/{verb}"), value)),
+    }
+}
+
+/// Turns the objects of the set into those that 0.5 has stored: copies that belong to a revision, and no ledger.
+fn as_in_0_5(world: &mut World, is_undone: bool) {
+    let hash = meta::label(&world.pods()[0], "controller-revision-hash").unwrap().to_owned();
+    let revision = world.get(REVISIONS, "default", &format!("till-{hash}")).unwrap();
+    let owner = json!([{"apiVersion": "apps/v1", "kind": "ControllerRevision", "name": meta::name(&revision),
+        "uid": meta::uid(&revision), "controller": true}]);
+    world.delete("configmaps", "default", "till.dhow-revisions", Propagation::Background);
+    for resource in ["configmaps", "secrets"] {
+        world.edit(resource, &format!("till-{hash}"), |copy| {
+            copy["metadata"]["ownerReferences"] = owner.clone();
+            let state = json!({"number": 2, "since": 0, "is_held": is_undone && resource == "configmaps"});
+            meta::set_annotation(copy, "dhow.dev/copy-state", &state.to_string());
+        });
+    }
+    for pod in world.pods() {
+        world.edit("pods", meta::name(&pod), |pod| _ = meta::remove(pod, "metadata.annotations"));
     }
 }
 
@@ -305,27 +328,43 @@ fn a_revision_keeps_its_configuration() {
         let read = |resource, name: &Tree| world.get(resource, "default", name.as_str().unwrap());
         let both =
             [read("configmaps", &from[0]["configMapRef"]["name"]), read("secrets", &from[1]["secretRef"]["name"])];
-        both.map(|it| it.map_or("-".to_owned(), |it| it["data"]["key"].as_str().unwrap_or("_")[..1].to_owned()))
-            .concat()
+        both.map(|it| it.map_or("-".to_owned(), |it| it["data"]["key"].as_str().unwrap()[..1].to_owned())).concat()
             + mark
     };
-    let scripts: [Script<'_>; 4] = [
+    let scripts: [Script<'_>; 8] = [
         &[
-            ("prune optional seconds=40 approve seconds=60", "Complete _p _p _p _p"),
-            ("create=b checksum=2 seconds=60", "AwaitingApproval bp bp _p _p"),
-            ("undo seconds=60", "Complete _p! _p! _p! _p!"),
+            ("prune optional seconds=40 approve seconds=60", "Complete -p -p -p -p"),
+            ("create=b checksum=2 seconds=60", "AwaitingApproval bp bp -p -p"),
+            ("undo seconds=60", "Complete -p! -p! -p! -p!"),
         ],
         &[
             ("config=b checksum=2 seconds=60 evict=b1", "AwaitingApproval bp bp ap ap"),
-            ("password=q seconds=30", "AwaitingApproval bq bq aq aq"),
-            ("undo seconds=60", "Complete aq! aq! aq! aq!"),
-            ("config=c seconds=30", "Complete aq! aq! aq! aq!"),
-            ("config=a", "Complete aq aq aq aq"),
-            ("config=c seconds=30", "Complete cq cq cq cq"),
+            ("password=q seconds=60", "AwaitingApproval bq bq ap ap"),
+            ("undo seconds=60", "Complete ap! ap! ap! ap!"),
+            // The undone password does not come back with another change.
+            ("config=c seconds=60", "AwaitingApproval cp! cp! ap! ap!"),
+            ("password=p config=a seconds=60", "Complete ap ap ap ap"),
+        ],
+        // An upgrade that fails before it reaches the template.
+        &[
+            ("config=b seconds=600 evict=b1", "AwaitingApproval bp bp ap ap"),
+            ("approve seconds=60", "Complete bp bp bp bp"),
+            ("undo seconds=30", "Complete ap! ap! ap! ap!"),
         ],
         &[
+            ("hold=c config=b checksum=2 seconds=60 approve seconds=60", "Complete bp bp bp ap"),
+            ("config=c checksum=3 seconds=60 approve seconds=60 evict=c1", "Complete cp cp cp ap"),
+            ("release=c seconds=60", "Complete cp cp cp cp"),
+        ],
+        &[
+            ("released seconds=60", "Complete ap ap ap ap"),
+            ("config=b seconds=60 evict=b1", "AwaitingApproval bp bp ap ap"),
+        ],
+        &[("config=b released=undone seconds=60 evict=b1", "Complete ap! ap! ap! ap!")],
+        &[
             ("checksum=2", "Observing ap ap ap ap"),
-            ("config=b prune seconds=60 evict=c1", "AwaitingApproval ap! ap! ap! ap!"),
+            ("config=b seconds=60", "AwaitingApproval bp bp ap ap"),
+            ("prune seconds=60 evict=c1", "AwaitingApproval bp! bp! ap! ap!"),
         ],
         &[
             ("password=q checksum=2 seconds=60", "AwaitingApproval aq aq ap ap"),
@@ -399,7 +438,12 @@ fn requested(_: &World, node: &Tree) -> String {
 
 #[test]
 fn agents_are_asked_site_by_site() {
-    let scripts: [Script<'_>; 7] = [
+    let scripts: [Script<'_>; 8] = [
+        &[
+            ("hold=a hold=c", "Progressing - - 1 -"),
+            ("ok=b1 seconds=40", "Complete - - 1 -"),
+            ("release=c", "Progressing - - 1 1"),
+        ],
         &[
             ("", "Progressing 1 - - -"),
             ("full=a1", "Progressing 1 1 - -"),

@@ -75,7 +75,9 @@ fn missing(
     }
     let (kind, default) = (references::kind_of(entry), &entry.name);
     let own = entry.names(meta::name(set), device);
-    let copy = format!("{default}-{}", meta::label(pod, "controller-revision-hash").unwrap_or_default());
+    // With waves, a Pod waits for a copy that has its template's hash.
+    let hash = meta::label(pod, "controller-revision-hash").unwrap_or_default();
+    let copy = format!("{default}-{hash}{}", used.strip_prefix(default).unwrap_or_default());
     let is_required = references::required(pod).any(|(of, name)| of == kind && (name == used || name == copy));
     let mut names = own.iter().chain([default, &copy]).map(String::as_str).chain([used]);
     if !is_required || !names.all(|name| found.lacks(cluster, kind, namespace, name)) {

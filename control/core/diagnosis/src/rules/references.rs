@@ -23,15 +23,14 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for workload in workloads::all(cluster).filter(|one| meta::kind(one) != "Job" && workloads::desired(one) > 0) {
         check_ignored(cluster, found, workload);
         let waves = (meta::kind(workload) == "DaemonSet").then(|| Status::of(workload)).flatten();
-        let revision = waves.map(|status| status.record.revision);
+        let warnings = waves.map(|status| status.warnings).unwrap_or_default();
         // These need no default. Another rule checks them for each node.
         let listed = per_device::entries(workloads::template(workload));
         let is_shared = |(kind, name): &(&str, &str)| !listed.iter().any(|it| kind_of(it) == *kind && it.name == *name);
         for (kind, name) in required(workloads::template(workload)).filter(is_shared) {
-            // A DaemonSet with waves keeps a copy for its revision.
-            let copy = revision.as_ref().map(|revision| format!("{name}-{revision}"));
-            let names = || [name].into_iter().chain(copy.as_deref());
-            if names().all(|name| found.lacks(cluster, kind, meta::namespace(workload), name))
+            // A DaemonSet with waves reports it itself if its revision still has a copy.
+            if found.lacks(cluster, kind, meta::namespace(workload), name)
+                && !warnings.iter().any(|warning| warning.starts_with(&format!("{kind} {name} ")))
                 && !found.of(&Ref::of(workload)).iter().any(|problem| problem.mentions(&format!("\"{name}\"")))
             {
                 let problem = Problem::warning("MissingReference", "New Pods will not start")

@@ -17,7 +17,7 @@ definitions:
       schema:
         openAPIV3Schema:
           type: object
-          title: Built into Dhow, revision 3
+          title: Built into Dhow, revision 4
           description: An AgentUpdate names the agent version for a group of nodes, which update in waves of Sites.
           required: [spec]
           properties:

@@ -43,7 +43,7 @@ pub(super) const SNAPSHOT: Bundle = Bundle {
 pub(super) const SITE: Bundle = Bundle {
     group: "dhow.dev",
     plurals: &["sites", "agentupdates"],
-    revision: 3,
+    revision: 4,
     files: &[include_str!("site.yaml"), include_str!("agent_update.yaml")],
 };
 

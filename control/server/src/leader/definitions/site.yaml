@@ -16,7 +16,7 @@ definitions:
       schema:
         openAPIV3Schema:
           type: object
-          title: Built into Dhow, revision 3
+          title: Built into Dhow, revision 4
           description: A Site holds the settings of the nodes whose label dhow.dev/site has its name.
           properties:
             apiVersion: {type: string, description: API group and version.}
@@ -78,6 +78,9 @@ definitions:
                   maxItems: 256
                   description: >-
                     Services outside the site that its nodes also learn about, as NAMESPACE/NAME or NAMESPACE/*.
+                holdUpdates:
+                  type: boolean
+                  description: If true, rollouts in waves leave the site's nodes on the versions that they run.
                 # Admission checks the values, with the parser that the controllers use.
                 updateWindow:
                   type: object

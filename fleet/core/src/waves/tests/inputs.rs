@@ -4,7 +4,7 @@ use dhow_api::Tree;
 use dhow_types::Time;
 use serde_json::json;
 
-use crate::waves::config::{Tracking, Update};
+use crate::waves::config::Ledger;
 use crate::waves::{Controls, Rollout, Settings, Status, Window, agents, is_approval_spent};
 
 fn site(text: &str) -> Tree {
@@ -137,22 +137,17 @@ fn format_1_is_kept_and_others_are_ignored() {
 }
 
 #[test]
-fn a_copy_follows_only_changes_that_come_without_a_template() {
-    // Each step: seconds, the revision's number, whether it has spread, and the source. The copy has 1.
-    for (steps, expected) in [
-        (&[(10, 1, false, 2)][..], Update::Own),
-        (&[(10, 1, true, 2)], Update::None),
-        (&[(40, 1, false, 2), (69, 1, false, 2)], Update::None),
-        (&[(40, 1, false, 2), (70, 1, false, 2)], Update::Shared),
-        (&[(40, 1, true, 2), (69, 1, true, 3), (70, 1, true, 3)], Update::None),
-        (&[(40, 1, true, 2), (41, 3, true, 2), (99, 3, true, 2)], Update::None),
-        (&[(41, 3, true, 2), (50, 3, true, 4), (80, 3, true, 4)], Update::None),
-        (&[(41, 3, true, 2), (45, 3, true, 1), (50, 3, true, 4), (80, 3, true, 4)], Update::Shared),
-        (&[(10, 3, false, 2), (11, 3, false, 2)], Update::None),
-    ] {
-        let first = (Tracking::new(Time::default(), 1), Update::None);
-        let last =
-            steps.iter().fold(first, |(it, _), step| it.follow(Time::from_secs(step.0), step.1, step.2, (1, step.3)));
-        assert_eq!(last.1, expected, "{steps:?}");
+fn a_stored_ledger_is_read_and_written_unchanged() {
+    let stored = json!({"format": 1, "wanted": "h-2", "count": 2, "revisions": ["g", "h", "h-2"],
+        "objects": {"configmaps/a/": "v,,w", "secrets/b/.node.n": ",-,"}, "undone": {"configmaps/a/": "x"}});
+    let ledger = Ledger::from_json(&stored.to_string()).unwrap();
+    let pins = json!(ledger.revisions.values().map(|pins| &**pins).collect::<Vec<_>>());
+    let later = |version: &str| json!({"configmaps/a/": version, "secrets/b/.node.n": ""});
+    assert_eq!(pins, json!([{"configmaps/a/": "v"}, later("v"), later("w")]));
+    assert_eq!(serde_json::from_str::<Tree>(&ledger.to_json()).unwrap(), stored);
+    for (field, value) in [("format", json!(2)), ("revisions", json!(vec![""; 200_000]))] {
+        let mut other = stored.clone();
+        other[field] = value;
+        assert_eq!(Ledger::from_json(&other.to_string()), None, "{field}");
     }
 }

@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use dhow_api::{Tree, meta};
-use dhow_fleet::waves::{Phase, Status};
+use dhow_fleet::waves::{Phase, Status, UNDONE};
 
 /// Returns whether the rollout is complete, and the line that says how far it is.
 pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
@@ -24,7 +24,10 @@ pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(boo
     }
     .map(number);
     let to_update = wanted - number("spec.updateStrategy.rollingUpdate.partition");
-    let pending = if number("status.observedGeneration") < meta::generation(object) {
+    // The undo of a configuration does not change the generation.
+    let is_undone =
+        Status::of(object).is_some_and(|it| meta::annotation(object, UNDONE) == Some(&it.record.attempt.to_string()));
+    let pending = if is_undone || number("status.observedGeneration") < meta::generation(object) {
         "its controller has not seen the change yet".to_owned()
     } else if let Some(Status { phase, message, nodes, updated, offline, record, .. }) =
         Status::of(object).filter(is_decisive)

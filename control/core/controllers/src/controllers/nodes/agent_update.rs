@@ -106,6 +106,7 @@ fn decide<'a>(ctx: &Ctx<'a>, update: &Tree, nodes: &[&'a Node], stored: &Status)
             activity: workloads.activity,
             ailments: &workloads.ailments,
             limits: &workloads.limits,
+            is_held: waves::is_held(ctx.cache, node),
             namespaces: workloads.namespaces.as_deref(),
             name: &node.object.key.name,
             site: waves::site_of(ctx.cache, node),

@@ -2,8 +2,9 @@
 //!
 //! `manage` creates missing Pods and deletes surplus ones, `update` replaces outdated Pods, `template` builds the Pod
 //! for a node, `prefetch` has new images fetched first, `waves` limits an update to some Sites, `config` keeps each
-//! revision's configuration for that, `per_device` gives each node its own objects, and `status` computes the status.
+//! revision's configuration for that, `chooser` and `per_device` give each node its objects, and `status` computes the status.
 
+mod chooser;
 mod config;
 mod manage;
 mod per_device;
@@ -23,18 +24,23 @@ use crate::events::Note;
 use crate::plan::{Controller, Ctx, Plan};
 use crate::scheduler::{Fit, Placement};
 use crate::views::{ConditionStatus, DaemonSet, Node, Pod, REVISION_HASH, Revision, resource};
+use chooser::Choosers;
+use dhow_api::kinds::per_device::CONFIGURATION;
 use dhow_api::selector::LabelSelector;
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
+use dhow_fleet::waves::config::template_of;
+use dhow_fleet::waves::{Record, Settings, Status};
 use dhow_state::{Key, Object};
 use dhow_types::{ColdSort as _, Time};
-use per_device::{Chooser, Choosers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use waves::Waves;
 
 /// Pods that one round starts, and as many that it stops.
 const BURST_MAX: usize = 250;
+/// Rounds in which Pods wait for a refused write of their configuration. A single refusal may be a conflict.
+const REFUSALS_MAX: u32 = 3;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "daemonset-controller", wakes, reconcile };
 
@@ -56,7 +62,6 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     wake_owners::<DaemonSet>(cache, seen, wake);
     history::wake_owner(cache, seen, resource::DAEMON_SETS, wake);
     config::wake_users(cache, seen, wake);
-    per_device::wake_users(cache, seen, wake);
     let rules = |node: &Arc<Node>| (node.taints.clone(), Arc::clone(&node.object.index.labels), node.ready);
     let (old, new) = seen.views::<Node>();
     if old.map(rules) != new.map(rules) || seen.is(resource::SITES) {
@@ -94,6 +99,12 @@ struct Round<'a> {
     images: BTreeSet<String>,
     /// True if nodes of a site fetch them before their old Pod is deleted.
     prefetches: bool,
+    /// The name of the wanted revision.
+    revision: String,
+    /// The [`CONFIGURATION`] of each Pod that has one, by its UID.
+    marks: BTreeMap<&'a str, String>,
+    /// The revision of each Pod, by its UID, if that is not just its template's hash. Empty if it is not known.
+    revisions: BTreeMap<&'a str, String>,
     waves: Option<Waves<'a>>,
 }
 
@@ -125,29 +136,28 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let Some(history) = history::of(ctx, &owner, &mut plan) else { return plan };
     let hash = history.present.object.index.label(REVISION_HASH).unwrap_or_default();
     let tree = set.object.tree();
-    let mut template = template::of(&tree, hash);
+    let template = template::of(&tree, hash);
+    let mut stored = Settings::of_daemon_set(&tree, &mut Vec::new()).map(|_| Status::of(&tree).unwrap_or_default());
     let mut round = Round::new(ctx, set, hash, &template, pods);
-    round.plan_waves(&tree, &history, &mut plan);
+    stored.iter().for_each(|_| round.read_marks());
+    let choosers = round.keep_configuration((&tree, template), &history, stored.as_mut(), &mut plan);
+    if !plan.writes.is_empty() && ctx.history.failures < REFUSALS_MAX {
+        return plan;
+    }
+    if let Some(stored) = stored {
+        round.identify(&choosers, &stored.record);
+        round.plan_waves(&tree, stored, &choosers, &mut plan);
+    }
     if round.waves.as_ref().is_some_and(Waves::must_store_first) {
         round.write_status(&mut plan);
         return plan;
-    }
-    round.keep_copies(&history, &mut plan);
-    if !plan.writes.is_empty() && ctx.history.failures == 0 {
-        return plan;
-    }
-    if round.waves.is_some() {
-        config::pin(ctx.cache, history.present, &mut template);
     }
     let mut changes = round.manage(&mut plan);
     if changes.start.is_empty() && changes.stop.is_empty() && !set.on_delete {
         changes = round.update(&mut plan);
     }
-    let stable = round.waves.as_ref().and_then(|waves| waves.stable_template.as_ref());
-    let chooser = |template| Chooser::new(ctx.cache, set, template);
-    let choosers = Choosers { present: chooser(&template), stable: stable.map(chooser) };
     round.follow_devices(&choosers, &mut changes);
-    round.prefetch(&choosers.present, &mut changes, &mut plan);
+    round.prefetch(choosers.present(), &mut changes, &mut plan);
     round.carry_out(&changes, &choosers, history.present.created, &mut plan);
     round.create_claims(&history, &mut plan);
     if plan.writes.is_empty() {
@@ -155,8 +165,13 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         let pods = || round.spots.iter().flat_map(|spot| &spot.pods);
         let is_used = |revision: &Revision| {
             let hash = revision.object.index.label(REVISION_HASH);
+            let is_needed = |record: &Record| {
+                let earlier = record.completed.iter().rfind(|name| template_of(name) != round.hash);
+                let names = earlier.into_iter().chain(record.held.values()).map(String::as_str);
+                names.chain(record.undo_target()).any(|name| Some(template_of(name)) == hash)
+            };
             pods().any(|pod| pod.label(REVISION_HASH) == hash)
-                || round.waves.as_ref().is_some_and(|waves| waves.status.record.undo_target() == hash)
+                || round.waves.as_ref().is_some_and(|waves| is_needed(&waves.status.record))
         };
         history.forget(is_used, set.history_max, &mut plan);
     }
@@ -211,15 +226,47 @@ impl<'a> Round<'a> {
             && set.max_surge(desired) == 0
             && meta::annotation(&set.object.metadata(), PREFETCH) != Some("false");
         let images = prefetch::images(&template["spec"]);
-        Self { ctx, set, hash, generation, spots, desired, images, prefetches, waves: None }
+        let (revision, marks, revisions) = (hash.to_owned(), BTreeMap::new(), BTreeMap::new());
+        Self { ctx, set, hash, generation, spots, desired, images, prefetches, revision, marks, revisions, waves: None }
     }
 
-    /// Whether a pod has the present template. Its revision may be another one that somebody made of the same template:
-    /// then the template's number tells.
+    fn read_marks(&mut self) {
+        for pod in self.spots.iter().flat_map(|spot| &spot.pods).copied() {
+            let mark = meta::annotation(&pod.object.metadata(), CONFIGURATION).map(str::to_owned);
+            self.marks.extend(mark.map(|mark| (pod.object.index.uid.as_str(), mark)));
+        }
+    }
+
+    /// Finds the revision of each Pod: the newest that gives its node the same template and configuration.
+    fn identify(&mut self, choosers: &Choosers<'_>, record: &Record) {
+        choosers.wanted().clone_into(&mut self.revision);
+        let names = [&self.revision].into_iter().chain(record.completed.iter().rev()).chain(record.held.values());
+        let known: Vec<_> = names.filter_map(|name| Some((name, choosers.get(name)?))).collect();
+        for (node, pod) in self.spots.iter().flat_map(|spot| spot.pods.iter().copied().map(|pod| (spot.name, pod))) {
+            let (uid, hash) = (pod.object.index.uid.as_str(), pod.label(REVISION_HASH).unwrap_or_default());
+            let mark = self.marks.get(uid).cloned().or_else(|| choosers.get(hash)?.mark(node));
+            let found = known.iter().filter(|(_, chooser)| chooser.hash == hash).find(|(name, chooser)| {
+                // A Pod that is replaced at once needs no wave.
+                chooser.mark(node).is_none_or(|own| Some(own) == mark)
+                    || (record.stable() == Some(name) && chooser.is_outdated(pod, node))
+            });
+            if mark.is_some() || found.is_some() {
+                self.revisions.insert(uid, found.map(|(name, _)| (*name).clone()).unwrap_or_default());
+            }
+        }
+    }
+
+    fn revision_of<'b>(&'b self, pod: &'b Pod) -> &'b str {
+        let known = self.revisions.get(pod.object.index.uid.as_str()).map(String::as_str);
+        known.or(pod.label(REVISION_HASH)).unwrap_or_default()
+    }
+
+    /// Whether a pod has the wanted revision. Its ControllerRevision may be another one that somebody made of the same
+    /// template: then the template's number tells.
     fn is_present(&self, pod: &Pod) -> bool {
         let has_number =
             || self.generation.is_some() && pod.label(template::GENERATION.0) == self.generation.as_deref();
-        pod.label(REVISION_HASH) == Some(self.hash) || has_number()
+        if pod.label(REVISION_HASH) == Some(self.hash) { self.revision_of(pod) == self.revision } else { has_number() }
     }
 
     fn is_available(&self, pod: &Pod) -> bool {
@@ -253,7 +300,8 @@ impl<'a> Round<'a> {
             pods::create(&self.set.object, pod, plan);
         }
         for node in changes.prefetch.iter().take(burst) {
-            let mut pod = prefetch::request(&self.set.object, &choosers.present.template_for(node), (self.hash, node));
+            let mut pod =
+                prefetch::request(&self.set.object, &choosers.present().template_for(node), (self.hash, node));
             meta::set_name(&mut pod, &names.next(&format!("{prefix}prefetch-")));
             // Nodes prefetch at the same time, so their waits do not add up.
             code_wait::permit(&mut pod, self.allowance(node, None), self.ctx.now);

@@ -1,266 +1,347 @@
-//! Gives each revision of a set with waves its own copies of the ConfigMaps and Secrets that its Pods use.
+//! Keeps the ledger of a set with waves, and a copy of each version of a ConfigMap or Secret that its revisions pin.
 //!
-//! A copy belongs to its ControllerRevision. Pods name the copies, so agents need to know nothing about them.
+//! The ledger and the copies belong to the set. Pods name the copies, so agents need to know nothing about them.
 
-use super::Round;
+use super::chooser::{Chooser, Choosers, Name};
+use super::{Round, template};
 use crate::cache::{Cache, Seen};
 use crate::controllers::workloads::history::History;
-use crate::controllers::workloads::pods;
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Plan, Planned, delete, names_from};
-use crate::views::{Pod, REVISION_HASH, Revision, controller_ref, resource};
-use dhow_api::references::{RESOURCES, each as each_reference};
+use crate::views::{
+    COPY_OF, ConfigMap, Content, DaemonSet, LEDGER, LEDGER_OF, Pod, REVISION_HASH, Revision, Secret, controller_ref,
+    resource,
+};
+use dhow_api::kinds::per_device;
+use dhow_api::references::{self, RESOURCES};
 use dhow_api::{Tree, meta};
-use dhow_fleet::waves::ENABLED;
-use dhow_fleet::waves::config::{Tracking, Update};
-use dhow_state::{Key, Object};
+use dhow_fleet::waves::config::{Choice, Input, Ledger, Original, Pins, template_of};
+use dhow_fleet::waves::{Status, UNDONE};
+use dhow_state::Key;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The annotations of a copy: the name of its source, and its [`Tracking`].
-const SOURCE: &str = "dhow.dev/copy-of";
-const TRACKING: &str = "dhow.dev/copy-state";
 const WARNINGS_MAX: usize = 3;
-const CONTENT: [&str; 2] = ["data", "binaryData"];
-/// It must follow a rotation of the CA at once.
-const ROOT_CA: &str = "kube-root-ca.crt";
-/// Leaves room for the revision's hash.
-const NAME_CHARS_MAX: usize = 240;
+/// The annotation of a copy of 0.5 whose `is_held` says that its original has been undone.
+const EARLIER_STATE: &str = "dhow.dev/copy-state";
 
-/// Wakes the sets whose revisions may name a changed ConfigMap or Secret, or own it.
+/// Wakes the sets whose revisions may name a changed ConfigMap or Secret, or that own it.
 pub(super) fn wake_users(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
-    if !RESOURCES.iter().any(|resource| seen.is(resource)) {
+    if !RESOURCES.iter().chain([&per_device::CLAIMS]).any(|resource| seen.is(resource)) {
         return;
     }
+    let is_claim_update = seen.is(per_device::CLAIMS)
+        && seen.old.is_some()
+        && seen.new.as_ref().is_some_and(|new| !new.object.index.deleting);
+    let is_own = per_device::may_be_own(&seen.key.name) && !is_claim_update;
+    let owners = || seen.old.iter().chain(&seen.new).flat_map(|side| side.object.index.owners.iter());
     let name = format!("\"{}\"", seen.key.name);
-    for revision in cache.all::<Revision>(&seen.key.namespace) {
-        let owner = revision.controller.as_ref().and_then(|uid| cache.by_uid(uid));
-        let Some(set) = owner.filter(|owner| *owner.key.resource == *resource::DAEMON_SETS) else { continue };
-        let is_named = || std::str::from_utf8(revision.object.json()).is_ok_and(|json| json.contains(&name));
-        if seen.key.name.ends_with(hash_of(revision)) || is_named() {
-            wake(set.key.clone());
+    for set in cache.all::<DaemonSet>(&seen.key.namespace) {
+        let uid = &set.object.index.uid;
+        let mut revisions = cache.all::<Revision>(&seen.key.namespace).filter(|it| it.controller.as_ref() == Some(uid));
+        let is_named = |it: &Arc<Revision>| {
+            seen.key.name.ends_with(hash_of(it))
+                || std::str::from_utf8(it.object.json()).is_ok_and(|it| it.contains(&name))
+        };
+        if is_own || owners().any(|owner| owner == uid) || (!seen.is(per_device::CLAIMS) && revisions.any(is_named)) {
+            wake(set.object.key.clone());
         }
     }
 }
 
-/// Makes a template name the copies that its revision has, or will have when their sources appear.
-pub(super) fn pin(cache: &Cache, revision: &Revision, template: &mut Tree) {
-    each_reference(template, &mut |resource, name, _| {
-        let (key, source) = (copy_key(revision, resource, name), source_key(revision, resource, name));
-        let is_awaited = name != ROOT_CA && cache.object(&key).or(cache.object(&source)).is_none();
-        if is_awaited || copy_of(cache, revision, resource, name).is_some() {
-            *name = key.name.to_string();
+impl<'a> Round<'a> {
+    /// Plans the writes to the ledger or, once that is stored, to the copies. Returns the templates of the revisions.
+    ///
+    /// `status` is that of the waves, if the set has them. It is brought up to date with the ledger.
+    pub(super) fn keep_configuration(
+        &self,
+        (set, present): (&Tree, Tree),
+        history: &History<'a>,
+        status: Option<&mut Status>,
+        plan: &mut Plan,
+    ) -> Choosers<'a> {
+        let key = Key::new(resource::CONFIG_MAPS, Arc::clone(&self.set.object.key.namespace), ledger_name(self.set));
+        let holder = content(self.ctx.cache, &key).filter(|it| it.ledger.is_some());
+        let mut choosers = Choosers::new(Chooser::new(self.ctx.cache, self.set, self.hash, present));
+        let Some(status) = status else {
+            plan.writes.extend(holder.map(|it| delete(&it.object, Propagation::Background).into()));
+            self.release_copies(history, plan);
+            return choosers;
+        };
+        let stored = holder.and_then(|it| it.ledger.as_ref()).cloned().unwrap_or_default();
+        status.record.forget(|name| name != template_of(name) && !stored.revisions.contains_key(name));
+        let record = &status.record;
+        // A Pod from before the ledger has the first revision of its template.
+        let unmarked = self.pods().filter(|pod| !self.marks.contains_key(pod.object.index.uid.as_str()));
+        let mut in_use: BTreeSet<&str> = unmarked.filter_map(|pod| pod.label(REVISION_HASH)).collect();
+        in_use.extend(record.held.values().map(String::as_str).chain(record.stable()));
+        let mut kept = in_use.clone();
+        kept.extend(record.completed.iter().chain([&record.revision]).map(String::as_str));
+        kept.retain(|name| revision_of(history, name).is_some() || record.stable() == Some(name));
+        for (name, revision) in kept.iter().filter_map(|name| Some((*name, revision_of(history, name)?))) {
+            choosers.add(name, || template::labelled(revision.template_tree(), template_of(name)));
         }
-    });
-}
-
-impl Round<'_> {
-    /// Plans the writes to copies. Pods wait for them, unless they are refused.
-    pub(super) fn keep_copies(&mut self, history: &History<'_>, plan: &mut Plan) {
-        let (cache, record) = (self.ctx.cache, self.waves.as_ref().map(|waves| &waves.status.record));
-        let mut needed: BTreeSet<&str> = BTreeSet::new();
-        if history.revisions.iter().any(|revision| copies(cache, revision).next().is_some()) {
-            needed.extend(self.spots.iter().flat_map(|spot| &spot.pods).filter_map(|pod| pod.label(REVISION_HASH)));
-            // An undo can be repeated.
-            needed.extend(record.iter().flat_map(|it| it.completed.iter().map(String::as_str).chain([self.hash])));
-        }
-        for (revision, copy) in history.revisions.iter().flat_map(|it| copies(cache, it).map(move |copy| (it, copy))) {
-            let tree = copy.tree();
-            let name = meta::annotation(&tree, SOURCE).unwrap_or_default();
-            let source = cache.object(&source_key(revision, &copy.key.resource, name));
-            let Some(source) = source.map(|source| source.tree()).filter(|_| needed.contains(hash_of(revision))) else {
-                plan.writes.extend(
-                    (!needed.contains(hash_of(revision))).then(|| delete(copy, Propagation::Background).into()),
-                );
-                continue;
+        let mut warnings = Vec::new();
+        if holder.is_some() || choosers.all().any(|(_, chooser)| chooser.has_references()) {
+            let nodes: Vec<&str> = self.spots.iter().map(|spot| spot.name).filter(|name| !name.is_empty()).collect();
+            let used: BTreeSet<&str> = in_use.iter().map(|name| template_of(name)).chain([self.hash]).collect();
+            let choices = used.into_iter().filter_map(|hash| Some((hash, choosers.of_template(hash)?.choices(&nodes))));
+            let choices = choices.collect();
+            let ledger = self.adopt(stored.clone(), history, &kept, &record.revision);
+            let originals = self.originals(&ledger, &choices);
+            let is_undone = meta::annotation(set, UNDONE) == Some(&record.attempt.to_string());
+            let (in_use, kept) = (&in_use, &kept);
+            let input = Input {
+                template: self.hash,
+                status,
+                is_undone,
+                choices: &choices,
+                originals: &originals,
+                in_use,
+                kept,
             };
-            if record.is_none() || is_exempt(&source) {
-                replace(&tree, &source, Some(Tracking { number: revision.number, ..Tracking::default() }), plan);
-            } else if hash_of(revision) == self.hash {
-                self.follow(history, (copy, &tree), &source, plan);
+            let (next, pending) = ledger.plan(self.ctx.now, &input);
+            if next != stored || holder.is_some_and(|it| !self.owns(it)) {
+                plan.writes.push(self.store(&key, holder, &next));
+                warnings.push(format!(
+                    "ConfigMap {} cannot be written, so Pods do not get their configuration in waves. See the events \
+                     for the cause.",
+                    key.name
+                ));
+            }
+            choosers.pin(&stored);
+            if plan.writes.is_empty() {
+                self.keep_copies(&stored, in_use, history, plan);
+                warnings.extend(self.warnings(&stored, &choosers));
+            }
+            pending
+                .iter()
+                .filter(|it| it.until > self.ctx.now)
+                .for_each(|it| plan.again_in(it.until.ms_since(self.ctx.now)));
+            status.pending = pending;
+        }
+        status.warnings = warnings;
+        choosers
+    }
+
+    fn pods(&self) -> impl Iterator<Item = &'a Arc<Pod>> {
+        self.spots.iter().flat_map(|spot| &spot.pods).copied()
+    }
+
+    fn owns(&self, content: &Content) -> bool {
+        content.controller.as_ref() == Some(&self.set.object.index.uid)
+    }
+
+    fn original(&self, name: Name<'_>) -> Option<&'a Content> {
+        content(self.ctx.cache, &name.key(self.set))
+    }
+
+    /// Adds the revisions from before the ledger. Those of 0.5 own their copies, which end in the template's hash.
+    fn adopt(&self, mut ledger: Ledger, history: &History<'_>, kept: &BTreeSet<&str>, wanted: &str) -> Ledger {
+        let missing: Vec<&str> = kept.iter().copied().filter(|name| !ledger.revisions.contains_key(*name)).collect();
+        for (hash, revision) in missing.into_iter().filter_map(|name| Some((name, revision_of(history, name)?))) {
+            let is_wanted = ledger.wanted.is_empty() && hash == wanted;
+            let mut pins = Pins::new();
+            for copy in self.copies(&revision.object.index.uid) {
+                let id = Name::shared(&copy.object.key.resource, copy.copy_of.as_deref().unwrap_or_default()).id();
+                let state = copy.object.metadata();
+                if is_wanted
+                    && meta::annotation(&state, EARLIER_STATE).is_some_and(|it| it.contains("\"is_held\":true"))
+                {
+                    ledger.undone.extend(self.original(Name::of(&id)).map(|it| (id.clone(), self.new_version(it))));
+                }
+                pins.insert(id, hash.to_owned());
+            }
+            ledger.revisions.insert(hash.to_owned(), Arc::new(pins));
+            if is_wanted {
+                hash.clone_into(&mut ledger.wanted);
             }
         }
-        let Some(record) = record else { return };
-        let is_used = |it: &&&Arc<Revision>| [Some(self.hash), record.stable()].contains(&Some(hash_of(it)));
-        history.revisions.iter().filter(is_used).for_each(|revision| self.create_copies(revision, plan));
-        let warnings = self.warnings(history.present);
-        self.waves.iter_mut().for_each(|waves| waves.status.warnings.clone_from(&warnings));
+        ledger
     }
 
-    /// Describes the first few sources that the Pods of the wanted revision do not get as they should.
-    fn warnings(&self, revision: &Revision) -> Vec<String> {
+    fn originals(&self, ledger: &Ledger, choices: &BTreeMap<&str, Vec<Choice>>) -> BTreeMap<String, Original> {
+        let ids: BTreeSet<&String> = choices.values().flatten().flat_map(|choice| &choice.objects).collect();
+        let wanted = ledger.revisions.get(&ledger.wanted).map(|pins| &**pins);
+        let originals = ids.into_iter().filter_map(|id| {
+            let (name, original) = (Name::of(id), self.original(Name::of(id))?);
+            let copy = |version: &str| name.copy(self.ctx.cache, self.set, version);
+            // A missing copy and that of an exempt object are about to get the original's content.
+            let own = wanted.and_then(|pins| pins.get(id)).filter(|version| !version.is_empty());
+            let own = own.filter(|it| original.is_exempt || copy(it).is_none_or(|copy| copy.digest == original.digest));
+            let others = [&ledger.undone].into_iter().chain(ledger.revisions.values().map(|pins| &**pins));
+            let mut others = others.filter_map(|pins| pins.get(id));
+            let known = own.or_else(|| others.find(|it| copy(it).is_some_and(|copy| copy.digest == original.digest)));
+            let version = known.cloned().unwrap_or_else(|| self.new_version(original));
+            Some((id.clone(), Original { version, is_exempt: original.is_exempt }))
+        });
+        originals.collect()
+    }
+
+    /// Names a version without using its content, because users who may not read a Secret can read the name.
+    fn new_version(&self, Content { object, .. }: &Content) -> String {
+        let seed = format!("{} {} {}", self.set.object.index.uid, object.index.uid, object.revision.0);
+        format!("{:010x}", names_from(seed.into_bytes().into_iter()).next_u64() >> 24)
+    }
+
+    fn store(&self, key: &Key, holder: Option<&Content>, ledger: &Ledger) -> Planned {
+        let mut tree =
+            holder.map_or_else(|| self.new_object(key, (LEDGER_OF, &self.set.object.key.name)), |it| it.object.tree());
+        tree["data"] = json!({LEDGER: ledger.to_json()});
+        meta::set(&mut tree, "metadata.ownerReferences", json!([controller_ref(&self.set.object)]));
+        let why = format!("The revisions cannot be recorded in ConfigMap {}: ", key.name);
+        let refused = Some(Note::warning(&self.set.object, "ConfigurationNotCopied", why));
+        Planned {
+            write: if holder.is_some() { Write::Update { tree } } else { Write::Create { tree } },
+            done: None,
+            refused,
+        }
+    }
+
+    fn new_object(&self, key: &Key, (annotation, value): (&str, &str)) -> Tree {
+        json!({"apiVersion": "v1", "kind": kind_of(&key.resource), "metadata": {"name": &*key.name,
+            "namespace": &*key.namespace, "annotations": {annotation: value},
+            "ownerReferences": [controller_ref(&self.set.object)]}})
+    }
+
+    fn keep_copies(&self, ledger: &Ledger, in_use: &BTreeSet<&str>, history: &History<'_>, plan: &mut Plan) {
+        let mut pinned: BTreeMap<(&str, &str), bool> = BTreeMap::new();
+        let revisions = ledger.revisions.iter();
+        let revisions =
+            revisions.map(|(name, pins)| (&**pins, *name == ledger.wanted || in_use.contains(name.as_str())));
+        for (pins, is_used) in revisions.chain([(&ledger.undone, false)]) {
+            for (id, version) in pins.iter().filter(|(_, version)| !version.is_empty()) {
+                *pinned.entry((id, version)).or_default() |= is_used;
+            }
+        }
+        let mut kept = BTreeSet::new();
+        for ((id, version), is_used) in pinned {
+            let (name, original) = (Name::of(id), self.original(Name::of(id)));
+            let key = name.copy_key(self.set, version);
+            match (name.copy(self.ctx.cache, self.set, version), original) {
+                (Some(copy), _) => self.refresh(copy, original.filter(|it| it.is_exempt), plan),
+                (None, Some(original)) if is_used && self.ctx.cache.object(&key).is_none() => {
+                    let why = format!("Changes to {name} reach all nodes at once, because it cannot be copied: ");
+                    let refused = Some(Note::warning(&self.set.object, "ConfigurationNotCopied", why));
+                    let tree = with_content(self.new_object(&key, (COPY_OF, &original.object.key.name)), original);
+                    plan.writes.push(Planned { write: Write::Create { tree }, done: None, refused });
+                }
+                (None, _) => {}
+            }
+            kept.insert(key);
+        }
+        self.delete_unused(self.all_copies(history).filter(|copy| !kept.contains(&copy.object.key)).collect(), plan);
+    }
+
+    /// Without waves, the copies that Pods still use follow their originals at once.
+    fn release_copies(&self, history: &History<'_>, plan: &mut Plan) {
+        for copy in self.delete_unused(self.all_copies(history).collect(), plan) {
+            let name = Name::shared(&copy.object.key.resource, copy.copy_of.as_deref().unwrap_or_default());
+            self.refresh(copy, self.original(name), plan);
+        }
+    }
+
+    /// Deletes the copies that no Pod names, and returns the others.
+    fn delete_unused(&self, copies: Vec<&'a Content>, plan: &mut Plan) -> Vec<&'a Content> {
+        let pods = self.pods().filter(|_| !copies.is_empty());
+        let named: BTreeSet<(&str, String)> = pods.flat_map(|pod| named_by(pod)).collect();
+        let is_named = |it: &&Content| named.contains(&(&*it.object.key.resource, it.object.key.name.to_string()));
+        let (used, unused): (Vec<&Content>, Vec<&Content>) = copies.into_iter().partition(is_named);
+        plan.writes.extend(unused.into_iter().map(|copy| delete(&copy.object, Propagation::Background).into()));
+        used
+    }
+
+    /// Makes the set own a copy, and gives that the content of an original.
+    fn refresh(&self, copy: &Content, original: Option<&Content>, plan: &mut Plan) {
+        let original = original.filter(|original| original.digest != copy.digest);
+        if original.is_some() || !self.owns(copy) {
+            let mut tree = original.into_iter().fold(copy.object.tree(), with_content);
+            meta::set(&mut tree, "metadata.ownerReferences", json!([controller_ref(&self.set.object)]));
+            plan.write(Write::Update { tree });
+        }
+    }
+
+    fn all_copies(&self, history: &History<'_>) -> impl Iterator<Item = &'a Content> {
+        let owners = history.revisions.iter().map(|revision| &revision.object).chain([&self.set.object]);
+        owners.flat_map(|owner| self.copies(&owner.index.uid)).collect::<Vec<&Content>>().into_iter()
+    }
+
+    fn copies(&self, owner: &str) -> Vec<&'a Content> {
         let cache = self.ctx.cache;
-        let pods = self.spots.iter().flat_map(|spot| &spot.pods).filter(|pod| pod.active() && self.is_present(pod));
-        let oldest = pods.min_by_key(|pod| pod.created).map(|pod| references(&mut pod.object.only("spec")));
-        let named = references(&mut revision.template_tree());
-        let warnings = named.into_keys().filter_map(|(resource, name)| {
-            let (what, copy) = (format!("{} {name}", kind_of(resource)), copy_of(cache, revision, resource, &name));
-            if cache.object(&source_key(revision, resource, &name)).is_none() {
-                // An empty copy only stands for a missing optional source.
-                let copy = copy.filter(|copy| CONTENT.iter().any(|field| copy.part(field).is_object()))?;
+        let objects = cache.dependents(owner).filter(|it| it.key.namespace == self.set.object.key.namespace);
+        let objects = objects.filter(|it| !it.index.deleting).filter_map(|it| content(cache, &it.key));
+        objects.filter(|it| it.copy_of.is_some()).collect()
+    }
+
+    /// Describes the first few objects that the Pods of the wanted revision do not get as they should.
+    fn warnings(&self, ledger: &Ledger, choosers: &Choosers<'_>) -> Vec<String> {
+        let pods = self.pods().filter(|pod| pod.active() && pod.label(REVISION_HASH) == Some(self.hash));
+        let oldest = pods.min_by_key(|pod| pod.created).map(|pod| named_by(pod)).unwrap_or_default();
+        let pins = ledger.revisions.get(choosers.wanted()).into_iter().flat_map(|pins| pins.iter());
+        let warnings = pins.filter_map(|(id, version)| {
+            let name = Name::of(id);
+            if ledger.undone.contains_key(id) {
                 return Some(format!(
-                    "{what} was deleted, but Pods still get its copy {}. Create it again, or roll out a template \
-                     that does not need it.",
-                    copy.key.name
+                    "{name} differs from what came back with this revision, which the Pods keep. Restore the original, \
+                     or roll it out again with `dhow rollout restart`."
                 ));
             }
-            let Some(copy) = copy else {
-                return Some(format!(
-                    "{what} has no copy, so its changes skip the waves. Check the namespace's quota."
-                ));
-            };
-            if tracking_of(&copy.metadata()).is_held {
-                return Some(format!(
-                    "{what} differs from the copy that came back with this revision, which the Pods keep. Restore the \
-                     original, or roll its content out with `dhow rollout restart`."
-                ));
+            let copy = (!version.is_empty()).then(|| name.copy(self.ctx.cache, self.set, version))?;
+            match (self.original(name), copy) {
+                (None, copy) => copy.filter(|copy| !copy.is_empty).map(|copy| {
+                    format!(
+                        "{name} was deleted, but Pods still get its copy {}. Create it again, or roll out a template \
+                         that does not need it.",
+                        copy.object.key.name
+                    )
+                }),
+                (_, None) => Some(format!("{name} has no copy, so its changes skip the waves. Check the namespace's quota.")),
+                (Some(Content { object, .. }), _) => oldest.contains(&(&*object.key.resource, object.key.name.to_string())).then(|| {
+                    format!("Pods use {name} itself, so its changes skip the waves. Replace them with `dhow rollout restart`.")
+                }),
             }
-            oldest.as_ref().filter(|used| used.contains_key(&(resource, name))).map(|_| {
-                format!(
-                    "Pods use {what} itself, so its changes skip the waves. Replace them with `dhow rollout restart`."
-                )
-            })
         });
         warnings.take(WARNINGS_MAX).collect()
     }
+}
 
-    fn create_copies(&self, revision: &Revision, plan: &mut Plan) {
-        let (cache, namespace) = (self.ctx.cache, &revision.object.key.namespace);
-        for ((resource, name), is_optional) in references(&mut revision.template_tree()) {
-            let (key, source) =
-                (copy_key(revision, resource, &name), cache.object(&source_key(revision, resource, &name)));
-            // An empty copy stands for a missing optional source, whose arrival is then a change like any other.
-            let source = source.map(|source| source.tree()).or_else(|| is_optional.then(|| json!({})));
-            let Some(source) = source.filter(|_| cache.object(&key).is_none()) else { continue };
-            let (tracking, kind) = (Tracking::new(self.ctx.now, revision.number), kind_of(resource));
-            let empty = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": &*key.name,
-                "namespace": &**namespace, "annotations": {SOURCE: name},
-                "ownerReferences": [controller_ref(&revision.object)]}});
-            let why = format!("Changes to {kind} {name} reach all nodes at once, because it cannot be copied: ");
-            let refused = Some(Note::warning(&self.set.object, "ConfigurationNotCopied", why));
-            let write = Write::Create { tree: with_content(&empty, &source, Some(tracking)) };
-            plan.writes.push(Planned { write, done: None, refused });
-        }
-    }
-
-    /// Lets a copy of the wanted revision follow its source.
-    fn follow(&self, history: &History<'_>, (copy, tree): (&Object, &Tree), source: &Tree, plan: &mut Plan) {
-        let known = tracking_of(tree);
-        let has_spread = self.waves.as_ref().is_some_and(|waves| waves.status.record.has_spread());
-        let (tracking, update) =
-            known.follow(self.ctx.now, history.present.number, has_spread, (digest(tree), digest(source)));
-        tracking.due().into_iter().for_each(|at| plan.again_in(at.ms_since(self.ctx.now)));
-        let before = plan.writes.len();
-        // The others go first, because only the old content of this copy tells which they are.
-        for revision in history.revisions.iter().filter(|it| update == Update::Shared && hash_of(it) != self.hash) {
-            let other = copy_of(self.ctx.cache, revision, &copy.key.resource, meta::name(source)).map(|it| it.tree());
-            other.filter(|other| digest(other) == digest(tree)).inspect(|other| replace(other, source, None, plan));
-        }
-        if update == Update::Own {
-            replace(tree, source, Some(tracking), plan);
-            let started = self.spots.iter().flat_map(|spot| &spot.pods).filter(|it| it.active() && self.is_present(it));
-            // The others have their device's own object instead.
-            let uses_it = |pod: &&&Arc<Pod>| {
-                let mut used = references(&mut pod.object.only("spec")).into_keys();
-                used.any(|(of, name)| {
-                    *of == *copy.key.resource && [&*copy.key.name, meta::name(source)].contains(&&*name)
-                })
-            };
-            started.filter(uses_it).for_each(|pod| pods::remove(&self.set.object, pod, plan));
-        } else if plan.writes.len() == before {
-            replace(tree, if update == Update::None { tree } else { source }, Some(tracking), plan);
-        }
+/// Returns the facts about a ConfigMap or a Secret.
+pub(super) fn content<'a>(cache: &'a Cache, key: &Key) -> Option<&'a Content> {
+    match &*key.resource {
+        resource::SECRETS => cache.get::<Secret>(key).map(|it| it.content()),
+        resource::CONFIG_MAPS => cache.get::<ConfigMap>(key).map(|it| it.content()),
+        _ => None,
     }
 }
 
-/// Returns whether the changes to a source are meant for all nodes at once.
-fn is_exempt(source: &Tree) -> bool {
-    meta::annotation(source, ENABLED) == Some("false") || source["type"] == "kubernetes.io/service-account-token"
-}
-
-fn replace(copy: &Tree, source: &Tree, tracking: Option<Tracking>, plan: &mut Plan) {
-    let tree = with_content(copy, source, tracking);
-    if tree != *copy {
-        plan.write(Write::Update { tree });
-    }
-}
-
-fn with_content(copy: &Tree, source: &Tree, tracking: Option<Tracking>) -> Tree {
-    let mut tree = copy.clone();
-    for field in CONTENT {
-        match source.get(field) {
-            Some(content) => tree[field] = content.clone(),
-            None => _ = meta::remove(&mut tree, field),
-        }
-    }
-    tracking.inspect(|tracking| meta::set_annotation(&mut tree, TRACKING, &json!(tracking).to_string()));
-    tree
-}
-
-fn digest(object: &Tree) -> u64 {
-    let mut content = json!(CONTENT.map(|field| &object[field]));
-    content.sort_all_objects();
-    names_from(content.to_string().into_bytes().into_iter()).next_u64()
-}
-
-fn tracking_of(copy: &Tree) -> Tracking {
-    meta::annotation(copy, TRACKING).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
-}
-
-fn kind_of(resource: &str) -> &'static str {
+pub(super) fn kind_of(resource: &str) -> &'static str {
     if resource == resource::SECRETS { "Secret" } else { "ConfigMap" }
 }
 
-fn source_key(revision: &Revision, resource: &str, name: &str) -> Key {
-    Key::new(resource, revision.object.key.namespace.clone(), name)
+fn ledger_name(set: &DaemonSet) -> String {
+    meta::derived_name(&set.object.key.name, ".dhow-revisions")
 }
 
-/// Returns what a template names, and whether its Pods start without it.
-fn references(template: &mut Tree) -> BTreeMap<(&'static str, String), bool> {
-    let mut named = BTreeMap::new();
-    each_reference(template, &mut |resource, name, is_optional| {
-        if name != ROOT_CA {
-            *named.entry((resource, name.clone())).or_insert(true) &= is_optional;
-        }
-    });
+fn with_content(mut tree: Tree, original: &Content) -> Tree {
+    let original = original.object.tree();
+    for field in Content::FIELDS {
+        meta::set_or_remove(&mut tree, field, original.get(field).cloned());
+    }
+    tree
+}
+
+fn named_by(pod: &Pod) -> BTreeSet<(&'static str, String)> {
+    let mut named = BTreeSet::new();
+    references::each(&mut pod.object.only("spec"), &mut |resource, name, _| _ = named.insert((resource, name.clone())));
     named
+}
+
+fn revision_of<'a>(history: &History<'a>, name: &str) -> Option<&'a Arc<Revision>> {
+    history.revisions.iter().copied().find(|revision| hash_of(revision) == template_of(name))
 }
 
 fn hash_of(revision: &Revision) -> &str {
     revision.object.index.label(REVISION_HASH).unwrap_or_default()
-}
-
-fn copy_key(revision: &Revision, resource: &str, source: &str) -> Key {
-    Key::new(resource, revision.object.key.namespace.clone(), copy_name(source, hash_of(revision)))
-}
-
-pub(super) fn copy_name(source: &str, hash: &str) -> String {
-    let prefix: String = source.chars().take(NAME_CHARS_MAX).collect();
-    format!("{}-{hash}", prefix.trim_end_matches('.'))
-}
-
-fn copies<'a>(cache: &'a Cache, revision: &'a Revision) -> impl Iterator<Item = &'a Arc<Object>> {
-    let is_copy =
-        |it: &&Arc<Object>| RESOURCES.contains(&&*it.key.resource) && it.key.namespace == revision.object.key.namespace;
-    cache.dependents(&revision.object.index.uid).filter(move |it| is_copy(it) && !it.index.deleting)
-}
-
-fn copy_of<'a>(cache: &'a Cache, revision: &'a Revision, resource: &str, source: &str) -> Option<&'a Arc<Object>> {
-    let key = copy_key(revision, resource, source);
-    copies(cache, revision).find(|copy| copy.key == key && meta::annotation(&copy.metadata(), SOURCE) == Some(source))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_shortened_name_loses_a_final_dot_and_keeps_a_final_hyphen() {
-        let start = "x".repeat(NAME_CHARS_MAX - 1);
-        assert_eq!(copy_name(&format!("{start}.b"), "h"), format!("{start}-h"));
-        // Copies are found by name, and existing ones have this form.
-        assert_eq!(copy_name(&format!("{start}-b"), "h"), format!("{start}--h"));
-    }
 }

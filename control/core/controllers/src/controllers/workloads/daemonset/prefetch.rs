@@ -3,7 +3,7 @@
 //! The request is a Pod with the label [`PREFETCH`], which the agent prepares but does not run. As a Pod, it passes
 //! admission, gives the node access to its images and pull secrets, and shows a failure in the usual places.
 
-use super::per_device::Chooser;
+use super::chooser::Chooser;
 use super::{Changes, Fit, Round, Spot};
 use crate::controllers::workloads::pods;
 use crate::plan::Plan;

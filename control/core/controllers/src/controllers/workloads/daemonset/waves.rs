@@ -1,12 +1,12 @@
 //! Waves: limits a rolling update to the Sites whose turn it is. The other nodes follow the stable template, also for
 //! new Pods and for the choice of nodes.
 
-use super::{Fit, Placement, Round, Spot, config, is_unconfirmed, template};
-use crate::controllers::workloads::history::History;
+use super::chooser::{Choosers, Name};
+use super::{Fit, Placement, Round, Spot, is_unconfirmed};
 use crate::events::Note;
 use crate::plan::Plan;
 use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH};
-use crate::waves::{POLL_MS, activity, ails, ended_with_agent, report_faults, site_of, windows};
+use crate::waves::{POLL_MS, activity, ails, ended_with_agent, is_held, report_faults, site_of, windows};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::pods::{self, Health};
@@ -14,23 +14,22 @@ use dhow_fleet::waves::{
     self, Activity, Controls, Decision, Member, Order, Progress, Record, Rollout, Settings, Status,
 };
 use dhow_types::Time;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The rollout of a set with waves.
 pub(super) struct Waves<'a> {
     pub(super) stored: Status,
     pub(super) status: Status,
-    pub(super) stable_template: Option<Tree>,
     /// The time that a node has for each step of its update.
     pub(super) timeout_ms: u64,
-    /// The nodes that follow the stable template.
-    held: BTreeSet<&'a str>,
+    /// The nodes that follow the stable revision or that of their held Site, with its name.
+    kept: BTreeMap<&'a str, String>,
 }
 
 impl Waves<'_> {
-    /// Returns whether a new Pod on a node gets the stable template.
-    pub(super) fn holds(&self, node: &str) -> bool {
-        self.held.contains(node)
+    /// Returns the revision of a new Pod on a node, unless that is the wanted one.
+    pub(super) fn revision_kept_by(&self, node: &str) -> Option<&str> {
+        self.kept.get(node).map(String::as_str)
     }
 
     /// Returns whether the status has to be stored before any Pod changes. A Pod may be the only trace of a failure.
@@ -41,23 +40,28 @@ impl Waves<'_> {
 }
 
 impl Round<'_> {
-    /// Gives each node its order, if the set asks for waves.
-    pub(super) fn plan_waves(&mut self, set: &Tree, history: &History<'_>, plan: &mut Plan) {
-        let Some((stored, Decision { status, orders, wake }, timeout_ms)) = self.decide(set) else { return };
+    /// Gives each node its order.
+    pub(super) fn plan_waves(&mut self, set: &Tree, mut stored: Status, choosers: &Choosers<'_>, plan: &mut Plan) {
+        let mut faults = Vec::new();
+        let settings = Settings::of_daemon_set(set, &mut faults).unwrap_or_default();
+        let mut controls = Controls::of(set, &mut faults);
+        controls.paused |= !faults.is_empty();
+        let timeout_ms = settings.timeout_ms;
+        stored.record.held = self.held_sites(&stored.record);
+        let Decision { mut status, orders, wake } = self.decide(settings, &controls, &stored.record, choosers);
+        (status.warnings, status.pending) = (stored.warnings.clone(), stored.pending.clone());
+        if let Some(pending) = status.pending.as_ref().filter(|_| status.phase == waves::Phase::Complete) {
+            status.phase = waves::Phase::Waiting;
+            status.message = format!("{} has changed; waiting for further changes", Name::of(&pending.object));
+        }
+        report_faults(&mut status, &faults);
         wake.into_iter().for_each(|at| plan.again_in(at.ms_since(self.ctx.now)));
-        let stable = status.record.stable().filter(|stable| *stable != self.hash);
-        let stable_template = stable.and_then(|hash| {
-            let revision = history.revisions.iter().find(|it| it.object.index.label(REVISION_HASH) == Some(hash))?;
-            let mut template = template::labelled(revision.template_tree(), hash);
-            config::pin(self.ctx.cache, revision, &mut template);
-            Some(template)
-        });
-        if let (Some(hash), None) = (stable, &stable_template) {
-            let why = format!("The ControllerRevision {hash} was deleted, so nodes get no new Pod before their wave");
+        let stable = status.record.stable().filter(|stable| *stable != self.revision);
+        if let Some(name) = stable.filter(|name| choosers.get(name).is_none()) {
+            let why = format!("The ControllerRevision {name} was deleted, so nodes get no new Pod before their wave");
             plan.notes.push(Note::warning(&self.set.object, "StableRevisionMissing", why));
         }
-        let placement = stable_template.as_ref().map(|template| Placement::of(&template["spec"]));
-        let mut held = BTreeSet::new();
+        let (mut kept, mut placements) = (BTreeMap::new(), BTreeMap::new());
         let mut spots = std::mem::take(&mut self.spots);
         for (spot, order) in spots.iter_mut().zip(orders) {
             let Some(node) = self.ctx.cache.named::<Node>(spot.name) else { continue };
@@ -66,40 +70,60 @@ impl Round<'_> {
             let is_broken = status.record.failures.contains_key(spot.name)
                 || pods::before(&status.record, spot.name) == Health::Down;
             let is_written_off = spot.is_offline || (has_new && is_broken);
-            spot.may_update = order == Order::Update && !is_written_off;
+            let held = node.site().and_then(|site| status.record.held.get(site)).map(String::as_str);
+            spot.may_update = order == Order::Update && !is_written_off && held.is_none();
             let has_old = spot.pods.iter().any(|pod| !self.is_present(pod));
-            if stable.is_some() && !has_new && (order == Order::Hold || (order == Order::Wait && has_old)) {
-                spot.fit = placement.as_ref().map_or(Fit::Stays, |placement| placement.fit(node));
+            let stable = stable.filter(|_| order == Order::Hold || (order == Order::Wait && has_old));
+            if let Some(name) = held.or(stable).filter(|name| !has_new && *name != self.revision) {
+                let placement = || choosers.get(name).map(|chooser| Placement::of(&chooser.template["spec"]));
+                spot.fit =
+                    placements.entry(name).or_insert_with(placement).as_ref().map_or(Fit::Stays, |it| it.fit(node));
                 self.desired += i64::from(!spot.is_desired && spot.fit == Fit::Starts);
                 spot.is_desired |= spot.fit == Fit::Starts;
-                held.insert(spot.name);
+                kept.insert(spot.name, name.to_owned());
             }
         }
         self.spots = spots;
-        self.waves = Some(Waves { stored, status, stable_template, timeout_ms, held });
+        self.waves = Some(Waves { stored, status, timeout_ms, kept });
     }
 
-    /// Returns the stored status, the next decision and the timeout.
-    fn decide(&self, set: &Tree) -> Option<(Status, Decision, u64)> {
-        let mut faults = Vec::new();
-        let settings = Settings::of_daemon_set(set, &mut faults)?;
-        let mut controls = Controls::of(set, &mut faults);
-        controls.paused |= !faults.is_empty();
-        let stored = Status::of(set).unwrap_or_default();
+    /// Returns the revision of each held Site: the one that most of its Pods had when the hold began.
+    fn held_sites(&self, record: &Record) -> BTreeMap<String, String> {
+        let (cache, mut sites) = (self.ctx.cache, BTreeMap::<&str, Vec<&str>>::new());
+        for spot in &self.spots {
+            let site = cache.named::<Node>(spot.name).filter(|node| is_held(cache, node)).and_then(|node| node.site());
+            let revisions = spot.pods.iter().map(|pod| self.revision_of(pod)).filter(|name| !name.is_empty());
+            site.into_iter().zip([revisions]).for_each(|(site, names)| sites.entry(site).or_default().extend(names));
+        }
+        let held = sites.into_iter().filter_map(|(site, names)| {
+            let name = record.held.get(site).map(String::as_str).or_else(|| waves::most_common(names.into_iter()));
+            Some((site.to_owned(), name.or(record.stable())?.to_owned()))
+        });
+        held.collect()
+    }
+
+    fn decide(
+        &self,
+        mut settings: Settings,
+        controls: &Controls,
+        stored: &Record,
+        choosers: &Choosers<'_>,
+    ) -> Decision {
         let old = self.spots.iter().flat_map(|spot| &spot.pods).filter(|pod| !self.is_present(pod));
         // A new set has nothing to protect, so its first template is stable at once.
-        let baseline = waves::most_common(old.filter_map(|pod| pod.label(REVISION_HASH))).unwrap_or(self.hash);
-        let is_stable = stored.record.stable().unwrap_or(baseline) == self.hash;
-        let older = stored.record.completed.split(|hash| hash == self.hash).next().unwrap_or_default();
-        let is_older = |pod: &Pod| older.iter().any(|hash| pod.label(REVISION_HASH) == Some(hash.as_str()));
+        let baseline = waves::most_common(old.filter_map(|pod| pod.label(REVISION_HASH))).unwrap_or(&self.revision);
+        let is_stable = stored.stable().unwrap_or(baseline) == self.revision;
+        let older = stored.completed.split(|name| *name == self.revision).next().unwrap_or_default();
+        let is_older = |pod: &Pod| older.iter().any(|name| self.revision_of(pod) == name);
         let cache = self.ctx.cache;
-        let ailments = self.spots.iter().map(|spot| self.ailments(spot, &stored.record, baseline));
-        let ailments: Vec<Vec<String>> = ailments.collect();
+        let ailments: Vec<Vec<String>> = self.spots.iter().map(|spot| self.ailments(spot, stored, baseline)).collect();
         let members = self.spots.iter().zip(&ailments).map(|(spot, ailments)| {
             let node = cache.named::<Node>(spot.name);
             let newest = node.zip(spot.pods.iter().rfind(|pod| pod.active()));
             let activity =
                 newest.map_or(Activity::Running, |(node, pod)| activity(self.ctx, node, pod, settings.pause_ms));
+            let progress =
+                |node: &Node| self.progress(spot, node, activity, is_stable, stored).held_if(is_held(cache, node));
             Member {
                 name: spot.name,
                 site: node.and_then(|node| site_of(cache, node)),
@@ -109,39 +133,47 @@ impl Round<'_> {
                 ailments,
                 limits: &[],
                 heard: cache.renewed(spot.name),
-                progress: node
-                    .map_or(Progress::Exempt, |node| self.progress(spot, node, activity, is_stable, &stored.record)),
+                progress: node.map_or(Progress::Exempt, |node| progress(node)),
             }
         });
-        let members: Vec<Member<'_>> = members.collect();
+        let mut members: Vec<Member<'_>> = members.collect();
+        let stable =
+            stored.stable().and_then(|name| choosers.get(name)).filter(|it| !is_stable && it.hash == self.hash);
+        let is_unaffected = |spot: &&Spot<'_>| {
+            stable.is_some_and(|stable| stable.mark(spot.name) == choosers.present().mark(spot.name))
+                && spot.pods.iter().all(|pod| self.is_present(pod))
+        };
+        let unaffected: BTreeSet<&str> = self.spots.iter().filter(is_unaffected).map(|spot| spot.name).collect();
+        pods::narrow(&mut members, &mut settings, &unaffected);
         let rollout = Rollout {
-            revision: self.hash,
+            revision: &self.revision,
             scope: "",
             leader_since: cache.watched_since,
             baseline: Some(baseline),
             settings: &settings,
-            controls: &controls,
+            controls,
             members: &members,
             windows: &windows(cache),
         };
-        let mut decision = waves::plan(self.ctx.now, &rollout, &stored.record);
+        let mut decision = waves::plan(self.ctx.now, &rollout, stored);
+        // A failure that an administrator has accepted must not halt the next revision on a node that it does not change.
+        let accepted = stored.accepted.iter().filter(|name| unaffected.contains(name.as_str()));
+        decision.status.record.accepted.extend(accepted.cloned());
         let is_in_flux = |it: &Member<'_>| {
             it.activity != Activity::Running || (it.progress == Progress::Starting && !it.ailments.is_empty())
         };
         if decision.status.phase != waves::Phase::Complete && members.iter().any(|it| it.is_online && is_in_flux(it)) {
             decision.wake = decision.wake.into_iter().chain([self.ctx.now + POLL_MS]).min();
         }
-        decision.status.warnings.clone_from(&stored.warnings);
-        report_faults(&mut decision.status, &faults);
-        Some((stored, decision, settings.timeout_ms))
+        decision
     }
 
     fn ailments(&self, spot: &Spot<'_>, stored: &Record, baseline: &str) -> Vec<String> {
-        let is_completed = |hash: &str| {
-            stored.completed.iter().any(|it| it == hash) || (stored.completed.is_empty() && hash == baseline)
+        let is_completed = |name: &str| {
+            stored.completed.iter().any(|it| it == name) || (stored.completed.is_empty() && name == baseline)
         };
         let old = spot.pods.last().filter(|pod| !pod.deleting() && !self.is_present(pod));
-        let old = old.filter(|pod| pod.label(REVISION_HASH).is_some_and(is_completed));
+        let old = old.filter(|pod| is_completed(self.revision_of(pod)));
         pods::ailments(stored, spot.name, old.map(|pod| self.health(pod)))
     }
 
