@@ -6,7 +6,7 @@ use serde_json::{Value as Tree, json};
 use std::time::Duration;
 
 pub use crate::gather::read_fleet as read;
-pub use dhow_diagnosis_core::fleet::{Fleet, Node, OPERATIONS, Rollout, RolloutName, Site, State};
+pub use dhow_diagnosis_core::fleet::{Application, Fleet, Node, OPERATIONS, Rollout, RolloutName, Site, State};
 
 /// The controller writes the same object, so an operation is retried for about five seconds.
 const ATTEMPTS_MAX: u32 = 50;

@@ -459,6 +459,9 @@ export interface FleetSite {
   name: string;
   online: number;
   versions: Record<string, number>;
+  /** For each DaemonSet, the number of nodes with each of its versions. */
+  applications: Record<string, Record<string, number>>;
+  held?: boolean;
   lastContact?: string;
   window?: string;
   rollouts: string[];
@@ -474,5 +477,6 @@ export interface FleetNode {
   /** Why the agent neither updates nor restarts on request. */
   unable?: string;
   lastContact?: string;
+  applications?: { name: string; version: string; healthy: boolean }[];
   failure?: { version: string; reason: string; message: string; log?: string[] };
 }

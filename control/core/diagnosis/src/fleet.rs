@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 pub use crate::kinds::FLEET_KINDS as KINDS;
 pub(crate) use node::WantedVersions;
-pub use node::{Node, State};
+pub use node::{Application, Node, State};
 pub use rollout::{OPERATIONS, Rollout, RolloutName};
 
 pub(crate) const LEASE_NAMESPACE: &str = "kube-node-lease";
@@ -41,6 +41,11 @@ pub struct Site {
     pub online: usize,
     /// The number of nodes with each version.
     pub versions: BTreeMap<String, usize>,
+    /// For each DaemonSet, the number of nodes with each of its [versions](Application::version).
+    pub applications: BTreeMap<String, BTreeMap<String, usize>>,
+    /// True if rollouts leave it on its versions.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
     /// The latest contact of any node, in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_contact: Option<String>,
@@ -60,11 +65,13 @@ impl Fleet {
         if cluster.gap("Node").is_none() {
             members.extend(cluster.all("Site").map(|site| (meta::name(site), Vec::new())));
         }
+        let mut applications = Application::by_node(cluster);
         for node in cluster.all("Node") {
             let lease = cluster.get("Lease", LEASE_NAMESPACE, meta::name(node));
             let last_contact = lease.and_then(|lease| meta::time(lease, "spec.renewTime")).map(Time::to_rfc3339);
             let nodes = members.entry(site::of_node(node).unwrap_or_default()).or_default();
-            nodes.push(Node { last_contact, ..wanted.node(node) });
+            let applications = applications.remove(meta::name(node)).unwrap_or_default();
+            nodes.push(Node { last_contact, applications, ..wanted.node(node) });
         }
         let sites = members.into_iter().map(|(name, nodes)| Site::of(cluster, name, nodes, &rollouts)).collect();
         Self { now: cluster.now, rollouts, sites, unread: unread(cluster) }
@@ -73,14 +80,19 @@ impl Fleet {
 
 impl Site {
     fn of(cluster: &Snapshot, name: &str, nodes: Vec<Node>, rollouts: &[Rollout]) -> Self {
-        let mut versions = BTreeMap::new();
+        let (mut versions, mut applications) = (BTreeMap::new(), BTreeMap::<String, BTreeMap<String, usize>>::new());
         for node in &nodes {
             *versions.entry(node.version.clone()).or_default() += 1;
+            for Application { name, version, .. } in &node.applications {
+                *applications.entry(name.clone()).or_default().entry(version.clone()).or_default() += 1;
+            }
         }
         Self {
             name: name.to_owned(),
             online: nodes.iter().filter(|node| node.online).count(),
             versions,
+            applications,
+            held: cluster.get("Site", "", name).is_some_and(site::is_held),
             last_contact: nodes.iter().filter_map(|node| node.last_contact.clone()).max(),
             window: cluster.get("Site", "", name).and_then(|site| window(site, cluster.now)),
             rollouts: rollouts.iter().filter_map(|rollout| rollout.at_site(name, &nodes)).collect(),

@@ -1,4 +1,4 @@
-//! The version of a node's agent, and the state of its update.
+//! The versions of a node's agent and applications, and the state of its update.
 
 use crate::snapshot::{Snapshot, condition};
 use dhow_api::selector::LabelSelector;
@@ -7,6 +7,7 @@ use dhow_fleet::waves::{KIND, agents};
 use dhow_fleet::{Failure, Phase, Progress, REQUEST_ANNOTATION, Report, Request, Unable, Version, predates_reports};
 use dhow_types::ColdSort as _;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// The keys of a node that are shown.
 const KEYS_MAX: usize = 16;
@@ -32,6 +33,37 @@ pub struct Node {
     /// The fingerprints of the keys that it trusts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub applications: Vec<Application>,
+}
+
+/// The Pod of a DaemonSet on a node.
+#[derive(Clone, Debug, Serialize)]
+pub struct Application {
+    /// The DaemonSet, as `NAMESPACE/NAME`.
+    pub name: String,
+    /// The images of its containers.
+    pub version: String,
+    /// True if it is ready and its work does not fail.
+    pub healthy: bool,
+}
+
+impl Application {
+    pub(super) fn by_node(cluster: &Snapshot) -> BTreeMap<String, Vec<Self>> {
+        let mut all = BTreeMap::<String, Vec<Self>>::new();
+        for set in cluster.all("DaemonSet") {
+            for view in cluster.observed.pods_of(set).into_iter().filter(|pod| pod.is_active()) {
+                let pod = view.object().tree();
+                let images = meta::list(&pod, "spec.containers").iter().map(|container| meta::text(container, "image"));
+                all.entry(meta::text(&pod, "spec.nodeName").to_owned()).or_default().push(Self {
+                    name: format!("{}/{}", meta::namespace(set), meta::name(set)),
+                    version: images.collect::<Vec<&str>>().join("+"),
+                    healthy: view.is_ready() && dhow_health::work::of_pod(&pod).is_none(),
+                });
+            }
+        }
+        all
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -101,6 +133,7 @@ impl Node {
             state,
             unable,
             last_contact: None,
+            applications: Vec::new(),
             keys: report.iter().flat_map(|report| &report.keys).take(KEYS_MAX).cloned().collect(),
             failure: report.and_then(|report| report.failure),
         }

@@ -30,17 +30,31 @@ fn status(phase: &str) -> Tree {
 fn a_site_sums_up_its_nodes() {
     let lease = |name: &str, time: &str| json!({"metadata": {"name": name, "namespace": "kube-node-lease"}, "spec": {"renewTime": time}});
     let window = json!({"start": "22:00", "end": "04:00", "timeZone": "UTC"});
+    let pod = |node: &str, image: &str, ready: &str| {
+        let owner =
+            json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "till", "uid": "1", "controller": true});
+        json!({"metadata": {"name": node, "namespace": "a", "uid": node, "resourceVersion": "1", "ownerReferences": [owner]},
+            "spec": {"nodeName": node, "containers": [{"name": "main", "image": image}]},
+            "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": ready}]}})
+    };
     let fleet = view(&json!({
+        "Pod": [pod("a1", "till:2", "False"), pod("a2", "till:1", "True"), pod("b1", "till:1", "True")],
         "Node": [node("a1", "a", "True", "2.0.0"), node("a2", "a", "Unknown", "1.0.0"), node("b1", "b", "True", "1.0.0")],
         "Lease": [lease("a1", "2026-01-01T11:59:50Z"), lease("a2", "2026-01-01T09:00:00Z")],
-        "Site": [{"metadata": {"name": "c"}, "spec": {"updateWindow": window}}],
+        "Site": [{"metadata": {"name": "c"}, "spec": {"updateWindow": window, "holdUpdates": true}}],
         "AgentUpdate": [{"metadata": {"name": "x"}, "spec": {"version": "2.0.0"}, "status": status("Observing")}],
-        "DaemonSet": [{"metadata": {"name": "without-waves", "namespace": "a"}}],
+        "DaemonSet": [{"metadata": {"name": "till", "namespace": "a", "uid": "1"}}],
     }));
     let summary = |site: &Tree| json!([site["online"], site["versions"], site["lastContact"], site["rollouts"]]);
     let sites = &fleet["sites"];
     assert_eq!(summary(&sites[0]), json!([1, {"1.0.0": 1, "2.0.0": 1}, "2026-01-01T11:59:50Z", ["agents/x (wave 1)"]]));
     assert_eq!(summary(&sites[1]), json!([1, {"1.0.0": 1}, null, []]));
+    assert_eq!(sites[0]["applications"], json!({"a/till": {"till:1": 1, "till:2": 1}}));
+    assert_eq!(
+        sites[0]["nodes"][0]["applications"],
+        json!([{"name": "a/till", "version": "till:2", "healthy": false}])
+    );
+    assert_eq!((&sites[1]["held"], &sites[2]["held"]), (&Tree::Null, &json!(true)));
     assert_eq!(sites[1]["nodes"][0]["state"], "Waiting");
     assert!(sites[2]["window"].as_str().unwrap().starts_with("closed: 22:00"), "{}", sites[2]);
     assert_eq!((fleet["rollouts"].as_array().unwrap().len(), &fleet["unread"]), (1, &json!([])));
@@ -60,7 +74,7 @@ fn a_user_of_one_namespace_sees_its_rollouts_and_their_operations() {
             "status": {"conditions": [{"type": "WavesRecord", "message": status(phase).to_string()}]},
         }]}));
         assert_eq!(fleet["rollouts"][0]["operations"], operations, "{phase}");
-        assert_eq!(fleet["unread"][0]["what"], "agentupdates, sites, nodes, leases");
+        assert_eq!(fleet["unread"][0]["what"], "agentupdates, sites, nodes, leases, pods");
     }
 }
 

@@ -64,6 +64,17 @@ const COLUMNS: Column<Row>[] = [
     cell: ({ lastContact }) => <Age since={lastContact} />,
   },
   {
+    name: "Images",
+    width: 160,
+    grow: true,
+    minor: true,
+    cell: ({ online, applications = [] }) => {
+      const label = visible(applications.map(({ version }) => version).join("; "));
+      const tone = applications.every(({ healthy }) => healthy) ? "ok" : "bad";
+      return label && <Status health={{ tone: online ? tone : "idle", label }} />;
+    },
+  },
+  {
     name: "Version",
     width: 140,
     sort: ({ version }) => version,

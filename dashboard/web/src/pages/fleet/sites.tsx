@@ -11,6 +11,12 @@ import { Age, Link, Section, Status } from "../../ui/basics.tsx";
 import { Gaps, ProblemList } from "../../ui/problem.tsx";
 import { type Column, Table } from "../../ui/table.tsx";
 
+function counted(versions: Record<string, number>): string {
+  return Object.entries(versions)
+    .map(([version, nodes]) => `${visible(version)} (${nodes})`)
+    .join(", ");
+}
+
 const COLUMNS: Column<FleetSite>[] = [
   {
     name: "Site",
@@ -26,14 +32,8 @@ const COLUMNS: Column<FleetSite>[] = [
       <Status health={{ tone: online < nodes.length ? "idle" : "ok", label: `${number(online)}/${number(nodes.length)}` }} />
     ),
   },
-  {
-    name: "Versions",
-    width: 170,
-    cell: ({ versions }) =>
-      Object.entries(versions)
-        .map(([version, nodes]) => `${visible(version)} (${nodes})`)
-        .join(", "),
-  },
+  { name: "Images", width: 200, grow: true, cell: ({ applications }) => Object.values(applications).map(counted).join("; ") },
+  { name: "Agents", width: 150, minor: true, cell: ({ versions }) => counted(versions) },
   {
     name: "Last contact",
     width: 110,
@@ -41,7 +41,7 @@ const COLUMNS: Column<FleetSite>[] = [
     sort: ({ lastContact = "" }) => lastContact,
     cell: ({ lastContact }) => <Age since={lastContact} />,
   },
-  { name: "Update window", width: 260, extra: true, cell: (site) => site.window ?? "Any time" },
+  { name: "Update window", width: 260, extra: true, cell: (site) => (site.held ? "Held" : (site.window ?? "Any time")) },
   { name: "Rollouts", width: 200, grow: true, minor: true, cell: ({ rollouts }) => rollouts.join(", ") },
 ];
 
@@ -49,7 +49,7 @@ export function Sites({ sites }: { sites: FleetSite[] }): JSX.Element {
   const diagnosis = useFindings(useCluster().namespace);
   const { findings } = diagnosis;
   const [selected] = useParameter("site");
-  const columns = COLUMNS.filter(({ name }) => name !== "Update window" || sites.some((site) => site.window));
+  const columns = COLUMNS.filter(({ name }) => name !== "Update window" || sites.some((site) => site.window || site.held));
   columns.splice(1, 0, {
     name: "Applications",
     width: 220,

@@ -6,9 +6,10 @@ use crate::{escape, output};
 use anyhow::bail;
 use dhow_api::table::human_duration;
 use dhow_cli_core::words::Scope;
-use dhow_diagnosis::fleet::{self, Fleet, Node, Rollout, Site};
+use dhow_diagnosis::fleet::{self, Application, Fleet, Node, Rollout, Site};
 use dhow_fleet::waves::Phase;
 use dhow_types::Time;
+use std::collections::BTreeMap;
 
 /// Failures that are printed in full, unless nodes were asked for.
 const FAILURES_MAX: usize = 3;
@@ -47,13 +48,13 @@ pub(super) async fn run(args: &Args, session: &Session) -> anyhow::Result<()> {
     }
     if args.node.is_none() {
         output::line("");
-        let heading = ["SITE", "ONLINE", "VERSIONS", "LAST CONTACT", "WINDOW", "ROLLOUTS"];
+        let heading = ["SITE", "ONLINE", "VERSIONS", "LAST CONTACT", "WINDOW", "ROLLOUTS", "APPLICATIONS"];
         table(heading, fleet.sites.iter().map(|site| site_row(site, fleet.now)));
     }
     let nodes = fleet.sites.iter().flat_map(|site| site.nodes.iter().map(move |node| (site, node)));
     if args.nodes || args.site.is_some() || args.node.is_some() {
         output::line("");
-        let heading = ["NODE", "SITE", "STATUS", "LAST CONTACT", "VERSION", "WANTED", "UPDATE", "KEYS"];
+        let heading = ["NODE", "SITE", "STATUS", "LAST CONTACT", "VERSION", "WANTED", "UPDATE", "KEYS", "APPLICATIONS"];
         table(heading, nodes.clone().map(|(site, node)| node_row(site, node, fleet.now)));
         nodes.for_each(|(_, node)| print_failure(node));
     } else {
@@ -117,19 +118,27 @@ fn rollout_row(rollout: &Rollout) -> [String; 7] {
     ]
 }
 
-fn site_row(site: &Site, now: Time) -> [String; 6] {
-    let versions: Vec<String> = site.versions.iter().map(|(version, nodes)| format!("{version} ({nodes})")).collect();
+fn site_row(site: &Site, now: Time) -> [String; 7] {
+    let counted = |versions: &BTreeMap<String, usize>| {
+        versions.iter().map(|(version, nodes)| format!("{version} ({nodes})")).collect::<Vec<String>>().join(", ")
+    };
+    let applications = site.applications.iter().map(|(name, versions)| format!("{name}: {}", counted(versions)));
     [
         site.name.clone(),
         format!("{}/{}", site.online, site.nodes.len()),
-        versions.join(", "),
+        counted(&site.versions),
         age(site.last_contact.as_deref(), now),
-        site.window.clone().unwrap_or_default(),
+        if site.held { "held".to_owned() } else { site.window.clone().unwrap_or_default() },
         site.rollouts.join(", "),
+        applications.collect::<Vec<String>>().join("; "),
     ]
 }
 
-fn node_row(site: &Site, node: &Node, now: Time) -> [String; 8] {
+fn node_row(site: &Site, node: &Node, now: Time) -> [String; 9] {
+    let is_down = |it: &Application| node.online && !it.healthy;
+    let applications = node.applications.iter();
+    let applications = applications
+        .map(|it| format!("{}: {}{}", it.name, it.version, if is_down(it) { " (not healthy)" } else { "" }));
     [
         node.name.clone(),
         site.name.clone(),
@@ -139,6 +148,7 @@ fn node_row(site: &Site, node: &Node, now: Time) -> [String; 8] {
         node.wanted.as_ref().map(ToString::to_string).unwrap_or_default(),
         format!("{:?}{}", node.state, node.unable.map(|why| format!(" (no updates: {why})")).unwrap_or_default()),
         node.keys.join(","),
+        applications.collect::<Vec<String>>().join("; "),
     ]
 }
 
