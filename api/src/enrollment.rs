@@ -1,4 +1,6 @@
-//! The labels and taints that a join token gives to its nodes.
+//! The labels and taints that a join token or an approval gives to a node.
+
+pub mod request;
 
 use crate::{Tree, meta, validate};
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,8 @@ const ENTRIES_MAX: usize = 32;
 /// Labels that describe the machine. The agent sets them, and volumes and the scheduler rely on them.
 const AGENT_LABELS: [&str; 4] =
     ["kubernetes.io/hostname", "kubernetes.io/os", "kubernetes.io/arch", "dhow.dev/runtime"];
+/// The prefix of the taints that the cluster sets.
+const STATE_TAINTS: &str = "node.kubernetes.io/";
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 /// The labels and taints of a token.
@@ -49,7 +53,7 @@ impl Enrollment {
                 })?;
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             check(key, value)?;
-            if key.starts_with("node.kubernetes.io/") {
+            if key.starts_with(STATE_TAINTS) {
                 return Err("these taints describe a node's state, and the cluster removes them".to_owned());
             }
             let mut taint = json!({"key": key, "value": value, "effect": effect});
@@ -63,6 +67,29 @@ impl Enrollment {
             Ok(())
         })?;
         Ok(parsed)
+    }
+
+    /// Returns what the successor of a Node inherits: all but what describes its machine or its state.
+    pub fn of_node(node: &Tree) -> Self {
+        let labels = meta::texts(node, "metadata.labels").filter(|(key, _)| !AGENT_LABELS.contains(key));
+        let taints =
+            meta::list(node, "spec.taints").iter().filter(|it| !meta::text(it, "key").starts_with(STATE_TAINTS));
+        Self {
+            labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            taints: taints.cloned().collect(),
+        }
+    }
+
+    /// Adds labels and taints, in place of those with the same keys, and validates the result.
+    pub fn extend(&mut self, other: &Self) -> Result<(), EnrollmentError> {
+        self.labels.extend(other.labels.clone());
+        self.taints.retain(|own| !other.taints.iter().any(|taint| is_same(taint, own)));
+        let labels: Vec<String> = self.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let taint =
+            |it: &Tree| format!("{}={}:{}", meta::text(it, "key"), meta::text(it, "value"), meta::text(it, "effect"));
+        let taints: Vec<String> = self.taints.iter().chain(&other.taints).map(taint).collect();
+        *self = Self::parse(&labels.join(","), &taints.join(","))?;
+        Ok(())
     }
 
     /// Gives a new Node the labels and taints, in place of those with the same keys.

@@ -14,6 +14,7 @@ mod development;
 mod diagnosis;
 mod dormant;
 mod embedded;
+mod enrollment;
 mod families;
 mod feeds;
 mod hardening;

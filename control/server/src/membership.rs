@@ -22,6 +22,7 @@ pub(crate) mod renewal;
 pub(crate) mod revocation;
 pub(crate) mod rotation;
 pub(crate) mod status;
+mod waiting;
 pub(crate) mod witness;
 
 use crate::admission::Admission;

@@ -9,7 +9,7 @@ mod tunnel;
 mod unsent;
 
 use crate::access::auth::{self, ClientCertificate};
-use crate::access::{Access, accounts, reviews, spent_tokens};
+use crate::access::{Access, accounts, reviews};
 use crate::admission::{Admission, webhooks};
 use crate::aggregation::{self, Aggregation};
 use crate::api::feed::Feeds;
@@ -19,7 +19,7 @@ use crate::audit::{self, Audit};
 use crate::backup::{Backups, VolumeAccess};
 use crate::images::compiled::Compiled;
 use crate::images::{self, Images};
-use crate::membership::Membership;
+use crate::membership::{Membership, agents};
 use crate::metrics::requests::RequestKind;
 use crate::metrics::{Metrics, problems, usage};
 use crate::pki::certs::Certs;
@@ -206,7 +206,7 @@ async fn route(
             }
             auth::authenticate(&app.access, certificate, request.headers()).or_else(|error| {
                 let token = auth::token(request.headers()).filter(|_| path == dhow_gate::authorize::JOIN_PATH);
-                token.and_then(|token| spent_tokens::user(token, &app.store.view(), crate::clock::now())).ok_or(error)
+                token.and_then(|token| agents::joiner(token, &app.store.view())).ok_or(error)
             })
         }
         Ok(user) if user == User::anonymous() && !app.access.issuers.allows_anonymous(&path) => {

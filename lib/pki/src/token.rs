@@ -30,6 +30,8 @@ pub const NODE_TAINTS: &str = "dhow-node-taints";
 /// The key that enables a token with labels or taints, in place of `usage-bootstrap-authentication`. A control node that
 /// would ignore them does not know this key, and so refuses the token.
 pub const USAGE_ENROLLMENT: &str = "usage-dhow-enrollment";
+/// The key that enables a token whose devices wait for approval, in place of the other usages. It opens nothing else.
+pub const USAGE_PENDING: &str = "usage-dhow-pending";
 /// The key in a token's Secret that restricts it to a control node of this name.
 pub const MEMBER_NAME: &str = "dhow-member-name";
 

@@ -16,7 +16,7 @@ use dhow_spans::Tracer;
 use dhow_types::NodeName;
 
 use crate::address::{address_of_node, authority};
-use crate::cluster::join::{JoinError, JoinedIdentity, join, join_with_retry};
+use crate::cluster::join::{JoinError, JoinedIdentity, assigned_name, join, join_with_retry};
 
 /// The settings of a node. Create them with [`Config::join`] or [`Config::new`], and then change the fields.
 #[derive(Clone)]
@@ -136,11 +136,11 @@ impl Config {
     /// Returns the default settings for a node that has joined a cluster.
     ///
     /// They allow no `file://` images or host paths, and open no node ports, host ports or Ingress ports. QUIC
-    /// connections go to the API server's host and port.
+    /// connections go to the API server's host and port. If an approval has given the node another name, that applies.
     pub fn new(name: &str, joined: JoinedIdentity, data_dir: impl Into<PathBuf>, node_ip: IpAddr) -> Self {
-        let JoinedIdentity { server, ca_pem, identity } = joined;
+        let (JoinedIdentity { server, ca_pem, identity }, data_dir) = (joined, data_dir.into());
         Self {
-            name: NodeName::new(name),
+            name: NodeName::new(assigned_name(name, &data_dir)),
             control_quic: authority(&server),
             client: dhow_client::Config {
                 server,
@@ -152,7 +152,7 @@ impl Config {
             },
             identity,
             ca_pem,
-            data_dir: data_dir.into(),
+            data_dir,
             allow_file_images: false,
             file_image_dirs: Vec::new(),
             allow_host_paths: Vec::new(),

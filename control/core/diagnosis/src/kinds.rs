@@ -98,6 +98,10 @@ pub static KINDS: &[Kind] = &[
     kind("ClusterRoleBinding", RBAC, "clusterrolebindings", Cluster, Tree),
     kind("ValidatingWebhookConfiguration", ADMISSION, "validatingwebhookconfigurations", Cluster, Tree),
     kind("MutatingWebhookConfiguration", ADMISSION, "mutatingwebhookconfigurations", Cluster, Tree),
+    Kind {
+        query: "&fieldSelector=spec.signerName%3Ddhow.dev%2Fdevice",
+        ..kind("CertificateSigningRequest", "certificates.k8s.io", "certificatesigningrequests", Cluster, Tree)
+    },
     kind("APIService", "apiregistration.k8s.io", "apiservices", Cluster, Tree),
 ];
 
@@ -108,6 +112,7 @@ pub static FLEET_KINDS: &[(Kind, Option<&str>)] = &[
     (dhow("Site", "sites"), None),
     (kind("Node", "", "nodes", Shared, Tree), None),
     (kind("Lease", "coordination.k8s.io", "leases", Namespaced, Tree), Some(LEASE_NAMESPACE)),
+    (Kind { query: "&labelSelector=controller-revision-hash", ..kind("Pod", "", "pods", Namespaced, Viewed) }, None),
 ];
 
 const fn dhow(name: &'static str, plural: &'static str) -> Kind {

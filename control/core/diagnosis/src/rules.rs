@@ -70,8 +70,9 @@ const RULES: [fn(&Snapshot, &mut Findings); 23] = [
 
 pub fn diagnose(cluster: &Snapshot) -> Report {
     let (mut found, namespace) = (Findings::default(), cluster.namespace.as_deref());
-    // Sites matter only while one is offline.
-    for kind in KINDS.iter().filter(|kind| kind.is_read_for(namespace) && kind.name != "Site") {
+    // Sites matter only while one is offline, and requests only for a note.
+    let is_needed = |name: &str| !["Site", "CertificateSigningRequest"].contains(&name);
+    for kind in KINDS.iter().filter(|kind| kind.is_read_for(namespace) && is_needed(kind.name)) {
         if kind.is_required_for(namespace) || cluster.gap(kind.name) != Some(Gap::Forbidden) {
             found.needs(cluster, kind.name);
         }

@@ -50,8 +50,9 @@ fn each_case_gives_exactly_its_problems() {
 #[test]
 fn a_cluster_is_healthy_only_if_every_kind_was_read() {
     assert_eq!(report(&json!({})).verdict, Verdict::Healthy);
-    assert_eq!(report(&json!({"Site": "forbidden"})).verdict, Verdict::Healthy);
-    for kind in KINDS.iter().filter(|kind| kind.name != "Site") {
+    let optional = json!({"Site": "forbidden", "CertificateSigningRequest": "forbidden"});
+    assert_eq!(report(&optional).verdict, Verdict::Healthy);
+    for kind in KINDS.iter().filter(|kind| optional[kind.name].is_null()) {
         let report = report(&json!({kind.name: "forbidden"}));
         assert_eq!((report.verdict, report.unchecked[0].what.as_str()), (Verdict::Incomplete, kind.plural));
         assert!(!report.is_blind);

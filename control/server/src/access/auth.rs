@@ -13,7 +13,7 @@ use dhow_gate::request::percent_decode;
 use dhow_gate::token::{self, Holder, ISSUER, TokenError};
 use dhow_gate::user::BOOTSTRAPPERS;
 use dhow_gate::write::View;
-use dhow_pki::token::USAGE_ENROLLMENT;
+use dhow_pki::token::{USAGE_ENROLLMENT, USAGE_PENDING};
 use dhow_pki::{CertificateInfo, KeyId, PkiError};
 use dhow_state::Key;
 use dhow_types::Time;
@@ -111,7 +111,7 @@ pub(crate) fn authenticate(
 /// account's.
 pub(crate) fn bearer(access: &Access, token: &str, audiences: &[String]) -> Result<Holder, BearerError> {
     let (view, now) = (access.store.view(), now());
-    if let Some(user) = bootstrap_user(token, &view, now) {
+    if let Some(user) = bootstrap_user(token, &["usage-bootstrap-authentication", USAGE_ENROLLMENT], &view, now) {
         return for_this_server(Some(user), audiences);
     }
     let keys = token_keys::current(access).map_err(|_| BearerError::Unknown)?;
@@ -188,13 +188,22 @@ pub(crate) fn token_secret_name(id: &str) -> String {
     format!("bootstrap-token-{id}")
 }
 
+pub(crate) fn token_key(id: &str) -> Key {
+    Key::new("secrets", "kube-system", token_secret_name(id))
+}
+
+/// Authenticates the token of devices that wait for approval. The result is valid only for an agent's join.
+pub(crate) fn pending_user(token: &str, view: &dyn View, now: Time) -> Option<User> {
+    bootstrap_user(token, &[USAGE_PENDING], view, now)
+}
+
 pub(crate) const TOKEN_SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 
 /// The key of a token's Secret that names further groups of its holder, with commas between.
 pub(crate) const EXTRA_GROUPS: &str = "auth-extra-groups";
 
-/// The user of a join token `<id>.<secret>` that exists, is meant for this, and has not expired.
-fn bootstrap_user(token: &str, view: &dyn View, now: Time) -> Option<User> {
+/// The user of a join token `<id>.<secret>` that exists, has one of the `usages`, and has not expired.
+fn bootstrap_user(token: &str, usages: &[&str], view: &dyn View, now: Time) -> Option<User> {
     let (id, secret) = token.split_once('.')?;
     let well_formed = |text: &str, len: usize| {
         text.len() == len && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
@@ -202,15 +211,13 @@ fn bootstrap_user(token: &str, view: &dyn View, now: Time) -> Option<User> {
     if !well_formed(id, 6) || !well_formed(secret, 16) {
         return None;
     }
-    let tree = view.get(&Key::new("secrets", "kube-system", token_secret_name(id)))?.tree();
+    let tree = view.get(&token_key(id))?.tree();
     let value = |key: &str| secret_value(&tree, key);
     let valid = meta::text(&tree, "type") == TOKEN_SECRET_TYPE
         && !meta::is_deleting(&tree)
         && value("token-id")? == id
         && same(&value("token-secret")?, secret)
-        && value("usage-bootstrap-authentication")
-            .or_else(|| value(USAGE_ENROLLMENT))
-            .is_some_and(|usage| usage == "true")
+        && usages.iter().find_map(|usage| value(usage)).is_some_and(|usage| usage == "true")
         && value("expiration").is_none_or(|at| Time::parse(&at).is_ok_and(|at| now < at));
     let extra = value(EXTRA_GROUPS).unwrap_or_default();
     let mut groups = vec![BOOTSTRAPPERS.to_owned()];

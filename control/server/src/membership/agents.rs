@@ -2,8 +2,8 @@
 
 use crate::access::{auth, spent_tokens};
 use crate::clock::now;
-use crate::membership::Membership;
 use crate::membership::member::{self, Member};
+use crate::membership::{Membership, waiting};
 use crate::pki::{self, certs};
 use crate::protocol::body::{RequestBody, read_body};
 use crate::protocol::response::{self, ApiResponse, Style};
@@ -14,13 +14,27 @@ use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::keys::{self, Credential};
 use dhow_gate::write::View;
-use dhow_pki::token::{NODE_LABELS, NODE_NAME, NODE_TAINTS, PROOF_KEY, SINGLE_USE};
+use dhow_pki::token::{NODE_LABELS, NODE_NAME, NODE_TAINTS, PROOF_KEY, SINGLE_USE, USAGE_PENDING};
 use dhow_pki::{KeyId, PkiError, San};
 use dhow_state::{Expect, Key, Op, Txn};
 use serde_json::json;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 /// Names that a node may not have, since its certificate would then speak for another.
 const RESERVED_NAMES: [&str; 3] = [pki::QUIC_SERVER_NAME, "localhost", "kubernetes"];
+
+/// Authenticates the tokens that are valid only at the join. Reports a refusal at most once a minute, because anyone
+/// can cause one.
+pub(crate) fn joiner(token: &str, view: &dyn View) -> Option<User> {
+    static REPORTED_MINUTE: AtomicI64 = AtomicI64::new(0);
+    let user = auth::pending_user(token, view, now()).or_else(|| spent_tokens::user(token, view, now()));
+    let minute = now().as_ms() / 60_000;
+    if user.is_none() && REPORTED_MINUTE.swap(minute, Ordering::Relaxed) != minute {
+        let id = token.split_once('.').map(|(id, _)| id).filter(|id| id.len() == 6);
+        tracing::warn!(token = id, "refused an agent's join, because its token is unknown, expired or used");
+    }
+    user
+}
 
 /// Gives a node that has a join token its certificate. From then on, the name belongs to that certificate's key.
 pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody) -> Result<ApiResponse, ApiError> {
@@ -28,13 +42,15 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
     let request: Tree = serde_json::from_slice(&body)
         .map_err(|error| ApiError::bad_request(format!("the body is not JSON: {error}")))?;
     let (name, csr) = (meta::text(&request, "name"), meta::text(&request, "csr"));
-    let faults = dhow_api::validate::dns1123_subdomain(name);
-    if !faults.is_empty() || RESERVED_NAMES.contains(&name) || name.starts_with("kubernetes.") {
-        let why = faults.first().map_or("the name is reserved", String::as_str);
-        return Err(ApiError::bad_request(format!("invalid node name `{name}`: {why}")));
-    }
+    check_name(name)?;
     membership.store.barrier().await?;
     membership.store.check_clock()?;
+    let secret = auth::token_id(user).and_then(|id| membership.store.view().get(&auth::token_key(id)));
+    if secret
+        .is_some_and(|it| !spent_tokens::is_holder(user) && auth::secret_value(&it.tree(), USAGE_PENDING).is_some())
+    {
+        return waiting::join(membership, user, &request).await;
+    }
     let names = server_names(membership, name, &[]);
     let sign = |description| {
         membership.certs.sign_node((name, description), &names, csr).map_err(|error| invalid_request(&error))
@@ -56,9 +72,37 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
     Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca_pem()}), Style::PLAIN))
 }
 
+pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
+    let faults = dhow_api::validate::dns1123_subdomain(name);
+    if !faults.is_empty() || RESERVED_NAMES.contains(&name) || name.starts_with("kubernetes.") {
+        let why = faults.first().map_or("the name is reserved", String::as_str);
+        return Err(ApiError::bad_request(format!("invalid node name `{name}`: {why}")));
+    }
+    Ok(())
+}
+
+/// Refuses the name of an existing Node, whose Pods' Secrets would be open to the newcomer.
+pub(super) fn check_free(store: &Store, name: &str) -> Result<(), ApiError> {
+    if store.view().get(&Key::new("nodes", "", name)).is_some() {
+        let message = format!(
+            "a node `{name}` exists: choose another name or, if its machine was reinstalled, remove the old \
+             node first with `dhow node remove {name}` or `kubectl delete node {name}`"
+        );
+        return Err(ApiError::new(409, Reason::AlreadyExists, message).with_details(Details::of("nodes", name)));
+    }
+    Ok(())
+}
+
+/// Returns the labels and taints in a token's Secret.
+pub(super) fn enrollment_of(secret: &Tree) -> Result<Enrollment, ApiError> {
+    let [labels, taints] = [NODE_LABELS, NODE_TAINTS].map(|key| auth::secret_value(secret, key).unwrap_or_default());
+    Enrollment::parse(&labels, &taints)
+        .map_err(|error| ApiError::bad_request(format!("the token has an {error}; create another one")))
+}
+
 /// GET `/cacerts?proof=ID&nonce=TEXT`: vouches for the CA to the holder of a preset token.
 pub(crate) fn prove_ca(membership: &Membership, id: &str, nonce: &str) -> Result<ApiResponse, ApiError> {
-    let secret = membership.store.view().get(&Key::new("secrets", "kube-system", auth::token_secret_name(id)));
+    let secret = membership.store.view().get(&auth::token_key(id));
     let Some(key) = secret.and_then(|secret| auth::secret_value(&secret.tree(), PROOF_KEY)) else {
         let message = "the cluster does not know this preset token: give it to the control nodes with \
                        --agent-token-file or --control-token-file";
@@ -71,14 +115,7 @@ pub(crate) fn prove_ca(membership: &Membership, id: &str, nonce: &str) -> Result
 /// Gives the name to the key, and spends a single-use token.
 async fn enroll(store: &Store, user: &User, name: &str, key: &KeyId) -> Result<(), ApiError> {
     let (spend_token, enrollment) = check_token(store, user, name, key)?;
-    // Its pods' Secrets would be open to the newcomer.
-    if store.view().get(&Key::new("nodes", "", name)).is_some() {
-        let message = format!(
-            "a node `{name}` exists: choose another name or, if its machine was reinstalled, remove the old \
-             node first with `dhow node remove {name}` or `kubectl delete node {name}`"
-        );
-        return Err(ApiError::new(409, Reason::AlreadyExists, message).with_details(Details::of("nodes", name)));
-    }
+    check_free(store, name)?;
     let ops = spend_token.into_iter().chain([keys::enroll(name, key, &enrollment)]).collect();
     // Only the token has a precondition: another node has just used it.
     let used = |error: ApiError| if error.code == 409 { ApiError::unauthorized() } else { error };
@@ -88,7 +125,7 @@ async fn enroll(store: &Store, user: &User, name: &str, key: &KeyId) -> Result<(
 /// Refuses a token that is for another name. Returns the writes that spend a single-use token, and its labels and taints.
 fn check_token(store: &Store, user: &User, name: &str, node_key: &KeyId) -> Result<(Vec<Op>, Enrollment), ApiError> {
     let Some(id) = auth::token_id(user) else { return Ok((Vec::new(), Enrollment::default())) };
-    let key = Key::new("secrets", "kube-system", auth::token_secret_name(id));
+    let key = auth::token_key(id);
     let secret =
         store.view().get(&key).filter(|_| !spent_tokens::is_holder(user)).ok_or_else(ApiError::unauthorized)?;
     let tree = secret.tree();
@@ -98,9 +135,7 @@ fn check_token(store: &Store, user: &User, name: &str, node_key: &KeyId) -> Resu
         )));
     }
     let delete = Op::Delete { key, expect: Expect::At(secret.revision), last: None };
-    let [labels, taints] = [NODE_LABELS, NODE_TAINTS].map(|key| auth::secret_value(&tree, key).unwrap_or_default());
-    let enrollment = Enrollment::parse(&labels, &taints)
-        .map_err(|error| ApiError::bad_request(format!("the token has an {error}; create another one")))?;
+    let enrollment = enrollment_of(&tree)?;
     let spend =
         auth::secret_value(&tree, SINGLE_USE).map(|_| vec![delete, spent_tokens::record(&tree, name, node_key, now())]);
     Ok((spend.unwrap_or_default(), enrollment))

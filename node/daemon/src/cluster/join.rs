@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dhow_client::{Client, ClientError};
+use dhow_client::{Client, ClientError, jitter};
 use dhow_files::{Access, mirrored};
 use dhow_pki::token::{JoinToken, PresetToken};
 use dhow_pki::{Identity, KeyId, PkiError, csr_for, new_key};
@@ -19,11 +19,14 @@ use serde_json::json;
 const DIR: &str = "identity";
 /// The key of an unfinished join, after a line with the format number, the node's name and the token's ID.
 const PENDING_KEY: &str = "pending.key";
+/// The name under which the node has asked to join, if its approval gave it another.
+const REQUESTED_NAME: &str = "requested-name";
 /// The pause between attempts to join doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A blackholed request must not hold up the next one.
 const ATTEMPT_MAX: Duration = Duration::from_secs(120);
 
+const CHECK: &str = "check the server's address, the network and the clock";
 const TOKEN_REJECTED: &str = "the token is unknown, expired or used: create another with `dhow token create --agent`";
 
 /// The credentials of a node that has joined a cluster.
@@ -71,6 +74,14 @@ pub enum JoinError {
         /// The server's explanation.
         message: String,
     },
+    /// The token makes devices wait for `dhow node approve`, and this one may not join yet.
+    #[error("this device is the request `{request}` in `dhow node list`: {why}")]
+    Waiting {
+        /// The name of its CertificateSigningRequest.
+        request: String,
+        /// The server's explanation.
+        why: String,
+    },
     /// The server cannot be reached.
     #[error("joining through `{server}` failed")]
     Client {
@@ -104,21 +115,25 @@ pub enum JoinError {
 }
 
 impl JoinError {
-    /// Returns whether the same call can succeed later, once the network, the clock or the control plane is up.
+    /// Returns whether the same call can succeed later, once the network, the clock or the control plane is up, or
+    /// the device is approved.
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::Client { source, .. } if !matches!(source, ClientError::Address(_)))
+        matches!(self, Self::Waiting { .. })
+            || matches!(self, Self::Client { source, .. } if !matches!(source, ClientError::Address(_)))
     }
 }
 
 #[derive(Deserialize)]
 struct Answer {
+    name: Option<String>,
     certificate: String,
     ca: String,
 }
 
 /// Returns the identity of node `name`, and joins the cluster at `server` if `data_dir` has none yet.
 ///
-/// Joining needs a token, and saves the identity in `data_dir`. The private key never leaves the node.
+/// Joining needs a token, and saves the identity in `data_dir`. The private key never leaves the node. If the token is
+/// from `dhow token create --pending`, the approval may give the node another name, which [`joined_name`] returns.
 ///
 /// # Errors
 ///
@@ -134,14 +149,19 @@ pub async fn join(server: &str, token: Option<&str>, name: &str, data_dir: &Path
         saved => saved?,
     };
     if let Some((kept, identity, ca_pem)) = saved {
-        if kept != name {
+        if kept != assigned_name(name, data_dir) {
             return Err(JoinError::OtherName { data_dir: data_dir.to_owned(), kept, asked: name.to_owned() });
         }
         return Ok(JoinedIdentity { server: server.to_owned(), ca_pem, identity });
     }
     let token = token.ok_or(JoinError::NoToken)?;
-    let (identity, ca_pem) = ask(server, token, name, data_dir).await?;
-    keep(data_dir, name, &identity, &ca_pem)?;
+    let (assigned, identity, ca_pem) = ask(server, token, name, data_dir).await?;
+    if assigned != name {
+        let path = data_dir.join(DIR).join(REQUESTED_NAME);
+        mirrored::write(&path, name.as_bytes(), Access::Private)
+            .map_err(|source| JoinError::Storage { path, source })?;
+    }
+    keep(data_dir, &assigned, &identity, &ca_pem)?;
     Ok(JoinedIdentity { server: server.to_owned(), ca_pem, identity })
 }
 
@@ -157,15 +177,16 @@ pub async fn join_with_retry<E: From<JoinError>>(
     loop {
         let token = token()?;
         let why = match tokio::time::timeout(ATTEMPT_MAX, join(server, token.as_deref(), name, data_dir)).await {
-            Ok(Err(error)) if error.is_transient() => Chain(&error).to_string(),
+            Ok(Err(error @ JoinError::Waiting { .. })) => error.to_string(),
+            Ok(Err(error)) if error.is_transient() => format!("{}; {CHECK}", Chain(&error)),
             Ok(result) => return Ok(result?),
-            Err(_) => "the server did not respond".to_owned(),
+            Err(_) => format!("the server did not respond; {CHECK}"),
         };
         if why != reported {
-            tracing::warn!(why, "cannot join yet, retrying; check the server's address, the network and the clock");
+            tracing::warn!(why, "cannot join yet, retrying");
             reported = why;
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(jitter(pause)).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
 }
@@ -174,6 +195,16 @@ pub async fn join_with_retry<E: From<JoinError>>(
 pub fn joined_name(data_dir: &Path) -> Option<String> {
     let name = mirrored::read(&data_dir.join(DIR).join("name"), Access::Private, is_name).ok()?;
     Some(String::from_utf8_lossy(&name).trim().to_owned())
+}
+
+/// Returns the name that an approval has given the node which asked as `name`, or else `name`.
+pub(crate) fn assigned_name(name: &str, data_dir: &Path) -> String {
+    let requested = mirrored::read(&data_dir.join(DIR).join(REQUESTED_NAME), Access::Private, is_name);
+    requested
+        .ok()
+        .filter(|it| it == name.as_bytes())
+        .and_then(|_| joined_name(data_dir))
+        .unwrap_or_else(|| name.to_owned())
 }
 
 fn is_name(bytes: &[u8]) -> bool {
@@ -211,7 +242,8 @@ fn is_certificate(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|pem| KeyId::of_certificate_pem(pem).is_ok())
 }
 
-async fn ask(server: &str, token: &str, name: &str, data_dir: &Path) -> Result<(Identity, String), JoinError> {
+/// Returns the node's name, its key and certificate, and the CA.
+async fn ask(server: &str, token: &str, name: &str, data_dir: &Path) -> Result<(String, Identity, String), JoinError> {
     let lost = |source| JoinError::Client { server: server.to_owned(), source };
     let token: JoinToken = match token.parse::<PresetToken>() {
         Ok(preset) => dhow_client::pin_preset(server, &preset).await.map_err(lost)?,
@@ -236,7 +268,7 @@ async fn ask(server: &str, token: &str, name: &str, data_dir: &Path) -> Result<(
         namespace: "default".to_owned(),
     })
     .map_err(lost)?;
-    let body = Bytes::from(json!({"name": name, "csr": csr}).to_string());
+    let body = Bytes::from(json!({"name": name, "csr": csr, "acceptsName": true}).to_string());
     let answer = client.json(Method::POST, "/dhow/v1/join", Some(("application/json", body))).await;
     let answer = answer.map_err(|err| match err.status() {
         Some(status) if status.code == 401 => {
@@ -247,16 +279,19 @@ async fn ask(server: &str, token: &str, name: &str, data_dir: &Path) -> Result<(
         }
         _ => lost(err),
     })?;
+    if let Some((request, why)) = answer["request"].as_str().zip(answer["waiting"].as_str()) {
+        return Err(JoinError::Waiting { request: request.to_owned(), why: why.to_owned() });
+    }
     let malformed = |err: serde_json::Error| JoinError::Refused {
         name: name.to_owned(),
         message: format!("malformed response: {err}"),
     };
-    let Answer { certificate, ca } = serde_json::from_value(answer).map_err(malformed)?;
+    let Answer { name: assigned, certificate, ca } = serde_json::from_value(answer).map_err(malformed)?;
     // What the server calls the CA must be what the token vouches for.
     if !token.accepts(&ca)? {
         return Err(wrong());
     }
-    Ok((Identity { cert_pem: certificate, key_pem }, ca))
+    Ok((assigned.unwrap_or_else(|| name.to_owned()), Identity { cert_pem: certificate, key_pem }, ca))
 }
 
 /// Returns the same key for every attempt, also after a restart, because a spent token admits only the key that spent it.

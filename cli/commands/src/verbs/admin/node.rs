@@ -1,5 +1,6 @@
-//! `dhow node`: lists, cordons, drains and removes nodes.
+//! `dhow node`: lists, approves, cordons, drains and removes nodes.
 
+mod approve;
 mod drain;
 mod peers;
 
@@ -25,8 +26,10 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Action {
-    /// List the nodes
+    /// List the nodes, and the devices that wait to join
     List(Format),
+    /// Let a waiting device join, with a name and a Site or in the place of a dead node
+    Approve(approve::Args),
     /// Keep new Pods off a node
     Cordon {
         /// The node's name
@@ -55,8 +58,11 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             if format.is_set() && format.print_items(items(&global.session()?.client.get("/api/v1/nodes").await?)) {
                 return Ok(());
             }
-            get::run(get::Args::table_of("nodes"), global).await
+            get::run(get::Args::table_of("nodes"), global).await?;
+            approve::list_waiting(&global.session()?.client).await;
+            Ok(())
         }
+        Action::Approve(args) => approve::run(args, global).await,
         Action::Cordon { name } => set_cordoned(&global.session()?.client, &name, true).await,
         Action::Uncordon { name } => set_cordoned(&global.session()?.client, &name, false).await,
         Action::Drain(args) => drain::run(&args, &global.session()?.client).await,
@@ -72,17 +78,23 @@ async fn set_cordoned(client: &Client, name: &str, cordoned: bool) -> anyhow::Re
 }
 
 async fn remove(global: &Global, name: String, yes: bool) -> anyhow::Result<()> {
-    let (client, escaped) = (global.session()?.client, escape(&name));
+    let client = global.session()?.client;
     if warn_of_last_copies(&client, &name).await && !yes && terminal::is_interactive() && stderr().is_terminal() {
         confirm(&name)?;
     }
+    revoke(&client, &name).await
+}
+
+/// Revokes a node's key, and deletes its objects.
+async fn revoke(client: &Client, name: &str) -> anyhow::Result<()> {
+    let escaped = escape(name);
     // First, so that the agent cannot register again. This also ends its links, whatever happens to the objects.
     let answer = client.delete(&format!("/dhow/v1/nodes/{escaped}"), None).await?;
-    let (node, pods) = (delete_node(&client, &escaped).await, delete_pods(&client, &escaped).await);
+    let (node, pods) = (delete_node(client, &escaped).await, delete_pods(client, &escaped).await);
     for doubt in members::unconfirmed(&answer) {
         output::note(format!("warning: {doubt}"));
     }
-    peers::confirm(&client, &name).await.iter().for_each(output::note);
+    peers::confirm(client, name).await.iter().for_each(output::note);
     let again = || format!("the key of node `{name}` is revoked, but its objects remain: run the command again");
     match pods.and(node).with_context(again)? {
         None => output::line(format!("node \"{name}\" removed")),

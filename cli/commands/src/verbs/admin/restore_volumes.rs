@@ -38,10 +38,20 @@ pub(super) struct Args {
     replace: bool,
 }
 
+impl Args {
+    pub(super) fn of_claims(claims: Vec<String>) -> Self {
+        Self { claims, node: None, as_snapshots: None, replace: false }
+    }
+}
+
+pub(super) fn open<R: Read>(input: R) -> anyhow::Result<VolumeReader<R>> {
+    block_in_place(|| VolumeReader::open(input))?
+        .context("the backup has no volumes: only `dhow backup --volumes` includes them")
+}
+
 pub(super) async fn run(args: &Args, place: &Path, global: &Global) -> anyhow::Result<()> {
     let (input, client) = (backup_place::open(place).await?.0, &global.session()?.client);
-    let backup = block_in_place(|| VolumeReader::open(input))?;
-    let mut backup = backup.context("the backup has no volumes: only `dhow backup --volumes` includes them")?;
+    let mut backup = open(input)?;
     let (mut unseen, mut failures, mut failed) = (args.claims.clone(), 0, None::<(VolumeName, anyhow::Error)>);
     let (mut damage, mut kept, mut skipped) = (None, BTreeMap::new(), Skipped::new());
     loop {
@@ -168,7 +178,35 @@ async fn in_place(args: &Args, client: &Client, name: &VolumeName, archive: &mut
     };
     let status = upload(input, output, archive).await?;
     let result = if meta::truth(&status, "kept") { "kept the data that was found" } else { "restored" };
-    Ok(format!("{result} on node {}", meta::text(&status, "node")))
+    let node = meta::text(&status, "node");
+    if !args.replace && is_unused(client, name).await {
+        output::note(format!(
+            "warning: no Pod uses the claim {}/{}, so the data on node {node} has no effect yet. If the claim was a \
+             device's own, a replacement gets it only with that device's name; see `dhow node approve --help`",
+            name.namespace, name.claim
+        ));
+    }
+    Ok(format!("{result} on node {node}"))
+}
+
+/// Checks whether the Pods of a claim's namespace can be read, and none names it.
+async fn is_unused(client: &Client, VolumeName { namespace, claim, .. }: &VolumeName) -> bool {
+    let uses = |pod: &Tree| {
+        meta::list(pod, "spec.volumes").iter().any(|volume| match volume.get("ephemeral") {
+            Some(_) => *claim == format!("{}-{}", meta::name(pod), meta::text(volume, "name")),
+            None => meta::text(volume, "persistentVolumeClaim.claimName") == claim,
+        })
+    };
+    // A fleet has as many claims as Pods, so the Pods of a device's own node are tried first.
+    let path = format!("/api/v1/namespaces/{}/pods", escape(namespace));
+    let of_device = claim.split_once(".node.").map(|(_, node)| format!("{path}?fieldSelector=spec.nodeName%3D{node}"));
+    for path in of_device.into_iter().chain([path]) {
+        if claim.is_empty() || client.get(&path).await.map_or(true, |pods| meta::list(&pods, "items").iter().any(uses))
+        {
+            return false;
+        }
+    }
+    true
 }
 
 async fn as_snapshot(

@@ -9,7 +9,9 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
 use dhow_api::enrollment::Enrollment;
 use dhow_api::site;
-use dhow_pki::token::{JoinToken, MEMBER_NAME, NODE_LABELS, NODE_NAME, NODE_TAINTS, SINGLE_USE, USAGE_ENROLLMENT};
+use dhow_pki::token::{
+    JoinToken, MEMBER_NAME, NODE_LABELS, NODE_NAME, NODE_TAINTS, SINGLE_USE, USAGE_ENROLLMENT, USAGE_PENDING,
+};
 use http::Method;
 use serde_json::{Value as Tree, json};
 
@@ -49,7 +51,7 @@ struct Create {
     agent: bool,
     /// Also let control nodes join, which gives full access to the cluster; the default, with a warning, unless
     /// the cluster is hardened
-    #[arg(long, conflicts_with_all = ["agent", "name", "once", "site", "node_labels", "node_taints"])]
+    #[arg(long, conflicts_with_all = ["agent", "name", "once", "pending", "site", "node_labels", "node_taints"])]
     control: bool,
     /// Restrict the token to an agent with this name; implies --agent
     #[arg(long, value_parser = parse_name)]
@@ -57,6 +59,9 @@ struct Create {
     /// Delete the token when an agent joins with it; implies --agent
     #[arg(long)]
     once: bool,
+    /// Let each device wait without any rights until `dhow node approve` gives it a name; implies --agent
+    #[arg(long, conflicts_with_all = ["name", "once"])]
+    pending: bool,
     /// Put the agents that join into this Site, which must exist; implies --agent
     #[arg(long, value_parser = parse_name)]
     site: Option<String>,
@@ -101,7 +106,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 }
 
 async fn create(session: &Session, options: Create) -> anyhow::Result<()> {
-    let Create { hours, agent, control, name, once, site, node_labels, node_taints } = options;
+    let Create { hours, agent, control, name, once, pending, site, node_labels, node_taints } = options;
     let of_site = site.iter().map(|name| format!("{}={name}", site::LABEL));
     let (labels, taints) = (of_site.chain(node_labels).collect::<Vec<_>>().join(","), node_taints.join(","));
     let enrollment = Enrollment::parse(&labels, &taints)?;
@@ -117,13 +122,15 @@ async fn create(session: &Session, options: Create) -> anyhow::Result<()> {
     let mut data = json!({
         "token-id": token.id, "token-secret": token.secret, "expiration": expiration.to_rfc3339(),
     });
-    data[if enrolls { USAGE_ENROLLMENT } else { "usage-bootstrap-authentication" }] = "true".into();
+    let usage = if enrolls { USAGE_ENROLLMENT } else { "usage-bootstrap-authentication" };
+    data[if pending { USAGE_PENDING } else { usage }] = "true".into();
     for (key, list) in [(NODE_LABELS, labels), (NODE_TAINTS, taints)].into_iter().filter(|(_, list)| !list.is_empty()) {
         data[key] = list.into();
     }
     // If the user may not read the label, the control nodes still refuse the unconfirmed token.
     let is_for_agents = agent
         || once
+        || pending
         || name.is_some()
         || enrolls
         || (!control && hardening::is_on(&session.client).await.unwrap_or(false));
@@ -176,7 +183,14 @@ fn row(secret: &Tree) -> Vec<String> {
     let is_once = value(SINGLE_USE).or_else(|| value(MEMBER_NAME)).is_some();
     vec![
         value("token-id").unwrap_or_default(),
-        if is_for_control { "control" } else { "agent" }.to_owned(),
+        if is_for_control {
+            "control"
+        } else if value(USAGE_PENDING).is_some() {
+            "pending"
+        } else {
+            "agent"
+        }
+        .to_owned(),
         value(NODE_NAME).or_else(|| value(MEMBER_NAME)).unwrap_or_else(|| "<any>".to_owned()),
         if is_once { "once" } else { "unlimited" }.to_owned(),
         value("expiration").unwrap_or_else(|| "<never>".to_owned()),

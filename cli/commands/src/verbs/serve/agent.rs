@@ -196,6 +196,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         (None, None) => dhow_node::address_of_node(&args.server, &data_dir).await,
     };
     let mut config = dhow_node::Config::new(&name, joined, data_dir, node_ip);
+    let name = config.name.to_string();
     config.node_port_ip = Some(node_ip);
     config.ingress_ports = ingress_ports(args.ingress_http_port, args.ingress_https_port);
     config.ingress = args.ingress.settings()?;

@@ -1,11 +1,12 @@
-//! Rollouts in waves that have stopped, and agents that cannot reach their wanted version. Waiting for a pause, an
-//! approval or a window is not a problem.
+//! Rollouts in waves that have stopped, agents that cannot reach their wanted version, and devices that wait to join.
+//! Waiting for a pause, an approval or a window is not a problem.
 
 use crate::findings::Findings;
 use crate::fleet::{Node, Rollout, State};
 use crate::report::{Problem, Ref, View};
 use crate::snapshot::{Snapshot, condition};
-use crate::text::{quoted, some};
+use crate::text::{count, quoted, some};
+use dhow_api::enrollment::request;
 use dhow_api::{Tree, meta, site};
 use dhow_fleet::waves::{KIND, Phase, RESTORED};
 
@@ -13,6 +14,15 @@ use dhow_fleet::waves::{KIND, Phase, RESTORED};
 const LOG_LINES: usize = 5;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
+    let waiting = cluster.all("CertificateSigningRequest").filter(|it| it["spec"]["signerName"] == request::SIGNER);
+    let waiting: Vec<&Tree> = waiting.filter(|it| request::is_waiting(it)).collect();
+    if let Some(first) = waiting.first() {
+        let names = some(waiting.iter().map(|it| request::device_of(it)));
+        let problem =
+            Problem::expected("DevicesWaiting", format!("Waiting to join: {}", count(waiting.len(), "device")));
+        let next = "Give each a name with `dhow node approve`, or refuse it with `kubectl certificate deny`.";
+        found.add(first, problem.cause(format!("They have asked as {names}.")).next(next));
+    }
     for (object, rollout) in Rollout::all(cluster) {
         for warning in &rollout.warnings {
             let (cause, next) = warning.split_once(". ").unwrap_or((warning, ""));

@@ -53,10 +53,10 @@ fn shown_commands_are_taken() {
     let mut checked = 0;
     for (page, text) in pages() {
         for line in commands(&text) {
-            // A comment ends the command, and so does a pipe or a here-document.
+            // A comment ends the command, and so does a pipe or a redirection.
             let words = shlex::split(line).unwrap_or_default();
             let words: Vec<String> =
-                words.into_iter().take_while(|word| word != "|" && !word.starts_with("<<")).collect();
+                words.into_iter().take_while(|word| word != "|" && !word.starts_with(['<', '>'])).collect();
             checked += 1;
             // The configuration file may have the required options.
             let has_file = words.get(1).is_some_and(|verb| config_file::VERBS.contains(&verb.as_str()));
