@@ -8,6 +8,8 @@
 mod address_space;
 mod api;
 mod apps;
+mod cgroup;
+mod chain;
 mod cluster;
 mod commits;
 mod control;
@@ -53,12 +55,15 @@ struct Args {
     /// `update`, `sockets` and `dormant` [default: 5], or of `power-cuts` [default: 500]
     #[arg(long)]
     rounds: Option<usize>,
-    /// For `links` and `services`: runs only these cases and paths, such as `kept,same,other`
+    /// For `links`, `services` and `chain`: runs only these cases and paths, such as `kept,same,other`
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     only: Vec<String>,
     /// For `fleet`, `reconnect`, `traffic` and `waves`: number of simulated agents
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=4000))]
     agents: u16,
+    /// For `chain`: number of real agents
+    #[arg(long, default_value_t = 500)]
+    devices: usize,
     /// Number of replicas in the large Deployment [default: 1000; 10000 for `workloads`, `dashboard` and `status`]
     #[arg(long)]
     replicas: Option<u32>,
@@ -216,6 +221,8 @@ enum What {
     Update,
     /// Time to update simulated agents in Sites of ten, and the spread of a version that fails late
     Waves,
+    /// Real agents join from one image, return after a restart, and get a release through closing times
+    Chain,
 }
 
 #[tokio::main]
@@ -361,6 +368,9 @@ async fn main() -> anyhow::Result<()> {
     if wants(What::Waves) {
         waves::late_failures(args.agents.into())?;
         waves::measure(args.agents.into(), args.trial_seconds).await?;
+    }
+    if wants(What::Chain) {
+        chain::measure(args.devices, &args.only).await?;
     }
     if wants(What::SmallAgent) {
         small_agent::measure().await?;

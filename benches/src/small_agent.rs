@@ -3,6 +3,7 @@
 //! Needs `cargo build --profile small -p dhow --no-default-features` (or `DHOW_SMALL_AGENT`). The limit needs root and
 //! the memory controller of cgroup v1; otherwise the agent runs without it.
 
+use crate::cgroup::Group;
 use crate::cluster::{Sum, post, root, start_node, until};
 use crate::control::{Control, Resident};
 use crate::figure;
@@ -28,7 +29,9 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
         return Ok(());
     };
     figure("the small agent's binary", format!("{:.1} MB", file.len() as f64 / 1e6));
-    let group = Group::create().inspect_err(|error| println!("SKIPPED: the memory limit: {error:#}")).ok();
+    let group = Group::create("memory", ("memory.limit_in_bytes", LIMIT_BYTES))
+        .inspect_err(|error| println!("SKIPPED: the memory limit: {error:#}"))
+        .ok();
     let dir = tempfile::tempdir()?;
     let control = Control::start(dir.path())?;
     // The shell enters the group first, so that all of the agent's allocations are charged to it.
@@ -74,28 +77,4 @@ fn request(port: u16) -> anyhow::Result<()> {
     stream.read_to_string(&mut response).context("reading a response")?;
     ensure!(response.contains("Hello from"), "unexpected response: {response}");
     Ok(())
-}
-
-/// A memory cgroup below that of this process. It must outlive its members, or it cannot be removed.
-struct Group(PathBuf);
-
-impl Group {
-    fn create() -> anyhow::Result<Self> {
-        let groups = fs::read_to_string("/proc/self/cgroup")?;
-        let own = groups.lines().find_map(|line| Some(line.split_once(":memory:")?.1));
-        let own = own.context("cgroup v1 has no memory controller here")?;
-        let path = PathBuf::from(format!("/sys/fs/cgroup/memory{own}/dhow-bench-{}", std::process::id()));
-        fs::create_dir(&path).with_context(|| format!("creating `{}`", path.display()))?;
-        let group = Self(path);
-        fs::write(group.0.join("memory.limit_in_bytes"), LIMIT_BYTES.to_string()).context("setting the limit")?;
-        Ok(group)
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir(&self.0) {
-            println!("note: removing `{}` failed: {error}", self.0.display());
-        }
-    }
 }

@@ -1,0 +1,229 @@
+//! Measures a chain of shops with real agent processes: all join at once, return after a restart of the control node,
+//! and get a release while some devices are broken and shops close in turn.
+
+use crate::cgroup::Group;
+use crate::cluster::{dhow, post, run_client, start_node};
+use crate::control::{Resident, cpu};
+use crate::figure;
+use crate::store::bench_dir;
+use anyhow::{Context as _, ensure};
+use dhow_api::{Tree, meta, site};
+use dhow_client::{Client, Config, PatchType};
+use dhow_fleet::waves::{Phase, Status};
+use dhow_testing::Node;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::net::Ipv4Addr;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const SHOP_TILLS: usize = 4;
+/// One device in this many is broken before the release.
+const BROKEN_EVERY: usize = 50;
+/// A fifth of a core, in a period of 100 ms.
+const QUOTA_US: u64 = 20_000;
+/// The time for which a third of the shops is closed.
+const NIGHT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(1_800);
+/// The lists cost the control node processor time too.
+const POLL: Duration = Duration::from_secs(2);
+const SET: &str = "/apis/apps/v1/namespaces/default/daemonsets/till";
+
+/// `only` names the cases to run: `free`, `held` or `release`. All run if it is empty.
+pub(crate) async fn measure(devices: usize, only: &[String]) -> anyhow::Result<()> {
+    rlimit::increase_nofile_limit(u64::MAX).context("raising the open-file limit")?;
+    let wants = |case: &str| only.is_empty() || only.iter().any(|it| it == case);
+    if wants("free") || wants("release") {
+        let mut chain = Chain::start(devices, None).await?;
+        chain.join_and_return().await?;
+        if wants("release") {
+            chain.release().await?;
+        }
+    }
+    match Group::create("cpu", ("cpu.cfs_quota_us", QUOTA_US)) {
+        Ok(group) if wants("held") => Chain::start(devices, Some(&group)).await?.join_and_return().await?,
+        Ok(_) => {}
+        Err(error) => println!("SKIPPED: a control node with a fifth of a core: {error:#}"),
+    }
+    Ok(())
+}
+
+struct Chain<'a> {
+    agents: BTreeMap<usize, Node>,
+    control: Node,
+    group: Option<&'a Group>,
+    client: Client,
+    token: String,
+    devices: usize,
+    dir: tempfile::TempDir,
+}
+
+impl<'a> Chain<'a> {
+    /// Starts a control node that has the Sites, a ConfigMap for each device, and a DaemonSet with a claim for each.
+    async fn start(devices: usize, group: Option<&'a Group>) -> anyhow::Result<Self> {
+        let dir = tempfile::tempdir_in(bench_dir()?)?;
+        let control = start_node(&mut dhow()?.server(dir.path().join("control"), "127.0.0.1:0"))?;
+        let kubeconfig = dir.path().join("control/dhow.kubeconfig");
+        let client = Client::new(Config::from_kubeconfig(&kubeconfig)?)?;
+        for tag in ["till:1", "till:2"] {
+            run_client(&kubeconfig, &["push", "samples/hello-http/hello-http.wasm", tag])?;
+        }
+        for shop in 0..devices.div_ceil(SHOP_TILLS) {
+            let metadata = json!({"name": format!("shop-{shop:03}")});
+            post(
+                &client,
+                site::PATH,
+                &json!({"apiVersion": "dhow.dev/v1alpha1", "kind": "Site", "metadata": metadata}),
+            )
+            .await?;
+        }
+        for device in 0..devices {
+            // A till without its key never starts.
+            let data = json!({if is_broken(device) { "TYPO" } else { "TILL" }: device.to_string()});
+            let metadata = json!({"name": format!("till.node.till-{device:03}")});
+            let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data});
+            post(&client, "/api/v1/namespaces/default/configmaps", &map).await?;
+        }
+        post(&client, SET.trim_end_matches("/till"), &daemon_set()).await?;
+        let token = run_client(&kubeconfig, &["token", "create", "--pending"])?;
+        Ok(Self { agents: BTreeMap::new(), control, group, client, token, devices, dir })
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn switch_on(&mut self, devices: Range<usize>) -> anyhow::Result<()> {
+        for device in devices {
+            let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 77, 0, 1)) + u32::try_from(device)?);
+            let agent =
+                dhow()?.agent(self.path(&device.to_string()), self.control.ready()).env("DHOW_TOKEN", &self.token);
+            let agent = agent.flag("--name", format!("sn{device}")).flag("--node-ip", address.to_string());
+            self.agents.insert(
+                device,
+                agent.flag("--compile", "control-node").stdout(Stdio::null()).stderr(Stdio::null()).spawn()?,
+            );
+        }
+        Ok(())
+    }
+
+    async fn join_and_return(&mut self) -> anyhow::Result<()> {
+        let title =
+            format!("{} devices{}", self.devices, if self.group.is_some() { ", a fifth of a core" } else { "" });
+        self.group.map(|group| group.add(self.control.id())).transpose()?;
+        let (began, used) = (Instant::now(), cpu(self.control.id())?);
+        self.switch_on(0..self.devices)?;
+        let mut list = String::new();
+        for device in 0..self.devices {
+            writeln!(list, "- {{device: sn{device}, name: till-{device:03}, site: shop-{:03}}}", device / SHOP_TILLS)?;
+        }
+        let (file, kubeconfig) = (self.path("devices.yaml"), self.path("control/dhow.kubeconfig"));
+        std::fs::write(&file, list)?;
+        // The command fails while some devices have not asked yet.
+        while let Err(error) = run_client(&kubeconfig, &["node", "approve", "-f", &file.to_string_lossy()]) {
+            ensure!(began.elapsed() < TIMEOUT, "{error:#}");
+            sleep(POLL).await;
+        }
+        let healthy = self.healthy() as i64;
+        self.until("the tills", async || Ok(self.client.get(SET).await?["status"]["numberReady"] == healthy)).await?;
+        self.report(&format!("{title}: from power to serving"), began, used)?;
+
+        let address = self.control.ready().trim_start_matches("https://").to_owned();
+        let before = self.connected().await?;
+        self.control.terminate()?;
+        let began = Instant::now();
+        self.control = start_node(&mut dhow()?.server(self.path("control"), address))?;
+        self.group.map(|group| group.add(self.control.id())).transpose()?;
+        let is_back = async || Ok(self.connected().await?.iter().zip(before).all(|(now, before)| *now >= before));
+        self.until("the links and feeds", is_back).await?;
+        self.report(&format!("{title}: all back after a restart"), began, Duration::ZERO)
+    }
+
+    fn healthy(&self) -> usize {
+        (0..self.devices).filter(|device| !is_broken(*device)).count()
+    }
+
+    /// Returns the links of devices, their watches and feeds, and the ready tills.
+    async fn connected(&self) -> anyhow::Result<[usize; 3]> {
+        let page = self.client.request(dhow_client::Method::GET, "/metrics", "text/plain", None).await?.body;
+        let page = String::from_utf8_lossy(&page);
+        let gauge = |name: &str| page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        let ready = serde_json::from_value(self.client.get(SET).await?["status"]["numberReady"].take())?;
+        Ok([gauge("dhow_relay_nodes ").unwrap_or(0), gauge("dhow_api_watches ").unwrap_or(0), ready])
+    }
+
+    async fn release(&mut self) -> anyhow::Result<()> {
+        let (began, used) = (Instant::now(), cpu(self.control.id())?);
+        let patch = json!({"spec": {"template": {"spec": {"containers": [{"name": "main", "image": "till:2"}]}}}});
+        let generation = meta::generation(&self.client.patch(SET, PatchType::Strategic, &patch).await?);
+        let third = self.devices.div_ceil(3).next_multiple_of(SHOP_TILLS);
+        for turn in 0.. {
+            // The first wave is in the first third.
+            let start = (turn + 1) % 3 * third;
+            let closed = start..self.devices.min(start + third);
+            let mut agents: Vec<Node> = closed.clone().filter_map(|device| self.agents.remove(&device)).collect();
+            agents.iter_mut().try_for_each(|agent| agent.signal(libc::SIGTERM))?;
+            let morning = Instant::now() + NIGHT;
+            while Instant::now() < morning {
+                let set = self.client.get(SET).await?;
+                let status = Status::of(&set).unwrap_or_default();
+                ensure!(
+                    status.phase != Phase::Halted && began.elapsed() < TIMEOUT,
+                    "{}: {}",
+                    status.phase.as_str(),
+                    status.message
+                );
+                let is_seen = set["status"]["observedGeneration"] == generation;
+                if is_seen && status.phase == Phase::Complete && status.updated >= self.healthy() {
+                    figure(
+                        "a release, tills updated",
+                        format!("{} of {} that were not broken", status.updated, self.healthy()),
+                    );
+                    return self.report(&format!("a release through {} nights", turn + 1), began, used);
+                }
+                sleep(POLL).await;
+            }
+            drop(agents);
+            self.switch_on(closed)?;
+        }
+        Ok(())
+    }
+
+    async fn until(&self, what: &str, is_done: impl AsyncFn() -> anyhow::Result<bool>) -> anyhow::Result<()> {
+        let began = Instant::now();
+        while !is_done().await.unwrap_or(false) {
+            ensure!(began.elapsed() < TIMEOUT, "waiting for {what} timed out");
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    fn report(&self, title: &str, began: Instant, used: Duration) -> anyhow::Result<()> {
+        let (used, memory) = (cpu(self.control.id())?.saturating_sub(used), Resident::of(self.control.id())?.now);
+        let (seconds, used) = (began.elapsed().as_secs_f64(), used.as_secs_f64());
+        figure(title, format!("{seconds:.0} s; the control node used {used:.1} s and has {memory:.0} MB"));
+        Ok(())
+    }
+}
+
+fn is_broken(device: usize) -> bool {
+    device % BROKEN_EVERY == 1
+}
+
+fn daemon_set() -> Tree {
+    let claim = json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}});
+    json!({"apiVersion": "apps/v1", "kind": "DaemonSet",
+        "metadata": {"name": "till", "annotations": {"dhow.dev/waves": "true", "dhow.dev/waves-pause": "3s",
+            "dhow.dev/waves-batch-size": "25"}},
+        "spec": {"selector": {"matchLabels": {"app": "till"}}, "updateStrategy": {"rollingUpdate": {"maxUnavailable": "100%"}},
+            "template": {
+                "metadata": {"labels": {"app": "till"}, "annotations": {"dhow.dev/per-node": "configmap/till, volume/data"}},
+                "spec": {
+                    "containers": [{"name": "main", "image": "till:1", "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+                        "env": [{"name": "TILL", "valueFrom": {"configMapKeyRef": {"name": "till", "key": "TILL"}}}]}],
+                    "volumes": [{"name": "data", "ephemeral": {"volumeClaimTemplate": claim}}]}}}})
+}
