@@ -7,35 +7,3 @@
 #   saying: a part of its text
 #   after:  for each item, an event with these words since the last check
 #   since:  the same, at any earlier time of the run
-
-- name: broken-till
-  issue: 105
-  fault: A good release stops at a till that was broken before it.
-  patterns:
-    - {broken: unattended stalled checkout, after: [jam printer]}
-  replay: |
-    shops 2
-    +0s jam till-a2 printer until check
-    +10s release checkout
-
-- name: closed-shop
-  issue: 105
-  fault: A good release waits for a shop that has closed before its first pause ended, or during a switch.
-  patterns:
-    - {broken: unattended stalled, saying: waiting for the return of, after: [night until check]}
-    - {broken: unattended stalled, saying: went offline, after: [night until check]}
-  replay: |
-    shops 2
-    +0s release kiosk
-    +25s night shop-a until check
-
-- name: settings-skip-waves
-  issue: 105
-  fault: The ConfigMap of a device skips the waves, so a bad value stops each shop that restarts.
-  patterns:
-    - {broken: contained checkout, after: [configure tills-crash]}
-    - {broken: unattended resume checkout, saying: exited with code 1, after: [configure tills-crash]}
-  replay: |
-    shops 2
-    +0s configure tills-crash for 150s
-    +15s night shop-b for 1s

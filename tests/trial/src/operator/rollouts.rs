@@ -103,6 +103,9 @@ impl Trial<'_> {
         self.resume(rollout, app.name(), &workload);
         let client = if app == App::Checkout { Client::Sales } else { Client::Tickets };
         let (broken, working): (Vec<Host>, Vec<Host>) = self.devices().partition(|it| self.stays_broken(client(*it)));
+        if !broken.is_empty() && awaits_evidence(rollout) {
+            return Ok(());
+        }
         for device in working {
             let version = self.testbed.call_device(device, &format!("{}/version", app.host_port()), "")?;
             let (phase, message) = (&rollout["phase"], &rollout["message"]);
@@ -210,6 +213,9 @@ impl Trial<'_> {
             let update = list(&fleet["rollouts"]).find(|rollout| rollout["kind"] == "AgentUpdate");
             update.inspect(|update| self.resume(update, "agents", "agents"));
             let off: Vec<Host> = self.devices().filter(|it| self.stays_broken(Client::Management(*it))).collect();
+            if !off.is_empty() && update.is_some_and(awaits_evidence) {
+                return Ok(());
+            }
             let mut devices =
                 list(&fleet["sites"]).filter(|site| site["name"] != "").flat_map(|site| list(&site["nodes"]));
             let is_done =
@@ -228,4 +234,11 @@ impl Trial<'_> {
     fn fleet(&self) -> anyhow::Result<Value> {
         Ok(serde_json::from_str(&self.testbed.api.run("dhow fleet status -o json")?.output)?)
     }
+}
+
+/// Returns whether a rollout waits for a shop that closed before the release could show there that it works. Going on
+/// would spread a bad release, so the rollout has to finish only after the shop's return.
+fn awaits_evidence(rollout: &Value) -> bool {
+    let message = rollout["message"].as_str().unwrap_or_default();
+    ["works; waiting for the return of", "went offline after starting"].iter().any(|it| message.contains(it))
 }
