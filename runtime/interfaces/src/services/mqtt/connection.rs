@@ -23,7 +23,8 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long after its last message a connection that is being replaced waits for the broker to close it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a failing message keeps its place by default: a minute, with a margin. The broker's queue grows meanwhile.
+/// How long a failing message is retried, by default, before later ones are delivered. It is longer than a minute, so
+/// that an outage of a minute keeps the order. The broker's queue grows meanwhile.
 const SET_ASIDE_AFTER: Duration = Duration::from_secs(75);
 
 const SCHEMES: &[Scheme] = &[

@@ -71,7 +71,7 @@ enum HandlerError {
     Other(String),
 }
 
-/// What a node's disk has of an MQTT session.
+/// The state of an MQTT session that a node stores on its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavedSession {
     /// The client ID of the last persistent session that has subscribed.
