@@ -62,7 +62,7 @@ pub struct Input<'a> {
     pub is_undone: bool,
     /// The choices of the wanted template and of those that are `in_use`, by their hashes.
     pub choices: &'a BTreeMap<&'a str, Vec<Choice>>,
-    /// The objects of these choices that exist.
+    /// The objects of these choices and of the revisions that exist.
     pub originals: &'a BTreeMap<String, Original>,
     /// The revisions that new Pods can get, besides the wanted one.
     pub in_use: &'a BTreeSet<&'a str>,
@@ -142,8 +142,10 @@ impl Ledger {
             }
         }
         let named: BTreeSet<&String> = choices.iter().flat_map(|choice| &choice.objects).collect();
-        if named.len() < pins.len() {
-            Arc::make_mut(pins).retain(|object, _| named.contains(object));
+        // A node that is being replaced is absent for a while, and must then find its version again.
+        let is_kept = |object: &String| named.contains(object) || input.originals.contains_key(object);
+        if !pins.keys().all(is_kept) {
+            Arc::make_mut(pins).retain(|object, _| is_kept(object));
         }
     }
 

@@ -129,6 +129,8 @@ fn a_revision_pins_the_objects_of_devices() {
         &[
             ("edit=key.node.b1 seconds=10 crash=b1 seconds=1 phase=Halted", "node.a1 key node.b1+* key"),
             ("undo seconds=10 phase=Complete", "node.a1 key node.b1* key"),
+            // Its replacement does not get what was undone.
+            ("swap=b1 seconds=60 phase=Complete", "node.a1 key node.b1* key"),
         ],
         // A new object of a Site waits for the window.
         &[

@@ -75,6 +75,17 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
         "seconds" => world.pass(value.parse::<u64>().unwrap() * 1000),
         "leader" => world.change_leader(),
         "join" => join(world, value),
+        "swap" => {
+            let old = world.get("nodes", "", value).unwrap();
+            world.forget("pods", meta::name(&pod.unwrap()));
+            world.delete("nodes", "", value, Propagation::Background);
+            world.pass(5_000);
+            let metadata = json!({"name": value, "labels": old["metadata"]["labels"]});
+            world.create(json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata}));
+            let mut node = world.get("nodes", "", value).unwrap();
+            node["status"] = old["status"].clone();
+            world.update_status(node).unwrap();
+        }
         "off" => world.lose(&[value], true),
         "on" => world.bring_back(value),
         "window" => world.edit(site::RESOURCE, value, |site| {
@@ -120,6 +131,7 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
             world
                 .create(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"key": value}}));
         }
+        "forget" => world.delete("configmaps", "default", "till.dhow-revisions", Propagation::Background),
         "prune" => world.delete("configmaps", "default", "till", Propagation::Background),
         "checksum" => world.edit(resource, name, |set| {
             let from = json!([{"configMapRef": {"name": "till"}}, {"secretRef": {"name": "till"}}]);
@@ -348,12 +360,14 @@ fn a_revision_keeps_its_configuration() {
         // An upgrade that fails before it reaches the template.
         &[
             ("config=b seconds=600 evict=b1", "AwaitingApproval bp bp ap ap"),
+            ("forget seconds=600 evict=b1", "AwaitingApproval bp bp ap ap"),
             ("approve seconds=60", "Complete bp bp bp bp"),
             ("undo seconds=30", "Complete ap! ap! ap! ap!"),
         ],
         &[
             ("hold=c config=b checksum=2 seconds=60 approve seconds=60", "Complete bp bp bp ap"),
             ("config=c checksum=3 seconds=60 approve seconds=60 evict=c1", "Complete cp cp cp ap"),
+            ("swap=c1 seconds=60", "Complete cp cp cp ap"),
             ("release=c seconds=60", "Complete cp cp cp cp"),
         ],
         &[

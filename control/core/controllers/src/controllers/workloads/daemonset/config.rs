@@ -89,7 +89,7 @@ impl<'a> Round<'a> {
             let used: BTreeSet<&str> = in_use.iter().map(|name| template_of(name)).chain([self.hash]).collect();
             let choices = used.into_iter().filter_map(|hash| Some((hash, choosers.of_template(hash)?.choices(&nodes))));
             let choices = choices.collect();
-            let ledger = self.adopt(stored.clone(), history, &kept, &record.revision);
+            let ledger = self.adopt(stored.clone(), history, &kept, &record.revision, &choices);
             let originals = self.originals(&ledger, &choices);
             let is_undone = meta::annotation(set, UNDONE) == Some(&record.attempt.to_string());
             let (in_use, kept) = (&in_use, &kept);
@@ -139,11 +139,18 @@ impl<'a> Round<'a> {
     }
 
     /// Adds the revisions from before the ledger. Those of 0.5 own their copies, which end in the template's hash.
-    fn adopt(&self, mut ledger: Ledger, history: &History<'_>, kept: &BTreeSet<&str>, wanted: &str) -> Ledger {
+    fn adopt(
+        &self,
+        mut ledger: Ledger,
+        history: &History<'_>,
+        kept: &BTreeSet<&str>,
+        wanted: &str,
+        choices: &BTreeMap<&str, Vec<Choice>>,
+    ) -> Ledger {
         let missing: Vec<&str> = kept.iter().copied().filter(|name| !ledger.revisions.contains_key(*name)).collect();
         for (hash, revision) in missing.into_iter().filter_map(|name| Some((name, revision_of(history, name)?))) {
             let is_wanted = ledger.wanted.is_empty() && hash == wanted;
-            let mut pins = Pins::new();
+            let mut pins = self.pins_of_pods(hash, choices.get(hash).map_or(&[], Vec::as_slice));
             for copy in self.copies(&revision.object.index.uid) {
                 let id = Name::shared(&copy.object.key.resource, copy.copy_of.as_deref().unwrap_or_default()).id();
                 let state = copy.object.metadata();
@@ -162,8 +169,27 @@ impl<'a> Round<'a> {
         ledger
     }
 
+    /// Recovers a revision whose ledger was deleted. The oldest Pods decide, because a halted rollout has not reached them.
+    fn pins_of_pods(&self, hash: &str, choices: &[Choice]) -> Pins {
+        let names = choices.iter().flat_map(|choice| &choice.objects).map(|id| Name::of(id));
+        let names: BTreeMap<Key, Name<'_>> = names.map(|name| (name.key(self.set), name)).collect();
+        let pods = self.pods().filter(|pod| pod.label(REVISION_HASH) == Some(hash));
+        let oldest_first: BTreeMap<_, _> = pods.map(|pod| ((pod.created, &pod.object.key), pod)).collect();
+        let (namespace, mut pins) = (&self.set.object.key.namespace, Pins::new());
+        for (resource, copy) in oldest_first.into_values().flat_map(|pod| named_by(pod)) {
+            let key = |name: &str| Key::new(resource, Arc::clone(namespace), name);
+            let original = content(self.ctx.cache, &key(&copy)).and_then(|it| it.copy_of.as_deref());
+            let Some(name) = original.and_then(|original| names.get(&key(original))) else { continue };
+            if let Some(version) = copy.split(['-', '.']).find(|part| *name.copy_key(self.set, part).name == *copy) {
+                pins.entry(name.id()).or_insert_with(|| version.to_owned());
+            }
+        }
+        pins
+    }
+
     fn originals(&self, ledger: &Ledger, choices: &BTreeMap<&str, Vec<Choice>>) -> BTreeMap<String, Original> {
-        let ids: BTreeSet<&String> = choices.values().flatten().flat_map(|choice| &choice.objects).collect();
+        let mut ids: BTreeSet<&String> = choices.values().flatten().flat_map(|choice| &choice.objects).collect();
+        ids.extend(ledger.revisions.values().flat_map(|pins| pins.keys()));
         let wanted = ledger.revisions.get(&ledger.wanted).map(|pins| &**pins);
         let originals = ids.into_iter().filter_map(|id| {
             let (name, original) = (Name::of(id), self.original(Name::of(id))?);

@@ -5,7 +5,7 @@ use super::chooser::{Choosers, Name};
 use super::{Fit, Placement, Round, Spot, is_unconfirmed};
 use crate::events::Note;
 use crate::plan::Plan;
-use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH};
+use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH, Site};
 use crate::waves::{POLL_MS, activity, ails, ended_with_agent, is_held, report_faults, site_of, windows};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
@@ -89,7 +89,10 @@ impl Round<'_> {
 
     /// Returns the revision of each held Site: the one that most of its Pods had when the hold began.
     fn held_sites(&self, record: &Record) -> BTreeMap<String, String> {
-        let (cache, mut sites) = (self.ctx.cache, BTreeMap::<&str, Vec<&str>>::new());
+        let cache = self.ctx.cache;
+        // A Site whose only node is being replaced has none for a while.
+        let still_held = record.held.keys().filter(|name| cache.named::<Site>(name).is_some_and(|site| site.is_held));
+        let mut sites: BTreeMap<&str, Vec<&str>> = still_held.map(|name| (name.as_str(), Vec::new())).collect();
         for spot in &self.spots {
             let site = cache.named::<Node>(spot.name).filter(|node| is_held(cache, node)).and_then(|node| node.site());
             let revisions = spot.pods.iter().map(|pod| self.revision_of(pod)).filter(|name| !name.is_empty());
