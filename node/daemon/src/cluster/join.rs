@@ -27,7 +27,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const ATTEMPT_MAX: Duration = Duration::from_secs(120);
 
 const CHECK: &str = "check the server's address, the network and the clock";
-const TOKEN_REJECTED: &str = "the token is unknown, expired or used: create another with `dhow token create --agent`";
+const TOKEN_REJECTED: &str = "the token is unknown, expired or used: create another with `dhow token create --agent`, or for a disk image with `--pending`";
 
 /// The credentials of a node that has joined a cluster.
 #[derive(Clone)]

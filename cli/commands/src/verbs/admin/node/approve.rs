@@ -68,10 +68,13 @@ enum Step<'a> {
     /// The request has this approval already.
     Approved,
     Joined,
+    /// A node has the name, but the request that would show its device has expired.
+    Taken,
     Absent,
 }
 
 pub(super) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+    let is_file = args.filename.is_some();
     let (entries, client) = (args.entries()?, &global.session()?.client);
     let requests = format!("{PATH}?{SELECTOR}");
     let (requests, nodes, sites) =
@@ -99,14 +102,28 @@ pub(super) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             }
             Step::Approved => output::line(format!("device \"{device}\" is approved, and has not joined yet")),
             Step::Joined => output::line(format!("node/{} has already joined", entry.name())),
-            Step::Absent => absent.push(device.as_str()),
+            Step::Taken if is_file => {
+                output::line(format!("node/{} exists, and no device \"{device}\" waits", entry.name()));
+            }
+            Step::Taken | Step::Absent => absent.push(device.as_str()),
+        }
+        if let (Step::Joined | Step::Taken, Some(site), Some(node)) = (&step, &entry.site, cluster.node(entry.name()))
+            && meta::label(node, site::LABEL) != Some(site)
+        {
+            let (name, label) = (entry.name(), site::LABEL);
+            output::note(format!(
+                "warning: node {name} is not in the Site {site}; move it with `kubectl label node {name} {label}={site} --overwrite`"
+            ));
         }
         if let Some(node) = entry.replace.as_ref().filter(|_| !matches!(step, Step::Absent)) {
             // The device joins only when the name is free.
             if !matches!(step, Step::Joined) && cluster.node(node).is_some() {
                 super::revoke(client, node).await?;
             }
-            restore(client, node, entry.restore.as_ref(), global).await?;
+            // A node that has joined earlier may have its data by now.
+            if !matches!(step, Step::Joined) || entry.restore.is_some() {
+                restore(client, node, entry.restore.as_ref(), global).await?;
+            }
         }
     }
     ensure!(
@@ -150,15 +167,31 @@ impl Cluster {
             entry.replace.is_none() || (entry.name.is_none() && entry.site.is_none()),
             "`replace` sets the name and Site"
         );
+        if let Some(why) = entry.name.iter().flat_map(|name| validate::dns1123_subdomain(name)).next() {
+            bail!("invalid node name `{}`: {why}", entry.name());
+        }
+        if let Some(site) =
+            entry.site.as_ref().filter(|site| !items(&self.sites).iter().any(|it| meta::name(it) == *site))
+        {
+            bail!("no Site is named `{site}`: create it first, or see `dhow get sites`");
+        }
         let is_named = |it: &&Tree| [meta::name(it), request::device_of(it)].contains(&entry.device.as_str());
         let (own, others): (Vec<&Tree>, Vec<&Tree>) = items(&self.requests).iter().partition(is_named);
         let waiting: Vec<&Tree> = own.iter().copied().filter(|it| request::is_waiting(it)).collect();
         let is_given = |it: &&Tree| Assignment::of(it).is_some_and(|given| given.name == entry.name());
         let is_issued = |it: &Tree| !meta::text(it, "status.certificate").is_empty();
-        let request = match (&waiting[..], own.into_iter().find(is_given), self.node(entry.name())) {
-            ([], Some(given), _) if !is_issued(given) => return Ok(Step::Approved),
+        let request = match (&waiting[..], own.iter().copied().find(is_given), self.node(entry.name())) {
+            ([], Some(given), node) if !is_issued(given) => {
+                // The node may have returned since an earlier attempt.
+                node.filter(|_| entry.replace.is_some()).map_or(Ok(()), check_offline)?;
+                return Ok(Step::Approved);
+            }
             ([], Some(_), _) => return Ok(Step::Joined),
-            ([], None, Some(_)) if entry.replace.is_none() => return Ok(Step::Joined),
+            ([], None, _) if let Some(decided) = own.iter().find(|it| !is_issued(it)) => {
+                let request = meta::name(decided);
+                bail!("it was denied, or approved under another name; `dhow delete csr {request}` lets it ask again")
+            }
+            ([], None, Some(_)) if entry.replace.is_none() => return Ok(Step::Taken),
             ([], None, _) => return Ok(Step::Absent),
             ([one], ..) => *one,
             (several, ..) => bail!(
@@ -168,9 +201,7 @@ impl Cluster {
         };
         let is_own_name = entry.name() == meta::name(request);
         let name = if is_own_name { request::device_of(request) } else { entry.name() };
-        if let Some(why) = validate::dns1123_subdomain(name).into_iter().next() {
-            bail!("invalid node name `{name}`: {why}");
-        } else if let Some(other) = others.into_iter().filter(is_given).find(|it| !is_issued(it)) {
+        if let Some(other) = others.into_iter().filter(is_given).find(|it| !is_issued(it)) {
             bail!(
                 "the request {} is approved as `{name}` too; delete it with `dhow delete csr {0}`",
                 meta::name(other)
@@ -180,23 +211,22 @@ impl Cluster {
             (None, None) => Enrollment::default(),
             (None, Some(_)) => bail!("no node is named `{name}`; if it was removed, pass --name and --site instead"),
             (Some(_), None) => bail!("a node `{name}` exists; to give the device its place, pass --replace {name}"),
-            (Some(node), Some(_)) if meta::condition(node, "Ready").is_some_and(|it| it["status"] != "Unknown") => {
-                bail!(
-                    "node `{name}` is still online; switch it off, and wait until `dhow node list` shows it as not ready"
-                )
-            }
-            (Some(node), Some(_)) => Enrollment::of_node(node),
+            (Some(node), Some(_)) => check_offline(node).map(|()| Enrollment::of_node(node))?,
         };
-        if let Some(site) =
-            entry.site.as_ref().filter(|site| !items(&self.sites).iter().any(|it| meta::name(it) == *site))
-        {
-            bail!("no Site is named `{site}`: create it first, or see `dhow get sites`");
-        }
         let mut labels = entry.node_labels.clone();
         labels.extend(entry.site.clone().map(|name| (site::LABEL.to_owned(), name)));
         enrollment.extend(&Enrollment { labels, taints: Vec::new() })?;
         Ok(Step::Approve(request, Assignment { name: name.to_owned(), enrollment }))
     }
+}
+
+fn check_offline(node: &Tree) -> anyhow::Result<()> {
+    ensure!(
+        meta::condition(node, "Ready").is_none_or(|it| it["status"] == "Unknown"),
+        "node `{}` is still online; switch it off, and wait until `dhow node list` shows it as not ready",
+        meta::name(node)
+    );
+    Ok(())
 }
 
 /// Restores the volumes that were on a replaced node, or says that their Pods wait for that.
@@ -264,8 +294,8 @@ mod tests {
                 "status": {"conditions": [{"type": "Ready", "status": ready}]}})
         };
         let cluster = Cluster {
-            requests: json!({"items": [request("sn1.aa"), request("pi.bb"), request("pi.cc"), given("sn2.dd", "two")]}),
-            nodes: json!({"items": [node("dead", "Unknown"), node("alive", "True"), node("ill", "False")]}),
+            requests: json!({"items": [request("sn1.aa"), request("pi.bb"), request("pi.cc"), given("sn2.dd", "two"), given("sn9.ee", "back")]}),
+            nodes: json!({"items": [node("dead", "Unknown"), node("alive", "True"), node("ill", "False"), node("back", "True")]}),
             sites: json!({"items": [request("shop")]}),
         };
         for (entry, expected) in [
@@ -286,13 +316,18 @@ mod tests {
             ("{device: sn1, node-labels: {kubernetes.io/os: x}}", "the agent sets this label"),
             ("{device: pi}", "pi.bb, pi.cc"),
             ("{device: sn2, name: two}", "approved"),
-            ("{device: 3, name: alive}", "joined"),
+            ("{device: sn2, name: other}", "approved under another name"),
+            ("{device: sn9, replace: back}", "still online"),
+            ("{device: 3, name: alive}", "taken"),
+            ("{device: off, name: A}", "invalid node name"),
+            ("{device: off, site: nowhere}", "no Site"),
             ("{device: sn3, replace: dead}", "absent"),
         ] {
             let found = match cluster.plan(&serde_yaml::from_str(entry).unwrap()) {
                 Ok(Step::Approve(_, assignment)) => json!(assignment).to_string(),
                 Ok(Step::Approved) => "approved".to_owned(),
                 Ok(Step::Joined) => "joined".to_owned(),
+                Ok(Step::Taken) => "taken".to_owned(),
                 Ok(Step::Absent) => "absent".to_owned(),
                 Err(error) => error.to_string(),
             };
