@@ -25,3 +25,18 @@ fn a_quota_tells_what_is_used() {
         assert_eq!(world.count("resourcequota-controller", "UpdateStatus"), 0);
     }
 }
+
+#[test]
+fn under_a_quota_pods_are_created_in_rounds_that_double() {
+    let mut world = World::new(1, &["n1"]);
+    world.create(json!({"apiVersion": "v1", "kind": "ResourceQuota",
+        "metadata": {"name": "team", "namespace": "default"}, "spec": {"hard": {"pods": "0"}}}));
+    world.settle();
+    world.refuse_pods = Some("exceeded quota".into());
+    world.create(deployment("web", 100, "web:1", json!({})));
+    world.settle();
+    assert!(world.count("replicaset-controller", "Create") < 30);
+    world.refuse_pods = None;
+    world.pass(60_000);
+    assert_eq!(world.pods().len(), 100);
+}

@@ -8,7 +8,7 @@ use crate::cache::{Cache, Seen};
 use crate::conditions::{condition, remove_condition, set_condition};
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan, status_of};
-use crate::views::{Counts, Pod, ReplicaSet, ReplicationController, Viewed, resource};
+use crate::views::{Counts, Pod, Quota, ReplicaSet, ReplicationController, Viewed, resource};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
@@ -18,6 +18,8 @@ use std::sync::Arc;
 /// Pods that one round creates or deletes. Large enough that a thousand replicas take a few rounds, small enough that
 /// other keys get their turn in between.
 const BURST_MAX: usize = 500;
+/// The Pods of the first round in a namespace with a quota.
+const SLOW_START: usize = 8;
 /// A round walks through all Pods of its set. A very large set may therefore create or delete one for every so many
 /// that it has, which keeps the total work linear.
 const PODS_PER_WRITE: usize = 32;
@@ -85,7 +87,10 @@ fn reconcile<T: Viewed + AsRef<ReplicaSet>>(ctx: &Ctx<'_>, key: &Key) -> Plan {
             code_wait::review(&pods, || Allowance::of_set(ctx, set), ctx.now, &mut plan);
         }
         if pods.len() < wanted {
-            create(ctx, set, (wanted - pods.len()).min(burst(&pods)), &mut plan);
+            // A quota refuses each surplus Pod separately and at some cost, so under one the rounds start small and double.
+            let has_quota = ctx.cache.all::<Quota>(&key.namespace).next().is_some();
+            let most = if has_quota { pods.len().clamp(SLOW_START, BURST_MAX) } else { burst(&pods) };
+            create(ctx, set, (wanted - pods.len()).min(most), &mut plan);
         } else if pods.len() > wanted {
             shrink(ctx, set, &pods, pods.len() - wanted, &mut plan);
         }
