@@ -105,7 +105,8 @@ impl Mounts {
                     entry.warn("mounted as a read-only copy, which `up` refreshes; add `:ro` to accept that");
                 }
                 let name = format!("{}.bind-{}", object_name(service), self.mounts.len());
-                let mut object = context.object("ConfigMap", &name, Some(service));
+                let is_secret = files.iter().any(|(path, _)| is_env_file(if path.is_empty() { &source } else { path }));
+                let mut object = context.object(if is_secret { "Secret" } else { "ConfigMap" }, &name, Some(service));
                 let mut items = Vec::new();
                 for (number, (path, bytes)) in files.iter().enumerate() {
                     let key = format!("file-{number}");
@@ -118,7 +119,11 @@ impl Mounts {
                 }
                 mount["readOnly"] = json!(true);
                 self.objects.push(object);
-                self.add(last_segment, json!({"configMap": {"name": name, "items": items}}), mount);
+                let volume = match is_secret {
+                    true => json!({"secret": {"secretName": name, "items": items}}),
+                    false => json!({"configMap": {"name": name, "items": items}}),
+                };
+                self.add(last_segment, volume, mount);
             }
             _ => {
                 kind.error("expected `volume`, `bind` with a source, or `tmpfs` without one");
@@ -134,11 +139,11 @@ impl Mounts {
         let source = entry.get("source").required_text()?;
         let definition = declared(context, section, &source, entry)?;
         let (name, is_external) = identity(&definition, &source);
-        let (kind, volume) = match section {
-            "secrets" => {
-                ("Secret", json!({"secret": {"secretName": name, "items": [{"key": source, "path": source}]}}))
-            }
-            _ => ("ConfigMap", json!({"configMap": {"name": name, "items": [{"key": source, "path": source}]}})),
+        let has_variables = !is_external && definition.get("file").text().is_some_and(|path| is_env_file(&path));
+        let items = json!([{"key": source, "path": source}]);
+        let (kind, volume) = match section == "secrets" || has_variables {
+            true => ("Secret", json!({"secret": {"secretName": name, "items": items}})),
+            false => ("ConfigMap", json!({"configMap": {"name": name, "items": items}})),
         };
         if is_external {
             self.required.push((kind, name));
@@ -238,6 +243,12 @@ fn set_content(object: &mut Tree, key: &str, bytes: &[u8]) {
         Ok(text) => object["data"][key] = json!(text),
         Err(_) => object["binaryData"][key] = json!(STANDARD.encode(bytes)),
     }
+}
+
+/// Returns whether a path names a file of variables, such as `.env`, `.env.local` or `db.env`.
+fn is_env_file(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    name.starts_with(".env") || name.rsplit_once('.').is_some_and(|(_, extension)| extension == "env")
 }
 
 /// Reads the files of a bind mount, with their relative paths. That of a single file is empty. Symbolic links must

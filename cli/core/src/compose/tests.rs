@@ -131,6 +131,8 @@ fn keys_become_fields() {
         ),
         ("volumes: ['old:/d']", "/PersistentVolumeClaim.old", Tree::Null),
         ("volumes: ['./site:/www:ro']", "POD/volumes/0/configMap/items/0/path", json!("a/b.txt")),
+        ("volumes: ['./.env:/app/.env:ro']", "POD/volumes/0/configMap", Tree::Null),
+        ("volumes: ['./web.env:/a:ro']", "POD/volumes/0/secret/secretName", json!("web.bind-0")),
         ("secrets: [key]", "/Secret.key/data", json!({"key": "aw=="})),
         ("secrets: [{source: key, target: k}]", "CONTAINER/volumeMounts/0/mountPath", json!("/run/secrets/k")),
         ("configs: [conf]", "/ConfigMap.conf/data", json!({"conf": "dotenv"})),
