@@ -1,4 +1,5 @@
-//! Validates a program against the WebAssembly features that nodes support: those that Wasmtime enables by default.
+//! Validates a program against the WebAssembly features that nodes support: those that Wasmtime enables by default,
+//! and those of WASI 0.3.1.
 
 use dhow_host::Wasi;
 use wasmparser::{BinaryReaderError, Parser, Payload, Validator, WasmFeatures};

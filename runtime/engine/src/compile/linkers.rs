@@ -52,6 +52,9 @@ const COMMAND_STACK_BYTES: usize = 8 << 20;
 /// The additional stack for host functions, as with Wasmtime's defaults.
 const HOST_STACK_BYTES: usize = 1536 << 10;
 
+/// Maps and labeled imports. Agents before 0.6 load no code that was compiled with these.
+pub(crate) const OF_WASI_0_3_1: WasmFeatures = WasmFeatures::CM_MAP.union(WasmFeatures::CM_IMPLEMENTS);
+
 /// What decides which engine a program is compiled for and runs on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EngineFamily {
@@ -194,6 +197,7 @@ pub(crate) fn settings(wasi: Wasi, target: &Target) -> wasmtime::Result<wasmtime
     if target.processor == Processor::HostQuick {
         config.strategy(wasmtime::Strategy::Winch);
     }
+    config.wasm_features(OF_WASI_0_3_1, true);
     if target.format == CodeFormat::First {
         // Those agents were built without the runtime functions that these features call.
         let missing = WasmFeatures::GC | WasmFeatures::GC_TYPES | WasmFeatures::EXCEPTIONS | WasmFeatures::THREADS;

@@ -9,7 +9,7 @@ use dhow_runtime_contract::code::CodeFormat;
 use rustix::process::{Resource, Rlimit, getpriority_process, getrlimit, setpriority_process, setrlimit};
 
 use crate::compile::features::refuse_shared_memory;
-use crate::compile::linkers::{EngineFamily, settings};
+use crate::compile::linkers::{EngineFamily, OF_WASI_0_3_1, settings};
 use crate::compile::process::{CODE_TIME, CompileLimits, CompileReport, REPORT_PREFIX, UNCONFINED_PREFIX, read};
 use crate::compile::program::{self, LoadError};
 use crate::compile::target::Target;
@@ -33,15 +33,23 @@ pub(crate) fn translate(from: &mut File, target: &Target) -> Result<(EngineFamil
     };
     candidates::release(&mut bytes).map_err(|error| refused(error.into()))?;
     // From which allocator instances come makes no difference to the code: a pool need not be made for it.
-    let settings = settings(shape.family.wasi, target).map_err(refused)?;
-    let engine = wasmtime::Engine::new(&settings).map_err(refused)?;
+    let mut settings = settings(shape.family.wasi, target).map_err(refused)?;
     let is_module = wasmparser::Parser::is_core_wasm(&bytes);
+    settings.wasm_features(OF_WASI_0_3_1, !is_module && needs_wasi_0_3_1(&bytes));
+    let engine = wasmtime::Engine::new(&settings).map_err(refused)?;
     let code = if is_module { engine.precompile_module(&bytes) } else { engine.precompile_component(&bytes) };
     let mut code = code.map_err(refused)?;
     if is_first_format {
         first_format::convert(&mut code).map_err(refused)?;
     }
     Ok((EngineFamily { code: target.code(), ..shape.family }, code))
+}
+
+/// Checks a component's types and names, but not its function bodies.
+fn needs_wasi_0_3_1(component: &[u8]) -> bool {
+    let mut validator = wasmparser::Validator::new_with_features(wasmparser::WasmFeatures::all() - OF_WASI_0_3_1);
+    let mut payloads = wasmparser::Parser::new(0).parse_all(component).map_while(Result::ok);
+    payloads.any(|payload| validator.payload(&payload).is_err())
 }
 
 fn refused(error: wasmtime::Error) -> LoadError {
@@ -129,4 +137,22 @@ fn bound(limits: CompileLimits) -> io::Result<()> {
 fn limit(resource: Resource, soft: u64, hard: u64) -> io::Result<()> {
     let hard = getrlimit(resource).maximum.map_or(hard, |inherited| inherited.min(hard));
     Ok(setrlimit(resource, Rlimit { current: Some(soft.min(hard)), maximum: Some(hard) })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_components_that_use_wasi_0_3_1_are_compiled_for_it() {
+        for (text, needs) in [
+            ("(component (type (list u8)))", false),
+            ("(component (type (map string u32)))", true),
+            ("(component (component (import \"first\" (implements \"a:b/c\") (instance))))", true),
+        ] {
+            let wasm = wat::parse_str(text).unwrap();
+            assert_eq!(needs_wasi_0_3_1(&wasm), needs, "{text}");
+            crate::check(&wasm).unwrap();
+        }
+    }
 }
