@@ -18,7 +18,7 @@ use flate2::Compression;
 use flate2::write::ZlibEncoder;
 
 const CRATE: &str = "k8s-openapi";
-const RELEASE: &str = "v1_36";
+const RELEASE: &str = "v1_37";
 const TABLE: &str = "schema/table.txt";
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -30,7 +30,7 @@ pub(crate) mod v2;
 const DESCRIPTIONS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptions.z"));
 
 /// The release whose types the documents describe.
-const VERSION: &str = "v1.36.0";
+const VERSION: &str = "v1.37.0";
 
 /// The v3 documents of a set of kinds, by their paths: `api/v1`, `apis/apps/v1`.
 #[derive(Default)]

@@ -140,7 +140,7 @@ fn ports_are_forwarded_and_deployments_changed_in_kubectls_words() {
         let err = cluster.refused(DHOW, args);
         assert!(err.contains(says), "{err}");
     }
-    assert!(cluster.dhow(&["version"]).contains("Server: v1.36"));
+    assert!(cluster.dhow(&["version"]).contains("Server: v1.37"));
     assert!(
         cluster.dhow(&["get", "nodes", "-o", "yaml"]).contains(concat!("dhow.dev/build: ", env!("CARGO_PKG_VERSION")))
     );

@@ -17,9 +17,9 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 
 /// The release of `k8s-openapi`'s modules that the table is made from.
-const RELEASE: &str = "v1_36";
+const RELEASE: &str = "v1_37";
 
-/// The types that the table starts from, which are all stable kinds of the release; everything that they mention follows.
+/// The types that the table starts from, which are the kinds that Dhow serves; everything that they mention follows.
 const ROOTS: &[&str] = &[
     "io.k8s.api.core.v1.Binding",
     "io.k8s.api.core.v1.ComponentStatus",
@@ -98,6 +98,40 @@ const ROOTS: &[&str] = &[
 
 /// Fields of `k8s-pb`'s older release that are gone from [`RELEASE`]: alpha ones, by type and protobuf name.
 const GONE: &[(&str, &str)] = &[("io.k8s.api.core.v1.PodSpec", "workload_ref")];
+
+/// Alpha fields, by type and JSON name, that Kubernetes drops by default. Without them in the table, a write that sets
+/// one gets the warning or error for an unknown field.
+const ALPHA: &[(&str, &str)] = &[
+    ("CSINode", "status"),
+    ("ClusterTrustBundleProjection", "user"),
+    ("ConfigMapVolumeSource", "defaultUser"),
+    ("Device", "nodeAllocatableResources"),
+    ("DeviceCounterConsumption", "compatibilityGroups"),
+    ("DeviceRequestAllocationResult", "skipNodeOperations"),
+    ("DeviceSubRequest", "derivedAttributes"),
+    ("DownwardAPIVolumeFile", "user"),
+    ("DownwardAPIVolumeSource", "defaultUser"),
+    ("EmptyDirVolumeSource", "mode"),
+    ("ExactDeviceRequest", "derivedAttributes"),
+    ("GRPCAction", "mode"),
+    ("HTTPGetAction", "protocol"),
+    ("JobSpec", "scheduling"),
+    ("KeyToPath", "user"),
+    ("NodeAllocatableResourceClaimStatus", "mapping"),
+    ("NodeAllocatableResourceClaimStatus", "overhead"),
+    ("NodeSpec", "podPreemptionPolicy"),
+    ("PersistentVolumeClaimStatus", "healthStatus"),
+    ("PodCertificateProjection", "user"),
+    ("PodSpec", "evictionResponders"),
+    ("PodStatus", "volumeHealth"),
+    ("ProjectedVolumeSource", "defaultUser"),
+    ("ResourceSliceSpec", "partitionTypeAttribute"),
+    ("ResourceSliceSpec", "skipNodeOperations"),
+    ("SecretVolumeSource", "defaultUser"),
+    ("ServiceAccountTokenProjection", "user"),
+    ("TokenRequestSpec", "attestations"),
+    ("VolumeMount", "bindMountOptions"),
+];
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
 
@@ -278,6 +312,9 @@ fn read_json_type(module: &str, text: &str) -> Option<JsonType> {
             continue;
         };
         let name = json_names.get(ident.trim_start_matches("r#"))?;
+        if ALPHA.contains(&(rust_name.as_str(), *name)) {
+            continue;
+        }
         fields.push(JsonField { name: (*name).to_owned(), rust_type: rust_type.trim_end_matches(',').to_owned() });
     }
     let constant = |name: &str| {

@@ -88,8 +88,7 @@ fn every_type_and_field_has_a_description() {
             }
         }
     }
-    // Upstream has no words for this one.
-    assert_eq!(bare, ["io.k8s.api.networking.v1.IngressRule.http"]);
+    assert!(bare.is_empty(), "{bare:?}");
     let words = descriptions.get("io.k8s.api.core.v1.PodSpec", "containers").unwrap();
     assert!(words.starts_with("List of containers"), "{words}");
     let words = descriptions.get("io.k8s.api.core.v1.ContainerPort", "containerPort").unwrap();

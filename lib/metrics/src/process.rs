@@ -8,7 +8,7 @@ static COMMIT: OnceLock<&str> = OnceLock::new();
 /// Returns the version that nodes and control nodes report: the Kubernetes API's, with Dhow's own as build metadata.
 pub fn git_version() -> &'static str {
     // Tests and benchmarks of updates rewrite this string in a copy of the binary, so it must be read at run time.
-    std::hint::black_box(concat!("v1.36.0+dhow.", env!("CARGO_PKG_VERSION")))
+    std::hint::black_box(concat!("v1.37.0+dhow.", env!("CARGO_PKG_VERSION")))
 }
 
 /// Returns Dhow's version, such as `0.4.0`.
@@ -52,7 +52,7 @@ pub fn add_to(page: &mut Page) {
     page.gauge("process_resident_memory_bytes", "Resident memory size in bytes", plain(Some(resident_bytes() as f64)));
     let open_files = std::fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as f64);
     page.gauge("process_open_fds", "Number of open file descriptors", plain(open_files));
-    let version = [("git_version", git_version()), ("major", "1"), ("minor", "36")];
+    let version = [("git_version", git_version()), ("major", "1"), ("minor", "37")];
     let labels = version.map(|(name, value)| (name, value.to_owned())).into();
     page.gauge("kubernetes_build_info", "The version of this program; the value is always 1", vec![(labels, 1.0)]);
 }

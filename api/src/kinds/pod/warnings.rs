@@ -15,7 +15,21 @@ pub(in crate::kinds) fn of(metadata: &Path<'_>, spec: &Path<'_>, tree: &Tree) ->
             hidden(&path.index(i).field("env"), container, &mut words);
         }
     }
+    unsupported_sources(&spec.field("volumes"), tree, &mut words);
     words
+}
+
+fn unsupported_sources(path: &Path<'_>, tree: &Tree, words: &mut Vec<String>) {
+    for (i, volume) in meta::list(tree, "spec.volumes").iter().enumerate() {
+        for name in ["clusterTrustBundle", "podCertificate"] {
+            if meta::list(volume, "projected.sources").iter().any(|source| source.get(name).is_some()) {
+                words.push(format!(
+                    "{}: Dhow does not support the source {name}, so the Pod will not start",
+                    path.index(i)
+                ));
+            }
+        }
+    }
 }
 
 /// Whoever writes `memory: 100m` means mebibytes and gets a tenth of a byte, by which the container ends at once.
@@ -63,6 +77,13 @@ mod tests {
             "spec.containers[1].resources.requests[memory]: fractional byte value \"100m\" is invalid, must be an integer",
         ];
         assert_eq!(of(&Path::root("metadata"), &Path::root("spec"), &tree), want);
+    }
+
+    #[test]
+    fn unsupported_sources_get_a_warning() {
+        let volumes = json!([{"emptyDir": {}}, {"projected": {"sources": [{"secret": {}}, {"podCertificate": {}}]}}]);
+        let want = "spec.volumes[1]: Dhow does not support the source podCertificate, so the Pod will not start";
+        assert_eq!(of(&Path::root("metadata"), &Path::root("spec"), &json!({"spec": {"volumes": volumes}})), [want]);
     }
 
     #[test]

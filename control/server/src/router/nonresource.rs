@@ -31,7 +31,7 @@ use std::sync::Arc;
 const PLATFORM: &str = if cfg!(target_arch = "aarch64") { "linux/arm64" } else { "linux/amd64" };
 
 /// The Kubernetes release whose API is served.
-const MINOR: &str = "36";
+const MINOR: &str = "37";
 
 /// Answers a request for a path that is no object.
 pub(crate) async fn handle(

@@ -399,7 +399,7 @@ async fn a_watch_shows_the_state_and_then_every_change() {
 async fn the_api_describes_itself() {
     let cluster = Cluster::start().await;
     let (_, version) = cluster.ask(Method::GET, "/version", JSON).await;
-    assert_eq!((&version["major"], &version["minor"]), (&json!("1"), &json!("36")));
+    assert_eq!((&version["major"], &version["minor"]), (&json!("1"), &json!("37")));
     for version in ["v2", "v2beta1"] {
         let accept = format!("application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList");
         let answer = cluster.client.request(Method::GET, "/apis", &accept, None).await.unwrap();

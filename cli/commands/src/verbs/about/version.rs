@@ -6,7 +6,7 @@ use crate::output;
 use serde_json::json;
 
 /// The version of Kubernetes whose API this program speaks.
-const API: &str = "1.36";
+const API: &str = "1.37";
 
 /// Which versions, and how they are shown.
 #[derive(clap::Args)]

@@ -162,7 +162,7 @@ fn request(action: &HTTPGetAction, url: &Url, keeps_host: bool) -> Result<http::
     }
     let defaults = [
         (header::HOST, authority(url)),
-        (header::USER_AGENT, "kube-probe/1.36".to_owned()),
+        (header::USER_AGENT, "kube-probe/1.37".to_owned()),
         (header::ACCEPT, "*/*".to_owned()),
     ];
     for (name, value) in defaults {
