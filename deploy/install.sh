@@ -36,7 +36,8 @@ Destination:
   --prefix DIR       Put the binary in DIR/bin [default: ~/.local or /usr/local]
 
 Services:
-  --control          Run a control node
+  --up               Run a control node that also runs Pods and serves Ingresses
+  --control          Run only a control node
   --agent            Run an agent
   --server URL       The control node that the agent joins
   --token-file FILE  The join token [default: $DHOW_TOKEN]
@@ -116,7 +117,7 @@ parse_arguments() {
             --token-file) token_file=$value ;;
             --full | --small | --slim) variant=$(only_one "$variant") ;;
             --user | --system) scope=$(only_one "$scope") ;;
-            --control | --agent) role=$(only_one "$role") ;;
+            --up | --control | --agent) role=$(only_one "$role") ;;
             --updates | --no-updates) updates=$(only_one "$updates") ;;
             --no-start) no_start=yes ;;
             --uninstall) uninstall=yes ;;
@@ -154,7 +155,7 @@ check_arguments() {
     [ -z "$purge" ] || [ "$uninstall" ] || die '--purge needs --uninstall'
     [ -z "$uninstall" ] || [ -z "$role" ] || die "--uninstall removes all services, and takes no --$role"
     [ -z "$server$updates" ] || [ "$role" = agent ] || die '--server, --updates and --no-updates need --agent'
-    [ -z "$token_file$has_flags" ] || [ "$role" ] || die '--token-file and flags after -- need --agent or --control'
+    [ -z "$token_file$has_flags" ] || [ "$role" ] || die '--token-file and flags after -- need --up, --control or --agent'
     case $server in
         '') ;;
         https://?*) is_plain "$server" || die "'$server' is not a URL" ;;
@@ -193,7 +194,7 @@ choose_paths() {
     [ "${old_prefix:-$prefix}" = "$prefix" ] ||
         die "Dhow is already installed in $old_prefix" 'omit --prefix, or run --uninstall first'
     binary=$prefix/bin/dhow services=''
-    for service in server agent; do
+    for service in up server agent; do
         if [ "$role" = $service ] || is_ours "$units/dhow-$service.service"; then services="$services $service"; fi
     done
 }
@@ -214,7 +215,7 @@ choose_build() {
         *) die "there is no build for the architecture $arch" 'releases are for x86_64 and aarch64, with a 64-bit kernel' ;;
     esac
     case $services in
-        *server*) [ "${variant:=full}" = full ] || die 'a control node needs the full binary' "omit --$variant" ;;
+        *up* | *server*) [ "${variant:=full}" = full ] || die 'a control node needs the full binary' "omit --$variant" ;;
         *) variant=${variant:-$(recorded variant)} ;;
     esac
     if [ "$role" = agent ]; then variant=${variant:-small}; else variant=${variant:-full}; fi
@@ -224,6 +225,9 @@ check_services() {
     [ "$role" ] || return 0
     case $prefix$config$server_data in
         *[!A-Za-z0-9/._@+-]*) die "a service's paths cannot contain spaces or special characters: $prefix, $config, $server_data" ;;
+    esac
+    case $services in
+        *up*server*) die 'dhow-up and dhow-server would use the same data' 'run --uninstall first, which keeps the data' ;;
     esac
     unit=$units/dhow-$role.service
     if has_package && ! is_ours "$unit"; then
@@ -462,7 +466,7 @@ finish() {
     if [ "$role" ] && [ "$scope" = user ] && [ -z "$no_start" ] && ! loginctl --no-ask-password enable-linger 2>/dev/null; then
         say "The service stops when you log out, until you run: sudo loginctl enable-linger $(id -un)"
     fi
-    [ "$role" != server ] || say "To use the cluster as this user: export KUBECONFIG=$server_data/dhow.kubeconfig"
+    [ "${role:-agent}" = agent ] || say "To use the cluster as this user: export KUBECONFIG=$server_data/dhow.kubeconfig"
     if [ "$variant" = full ] && [ -z "$root" ]; then
         [ "$(command -v dhow)" = "$binary" ] || say "Put it on your path: export PATH=\"$prefix/bin:\$PATH\""
         [ "$services" ] ||
@@ -482,7 +486,7 @@ remove_installation() {
         if has_systemd && [ "$(manager show -p MainPID "dhow-$service")" != MainPID=0 ]; then running="$running $service"; fi
     done
     for service in server agent; do
-        case $running in *$service*) ;; *) check_unused ;; esac
+        case $service:$running in *:*$service* | server:*up*) ;; *) check_unused ;; esac
     done
     take_lock
     for service in $services; do
@@ -507,14 +511,15 @@ remove_installation() {
         rm -rf "$root/var/lib/private/dhow" "$root/var/lib/private/dhow-agent" "$root${membership%/*}" "$root$fallback_ports"
     fi
     rm -rf "$root$agent_data" "$root$server_data"
-    rm -f "$root$settings_dir/dhow-server" "$root$settings_dir/dhow-agent" "$root$config/release.pem" "$root$membership"
+    for service in up server agent; do rm -f "$root$settings_dir/dhow-$service"; done
+    rm -f "$root$config/release.pem" "$root$membership"
     say "Removed Dhow, its settings, $server_data and $agent_data."
 }
 
 # If a process uses the data of $service, refuses --purge or warns.
 check_unused() {
     select_service
-    if [ "$service" = server ]; then names=server/store/lock; else names='lock updates/lock'; fi
+    if [ "$service" != agent ]; then names=server/store/lock; else names='lock updates/lock'; fi
     for name in $names; do
         check_unlocked "$root$data/$name"
         [ "$scope" = user ] || [ -L "$root$data" ] || check_unlocked "$root/var/lib/private/${data##*/}/$name"
@@ -532,7 +537,7 @@ check_unlocked() {
     fi
 }
 
-# Services. These functions work on $service, which is `server` or `agent`.
+# Services. These functions work on $service, which is `up`, `server` or `agent`.
 
 manager() { systemctl "--$scope" "$@"; }
 has_systemd() { [ -z "$root" ] && manager show-environment >/dev/null 2>&1; }
@@ -564,7 +569,7 @@ stage_service() {
         [ -z "$server$updates$has_flags" ] || merge_options
     else
         cat "$unpacked/systemd/dhow-$service.default" >"$work/settings"
-        [ "$service" = server ] || updates=${updates:-updates}
+        [ "$service" != agent ] || updates=${updates:-updates}
         merge_options
     fi
     [ -z "$token" ] || set_variable DHOW_TOKEN "$token"
@@ -612,7 +617,7 @@ merge_options() {
         esac
         shift
     done
-    [ "$service" = server ] || [ "$server" ] || has_config_file || die '--agent needs --server https://HOST:PORT'
+    [ "$service" != agent ] || [ "$server" ] || has_config_file || die '--agent needs --server https://HOST:PORT'
     [ "$updates" != updates ] || flags=" --update-key $config/release.pem$flags"
     options=${server:+ --server $server}$flags
     # shellcheck disable=SC2086 # The options are words.
@@ -656,7 +661,7 @@ start_service() {
         die "dhow-$service does not keep running" "see: journalctl --$scope -u dhow-$service"
     fi
     say "dhow-$service is running. Its settings are in $settings and $data/config.yaml."
-    [ "$service" = server ] || has_joined ||
+    [ "$service" != agent ] || has_joined ||
         say "warning: the agent has not joined yet and keeps trying; see: journalctl --$scope -u dhow-agent" >&2
 }
 

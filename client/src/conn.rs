@@ -194,6 +194,11 @@ impl Client {
             .any(|known| known.port == wanted.port && known.host.eq_ignore_ascii_case(&wanted.host))
     }
 
+    /// The further addresses of the API, as given.
+    pub fn other_servers(&self) -> &[String] {
+        &self.inner.config.others
+    }
+
     /// The first server's address as given.
     pub fn server(&self) -> &str {
         &self.inner.config.server

@@ -10,6 +10,7 @@ mod command_line;
 mod compiled;
 mod compose;
 mod data_directory;
+mod defaults;
 mod development;
 mod diagnosis;
 mod dormant;

@@ -4,7 +4,8 @@ set -e
 
 # Prints why the data is not the package's alone, or fails.
 other_user() {
-    for file in /etc/systemd/system/dhow-server.service /etc/systemd/system/dhow-agent.service /etc/dhow/release.pem; do
+    for file in /etc/systemd/system/dhow-up.service /etc/systemd/system/dhow-server.service \
+        /etc/systemd/system/dhow-agent.service /etc/dhow/release.pem; do
         [ ! -f $file ] || { echo "another installation has $file" && return; }
     done
     for file in dhow/server/store/lock dhow-agent/lock dhow-agent/updates/lock; do
@@ -16,7 +17,7 @@ other_user() {
 }
 
 reason=$(other_user) || true
-for settings in /etc/default/dhow-server /etc/default/dhow-agent; do
+for settings in /etc/default/dhow-up /etc/default/dhow-server /etc/default/dhow-agent; do
     # These are conffiles after an upgrade from 0.4, which dpkg deletes between `remove` and `purge`.
     if [ "$1" = remove ] && [ "$reason" ] && [ -f $settings ]; then
         cp -p $settings $settings.dhow-kept

@@ -26,7 +26,7 @@ Environment:
 
 /// The options that the help of `up`, `server` and `agent` shows.
 const COMMON_OF_SERVERS: &str = "config data-dir detach bind tls-san nodes apply kubeconfig server join token token-file \
-    name witness node-labels node-ip hardened ingress-http-port ingress-https-port acme-email backup-s3-url \
+    name witness node-labels node-ip defaults hardened ingress-http-port ingress-https-port acme-email backup-s3-url \
     allow-loopback-port allow-host-path keep-secrets update-key compile";
 
 /// Verbs for which a namespace means nothing. The option is taken there, for scripts that always give it, but not shown.

@@ -20,6 +20,37 @@ use std::path::{Path, PathBuf};
 /// The subcommands that have a configuration file.
 pub(crate) const VERBS: [&str; 3] = ["up", "server", "agent"];
 
+/// Keys of k3s, and the options that do the same. An empty one has no counterpart.
+const K3S_KEYS: [(&str, &str); 27] = [
+    ("node-name", "name"),
+    ("node-label", "node-labels"),
+    ("bind-address", "bind"),
+    ("advertise-address", "bind"),
+    ("https-listen-port", "bind"),
+    ("server", "join"),
+    ("agent-token", "agent-token-file"),
+    ("token-file", "control-token-file"),
+    ("write-kubeconfig", "kubeconfig"),
+    ("private-registry", "registry-config"),
+    ("flannel-iface", "node-interface"),
+    ("etcd-s3", "backup-s3-url"),
+    ("etcd-s3-bucket", "backup-s3-url"),
+    ("etcd-s3-endpoint", "backup-s3-url"),
+    ("etcd-snapshot-schedule-cron", "backup-hours"),
+    ("etcd-snapshot-retention", "backups-kept"),
+    ("node-external-ip", "node-ip"),
+    ("etcd-s3-access-key", ""),
+    ("etcd-s3-secret-key", ""),
+    ("disable", ""),
+    ("write-kubeconfig-mode", ""),
+    ("node-taint", ""),
+    ("kubelet-arg", ""),
+    ("cluster-dns", ""),
+    ("cluster-init", ""),
+    ("secrets-encryption", ""),
+    ("flannel-backend", ""),
+];
+
 /// Far more than all options need. A larger file is refused.
 const BYTES_MAX: u64 = 64 << 10;
 
@@ -55,6 +86,23 @@ impl Parsed {
     #[cfg(feature = "control")]
     pub(crate) fn sets(&self, key: &str) -> bool {
         self.settings.iter().any(|setting| setting.arg.get_long() == Some(key))
+    }
+
+    /// Returns the file's settings as YAML, if it has any. It leaves out the token, and URLs with a password or a query.
+    #[cfg(feature = "control")]
+    pub(crate) fn without_secrets(&self) -> Option<String> {
+        let mut keys = std::collections::BTreeMap::<&str, Vec<String>>::new();
+        for Setting { arg, value } in &self.settings {
+            let (key, value) = (arg.get_long()?, value.as_deref().map_or("true".into(), OsStr::to_string_lossy));
+            if key != "token" && !value.split_once("://").is_some_and(|(_, rest)| rest.contains(['@', '?'])) {
+                keys.entry(key).or_default().push(serde_json::json!(value).to_string());
+            }
+        }
+        let line = |(key, values): (&&str, &Vec<String>)| match &values[..] {
+            [value] => format!("{key}: {value}\n"),
+            values => format!("{key}: [{}]\n", values.join(", ")),
+        };
+        self.file.as_ref().map(|_| keys.iter().map(line).collect())
     }
 
     /// Returns an equivalent of the command line `words` that needs no file, for a starter's agents: a later edit must
@@ -180,6 +228,16 @@ impl File {
         }
         if let Some((_, arg)) = keys(&self.verb).find(|(own, _)| *own == key) {
             return Ok(arg);
+        }
+        match K3S_KEYS.iter().find(|(theirs, _)| *theirs == key) {
+            Some((_, "")) => return Err(format!("`{key}` is a key of k3s for which Dhow has none: remove it")),
+            Some((_, ours)) if keys(&self.verb).any(|(own, _)| own == *ours) => {
+                return Err(format!(
+                    "`{key}` is not a key of `dhow {}`; for that key of k3s, use `{ours}`",
+                    self.verb.get_name()
+                ));
+            }
+            _ => {}
         }
         let has_key = |verb: &&Command| VERBS.contains(&verb.get_name()) && keys(verb).any(|(own, _)| own == key);
         if let Some(other) = self.root.get_subcommands().find(has_key) {

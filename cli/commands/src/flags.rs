@@ -4,8 +4,9 @@
 pub(crate) mod access;
 #[cfg(feature = "control")]
 pub(crate) mod acme;
-pub(crate) mod ingress;
-pub(crate) mod node_logs;
+mod ingress;
+pub(crate) mod node;
+mod node_logs;
 #[cfg(feature = "control")]
 pub(crate) mod pools;
 #[cfg(feature = "control")]

@@ -34,6 +34,9 @@ pub(crate) struct Global {
     /// The namespace to use [default: the kubeconfig's namespace]
     #[arg(short, long, global = true, value_name = "NAME")]
     pub(crate) namespace: Option<String>,
+    /// The keys of a server's configuration file, without secrets.
+    #[arg(skip)]
+    pub(crate) options: Option<String>,
 }
 
 /// A connected client and the namespace that the user means.

@@ -118,6 +118,8 @@ fn run(commit: Option<&'static str>) -> ExitCode {
             return ExitCode::SUCCESS;
         }
     };
+    #[cfg(feature = "control")]
+    let cli = Cli { global: kube::Global { options: parsed.without_secrets(), ..cli.global }, ..cli };
     logging::init();
     parsed.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if let Some((verb, matches)) = parsed.matches.subcommand()

@@ -61,6 +61,22 @@ pub fn rows(volumes: &[Tree], claims: &[Tree], nodes: &[Tree], namespace: Option
     rows.into_iter().map(|row| row[usize::from(namespace.is_some())..].to_vec()).collect()
 }
 
+/// Returns a heading, and what each claim says about its volume, for a user who can read nothing else.
+pub fn claim_rows(claims: &[Tree]) -> Vec<Vec<String>> {
+    let row = |claim: &Tree| {
+        let used =
+            Usage::of(claim).map(|usage| crate::members::bytes(usage.bytes).replace(' ', "")).unwrap_or_default();
+        let paths = ["metadata.name", "spec.volumeName", "spec.storageClassName", "status.capacity.storage"];
+        let cells = paths
+            .map(|path| meta::text(claim, path))
+            .into_iter()
+            .chain([used.as_str(), meta::text(claim, "status.phase")]);
+        cells.map(|cell| if cell.is_empty() { "<none>" } else { cell }.to_owned()).collect()
+    };
+    let heading = ["CLAIM", "VOLUME", "CLASS", "SIZE", "USED", "STATUS"].map(str::to_owned).to_vec();
+    std::iter::once(heading).chain(claims.iter().map(row)).collect()
+}
+
 /// Explains what is lost if the copy on `node` becomes the volume.
 pub fn promotion_loss(volume: &Tree, nodes: &[Tree], node: &NodeName, now: Time) -> Result<String, PromoteError> {
     let (record, reports) = replication(volume).or_else(|| restored(volume)).ok_or(PromoteError::NotReplicated)?;

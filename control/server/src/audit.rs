@@ -36,8 +36,8 @@ use writer::{QUEUE_BYTES_MAX, Writer};
 /// Where the log goes, and what goes into it.
 #[derive(Clone, Debug)]
 pub struct AuditConfig {
-    /// A file of `audit.k8s.io/v1`, `Policy`.
-    pub policy: PathBuf,
+    /// A file of `audit.k8s.io/v1`, `Policy`. Without one, only a cluster with safe defaults has a log.
+    pub policy: Option<PathBuf>,
     /// The log; `-` is the standard output.
     pub path: PathBuf,
     /// The size at which a new file is begun; 0 for never.
@@ -91,8 +91,9 @@ impl Audit {
             let path = path.to_owned();
             move |source| ServerError::Io { path, source }
         };
-        let text = std::fs::read(&config.policy).map_err(failed(&config.policy))?;
-        let refused = |why: String| ServerError::Setting { path: config.policy.clone(), why };
+        let text = config.policy.as_ref().map(|path| std::fs::read(path).map_err(failed(path))).transpose()?;
+        let text = text.unwrap_or_else(|| dhow_gate::access::defaults::AUDIT_POLICY.into());
+        let refused = |why: String| ServerError::Setting { path: config.policy.clone().unwrap_or_default(), why };
         let tree =
             decode::decode(&text, Media::Yaml, None, Validation::Strict).map_err(|error| refused(error.message))?;
         let policy: Policy = serde_json::from_value(tree.tree).map_err(|error| refused(error.to_string()))?;

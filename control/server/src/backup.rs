@@ -123,7 +123,10 @@ impl Backups {
             "last": last, "missed": self.missed(), "automatic": self.config.volumes,
             "options": self.config.volume_options,
         });
-        BackupStatus { last: self.last(), volumes, every: self.config.every, targets }
+        let is_recent =
+            |backup: &Tree| meta::time(backup, "time").is_some_and(|time| now().ms_since(time) < 7 * 86_400_000);
+        let is_elsewhere = is_recent(&self.last_uploaded()) || is_recent(&self.fetched.lock());
+        BackupStatus { last: self.last(), volumes, is_elsewhere, every: self.config.every, targets }
     }
 
     /// The last upload, if it went to the bucket that is configured now.

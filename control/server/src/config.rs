@@ -55,6 +55,8 @@ pub struct Config {
     pub acme: Option<AcmeConfig>,
     /// Let pods fill few nodes instead of spreading them.
     pub packs_pods: bool,
+    /// Adopts this version of the safe defaults for the whole cluster. `None` leaves them as they are.
+    pub defaults: Option<String>,
     /// Turns hardening on for the whole cluster. `false` leaves it as it is.
     pub hardened: bool,
     /// The Services of the outer cluster, which this member publishes while it leads. `None` leaves the list as it is.
@@ -95,6 +97,7 @@ impl Config {
             gateway_address_pool: Vec::new(),
             acme: None,
             packs_pods: false,
+            defaults: None,
             hardened: false,
             outer_services: None,
             encryption_key_file: None,

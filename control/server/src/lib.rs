@@ -115,11 +115,16 @@ pub use backup::stored::StoredBackup;
 pub use backup::verify::{Contents, VolumeList, verify};
 pub use backup::{BackupConfig, VOLUMES_HEADER, WITHHELD};
 pub use config::{Config, NODE_PREFIXES, parse_pool, pools_overlap};
-pub use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, INGRESS_NODE_LABEL, OuterServices, VOLUME_NODE_LABEL};
+pub use dhow_gate::access::defaults::check as check_defaults;
+pub use dhow_net_types::{
+    DEFAULTS_LABEL, HARDENED_LABEL, HARDENED_NAMESPACE, INGRESS_NODE_LABEL, NO_DEFAULTS, OuterServices,
+    VOLUME_NODE_LABEL,
+};
 pub use dhow_s3::Bucket;
 pub use error::{Rebuild, ServerError};
 pub use images::compiled::{Compile, CompileJob, CompileRefusal};
 pub use membership::admit::CONFIRMED_CONTROL;
 pub use membership::directory::{ClusterIdentity, mark_superseded};
 pub use membership::join::Join;
+pub use membership::member::OPTIONS_PREFIX;
 pub use server::Server;

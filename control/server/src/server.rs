@@ -34,6 +34,7 @@ pub struct Server {
     pub(crate) ca_pem: String,
     pub(crate) kubeconfig: latest::Receiver<String>,
     pub(crate) set_aside: Option<PathBuf>,
+    pub(crate) has_defaults: bool,
     pub(crate) endpoint: Endpoint,
     /// Connections and requests; ended first.
     pub(crate) tasks: Tasks,
@@ -124,6 +125,16 @@ impl Server {
         let (store, cert_pem, name) = (self.app.store.clone(), identity.cert_pem.clone(), name.to_owned());
         self.background.spawn("record of a certificate", async move { certs::record(&store, &cert_pem, &name).await });
         Ok(identity)
+    }
+
+    /// Whether this control node has created the cluster, or was restored or recovered as its first.
+    pub fn is_founder(&self) -> bool {
+        self.app.membership.member.id == crate::membership::member::FOUNDER
+    }
+
+    /// Whether the cluster had safe defaults when this control node started.
+    pub fn has_defaults(&self) -> bool {
+        self.has_defaults
     }
 
     /// A new join token, as text for `dhow agent --token`; valid for a day.

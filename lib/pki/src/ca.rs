@@ -208,9 +208,17 @@ pub fn new_csr(common_name: &str) -> Result<(String, String), PkiError> {
 
 /// A certificate signing request for a key that exists.
 pub fn csr_for(key_pem: &str, common_name: &str) -> Result<String, PkiError> {
+    csr_in_group(key_pem, common_name, None)
+}
+
+/// Returns a signing request for a user, who may be a member of a group.
+pub fn csr_in_group(key_pem: &str, common_name: &str, group: Option<&str>) -> Result<String, PkiError> {
     let key = KeyPair::from_pem(key_pem)?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
+    if let Some(group) = group {
+        params.distinguished_name.push(DnType::OrganizationName, group);
+    }
     params.distinguished_name.push(DnType::CommonName, common_name);
     Ok(params.serialize_request(&key)?.pem()?)
 }

@@ -7,11 +7,13 @@ use super::{list, read};
 use crate::{cargo, docs};
 
 /// The units, and the files with their options.
-pub(super) const UNITS: [(&str, &str); 2] = [
+pub(super) const UNITS: [(&str, &str); 3] = [
+    ("dhow-up.service", include_str!("../../systemd/dhow-up.service")),
     ("dhow-server.service", include_str!("../../systemd/dhow-server.service")),
     ("dhow-agent.service", include_str!("../../systemd/dhow-agent.service")),
 ];
-pub(super) const DEFAULTS: [(&str, &str); 2] = [
+pub(super) const DEFAULTS: [(&str, &str); 3] = [
+    ("dhow-up", include_str!("../../systemd/dhow-up.default")),
     ("dhow-server", include_str!("../../systemd/dhow-server.default")),
     ("dhow-agent", include_str!("../../systemd/dhow-agent.default")),
 ];

@@ -8,14 +8,14 @@ use dhow_testing::Seaweed;
 use crate::machine::{Machine, Method, Network, insist};
 use crate::manual::Manual;
 
-const GROW: &str = "Grow to three control nodes";
+pub const GROW: &str = "Grow to three control nodes";
 const REMOVE: &str = "Remove a control node";
 const ONE_MACHINE: &str = "Restore a cluster on one machine";
-const SEVERAL_MACHINES: &str = "Restore a cluster of several machines";
-const BACKUP: &str = "Back up and restore a cluster";
+pub const SEVERAL_MACHINES: &str = "Restore a cluster of several machines";
+pub const BACKUP: &str = "Back up and restore a cluster";
 
 /// A counter on a claim.
-const VISITS: &str = "
+pub const VISITS: &str = "
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: {storageClassName: CLASS,
   accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Mi}}}}
 ---
@@ -68,7 +68,7 @@ impl Cluster {
         apply("default", "local", LOCAL);
         second.install_old(method, "agent", "--name edge-2", &token);
         apply("shop", "replicated", REPLICATED);
-        Self { machines, network, method, manual: Manual::read(), saved: Cell::new(0) }
+        Self { machines, network, method, manual: Manual::read("dhow-server"), saved: Cell::new(0) }
     }
 
     fn follow_guides(&self) {
@@ -142,11 +142,6 @@ impl Cluster {
         first.refuses("dhow get configmap later", "not found");
 
         spare.install_new(self.method, "--control");
-        let run = |commands: &str| spare.run(&format!("KUBECONFIG=~/.local/share/dhow/dhow.kubeconfig\n{commands}"));
-        run("mkdir -p .local/share/dhow; echo 'bind: 127.0.0.1:7443' >.local/share/dhow/config.yaml; dhow up -d");
-        run("kubectl create namespace kept; dhow backup cluster.dhow-backup");
-        run(self.manual.block(ONE_MACHINE, 1));
-        run("dhow get namespace kept; grep -q 127.0.0.1:7443 .local/share/dhow/dhow.kubeconfig; dhow down");
     }
 
     fn use_s3(&self) {
@@ -163,7 +158,6 @@ impl Cluster {
             let mut keys = first.namespace.enter(|| s3.keys()).unwrap().into_iter();
             keys.find(|key| key.starts_with("PREFIX/") && key.ends_with(".dhow-backup")).ok_or_else(String::new)
         });
-        first.until(&fill("Upload backups to S3", 1));
         first.run(
             "systemctl stop dhow-server; grep -v ^backup /var/lib/dhow/config.yaml >config.yaml; rm -r /var/lib/dhow",
         );

@@ -75,7 +75,7 @@ impl Network {
     #[track_caller]
     pub fn get(&self, url: &str) -> String {
         let mut curl = self.hub.command("curl");
-        curl.args(["-fsS", "--max-time", "20", "-H", "Host: visits.example.com", url]);
+        curl.args(["-fsSk", "--max-time", "20", "-H", "Host: visits.example.com", url]);
         insist(url, || output(&mut curl, "").map_err(|error| error.to_string()))
     }
 }
@@ -85,6 +85,11 @@ impl Machine {
         self.systemd.take().map(Systemd::shut_down).transpose().unwrap();
         fs::write(&self.files.boot_id, fs::read("/proc/sys/kernel/random/uuid").unwrap()).unwrap();
         self.systemd = Some(Systemd::boot(&self.namespace, &self.files).unwrap());
+    }
+
+    /// Ends all processes at once. Their writes survive, even without a sync.
+    pub fn kill(&mut self) {
+        self.systemd = None;
     }
 
     pub fn resolve_api(&self, address: &str) {
@@ -141,7 +146,7 @@ impl Machine {
         });
     }
 
-    /// Installs the new release, and starts nothing. The script's role is `--control` or `--agent`.
+    /// Installs the new release, and starts nothing. The script's role is `--up`, `--control` or `--agent`.
     pub fn install_new(&self, method: Method, role: &str) {
         self.run(&match method {
             Method::Script => format!("sh $RELEASE/install.sh --full --no-start {role}"),
@@ -162,7 +167,9 @@ impl Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         if std::thread::panicking() && self.systemd.is_some() {
-            let log = self.try_run("journalctl -n 30 -u dhow-server -u dhow-agent; dhow get pods -A -o wide 2>&1 || :");
+            let log = self.try_run(
+                "journalctl -n 30 -u dhow-up -u dhow-server -u dhow-agent; dhow get pods -A -o wide 2>&1 || :",
+            );
             println!("{}:\n{}", self.files.state.display(), log.unwrap_or_else(|error| error));
         }
     }

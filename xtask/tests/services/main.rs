@@ -7,3 +7,4 @@ mod guides;
 mod installers;
 mod machine;
 mod manual;
+mod up;

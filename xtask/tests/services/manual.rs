@@ -17,10 +17,11 @@ struct Block {
 pub struct Manual(Vec<Block>);
 
 impl Manual {
-    pub fn read() -> Self {
+    /// The guides name the service `dhow-up`, and say that `dhow-server` can take its place.
+    pub fn read(service: &str) -> Self {
         let mut blocks = Vec::new();
         for page in PAGES {
-            let text = fs::read_to_string(format!("{CHECKOUT}/docs/{page}.md")).unwrap();
+            let text = fs::read_to_string(format!("{CHECKOUT}/docs/{page}.md")).unwrap().replace("dhow-up", service);
             let (mut lines, mut heading) = (text.lines(), "");
             while let Some(line) = lines.next() {
                 if line.starts_with('#') {

@@ -72,6 +72,8 @@ fn errors_name_the_line_and_the_remedy() {
         ),
         ("up", b"--bind: a", "line 1: unknown key `--bind`; the nearest is `bind`"),
         ("up", b"config: a", "unknown key `config`"),
+        ("up", b"node-name: a", "for that key of k3s, use `name`"),
+        ("up", b"cluster-init: true", "a key of k3s for which Dhow has none"),
         ("up", b"witness: true", "`witness` is an option of `dhow server`, not of `dhow up`"),
         ("up", b"data-dir: a", "only in a file that --config names"),
         ("up", b"nodes: 2\n\nnodes: 3", "line 3: `nodes` is already set in line 1"),

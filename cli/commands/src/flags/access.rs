@@ -1,11 +1,15 @@
 //! Control node options for hardening, authentication, auditing and encryption at rest.
 
 use dhow_server::{AuditConfig, AuthenticationConfig, Config, OidcConfig, OuterServices};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The same for `dhow up` and `dhow server`.
 #[derive(clap::Args)]
 pub(crate) struct AccessArgs {
+    /// Adopt this version of the safe defaults, such as 0.6: hardening, baseline Pod Security, memory limits, enforced
+    /// claim sizes, volumes in backups, an audit log and a remembered address. The cluster keeps them without the flag
+    #[arg(long, value_name = "VERSION", value_parser = dhow_server::check_defaults)]
+    defaults: Option<String>,
     /// Distrust namespaces and nodes: isolate all namespaces strictly, and serve Ingresses and keep replicated volumes
     /// only on labeled nodes. Applies to the whole cluster, and stays on without the flag
     #[arg(long)]
@@ -29,9 +33,9 @@ pub(crate) struct AccessArgs {
     /// Maximum number of days to keep old audit log files; 0 for no limit
     #[arg(long, default_value_t = 366, value_name = "DAYS")]
     audit_log_maxage: u32,
-    /// Maximum number of old audit log files to keep; 0 for no limit
-    #[arg(long, default_value_t = 100, value_name = "NUMBER")]
-    audit_log_maxbackup: usize,
+    /// Maximum number of old audit log files to keep; 0 for no limit [default: 100, or 5 without --audit-policy-file]
+    #[arg(long, value_name = "NUMBER")]
+    audit_log_maxbackup: Option<usize>,
     /// Accept tokens from the issuers in this file (apiserver.config.k8s.io/v1, AuthenticationConfiguration)
     #[arg(long, value_name = "FILE", conflicts_with = "oidc_issuer_url")]
     authentication_config: Option<PathBuf>,
@@ -68,8 +72,9 @@ pub(crate) struct AccessArgs {
 }
 
 impl AccessArgs {
-    pub(crate) fn configure(&self, config: &mut Config) {
+    pub(crate) fn configure(&self, config: &mut Config, data_dir: &Path) {
         let AccessArgs {
+            defaults,
             hardened,
             outer_services,
             encryption_key_file,
@@ -93,12 +98,14 @@ impl AccessArgs {
         config.hardened = *hardened;
         config.outer_services.clone_from(outer_services);
         config.encryption_key_file.clone_from(encryption_key_file);
-        config.audit = audit_policy_file.clone().zip(audit_log_path.clone()).map(|(policy, path)| AuditConfig {
-            policy,
-            path,
+        config.defaults.clone_from(defaults);
+        config.audit = Some(AuditConfig {
+            policy: audit_policy_file.clone(),
+            path: audit_log_path.clone().unwrap_or_else(|| data_dir.join("audit.log")),
             bytes_max: u64::from(*audit_log_maxsize) << 20,
             days_max: *audit_log_maxage,
-            files_max: *audit_log_maxbackup,
+            // A log that nobody has asked for must not fill a small disk.
+            files_max: audit_log_maxbackup.unwrap_or(if audit_policy_file.is_some() { 100 } else { 5 }),
         });
         let issuer = oidc_issuer_url.clone().filter(|url| !url.is_empty()).zip(oidc_client_id.clone());
         let oidc = issuer.map(|(issuer_url, client_id)| OidcConfig {

@@ -30,11 +30,14 @@ pub(crate) async fn start(global: &Global) -> anyhow::Result<bool> {
     if selected.is_some_and(|path| path != paths::kubeconfig(&data_dir)) || background::owner(&data_dir)?.is_some() {
         return Ok(false);
     }
+    let has_address = crate::verbs::serve::server::address::Address::load(&data_dir)?.is_some();
     let bind = if TcpListener::bind(BIND).is_ok() { BIND } else { "127.0.0.1:0" };
     // These are only defaults, and a flag would override the configuration file.
     let file = config_file::parse(&command::with_short_help, &["dhow", "up"].map(Into::into));
     let file = file.map_err(|err| anyhow::anyhow!("{}", err.to_string().trim_start_matches("error: ").trim_end()))?;
-    let defaults = [("bind", bind), ("eviction-hard", EVICTION)].into_iter().filter(|(key, _)| !file.sets(key));
+    let defaults = [("bind", bind), ("eviction-hard", EVICTION)]
+        .into_iter()
+        .filter(|(key, _)| !(file.sets(key) || (*key == "bind" && has_address)));
     let flags = defaults.map(|(key, value)| format!("--{key}={value}").into());
     background::spawn(&data_dir, std::iter::once("up".into()).chain(flags)).await?;
     output::note(format!("started a local cluster in {}", data_dir.display()));

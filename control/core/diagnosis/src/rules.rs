@@ -18,6 +18,7 @@ mod per_device;
 mod placement;
 mod pods;
 mod quick_code;
+mod redundancy;
 mod references;
 mod scaling;
 mod services;
@@ -42,7 +43,7 @@ use dhow_api::Tree;
 const GRACE_MS: u64 = 15_000;
 
 /// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
-const RULES: [fn(&Snapshot, &mut Findings); 23] = [
+const RULES: [fn(&Snapshot, &mut Findings); 24] = [
     control::check,
     nodes::check,
     storage::check,
@@ -62,6 +63,7 @@ const RULES: [fn(&Snapshot, &mut Findings); 23] = [
     deletions::check,
     images::check,
     backups::check,
+    redundancy::check,
     warnings::check,
     files::check,
     upgrade::check,

@@ -3,6 +3,7 @@
 pub mod authorize;
 mod bucket;
 pub mod certificates;
+pub mod defaults;
 pub mod hardening;
 pub mod impersonation;
 pub(crate) mod ingress;

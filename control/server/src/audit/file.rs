@@ -115,8 +115,7 @@ mod tests {
     fn a_full_file_is_set_aside_and_old_ones_go() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("logs/audit.log");
-        let config =
-            AuditConfig { policy: PathBuf::new(), path: path.clone(), bytes_max: 10, days_max: 3, files_max: 2 };
+        let config = AuditConfig { policy: None, path: path.clone(), bytes_max: 10, days_max: 3, files_max: 2 };
         let day = |day: u64| Time::parse("2026-01-02T15:04:05.678Z").unwrap() + day * DAY_MS;
         let mut log = LogFile::open(&config, day(0)).unwrap();
         for (line, at) in [("one", 0), ("two", 0), ("three", 0), ("four", 1), ("five", 1)] {

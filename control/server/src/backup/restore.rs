@@ -39,6 +39,8 @@ pub struct Restored {
     pub damage: Vec<String>,
     /// Lines that say who has access, and which revocations may be undone.
     pub access: Vec<String>,
+    /// The name of each control node that had a configuration file, and its keys without secrets.
+    pub options: Vec<(String, String)>,
     ranges: Ranges,
 }
 
@@ -151,6 +153,13 @@ fn unpack(backup: &mut dyn Read, data_dir: &Path, encryption: Encryption) -> Res
         }
     }
     let (ranges, access) = (Ranges::among(&state.objects), super::admitted::describe(&state.objects));
+    let maps =
+        state.objects.iter().filter(|it| &*it.key.resource == "configmaps" && &*it.key.namespace == "kube-system");
+    let options = maps.filter_map(|it| {
+        let name = it.key.name.strip_prefix(crate::membership::member::OPTIONS_PREFIX)?;
+        Some((name.to_owned(), it.part("data")["config.yaml"].as_str()?.to_owned()))
+    });
+    let options = options.collect();
     let dhow_store::Restored { objects, snapshot, revision } =
         state.restore(&data_dir.join(STORE), FOUNDER, Some(encryption))?;
     let volumes = volumes.restorable.len();
@@ -164,6 +173,7 @@ fn unpack(backup: &mut dyn Read, data_dir: &Path, encryption: Encryption) -> Res
         skipped_volumes,
         damage,
         access,
+        options,
         ranges,
     })
 }

@@ -21,6 +21,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+/// The time in which a member that starts stores its options, which the upload is to have.
+const OPTIONS_WAIT: Duration = Duration::from_secs(2);
 /// The first one on the disk is made so long after a start: a member that is started to try something out needs none.
 const FIRST_AFTER: Duration = Duration::from_secs(600);
 
@@ -38,8 +40,8 @@ pub(crate) async fn run(backups: Arc<Backups>, images: Arc<Images>, access: Volu
     let on_disk = repeat(membership, "writing a backup", (first, every), || write(&backups, membership), || async {});
     let in_bucket = async {
         let Some(bucket) = &backups.bucket else { return };
-        // The first upload is at once, so that a mistake in the settings shows.
-        let first = until_due(&backups.last_uploaded(), every).unwrap_or_default();
+        // The first upload is almost at once, so that a mistake in the settings shows.
+        let first = until_due(&backups.last_uploaded(), every).unwrap_or_default().max(OPTIONS_WAIT.min(every));
         let settled = Instant::now() + NODES_WAIT_MAX;
         let make = || upload(&backups, bucket, &images, &access, settled);
         let fetch_missed = || async {

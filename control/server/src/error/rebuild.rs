@@ -26,7 +26,8 @@ impl Rebuild {
     /// and address.
     pub fn hint(&self, data_dir: &Path, bind: SocketAddr) -> String {
         let Rebuild { name, witness, other, has_certificate } = self;
-        let mut command = format!("dhow server --data-dir {} --bind {bind}", data_dir.display());
+        let verb = if data_dir.join("nodes").is_dir() { "up" } else { "server" };
+        let mut command = format!("dhow {verb} --data-dir {} --bind {bind}", data_dir.display());
         if *witness {
             command.push_str(" --witness");
         }

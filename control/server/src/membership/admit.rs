@@ -28,7 +28,7 @@ use bytes::Bytes;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
-use dhow_gate::access::hardening;
+use dhow_gate::access::{defaults, hardening};
 use dhow_gate::write::claims;
 use dhow_pki::token::{MEMBER_NAME, NODE_NAME, PROOF_KEY, SINGLE_USE};
 use dhow_pki::{SigningRequest, Usage};
@@ -99,6 +99,10 @@ struct Request {
     /// Whether its release enforces hardening.
     #[serde(default)]
     hardening: bool,
+    /// The safe defaults that its options ask for, and those that its release can enforce.
+    defaults: Option<String>,
+    #[serde(default)]
+    known_defaults: Vec<String>,
     #[serde(flatten)]
     settings: ClusterSettings,
     permit: Permit,
@@ -150,6 +154,7 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
     let _turn = turn(membership).await;
     let status = membership.store.replica.status().await.map_err(unavailable)?;
     let (may, token) = rights(membership, &request, &status)?;
+    check_defaults(defaults::of(&membership.store.view()).as_deref(), &request).map_err(conflict)?;
     if !request.hardening && hardening::is_on(&membership.store.view()) {
         return Err(conflict(
             "the cluster is hardened, which the joining node's release cannot enforce: upgrade it".into(),
@@ -216,6 +221,7 @@ async fn welcome(membership: &Membership, member: &Member, certificate: &str) ->
         "ca": ca.record.trusted_pem(),
         "caRecord": ca.record.without_key(),
         "members": members,
+        "defaults": defaults::of(&membership.store.view()),
     });
     if member.witness && hardening::is_on(&membership.store.view()) {
         info!(name = member.name, "the witness gets no administrator certificate, because the cluster is hardened");
@@ -244,6 +250,24 @@ fn read_address(text: &str) -> Result<SocketAddr, ApiError> {
         )));
     }
     Ok(address)
+}
+
+/// A newcomer adopts the cluster's safe defaults, and must not change them.
+fn check_defaults(
+    adopted: Option<&str>,
+    Request { name, defaults, known_defaults, .. }: &Request,
+) -> Result<(), String> {
+    match (adopted, defaults) {
+        (_, Some(wanted)) if adopted != Some(wanted) => Err(format!(
+            "`{name}` asks for the defaults `{wanted}`, but the cluster has `{}`: remove that option, or adopt them on a \
+             member first",
+            adopted.unwrap_or(dhow_net_types::NO_DEFAULTS)
+        )),
+        (Some(version), _) if !known_defaults.iter().any(|known| known == version) => Err(format!(
+            "the cluster has the defaults `{version}`, which the release of `{name}` cannot enforce: upgrade it"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Why a newcomer with these settings would harm the cluster, if so.

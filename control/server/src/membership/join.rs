@@ -56,6 +56,7 @@ struct JoinResponse {
     /// The administrator's certificate, which a witness cannot issue. A hardened cluster sends none.
     admin: Option<KeyPair>,
     members: Vec<Member>,
+    defaults: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -73,6 +74,8 @@ pub(crate) struct JoiningMember<'a> {
     pub(crate) settings: ClusterSettings,
     /// What it shows if it has no token: it was a member.
     pub(crate) former: Option<FormerIdentity>,
+    /// The safe defaults that its options ask for.
+    pub(crate) defaults: Option<&'a str>,
 }
 
 impl JoiningMember<'_> {
@@ -83,6 +86,8 @@ impl JoiningMember<'_> {
         request["csr"] = dhow_pki::csr_for(key_pem, self.name)?.into();
         request["witness"] = self.witness.into();
         request["hardening"] = true.into();
+        request["defaults"] = self.defaults.into();
+        request["knownDefaults"] = json!(dhow_gate::access::defaults::VERSIONS);
         if self.witness {
             request["names"] = self.names.into();
         }
@@ -108,6 +113,7 @@ pub(crate) struct Joined {
     pub(crate) kept: StoredKeys,
     /// Where what was in the data directory before is now.
     pub(crate) set_aside: Option<PathBuf>,
+    pub(crate) defaults: Option<String>,
 }
 
 /// Joins, and keeps what a member must have. From then on the data directory is that member's.
@@ -175,7 +181,7 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     let mut file = MemberFile::new(cluster, &me, answer.members);
     file.generation = answer.generation;
     file.save(dir)?;
-    Ok(Joined { file, kept, set_aside })
+    Ok(Joined { file, kept, set_aside, defaults: answer.defaults })
 }
 
 /// An error that only another token can correct.

@@ -18,6 +18,8 @@ use std::sync::Arc;
 
 /// The number of the member that a cluster begins with.
 pub(crate) const FOUNDER: u64 = 1;
+/// The start of the names of the ConfigMaps in `kube-system` that hold the options of control nodes.
+pub const OPTIONS_PREFIX: &str = "dhow-options.";
 
 /// The resource under which members are kept. No kind has it: they are read and changed under `/dhow/v1/members`.
 pub(crate) const MEMBERS: &str = dhow_gate::authorize::MEMBERS;

@@ -306,7 +306,8 @@ fn forgetting(membership: &Membership, member: &Member) -> Vec<Op> {
     let is_its = |key: &Key| state.get(key).is_some_and(|claim| admit::is_held_by(&claim.tree(), member));
     let has_heir = member::all(&state).iter().any(|other| other.name == member.name && other.id != member.id);
     let [own, admin] = certs::keys_of_member(member.id, &member.name);
-    let records = [Some(member.key()), Some(own), Some(admin).filter(|_| !has_heir)].into_iter().flatten();
+    let options = Key::new("configmaps", "kube-system", format!("{}{}", member::OPTIONS_PREFIX, member.name));
+    let records = [member.key(), own].into_iter().chain([admin, options].into_iter().filter(|_| !has_heir));
     let gone = claimed.into_iter().filter(is_its).chain(records.filter(|key| state.get(key).is_some()));
     // Any other control node has the CA's key, and could issue itself another administrator certificate.
     let admin_key = certs::admin_key_of(&state, &member.name).filter(|_| member.witness && !has_heir);

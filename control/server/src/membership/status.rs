@@ -25,6 +25,8 @@ pub(crate) struct BackupStatus {
     /// `{last, missed, automatic, options}`: the latest with volumes, those that the last upload has skipped, whether
     /// uploads include them, and how to enable that.
     pub(crate) volumes: Tree,
+    /// True if one was uploaded or fetched in the last week.
+    pub(crate) is_elsewhere: bool,
     /// The interval of the automatic ones.
     pub(crate) every: Option<Duration>,
     /// The places that automatic backups go to, each with the time of its latest.
@@ -59,8 +61,8 @@ pub(crate) fn problems(membership: &Membership, status: Option<&Status>) -> Vec<
     if let Some((owner, held)) = (state.bytes() > store.bytes_max / 10 * 7).then(|| state.largest_owner()).flatten() {
         let [all, limit, held] = [state.bytes(), store.bytes_max, held].map(|bytes| bytes >> 20);
         problems.push(format!(
-            "stored objects take {all} of the {limit} MiB that its memory allows, {held} of them for {owner}: delete \
-             objects, or give it more memory"
+            "stored objects take {all} of the {limit} MiB that it allows, {held} of them for {owner}: delete objects, give it more memory, or raise \
+             --store-limit"
         ));
     }
     problems
@@ -68,11 +70,11 @@ pub(crate) fn problems(membership: &Membership, status: Option<&Status>) -> Vec<
 
 /// A member's report for the leader's list.
 pub(crate) async fn about_self(membership: &Membership) -> Tree {
-    let BackupStatus { last, volumes, .. } = (membership.backups)();
+    let BackupStatus { last, volumes, is_elsewhere, .. } = (membership.backups)();
     let mut about = json!({
         "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),
         "commit": membership.member.commit, "lastBackup": last, "volumeBackups": volumes, "hardening": true,
-        "revocation": true,
+        "revocation": true, "knownDefaults": dhow_gate::access::defaults::VERSIONS, "hasBackupElsewhere": is_elsewhere,
     });
     if !membership.member.witness {
         about["compilesFor"] = CodeFormat::ALL.into_iter().flat_map(CodeFormat::versions).collect();
@@ -126,7 +128,9 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
             "problems": if about.is_null() { clock_problem(membership, member) } else { about["problems"].clone() },
         });
         if whole {
-            for field in ["databaseBytes", "logBytes", "lastBackup", "volumeBackups", "compilesFor"] {
+            for field in
+                ["databaseBytes", "logBytes", "lastBackup", "volumeBackups", "hasBackupElsewhere", "compilesFor"]
+            {
                 row[field] = about[field].clone();
             }
             let time = |backup: &Tree| meta::text(backup, "time").to_owned();

@@ -134,7 +134,10 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
         (&Method::POST, "feed") => feed::open(&app.feeds, user, body).await,
         (&Method::POST, "workloads") => workloads::verify(&app.store, body).await,
         (&Method::GET, "images") if head.uri.query() == Some("orphaned=true") => Ok(images::orphaned(&app.images)),
-        (&Method::GET, "images") => images::list(&app.images).await,
+        (&Method::GET, "images") => images::list(&app.images, None).await,
+        (&Method::GET, _) if rest.starts_with("images/") => {
+            images::list(&app.images, rest.strip_prefix("images/")).await
+        }
         (&Method::GET, "status") => members::handle(&app.membership, user, &head.method, head.uri.path(), body).await,
         _ if rest == "members" || rest.starts_with("members/") => {
             members::handle(&app.membership, user, &head.method, head.uri.path(), body).await

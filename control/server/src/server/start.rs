@@ -35,6 +35,7 @@ use crate::server::{Server, dropped_addresses, membership_file};
 use crate::store::{self, Store, cache, expiry};
 use crate::streams::nodes::Nodes;
 use crate::streams::{Streams, log_search};
+use dhow_gate::access::defaults;
 use dhow_gate::aggregation::Remotes;
 use dhow_gate::policies::Policies;
 use dhow_gate::webhook::Webhooks;
@@ -87,6 +88,8 @@ struct Opened {
     is_founding: bool,
     /// Where the data of a member is that was lost.
     set_aside: Option<PathBuf>,
+    /// The safe defaults of the cluster that it has just joined, whose state it lacks so far.
+    joined_defaults: Option<String>,
 }
 
 pub(crate) async fn start(config: Config) -> Result<Server, ServerError> {
@@ -117,7 +120,7 @@ async fn serve(
 ) -> Result<Server, ServerError> {
     let valid_ms = u64::try_from(config.certificate_life.as_millis()).unwrap_or(pki::VALID_MS);
     let (tasks, background) = (Tasks::new("api"), Tasks::new("controllers"));
-    let Opened { replica, links, store_keys, kept, file, member, is_founding, set_aside } = opened;
+    let Opened { replica, links, store_keys, kept, file, member, is_founding, set_aside, joined_defaults } = opened;
     let StoredKeys { ca: founding_ca, record, given } = kept;
     let ranges = Ranges::resolve(Ranges::stored(&replica.state()).as_ref(), wanted_ranges(&config))?;
     let mut services = ranges.services()?;
@@ -125,13 +128,19 @@ async fn serve(
     let generation = Cluster::of(&replica.state()).map_or(0, |(cluster, _)| cluster.generation).max(file.generation);
     let store =
         Arc::new(Store::new(replica, services, config.store_bytes_max, clock_of(&founding_ca), (&tasks, &background)));
-    let audit = config.audit.as_ref().map(|audit| Audit::open(audit, store.clone())).transpose()?.map(Arc::new);
+    let adopted = joined_defaults.or_else(|| defaults::of(&store.view()));
+    for version in adopted.iter().chain(&config.defaults) {
+        defaults::check(version).map_err(|why| ServerError::Refused(format!("{why}: upgrade it")))?;
+    }
+    let has_defaults = !member.witness && (adopted.is_some() || config.defaults.is_some());
+    let audit = config.audit.as_ref().filter(|audit| audit.policy.is_some() || has_defaults);
+    let audit = audit.map(|audit| Audit::open(audit, store.clone())).transpose()?.map(Arc::new);
     let issuers = Issuers::open(&config.authentication)?;
     let acme_directory = config.acme.as_ref().map(|acme| acme.directory.clone());
     let authority = config.acme.clone().map(Authority::open).transpose()?;
     let Config {
         data_dir,
-        backups,
+        mut backups,
         compile,
         tls_sans,
         load_balancer_pool,
@@ -140,7 +149,8 @@ async fn serve(
         spans,
         ..
     } = config;
-    let Config { node_mask, backup_bucket, join, hardened, outer_services, .. } = config;
+    let Config { node_mask, backup_bucket, join, defaults, hardened, outer_services, .. } = config;
+    backups.volumes |= has_defaults && backup_bucket.is_some();
     let extra = tls_sans.iter().map(|name| pki::read_san(name)).collect::<Result<Vec<_>, _>>()?;
     if member.witness && !extra.is_empty() {
         info!(
@@ -268,7 +278,7 @@ async fn serve(
     let prepared = settled.inspect_err(|_| [&tasks, &background].into_iter().for_each(Tasks::signal))?;
     rotation::adopt_stored(&app.membership)?;
     rotation::renew_if_due(&app.membership, now()).await;
-    hardening::start(&app.membership, &background, hardened).await;
+    hardening::start(&app.membership, &background, hardening::Request { hardened, defaults }).await;
     let controllers = dhow_controllers::Config {
         cluster_cidr: app.membership.ranges.cluster_cidr.clone(),
         node_mask,
@@ -289,7 +299,7 @@ async fn serve(
     accept.into_iter().for_each(|accept| tasks.spawn("accept", accept));
     info!(address = %bound, member = app.membership.member.id, name = app.membership.member.name, "serving the API");
     let (ca_pem, links) = (app.certs.ca_pem(), link_tasks.clone());
-    Ok(Server { app, bound, admin, ca_pem, kubeconfig, set_aside, endpoint, tasks, background, links })
+    Ok(Server { app, bound, admin, ca_pem, kubeconfig, set_aside, has_defaults, endpoint, tasks, background, links })
 }
 
 fn wanted_ranges(config: &Config) -> Wanted<'_> {
@@ -510,10 +520,11 @@ async fn join_as_new_member(
         names: &config.tls_sans,
         settings: Ranges::resolve(None, wanted_ranges(config))?.settings(),
         former,
+        defaults: config.defaults.as_deref(),
     };
-    let Joined { file, kept, set_aside } = join::join(to, who, dir).await?;
+    let Joined { file, kept, set_aside, defaults } = join::join(to, who, dir).await?;
     let opened = open_member(config, file, Ok(kept), address, tasks).await?;
-    Ok(Opened { set_aside, ..opened })
+    Ok(Opened { set_aside, joined_defaults: defaults, ..opened })
 }
 
 /// What the data directory holds: `None` if it is no member's yet.
@@ -638,7 +649,12 @@ async fn open_again(
     let lacks_keys = kept.is_err();
     match open_member(config, file.clone(), kept, address, tasks).await {
         Err(ServerError::Store(error @ OpenError::Damaged { .. })) => Err(gone(error.to_string())),
-        Err(ServerError::Store(error @ OpenError::NoKey { .. })) if lacks_keys => Err(gone(error.to_string())),
+        // The other members have all data, unless the key is in a file that the operator may just have mixed up.
+        Err(ServerError::Store(error @ OpenError::NoKey { .. }))
+            if lacks_keys || (file.members.len() > 1 && config.encryption_key_file.is_none()) =>
+        {
+            Err(gone(error.to_string()))
+        }
         opened => opened.inspect(|_| {
             if join.is_some() {
                 info!("this control node has already joined; not joining again");
@@ -673,7 +689,17 @@ async fn open_member(
     if std::mem::take(&mut file.fresh) {
         file.save(dir)?;
     }
-    Ok(Opened { replica, links, store_keys, kept, file, member, is_founding: false, set_aside: None })
+    Ok(Opened {
+        replica,
+        links,
+        store_keys,
+        kept,
+        file,
+        member,
+        is_founding: false,
+        set_aside: None,
+        joined_defaults: None,
+    })
 }
 
 /// The store of a member, and its links to those that it knows of its cluster.
@@ -757,7 +783,17 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
     let mut file = MemberFile::new(id, &member, vec![member.clone()]);
     (file.fresh, file.generation) = (false, cluster.generation);
     file.save(dir)?;
-    Ok(Opened { replica, links, store_keys, kept, file, member, is_founding: true, set_aside: None })
+    Ok(Opened {
+        replica,
+        links,
+        store_keys,
+        kept,
+        file,
+        member,
+        is_founding: true,
+        set_aside: None,
+        joined_defaults: None,
+    })
 }
 
 /// Whoever was a member in the backup is none of this cluster.

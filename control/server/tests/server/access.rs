@@ -218,7 +218,7 @@ async fn what_the_policy_names_is_written_down() {
         - {level: RequestResponse, resources: [{group: '', resources: [configmaps]}]}\n\
         - {level: Metadata, resources: [{group: '', resources: [pods, secrets]}]}\n";
     std::fs::write(&policy, rules).unwrap();
-    let audit = Some(AuditConfig { policy, path: path.clone(), bytes_max: 0, days_max: 0, files_max: 0 });
+    let audit = Some(AuditConfig { policy: Some(policy), path: path.clone(), bytes_max: 0, days_max: 0, files_max: 0 });
     let data = dir.path().join("data");
     let server = Server::start(Config { audit, ..config(&data, "m1", anywhere()) }).await.unwrap();
     let admin = admin(&server);

@@ -24,7 +24,9 @@ mod traffic;
 pub use cidr::{Cidr, CidrError};
 pub use external::{EXTERNAL_PORTS_MAX, METADATA_ADDRESSES, external_ip_fault};
 pub use frontend::Frontend;
-pub use hardening::{HARDENED_LABEL, HARDENED_NAMESPACE, HARDENING_FEATURE, VOLUME_NODE_LABEL, is_hardened};
+pub use hardening::{
+    DEFAULTS_LABEL, HARDENED_LABEL, HARDENED_NAMESPACE, HARDENING_FEATURE, NO_DEFAULTS, VOLUME_NODE_LABEL, is_hardened,
+};
 pub use host_ports::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 pub use ingress_nodes::{INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node};
 pub use isolation::{ISOLATION_LABEL, ISOLATION_STRICT};

@@ -35,6 +35,12 @@ pub struct NamedImage {
     pub size: u64,
 }
 
+/// Returns whether `dhow dev` has pushed an image, possibly below the name of a namespace.
+fn is_of_development(name: &str) -> bool {
+    let below = name.split_once('/').filter(|(first, _)| !first.contains(['.', ':'])).map_or("", |(_, rest)| rest);
+    name.starts_with(DEVELOPMENT_REPOSITORIES) || below.starts_with(DEVELOPMENT_REPOSITORIES)
+}
+
 impl Store {
     /// All images that have a name.
     pub fn images(&self) -> Vec<NamedImage> {
@@ -58,8 +64,7 @@ impl Store {
     pub fn development_only(&self) -> BTreeSet<String> {
         let state = self.inner.state.lock();
         let of = |is_development: bool| -> BTreeSet<&str> {
-            let names =
-                state.names.iter().filter(|(name, _)| name.starts_with(DEVELOPMENT_REPOSITORIES) == is_development);
+            let names = state.names.iter().filter(|(name, _)| is_of_development(name) == is_development);
             names.flat_map(|(_, record)| record.parts.kept().into_keys()).collect()
         };
         let runtimes = state.layers.values().filter(|layer| layer.directory == "/");

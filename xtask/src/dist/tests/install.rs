@@ -157,6 +157,20 @@ fn data_outlasts_an_uninstall_but_not_a_purge() {
 }
 
 #[test]
+fn one_service_runs_a_control_node_with_a_node() {
+    for machine in Machine::all() {
+        let install = |arguments| machine.run(&format!("export DESTDIR=$PWD/root; install v9 --system {arguments}"));
+        install("--up -- --defaults 0.6").unwrap();
+        let unit = machine.text("root/etc/systemd/system/dhow-up.service");
+        assert!(unit.contains("\nExecStart=/usr/local/bin/dhow up --data-dir /var/lib/dhow $DHOW_OPTIONS\n"), "{unit}");
+        assert!(machine.text("root/etc/default/dhow-up").contains("\nDHOW_OPTIONS=\"--defaults 0.6\"\n"));
+        assert!(install("--control").unwrap_err().contains("would use the same data"));
+        install("--uninstall --purge").unwrap();
+        assert_eq!(machine.files("root"), BTreeMap::new());
+    }
+}
+
+#[test]
 fn a_purge_refuses_data_that_is_in_use() {
     for machine in Machine::all() {
         for dir in ["server/store", "agent", "agent/updates"].map(|dir| format!("home/.local/share/dhow/{dir}")) {

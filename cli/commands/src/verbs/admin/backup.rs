@@ -44,9 +44,9 @@ pub(crate) struct Args {
     /// Exclude the images in the cluster's registry
     #[arg(long)]
     no_images: bool,
-    /// Include the data of local and replicated volumes
-    #[arg(long, conflicts_with = "data_dir")]
-    volumes: bool,
+    /// Include the data of local and replicated volumes [default: only in a cluster with safe defaults]
+    #[arg(long, conflicts_with = "data_dir", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    volumes: Option<bool>,
     /// Accept a backup that lacks volumes which could not be read, with a warning; keep their data from the backup that
     /// it replaces
     #[arg(long, requires = "reads-volumes")]
@@ -74,7 +74,7 @@ enum IfIncomplete {
     Abort,
 }
 
-pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
     match (args.file.as_os_str() == VERIFY, &args.backup) {
         (true, Some(backup)) => {
             let volumes = super::backup_verify::run(backup, args.encryption_key_file.as_deref()).await?;
@@ -90,6 +90,10 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     if let Some(data_dir) = &args.data_dir {
         anyhow::ensure!(Object::at(&args.file)?.is_none(), "--data-dir writes only to a file");
         return back_up_stopped(&args, data_dir);
+    }
+    if args.volumes.is_none() {
+        // A user who may only fetch backups cannot read the label, and is told which claims the backup omits.
+        args.volumes = Some(crate::hardening::defaults(&global.session()?.client).await.is_ok_and(|it| it.is_some()));
     }
     let Stored { place, volumes, .. } = store(&args, global).await?;
     let result = require_complete(&args, &place, &volumes);
@@ -147,7 +151,7 @@ fn require_complete(args: &Args, place: &Path, volumes: &VolumeList) -> anyhow::
 
 impl Args {
     fn needs_all_volumes(&self) -> bool {
-        self.volumes && !self.skip_unavailable
+        self.volumes == Some(true) && !self.skip_unavailable
     }
 }
 
@@ -196,7 +200,7 @@ async fn checked_download<'a>(
     if let Some(earlier) = &earlier {
         content = backup_earlier::fill_in(content, earlier.clone(), args.file.clone());
     }
-    if !args.volumes {
+    if args.volumes != Some(true) {
         return Ok(content);
     }
     let (send, mut pieces) = tokio::sync::mpsc::channel(PIECES_QUEUE_MAX);
@@ -237,8 +241,8 @@ async fn download(
     args: &Args,
     global: &Global,
 ) -> anyhow::Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
-    let volumes = if args.volumes { "&volumes=available" } else { "" };
-    let is_protected = args.volumes && args.file.extension().is_none_or(|it| it != AFTER_DAMAGE);
+    let volumes = if args.volumes == Some(true) { "&volumes=available" } else { "" };
+    let is_protected = args.volumes == Some(true) && args.file.extension().is_none_or(|it| it != AFTER_DAMAGE);
     let replaces = is_protected && matches!(backup_earlier::written(&args.file).await, Ok(Some(_)));
     let path = format!("/dhow/v1/backup?images={}{volumes}&replaces={replaces}", !args.no_images);
     let client = global.session()?.client;
@@ -247,7 +251,7 @@ async fn download(
         let bytes = body.collect().await.context("reading the server's response")?.to_bytes();
         return Err(dhow_client::refusal(head.status.as_u16(), &bytes).into());
     }
-    if args.volumes && !head.headers.contains_key(dhow_server::VOLUMES_HEADER) {
+    if args.volumes == Some(true) && !head.headers.contains_key(dhow_server::VOLUMES_HEADER) {
         bail!("the control node cannot back up volumes: upgrade it, or omit --volumes");
     }
     for warning in head.headers.get_all(http::header::WARNING) {

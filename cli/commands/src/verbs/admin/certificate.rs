@@ -1,6 +1,8 @@
-//! `dhow certificate`: lists and revokes the cluster's certificates, and rotates the keys that sign certificates and tokens.
+//! `dhow certificate`: issues, lists and revokes certificates, and rotates the keys that sign certificates and tokens.
 
-use crate::kube::Global;
+mod issue;
+
+use crate::kube::{Global, Session};
 use crate::listing::Format;
 use crate::output;
 use anyhow::{Context as _, bail};
@@ -23,6 +25,8 @@ pub(crate) struct Args {
 enum Action {
     /// List the certificates, which are renewed automatically
     List(Format),
+    /// Issue a certificate for a user, and print a kubeconfig with it for the current namespace
+    Issue(issue::Args),
     /// Revoke the certificate of a user or administrator, and end its connections
     Revoke {
         /// The certificate, or a kubeconfig whose current context uses it
@@ -47,7 +51,7 @@ enum Action {
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
-    let client = global.session()?.client;
+    let Session { client, namespace, .. } = global.session()?;
     let (step, message) = match args.action {
         Action::List(format) => {
             let answer = client.get("/dhow/v1/certificates").await?;
@@ -56,6 +60,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             }
             return Ok(());
         }
+        Action::Issue(args) => return issue::run(&args, &client, &namespace).await,
         Action::Revoke { file, name } => return revoke(&client, file.as_deref(), name).await,
         Action::RotateCa { finish: false } => (
             "ca/begin",

@@ -80,6 +80,9 @@ async fn add(session: &Session, name: &str, witness: bool) -> anyhow::Result<()>
         output::note(format!("the new member replaces the unreachable control node \"{name}\""));
     }
     output::note("start the new member with this command; on another machine, set the listen address with --bind");
+    if witness.is_empty() {
+        output::note("to let it run Pods and serve Ingresses too, use `dhow up` in place of `dhow server`");
+    }
     let options = answer["options"].as_array().into_iter().flatten().filter_map(|option| option.as_str());
     let command =
         format!("dhow server --join {} --token {token} --name {name}{witness}", session.client.current_server());

@@ -46,7 +46,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     output::line(format!("previous data: {} (delete it when you no longer need it)", recovered.set_aside.display()));
     let key = encryption_key_file.map(|file| format!(" --encryption-key-file {}", file.display())).unwrap_or_default();
     output::note(format!(
-        "start it without --join, with `dhow server --data-dir {}{name}{key} --bind IP:PORT`; {}",
+        "start it without --join, with `dhow {} --data-dir {}{name}{key} --bind IP:PORT`; {}",
+        if data_dir.join("nodes").is_dir() { "up" } else { "server" },
         data_dir.display(),
         super::restore::OLD_MEMBERS
     ));

@@ -16,7 +16,7 @@ pub(crate) struct Args {
     /// A backup written by `dhow backup` or by a control node: a file, or an S3 object as
     /// `https://HOST/BUCKET[/PREFIX]/NAME`
     file: PathBuf,
-    /// The data directory to create; if it exists, it must be empty except for config.yaml
+    /// The data directory to create; if it exists, it must be empty except for config.yaml, address.json and the `nodes` of `dhow up`
     #[arg(long, value_name = "DIR", required_unless_present = "volumes")]
     data_dir: Option<PathBuf>,
     /// The encryption key file, if the key is stored separately; the key stays in that file
@@ -48,11 +48,20 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             restored.missing_images.join(", ")
         ));
     }
+    for (member, options) in &restored.options {
+        let path = data_dir.join(format!("{}.{member}", paths::CONFIG));
+        std::fs::write(&path, options).with_context(|| format!("writing `{}`", path.display()))?;
+        output::note(format!(
+            "the options of {member} are in `{}`: adapt its addresses, remove `join`, and rename it to {}",
+            path.display(),
+            paths::CONFIG
+        ));
+    }
     restored.access.iter().for_each(output::note);
     let dir = data_dir.display();
     let key = key_file.map(|file| format!(" --encryption-key-file {}", file.display())).unwrap_or_default();
     output::note(format!(
-        "start it with `dhow up --data-dir {dir}{key}`, or as a control node of a multi-machine cluster with \
+        "start it with `dhow up --data-dir {dir}{key}`, or as a control node without Pods with \
          `dhow server --data-dir {dir}{key}`; if it replaces the cluster, {OLD_MEMBERS}"
     ));
     for name in &restored.skipped_volumes {
@@ -79,7 +88,10 @@ fn check_empty(data_dir: &Path) -> anyhow::Result<()> {
     let half = dhow_server::unfinished(&crate::verbs::serve::server::state_dir(data_dir));
     // A new ext4 file system has `lost+found`.
     let is_harmless = |entry: std::fs::DirEntry| {
-        entry.path() == half || ["lost+found", paths::CONFIG].iter().any(|name| entry.file_name() == *name)
+        entry.path() == half
+            || ["lost+found", "nodes", paths::CONFIG, crate::verbs::serve::server::address::FILE]
+                .iter()
+                .any(|name| entry.file_name() == *name)
     };
     match std::fs::read_dir(data_dir).map(|entries| entries.flatten().all(is_harmless)) {
         Ok(true) => Ok(()),
@@ -100,6 +112,7 @@ mod tests {
         check_empty(&dir.path().join("new")).unwrap();
         std::fs::create_dir(dir.path().join("server.restoring")).unwrap();
         std::fs::create_dir(dir.path().join("lost+found")).unwrap();
+        std::fs::create_dir(dir.path().join("nodes")).unwrap();
         std::fs::write(dir.path().join("config.yaml"), "").unwrap();
         check_empty(dir.path()).unwrap();
         std::fs::create_dir(dir.path().join("agent")).unwrap();

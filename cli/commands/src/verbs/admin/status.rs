@@ -81,6 +81,9 @@ async fn print_control_plane(client: &Client, status: &Tree) {
     if status["leader"].is_null() {
         return;
     }
+    if let Ok(Some(version)) = hardening::defaults(client).await {
+        output::line(format!("defaults: {version}"));
+    }
     match hardening::is_on(client).await {
         Ok(true) => output::line("hardened: yes"),
         Ok(false) if has_sites(client).await => output::line(

@@ -89,12 +89,21 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     match args.action {
         Action::List { all_namespaces, format } => {
-            let (volumes, nodes) = tokio::try_join!(session.client.get(VOLUMES), session.client.get(NODES))?;
+            let copies = tokio::try_join!(session.client.get(VOLUMES), session.client.get(NODES));
             let namespace = (!all_namespaces).then_some(session.namespace.as_str());
             let claims = session.client.get(&resource_path("", "v1", "persistentvolumeclaims", namespace, None)).await;
-            let claims =
-                claims.inspect_err(|error| output::note(format!("usage is not shown: {error}"))).unwrap_or_default();
-            match volumes::rows(items(&volumes), items(&claims), items(&nodes), namespace) {
+            let rows = match copies {
+                Err(error) if error.is(403) && !all_namespaces => {
+                    output::note("the copies are not shown, because you cannot list volumes and nodes");
+                    volumes::claim_rows(items(&claims?))
+                }
+                copies => {
+                    let (volumes, nodes) = copies?;
+                    let claims = claims.inspect_err(|error| output::note(format!("usage is not shown: {error}")));
+                    volumes::rows(items(&volumes), items(&claims.unwrap_or_default()), items(&nodes), namespace)
+                }
+            };
+            match rows {
                 rows if format.print_rows(&rows) => {}
                 rows if rows.len() == 1 => output::note("No volumes found."),
                 rows => output::table(&rows),

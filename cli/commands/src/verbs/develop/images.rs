@@ -1,6 +1,6 @@
 //! `dhow image`: lists the images of the cluster's registry, and removes them.
 
-use crate::kube::Global;
+use crate::kube::{Global, Session};
 use crate::listing::Format;
 use crate::output;
 use anyhow::{Context as _, bail};
@@ -35,7 +35,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     match args.action.unwrap_or(Action::List(args.format)) {
         Action::List(format) => {
-            let answer = session.client.get("/dhow/v1/images").await?;
+            let answer = list(&session).await?;
             let images = answer["images"].as_array().map(Vec::as_slice).unwrap_or_default();
             if format.print_items(images) || args.format.print_items(images) {
                 return Ok(());
@@ -65,6 +65,16 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Lists all images, or else those of the user's namespace.
+pub(crate) async fn list(session: &Session) -> Result<serde_json::Value, ClientError> {
+    match session.client.get("/dhow/v1/images").await {
+        Err(err) if err.is(403) => {
+            session.client.get(&format!("/dhow/v1/images/{}", session.namespace)).await.map_err(|_| err)
+        }
+        answer => answer,
+    }
 }
 
 fn removed(image: &Reference, answer: Result<dhow_client::Response, ClientError>) -> anyhow::Result<()> {

@@ -5,7 +5,7 @@ use crate::output;
 use crate::verbs::develop::site;
 use anyhow::{Context as _, bail};
 use dhow_engine::{Description, LoadError};
-use dhow_image::{IMAGE_BYTES_MAX, Reference, SpinApp, Upload};
+use dhow_image::{IMAGE_BYTES_MAX, PushError, Reference, SpinApp, Upload};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read as _;
@@ -72,7 +72,8 @@ pub(crate) async fn push(session: &Session, file: &Path, upload: Upload, name: &
     check(&format!("`{}`", file.display()), &upload.program)?;
     // A cluster that does not answer is told of with advice, before megabytes are sent.
     session.client.get("/version").await?;
-    let digest = dhow_image::push(&session.client, upload, &reference).await?;
+    let digest =
+        dhow_image::push(&session.client, upload, &reference).await.map_err(|err| with_hint(err, session, name))?;
     output::line(format!("pushed {name} {digest}"));
     Ok(())
 }
@@ -93,9 +94,21 @@ pub(crate) async fn pack_spin_app(manifest: &Path, withheld: &BTreeSet<PathBuf>)
 async fn push_spin_app(session: &Session, app: SpinApp, name: &str) -> anyhow::Result<()> {
     let reference: Reference = name.parse().with_context(|| format!("parsing the image name `{name}`"))?;
     session.client.get("/version").await?;
-    let digest = dhow_image::push_spin_app(&session.client, app, &reference).await?;
+    let digest = dhow_image::push_spin_app(&session.client, app, &reference)
+        .await
+        .map_err(|err| with_hint(err, session, name))?;
     output::line(format!("pushed {name} {digest}"));
     Ok(())
+}
+
+/// Suggests the name under which a user of one namespace may push.
+fn with_hint(err: PushError, Session { namespace, .. }: &Session, name: &str) -> anyhow::Error {
+    match err {
+        PushError::Refused { status: 403, .. } if !name.contains('/') => {
+            anyhow::anyhow!("{err}\nhint: if you can deploy to the namespace `{namespace}`, push `{namespace}/{name}`")
+        }
+        _ => err.into(),
+    }
 }
 
 pub(crate) fn check(what: &str, program: &[u8]) -> anyhow::Result<()> {

@@ -1,5 +1,6 @@
 //! `dhow server`: runs a control node.
 
+pub(crate) mod address;
 mod chart;
 mod duties;
 mod tokens;
@@ -9,11 +10,13 @@ use crate::flags::{access, acme, ranges};
 use crate::kube::Global;
 use crate::verbs::serve::{Permanent, compile_worker};
 use crate::{kubeconfig, output, paths, signals};
+use address::Address;
 use anyhow::Context as _;
 use dhow_cli_core::kubeconfig::Current;
 use dhow_client::Client;
 use dhow_engine::{CodeSettings, LoadError, Refusals};
 use dhow_server::{BackupConfig, Bucket, Compile, CompileJob, CompileRefusal, Config, Join, Server, ServerError};
+use dhow_spans::Tracer;
 use dhow_types::Chain;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -26,15 +29,28 @@ const PREDECESSOR: Duration = Duration::from_secs(5);
 /// How long between two attempts to take them over.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// Where the control node keeps its data and listens, and which cluster it belongs to.
+const DEFAULT_BIND: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 6443);
+
 #[derive(clap::Args)]
 pub(crate) struct Args {
+    #[command(flatten)]
+    control: ControlArgs,
+    /// Run as a witness, which votes but stores no objects; for a third site in addition to two full control nodes
+    #[arg(long, conflicts_with_all = ["agent_token_file", "control_token_file"])]
+    witness: bool,
+    #[command(flatten)]
+    chart: chart::ChartArgs,
+}
+
+/// The options of a control node, for `dhow server` and `dhow up`.
+#[derive(clap::Args)]
+pub(crate) struct ControlArgs {
     /// The directory for the state, certificates and images [default: $XDG_DATA_HOME/dhow or ~/.local/share/dhow]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The address that the API listens on; it must be reachable from other control nodes
-    #[arg(long, default_value = "127.0.0.1:6443", value_name = "IP:PORT")]
-    bind: SocketAddr,
+    /// The address that the API listens on; it must be reachable from other control nodes [default: 127.0.0.1:6443, or with --defaults the address of the last start]
+    #[arg(long, value_name = "IP:PORT")]
+    bind: Option<SocketAddr>,
     /// An additional name or address for the API server's certificate; can be repeated
     #[arg(long = "tls-san", value_name = "NAME")]
     tls_sans: Vec<String>,
@@ -52,9 +68,6 @@ pub(crate) struct Args {
     /// data directory does not become a new cluster
     #[arg(long, env = "DHOW_MEMBERSHIP_FILE", value_name = "FILE")]
     membership_file: Option<PathBuf>,
-    /// Run as a witness, which votes but stores no objects; for a third site in addition to two full control nodes
-    #[arg(long)]
-    witness: bool,
     #[command(flatten)]
     pools: crate::flags::pools::Args,
     /// Hours between automatic backups to the data directory; 0 disables them
@@ -81,11 +94,13 @@ pub(crate) struct Args {
     #[command(flatten)]
     access: access::AccessArgs,
     #[command(flatten)]
-    spans: SpanArgs,
+    pub(crate) spans: SpanArgs,
+    /// The memory that stored objects may take, such as 2Gi; the process needs up to four times as much [default: an
+    /// eighth of the memory]
+    #[arg(long, value_name = "SIZE", value_parser = parse_store_limit)]
+    store_limit: Option<usize>,
     #[command(flatten)]
     tokens: tokens::TokenArgs,
-    #[command(flatten)]
-    chart: chart::ChartArgs,
     /// Lifetime of the certificates that this control node issues; for tests, which cannot wait a year
     #[arg(long, hide = true, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(3..))]
     certificate_seconds: Option<u32>,
@@ -93,68 +108,111 @@ pub(crate) struct Args {
 
 /// Where pods go that choose no scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum SchedulerProfile {
+enum SchedulerProfile {
     Spread,
     Pack,
 }
 
-pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
-    let Args { data_dir, bind, tls_sans, join, token, name, witness, backup_hours, backups_kept, .. } = args;
-    let Args { certificate_seconds, pools, scheduler_profile, acme, access, spans, .. } = args;
-    let spans = spans.start()?;
-    let data_dir = data_dir.map_or_else(paths::data_dir, Ok)?;
-    let kubeconfig = kubeconfig::checked_path(global.kubeconfig.as_ref(), &data_dir)?;
-    let mut config = Config::new(state_dir(&data_dir), bind);
-    config.name = name;
-    config.tls_sans = tls_sans;
-    config.membership_file = args.membership_file;
-    pools.configure(&mut config)?;
-    args.ranges.configure(&mut config);
-    if let Some(url) = &args.backup_s3_url {
-        anyhow::ensure!(backup_hours > 0, "--backup-s3-url needs automatic backups: set --backup-hours above 0");
-        let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        config.backup_bucket = Some(Bucket::new(url, env).map_err(|why| anyhow::anyhow!("--backup-s3-url: {why}"))?);
-        if url.starts_with("http:") {
-            tracing::warn!("backups contain the cluster's keys and are uploaded without TLS: use an https URL");
+fn parse_store_limit(text: &str) -> Result<usize, String> {
+    let bytes =
+        usize::try_from(dhow_node::parse_size(text)?).ok().filter(|bytes| (16 << 20..usize::MAX / 8).contains(bytes));
+    bytes.ok_or_else(|| "expected at least 16Mi, such as 2Gi".to_owned())
+}
+
+impl ControlArgs {
+    pub(crate) fn data_dir(&self) -> anyhow::Result<PathBuf> {
+        self.data_dir.clone().map_or_else(paths::data_dir, Ok)
+    }
+
+    /// Returns whether the options name this control node or another one to join.
+    pub(crate) fn is_one_of_several(&self) -> bool {
+        self.name.is_some() || self.join.is_some()
+    }
+
+    pub(crate) fn config(&self, data_dir: &Path, spans: &Tracer) -> anyhow::Result<Config> {
+        let former = if self.bind.is_none() { Address::load(data_dir)? } else { None };
+        let mut config =
+            Config::new(state_dir(data_dir), self.bind.or(former.as_ref().map(|it| it.bind)).unwrap_or(DEFAULT_BIND));
+        config.tls_sans =
+            former.filter(|_| self.tls_sans.is_empty()).map_or_else(|| self.tls_sans.clone(), |it| it.tls_sans);
+        config.name.clone_from(&self.name);
+        config.membership_file.clone_from(&self.membership_file);
+        self.pools.configure(&mut config)?;
+        self.ranges.configure(&mut config);
+        if let Some(url) = &self.backup_s3_url {
+            anyhow::ensure!(
+                self.backup_hours > 0,
+                "--backup-s3-url needs automatic backups: set --backup-hours above 0"
+            );
+            let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+            config.backup_bucket =
+                Some(Bucket::new(url, env).map_err(|why| anyhow::anyhow!("--backup-s3-url: {why}"))?);
+            if url.starts_with("http:") {
+                tracing::warn!("backups contain the cluster's keys and are uploaded without TLS: use an https URL");
+            }
         }
+        self.acme.configure(&mut config);
+        self.access.configure(&mut config, data_dir);
+        // A control node that has joined needs no token any more: that one is missing is told by the join itself.
+        let token = self.token.clone().or(self.tokens.read()?.control).unwrap_or_default();
+        config.join = self.join.clone().map(|server| Join { server, token });
+        config.spans = spans.clone();
+        config.packs_pods = self.scheduler_profile == SchedulerProfile::Pack;
+        config.store_bytes_max = self.store_limit.unwrap_or(config.store_bytes_max);
+        if let Some(seconds) = self.certificate_seconds {
+            config.certificate_life = Duration::from_secs(seconds.into());
+        }
+        config.backups = BackupConfig {
+            every: (self.backup_hours > 0).then(|| Duration::from_secs(u64::from(self.backup_hours) * 3600)),
+            kept: self.backups_kept,
+            volumes: self.backup_volumes,
+            volume_options: Some("`--backup-s3-url` and, without the safe defaults, `--backup-volumes`"),
+        };
+        Ok(config)
     }
-    acme.configure(&mut config);
-    access.configure(&mut config);
-    let (preset, chart) = (args.tokens.read()?, chart::Chart::new(args.chart, &data_dir)?);
-    anyhow::ensure!(
-        preset.labels.is_empty() || preset.agent.is_some() || chart.is_some(),
-        "--agent-token-labels needs --agent-token-file"
-    );
-    let token = token.or_else(|| preset.control.clone());
-    // A control node that has joined needs no token any more: that one is missing is told by the join itself.
-    config.join = join.map(|server| Join { server, token: token.unwrap_or_default() });
-    config.witness = witness;
-    config.spans = spans.tracer.clone();
-    config.packs_pods = scheduler_profile == SchedulerProfile::Pack;
-    let every = Duration::from_secs(u64::from(backup_hours) * 3600);
-    if let Some(seconds) = certificate_seconds {
-        config.certificate_life = Duration::from_secs(seconds.into());
-    }
-    let volume_options = Some(match &chart {
-        Some(_) => "the chart's values `backups.s3.url` and `backups.s3.volumes`",
-        None => "`--backup-s3-url` and `--backup-volumes` of `dhow server`",
-    });
-    config.backups = BackupConfig {
-        every: (!every.is_zero()).then_some(every),
-        kept: backups_kept,
-        volumes: args.backup_volumes,
-        volume_options,
-    };
-    let server = match &chart {
-        // The first process of a container ignores signals for which it has no handler.
-        Some(chart) => signals::unless_stopped(chart.start(&config, &kubeconfig, preset.control.as_deref())).await??,
-        None => start(config, &kubeconfig)
+
+    /// Starts a control node outside the chart.
+    pub(crate) async fn start(&self, config: Config, data_dir: &Path, kubeconfig: &Path) -> anyhow::Result<Server> {
+        self.tokens.check_labels()?;
+        let (bind, tls_sans) = (config.bind, config.tls_sans.clone());
+        let server = start(config, kubeconfig)
             .await
-            .map_err(|err| Permanent::mark_if(ends_every_start(&err), with_hint(err, &data_dir, bind)))?,
+            .map_err(|err| Permanent::mark_if(ends_every_start(&err), with_hint(err, data_dir, bind)))?;
+        let address = server.has_defaults().then(|| Address::new(bind, tls_sans));
+        Address::save(address, data_dir).unwrap_or_else(|err| output::error(&err));
+        Ok(server)
+    }
+
+    /// Does what a running control node needs its options for. Never ends.
+    pub(crate) async fn attend(&self, server: &Server, global: &Global) {
+        tokio::join!(duties::run(server, &self.tokens, None), duties::store_options(server, global.options.as_deref()));
+    }
+}
+
+pub(crate) async fn run(Args { control, witness, chart }: Args, global: &Global) -> anyhow::Result<()> {
+    let (spans, data_dir) = (control.spans.start()?, control.data_dir()?);
+    let kubeconfig = kubeconfig::checked_path(global.kubeconfig.as_ref(), &data_dir)?;
+    let mut config = control.config(&data_dir, &spans.tracer)?;
+    let (bind, chart) = (config.bind, chart::Chart::new(chart, &data_dir)?);
+    config.witness = witness;
+    let server = match &chart {
+        Some(chart) => {
+            config.backups.volume_options = Some("the chart's values `backups.s3.url` and `backups.s3.volumes`");
+            // The first process of a container ignores signals for which it has no handler.
+            signals::unless_stopped(chart.start(&config, &kubeconfig, control.tokens.read()?.control.as_deref()))
+                .await??
+        }
+        None => control.start(config, &data_dir, &kubeconfig).await?,
+    };
+    let attend = async {
+        match chart {
+            None if !witness => control.attend(&server, global).await,
+            chart => duties::run(&server, &control.tokens, chart).await,
+        }
     };
     let served = tokio::select! {
         served = serve(&server, &kubeconfig) => served,
-        () = duties::run(&server, &args.tokens, chart) => Ok(()),
+        () = attend => Ok(()),
     };
     server.stop().await;
     spans.stop().await;
@@ -162,7 +220,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 }
 
 /// Adds the one command that brings a control node back whose data is lost.
-fn with_hint(err: anyhow::Error, data_dir: &Path, bind: SocketAddr) -> anyhow::Error {
+pub(crate) fn with_hint(err: anyhow::Error, data_dir: &Path, bind: SocketAddr) -> anyhow::Error {
     let lost = err.chain().find_map(|cause| match cause.downcast_ref() {
         Some(ServerError::Lost { rebuild, .. }) => Some(rebuild.hint(data_dir, bind)),
         _ => None,
@@ -175,14 +233,7 @@ fn with_hint(err: anyhow::Error, data_dir: &Path, bind: SocketAddr) -> anyhow::E
 
 async fn serve(server: &Server, kubeconfig: &Path) -> anyhow::Result<()> {
     let stop = signals::stop_requested();
-    write_kubeconfig(server, kubeconfig)?;
-    if let Some(aside) = server.set_aside() {
-        output::announce(format!("previous data: {} (delete it when you no longer need it)", aside.display()));
-    }
-    output::announce(format!("kubeconfig: {}", kubeconfig.display()));
-    if let Some(why) = server.outage() {
-        output::announce(format!("not serving yet: {why}"));
-    }
+    announce(server, kubeconfig)?;
     output::announce(format!("ready: {}", server.url()));
     tokio::select! {
         stopped = stop => stopped.context("waiting for signals"),
@@ -192,13 +243,26 @@ async fn serve(server: &Server, kubeconfig: &Path) -> anyhow::Result<()> {
 }
 
 /// Whether an error of [`start`] is permanent. A loss is so only there: after one at run time, the next start may rejoin.
-pub(crate) fn ends_every_start(err: &anyhow::Error) -> bool {
+fn ends_every_start(err: &anyhow::Error) -> bool {
     err.downcast_ref().is_some_and(|err: &ServerError| err.is_permanent() || matches!(err, ServerError::Lost { .. }))
 }
 
 /// Adds the cluster to the kubeconfig, and makes it the current context, as kind does.
 pub(crate) fn write_kubeconfig(server: &Server, path: &Path) -> anyhow::Result<()> {
     tokio::task::block_in_place(|| kubeconfig::write(path, &server.admin_kubeconfig(), Current::Switch))
+}
+
+/// Writes the kubeconfig, and prints what the start has found.
+pub(crate) fn announce(server: &Server, path: &Path) -> anyhow::Result<()> {
+    write_kubeconfig(server, path)?;
+    if let Some(aside) = server.set_aside() {
+        output::announce(format!("previous data: {} (delete it when you no longer need it)", aside.display()));
+    }
+    output::announce(format!("kubeconfig: {}", path.display()));
+    if let Some(why) = server.outage() {
+        output::announce(format!("not serving yet: {why}"));
+    }
+    Ok(())
 }
 
 /// Renews the cluster's entries in the kubeconfig whenever control nodes come or go, or its certificate was renewed. Never

@@ -17,11 +17,11 @@ const CREATED_ANNOTATION: &str = "dhow.dev/volume-created";
 pub(crate) static DRIVER: Driver =
     Driver { name: "dhow.dev/local", modes: ONE_NODE, feature: None, on_node_disk: true, provision };
 
-fn provision(_: &Cache, request: &Request<'_>) -> Result<Provisioned, String> {
+fn provision(cache: &Cache, request: &Request<'_>) -> Result<Provisioned, String> {
     let node = request.node.ok_or("no node was selected")?;
     let restored = request.claim.restored_generation().map(|it| (RESTORED_ANNOTATION.to_owned(), it.to_string()));
     Ok(Provisioned {
-        attributes: size_attributes(request.class),
+        attributes: size_attributes(cache, request.class),
         annotations: restored.into_iter().collect(),
         affinity: Some(affinity(&node.object.key.name)),
         finalizer: Some(DATA_FINALIZER),
@@ -29,9 +29,14 @@ fn provision(_: &Cache, request: &Request<'_>) -> Result<Provisioned, String> {
 }
 
 /// Returns the attribute that makes writes beyond the capacity fail, if the class has any value for it but `false`.
-fn size_attributes(class: &Class) -> BTreeMap<String, String> {
+/// Under the safe defaults, it needs none.
+fn size_attributes(cache: &Cache, class: &Class) -> BTreeMap<String, String> {
     const ENFORCE_SIZE: &str = "enforceSize";
-    let enforces = class.parameters.get(ENFORCE_SIZE).is_some_and(|value| value != "false");
+    let system = cache.object(&dhow_state::Key::new("namespaces", "", dhow_net_types::HARDENED_NAMESPACE));
+    let has_defaults = system
+        .and_then(|it| it.index.label(dhow_net_types::DEFAULTS_LABEL))
+        .is_some_and(|it| it != dhow_net_types::NO_DEFAULTS);
+    let enforces = class.parameters.get(ENFORCE_SIZE).map_or(has_defaults, |value| value != "false");
     enforces.then(|| (ENFORCE_SIZE.to_owned(), "true".to_owned())).into_iter().collect()
 }
 

@@ -6,6 +6,7 @@ use crate::report::{Problem, Ref, View};
 use crate::snapshot::Snapshot;
 use crate::text::some;
 use dhow_api::{Tree, meta};
+use dhow_net_types::INGRESS_NODE_LABEL;
 use dhow_routes::IngressClasses;
 
 const PASSWORDS: &str = "nginx.ingress.kubernetes.io/auth-secret";
@@ -26,7 +27,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             if meta::list(ingress, "status.loadBalancer.ingress").is_empty() && !is_new(cluster, ingress) {
                 let problem = Problem::error("NoAddress", "The Ingress has no address")
                     .cause("No ready node serves it.")
-                    .next("Check its class, and that a node can listen on its `--ingress-http-port`.");
+                    .next(address_advice(cluster));
                 problems.push(problem);
             }
         }
@@ -36,6 +37,19 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             found.callers.entry(service).or_default().insert(Ref::of(ingress));
         }
     }
+}
+
+/// Once nodes have been selected for Ingresses, no others serve them.
+fn address_advice(cluster: &Snapshot) -> String {
+    let selected = cluster.all("Node").filter(|node| meta::label(node, INGRESS_NODE_LABEL) == Some("true"));
+    let selected: Vec<&Tree> = selected.collect();
+    if selected.is_empty() || selected.iter().any(|node| meta::is_ready(node)) {
+        return "Check its class, and that a node can listen on its `--ingress-http-port`.".to_owned();
+    }
+    format!(
+        "Start an ingress node ({}), or let another serve too: `kubectl label node NAME {INGRESS_NODE_LABEL}=true`.",
+        crate::text::some(selected.iter().map(|node| meta::name(node)))
+    )
 }
 
 /// A class that exists belongs to another controller.

@@ -18,8 +18,11 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
     let (ready, is_running) = (condition(pod, "Ready", "False"), pod["status"]["phase"] == "Running");
     let mut init = meta::list(pod, "status.initContainerStatuses").iter().filter(|_| !is_running);
     let init = init.rfind(|status| status["state"]["running"].is_object()).map(|status| meta::text(status, "name"));
+    // A Pod that has run keeps its phase when its node starts again without the volume.
+    let is_waiting = |status: &Tree| status["state"]["waiting"]["reason"] == "ContainerCreating";
+    let is_mounting = !is_running || meta::list(pod, "status.containerStatuses").iter().any(is_waiting);
     if let Some(event) =
-        events.first().filter(|event| event["reason"] == "FailedMount" && !is_running && init.is_none())
+        events.first().filter(|event| event["reason"] == "FailedMount" && is_mounting && init.is_none())
     {
         if let Some(problem) = storage::missing_data(cluster, pod, event) {
             return Some(problem);

@@ -17,7 +17,10 @@ const AFTER_ROLLOUT_MS: u64 = 30 * 60_000;
 const JOB_GAP_MS: u64 = 60_000;
 
 const REFUSAL_STEPS: [(&str, &str); 10] = [
-    ("the store has no room", "Delete objects that are not needed, or give the control nodes more memory."),
+    (
+        "the store has no room",
+        "Delete objects that are not needed, give the control nodes more memory, or raise their `--store-limit`.",
+    ),
     ("failed calling webhook", "Repair the webhook's server, or delete its configuration."),
     ("must specify", "Set these requests and limits in the template, or give them defaults with a LimitRange."),
     ("quota", "Raise the quota, or lower the replicas or their requests."),

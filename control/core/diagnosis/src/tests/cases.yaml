@@ -750,7 +750,19 @@ a bound claim ties a Pod to its node:
   codes: [Unschedulable]
   says: [has its data on node `n1`]
 
-a backup without volumes names the claims, and `dhow up` has no option for them:
+single points of failure are notes:
+  control:
+    leader: {}
+    members: [{role: leader, hasBackupElsewhere: false}, {role: voter, hasBackupElsewhere: false}]
+  codes: []
+  says: ["problems: none", either control node stops the API, No recent backup has left]
+a witness is a third vote, and one member's upload is enough:
+  control:
+    leader: {}
+    members: [{role: leader, hasBackupElsewhere: false}, {role: voter, hasBackupElsewhere: true}, {role: witness}]
+  codes: []
+  omits: notes
+a backup without volumes names the claims, and `dhow up` of 0.5 has no option for them:
   control: {leader: {}, lastBackup: &backup {time: "2026-01-01T11:59:00Z"}, members: [{volumeBackups: {}}]}
   PersistentVolume: &backed_up
     - metadata: {name: old, creationTimestamp: "2025-01-01T00:00:00Z"}

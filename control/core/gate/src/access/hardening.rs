@@ -3,6 +3,7 @@
 //! It is a label of `kube-system`. Where an older label already has the wanted effect, hardening sets that label, so that
 //! agents of earlier releases enforce it too.
 
+use super::defaults;
 use crate::view::View;
 use dhow_api::{Tree, meta};
 use dhow_net_types::{
@@ -28,9 +29,13 @@ pub(crate) fn default_labels(namespace: &str) -> impl Iterator<Item = (&'static 
     restriction.into_iter().chain([(ISOLATION_LABEL, ISOLATION_STRICT)])
 }
 
-/// Returns the Namespaces that lack a label of a hardened cluster. Any update adds it.
+/// Returns the Namespaces that lack a label of a hardened cluster or of the safe defaults. Any update adds it.
 pub fn unlabelled_namespaces(view: &dyn View) -> Vec<String> {
-    let lacks = |one: &Object| default_labels(&one.key.name).any(|(key, _)| one.index.label(key).is_none());
+    let (is_on, has_defaults) = (is_on(view), defaults::of(view).is_some());
+    let lacks = |one: &Object| {
+        let level = (has_defaults && *one.key.name != *HARDENED_NAMESPACE).then_some(defaults::POD_SECURITY[0]);
+        default_labels(&one.key.name).filter(|_| is_on).chain(level).any(|(key, _)| one.index.label(key).is_none())
+    };
     view.list("namespaces").iter().filter(|one| lacks(one)).map(|one| one.key.name.to_string()).collect()
 }
 

@@ -13,12 +13,18 @@ use dhow_state::Key;
 /// The repository from which agents update themselves. `kube-system` owns it, with or without strict isolation.
 const RELEASES: &str = "kube-system/dhow-release";
 
+/// With the name of a namespace, the list of the images that it owns.
+const IMAGES_OF: &str = "/dhow/v1/images/";
+
 /// RBAC, except that an owned repository is open only to those who can create Pods in its namespace, and to rules whose
 /// URL names that namespace. A rule for `/v2/*` does not reach it. Every user may read `/v2/`, which is empty: tools
 /// check a login with it.
 pub(super) fn roles_allow(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
     let owner = match &info.target {
         Target::Path(path) if path == "/v2/" && info.verb == Verb::Get && user.is_in(AUTHENTICATED) => return true,
+        Target::Path(path) if path.starts_with(IMAGES_OF) => {
+            owner(&format!("{}/", &path[IMAGES_OF.len()..]), view).map(str::to_owned)
+        }
         Target::Path(path) => parse(path).and_then(|(repository, _)| owner(&repository, view).map(str::to_owned)),
         Target::Resource(_) => None,
     };

@@ -6,6 +6,7 @@
 
 pub(super) mod approval;
 mod classes;
+mod defaults;
 mod hardening;
 mod limits;
 pub(super) mod network;
@@ -69,12 +70,14 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["pods"], default: classes::set_priority, ..NOTHING },
     Plugin { resources: &["pods"], default: classes::set_runtime, ..NOTHING },
     Plugin { resources: &["pods"], default: limits::fill, admit: limits::admit_pod, ..NOTHING },
+    Plugin { resources: &["pods"], default: defaults::limit_memory, ..NOTHING },
     Plugin { resources: &["pods"], admit: images::admit, ..NOTHING },
     Plugin { resources: &["pods"], admit: pods::size::admit, ..NOTHING },
     Plugin { resources: &["pods"], admit: limits::admit_resize, ..NOTHING },
     Plugin { resources: &["persistentvolumeclaims"], admit: limits::admit_claim, ..NOTHING },
     Plugin { resources: WORKLOADS, admit: pod_security::admit_workload, ..NOTHING },
     Plugin { resources: &["namespaces"], admit: pod_security::admit_namespace, ..NOTHING },
+    Plugin { resources: &["namespaces"], default: defaults::label_namespace, admit: defaults::preview, ..NOTHING },
     Plugin { resources: &["namespaces"], default: hardening::label_namespace, ..NOTHING },
     Plugin { resources: &["pods"], release: hardening::release_pod, ..NOTHING },
     Plugin { resources: waves::RESOURCES, default: waves::withdraw_approval, admit: waves::admit, ..NOTHING },

@@ -4,6 +4,7 @@ use super::inventory;
 use crate::kube::{Session, escape, items, name_of};
 use crate::output;
 use crate::project::rollout::{Location, Rollout, uid};
+use crate::verbs::develop::images;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::project::development::{Development, Existing, OWNER, claim_prefixes, holds_data, is_replaceable};
 use dhow_cli_core::project::objects::Images;
@@ -22,6 +23,8 @@ const DELETION_CHECK: Duration = Duration::from_millis(20);
 pub(super) struct Owned {
     session: Arc<Session>,
     development: Development,
+    /// What the names of its repositories start with.
+    repositories: String,
     /// The objects that have been applied, in order.
     objects: Vec<Location>,
     /// The UIDs of the claims that each namespace had when it was first used.
@@ -36,7 +39,13 @@ impl Owned {
     /// Takes over the objects that a killed run has left.
     pub(super) async fn new(session: Arc<Session>, development: Development) -> anyhow::Result<Self> {
         let (earlier_claims, jobs) = (BTreeMap::new(), BTreeMap::new());
-        let mut owned = Self { session, development, objects: vec![], earlier_claims, claim_owners: vec![], jobs };
+        // A user of one namespace can push only below its name.
+        let is_confined = session.client.get("/dhow/v1/images").await.is_err_and(|err| err.is(403))
+            && images::list(&session).await.is_ok();
+        let owner = if is_confined { format!("{}/", session.namespace) } else { String::new() };
+        let repositories = format!("{owner}{DEVELOPMENT_REPOSITORIES}{}/", development.project);
+        let mut owned =
+            Self { session, development, repositories, objects: vec![], earlier_claims, claim_owners: vec![], jobs };
         owned.objects = inventory::search(&owned.session, None, &owned.selector()).await?;
         Ok(owned)
     }
@@ -47,7 +56,7 @@ impl Owned {
     }
 
     pub(super) fn repository(&self, component: &str) -> String {
-        format!("{DEVELOPMENT_REPOSITORIES}{}/{component}", self.development.project)
+        format!("{}{component}", self.repositories)
     }
 
     /// Applies the objects, deletes those whose manifests are gone, and returns the places of all.
@@ -197,7 +206,7 @@ impl Owned {
     /// Removes the project's images from the registry, except for the `current` ones.
     pub(super) async fn remove_images(&self, current: &Images) {
         let removed = async {
-            let list = self.session.client.get("/dhow/v1/images").await?;
+            let list = images::list(&self.session).await?;
             for image in list["images"].as_array().into_iter().flatten() {
                 let [name, tag, digest] =
                     ["name", "tag", "digest"].map(|field| image[field].as_str().unwrap_or_default());

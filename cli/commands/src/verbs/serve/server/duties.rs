@@ -1,4 +1,4 @@
-//! Keeps preset tokens and the chart's Secrets current while this control node leads.
+//! Keeps preset tokens and the chart's Secrets current while this control node leads, and stores its options.
 
 use super::{chart, tokens};
 use anyhow::Context as _;
@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use dhow_client::Client;
 use dhow_pki::Identity;
 use dhow_server::Server;
-use serde_json::Value as Tree;
+use serde_json::{Value as Tree, json};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -48,6 +48,30 @@ impl Admin {
 /// Decodes a text in base64.
 pub(super) fn decode(value: &Tree) -> Option<String> {
     String::from_utf8(STANDARD.decode(value.as_str()?).ok()?).ok()
+}
+
+/// Keeps the keys of the configuration file in a ConfigMap, so that every backup has them. `None` removes it.
+pub(super) async fn store_options(server: &Server, options: Option<&str>) {
+    const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
+    let name = format!("{}{}", dhow_server::OPTIONS_PREFIX, server.name());
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {crate::paths::CONFIG: options}});
+    let store = async || {
+        let (client, path) = (Admin::of(server)?.client, format!("{CONFIG_MAPS}/{name}"));
+        match (client.get(&path).await, options) {
+            (Err(error), None) if error.is(404) => return anyhow::Ok(()),
+            (Err(error), _) if error.is(404) => client.create(CONFIG_MAPS, &map).await?,
+            (Err(error), _) => return Err(error.into()),
+            (Ok(_), None) => client.delete(&path, None).await?,
+            (Ok(_), Some(_)) => client.update(&path, &map).await?,
+        };
+        Ok(())
+    };
+    while let Err(error) = store().await {
+        if options.is_some() && server.outage().is_none() {
+            tracing::warn!(why = format!("{error:#}"), "storing the configuration file for backups failed; retrying");
+        }
+        sleep(ROUND).await;
+    }
 }
 
 /// Never ends.

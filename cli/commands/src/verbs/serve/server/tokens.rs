@@ -16,13 +16,13 @@ const ROLE_LABEL: &str = "dhow.dev/preset-token";
 pub(super) struct TokenArgs {
     /// Admit agents that have the token in this file: 32 to 256 random characters, chosen beforehand. Use the same
     /// value on every control node
-    #[arg(long, value_name = "FILE", conflicts_with = "witness")]
+    #[arg(long, value_name = "FILE")]
     agent_token_file: Option<PathBuf>,
     /// Give the Nodes that join with that token these labels, which the agents cannot change
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     agent_token_labels: Vec<String>,
     /// Admit control nodes that have the token in this file, and use it for --join. It gives full access
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["token", "witness"])]
+    #[arg(long, value_name = "FILE", conflicts_with = "token")]
     control_token_file: Option<PathBuf>,
 }
 
@@ -36,6 +36,15 @@ pub(super) struct Tokens {
 impl TokenArgs {
     pub(super) fn has_files(&self) -> bool {
         self.agent_token_file.is_some() || self.control_token_file.is_some()
+    }
+
+    /// The chart has a token for agents without a file.
+    pub(super) fn check_labels(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.agent_token_labels.is_empty() || self.agent_token_file.is_some(),
+            "--agent-token-labels needs --agent-token-file"
+        );
+        Ok(())
     }
 
     pub(super) fn read(&self) -> anyhow::Result<Tokens> {

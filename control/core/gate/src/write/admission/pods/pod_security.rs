@@ -17,7 +17,7 @@ mod checks;
 const PREFIX: &str = "pod-security.kubernetes.io/";
 
 /// Pods that are looked at when a namespace gets a stricter level.
-const PODS_MAX: usize = 3000;
+pub(crate) const PODS_MAX: usize = 3000;
 
 /// How much a namespace asks of its pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -192,6 +192,11 @@ pub(crate) fn admit_namespace(attributes: &Attributes<'_>, namespace: &Tree) -> 
         return Ok(Vec::new());
     }
     Ok(existing_pods(attributes, meta::name(namespace), new.enforce))
+}
+
+/// Describes the Pods of a namespace that the level of the safe defaults would refuse.
+pub(crate) fn against_baseline(attributes: &Attributes<'_>, namespace: &str) -> Vec<String> {
+    existing_pods(attributes, namespace, Wanted { level: Level::Baseline, version: Version(Some(36)) })
 }
 
 /// Upstream's sentences about the pods that are there: one for each set of reasons, with the first pod's name.

@@ -1,0 +1,170 @@
+//! The options of a node, for `dhow agent` and `dhow up`.
+
+use super::ingress::IngressArgs;
+use super::node_logs::NodeLogArgs;
+#[cfg(feature = "compiler")]
+use crate::verbs::serve::compile_worker;
+use anyhow::Context as _;
+use dhow_engine::Code;
+use dhow_image::Registries;
+use dhow_node::{Compile, Config, KeepSecrets, Node, StartOptions, Thresholds};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+#[derive(clap::Args)]
+pub(crate) struct NodeArgs {
+    /// Labels to set on the Node, for selection by Pods and node groups
+    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = dhow_node::parse_label)]
+    node_labels: Vec<(String, String)>,
+    /// The address for node ports and for traffic from other nodes [default: that of the node's interface, or for `dhow up` that of --bind]
+    #[arg(long, value_name = "IP")]
+    node_ip: Option<std::net::IpAddr>,
+    /// The network interface to serve on, whatever its address [default: the one used before; at first that of the route
+    /// to the server, or a LAN if that route uses a modem]
+    #[arg(long, value_name = "NAME", conflicts_with = "node_ip")]
+    node_interface: Option<String>,
+    /// HTTP port for Ingresses; 0 picks a free port [default: 80, falling back to 8080]
+    #[arg(long, value_name = "PORT")]
+    ingress_http_port: Option<u16>,
+    /// HTTPS port for Ingresses [default: 443, falling back to 8443]
+    #[arg(long, value_name = "PORT")]
+    ingress_https_port: Option<u16>,
+    #[command(flatten)]
+    ingress: IngressArgs,
+    /// Serve the node's metrics on this address over plain HTTP without authentication, for a local Prometheus
+    #[arg(long, value_name = "IP:PORT")]
+    metrics_bind_address: Option<std::net::SocketAddr>,
+    /// Serve a SOCKS5 and HTTP proxy on this address, so that local programs can reach Services by name and Pods by
+    /// address
+    #[arg(long, value_name = "IP:PORT")]
+    proxy_bind_address: Option<std::net::SocketAddr>,
+    /// Keep this node's Pods from reaching these address ranges outside the cluster, except for the API and the Services
+    /// that the control nodes list with --outer-services
+    #[arg(long, value_name = "CIDR,...", value_delimiter = ',')]
+    deny_egress: Vec<dhow_node::Cidr>,
+    /// Allow Pods to use Wasm files on this machine as images (file:///…); always on for `dhow up`
+    #[arg(long)]
+    allow_file_images: bool,
+    /// Allow Wasm files as images (file:///…) only under this directory; can be repeated
+    #[arg(long = "file-image-dir", value_name = "DIR")]
+    file_image_dirs: Vec<PathBuf>,
+    /// Allow Pods to mount paths under this directory (hostPath); can be repeated
+    #[arg(long = "allow-host-path", value_name = "DIR")]
+    allow_host_paths: Vec<PathBuf>,
+    /// Serve volumes of dhow.dev/shared from this mounted network file system; can be repeated
+    #[arg(long = "share", value_name = "NAME=DIR")]
+    shares: Vec<String>,
+    /// Allow Pods to reach this TCP port of this machine's loopback as host.dhow.internal; can be repeated
+    #[arg(long = "allow-loopback-port", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) allow_loopback_ports: Vec<u16>,
+    /// Offer this serial device to Pods that request the resource serial.dhow.dev/NAME; can be repeated
+    #[arg(long = "serial-port", value_name = "NAME=DEVICE", value_parser = dhow_node::parse_serial_port)]
+    serial_ports: Vec<dhow_node::HostInterface>,
+    /// Keep the Secrets of Pods, Ingresses and Gateways on disk, encrypted, for use while offline; a start without
+    /// this flag removes them
+    #[arg(long)]
+    keep_secrets: bool,
+    /// An existing file with 32 to 4096 random bytes, the key for --keep-secrets [default: a generated key in the data
+    /// directory]
+    #[arg(long, value_name = "FILE", requires = "keep_secrets")]
+    keep_secrets_key_file: Option<PathBuf>,
+    /// Memory and disk thresholds that trigger Pod eviction, e.g. memory.available<100Mi,nodefs.available<5%
+    #[arg(long, value_name = "THRESHOLDS", value_parser = Thresholds::parse)]
+    eviction_hard: Option<Thresholds>,
+    /// The longest time that containers get to exit when the agent stops, whatever their Pods' grace periods
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    shutdown_grace_seconds: u32,
+    /// YAML file that configures registry mirrors, CAs, credentials, signature keys and image garbage collection
+    #[arg(long, value_name = "FILE")]
+    registry_config: Option<PathBuf>,
+    /// Where to compile programs: on this machine, or on the control node to save local resources
+    #[cfg(feature = "compiler")]
+    #[arg(long, value_name = "WHERE", default_value = "here")]
+    compile: CompileWhere,
+    #[command(flatten)]
+    logs: NodeLogArgs,
+    /// Run programs in an interpreter instead of as native code: 4 to 11 times slower, but works on any processor
+    #[arg(long)]
+    pulley: bool,
+    /// Accept TCP connections on this port once the node is ready, for a readiness probe
+    #[arg(long, value_name = "PORT")]
+    ready_port: Option<u16>,
+}
+
+/// Who compiles programs.
+#[cfg(feature = "compiler")]
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum CompileWhere {
+    /// This machine
+    Here,
+    /// The control node
+    ControlNode,
+}
+
+impl NodeArgs {
+    pub(crate) fn shutdown_grace(&self) -> Duration {
+        Duration::from_secs(self.shutdown_grace_seconds.into())
+    }
+
+    /// Returns the node's address, if an option decides it.
+    pub(crate) async fn address(&self, data_dir: &Path) -> Option<IpAddr> {
+        match &self.node_interface {
+            Some(interface) => Some(dhow_node::address_of_interface(interface, data_dir).await),
+            None => self.node_ip,
+        }
+    }
+
+    pub(crate) fn has_fixed_address(&self) -> bool {
+        self.node_ip.is_some()
+    }
+
+    /// Reads the options that need no cluster, so that a mistake in them is reported before a join.
+    pub(crate) fn options(&self) -> anyhow::Result<StartOptions> {
+        let mut options = StartOptions::default();
+        options.logs = self.logs.config()?;
+        options.shares = dhow_node::Shares::new(&self.shares, &self.allow_host_paths)
+            .map_err(|why| anyhow::anyhow!("--share: {why}"))?;
+        options.deny_egress.clone_from(&self.deny_egress);
+        if self.keep_secrets {
+            options.keep_secrets =
+                self.keep_secrets_key_file.clone().map_or(KeepSecrets::KeyInDataDir, KeepSecrets::KeyFile);
+        }
+        Ok(options)
+    }
+
+    /// Gives a node what its machine has only once: the ports, the proxy and the devices.
+    pub(crate) fn give_machine(&self, config: &mut Config, options: &mut StartOptions) -> anyhow::Result<()> {
+        config.node_port_ip = Some(config.node_ip);
+        config.ingress = self.ingress.settings()?;
+        config.metrics_address = self.metrics_bind_address;
+        config.proxy_address = self.proxy_bind_address;
+        config.interfaces.clone_from(&self.serial_ports);
+        options.ready_address = self.ready_port.map(|port| (self.node_ip.unwrap_or([0; 4].into()), port).into());
+        Ok(())
+    }
+
+    pub(crate) async fn start(&self, mut config: Config, options: StartOptions) -> anyhow::Result<Node> {
+        let ports = [(80, self.ingress_http_port), (443, self.ingress_https_port)];
+        config.ingress_ports = ports.into_iter().filter_map(|(port, chosen)| Some((port, chosen?))).collect();
+        config.host_port_ip = Some(config.node_ip);
+        config.allow_file_images |= self.allow_file_images;
+        config.file_image_dirs.clone_from(&self.file_image_dirs);
+        config.allow_host_paths.clone_from(&self.allow_host_paths);
+        config.eviction = self.eviction_hard.clone().unwrap_or_default();
+        config.labels = self.node_labels.iter().cloned().collect();
+        config.code = if self.pulley { Code::Pulley } else { Code::Native };
+        config.compile = Compile::ControlNode;
+        #[cfg(feature = "compiler")]
+        if matches!(self.compile, CompileWhere::Here) {
+            config.compile = Compile::Here(compile_worker::compiler());
+        }
+        if let Some(path) = &self.registry_config {
+            config.registries = Registries::load(path)?;
+        }
+        let name = config.name.clone();
+        let node = Node::start_with(config, options).await.with_context(|| format!("starting node `{name}`"))?;
+        node.allow_loopback_ports(&self.allow_loopback_ports);
+        Ok(node)
+    }
+}
