@@ -92,7 +92,7 @@ pub(crate) struct NodeArgs {
     ready_port: Option<u16>,
 }
 
-/// Who compiles programs.
+/// The place where programs are compiled.
 #[cfg(feature = "compiler")]
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum CompileWhere {

@@ -23,7 +23,7 @@ const DELETION_CHECK: Duration = Duration::from_millis(20);
 pub(super) struct Owned {
     session: Arc<Session>,
     development: Development,
-    /// What the names of its repositories start with.
+    /// The prefix of the names of its repositories.
     repositories: String,
     /// The objects that have been applied, in order.
     objects: Vec<Location>,
