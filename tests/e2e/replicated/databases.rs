@@ -53,26 +53,30 @@ impl Fleet {
 fn a_good_copy_takes_over_from_a_corrupt_database_and_an_equal_one_does_not() {
     let _processors = reserve_processors();
     let mut fleet = Fleet::with_ledger();
-    let [first, second] = fleet.in_sync(2).try_into().unwrap();
+    let first = fleet.in_sync(2).remove(0);
     assert!(fleet.database(&first).with_extension("db-wal").exists(), "a new cluster writes the new formats");
     fleet.ask("/append/1").unwrap();
+    let epoch = fleet.record()["epoch"].take();
     fleet.zero_page(&first);
     eventually(|| holds("it is repaired", fleet.ask("/check")? == "ok" && fleet.copies_aside(&first) == 1));
     assert_eq!(fleet.ask("/rows").unwrap(), "1");
     fleet.await_damage(false);
-    assert_eq!(fleet.in_sync(2)[0], second);
+    assert_ne!(fleet.record()["epoch"], epoch, "the copy has taken over");
+    // If the first node is repaired before the new Pod is scheduled, the Pod and the primary can return to it.
+    let [primary, copy] = fleet.in_sync(2).try_into().unwrap();
 
     // Damage that the node has not seen reaches a copy that is behind.
-    fleet.stop_agent(&first);
-    fleet.zero_page(&second);
+    fleet.stop_agent(&copy);
+    fleet.zero_page(&primary);
     eventually(|| fleet.ask("/append/2"));
-    fleet.start_agent(&first);
+    fleet.start_agent(&copy);
     fleet.in_sync(2);
     let epoch = fleet.record()["epoch"].take();
     assert_ne!(fleet.ask("/check").unwrap_or_default(), "ok");
     fleet.ask("/append/3").unwrap();
     fleet.await_damage(true);
-    assert_eq!((fleet.record()["epoch"].take(), fleet.copies_aside(&first)), (epoch, 1));
+    let aside = fleet.copies_aside(&primary) + fleet.copies_aside(&copy);
+    assert_eq!((fleet.record()["epoch"].take(), aside), (epoch, 1));
 }
 
 #[test]
