@@ -81,6 +81,31 @@ fn an_older_cluster_names_the_objects_that_an_upgrade_affects() {
 }
 
 #[test]
+fn single_points_of_failure_are_notes() {
+    let members = |roles: &[&str], is_backed_up: bool| {
+        let members: Vec<Tree> =
+            roles.iter().map(|role| json!({"role": role, "hasBackupElsewhere": is_backed_up})).collect();
+        json!({"control": {"leader": {}, "members": members}})
+    };
+    let ingress = |class: &str, second_node_serves: &str| {
+        let node =
+            |name, serves| json!({"metadata": {"name": name, "labels": {dhow_net_types::INGRESS_NODE_LABEL: serves}}});
+        json!({"Node": [node("a", "true"), node("b", second_node_serves)], "Ingress": [{"spec": {"ingressClassName": class}}],
+            "IngressClass": [{"metadata": {"name": "dhow"}, "spec": {"controller": "dhow.dev/ingress"}}]})
+    };
+    for (case, expected) in [
+        (members(&["leader", "voter"], true), &["TwoVoters"][..]),
+        (members(&["leader", "voter", "witness"], true), &[]),
+        (members(&["leader", "learner"], false), &["NoBackupElsewhere"]),
+        (ingress("dhow", "false"), &["OneIngressNode"]),
+        (ingress("dhow", "true"), &[]),
+        (ingress("other", "false"), &[]),
+    ] {
+        assert_eq!(report(&case).notes.iter().map(|note| note.code).collect::<Vec<_>>(), expected, "{case}");
+    }
+}
+
+#[test]
 fn finished_pods_request_nothing_and_degraded_ones_are_ready() {
     let pod = |phase: &str| {
         let conditions = ["Ready", "dhow.dev/RequestsFailing"].map(|kind| json!({"type": kind, "status": "True"}));

@@ -151,6 +151,10 @@ impl Container<'_> {
             cannot_start(detail)
         } else if end["reason"] == "Evicted" {
             evicted(detail)
+        } else if end["reason"] == "OOMKilled" && detail.starts_with("the node ran out of memory") {
+            problem("OutOfMemory", View::Metrics).cause(format!("{name} was killed because {detail}.")).next(
+                "Raise `resources.requests.memory` to what it uses, limit the node's other containers, or add a node.",
+            )
         } else if end["reason"] == "OOMKilled" {
             let limit = self.spec["resources"]["limits"]["memory"].as_str().map(|at| format!(" at its limit of {at}"));
             problem("OutOfMemory", View::Metrics)

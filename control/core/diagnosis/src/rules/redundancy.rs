@@ -5,6 +5,7 @@ use crate::report::{Problem, Ref};
 use crate::snapshot::Snapshot;
 use dhow_api::{Tree, meta};
 use dhow_net_types::INGRESS_NODE_LABEL;
+use dhow_routes::IngressClasses;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let Some(status) = cluster.control.as_ref().ok().filter(|_| cluster.namespace.is_none()) else { return };
@@ -18,7 +19,9 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     }
     let ingress: Vec<&Tree> =
         cluster.all("Node").filter(|it| meta::label(it, INGRESS_NODE_LABEL) == Some("true")).collect();
-    if let ([only], 2.., Some(_)) = (&ingress[..], nodes, cluster.all("Ingress").chain(cluster.all("Gateway")).next()) {
+    let classes = IngressClasses::read(cluster.all("IngressClass"));
+    let served = cluster.all("Ingress").filter(|it| cluster.observed.routes(it).is_some_and(|it| classes.have(it)));
+    if let ([only], 2.., Some(_)) = (&ingress[..], nodes, served.chain(cluster.all("Gateway")).next()) {
         let note = Problem::expected("OneIngressNode", "Ingresses and Gateways depend on one node")
             .cause(format!("Only node `{}` serves them.", meta::name(only)))
             .next(format!("Let another serve them too: `kubectl label node NAME {INGRESS_NODE_LABEL}=true`."));

@@ -153,6 +153,13 @@ only a recent crash of a ready Pod is shown:
         containerStatuses: [{restartCount: 1, state: {running: {}}, lastState: {terminated: {reason: OOMKilled, finishedAt: "2026-01-01T11:51:00Z"}}}]
   codes: [OutOfMemory]
   says: ["warning: Pod a/x: Restarted 1 time"]
+a container that its node's lack of memory killed needs a higher request:
+  Pod:
+    - status:
+        containerStatuses: [{state: {waiting: {reason: CrashLoopBackOff}}, lastState: {terminated: {reason: OOMKilled, message: the node ran out of memory}}}]
+  codes: [OutOfMemory]
+  says: [resources.requests.memory]
+  omits: resources.limits.memory
 Pods that wait:
   Pod:
     - {metadata: {name: a}, spec: {schedulerName: volcano}}
