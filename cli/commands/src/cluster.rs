@@ -18,7 +18,7 @@ pub(crate) enum Verb {
     Server(serve::server::Args),
     /// Create, list or remove join tokens
     Token(admin::token::Args),
-    /// List, drain or remove nodes
+    /// List, approve, drain or remove nodes
     Node(admin::node::Args),
     /// Show Sites and their rollouts, update agents, and pause, approve or undo waves
     Fleet(admin::fleet::Args),
@@ -34,7 +34,7 @@ pub(crate) enum Verb {
     Restore(admin::restore::Args),
     /// Make a surviving control node a cluster of its own, after the quorum is lost
     Recover(admin::recover::Args),
-    /// List the cluster's certificates, or rotate its CA or token signing key
+    /// Issue, list or revoke certificates, or rotate the cluster's CA or token signing key
     Certificate(admin::certificate::Args),
     /// Rotate the key that encrypts the control nodes' data at rest
     Encryption(admin::encryption::Args),
