@@ -9,11 +9,13 @@ use crate::Tree;
 use crate::field::Faults;
 use crate::{meta, validate};
 
+mod clustertrustbundle;
 mod column;
 pub mod common;
 mod conversions;
 mod custom;
 mod deviceclass;
+mod devicetaintrule;
 mod kind;
 mod resourceclaim;
 mod resourceclaimtemplate;
@@ -52,6 +54,7 @@ mod node;
 mod persistentvolume;
 mod persistentvolumeclaim;
 mod pod;
+mod podcertificaterequest;
 mod poddisruptionbudget;
 mod podtemplate;
 mod priorityclass;
@@ -67,6 +70,7 @@ mod serviceaccount;
 mod servicecidr;
 mod statefulset;
 mod storageclass;
+mod storageversionmigration;
 mod volumeattachment;
 mod volumeattributesclass;
 mod volumes;
@@ -96,6 +100,7 @@ pub use node::NODE;
 pub use pod::{
     POD, annotations as pod_annotations, api_access, per_device, requests as pod_requests, serving as http_serving,
 };
+pub use podcertificaterequest::POD_CERTIFICATE_SECONDS_MIN;
 pub use priorityclass::SYSTEM_CLASSES as SYSTEM_PRIORITY_CLASSES;
 pub use priorityclass::system_classes as system_priority_classes;
 pub use secret::SECRET;
@@ -139,6 +144,8 @@ static BUILT_IN: &[&Kind] = &[
     &cronjob::CRON_JOB,
     &job::JOB,
     &certificatesigningrequest::CERTIFICATE_SIGNING_REQUEST,
+    &clustertrustbundle::CLUSTER_TRUST_BUNDLE,
+    &podcertificaterequest::POD_CERTIFICATE_REQUEST,
     &lease::LEASE,
     &endpointslice::ENDPOINT_SLICE,
     &event::EVENT_V1,
@@ -156,6 +163,7 @@ static BUILT_IN: &[&Kind] = &[
     &rbac::ROLE,
     &rbac::ROLE_BINDING,
     &deviceclass::DEVICE_CLASS,
+    &devicetaintrule::DEVICE_TAINT_RULE,
     &resourceclaim::RESOURCE_CLAIM,
     &resourceclaimtemplate::RESOURCE_CLAIM_TEMPLATE,
     &resourceslice::RESOURCE_SLICE,
@@ -166,6 +174,7 @@ static BUILT_IN: &[&Kind] = &[
     &storageclass::STORAGE_CLASS,
     &volumeattachment::VOLUME_ATTACHMENT,
     &volumeattributesclass::VOLUME_ATTRIBUTES_CLASS,
+    &storageversionmigration::STORAGE_VERSION_MIGRATION,
     &customresourcedefinition::CUSTOM_RESOURCE_DEFINITION,
 ];
 

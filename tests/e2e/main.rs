@@ -44,6 +44,7 @@ mod operators;
 mod output;
 mod own_namespace;
 mod per_device;
+mod pod_certificates;
 mod pods;
 mod policies;
 mod prefetch;

@@ -62,6 +62,8 @@ const ROOTS: &[&str] = &[
     "io.k8s.api.batch.v1.CronJob",
     "io.k8s.api.batch.v1.Job",
     "io.k8s.api.certificates.v1.CertificateSigningRequest",
+    "io.k8s.api.certificates.v1.ClusterTrustBundle",
+    "io.k8s.api.certificates.v1.PodCertificateRequest",
     "io.k8s.api.coordination.v1.Lease",
     "io.k8s.api.discovery.v1.EndpointSlice",
     "io.k8s.api.events.v1.Event",
@@ -80,6 +82,7 @@ const ROOTS: &[&str] = &[
     "io.k8s.api.rbac.v1.Role",
     "io.k8s.api.rbac.v1.RoleBinding",
     "io.k8s.api.resource.v1.DeviceClass",
+    "io.k8s.api.resource.v1.DeviceTaintRule",
     "io.k8s.api.resource.v1.ResourceClaim",
     "io.k8s.api.resource.v1.ResourceClaimTemplate",
     "io.k8s.api.resource.v1.ResourceSlice",
@@ -90,14 +93,19 @@ const ROOTS: &[&str] = &[
     "io.k8s.api.storage.v1.StorageClass",
     "io.k8s.api.storage.v1.VolumeAttachment",
     "io.k8s.api.storage.v1.VolumeAttributesClass",
+    "io.k8s.api.storagemigration.v1.StorageVersionMigration",
     "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition",
     "io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService",
     "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions",
     "io.k8s.apimachinery.pkg.apis.meta.v1.Status",
 ];
 
-/// Fields of `k8s-pb`'s older release that are gone from [`RELEASE`]: alpha ones, by type and protobuf name.
-const GONE: &[(&str, &str)] = &[("io.k8s.api.core.v1.PodSpec", "workload_ref")];
+/// Fields of `k8s-pb`'s older release that are gone from [`RELEASE`]: alpha and beta ones, by type and protobuf name.
+const GONE: &[(&str, &str)] = &[
+    ("io.k8s.api.certificates.v1.PodCertificateRequestSpec", "pkix_public_key"),
+    ("io.k8s.api.certificates.v1.PodCertificateRequestSpec", "proof_of_possession"),
+    ("io.k8s.api.core.v1.PodSpec", "workload_ref"),
+];
 
 /// Alpha fields, by type and JSON name, that Kubernetes drops by default. Without them in the table, a write that sets
 /// one gets the warning or error for an unknown field.
@@ -358,10 +366,9 @@ impl WireTypes {
         Ok(WireTypes(types))
     }
 
-    /// A message that is stable only since [`RELEASE`] has the same numbers in its last beta.
+    /// A message that is stable only since [`RELEASE`] has the same numbers in its last beta or alpha.
     fn get(&self, module: &str, rust_name: &str) -> Option<&WireType> {
-        let beta = || self.0.get(&wire_key(&format!("{module}beta1"), rust_name));
-        self.0.get(&wire_key(module, rust_name)).or_else(beta)
+        ["", "beta1", "alpha3"].iter().find_map(|level| self.0.get(&wire_key(&format!("{module}{level}"), rust_name)))
     }
 }
 

@@ -140,7 +140,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
 }
 
 /// The name of a signer: `example.com/signer-name`.
-fn signer(path: &Path<'_>, name: &str, faults: &mut Faults) {
+pub(super) fn signer(path: &Path<'_>, name: &str, faults: &mut Faults) {
     if name == "kubernetes.io/legacy-unknown" {
         faults.push(Fault::invalid(path, name, "the legacy signerName is not allowed via this API version"));
         return;

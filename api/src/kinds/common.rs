@@ -97,6 +97,18 @@ pub(in crate::kinds) fn restore(new: &mut Tree, old: &Tree, field: &str) {
 
 // -------------------------------------------------------------------------------------------------------------- checks
 
+/// Checks a status whose conditions are of Kubernetes' common type `Condition`.
+pub(in crate::kinds) fn conditions(new: &Tree, _old: &Tree, faults: &mut Faults) {
+    let list = Path::root("status.conditions");
+    for (i, condition) in meta::list(new, "status.conditions").iter().enumerate() {
+        let (path, text) = (list.index(i), |field| meta::text(condition, field));
+        validate::required_name(&path.field("type"), text("type"), validate::qualified_name, faults);
+        validate::required_one_of(&path.field("status"), text("status"), &["False", "True", "Unknown"], faults);
+        validate::required(&path, condition, "lastTransitionTime", faults);
+        validate::required(&path, condition, "reason", faults);
+    }
+}
+
 /// What is wrong with a name that may be any part of a path, in words.
 pub(in crate::kinds) fn path_segment(name: &str) -> Vec<String> {
     match name {

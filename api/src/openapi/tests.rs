@@ -81,9 +81,9 @@ fn every_type_and_field_has_a_description() {
     for found in table().types() {
         let schemas = Schemas { descriptions: &descriptions, made: BTreeMap::new(), open: BTreeSet::new() };
         for field in &found.fields {
-            // Upstream leaves the words of JSON Schema to its own pages.
-            let is_of_schema = matches!(found.short_name(), "JSONSchemaProps" | "ExternalDocumentation");
-            if !is_of_schema && schemas.describe(found, field).is_none() {
+            let is_bare_upstream =
+                matches!(found.short_name(), "JSONSchemaProps" | "ExternalDocumentation" | "GroupResource");
+            if !is_bare_upstream && schemas.describe(found, field).is_none() {
                 bare.push(format!("{}.{}", found.name, field.json));
             }
         }

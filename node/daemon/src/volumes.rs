@@ -19,6 +19,7 @@ use parking_lot::RwLock;
 use crate::layout::AttemptDir;
 use crate::volumes::container_files::encode;
 
+pub(crate) mod certificates;
 pub(crate) mod claim;
 pub(crate) mod container_files;
 pub(crate) mod features;

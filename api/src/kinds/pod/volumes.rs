@@ -3,14 +3,26 @@
 use std::collections::BTreeSet;
 
 use crate::field::{Fault, Faults, Path};
+use crate::kinds::certificatesigningrequest::signer;
+use crate::kinds::podcertificaterequest::validate_wish;
 use crate::quantity::Quantity;
-use crate::{Tree, meta, validate};
+use crate::{Tree, meta, selector, validate};
 
 /// Highest file mode: rwx for everyone.
 const MODE_MAX: i64 = 0o777;
 
+const KEY_TYPES: [&str; 6] = ["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
+const CERTIFICATE_PATHS: [&str; 3] = ["credentialBundlePath", "keyPath", "certificateChainPath"];
+/// Maximum `podCertificate` sources of a Pod. The node requests and renews them one after another.
+const CERTIFICATES_MAX: usize = 16;
+
 /// Finds the faults and gives the names of the volumes that mounts may refer to.
 pub(super) fn validate<'a>(path: &Path<'_>, spec: &'a Tree, faults: &mut Faults) -> BTreeSet<&'a str> {
+    let sources = meta::list(spec, "volumes").iter().flat_map(|volume| meta::list(volume, "projected.sources"));
+    if sources.filter(|source| meta::at(source, "podCertificate").is_some()).count() > CERTIFICATES_MAX {
+        faults
+            .push(Fault::forbidden(path, format!("may not have more than {CERTIFICATES_MAX} podCertificate sources")));
+    }
     let mut names = BTreeSet::new();
     for (i, volume) in meta::list(spec, "volumes").iter().enumerate() {
         let path = path.index(i);
@@ -163,6 +175,8 @@ fn projected(path: &Path<'_>, source: &Tree, faults: &mut Faults) {
                 "secret" | "configMap" => files(&path, projection, "name", faults),
                 "downwardAPI" => downward(&path, projection, faults),
                 "serviceAccountToken" => token(&path, projection, faults),
+                "clusterTrustBundle" => trust_bundle(&path, projection, faults),
+                "podCertificate" => pod_certificate(&path, projection, faults),
                 _ => {}
             }
             for file in chosen_paths(projection) {
@@ -178,7 +192,37 @@ fn projected(path: &Path<'_>, source: &Tree, faults: &mut Faults) {
 /// The paths that a source names itself; those that follow from the keys of an object are not known yet.
 fn chosen_paths(projection: &Tree) -> impl Iterator<Item = &str> {
     let items = meta::list(projection, "items").iter().map(|item| meta::text(item, "path"));
-    items.chain([meta::text(projection, "path")]).filter(|path| !path.is_empty())
+    let own = ["path"].into_iter().chain(CERTIFICATE_PATHS).map(|field| meta::text(projection, field));
+    items.chain(own).filter(|path| !path.is_empty())
+}
+
+fn trust_bundle(path: &Path<'_>, source: &Tree, faults: &mut Faults) {
+    file_path(&path.field("path"), meta::text(source, "path"), faults);
+    let labels = meta::at(source, "labelSelector");
+    match (meta::at(source, "name"), meta::at(source, "signerName")) {
+        (None, None) => faults.push(Fault::required(path, "either name or signerName must be specified")),
+        (Some(_), Some(_)) => faults.push(Fault::forbidden(path, "only one of name and signerName may be used")),
+        (Some(_), None) if labels.is_some() => {
+            faults.push(Fault::forbidden(path.field("labelSelector"), "must be unset if name is specified"));
+        }
+        (Some(_), None) => validate::required(path, source, "name", faults),
+        (None, Some(_)) => {
+            signer(&path.field("signerName"), meta::text(source, "signerName"), faults);
+            labels.inspect(|labels| selector::validate(&path.field("labelSelector"), labels, faults));
+        }
+    }
+}
+
+fn pod_certificate(path: &Path<'_>, source: &Tree, faults: &mut Faults) {
+    validate_wish(path, source, "userAnnotations", faults);
+    validate::required_one_of(&path.field("keyType"), meta::text(source, "keyType"), &KEY_TYPES, faults);
+    if chosen_paths(source).next().is_none() {
+        let words = "specify at least one of credentialBundlePath, keyPath, and certificateChainPath";
+        faults.push(Fault::required(path, words));
+    }
+    for field in CERTIFICATE_PATHS.into_iter().filter(|field| !meta::text(source, field).is_empty()) {
+        file_path(&path.field(field), meta::text(source, field), faults);
+    }
 }
 
 /// How long a token of a ServiceAccount is good for, at the least and at the most.

@@ -15,19 +15,17 @@ pub(in crate::kinds) fn of(metadata: &Path<'_>, spec: &Path<'_>, tree: &Tree) ->
             hidden(&path.index(i).field("env"), container, &mut words);
         }
     }
-    unsupported_sources(&spec.field("volumes"), tree, &mut words);
+    unsupported_keys(&spec.field("volumes"), tree, &mut words);
     words
 }
 
-fn unsupported_sources(path: &Path<'_>, tree: &Tree, words: &mut Vec<String>) {
+fn unsupported_keys(path: &Path<'_>, tree: &Tree, words: &mut Vec<String>) {
     for (i, volume) in meta::list(tree, "spec.volumes").iter().enumerate() {
-        for name in ["clusterTrustBundle", "podCertificate"] {
-            if meta::list(volume, "projected.sources").iter().any(|source| source.get(name).is_some()) {
-                words.push(format!(
-                    "{}: Dhow does not support the source {name}, so the Pod will not start",
-                    path.index(i)
-                ));
-            }
+        let types = meta::list(volume, "projected.sources").iter().map(|it| meta::text(it, "podCertificate.keyType"));
+        for key_type in types.filter(|it| ["RSA3072", "RSA4096", "ECDSAP521"].contains(it)) {
+            let instead = "use ECDSAP256, ECDSAP384 or ED25519";
+            let path = path.index(i);
+            words.push(format!("{path}: Dhow cannot generate {key_type} keys, so the Pod will not start: {instead}"));
         }
     }
 }
@@ -80,9 +78,11 @@ mod tests {
     }
 
     #[test]
-    fn unsupported_sources_get_a_warning() {
-        let volumes = json!([{"emptyDir": {}}, {"projected": {"sources": [{"secret": {}}, {"podCertificate": {}}]}}]);
-        let want = "spec.volumes[1]: Dhow does not support the source podCertificate, so the Pod will not start";
+    fn unsupported_key_types_get_a_warning() {
+        let sources = ["ED25519", "RSA3072"].map(|key_type| json!({"podCertificate": {"keyType": key_type}}));
+        let volumes = json!([{"emptyDir": {}}, {"projected": {"sources": sources}}]);
+        let want = "spec.volumes[1]: Dhow cannot generate RSA3072 keys, so the Pod will not start: \
+                    use ECDSAP256, ECDSAP384 or ED25519";
         assert_eq!(of(&Path::root("metadata"), &Path::root("spec"), &json!({"spec": {"volumes": volumes}})), [want]);
     }
 

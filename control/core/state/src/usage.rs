@@ -43,7 +43,7 @@ enum Owner {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the store has no room for {owner}, which has {} MiB while others have {} MiB of the {} MiB that this control \
-     node's memory allows: delete objects, or give the control nodes more memory",
+     node allows: delete objects, give the control nodes more memory, or raise their `--store-limit`",
     .held >> 20, .others >> 20, .limit >> 20
 )]
 pub struct NoRoom {
@@ -161,6 +161,7 @@ fn cost(key: &Key, json: &[u8], index: &Index) -> (Owner, usize) {
         ("events", _) if index.field("reportingComponent").is_some_and(|it| AGENT_COMPONENTS.contains(&it)) => {
             Owner::Writer(format!("node {}", name("reportingInstance")))
         }
+        ("podcertificaterequests.certificates.k8s.io", _) => Owner::Writer(format!("node {}", name("spec.nodeName"))),
         ("certificatesigningrequests.certificates.k8s.io", _) => Owner::Writer(name("spec.username")),
         (_, "" | "kube-system" | "kube-node-lease") => Owner::Cluster,
         _ => Owner::Namespace(key.namespace.clone()),

@@ -22,6 +22,7 @@ mod metrics_adapter;
 mod node_access;
 mod node_routes;
 mod nodes;
+mod pod_certificates;
 mod readable;
 mod registry;
 mod replication;

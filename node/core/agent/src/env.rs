@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::k8s::{self, Container, EnvVarSource, PersistentVolumeClaim, Pod, ResourceFieldSelector};
 use crate::spec;
-use crate::volumes::{PersistentVolume, TokenRequest};
+use crate::volumes::{CertificateRequest, Credential, PersistentVolume, TokenRequest, TrustBundle};
 
 mod file;
 
@@ -49,6 +49,9 @@ pub struct References {
     pub claims: BTreeSet<String>,
     /// Tokens of its service account.
     pub tokens: BTreeSet<TokenRequest>,
+    pub certificates: BTreeSet<CertificateRequest>,
+    /// Whether it mounts any ClusterTrustBundle.
+    pub has_trust_bundles: bool,
     /// Files with variables.
     pub files: BTreeSet<EnvFile>,
 }
@@ -64,6 +67,10 @@ pub struct Objects {
     pub claims: BTreeMap<String, ClaimedVolume>,
     /// Tokens of the pod's service account, or why there is none.
     pub tokens: BTreeMap<TokenRequest, Result<String, String>>,
+    /// Certificates of the pod, or why there is none.
+    pub certificates: BTreeMap<CertificateRequest, Result<Credential, String>>,
+    /// All ClusterTrustBundles by name, if the pod mounts any.
+    pub trust_bundles: BTreeMap<String, TrustBundle>,
     /// What the files with variables hold.
     pub files: BTreeMap<EnvFile, EnvFileContent>,
 }

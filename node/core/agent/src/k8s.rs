@@ -454,7 +454,7 @@ objects! {
         optional { read_only: bool }
     }
 
-    /// Files from several sources. Compared with the volume that admission adds, so its supported sources have every field.
+    /// Files from several sources. Compared with the volume that admission adds, so its sources have every field.
     #[derive(PartialEq)]
     struct ProjectedVolumeSource {
         optional { default_mode: i32, sources: Vec<VolumeProjection> }
@@ -464,10 +464,10 @@ objects! {
     #[derive(PartialEq)]
     struct VolumeProjection {
         optional {
-            cluster_trust_bundle: ClusterTrustBundleProjection,
+            cluster_trust_bundle: Box<ClusterTrustBundleProjection>,
             config_map: ConfigMapProjection,
             downward_api = "downwardAPI": DownwardAPIProjection,
-            pod_certificate: PodCertificateProjection,
+            pod_certificate: Box<PodCertificateProjection>,
             secret: SecretProjection,
             service_account_token: ServiceAccountTokenProjection,
         }
@@ -500,13 +500,38 @@ objects! {
         optional { audience: String, expiration_seconds: i64 }
     }
 
-    /// An unsupported source. Only its presence matters.
+    /// Projected CA certificates.
     #[derive(PartialEq)]
-    struct ClusterTrustBundleProjection {}
+    struct ClusterTrustBundleProjection {
+        required { path: String }
+        optional { label_selector: LabelSelector, name: String, optional: bool, signer_name: String }
+    }
 
-    /// An unsupported source. Only its presence matters.
+    /// A query on labels.
     #[derive(PartialEq)]
-    struct PodCertificateProjection {}
+    struct LabelSelector {
+        optional { match_expressions: Vec<LabelSelectorRequirement>, match_labels: BTreeMap<String, String> }
+    }
+
+    /// A condition on one label.
+    #[derive(PartialEq)]
+    struct LabelSelectorRequirement {
+        required { key: String, operator: String }
+        optional { values: Vec<String> }
+    }
+
+    /// A projected private key and certificate.
+    #[derive(PartialEq)]
+    struct PodCertificateProjection {
+        required { key_type: String, signer_name: String }
+        optional {
+            certificate_chain_path: String,
+            credential_bundle_path: String,
+            key_path: String,
+            max_expiration_seconds: i32,
+            user_annotations: BTreeMap<String, String>,
+        }
+    }
 }
 
 // Persistent volumes.

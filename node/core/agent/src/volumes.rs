@@ -11,12 +11,14 @@ use crate::k8s::{Container, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolu
 
 pub mod api_access;
 mod budget;
+mod certificates;
 mod claims;
 mod shared;
 mod tokens;
 
 use budget::Budget;
 pub use budget::FileBytes;
+pub use certificates::{CertificateRequest, Credential, TrustBundle};
 use claims::claimed;
 pub use claims::{
     CREATED_ANNOTATION, DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, Replication, claim_name,
@@ -133,9 +135,9 @@ pub enum VolumeFault {
         /// What is wrong with the claim.
         why: String,
     },
-    /// The token of the pod's service account is not there.
+    /// A token, a certificate or a trust bundle is not there.
     #[error("MountVolume.SetUp failed for volume \"{volume}\" : {why}")]
-    NoToken {
+    NoCredential {
         /// The volume's name in the pod.
         volume: String,
         /// Why there is none.
@@ -195,6 +197,8 @@ pub fn references(pod: &Pod) -> References {
             refs.config_maps.extend(source.config_map.as_ref().map(|s| s.name.clone()));
             refs.secrets.extend(source.secret.as_ref().map(|s| s.name.clone()));
             refs.tokens.extend(source.service_account_token.as_ref().map(|s| TokenRequest::of(pod, s)));
+            refs.certificates.extend(source.pod_certificate.as_deref().map(CertificateRequest::of));
+            refs.has_trust_bundles |= source.cluster_trust_bundle.is_some();
         }
     }
     refs
@@ -322,7 +326,8 @@ fn content(
 
 fn shows_secrets(volume: &Volume) -> bool {
     let mut projected = volume.projected.iter().flat_map(|p| p.sources.iter().flatten());
-    volume.secret.is_some() || projected.any(|s| s.secret.is_some() || s.service_account_token.is_some())
+    volume.secret.is_some()
+        || projected.any(|s| s.secret.is_some() || s.service_account_token.is_some() || s.pod_certificate.is_some())
 }
 
 fn projected(
@@ -332,7 +337,8 @@ fn projected(
     source: &ProjectedVolumeSource,
     files: &mut Files<'_, '_>,
 ) -> Result<(), VolumeFault> {
-    let mode = source.default_mode;
+    let (mode, volume) = (source.default_mode, files.volume);
+    let missing = |why| VolumeFault::NoCredential { volume: volume.to_owned(), why };
     for source in source.sources.iter().flatten() {
         if let Some(s) = &source.config_map {
             let wanted = Wanted::config_map(&s.name, s.items.as_deref(), s.optional, mode);
@@ -346,8 +352,16 @@ fn projected(
             let wish = TokenRequest::of(pod, s);
             let none = || Err(format!("no token for service account \"{}\"", wish.account));
             let token = objects.tokens.get(&wish).cloned().unwrap_or_else(none);
-            let token = token.map_err(|why| VolumeFault::NoToken { volume: files.volume.to_owned(), why })?;
-            files.put(&s.path, token.as_bytes(), mode)?;
+            files.put(&s.path, token.map_err(missing)?.as_bytes(), mode)?;
+        } else if let Some(s) = &source.cluster_trust_bundle {
+            files.put(&s.path, certificates::anchors(s, &objects.trust_bundles).map_err(missing)?.as_bytes(), mode)?;
+        } else if let Some(s) = &source.pod_certificate {
+            let none = || Err(format!("no certificate from the signer \"{}\"", s.signer_name));
+            let credential = objects.certificates.get(&CertificateRequest::of(s)).cloned().unwrap_or_else(none);
+            credential
+                .map_err(missing)?
+                .files(s)
+                .try_for_each(|(path, text)| files.put(path, text.as_bytes(), mode))?;
         } else {
             return Err(VolumeFault::Unsupported { volume: files.volume.to_owned() });
         }

@@ -47,6 +47,7 @@ use crate::update::Updates;
 use crate::update::driver::Driver;
 use crate::update::prepare::{Keyring, Preparation};
 use crate::update::versions::Versions;
+use crate::volumes::certificates::Certificates;
 use crate::volumes::features;
 use crate::volumes::host_path::HostPaths;
 use crate::volumes::mounter::{COMPUTATIONS_MAX, DISK_WORK_MAX, Mounter};
@@ -77,6 +78,7 @@ impl StartUp {
             memory: SetUpMemory::new(self.capacity.allocatable_memory()),
             registry: self.engine.volumes().clone(),
             tokens: Tokens::new(client.clone()),
+            certificates: Certificates::new(client.clone()),
             host_paths: HostPaths::new(config.allow_host_paths.clone()),
             shares,
             gates: Arc::default(),

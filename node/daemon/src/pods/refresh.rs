@@ -1,4 +1,5 @@
-//! Keeps the volumes of running Pods up to date with their sources: ConfigMaps, Secrets, the Pod's labels and tokens.
+//! Keeps the volumes of running Pods up to date with their sources: ConfigMaps, Secrets, ClusterTrustBundles, and the
+//! Pod's labels, tokens and certificates.
 //!
 //! Each ConfigMap and Secret that a volume uses is watched once for all Pods, unless it is immutable. A failed update
 //! is retried later. Until then the volume keeps its content, because stale files are better for a running program than
@@ -23,6 +24,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::events::{Recorder, warning};
 use crate::last_known::LastKnown;
 use crate::sandbox::Sandboxes;
+use crate::volumes::certificates::TRUST_BUNDLES;
 use crate::volumes::mounter::Mounter;
 use crate::volumes::set_up;
 
@@ -55,7 +57,7 @@ impl Refresh {
     }
 }
 
-/// A ConfigMap or Secret: its resource, namespace and name.
+/// A ConfigMap or Secret: its resource, namespace and name. [`TRUST_BUNDLES`] without these stands for all of them.
 type Source = (&'static str, String, String);
 
 /// What is known of one source.
@@ -224,6 +226,7 @@ impl Refresher {
 
     fn forget(&mut self, uid: &Uid) {
         self.parts.mounter.tokens.forget(uid);
+        self.parts.mounter.certificates.forget(uid);
         let Some(known) = self.pods.remove(uid) else { return };
         for source in known.sources {
             let Some(watched) = self.sources.get_mut(&source) else { continue };
@@ -281,7 +284,11 @@ impl Refresher {
         let unwatched = |source: &Source| {
             self.sources.get(source).is_none_or(|watched| watched.task.is_none() && !watched.immutable)
         };
-        known.stale || known.sources.iter().any(unwatched) || self.parts.mounter.tokens.is_due(uid, &known.tokens)
+        let Mounter { tokens, certificates, .. } = &*self.parts.mounter;
+        known.stale
+            || known.sources.iter().any(unwatched)
+            || tokens.is_due(uid, &known.tokens)
+            || certificates.is_due(uid)
     }
 
     fn refresh(&mut self, uid: &Uid, fault: Fault) {
@@ -307,20 +314,24 @@ impl Refresher {
     }
 }
 
-/// The ConfigMaps and Secrets that a pod's volumes take files from, and the tokens.
+/// The objects that a pod's volumes take files from, and the tokens.
 fn sources(pod: &Pod) -> (BTreeSet<Source>, BTreeSet<TokenRequest>) {
-    let References { config_maps, secrets, tokens, .. } = volumes::references(pod);
+    let References { config_maps, secrets, tokens, has_trust_bundles, .. } = volumes::references(pod);
     let namespace = pod.metadata.namespace.clone().unwrap_or_default();
     let maps = config_maps.into_iter().map(|name| ("configmaps", name));
     let all = maps.chain(secrets.into_iter().map(|name| ("secrets", name)));
-    (all.map(|(resource, name)| (resource, namespace.clone(), name)).collect(), tokens)
+    let bundles = has_trust_bundles.then(|| (TRUST_BUNDLES, String::new(), String::new()));
+    (all.map(|(resource, name)| (resource, namespace.clone(), name)).chain(bundles).collect(), tokens)
 }
 
 /// Tells of each change of a source, until nobody listens.
 async fn watch(client: Client, source: Source, news: mpsc::Sender<News>, _share: Share) {
     let (resource, namespace, name) = &source;
     let selected = dhow_client::escape(&format!("metadata.name={name}"));
-    let path = format!("/api/v1/namespaces/{namespace}/{resource}?fieldSelector={selected}");
+    let path = match *resource {
+        TRUST_BUNDLES => TRUST_BUNDLES.to_owned(),
+        _ => format!("/api/v1/namespaces/{namespace}/{resource}?fieldSelector={selected}"),
+    };
     let mut changes = client.watch(&path).quiet();
     loop {
         let found = changes.next().await.into_object();

@@ -101,6 +101,7 @@ impl SandboxSetUp {
             sandbox.volumes
         });
         self.mounter.tokens.forget(&pod.uid);
+        self.mounter.certificates.forget(&pod.uid);
         self.switch.remove_pod(&pod.uid);
         // Only volumes would go: a container's own files are removed when it exits.
         if keep == Keep::Logs && volumes.as_ref().is_some_and(|volumes| volumes.are_empty()) {

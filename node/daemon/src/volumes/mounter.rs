@@ -10,6 +10,7 @@ use crate::layout::Layout;
 use crate::location::Location;
 use crate::objects::ObjectReader;
 use crate::set_up_memory::SetUpMemory;
+use crate::volumes::certificates::Certificates;
 use crate::volumes::gates::Gates;
 use crate::volumes::host_path::HostPaths;
 use crate::volumes::shares::Shares;
@@ -30,6 +31,7 @@ pub(crate) struct Mounter {
     /// The open claims.
     pub(crate) registry: dhow_volume::Volumes,
     pub(crate) tokens: Tokens,
+    pub(crate) certificates: Certificates,
     pub(crate) host_paths: HostPaths,
     pub(crate) shares: Shares,
     pub(crate) gates: Arc<Gates>,

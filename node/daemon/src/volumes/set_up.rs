@@ -263,6 +263,12 @@ async fn plan(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair) -> Result<Pl
     } else {
         mounter.tokens.of(uid, pod, references.tokens).await
     };
+    if references.has_trust_bundles {
+        objects.trust_bundles = Box::pin(mounter.certificates.trust_bundles()).await?;
+    }
+    if !references.certificates.is_empty() {
+        objects.certificates = Box::pin(mounter.certificates.of(uid, pod, references.certificates)).await;
+    }
     let (copy, location, memory) = (pod.clone(), mounter.location.of_pod(ips), mounter.memory.clone());
     let plan = move || {
         let (plans, bytes) = volumes::plan(&copy, &location, &objects);

@@ -280,6 +280,8 @@ fn node_may(node: &str, verb: Verb, request: &ResourceRequest) -> bool {
         (("", "serviceaccounts"), "token", Verb::Create) => true,
         // As kubelets do to renew their certificates; what for is looked at when it is written.
         (("certificates.k8s.io", "certificatesigningrequests"), "", Verb::Create) => true,
+        // Admission checks that the request is for one of the node's Pods.
+        (("certificates.k8s.io", "podcertificaterequests"), "", Verb::Create) => true,
         (("coordination.k8s.io", "leases"), "", Verb::Create) => request.namespace == NODE_LEASES,
         (("coordination.k8s.io", "leases"), "", Verb::Update | Verb::Patch | Verb::Delete) => {
             request.namespace == NODE_LEASES && request.name == node

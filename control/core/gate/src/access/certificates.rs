@@ -17,6 +17,8 @@ use serde_json::json;
 
 /// Where the requests are stored.
 pub const REQUESTS: &str = "certificatesigningrequests.certificates.k8s.io";
+pub(crate) const POD_REQUESTS: &str = "podcertificaterequests.certificates.k8s.io";
+pub(crate) const TRUST_BUNDLES: &str = "clustertrustbundles.certificates.k8s.io";
 
 const GROUP: &str = "certificates.k8s.io";
 const CLIENT: &str = CLUSTER_SIGNERS[0];
@@ -52,23 +54,30 @@ pub(crate) fn reserved(tree: &Tree, request: &SigningRequest) -> Option<String> 
 /// signer that it asks.
 pub(crate) fn check_signer(user: &User, info: &RequestInfo, view: &dyn View) -> Result<(), ApiError> {
     let Target::Resource(target) = &info.target else { return Ok(()) };
-    if info.verb.is_read() || target.group != GROUP || target.resource != "certificatesigningrequests" {
+    if info.verb.is_read() || target.group != GROUP {
         return Ok(());
     }
+    let resource = format!("{}.{GROUP}", target.resource);
     let verb = match target.subresource.as_str() {
         "approval" => "approve",
         "status" => "sign",
         _ => return Ok(()),
     };
     // One that is not there is found missing in a moment.
-    let Some(object) = view.get(&Key::new(REQUESTS, "", target.name.as_str())) else { return Ok(()) };
+    let key = Key::new(resource.as_str(), target.namespace.as_str(), target.name.as_str());
+    let Some(object) = view.get(&key) else { return Ok(()) };
     let signer = object.index.field("spec.signerName").unwrap_or_default();
-    let of_domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
-    if [signer, &of_domain].iter().any(|name| authorize(user, &ask(verb, GROUP, "signers", ("", name)), view).is_ok()) {
+    if may_use_signer(user, verb, signer, view) {
         return Ok(());
     }
     let why = format!("user not permitted to {verb} requests with signerName {signer:?}");
-    Err(ApiError::refused(REQUESTS, &target.name, &why))
+    Err(ApiError::refused(&resource, &target.name, &why))
+}
+
+/// Whether a user may `approve`, `sign` or `attest` for a signer, or for all signers of its domain.
+pub(crate) fn may_use_signer(user: &User, verb: &str, signer: &str, view: &dyn View) -> bool {
+    let of_domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
+    [signer, &of_domain].iter().any(|name| authorize(user, &ask(verb, GROUP, "signers", ("", name)), view).is_ok())
 }
 
 /// By these sub-resources, which serve for nothing else, roles give leave to have a kubelet's client certificate without

@@ -1,6 +1,7 @@
 //! Authorizes a node's reads: its own Pods, the objects that they refer to, and what the Pod network is built from.
 
 use super::authorize::{NODE_LEASES, contains};
+use super::certificates::POD_REQUESTS;
 use super::user::User;
 use super::{ingress, pods, rbac};
 use crate::request::{ResourceRequest, Verb};
@@ -27,6 +28,10 @@ pub(super) fn may_read(node: &str, verb: Verb, request: &ResourceRequest, view: 
                 || ingress::may_read_config_map(node, object, stored().as_deref(), view)
         }
         ("", "persistentvolumeclaims" | "serviceaccounts") => is_named(node, resource, object, view),
+        // The node must learn that a request has expired.
+        ("certificates.k8s.io", "podcertificaterequests") if verb == Verb::Get => {
+            view.get(&Key::new(POD_REQUESTS, object.namespace, object.name)).is_none_or(|it| runs(node, &it))
+        }
         ("coordination.k8s.io", "leases") => request.namespace == NODE_LEASES && name == node,
         (site::GROUP, "sites") => {
             let own = view.get(&Key::new("nodes", "", node));
@@ -34,7 +39,7 @@ pub(super) fn may_read(node: &str, verb: Verb, request: &ResourceRequest, view: 
         }
         // Agents find the volumes of their own disk by watching all of them.
         ("", "services" | "nodes" | "namespaces" | "persistentvolumes")
-        | ("certificates.k8s.io", "certificatesigningrequests")
+        | ("certificates.k8s.io", "certificatesigningrequests" | "clustertrustbundles")
         | ("discovery.k8s.io", "endpointslices")
         | ("networking.k8s.io", "ingresses" | "ingressclasses" | "networkpolicies")
         | (GATEWAY_API, _) => true,
@@ -77,7 +82,7 @@ impl WorkloadClaim {
     }
 }
 
-/// Whether the Pod is bound to the node.
+/// Whether a Pod, or a request for its certificate, names the node.
 pub(super) fn runs(node: &str, pod: &Object) -> bool {
     !node.is_empty() && pod.index.field("spec.nodeName") == Some(node)
 }

@@ -12,6 +12,7 @@ mod limits;
 pub(super) mod network;
 pub(super) mod node;
 pub(super) mod node_key;
+pub(super) mod pod_certificates;
 pub(super) mod pods;
 mod policy;
 mod quota;
@@ -20,6 +21,7 @@ pub(super) mod volumes;
 mod waves;
 
 use super::{Context, Part};
+use crate::access::certificates::{POD_REQUESTS, TRUST_BUNDLES};
 use crate::access::rbac;
 use crate::policies::{BINDINGS, POLICIES};
 use crate::webhook::CONFIGURATIONS;
@@ -89,6 +91,8 @@ const ADMISSION: &[Plugin] = &[
         admit: approval::admit,
         ..NOTHING
     },
+    Plugin { resources: &[POD_REQUESTS], admit: pod_certificates::admit_request, ..NOTHING },
+    Plugin { resources: &[TRUST_BUNDLES], admit: pod_certificates::admit_bundle, ..NOTHING },
     Plugin { resources: &["priorityclasses.scheduling.k8s.io"], admit: classes::admit_priority_class, ..NOTHING },
     Plugin { resources: &["nodes"], default: node::timestamp_taints, claim: pod_ranges::claim, ..NOTHING },
     Plugin { resources: &["nodes"], claim: node::restrict_ingress, ..NOTHING },

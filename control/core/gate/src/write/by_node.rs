@@ -58,6 +58,7 @@ pub(super) fn check(
         ("persistentvolumes", _) => &fields::VOLUME,
         ("configmaps", _) => &fields::BUCKET_KEY,
         (crate::access::certificates::REQUESTS, _) => &fields::SIGNING_REQUEST,
+        (crate::access::certificates::POD_REQUESTS, _) => &fields::POD_CERTIFICATE_REQUEST,
         // Only a role that an administrator has bound to the node leads here.
         _ => return Ok(()),
     };

@@ -314,6 +314,7 @@ pub(super) fn plan(
             }
             let warnings = rules::check_status(kind, &new, old_tree)?;
             pod_status::check(ctx, kind, object, &new, old_tree)?;
+            admission::pod_certificates::check_status(&attributes, object, &new)?;
             consult::validate(ctx, served, Some(old), &new, part)?;
             if kind.is_custom() {
                 return Ok(Plan { warnings, ..store(ctx, kind, object, old_tree, new, Vec::new())? });

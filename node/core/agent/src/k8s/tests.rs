@@ -141,11 +141,7 @@ fn types_that_are_compared_or_copied_into_the_status_have_every_field() {
     );
     assert_eq!(populated::<VolumeMount>(), populated::<full::VolumeMount>());
 
-    let mut projected = populated::<full::ProjectedVolumeSource>();
-    for unsupported in ["clusterTrustBundle", "podCertificate"] {
-        projected["sources"][0][unsupported] = json!({});
-    }
-    assert_eq!(populated::<ProjectedVolumeSource>(), projected);
+    assert_eq!(populated::<ProjectedVolumeSource>(), populated::<full::ProjectedVolumeSource>());
 }
 
 #[test]

@@ -149,6 +149,7 @@ const PLAIN: &[(&str, &[Grant])] = &[
             (CREATE, "authentication.k8s.io", &["selfsubjectreviews"]),
         ],
     ),
+    ("system:cluster-trust-bundle-discovery", &[(READ, "certificates.k8s.io", &["clustertrustbundles"])]),
     (AUTOSCALER, &[(READ, "custom.metrics.k8s.io", &["*"]), (READ, "external.metrics.k8s.io", &["*"])]),
     (
         "system:node-bootstrapper",
@@ -213,6 +214,7 @@ const PATHS: &[(&str, &[&str])] = &[
 const BOUND: &[(&str, &[&str])] = &[
     ("cluster-admin", &[MASTERS]),
     ("system:basic-user", &[AUTHENTICATED]),
+    ("system:cluster-trust-bundle-discovery", &[SERVICE_ACCOUNTS]),
     ("system:discovery", &[AUTHENTICATED]),
     ("system:monitoring", &["system:monitoring"]),
     ("system:public-info-viewer", &[AUTHENTICATED, UNAUTHENTICATED]),

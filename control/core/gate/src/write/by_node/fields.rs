@@ -199,7 +199,7 @@ pub(super) const BUCKET_KEY: [Field; 3] = [
         Fields(&[
             IDENTITY,
             (&["labels"], Map(usize::MAX, |key| (key == bucket::BUCKET).then_some(&WORD))),
-            (&["annotations"], Map(usize::MAX, |key| (key == bucket::KEY).then_some(&ANNOTATION))),
+            (&["annotations"], Map(usize::MAX, |key| (key == bucket::KEY).then_some(&Text(4 * KIB)))),
         ]),
     ),
     // The limit of every ConfigMap is lower.
@@ -218,6 +218,24 @@ pub(super) const SIGNING_REQUEST: [Field; 4] = [
             (&["usages"], List(8, &WORD)),
             (&["expirationSeconds"], Scalar),
             (&["username", "uid", "groups", "extra"], Ignored),
+        ]),
+    ),
+    (&["status"], Fields(&[])),
+];
+
+pub(super) const POD_CERTIFICATE_REQUEST: [Field; 4] = [
+    TYPE,
+    (&["metadata"], Fields(&[IDENTITY, (&["generateName"], NAME)])),
+    (
+        &["spec"],
+        Fields(&[
+            (&["signerName"], Text(KIB)),
+            (&["podName", "serviceAccountName"], NAME),
+            (&["podUID", "serviceAccountUID", "nodeUID"], WORD),
+            (&["nodeName"], OwnName),
+            (&["maxExpirationSeconds"], Scalar),
+            (&["stubPKCS10Request"], Text(16 * KIB)),
+            (&["unverifiedUserAnnotations"], Map(512 * KIB, |_| Some(&ANNOTATION))),
         ]),
     ),
     (&["status"], Fields(&[])),
