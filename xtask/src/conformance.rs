@@ -26,7 +26,7 @@ use results::{Outcome, Results, Row};
 use worker::{Suite, Worker};
 
 /// The release whose tests run.
-const VERSION: &str = "1.36.0";
+const VERSION: &str = "1.37.3";
 
 /// The record that runs are compared with.
 const RECORD: &str = "tests/conformance/results.tsv";

@@ -24,10 +24,10 @@ pub(super) const REGISTRIES: [&str; 6] = [
 
 /// Programs of `tests/conformance/images`, and the images that they stand for.
 const PROGRAMS: [(&str, &[&str]); 4] = [
-    ("agnhost", &["agnhost:2.63.0", "agnhost:2.55", "pause:3.10.2", "sample-apiserver:1.29.2", "etcd:3.6.8-0"]),
+    ("agnhost", &["agnhost:2.66.1", "agnhost:2.55", "pause:3.10.2", "sample-apiserver:1.29.2", "etcd:3.7.0-0"]),
     ("kitten", &["kitten:1.8"]),
     ("nautilus", &["nautilus:1.8"]),
-    ("nginx", &["nginx:1.15-4", "nginx:1.27-0"]),
+    ("nginx", &["nginx:1.27.0-2", "nginx:1.28.0-2"]),
 ];
 
 /// Files that a test looks for in the image of a program.
@@ -35,7 +35,7 @@ const FILES: [(&str, &str, &str); 2] =
     [("kitten", "data.json", r#"{"image": "kitten.jpg"}"#), ("kitten", "etc/os-release", "NAME=\"Alpine Linux\"\n")];
 
 /// What is a shell upstream is the toolbox here.
-const SHELLS: [&str; 5] = ["busybox:1.37.0-1", "nonroot:1.5", "glibc-dns-testing:2.0.0", "ipc-utils:1.4", "perl:5.26"];
+const SHELLS: [&str; 5] = ["busybox:1.37.0-2", "nonroot:1.5", "glibc-dns-testing:2.1.1", "ipc-utils:1.4", "perl:5.26"];
 
 /// Time limit for compiling all programs. A debug build on a busy machine needs minutes.
 const COMPILE_TIME_MAX: Duration = Duration::from_secs(900);

@@ -26,7 +26,10 @@ pub(super) fn build(home: &Path, say: &impl Fn(&str)) -> anyhow::Result<PathBuf>
     let manifest = sources.join("go.mod");
     let text = std::fs::read_to_string(&manifest).with_context(|| format!("reading `{}`", manifest.display()))?;
     std::fs::write(&manifest, with_released_modules(&text))?;
-    check(compile_go_tests(&sources, &program).args(["-mod=mod", "./test/e2e"]))?;
+    // Tests choose their Pod Security level by the program's own version.
+    let (git, minor) = ("-X k8s.io/component-base/version.git", VERSION.split('.').nth(1).unwrap_or_default());
+    let version = format!("-ldflags={git}Major=1 {git}Minor={minor} {git}Version=v{VERSION}");
+    check(compile_go_tests(&sources, &program).args([&version, "-mod=mod", "./test/e2e"]))?;
     std::fs::remove_dir_all(&sources).with_context(|| format!("removing `{}`", sources.display()))?;
     Ok(program)
 }
@@ -73,7 +76,7 @@ mod tests {
     #[test]
     fn modules_of_the_checkout_become_released_ones() {
         let manifest = "module k8s.io/kubernetes\nreplace (\n\tk8s.io/api => ./staging/src/k8s.io/api\n)\n";
-        let expected = "module k8s.io/kubernetes\nreplace (\n\tk8s.io/api => k8s.io/api v0.36.0\n)\n";
+        let expected = "module k8s.io/kubernetes\nreplace (\n\tk8s.io/api => k8s.io/api v0.37.3\n)\n";
         assert_eq!(super::with_released_modules(manifest), expected);
     }
 }
