@@ -8,11 +8,14 @@ use dhow_testing::Seaweed;
 use crate::machine::{Machine, Method, Network, insist};
 use crate::manual::Manual;
 
+const PAGES: [&str; 5] =
+    ["operate/backup", "operate/control-node-failures", "operate/high-availability", "operate/nodes", "upgrade"];
+
 pub const GROW: &str = "Grow to three control nodes";
 const REMOVE: &str = "Remove a control node";
 const ONE_MACHINE: &str = "Restore a cluster on one machine";
 pub const SEVERAL_MACHINES: &str = "Restore a cluster of several machines";
-pub const BACKUP: &str = "Back up and restore a cluster";
+const BACKUP: &str = "Back up and restore a cluster";
 
 /// A counter on a claim.
 pub const VISITS: &str = "
@@ -68,7 +71,7 @@ impl Cluster {
         apply("default", "local", LOCAL);
         second.install_old(method, "agent", "--name edge-2", &token);
         apply("shop", "replicated", REPLICATED);
-        Self { machines, network, method, manual: Manual::read("dhow-server"), saved: Cell::new(0) }
+        Self { machines, network, method, manual: Manual::of(&PAGES, "dhow-server"), saved: Cell::new(0) }
     }
 
     fn follow_guides(&self) {

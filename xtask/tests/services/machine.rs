@@ -25,7 +25,7 @@ pub enum Method {
 }
 
 pub struct Network {
-    hub: Namespace,
+    pub hub: Namespace,
     root: PathBuf,
     dir: tempfile::TempDir,
 }
@@ -47,7 +47,10 @@ impl Network {
         for (name, source) in [
             ("old", release("DHOW_TEST_OLD_RELEASE")),
             ("new", release("DHOW_TEST_NEW_RELEASE")),
+            ("dhow-0.5", release("DHOW_TEST_BINARY_0_5")),
             ("kubectl", tool("kubectl").into()),
+            ("prometheus", tool("prometheus").into()),
+            ("monitoring", Path::new(CHECKOUT).join("samples/prometheus")),
             ("visits.wasm", Path::new(CHECKOUT).join("samples/visits/visits.wasm")),
         ] {
             output(Command::new("cp").arg("-rL").arg(source).arg(shared.join(name)), "").unwrap();
@@ -75,7 +78,7 @@ impl Network {
     #[track_caller]
     pub fn get(&self, url: &str) -> String {
         let mut curl = self.hub.command("curl");
-        curl.args(["-fsSk", "--max-time", "20", "-H", "Host: visits.example.com", url]);
+        curl.args(["-fgsSk", "--max-time", "20", "-H", "Host: visits.example.com", url]);
         insist(url, || output(&mut curl, "").map_err(|error| error.to_string()))
     }
 }

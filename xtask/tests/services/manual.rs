@@ -5,9 +5,6 @@ use std::fs;
 
 use crate::machine::CHECKOUT;
 
-const PAGES: [&str; 5] =
-    ["operate/backup", "operate/control-node-failures", "operate/high-availability", "operate/nodes", "upgrade"];
-
 struct Block {
     heading: String,
     text: String,
@@ -18,9 +15,9 @@ pub struct Manual(Vec<Block>);
 
 impl Manual {
     /// The guides name the service `dhow-up`, and say that `dhow-server` can take its place.
-    pub fn read(service: &str) -> Self {
+    pub fn of(pages: &[&str], service: &str) -> Self {
         let mut blocks = Vec::new();
-        for page in PAGES {
+        for &page in pages {
             let text = fs::read_to_string(format!("{CHECKOUT}/docs/{page}.md")).unwrap().replace("dhow-up", service);
             let (mut lines, mut heading) = (text.lines(), "");
             while let Some(line) = lines.next() {
