@@ -50,6 +50,8 @@ fn a_pod_waits_for_its_signer_and_follows_its_trust_bundles() {
     cluster.dhow(&["apply", "-f", &cluster.manifest("pod.yaml", POD)]);
     shows(&["describe", "pod", "web"], "check that the signer \"example.com/mesh\" runs");
 
+    // A change to the Pod, between two attempts to set it up, must not lose its key.
+    cluster.ok(&kubectl, &["annotate", "pod", "web", "changed=true"]);
     let [request] = requests().try_into().unwrap();
     let stub = STANDARD.decode(request["spec"]["stubPKCS10Request"].as_str().unwrap()).unwrap();
     let (stub, end) = (SigningRequest::from_der(&stub).unwrap(), now + 3_600_000);

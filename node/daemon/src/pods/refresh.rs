@@ -226,8 +226,9 @@ impl Refresher {
 
     fn forget(&mut self, uid: &Uid) {
         self.parts.mounter.tokens.forget(uid);
-        self.parts.mounter.certificates.forget(uid);
         let Some(known) = self.pods.remove(uid) else { return };
+        // An unknown Pod may still wait for its signer.
+        self.parts.mounter.certificates.forget(uid);
         for source in known.sources {
             let Some(watched) = self.sources.get_mut(&source) else { continue };
             watched.pods.remove(uid);
@@ -310,6 +311,9 @@ impl Refresher {
         }
         if let (Err(message), Fault::Told) = (result, fault) {
             self.parts.events.record(warning(&pod, uid, "FailedMount", message));
+        }
+        if let Some(message) = self.parts.mounter.certificates.overdue(uid) {
+            self.parts.events.record(warning(&pod, uid, "CertificateNotRenewed", message));
         }
     }
 }

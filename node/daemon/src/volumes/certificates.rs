@@ -30,6 +30,8 @@ struct Slot {
     issued: Option<Issued>,
     /// The path of an unanswered or refused request, and its key. The control node deletes old requests.
     asked: Option<(String, String)>,
+    /// Why the last attempt brought no certificate.
+    fault: Option<String>,
 }
 
 #[derive(Clone)]
@@ -70,7 +72,7 @@ impl Certificates {
         meta::list(&list, "items").iter().map(bundle).collect()
     }
 
-    /// Returns each certificate that a Pod wants, or why it has no current one.
+    /// Returns each certificate that a Pod wants, or why it has none.
     pub(crate) async fn of(
         &self,
         uid: &Uid,
@@ -80,10 +82,12 @@ impl Certificates {
         let (mut credentials, deadline) = (BTreeMap::new(), Instant::now() + FIRST_WAIT);
         for wish in wishes {
             let mut slot = self.slots.lock().get(uid).and_then(|slots| slots.get(&wish)).cloned().unwrap_or_default();
-            let fault = if slot.is_due() { self.renew(uid, pod, &wish, &mut slot, deadline).await.err() } else { None };
-            // While a renewal is young, the old certificate is good enough, and the volume's other files can change.
-            let usable = slot.issued.as_ref().filter(|it| fault.is_none() || now() < it.refresh_at + OVERDUE_MS);
-            let credential = usable.map(|it| it.credential.clone()).ok_or_else(|| fault.unwrap_or_default());
+            if slot.is_due() {
+                slot.fault = self.renew(uid, pod, &wish, &mut slot, deadline).await.err();
+            }
+            // The old certificate stays until it is renewed, so that the volume's other files can change meanwhile.
+            let credential = slot.issued.as_ref().map(|it| it.credential.clone());
+            let credential = credential.ok_or_else(|| slot.fault.clone().unwrap_or_default());
             self.slots.lock().entry(uid.clone()).or_default().insert(wish.clone(), slot);
             credentials.insert(wish, credential);
         }
@@ -117,8 +121,10 @@ impl Certificates {
             if let Some(refresh_at) = meta::time(&request, "status.beginRefreshAt") {
                 let listed = list_certificates(meta::text(&request, "status.certificateChain"))?;
                 let chain = listed.into_iter().map(|certificate| certificate.pem).collect();
-                *slot =
-                    Slot { issued: Some(Issued { credential: Credential { key, chain }, refresh_at }), asked: None };
+                *slot = Slot {
+                    issued: Some(Issued { credential: Credential { key, chain }, refresh_at }),
+                    ..Slot::default()
+                };
                 return Ok(());
             }
             // One task refreshes the volumes of all Pods, so a renewal does not wait.
@@ -144,7 +150,10 @@ impl Certificates {
         let request = json!({
             "apiVersion": "certificates.k8s.io/v1",
             "kind": "PodCertificateRequest",
-            "metadata": {"generateName": format!("{uid}-")},
+            "metadata": {
+                "generateName": format!("{uid}-"),
+                "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": pod.metadata.name, "uid": uid.as_str()}],
+            },
             "spec": {
                 "signerName": wish.signer,
                 "podName": pod.metadata.name,
@@ -167,6 +176,13 @@ impl Certificates {
     /// Whether a Pod has a certificate that needs renewal.
     pub(crate) fn is_due(&self, uid: &Uid) -> bool {
         self.slots.lock().get(uid).is_some_and(|slots| slots.values().any(Slot::is_due))
+    }
+
+    /// Returns why one of a Pod's certificates is still not renewed, long after it was due.
+    pub(crate) fn overdue(&self, uid: &Uid) -> Option<String> {
+        let is_overdue = |slot: &&Slot| slot.issued.as_ref().is_some_and(|it| it.refresh_at + OVERDUE_MS <= now());
+        let fault = self.slots.lock().get(uid)?.values().filter(is_overdue).find_map(|slot| slot.fault.clone())?;
+        Some(format!("The Pod's certificate has not been renewed: {fault}"))
     }
 
     /// Forgets a Pod's keys.

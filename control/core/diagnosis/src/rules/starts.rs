@@ -27,8 +27,17 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
         if let Some(problem) = storage::missing_data(cluster, pod, event) {
             return Some(problem);
         }
+        let next = match message(event) {
+            text if text.contains("has no answer yet") && start::is_in_time(pod, cluster.now) => return None,
+            text if text.contains("PodCertificateRequest") => {
+                "Check the controller of the signer that the volume names."
+            }
+            text if text.contains("ClusterTrustBundle") => "Create a ClusterTrustBundle that the volume selects.",
+            text if text.contains("cannot generate") => "Change the volume's `keyType`.",
+            _ => "Create the ConfigMap, Secret or claim that the volume names.",
+        };
         let problem = Problem::error("MountFailed", "A volume cannot be mounted").stated_in(event);
-        return Some(problem.next("Create the ConfigMap, Secret or claim that the volume names.").view(View::Events));
+        return Some(problem.next(next).view(View::Events));
     }
     let probe = events.iter().find(|event| event["reason"] == "Unhealthy");
     let is_misdirected = probe.is_some_and(|event| {

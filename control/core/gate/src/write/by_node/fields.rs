@@ -223,9 +223,12 @@ pub(super) const SIGNING_REQUEST: [Field; 4] = [
     (&["status"], Fields(&[])),
 ];
 
+const POD_OWNER: Shape =
+    Fields(&[(&["apiVersion"], OneOf(&["v1"])), (&["kind"], OneOf(&["Pod"])), (&["name", "uid"], NAME)]);
+
 pub(super) const POD_CERTIFICATE_REQUEST: [Field; 4] = [
     TYPE,
-    (&["metadata"], Fields(&[IDENTITY, (&["generateName"], NAME)])),
+    (&["metadata"], Fields(&[IDENTITY, (&["generateName"], NAME), (&["ownerReferences"], List(1, &POD_OWNER))])),
     (
         &["spec"],
         Fields(&[
