@@ -30,7 +30,7 @@ pub fn status_lines(answer: &Tree, now: Time) -> (Vec<String>, Vec<Vec<String>>)
         format!("term: {}", number(&answer["term"])),
         format!("revision: {}", number(&answer["revision"])),
         format!("database: {database}"),
-        format!("last backup: {}", backup(&answer["lastBackup"], now)),
+        format!("last backup: {}", backup(&answer["lastBackup"], members, now)),
     ];
     let size =
         |member: &Tree, what: &str, field: &str| member[field].as_u64().map(|size| format!("{what} {}", bytes(size)));
@@ -52,9 +52,11 @@ fn row(member: &Tree, last: String) -> Vec<String> {
     vec![text(&member["name"]), text(&member["address"]), text(&member["role"]), lag, last]
 }
 
-fn backup(backup: &Tree, now: Time) -> String {
+fn backup(backup: &Tree, members: &[Tree], now: Time) -> String {
     if backup.is_null() {
-        return "never".to_owned();
+        // Each member knows only its own backups.
+        let is_unknown = members.iter().any(|member| member["reachable"] == false);
+        return if is_unknown { "none by a reachable control node" } else { "never" }.to_owned();
     }
     // One that was fetched is wherever its client has put it.
     let file = backup["file"].as_str().unwrap_or("by `dhow backup`");
@@ -178,12 +180,14 @@ mod tests {
         alone["leader"] = Tree::Null;
         alone["lastBackup"] = json!({"time": "2026-05-01T10:00:00Z", "bytes": 2048});
         assert_eq!(
-            backup(&alone["lastBackup"], at("2026-05-01T13:00:00Z")),
+            backup(&alone["lastBackup"], &[], at("2026-05-01T13:00:00Z")),
             "2026-05-01T10:00:00Z (3h ago), by `dhow backup`, 2.0 KiB"
         );
         alone["lastBackup"] = Tree::Null;
         let (lines, _) = status_lines(&alone, at("2026-05-01T13:00:00Z"));
-        assert!(lines[0].starts_with("leader: none") && lines[4] == "last backup: never", "{lines:?}");
+        assert!(lines[0].starts_with("leader: none"), "{lines:?}");
+        assert_eq!(lines[4], "last backup: none by a reachable control node");
+        assert_eq!(backup(&Tree::Null, &[], at("2026-05-01T13:00:00Z")), "never");
     }
 
     #[test]

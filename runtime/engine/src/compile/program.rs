@@ -317,7 +317,7 @@ pub fn explain_imports(names: &[String]) -> Vec<String> {
             None if name.contains(':') => {
                 "not an interface of Dhow; add a container that exports it to the Pod, or run it on a device that provides it"
             }
-            None => "from the program's own host, or an undefined symbol; link a definition into the program",
+            None => "from the program's own host, or an undefined symbol; link a definition into the program. If it is the label of an interface, import that interface by its own name",
         }
         .to_owned();
         match origins.iter_mut().find(|(known, _)| *known == origin) {

@@ -32,6 +32,8 @@ pub(crate) struct Args {
 /// Starts this command line again as a process that stays, and returns once the cluster is ready.
 pub(crate) async fn start(data_dir: &Path) -> anyhow::Result<()> {
     let (process, text) = spawn(data_dir, std::env::args_os().skip(1)).await?;
+    // Without a majority, the process stays up so that the other control nodes can be started.
+    let text = if text.contains("not serving yet: ") { text.replace("\nready: ", "\nlistening: ") } else { text };
     output::write_all(text.as_bytes());
     output::line(format!(
         "log: {}\nrunning as process {process}; stop it with `dhow down --data-dir {}`",

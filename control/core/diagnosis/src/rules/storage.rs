@@ -216,6 +216,12 @@ fn copies(claim: &Tree) -> impl Iterator<Item = Problem> {
         })
     });
     let moving = condition(claim, "Moving", "False").map(|state| {
+        // A `local` volume that has moved once keeps this condition for faults of its only copy.
+        if meta::text(state, "message").contains("is missing or damaged") {
+            return Problem::error("VolumeUnavailable", "The volume is unavailable").stated_in(state).next(
+                "If `dhow volume list` shows no other copy, restore the data with `dhow restore BACKUP --volumes`.",
+            );
+        }
         Problem::error("MoveBlocked", "The volume cannot move")
             .stated_in(state)
             .next("Remove the obstacle, or cancel the move with `dhow volume move CLAIM --cancel`.")

@@ -605,6 +605,24 @@ a node's claim is refused:
       status: {conditions: [{type: PodScheduled, status: "False", message: not found}]}
   codes: [MissingForNode]
   says: ["`v.x.node.n1` of node `n1`", exceeded quota]
+a volume that once moved has lost its data:
+  PersistentVolumeClaim:
+    - status: {phase: Bound, conditions: [{type: Moving, status: "False", message: The data on node n1 is missing or damaged.}]}
+  codes: [VolumeUnavailable]
+  says: [dhow restore BACKUP --volumes]
+  omits: --cancel
+a signer has time to answer:
+  Pod:
+    - {metadata: {name: new, creationTimestamp: "2026-01-01T11:59:55Z"}, status: {phase: Pending}}
+    - {metadata: {name: old}, status: {phase: Pending}}
+  Event:
+    - metadata: {name: e1}
+      involvedObject: {apiVersion: v1, kind: Pod, namespace: a, name: new}
+      reason: FailedMount
+      message: &unanswered PodCertificateRequest "r" has no answer yet
+    - {involvedObject: {apiVersion: v1, kind: Pod, namespace: a, name: old}, reason: FailedMount, message: *unanswered}
+  codes: [MountFailed]
+  says: [Pod a/old, controller of the signer]
 a replaced machine lacks the data of its claim:
   Node: *devices
   PersistentVolumeClaim: [{metadata: {name: outbox}, spec: {volumeName: pv}, status: *bound}]
