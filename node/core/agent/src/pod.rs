@@ -121,7 +121,7 @@ pub(crate) struct PodRun {
     pub(crate) ips: Option<IpPair>,
     volume_backoff: Backoff,
     gone: bool,
-    /// It had come to its end before this agent saw it: its stored status stands.
+    /// It had come to its end before this agent saw it, or another writer has ended it: its stored status stands.
     archived: bool,
     /// It comes from the node's saved state.
     pub(crate) is_restored: bool,
@@ -150,12 +150,16 @@ pub(crate) struct PodRun {
     wake: Option<Time>,
 }
 
+fn has_final_phase(pod: &Pod) -> bool {
+    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
+}
+
 impl PodRun {
     /// Takes up a pod as its object describes it; earlier attempts are read from its stored status.
     pub(crate) fn adopt(now: Time, uid: Uid, pod: Arc<Pod>) -> Self {
         let (pod, asked) = resize::adopt(now, pod);
         let status = pod.status.as_ref();
-        let archived = matches!(status.and_then(|s| s.phase.as_deref()), Some("Succeeded" | "Failed"));
+        let archived = has_final_phase(&pod);
         let start_time = status.and_then(|s| s.start_time).map_or(now, |t| t.0);
         let mut this = Self {
             uid,
@@ -212,7 +216,7 @@ impl PodRun {
 
     /// Whether it has a status to write.
     pub(crate) fn waiting(&self) -> bool {
-        !self.gone && !self.report.settled()
+        !self.gone && !self.archived && !self.report.settled()
     }
 
     /// How the API knows it.
@@ -511,7 +515,7 @@ impl PodRun {
             }
             Ending::Gone => self.tear_down(Keep::Nothing, out),
             // The last status goes first: who waits for the exit code must be able to see it.
-            Ending::Deleted if !self.report.settled() => self.report.expedite(now),
+            Ending::Deleted if self.waiting() => self.report.expedite(now),
             Ending::Deleted if self.sandbox == Sandbox::Removed(Keep::Nothing) => self.delete(now, out),
             Ending::Deleted => self.tear_down(Keep::Nothing, out),
         }
@@ -577,6 +581,8 @@ impl PodRun {
     fn pod_changed(&mut self, now: Time, pod: Arc<Pod>, out: &mut Vec<Out>) {
         let generation = self.pod.metadata.generation;
         self.take(now, pod);
+        // Controllers and the scheduler rely on a final phase, so this node's next status must not take it back.
+        self.archived |= self.ending().is_none() && has_final_phase(&self.pod);
         if self.archived {
             return;
         }

@@ -165,3 +165,20 @@ fn many_pods_that_start_together_need_one_write_each() {
     agent.handle(now, In::Pod(Arc::new(one)), &mut out);
     assert_eq!(agent.next_wake(), Some(now + 1_500));
 }
+
+#[test]
+fn a_pod_that_someone_else_has_failed_stops_and_keeps_that_phase() {
+    let mut sim = Sim::new(pod(json!({})));
+    sim.apply();
+    sim.pass(60_000);
+    sim.wishes();
+    let written = sim.statuses.len();
+    sim.change(|pod| pod["status"]["phase"] = json!("Failed"));
+    assert_eq!(sim.wishes(), ["stop c 0 30000"]);
+    sim.exit("c", 0, 143);
+    sim.pass(60_000);
+    assert_eq!((sim.wishes(), sim.statuses.len()), (vec!["tear down Logs".to_owned()], written));
+    sim.change(|pod| pod["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z"));
+    sim.pass(1_000);
+    assert_eq!(sim.wishes(), ["tear down Nothing", "delete"]);
+}
