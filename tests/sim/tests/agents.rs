@@ -111,3 +111,12 @@ fn each_planted_bug_of_a_chain_is_detected_by_its_check() {
         assert!((0..CHAIN_SEEDS).any(shows), "{bug:?} is not detected");
     }
 }
+
+#[test]
+fn with_the_default_waves_a_version_that_fails_late_stays_in_its_first_site() {
+    for (minutes, nodes) in [(1, 1), (15, 2)] {
+        let found = dhow_sim_tests::late_failure(20, 10, minutes * 60_000).unwrap();
+        assert_eq!((found.sites, found.nodes), (1, nodes), "after {minutes} minutes: {found:?}");
+        assert!(found.back_after_ms < 15 * 60_000, "after {minutes} minutes: {found:?}");
+    }
+}
