@@ -8,5 +8,4 @@ for sources in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do
 done
 export RUSTFLAGS
 cargo build --release --locked --target wasm32-wasip2
-cargo build --release --locked --target wasm32-wasip2 --examples
-cp "${CARGO_TARGET_DIR:-target}"/wasm32-wasip2/release/{app,load,examples/lookup}.wasm .
+cp "${CARGO_TARGET_DIR:-target}"/wasm32-wasip2/release/{app,load}.wasm .

@@ -1,4 +1,4 @@
-//! The program in the containers of the network benchmarks: a load generator, and two servers.
+//! The program in the containers of the network benchmarks: a load generator, and a server.
 //!
 //! `load drive PORT` runs one command for each connection to that port, so that the benchmark can read its counters
 //! around exactly the measured work:
@@ -11,7 +11,7 @@
 //! | client | `COUNT NANOSECONDS P50 P99`, with the percentiles of one round in nanoseconds; or `error: …` |
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 use wasip2::http::outgoing_handler;
 use wasip2::http::types::{Fields, FutureIncomingResponse, OutgoingRequest, Scheme};
@@ -20,14 +20,12 @@ use wasip2::http::types::{Fields, FutureIncomingResponse, OutgoingRequest, Schem
 const WARM_UP_DIVISOR: u32 = 10;
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: load\r\n\r\n";
 const CLOSING_RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 6\r\n\r\nhello\n";
-const CHUNK_BYTES: usize = 64 * 1024;
 
 fn main() -> io::Result<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [verb, port] = &args[..] else { return Err(io::Error::other(format!("unknown arguments {args:?}"))) };
     let serve = match verb.as_str() {
         "drive" => drive,
-        "take" => take,
         "answer-once" => answer_once,
         _ => return Err(io::Error::other(format!("unknown verb {verb}"))),
     };
@@ -65,7 +63,6 @@ fn run(command: &str, control: &mut TcpStream) -> io::Result<()> {
             let pending = (0..connections).map(|_| request(to)).collect::<io::Result<Vec<_>>>()?;
             pending.into_iter().try_for_each(finish).map(|()| connections)
         }),
-        "send" => send(control, to, length),
         _ => Err(io::Error::other(format!("unknown verb {verb}"))),
     }
 }
@@ -155,31 +152,6 @@ fn finish(pending: FutureIncomingResponse) -> io::Result<()> {
     let (mut stream, mut buffer) = (body.stream().expect("the stream is taken once"), [0; 1024]);
     while io::Read::read(&mut stream, &mut buffer)? > 0 {}
     Ok(())
-}
-
-/// Sends for `length`. Reports the bytes that arrived, and the time until the last of them did.
-fn send(control: &mut TcpStream, to: &str, length: Duration) -> io::Result<()> {
-    let mut stream = TcpStream::connect(to)?;
-    wait_for_go(control)?;
-    let (chunk, begun) = (vec![7; CHUNK_BYTES], Instant::now());
-    while begun.elapsed() < length {
-        stream.write_all(&chunk)?;
-    }
-    stream.shutdown(Shutdown::Write)?;
-    let mut arrived = String::new();
-    stream.read_to_string(&mut arrived)?;
-    control.write_all(format!("{arrived} {} 0 0\n", begun.elapsed().as_nanos()).as_bytes())
-}
-
-/// Reads a connection to its end, and answers with the number of bytes.
-fn take(stream: &mut TcpStream) -> io::Result<()> {
-    let (mut buffer, mut taken) = (vec![0; CHUNK_BYTES], 0_u64);
-    loop {
-        match stream.read(&mut buffer)? {
-            0 => return write!(stream, "{taken}"),
-            count => taken += count as u64,
-        }
-    }
 }
 
 /// Answers one request and closes the connection, so that a `wasi:http` client cannot reuse it.

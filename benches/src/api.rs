@@ -56,11 +56,6 @@ pub(crate) async fn measure(size: Size) -> anyhow::Result<()> {
     keep_definitions(size).await
 }
 
-/// Lists alone.
-pub(crate) async fn lists(size: Size) -> anyhow::Result<()> {
-    read_lists(&Sides::start(&bench_dir()?).await?, size).await
-}
-
 async fn memory(sides: &Sides, name: &str, size: Size) -> anyhow::Result<()> {
     tokio::time::sleep(REST / size.divisor).await;
     sides.compare(name, Unit::Mb, async |side| side.resident_mb()).await

@@ -9,15 +9,12 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// A control node.
 pub(crate) struct Control {
     process: Node,
-    dir: PathBuf,
-    /// Removes the directory if it was made for this.
-    _made: Option<tempfile::TempDir>,
+    dir: tempfile::TempDir,
 }
 
 impl Control {
@@ -37,20 +34,10 @@ impl Control {
     }
 
     fn run_below(parent: &Path, verb: &str, flags: &[&OsStr]) -> anyhow::Result<Self> {
-        let made = tempfile::tempdir_in(parent).context("creating a data directory")?;
-        let started = Self::run(made.path().to_owned(), verb, flags)?;
-        Ok(Self { _made: Some(made), ..started })
-    }
-
-    /// Starts one on this data directory.
-    pub(crate) fn start_in(dir: PathBuf) -> anyhow::Result<Self> {
-        Self::run(dir, "server", &[])
-    }
-
-    fn run(dir: PathBuf, verb: &str, flags: &[&OsStr]) -> anyhow::Result<Self> {
+        let dir = tempfile::tempdir_in(parent).context("creating a data directory")?;
         let bind: &[&str] = if flags.contains(&OsStr::new("--bind")) { &[] } else { &["--bind", "127.0.0.1:0"] };
-        let process = start_node(&mut dhow()?.launch([verb], &dir).args(flags).args(bind))?;
-        Ok(Self { process, dir, _made: None })
+        let process = start_node(&mut dhow()?.launch([verb], dir.path()).args(flags).args(bind))?;
+        Ok(Self { process, dir })
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -61,12 +48,8 @@ impl Control {
         self.process.id()
     }
 
-    pub(crate) fn signal(&mut self, signal: i32) -> anyhow::Result<()> {
-        self.process.signal(signal).context("sending a signal to a control node")
-    }
-
     pub(crate) fn dir(&self) -> &Path {
-        &self.dir
+        self.dir.path()
     }
 
     /// An API client with the administrator's certificate.
@@ -86,7 +69,7 @@ impl Control {
     }
 
     pub(crate) fn kubeconfig(&self) -> PathBuf {
-        self.dir.join("dhow.kubeconfig")
+        self.dir().join("dhow.kubeconfig")
     }
 }
 
@@ -99,11 +82,6 @@ pub(crate) struct Agent {
 
 impl Agent {
     /// Starts one with an empty data directory below `parent`.
-    pub(crate) fn start(control: &Control, name: &str, parent: &Path) -> anyhow::Result<Self> {
-        Self::start_with(control, name, parent, &[])
-    }
-
-    /// The same with more flags.
     pub(crate) fn start_with(control: &Control, name: &str, parent: &Path, flags: &[&str]) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir_in(parent).context("creating a data directory")?;
         let token = control.dhow(&["token", "create", "--agent"])?;
@@ -206,25 +184,4 @@ pub(crate) fn bytes_below(dir: &Path) -> anyhow::Result<u64> {
         sum += if meta.is_dir() { bytes_below(&entry.path())? } else { meta.blocks() * 512 };
     }
     Ok(sum)
-}
-
-/// Syncs that a process makes in a while, told by `strace`; `None` where that cannot be run.
-pub(crate) fn syncs(pid: u32, during: Duration) -> anyhow::Result<Option<usize>> {
-    let calls = tempfile::NamedTempFile::new()?;
-    let seconds = during.as_secs().to_string();
-    // `timeout` ends it as one would by hand, so that it lets go of the process.
-    let traced = Command::new("timeout")
-        .args(["-s", "INT", &seconds, "strace", "-f", "-e", "trace=fsync,fdatasync,sync_file_range,msync"])
-        .args(["-e", "signal=none", "-p", &pid.to_string(), "-o"])
-        .arg(calls.path())
-        .stderr(Stdio::null())
-        .status();
-    match traced {
-        // As `timeout` says that it had to end the program.
-        Ok(status) if status.code() == Some(124) => {
-            let text = fs::read_to_string(calls.path())?;
-            Ok(Some(text.lines().filter(|line| line.contains("sync(") && !line.contains("resumed")).count()))
-        }
-        _ => Ok(None),
-    }
 }

@@ -1,4 +1,4 @@
-//! Runs the Kubernetes control plane and its own etcd on loopback, for comparison. All processes are killed by process
+//! Runs `kube-apiserver` and its own etcd on loopback, for comparison. All processes are killed by process
 //! ID.
 
 use crate::store::etcd::{Etcd, free_port};
@@ -7,9 +7,8 @@ use dhow_client::{Client, Config};
 use dhow_pki::{Ca, San, Subject, Usage};
 use dhow_testing::Process;
 use dhow_types::Time;
-use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -33,15 +32,13 @@ pub(crate) fn spawn(program: &str, args: &[String]) -> anyhow::Result<Process> {
     )?)
 }
 
-/// An API server, and whatever else was started for it.
+/// An API server and its etcd.
 pub(crate) struct Kubernetes {
-    /// By their names; they end before the API server.
-    processes: Vec<(&'static str, Process)>,
-    pub(crate) client: Client,
+    process: Process,
     /// How to reach it, without a credential.
     pub(crate) config: Config,
     etcd: Etcd,
-    dir: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 impl Kubernetes {
@@ -57,18 +54,10 @@ impl Kubernetes {
         let sans = [San::Ip(IpAddr::V4(Ipv4Addr::LOCALHOST))];
         let identity = ca.issue(&subject, &sans, Usage::Server, now, YEAR_MS)?;
         let server = format!("https://127.0.0.1:{}", free_port()?);
-        let kubeconfig = json!({
-            "apiVersion": "v1", "kind": "Config", "current-context": "it",
-            "clusters": [{"name": "it", "cluster": {"server": server, "certificate-authority": "ca.pem"}}],
-            "users": [{"name": "it", "user": {"token": ADMIN}}],
-            "contexts": [{"name": "it", "context": {"cluster": "it", "user": "it"}}],
-        });
         for (file, text) in [
-            ("ca.pem", ca.cert_pem()),
             ("cert.pem", &identity.cert_pem),
             ("key.pem", &identity.key_pem),
             ("tokens.csv", &format!("{ADMIN},admin,1,\"system:masters\"\n{others}")),
-            ("kubeconfig", &kubeconfig.to_string()),
         ] {
             std::fs::write(dir.path().join(file), text)?;
         }
@@ -98,9 +87,9 @@ impl Kubernetes {
             namespace: "default".to_owned(),
         };
         let client = Client::new(Config { token: Some(ADMIN.to_owned()), ..config.clone() })?;
-        let peer = Self { processes: vec![("kube-apiserver", process)], client, config, etcd, dir };
+        let peer = Self { process, config, etcd, _dir: dir };
         let begun = Instant::now();
-        while peer.client.get("/api/v1/namespaces/default").await.is_err() {
+        while client.get("/api/v1/namespaces/default").await.is_err() {
             if begun.elapsed() > TIMEOUT {
                 bail!("kube-apiserver did not become ready");
             }
@@ -109,42 +98,8 @@ impl Kubernetes {
         Ok(peer)
     }
 
-    /// Starts scheduler and controllers with their own settings, but for the limits on their requests: those are for
-    /// control planes that others use, too.
-    pub(crate) fn control(&mut self, scheduler: &str, controllers: &str) -> anyhow::Result<()> {
-        let common = [
-            format!("--kubeconfig={}", self.kubeconfig().display()),
-            "--leader-elect=false".to_owned(),
-            "--bind-address=127.0.0.1".to_owned(),
-            "--kube-api-qps=5000".to_owned(),
-            "--kube-api-burst=5000".to_owned(),
-        ];
-        let with = |more: &[String]| [&common[..], more].concat();
-        let port = || anyhow::Ok(format!("--secure-port={}", free_port()?));
-        let signing = format!("--service-account-private-key-file={}", self.dir.path().join("key.pem").display());
-        self.processes.push(("kube-scheduler", spawn(scheduler, &with(&[port()?]))?));
-        self.processes.push(("kube-controller-manager", spawn(controllers, &with(&[port()?, signing]))?));
-        Ok(())
-    }
-
-    pub(crate) fn kubeconfig(&self) -> PathBuf {
-        self.dir.path().join("kubeconfig")
-    }
-
-    /// The processes of its etcd.
-    pub(crate) fn etcd_pids(&self) -> impl Iterator<Item = u32> {
-        self.etcd.pids()
-    }
-
-    /// The processes by name.
-    pub(crate) fn pids(&self) -> impl Iterator<Item = (&'static str, u32)> {
-        self.processes.iter().map(|(name, process)| (*name, process.id()))
-    }
-}
-
-impl Drop for Kubernetes {
-    fn drop(&mut self) {
-        // The API server last.
-        while self.processes.pop().is_some() {}
+    /// Returns the processes of the API server and its etcd.
+    pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
+        self.etcd.pids().chain([self.process.id()])
     }
 }

@@ -1,14 +1,10 @@
-//! Pod and Service networking: the link between nodes beside other transports, the overhead of a Service, and an agent
-//! with 10,000 Services. The nodes are real processes on one machine.
+//! Measures the link between nodes beside other transports. The nodes are real processes on one machine.
 
-mod endpoints;
 mod http;
 mod hyper_sidecar;
 mod load;
 mod paths;
-mod relay;
 mod sidecars;
-mod streams;
 
 use crate::cluster::{post, root};
 use crate::control::{Agent, Control};
@@ -21,11 +17,8 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-pub(crate) use endpoints::measure as endpoints;
-pub(crate) use http::{Options, links, services};
+pub(crate) use http::{Options, links};
 pub(crate) use hyper_sidecar::run as sidecar;
-pub(crate) use relay::measure as relay;
-pub(crate) use streams::measure as streams;
 
 /// The nodes of these measurements. `dhow up` gives its node the first name.
 const NODES: [&str; 2] = ["dhow-1", "there"];
@@ -38,14 +31,6 @@ pub(crate) const NO_EVICTION: &str = "--eviction-hard=memory.available<1Mi";
 /// When waiting for a pod is given up.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PODS: &str = "/api/v1/namespaces/default/pods";
-
-pub(crate) async fn measure(options: Options<'_>) -> anyhow::Result<()> {
-    links(options).await?;
-    services(options).await?;
-    streams(options).await?;
-    relay(options).await?;
-    endpoints().await
-}
 
 /// Returns a loopback address that belongs to this process, so that no other node on the machine has its node ports.
 pub(crate) fn node_ip(number: u8) -> Ipv4Addr {
@@ -70,14 +55,6 @@ struct Nodes {
 }
 
 impl Nodes {
-    /// Starts a control node, and the first node as a separate agent.
-    fn single() -> anyhow::Result<Self> {
-        let dir = tempfile::tempdir().context("creating a data directory")?;
-        let control = Control::start(dir.path())?;
-        let agents = vec![Agent::start_with(&control, NODES[0], dir.path(), &[NO_EVICTION])?];
-        Ok(Self { agents, client: control.client()?, control, _dir: dir })
-    }
-
     /// Starts both nodes, and pushes [`LOAD`]. The first node is `dhow up`, because only its Pods can be allowed to
     /// reach `loopback_ports`.
     fn pair(loopback_ports: &[u16]) -> anyhow::Result<Self> {

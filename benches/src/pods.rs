@@ -1,4 +1,4 @@
-//! Measures how fast Pods become Ready, one at a time and a thousand at once, and how fast they are diagnosed.
+//! Measures how fast Pods become Ready, one at a time and a thousand at once.
 
 use crate::cluster::{Cluster, post};
 use crate::figure;
@@ -81,51 +81,6 @@ pub(crate) async fn replicas(count: u32) -> anyhow::Result<()> {
     let per_pod = cluster.resident_kib()?.saturating_sub(before) as f64 / f64::from(count);
     figure("resident per idle HTTP pod, control node included", format!("{per_pod:.1} KiB"));
     Ok(())
-}
-
-/// Time of `dhow status` with this many Pods, in Deployments of ten with a Service each.
-pub(crate) async fn status(count: u32) -> anyhow::Result<()> {
-    let cluster = Cluster::start_with(&["--eviction-hard", "memory.available<1Mi"])?;
-    cluster.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"])?;
-    let client = cluster.client()?;
-    let names: Vec<String> = (0..count.div_ceil(10)).map(|number| format!("app-{number}")).collect();
-    for name in &names {
-        let service = json!({
-            "apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
-            "spec": {"selector": {"app": name}, "ports": [{"port": 8080}]},
-        });
-        post(&client, DEPLOYMENTS, &deployment(name, 10)).await?;
-        post(&client, "/api/v1/namespaces/default/services", &service).await?;
-    }
-    for name in &names {
-        until_ready(&client, name, 10).await?;
-    }
-    tokio::time::sleep(SETTLE).await;
-    let mut times = Vec::new();
-    for _ in 0..5 {
-        let start = Instant::now();
-        // `--check` fails a run that skipped something.
-        cluster.dhow(&["status", "--check"])?;
-        times.push(start.elapsed().as_secs_f64());
-    }
-    times.sort_unstable_by(f64::total_cmp);
-    let what = format!("`dhow status` with {} Pods, median and slowest of 5", names.len() * 10);
-    figure(&what, format!("{:.2} s, {:.2} s", times[2], times[4]));
-    let (idle, scraped) =
-        (cpu_share(&cluster, 1, None).await?, cpu_share(&cluster, 4, Some("/metrics/problems")).await?);
-    figure("share of a core, idle and with the diagnosis scraped", format!("{idle:.1} %, {scraped:.1} %"));
-    Ok(())
-}
-
-/// Returns the percentage of a core that the process uses, over so many scrape intervals of 30 s.
-async fn cpu_share(cluster: &Cluster, intervals: u32, page: Option<&str>) -> anyhow::Result<f64> {
-    let seconds = || crate::control::cpu(cluster.pid()).map(|time| time.as_secs_f64());
-    let (start, before) = (Instant::now(), seconds()?);
-    for _ in 0..intervals {
-        page.map(|page| cluster.dhow(&["get", "--raw", page])).transpose()?;
-        tokio::time::sleep(Duration::from_secs(30)).await;
-    }
-    Ok((seconds()? - before) / start.elapsed().as_secs_f64() * 100.0)
 }
 
 async fn until_ready(client: &Client, app: &str, count: u32) -> anyhow::Result<()> {

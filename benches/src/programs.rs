@@ -2,7 +2,7 @@
 //!
 //! Each is `benches/guests/app.rs` with one function replaced by arithmetic that is generated from the program's
 //! number. Every request runs that function. The programs differ in code, size and digest, so a runtime compiles and
-//! maps each of them separately, and a response shows which program computed it.
+//! maps each of them separately.
 
 use crate::cluster::run_client;
 use anyhow::Context as _;
@@ -25,59 +25,24 @@ const LOCAL_GET: u8 = 0x20;
 const I64_CONST: u8 = 0x42;
 const I64_ROTL: u8 = 0x89;
 /// `i64.add`, `i64.mul` and `i64.xor`. With an odd operand, none of them loses information.
-const OPERATIONS: [Operation; 3] = [
-    Operation { opcode: 0x7c, apply: u64::wrapping_add },
-    Operation { opcode: 0x7e, apply: u64::wrapping_mul },
-    Operation { opcode: 0x85, apply: std::ops::BitXor::bitxor },
-];
+const OPERATIONS: [u8; 3] = [0x7c, 0x7e, 0x85];
 
-/// A `wasi:http` handler. The same number always gives the same bytes.
-pub(crate) struct Program {
-    pub(crate) wasm: Vec<u8>,
-    steps: Vec<Step>,
-}
-
-#[derive(Clone, Copy)]
-struct Operation {
-    opcode: u8,
-    apply: fn(u64, u64) -> u64,
-}
-
-/// An operation with a constant, followed by a rotation.
-struct Step {
-    operation: Operation,
-    operand: u64,
-    rotation: u32,
-}
-
-impl Program {
-    pub(crate) fn new(number: usize) -> anyhow::Result<Self> {
-        let mut rng = Rng::new(number as u64);
-        let count = STEPS.start + rng.below(STEPS.end - STEPS.start);
-        let step = |_| Step {
-            operation: OPERATIONS[rng.below(OPERATIONS.len() as u64) as usize],
-            operand: rng.next_u64() | 1,
-            rotation: 1 + rng.below(63) as u32,
-        };
-        let steps: Vec<Step> = (0..count).map(step).collect();
-        // The body has no locals besides its parameter.
-        let mut body = vec![0, LOCAL_GET, 0];
-        for Step { operation, operand, rotation } in &steps {
-            body.extend(constant(*operand).into_iter().chain([operation.opcode]));
-            body.extend(constant((*rotation).into()).into_iter().chain([I64_ROTL]));
-        }
-        body.push(END);
-        let wasm = rewrite_section(TEMPLATE, CORE_MODULE_SECTION, |module| {
-            rewrite_section(module, CODE_SECTION, |code| replace_body(code, &body))
-        });
-        Ok(Self { wasm: wasm.context("`benches/guests/app.wasm` has no placeholder function")?, steps })
+/// Returns a `wasi:http` handler. The same number always gives the same bytes.
+fn generate(number: usize) -> anyhow::Result<Vec<u8>> {
+    let mut rng = Rng::new(number as u64);
+    // The body has no locals besides its parameter.
+    let mut body = vec![0, LOCAL_GET, 0];
+    // Each step is an operation with a constant, followed by a rotation.
+    for _ in 0..STEPS.start + rng.below(STEPS.end - STEPS.start) {
+        let operation = OPERATIONS[rng.below(OPERATIONS.len() as u64) as usize];
+        body.extend(constant(rng.next_u64() | 1).into_iter().chain([operation]));
+        body.extend(constant(1 + rng.below(63)).into_iter().chain([I64_ROTL]));
     }
-
-    /// Returns the text that the response to `GET /<input>` must contain.
-    pub(crate) fn answer(&self, input: u64) -> String {
-        let apply = |value, step: &Step| (step.operation.apply)(value, step.operand).rotate_left(step.rotation);
-        format!("\"result\":{}}}", self.steps.iter().fold(input, apply))
-    }
+    body.push(END);
+    let wasm = rewrite_section(TEMPLATE, CORE_MODULE_SECTION, |module| {
+        rewrite_section(module, CODE_SECTION, |code| replace_body(code, &body))
+    });
+    wasm.context("`benches/guests/app.wasm` has no placeholder function")
 }
 
 pub(crate) fn image(number: usize) -> String {
@@ -89,7 +54,7 @@ pub(crate) fn push(kubeconfig: &Path, count: usize) -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("app.wasm");
     for number in 0..count {
-        std::fs::write(&file, Program::new(number)?.wasm)?;
+        std::fs::write(&file, generate(number)?)?;
         run_client(kubeconfig, &["push", &file.to_string_lossy(), &image(number)])?;
     }
     Ok(())
@@ -161,9 +126,8 @@ mod tests {
 
     #[test]
     fn each_number_gives_its_own_code() {
-        let programs: Vec<Program> = (0..20).chain([0]).map(|number| Program::new(number).unwrap()).collect();
-        assert_eq!(programs.iter().map(|program| &program.wasm).collect::<BTreeSet<_>>().len(), 20);
-        assert_eq!(programs.iter().map(|program| program.answer(1)).collect::<BTreeSet<_>>().len(), 20);
-        assert!(!has_marker(&programs[0].wasm), "the placeholder is gone");
+        let programs: Vec<Vec<u8>> = (0..20).chain([0]).map(|number| generate(number).unwrap()).collect();
+        assert_eq!(programs.iter().collect::<BTreeSet<_>>().len(), 20);
+        assert!(!has_marker(&programs[0]), "the placeholder is gone");
     }
 }

@@ -1,15 +1,12 @@
 //! Compares the store with etcd: durable 1 KiB puts and linearizable reads at several levels of concurrency, with one
-//! and three members, on the same disk in the same run. Also measures creates over HTTPS and a list of 10,000 Pods.
+//! and three members, on the same disk in the same run. Also measures creates over HTTPS.
 //!
 //! Needs `etcd` (or `ETCD`), and reports if it is missing. Data is stored in `BENCH_DIR`, or below `target`.
 
 pub(crate) mod etcd;
-mod failover;
+pub(crate) mod failover;
 pub(crate) mod load;
-pub(crate) mod nodes;
 mod ours;
-mod power;
-mod watch;
 
 use crate::cluster::root;
 use crate::figure;
@@ -18,7 +15,7 @@ use etcd::Etcd;
 use load::{Outcome, closed_loop, median, value};
 use ours::Ours;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const CALLERS: [usize; 4] = [1, 16, 128, 1024];
 pub(crate) const VALUE_BYTES: usize = 1024;
@@ -27,13 +24,8 @@ pub(crate) const VALUE_BYTES: usize = 1024;
 const CALLERS_PER_CONNECTION: usize = 32;
 const CONNECTIONS_MAX: usize = 16;
 
-const PODS: u64 = 10_000;
-
 /// How often etcd and we are measured in turns; what is told is the turn of the median rate.
 const TURNS: usize = 3;
-
-/// How often the leader of three is killed.
-const KILLS: usize = 50;
 
 /// `only` names members and callers; whatever is named leaves out everything else.
 pub(crate) async fn measure(seconds: u32, only: (Option<usize>, Option<usize>)) -> anyhow::Result<()> {
@@ -48,24 +40,7 @@ pub(crate) async fn measure(seconds: u32, only: (Option<usize>, Option<usize>)) 
             compare(members, callers, etcd.as_deref(), length, &dir).await?;
         }
     }
-    if only != (None, None) {
-        return Ok(());
-    }
-    list(&dir).await?;
-    watch::measure(&dir).await?;
-    failover::measure(KILLS, &dir).await?;
-    nodes().await?;
-    power().await
-}
-
-/// A control node with many nodes and pods.
-pub(crate) async fn nodes() -> anyhow::Result<()> {
-    nodes::measure(&bench_dir()?).await
-}
-
-/// A control node whose disk is copied while it writes.
-pub(crate) async fn power() -> anyhow::Result<()> {
-    power::measure(&bench_dir()?).await
+    Ok(())
 }
 
 /// Creates and returns the parent of all data directories. It is not a temporary directory, which may be in memory.
@@ -178,58 +153,4 @@ async fn our_creates(ours: &Ours, callers: usize, length: Duration) -> anyhow::R
 
 pub(crate) fn name(number: u64) -> String {
     format!("bench-{number:012}")
-}
-
-/// Time from the request to the last byte of a list of pods, over HTTPS on a warm connection.
-async fn list(dir: &Path) -> anyhow::Result<()> {
-    let ours = Ours::start(1, dir).await?;
-    let client = ours.client()?;
-    let creators = closed_loop_pods(&client, PODS).await;
-    creators?;
-    let mut times = Vec::new();
-    let mut bytes = 0;
-    for _ in 0..7 {
-        let begun = Instant::now();
-        let answer = client.request(dhow_client::Method::GET, "/api/v1/pods", "application/json", None).await?;
-        times.push(begun.elapsed());
-        bytes = answer.body.len();
-    }
-    times.sort_unstable();
-    figure(
-        &format!("list of {PODS} pods over HTTPS, median of 7"),
-        format!("{:.1} ms, {:.1} MB", times[times.len() / 2].as_secs_f64() * 1e3, bytes as f64 / 1e6),
-    );
-    ours.stop().await;
-    Ok(())
-}
-
-async fn closed_loop_pods(client: &dhow_client::Client, count: u64) -> anyhow::Result<()> {
-    let next = std::sync::Arc::new(std::sync::atomic::AtomicU64::new(0));
-    let mut tasks = Vec::new();
-    for _ in 0..32 {
-        let (client, next) = (client.clone(), next.clone());
-        tasks.push(tokio::spawn(async move {
-            loop {
-                let number = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                if number >= count {
-                    return anyhow::Ok(());
-                }
-                let pod = serde_json::json!({
-                    "apiVersion": "v1", "kind": "Pod",
-                    "metadata": {"name": name(number), "labels": {"app": "bench"}},
-                    "spec": {"containers": [{"name": "c", "image": "hello-http:1.0"}]},
-                });
-                crate::cluster::post(&client, "/api/v1/namespaces/default/pods", &pod).await?;
-            }
-        }));
-    }
-    for task in tasks {
-        task.await??;
-    }
-    Ok(())
-}
-
-/// Resident memory of this process: the member in it and its callers.
-fn own_resident_mb() -> anyhow::Result<f64> {
-    Ok(crate::cluster::resident_kib(std::process::id())? as f64 / 1024.0)
 }

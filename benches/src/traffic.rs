@@ -3,20 +3,17 @@
 //! Runs itself again in new user and network namespaces, so it needs `unshare`, `nsenter` and `ip`, but not root.
 
 mod device;
-pub(crate) mod download;
-pub(crate) mod gateway;
-pub(crate) mod update;
-pub(crate) mod uplinks;
+mod nodes;
 
 use crate::cluster::{Sum, post, until};
 use crate::control::Control;
 use crate::store::bench_dir;
-use crate::store::nodes::{Nodes, is_ready};
 use crate::{figure, namespace};
 use anyhow::{Context as _, ensure};
 use device::{Device, NAME, SERVERS};
 use dhow_api::site::{self, Profile};
 use dhow_client::{Client, PatchType};
+use nodes::{Nodes, is_ready};
 use serde_json::{Value as Tree, json};
 use std::ffi::OsStr;
 use std::time::{Duration, Instant};
@@ -100,7 +97,8 @@ async fn run(size: Size, has_sites: bool) -> anyhow::Result<()> {
     let traffic = nodes.during(device.count(roll_out(&client, "depot-0", ROLLOUT_PODS))).await??;
     let (bytes, segments, seconds) = (traffic.received, traffic.segments, begun.elapsed().as_secs());
     let received = format!("{bytes} B in {seconds} s, with heartbeats; {segments} TCP segments");
-    figure(&format!("  received for a rollout of {ROLLOUT_PODS} Pods elsewhere"), received);
+    let place = if has_sites { "in a Site" } else { "without a Site" };
+    figure(&format!("  received for a rollout elsewhere, {place}"), received);
 
     let status_every = Duration::from_millis(Profile::default().status_ms);
     if has_sites && idle < status_every {
@@ -108,7 +106,7 @@ async fn run(size: Size, has_sites: bool) -> anyhow::Result<()> {
         figure("  one status report, added to the month once an hour", format!("{bytes} B"));
         month += bytes as f64 / status_every.as_secs_f64() * MONTH_S;
     }
-    figure("  a month of an idle device with five Pods", format!("{:.1} MB", month / 1e6));
+    figure(&format!("  a month of an idle device {place}"), format!("{:.1} MB", month / 1e6));
     if has_sites {
         figure("  the pages that an open dashboard fetches once an hour", format!("{pages} B"));
         figure(

@@ -4,8 +4,8 @@
 use crate::cluster::post;
 use crate::control::{Agent, Control};
 use crate::figure;
+use crate::recovery::{Loss, answered, ask, figure_of_times};
 use crate::runtime::median;
-use crate::workloads::lost::{Loss, answered, ask, figure_of_times};
 use anyhow::{Context as _, bail};
 use dhow_client::{Client, Method};
 use serde_json::{Value as Tree, json};

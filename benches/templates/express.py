@@ -35,7 +35,7 @@ def main() -> None:
         (project / "package.json").write_text(PACKAGE)
         (project / "web.js").write_text(SOURCE)
         subprocess.run(["sh", "-ec", 'npm install; "$0" init', dhow], cwd=project, stdout=2, check=True)
-        native = servers.Template("js", "", "", "", "Node.js", "", "env NODE_ENV=production PORT={port} node web.js")
+        native = servers.Template("js", "Node.js", "", "env NODE_ENV=production PORT={port} node web.js")
         with servers.cluster(dhow, Path(data), project) as cluster:
             cluster.dhow("deploy")
             cluster.wait_for_optimized_code(1)
@@ -63,7 +63,7 @@ def answers(cluster: servers.Cluster, pod: servers.Server, node: servers.Server)
     ours, theirs = (median(side) for side in zip(*rounds, strict=True))
     figure("Express: processor time of an answer", f"{ours:.0f} µs; Node.js {theirs:.0f} µs; {ours / theirs:.1f} times")
     memory = cluster.dhow("top", "pods", "-l", "app=loaded").split()[-1]
-    figure(f"Express: memory after {total} requests", f"{memory} in `dhow top`; Node.js {node.memory_mib():.0f} MiB")
+    figure("Express: memory after the load", f"{memory} in `dhow top`; Node.js {node.memory_mib():.0f} MiB")
 
 
 def load(server: servers.Server) -> tuple[int, float]:

@@ -88,7 +88,7 @@ def deploy(cluster: servers.Cluster, name: str, reuse: str, command: list[str]) 
 
 
 def peer(command: str, project: Path) -> AbstractContextManager[servers.Server]:
-    return servers.peer(servers.Template("python", "", "", "", "uvicorn", "", command), project)
+    return servers.peer(servers.Template("python", "uvicorn", "", command), project)
 
 
 def post_ms(server: servers.Server, data: Path) -> float:

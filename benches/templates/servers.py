@@ -25,10 +25,6 @@ const config :Workerd.Config = (
 @dataclass
 class Template:
     language: str
-    source: str
-    # What the mixed requests need besides the template's own routes.
-    routes: str
-    program: str
     peer: str
     install_peer: str
     start_peer: str
@@ -37,11 +33,6 @@ class Template:
 TEMPLATES = {
     "hono": Template(
         "js",
-        "src/app.js",
-        """app.get("/fail", () => { throw new Error("deliberate"); });
-app.get("/relay", async (c) => c.text(await (await fetch(c.req.query("url"))).text()));
-""",
-        ".dhow/app.wasm",
         "workerd",
         f"""npm install --no-save workerd; echo '{WORKERD_CONFIG}' >workerd.capnp
         echo 'export {{ app as default }} from "./src/app.js"' | .dhow/node_modules/.bin/esbuild --bundle --format=esm >worker.js""",
@@ -49,12 +40,6 @@ app.get("/relay", async (c) => c.text(await (await fetch(c.req.query("url"))).te
     ),
     "flask": Template(
         "python",
-        "web.py",
-        """from urllib.request import urlopen
-app.add_url_rule("/fail", "fail", lambda: 1 / 0)
-app.add_url_rule("/relay", "relay", lambda: urlopen(request.args["url"]).read())
-""",
-        ".dhow/app.wasm",
         "gunicorn",
         ".dhow/venv/bin/python -m pip install gunicorn",
         ".dhow/venv/bin/python -m gunicorn --log-level error --bind 127.0.0.1:{port} web:app",
@@ -64,8 +49,6 @@ app.add_url_rule("/relay", "relay", lambda: urlopen(request.args["url"]).read())
 
 def build(dhow: Path, template: Template, project: Path) -> None:
     subprocess.run([dhow, "new", project.name, "--lang", template.language], cwd=project.parent, stdout=2, check=True)
-    with open(project / template.source, "a") as source:
-        source.write(template.routes)
     subprocess.run(["sh", "-ec", f'"$0" build; {template.install_peer}', dhow], cwd=project, stdout=2, check=True)
 
 
@@ -159,9 +142,8 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def cluster(dhow: Path, data: Path, project: Path, *loopback_ports: int) -> Iterator[Cluster]:
+def cluster(dhow: Path, data: Path, project: Path) -> Iterator[Cluster]:
     flags = [f"--data-dir={data}", "--eviction-hard=memory.available<1Mi"]
-    flags += [f"--allow-loopback-port={port}" for port in loopback_ports]
     with running([str(dhow), "up", "--bind=127.0.0.1:0", *flags], data) as child:
         if not any(line.startswith("ready: ") for line in child.stdout or []):
             raise RuntimeError("`dhow up` has exited")

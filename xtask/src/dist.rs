@@ -36,7 +36,7 @@ use sign::Key;
 /// The version of the workspace, which this crate shares.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The largest files that are released, in bytes. `docs/reference/benchmarks.md` has the current sizes.
+/// The largest files that are released, in bytes.
 struct SizeLimits {
     binary: u64,
     /// Every installation and every update of a device downloads one.

@@ -94,7 +94,7 @@ impl Side {
             return Ok(None);
         };
         let peer = Kubernetes::start(&etcd, &program, users, parent).await?;
-        let pids = peer.etcd_pids().chain(peer.pids().map(|(_, pid)| pid)).collect();
+        let pids = peer.pids().collect();
         Ok(Some(Self { config: peer.config.clone(), pids, _processes: Box::new(peer) }))
     }
 }

@@ -1,11 +1,10 @@
 //! Measures HTTP between Pods: the rate, the cost of a request, and the latency of one connection alone.
 //!
-//! `links` compares the link between two nodes with one node and with other transports. `services` compares Services
-//! and their routes with a direct connection. Within a case, every path has the same client and server programs, in
-//! Pods of the same nodes. `links` needs `wrk` and `nginx`, and reports if one is missing.
+//! It compares the link between two nodes with one node and with other transports. Within a case, every path has the
+//! same client and server programs, in Pods of the same nodes. Needs `wrk` and `nginx`, and reports if one is missing.
 
 use super::load::{Load, Sample, wrk};
-use super::paths::Path::{Hyper, Nginx, Other, Route, Same, Service, Tcp};
+use super::paths::Path::{Hyper, Nginx, Other, Same, Tcp};
 use super::paths::{Entry, Path, Paths, Server};
 use super::{TIMEOUT, median};
 use crate::usage::until_compiled;
@@ -76,27 +75,8 @@ const LINKS: [Case; 5] = [
     },
 ];
 
-const SERVICES: [Case; 4] = [
-    Case { paths: &[Same, Service, Route], ..KEPT },
-    Case {
-        name: "kept-256",
-        title: "Pod to Pod on 256 kept connections",
-        connections: 256,
-        paths: &[Same, Service, Route, Other],
-        ..KEPT
-    },
-    Case {
-        name: "instances",
-        title: "Pod to Pod on 32 kept connections, with a new instance of the server for each request",
-        server: Server::Hello { reuse: 1 },
-        paths: &[Same, Service, Route, Other],
-        ..KEPT
-    },
-    Case { paths: &[Same, Service, Route], ..NEW },
-];
-
 /// Ratios that are printed in addition to those with the baseline.
-const COMPARED: [(Path, Path); 4] = [(Other, Tcp), (Other, Hyper), (Other, Nginx), (Route, Service)];
+const COMPARED: [(Path, Path); 3] = [(Other, Tcp), (Other, Hyper), (Other, Nginx)];
 
 /// One connection alone is measured for this fraction of a round's length.
 const ALONE_DIVISOR: u32 = 10;
@@ -111,15 +91,7 @@ pub(crate) struct Options<'a> {
 }
 
 pub(crate) async fn links(options: Options<'_>) -> anyhow::Result<()> {
-    measure(&LINKS, options).await
-}
-
-pub(crate) async fn services(options: Options<'_>) -> anyhow::Result<()> {
-    measure(&SERVICES, options).await
-}
-
-async fn measure(cases: &[Case], options: Options<'_>) -> anyhow::Result<()> {
-    let selected = select(cases, options.only)?;
+    let selected = select(&LINKS, options.only)?;
     let mut paths = Paths::start().await?;
     println!("Medians of {} rounds of {} s, with the paths in turn.", options.rounds, options.seconds);
     println!("The server is `samples/hello-http`, and an instance answers 128 requests, unless the case differs.");

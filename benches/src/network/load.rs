@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 /// The result of one measurement.
 pub(super) struct Sample {
-    /// Requests, or bytes of a stream.
+    /// The number of requests.
     pub(super) count: f64,
     pub(super) rate: f64,
     /// With one connection, these are percentiles of a request's latency.

@@ -1,11 +1,10 @@
-//! The paths from a client to an HTTP server that `links` and `services` compare, and the cluster that provides them.
+//! The paths from a client to an HTTP server that `links` compares, and the cluster that provides them.
 
 use super::load::ClientPod;
 use super::sidecars::{Proxy, Sidecars};
 use super::{LOAD, NODES, Nodes, SERVER, host_port, node_ip};
 use crate::cluster::post;
 use crate::store::etcd::free_port;
-use anyhow::Context as _;
 use serde_json::{Value as Tree, json};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
@@ -13,8 +12,6 @@ const SERVICES: &str = "/api/v1/namespaces/default/services";
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Path {
     Same,
-    Service,
-    Route,
     Other,
     Tcp,
     Hyper,
@@ -26,8 +23,6 @@ impl Path {
     pub(super) fn describe(self) -> (&'static str, &'static str) {
         match self {
             Self::Same => ("same", "the server is on the client's node"),
-            Self::Service => ("service", "the same server, through a Service"),
-            Self::Route => ("route", "the same server, through an HTTPRoute of a Service"),
             Self::Other => ("other", "the server is on the other node, over Dhow's link: QUIC with mutual TLS"),
             Self::Tcp => ("tcp", "the client and server of `other`, over plain TCP to a host port: no proxy, no TLS"),
             Self::Hyper => ("hyper", "`tcp` with two hyper and rustls proxies in between: HTTP/2 with mutual TLS"),
@@ -106,17 +101,10 @@ impl Paths {
         let [server, hyper, nginx] = self.loopback;
         let port = match (entry, path) {
             (Entry::Host, Path::Same | Path::Other) => {
-                let spec = self.service(&name, pod, "NodePort").await?;
+                let spec = self.node_port(&name, pod).await?;
                 return Ok(format!("{}:{}", node_ip(1), spec["ports"][0]["nodePort"]));
             }
             (_, Path::Same | Path::Other) => return Ok(format!("{ip}:8080")),
-            (_, Path::Service | Path::Route) => {
-                if path == Path::Route {
-                    self.route(&name).await?;
-                }
-                let spec = self.service(&name, pod, "ClusterIP").await?;
-                return Ok(format!("{}:80", spec["clusterIP"].as_str().context("the Service has no address")?));
-            }
             (_, Path::Tcp) => server,
             (_, Path::Hyper | Path::Nginx) => {
                 let (proxy, port) = if path == Path::Hyper { (Proxy::Hyper, hyper) } else { (Proxy::Nginx, nginx) };
@@ -137,23 +125,12 @@ impl Paths {
     }
 
     /// Creates a Service for a Pod, and returns its `spec`.
-    async fn service(&self, name: &str, pod: &str, kind: &str) -> anyhow::Result<Tree> {
+    async fn node_port(&self, name: &str, pod: &str) -> anyhow::Result<Tree> {
         let service = json!({
             "apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
-            "spec": {"type": kind, "selector": {"app": pod}, "ports": [{"port": 80, "targetPort": 8080}]},
+            "spec": {"type": "NodePort", "selector": {"app": pod}, "ports": [{"port": 80, "targetPort": 8080}]},
         });
         post(&self.nodes.client, SERVICES, &service).await?;
         Ok(self.nodes.client.get(&format!("{SERVICES}/{name}")).await?["spec"].take())
-    }
-
-    async fn route(&self, service: &str) -> anyhow::Result<()> {
-        let route = json!({
-            "apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": service},
-            "spec": {
-                "parentRefs": [{"group": "", "kind": "Service", "name": service}],
-                "rules": [{"backendRefs": [{"name": service, "port": 80}]}],
-            },
-        });
-        post(&self.nodes.client, "/apis/gateway.networking.k8s.io/v1/namespaces/default/httproutes", &route).await
     }
 }

@@ -1,11 +1,6 @@
-//! Measures requests per second of a hello handler through a NodePort, with CPU and memory limits on. It alternates
-//! with `wasmtime serve` on the same component, with the default settings and with the fastest settings found.
-//!
-//! Needs `wrk` and `wasmtime` 48 (or `WASMTIME`), and reports if one is missing.
+//! Deploys HTTP handlers, starts `wasmtime serve` as their peer, and loads both with `wrk`.
 
-use super::median;
 use crate::cluster::{Cluster, post, root};
-use crate::figure;
 use anyhow::{Context as _, bail};
 use dhow_testing::Process;
 use serde_json::{Value as Tree, json};
@@ -15,59 +10,6 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 pub(super) const COMPONENT: &str = "samples/hello-http/hello-http.wasm";
-
-/// Each server is measured this often, in turns, so that a drift of the machine's speed hits all.
-pub(super) const ROUNDS: usize = 3;
-
-/// The settings of `wasmtime serve` with which it answers this component fastest: its pool keeps memory from one
-/// request to the next, and an instance answers many.
-const PEER_BEST: [&str; 4] =
-    ["-Opooling-allocator", "-Opooling-memory-keep-resident=131072", "--max-instance-reuse-count", "128"];
-
-/// Makes an HTTP container keep its instances, as [`PEER_BEST`] does.
-const WARM: (&str, &str) = ("dhow.dev/http-reuse", "128");
-
-pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
-    if !runs("wrk", "--version") {
-        println!("SKIPPED: HTTP needs `wrk`");
-        return Ok(());
-    }
-    let cluster = Cluster::start()?;
-    cluster.dhow(&["push", COMPONENT, "hello-http:1.0"])?;
-    let mut servers =
-        vec![deploy(&cluster, "cold", json!({})).await?, deploy(&cluster, "warm", json!({WARM.0: WARM.1})).await?];
-    let program = std::env::var("WASMTIME").unwrap_or_else(|_| "wasmtime".to_owned());
-    let mut peers = Vec::new();
-    if runs(&program, "--version") {
-        peers = vec![
-            Peer::start(&program, &[], COMPONENT.as_ref())?,
-            Peer::start(&program, &PEER_BEST, COMPONENT.as_ref())?,
-        ];
-        servers.extend(peers.iter().map(|peer| peer.port));
-    } else {
-        println!("SKIPPED: the comparison with `wasmtime serve`: install wasmtime 48, or set WASMTIME");
-    }
-    let mut rates: Vec<Vec<f64>> = vec![Vec::new(); servers.len()];
-    for _ in 0..ROUNDS {
-        for (port, rates) in servers.iter().zip(&mut rates) {
-            rates.push(wrk(*port, seconds)?.rate);
-        }
-    }
-    let rates: Vec<f64> = rates.iter_mut().map(|rates| median(rates)).collect();
-    let say = |name: &str, rate: f64, than: Option<&f64>| {
-        let ratio = than.map(|than| format!(", {:.2} times wasmtime serve", rate / than)).unwrap_or_default();
-        figure(name, format!("{rate:.0} requests/s{ratio}"));
-    };
-    say("hello through a NodePort, an instance per request", rates[0], rates.get(2));
-    say("hello through a NodePort, warm instances", rates[1], rates.get(3));
-    if let [_, _, default, best] = rates[..] {
-        say("wasmtime serve, default settings", default, None);
-        say("wasmtime serve, its best settings, reuse", best, None);
-    }
-    drop(peers);
-    figure("resident after the load", format!("{:.1} MB", cluster.resident_kib()? as f64 / 1024.0));
-    Ok(())
-}
 
 /// Makes a Deployment with limits behind a node port, and gives the port once something listens there.
 pub(super) async fn deploy(cluster: &Cluster, name: &str, annotations: Tree) -> anyhow::Result<u16> {

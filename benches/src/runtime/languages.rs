@@ -1,11 +1,10 @@
-//! Measures HTTP handlers in three languages beside `wasmtime serve`, and the time from a changed JavaScript component
-//! to its first response.
+//! Measures HTTP handlers in three languages beside `wasmtime serve`.
 //!
 //! Builds the handlers of `tests/guests` (`.ci/install componentize-js componentize-py` installs the tools) and the Rust and
 //! JavaScript templates of `dhow new`, unless `JS_HANDLER`, `PYTHON_HANDLER`, `AXUM_HANDLER` and `HONO_HANDLER` name
 //! built ones. `HANDLERS=axum,hono` selects some of them. `languages` needs `wrk`, and `wasmtime` 48 (or `WASMTIME`).
 
-use super::http::{COMPONENT, Peer, ROUNDS, deploy_image, runs, wrk};
+use super::http::{COMPONENT, Peer, deploy_image, runs, wrk};
 use super::median;
 use crate::cluster::{Cluster, dhow, root};
 use crate::figure;
@@ -35,7 +34,6 @@ enum Source {
     Template { language: &'static str, output: &'static str },
 }
 
-const JAVASCRIPT: Handler = Handler { name: "JavaScript", key: "js", source: Source::Guest };
 const HANDLERS: [Handler; 5] = [
     Handler { name: "Rust", key: "rust", source: Source::Built(COMPONENT) },
     Handler {
@@ -43,7 +41,7 @@ const HANDLERS: [Handler; 5] = [
         key: "axum",
         source: Source::Template { language: "rust", output: "target/wasm32-wasip2/release/web.wasm" },
     },
-    JAVASCRIPT,
+    Handler { name: "JavaScript", key: "js", source: Source::Guest },
     Handler { name: "Hono", key: "hono", source: Source::Template { language: "js", output: ".dhow/app.wasm" } },
     Handler { name: "Python", key: "python", source: Source::Guest },
 ];
@@ -75,7 +73,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Fields of `/proc/PID/stat`, counted from the one after the name.
 const MINOR_FAULTS: Range<usize> = 7..8;
 const OWN_TICKS: Range<usize> = 11..13;
-const CHILD_TICKS: Range<usize> = 13..15;
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Requests per second with an instance per request, and the memory of one request.
@@ -172,38 +169,6 @@ async fn request_memory(cluster: &Cluster) -> anyhow::Result<u64> {
     bytes.filter(|bytes| *bytes > 0).with_context(|| format!("the node reports no memory of the instance: {summary}"))
 }
 
-/// Processor time of the cluster, its compiler and `dhow run`, from a changed component to its first response.
-pub(crate) async fn change() -> anyhow::Result<()> {
-    let dir = tempfile::tempdir()?;
-    let Some(handler) = JAVASCRIPT.file(dir.path())? else { return Ok(()) };
-    let (mut wasm, file) = (std::fs::read(handler)?, dir.path().join("changed.wasm"));
-    let cluster = Cluster::start()?;
-    let client = cluster.client()?;
-    let (mut processor_s, mut wall_s) = (Vec::new(), Vec::new());
-    // The first round creates the Deployment and is not counted.
-    for round in 0..=ROUNDS {
-        // An empty custom section changes the digest, and nothing is reused between digests.
-        wasm.extend([0, 1, 0]);
-        std::fs::write(&file, &wasm)?;
-        let (before, began) = (used(&cluster)?, Instant::now());
-        cluster.dhow(&["run", "web", "--image", &file.to_string_lossy()])?;
-        let service = client.get("/api/v1/namespaces/default/services/web").await?;
-        let port = service["spec"]["ports"][0]["nodePort"].as_u64().context("the service has a node port")?;
-        get(u16::try_from(port)?)?;
-        if round > 0 {
-            wall_s.push(began.elapsed().as_secs_f64());
-            processor_s.push(used(&cluster)? - before);
-        }
-    }
-    let size = format!("a changed JavaScript component of {:.1} MB", wasm.len() as f64 / 1e6);
-    let (processor, wall) = (median(&mut processor_s), median(&mut wall_s));
-    figure(&format!("{size}, to first response"), format!("{processor:.2} processor seconds, {wall:.2} s"));
-    let before = used(&cluster)?;
-    wait_for_optimized_code(&cluster).await?;
-    figure("its optimization in the background", format!("{:.2} processor seconds", used(&cluster)? - before));
-    Ok(())
-}
-
 impl Handler {
     /// Returns the handler's file, built in `dir` if necessary. Reports a skip if it cannot be built here.
     fn file(&self, dir: &Path) -> anyhow::Result<Option<PathBuf>> {
@@ -257,19 +222,13 @@ fn has_code(path: &Path) -> bool {
 }
 
 /// Sends one request, which must succeed.
-pub(super) fn get(port: u16) -> anyhow::Result<String> {
+fn get(port: u16) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.write_all(b"GET / HTTP/1.1\r\nhost: bench\r\nconnection: close\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     ensure!(response.starts_with("HTTP/1.1 2"), "the handler responded: {response}");
     Ok(response)
-}
-
-/// Processor seconds so far of the cluster, its finished compilers, and the commands that this process has run.
-fn used(cluster: &Cluster) -> anyhow::Result<f64> {
-    let children = stat_sum(cluster.pid(), CHILD_TICKS)? + stat_sum(std::process::id(), CHILD_TICKS)?;
-    Ok((stat_sum(cluster.pid(), OWN_TICKS)? + children) as f64 / TICKS_PER_SECOND)
 }
 
 /// Adds up fields of `/proc/PID/stat`.

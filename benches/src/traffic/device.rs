@@ -3,13 +3,13 @@
 use crate::cluster::{dhow, start_node};
 use crate::control::Control;
 use anyhow::Context as _;
-use dhow_testing::{Dhow, Namespace, Node, ON_FULL_DISKS, output};
+use dhow_testing::{Namespace, Node, ON_FULL_DISKS, output};
 use std::process::Command;
 
 /// The addresses of the control nodes, in the namespace of the benchmark.
 pub(super) const SERVERS: [&str; 3] = ["10.99.0.1", "10.99.0.2", "10.99.0.3"];
 pub(super) const NAME: &str = "device";
-pub(super) const ADDRESS: &str = "10.99.0.100";
+const ADDRESS: &str = "10.99.0.100";
 /// The interface counts this header too, but a mobile link has none.
 const ETHERNET_BYTES: u64 = 14;
 
@@ -23,13 +23,13 @@ pub(super) fn prepare_network() -> anyhow::Result<()> {
 }
 
 /// Changes the network of the benchmark's own namespace.
-pub(super) fn ip(line: &str) -> anyhow::Result<()> {
+fn ip(line: &str) -> anyhow::Result<()> {
     output(Command::new("ip").args(line.split(' ')), "").map(drop).with_context(|| format!("running `ip {line}`"))
 }
 
 /// The agent. Its interface disappears with it.
 pub(super) struct Device {
-    process: Node,
+    _process: Node,
     namespace: Namespace,
     _dir: tempfile::TempDir,
 }
@@ -51,17 +51,6 @@ impl Traffic {
 
 impl Device {
     pub(super) fn start(control: &Control, token: &str, dir: tempfile::TempDir) -> anyhow::Result<Self> {
-        Self::start_with(control, token, dir, dhow()?, &[])
-    }
-
-    /// The same with another binary and more flags.
-    pub(super) fn start_with(
-        control: &Control,
-        token: &str,
-        dir: tempfile::TempDir,
-        dhow: Dhow<'_>,
-        flags: &[String],
-    ) -> anyhow::Result<Self> {
         let namespace = Namespace::create()?;
         ip(&format!("link add device {LINK_END} type veth peer name uplink {LINK_END} netns {}", namespace.pid()))?;
         namespace.run(&format!("ip link set uplink {WITHOUT_ARP}"))?;
@@ -69,17 +58,9 @@ impl Device {
         ip(&format!("link set device {WITHOUT_ARP}"))?;
         ip("link set device up")?;
         ip(&format!("route add {ADDRESS} dev device"))?;
-        let agent = dhow.inside(&namespace).agent(dir.path(), control.url());
-        let mut agent = agent.args(["--token", token, "--name", NAME]).args(flags).args(ON_FULL_DISKS);
-        Ok(Self { process: start_node(&mut agent)?, namespace, _dir: dir })
-    }
-
-    pub(super) fn pid(&self) -> u32 {
-        self.process.id()
-    }
-
-    pub(super) fn namespace(&self) -> &Namespace {
-        &self.namespace
+        let agent = dhow()?.inside(&namespace).agent(dir.path(), control.url());
+        let mut agent = agent.args(["--token", token, "--name", NAME]).args(ON_FULL_DISKS);
+        Ok(Self { _process: start_node(&mut agent)?, namespace, _dir: dir })
     }
 
     /// Returns the traffic while `work` runs.

@@ -1,5 +1,5 @@
 // Lists ConfigMaps with client-go's default settings, and prints the milliseconds that each list took until it was
-// decoded. `dhow-benches lists` runs it.
+// decoded. `dhow-benches api` runs it.
 package main
 
 import (

@@ -3,12 +3,11 @@
 use dhow_client::{Client, Event, Watcher};
 use serde::Deserialize;
 
-/// The name and revision of any object, and the readiness and Pod range of a Node.
+/// The name and revision of any object, and the readiness of a Node.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Summary {
     metadata: Metadata,
-    spec: Spec,
     status: Status,
 }
 
@@ -17,12 +16,6 @@ pub(crate) struct Summary {
 struct Metadata {
     name: String,
     resource_version: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-struct Spec {
-    #[serde(rename = "podCIDR")]
-    pod_cidr: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -58,9 +51,5 @@ impl Summary {
 
     pub(crate) fn is_ready(&self) -> bool {
         self.status.conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "True")
-    }
-
-    pub(crate) fn has_pod_range(&self) -> bool {
-        self.spec.pod_cidr.is_some()
     }
 }

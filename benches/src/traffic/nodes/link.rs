@@ -1,6 +1,5 @@
 //! Keeps a simulated node's QUIC link to one control node.
 
-use super::OPENED;
 use anyhow::Context as _;
 use bytes::Bytes;
 use dhow_api::site::Profile;
@@ -13,9 +12,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 /// The name in a control node's certificate.
 const CONTROL_NAME: &str = "dhow-control";
@@ -28,7 +26,6 @@ pub(super) async fn keep(
     (endpoint, url): (Endpoint, String),
     site: Option<Profile>,
     suspicion: Arc<Notify>,
-    mut reconnect: watch::Receiver<()>,
 ) -> anyhow::Result<()> {
     let address = url.strip_prefix("https://").context("the API is reached by HTTPS")?.parse()?;
     let mut backoff = RETRY;
@@ -38,12 +35,10 @@ pub(super) async fn keep(
             None => endpoint.connect(address, CONTROL_NAME).await,
         };
         if let Ok(connection) = dialed {
-            OPENED.fetch_add(1, Ordering::Relaxed);
             backoff.reset();
             tokio::select! {
                 () = serve(&connection, &suspicion) => {}
                 () = send_heartbeats(&connection, site.as_ref()) => {}
-                Ok(()) = reconnect.changed() => connection.close(),
             }
         }
         tokio::time::sleep(jitter(backoff.next_delay())).await;

@@ -1,4 +1,4 @@
-//! Measures the memory, store size and idle sync rate of a control node with 100 nodes and 10,000 Pods.
+//! Simulates the nodes among which `traffic` measures a device.
 //!
 //! To the control node, a simulated node looks like an agent. It joins with a token, uses its own certificate and
 //! connection, keeps a QUIC link to each control node, renews its Lease, watches what an agent watches, and runs its Pods
@@ -7,12 +7,9 @@
 
 mod feed;
 mod link;
-pub(crate) mod summary;
-pub(crate) mod updates;
+mod summary;
 
-use crate::cluster::{Sum, until};
-use crate::control::{Control, Resident, bytes_below, syncs};
-use crate::figure;
+use crate::control::Control;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use dhow_agent::k8s::Pod;
@@ -26,20 +23,11 @@ use dhow_tasks::now;
 use dhow_types::{Backoff, Machine as _, Time, Uid};
 use serde_json::{Value as Tree, json};
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 use summary::Summary;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
-
-pub(crate) const NODES: usize = 100;
-const DEPLOYMENTS: usize = 100;
-const REPLICAS: usize = 100;
-
-/// The links and feeds that simulated nodes have opened so far.
-pub(crate) static OPENED: AtomicUsize = AtomicUsize::new(0);
 
 /// Maximum nodes between their first request and their first status, so that their number does not set the load.
 const JOINS_MAX: usize = 16;
@@ -70,85 +58,26 @@ const PODS_QUEUE: usize = 256;
 const TELLINGS_MAX: usize = 2;
 const STATUSES_MAX: usize = 256;
 
-/// How long everything may take to be Ready.
-const TIMEOUT: Duration = Duration::from_secs(600);
-
-/// The cluster is at rest when no event came for so long: the last ones are on their way for a minute or two.
-const SETTLE: Duration = Duration::from_secs(10);
-/// Long enough for a flush of the object database, which comes every half minute.
-const REST: Duration = Duration::from_secs(60);
-
-pub(crate) async fn measure(parent: &Path) -> anyhow::Result<()> {
-    let control = Control::start(parent)?;
-    let client = control.client()?;
-    figure("a control node alone, resident", Resident::of(control.pid())?);
-    let mut nodes = Nodes::join(&control).await?;
-    figure(&format!("with {NODES} nodes, resident"), Resident::of(control.pid())?);
-
-    let begun = Instant::now();
-    for number in 0..DEPLOYMENTS {
-        let path = "/apis/apps/v1/namespaces/default/deployments";
-        crate::cluster::post(&client, path, &deployment(&format!("app-{number:03}"))).await?;
-    }
-    let pods = DEPLOYMENTS * REPLICAS;
-    let ready = |deployment: &Tree| deployment["status"]["readyReplicas"].as_u64().unwrap_or(0);
-    until(&client, "/apis/apps/v1/deployments", Sum { wanted: pods as u64, patience: TIMEOUT }, ready).await?;
-    figure(&format!("{pods} pods on {NODES} nodes, all Ready"), format!("{:.1} s", begun.elapsed().as_secs_f64()));
-    figure("resident then", Resident::of(control.pid())?);
-    let since = Instant::now();
-    let events = settle(&client).await?;
-    figure(&format!("resident {} s later", since.elapsed().as_secs()), Resident::of(control.pid())?);
-    let mb = |path: &str| anyhow::Ok(bytes_below(&control.dir().join(path))? as f64 / 1e6);
-    figure("its data directory", format!("{:.1} MB", mb("")?));
-    let pid = control.pid();
-    match tokio::task::spawn_blocking(move || syncs(pid, REST)).await?? {
-        Some(count) => figure("syncs per second when idle", format!("{:.2}", count as f64 / REST.as_secs_f64())),
-        None => println!("SKIPPED: counting syncs needs `strace`"),
-    }
-    figure("resident after that", Resident::of(control.pid())?);
-    figure("Events stored in addition to the Pods", events);
-    nodes.check()
-}
-
 /// The simulated nodes of a cluster. They end when this is dropped.
-pub(crate) struct Nodes(JoinSet<anyhow::Result<()>>, watch::Sender<()>);
+pub(crate) struct Nodes(JoinSet<anyhow::Result<()>>);
 
 impl Nodes {
-    /// Lets [`NODES`] nodes join, and waits until all are Ready.
-    pub(crate) async fn join(control: &Control) -> anyhow::Result<Self> {
-        let mut nodes = Self::start(std::slice::from_ref(control), NODES)?;
-        let (client, all) = (control.client()?, Sum { wanted: NODES as u64, patience: TIMEOUT });
-        nodes.during(until(&client, "/api/v1/nodes", all, |node| u64::from(is_ready(node)))).await??;
-        Ok(nodes)
-    }
-
-    /// Starts nodes that join in the background, spread evenly over the control nodes.
-    pub(crate) fn start(controls: &[Control], count: usize) -> anyhow::Result<Self> {
-        let token = controls[0].dhow(&["token", "create", "--agent"])?;
-        Ok(Self::start_with(controls, vec![token; count], None))
-    }
-
     /// Starts a node for each token. `site` is the profile of the Sites that the tokens name.
     pub(crate) fn start_with(controls: &[Control], tokens: Vec<String>, site: Option<Profile>) -> Self {
         let turns = Arc::new(Semaphore::new(JOINS_MAX));
-        let (mut nodes, reconnect) = (JoinSet::new(), watch::Sender::new(()));
+        let mut nodes = JoinSet::new();
         for (number, token) in tokens.into_iter().enumerate() {
             let mut urls: Vec<String> = controls.iter().map(|control| control.url().to_owned()).collect();
             urls.rotate_left(number % controls.len());
             // Like agents, the nodes of one control node differ in their second choice.
             urls[1..].rotate_left(number / controls.len() % (controls.len() - 1).max(1));
-            let (site, turns, reconnect) = (site.clone(), turns.clone(), reconnect.subscribe());
+            let (site, turns) = (site.clone(), turns.clone());
             nodes.spawn(async move {
                 let turn = turns.acquire_owned().await?;
-                Node::join(number, urls, &token, site).await?.run(turn, reconnect).await
+                Node::join(number, urls, &token, site).await?.run(turn).await
             });
         }
-        Self(nodes, reconnect)
-    }
-
-    /// Makes all nodes drop their connections and links at once.
-    pub(crate) fn reconnect(&self) {
-        self.1.send_replace(());
+        Self(nodes)
     }
 
     /// Runs `work`, but fails as soon as a node ends.
@@ -157,47 +86,6 @@ impl Nodes {
             done = work => Ok(done),
             Some(ended) = self.0.join_next() => bail!("a node ended: {ended:?}"),
         }
-    }
-
-    /// Fails if a node has ended.
-    pub(crate) fn check(&mut self) -> anyhow::Result<()> {
-        self.0.try_join_next().map_or(Ok(()), |ended| bail!("a node ended: {ended:?}"))
-    }
-}
-
-fn deployment(name: &str) -> Tree {
-    json!({
-        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "labels": {"app": name}},
-        "spec": {
-            "replicas": REPLICAS, "selector": {"matchLabels": {"app": name}},
-            "template": {
-                "metadata": {"labels": {"app": name}},
-                "spec": {"containers": [{
-                    "name": "web", "image": "hello-http:1.0",
-                    "ports": [{"containerPort": 8080}],
-                    "readinessProbe": {"httpGet": {"path": "/", "port": 8080}, "periodSeconds": 5},
-                    "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "64Mi"}},
-                }]},
-            },
-        },
-    })
-}
-
-/// Waits until no more events come, and tells how many there are.
-async fn settle(client: &Client) -> anyhow::Result<u64> {
-    let begun = Instant::now();
-    let mut before = None;
-    loop {
-        let events = client.get("/api/v1/events?limit=1").await?;
-        let count = events["metadata"]["remainingItemCount"].as_u64().unwrap_or(0) + 1;
-        if before == Some(count) {
-            return Ok(count);
-        }
-        if begun.elapsed() > TIMEOUT {
-            bail!("events were still arriving after {TIMEOUT:?}");
-        }
-        before = Some(count);
-        tokio::time::sleep(SETTLE).await;
     }
 }
 
@@ -241,29 +129,20 @@ impl Node {
     }
 
     /// Runs until it fails, and releases `turn` after its first status.
-    async fn run(self, turn: OwnedSemaphorePermit, mut reconnect: watch::Receiver<()>) -> anyhow::Result<()> {
+    async fn run(self, turn: OwnedSemaphorePermit) -> anyhow::Result<()> {
         let range = self.register().await?;
         // They end with this task.
         let mut tasks = JoinSet::new();
         let suspicion = Arc::new(Notify::new());
         for url in &self.urls {
             let to = (self.endpoint.clone(), url.clone());
-            tasks.spawn(link::keep(to, self.site.clone(), suspicion.clone(), reconnect.clone()));
+            tasks.spawn(link::keep(to, self.site.clone(), suspicion.clone()));
         }
         tasks.spawn(self.clone().choose_server(suspicion));
-        let client = self.client.clone();
-        tasks.spawn(async move {
-            loop {
-                reconnect.changed().await?;
-                client.disconnect().await;
-            }
-        });
         let (told, is_stored_ready) = watch::channel(true);
         let (sender, pods) = mpsc::channel(PODS_QUEUE);
         if self.site.is_some() {
-            let own = watch::Sender::new(Tree::Null);
-            tasks.spawn(updates::follow(self.client.clone(), self.name.clone(), own.subscribe()));
-            tasks.spawn(feed::follow((self.client.clone(), self.name.clone()), sender, told, own));
+            tasks.spawn(feed::follow((self.client.clone(), self.name.clone()), sender, told));
         } else {
             self.watch(&mut tasks, sender, told);
         }

@@ -1,20 +1,18 @@
 //! Follows the feed that a simulated node of a Site receives instead of watches.
 
-use super::{OPENED, RETRY, is_ready};
+use super::{RETRY, is_ready};
 use dhow_api::feed::{Mirror, PATH};
 use dhow_client::{Client, Event, jitter};
 use serde_json::Value as Tree;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::sync::{mpsc, watch};
 
-/// Reconnects forever. Passes on the changes of the node's Pods, its Node, and whether that is stored as Ready.
+/// Reconnects forever. Passes on the changes of the node's Pods, and whether its Node is stored as Ready.
 pub(super) async fn follow(
     (client, name): (Client, String),
     pods: mpsc::Sender<Event>,
     is_stored_ready: watch::Sender<bool>,
-    own_node: watch::Sender<Tree>,
 ) -> anyhow::Result<()> {
     let (mut mirror, mut known) = (Mirror::default(), BTreeMap::<String, Arc<str>>::new());
     let (mut backoff, mut is_exact) = (RETRY, true);
@@ -22,7 +20,6 @@ pub(super) async fn follow(
         let opened = client.frames(PATH, mirror.request(is_exact, &[])).await;
         is_exact = opened.as_ref().is_err_and(|error| error.is(412));
         if let Ok(mut frames) = opened {
-            OPENED.fetch_add(1, Ordering::Relaxed);
             while let Ok(Some(frame)) = frames.next().await {
                 backoff.reset();
                 mirror.apply(&frame)?;
@@ -38,7 +35,6 @@ pub(super) async fn follow(
                 let mut nodes = mirror.objects("nodes").filter_map(|(_, json)| serde_json::from_str::<Tree>(json).ok());
                 let own = nodes.find(|node| node["metadata"]["name"] == name.as_str());
                 is_stored_ready.send_replace(own.as_ref().is_none_or(is_ready));
-                own_node.send_replace(own.unwrap_or_default());
             }
         }
         tokio::time::sleep(jitter(backoff.next_delay())).await;

@@ -53,7 +53,7 @@ impl Loss {
     }
 }
 
-pub(super) async fn measure() -> anyhow::Result<()> {
+pub(crate) async fn measure() -> anyhow::Result<()> {
     let dir = tempfile::tempdir().context("creating a data directory")?;
     let control = Control::start(dir.path())?;
     control.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"])?;
