@@ -42,7 +42,7 @@ enum Task {
     },
     /// Makes a release for x86-64 and AArch64: archives, Debian packages, an image, the chart and signed checksums.
     Dist(xtask::dist::Options),
-    /// Runs the trial, the outside suites and the README's benchmarks on a release, and prints one table.
+    /// Runs the trial, the outside suites and the benchmarks on a release, and prints one table.
     ReleaseCheck(xtask::release_check::Options),
     /// Runs the Kubernetes conformance tests and compares the results with the recorded ones.
     Conformance(xtask::conformance::Options),

@@ -1,7 +1,9 @@
-//! Runs the trial, the outside suites and the README's benchmarks on the x86-64 files of a release.
+//! Runs the trial, the outside suites and the benchmarks on the x86-64 files of a release.
 //!
 //! Each run leaves its log in a folder that is named after the binary's digest, and [`table`] adds the logs up.
+//! [`page`] writes the manual's page of benchmarks from them.
 
+mod page;
 mod table;
 
 use std::collections::BTreeSet;
@@ -29,7 +31,7 @@ const ADDRESS: &str = "192.0.2.7";
 pub struct Options {
     /// The folder of a release.
     release: PathBuf,
-    /// Runs only these parts; `table` runs none.
+    /// Runs only these parts. `table` runs none, and `page` writes the manual's page of benchmarks.
     #[arg(value_parser = parts())]
     parts: Vec<String>,
     /// The seeds of the trial. Odd ones run under systemd [default: six, derived from the binary's digest]
@@ -50,7 +52,8 @@ pub struct Options {
 }
 
 fn parts() -> Vec<&'static str> {
-    [&["trial"][..], &SUITES.map(|(name, _)| name), &["benchmarks"], &BENCHMARKS.map(|it| it.name), &["table"]].concat()
+    let (suites, benchmarks) = (SUITES.map(|(name, _)| name), BENCHMARKS.map(|it| it.name));
+    [&["trial"][..], &suites, &["benchmarks"], &benchmarks, &["table", "page"]].concat()
 }
 
 /// The binary under test, and its results.
@@ -95,11 +98,15 @@ pub fn run(options: &Options, say: impl Fn(&str) + Sync) -> anyhow::Result<Strin
         let harness = check.harness()?;
         for benchmark in wanted {
             let mut command = cargo::command(&harness)?;
-            command.arg(benchmark.name).args(benchmark.arguments).env("HANDLERS", "rust,axum,hono");
+            command.arg(benchmark.name).args(benchmark.arguments.split_whitespace()).env("HANDLERS", "rust,axum,hono");
             check.record(benchmark.name, command)?;
         }
     }
-    let (table, has_passed) = table::render(&read_records(&check.dir, &check.release)?);
+    let records = read_records(&check.dir, &check.release)?;
+    if options.parts.iter().any(|part| part == "page") {
+        return check.write_page(&records, &binary_digest);
+    }
+    let (table, has_passed) = table::render(&records);
     let text =
         format!("{table}\nthe binary has the SHA-256 {binary_digest}, and the logs are in {}", check.dir.display());
     ensure!(has_passed, "{text}\nthe release has not passed every part");
@@ -170,6 +177,16 @@ impl Check<'_> {
             }
         }
         Ok(command)
+    }
+
+    fn write_page(&self, records: &[Record], digest: &str) -> anyhow::Result<String> {
+        let processors = fs::read_to_string("/proc/cpuinfo").context("reading `/proc/cpuinfo`")?;
+        let setup = page::describe(&read(&self.binary)?, digest, &processors);
+        let (text, chart) = page::render(page::TEMPLATE, records, &setup)?;
+        for (file, content) in [(page::PAGE, text), (page::CHART, chart)] {
+            fs::write(cargo::root()?.join(file), content).with_context(|| format!("writing `{file}`"))?;
+        }
+        Ok(format!("wrote {} and {}", page::PAGE, page::CHART))
     }
 
     /// Copies `dhow-benches` next to the binary, because it measures the one in its own folder.

@@ -8,22 +8,36 @@ const HOURS_MIN: f64 = 3.0;
 pub(super) const SUITES: [(&str, Option<&str>); 4] =
     [("conformance", Some("all")), ("gateway", Some("total")), ("install", None), ("cargo-install", None)];
 
-/// A benchmark behind a figure of the README.
+/// A benchmark behind figures of the manual.
 #[derive(Clone, Copy)]
 pub(super) struct Benchmark {
     pub(super) name: &'static str,
-    pub(super) arguments: &'static [&'static str],
+    /// Separated by spaces.
+    pub(super) arguments: &'static str,
     /// A part of the lines that the table shows.
     shown: &'static str,
 }
 
-pub(super) const BENCHMARKS: [Benchmark; 6] = [
-    Benchmark { name: "startup", arguments: &[], shown: "dhow up, " },
-    Benchmark { name: "latency", arguments: &[], shown: "to pod Ready" },
-    Benchmark { name: "replicas", arguments: &[], shown: "all Ready" },
-    Benchmark { name: "dormant", arguments: &["--programs", "1"], shown: "each Pod with its share" },
-    Benchmark { name: "api", arguments: &["--seconds", "3"], shown: "creates   " },
-    Benchmark { name: "languages", arguments: &["--seconds", "2"], shown: ", wasmtime serve   " },
+pub(super) const BENCHMARKS: [Benchmark; 19] = [
+    Benchmark { name: "startup", arguments: "", shown: "dhow up, " },
+    Benchmark { name: "latency", arguments: "", shown: "to pod Ready" },
+    Benchmark { name: "replicas", arguments: "", shown: "all Ready" },
+    Benchmark { name: "sockets", arguments: "--seconds 1 --rounds 3", shown: "and 0 idle, Dhow" },
+    Benchmark { name: "express", arguments: "", shown: "of an answer" },
+    Benchmark { name: "fastapi", arguments: "", shown: "POST, uvicorn" },
+    Benchmark { name: "templates", arguments: "--seconds 2 --rounds 3", shown: "of a request" },
+    Benchmark { name: "languages", arguments: "--seconds 1", shown: ", wasmtime serve   " },
+    Benchmark { name: "ingress", arguments: "--seconds 2", shown: "through an Ingress" },
+    Benchmark { name: "links", arguments: "--seconds 1 --rounds 3 --only kept", shown: "times the rate" },
+    Benchmark { name: "api", arguments: "--seconds 2", shown: "creates   " },
+    Benchmark { name: "store", arguments: "--seconds 1 --callers 128", shown: "puts inside" },
+    Benchmark { name: "failover", arguments: "--rounds 20", shown: "SIGKILL" },
+    Benchmark { name: "recovery", arguments: "", shown: "recovery of" },
+    Benchmark { name: "volumes", arguments: "--seconds 3", shown: "commits with" },
+    Benchmark { name: "dormant", arguments: "--programs 1 --rounds 1", shown: "each Pod with its share" },
+    Benchmark { name: "chain", arguments: "--only free", shown: "500 devices" },
+    Benchmark { name: "traffic", arguments: "--agents 10 --members 1 --idle-seconds 250", shown: "a month of" },
+    Benchmark { name: "small-agent", arguments: "", shown: "requests, resident" },
 ];
 
 /// A run of one part.
@@ -201,7 +215,7 @@ mod tests {
             "| | | with systemd: 1 |\n| | | with an upgrade: 3 |\n| conformance | passed | 439 of 446 pass |",
             "| | | 7 of these were not run |",
             "| gateway | passed | 4 of 5 pass |\n| install | passed | 1 of 1 steps pass |",
-            "| api | passed | creates: 5 ms, ratio 2 |\n| languages",
+            "| api | passed | creates: 5 ms, ratio 2 |\n| store",
         ] {
             assert!(has_passed && table.contains(expected), "{expected} in\n{table}");
         }
