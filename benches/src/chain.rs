@@ -44,10 +44,11 @@ pub(crate) async fn measure(devices: usize, only: &[String]) -> anyhow::Result<(
             chain.release().await?;
         }
     }
-    match Group::create("cpu", ("cpu.cfs_quota_us", QUOTA_US)) {
-        Ok(group) if wants("held") => Chain::start(devices, Some(&group)).await?.join_and_return().await?,
-        Ok(_) => {}
-        Err(error) => println!("SKIPPED: a control node with a fifth of a core: {error:#}"),
+    if wants("held") {
+        match Group::create("cpu", ("cpu.cfs_quota_us", QUOTA_US)) {
+            Ok(group) => Chain::start(devices, Some(&group)).await?.join_and_return().await?,
+            Err(error) => println!("SKIPPED: a control node with a fifth of a core: {error:#}"),
+        }
     }
     Ok(())
 }

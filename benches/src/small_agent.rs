@@ -1,7 +1,7 @@
 //! Measures the memory of the agent without a compiler, with ten HTTP Pods, in a cgroup of 64 MB.
 //!
-//! Needs `cargo build --profile small -p dhow --no-default-features` (or `DHOW_SMALL_AGENT`). The limit needs root and
-//! the memory controller of cgroup v1; otherwise the agent runs without it.
+//! Needs `cargo build --profile small -p dhow --no-default-features --features services,snapshots` (or
+//! `DHOW_SMALL_AGENT`). The limit needs root and the memory controller of cgroup v1; otherwise there is none.
 
 use crate::cgroup::Group;
 use crate::cluster::{Sum, post, root, start_node, until};
@@ -25,7 +25,7 @@ const SETTLE: Duration = Duration::from_secs(15);
 pub(crate) async fn measure() -> anyhow::Result<()> {
     let binary = std::env::var_os("DHOW_SMALL_AGENT").map_or_else(|| root().join("target/small/dhow"), PathBuf::from);
     let Ok(file) = fs::metadata(&binary) else {
-        println!("SKIPPED: the small agent: run `cargo build --profile small -p dhow --no-default-features`");
+        println!("SKIPPED: the small agent: build it as in docs/reference/small-devices.md, or set DHOW_SMALL_AGENT");
         return Ok(());
     };
     figure("the small agent's binary", format!("{:.1} MB", file.len() as f64 / 1e6));

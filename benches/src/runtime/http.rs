@@ -1,7 +1,7 @@
 //! Deploys HTTP handlers, starts `wasmtime serve` as their peer, and loads both with `wrk`.
 
 use crate::cluster::{Cluster, post, root};
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use dhow_testing::Process;
 use serde_json::{Value as Tree, json};
 use std::net::{TcpListener, TcpStream};
@@ -119,7 +119,9 @@ pub(super) fn wrk_with(port: u16, connections: u32, seconds: u32) -> anyhow::Res
         .output()
         .context("running wrk")?;
     let text = String::from_utf8_lossy(&output.stdout);
-    if text.contains("Non-2xx") || text.contains("Socket errors") {
+    // The rate includes such responses.
+    ensure!(!text.contains("Non-2xx"), "the server responded with errors:\n{text}");
+    if text.contains("Socket errors") {
         println!("note: wrk saw errors:\n{text}");
     }
     Load::read(&text).with_context(|| format!("wrk said:\n{text}"))
