@@ -19,6 +19,6 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
     figure("dhow up, empty data dir to ready, median", format!("{} ms", times[ROUNDS / 2].as_millis()));
     let cluster = Cluster::start()?;
     tokio::time::sleep(SETTLE).await;
-    figure("dhow up, idle, resident", format!("{:.1} MB", cluster.resident_kib()? as f64 / 1024.0));
+    figure("dhow up, idle, resident", format!("{:.1} MiB", cluster.resident_kib()? as f64 / 1024.0));
     Ok(())
 }
