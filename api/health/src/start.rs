@@ -8,6 +8,8 @@ use dhow_types::Time;
 const STEP_MS: u64 = 60_000;
 /// The time for each init container.
 const INIT_MS: u64 = 300_000;
+/// The time that a stop can take beyond the Pod's grace period.
+const STOP_SLACK_MS: u64 = 10_000;
 
 /// Checks whether the Pod is starting for the first time, and has not used up its time for the present step.
 pub fn is_in_time(pod: &Tree, now: Time) -> bool {
@@ -22,9 +24,11 @@ pub fn is_in_time(pod: &Tree, now: Time) -> bool {
             let spec = pod["spec"][specs].as_array().into_iter().flatten().find(|spec| spec["name"] == status["name"]);
             let spec = spec.unwrap_or(&Tree::Null);
             let own_ms = probe_ms(&spec["startupProbe"]).saturating_add(probe_ms(&spec["readinessProbe"]));
-            let least_ms = if specs == "containers" { STEP_MS } else { INIT_MS };
+            let allowed_ms = own_ms.max(if specs == "containers" { STEP_MS } else { INIT_MS });
             runs = true;
-            is_in_time &= is_within(Some(started), own_ms.max(least_ms)) && !has_been_ready(pod, started);
+            is_in_time &= is_within(Some(started), allowed_ms)
+                && !has_been_ready(pod, started)
+                && !was_overdue(pod, &status["lastState"]["terminated"], allowed_ms);
         }
     }
     let steps = meta::list(pod, "status.conditions").iter().filter_map(|it| meta::time(it, "lastTransitionTime"));
@@ -33,8 +37,22 @@ pub fn is_in_time(pod: &Tree, now: Time) -> bool {
 
 /// The condition changes after a container's start only if the Pod was ready in between.
 fn has_been_ready(pod: &Tree, started: Time) -> bool {
-    let changed = meta::condition(pod, "ContainersReady").and_then(|it| meta::time(it, "lastTransitionTime"));
-    changed.is_some_and(|changed| changed.ms_since(started) > 1000)
+    readiness_changed(pod).is_some_and(|changed| changed.ms_since(started) > 1000)
+}
+
+/// Checks whether a container's previous run had used up its time before its stop began. A restart then repairs
+/// nothing until the Pod is ready.
+fn was_overdue(pod: &Tree, run: &Tree, allowed_ms: u64) -> bool {
+    let times = (meta::time(run, "startedAt"), meta::time(run, "finishedAt"), readiness_changed(pod));
+    let (Some(started), Some(finished), Some(unready)) = times else { return false };
+    let grace_s = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
+    let overdue_ms = finished.ms_since(started).saturating_sub(allowed_ms).min(finished.ms_since(unready));
+    // Nobody knows when a run ended that was lost with its node.
+    run["reason"] != "ContainerStatusUnknown" && overdue_ms.saturating_sub(STOP_SLACK_MS) > grace_s.saturating_mul(1000)
+}
+
+fn readiness_changed(pod: &Tree) -> Option<Time> {
+    meta::time(meta::condition(pod, "ContainersReady")?, "lastTransitionTime")
 }
 
 /// Returns the time after which a probe that has never succeeded counts as failed.
@@ -70,6 +88,31 @@ mod tests {
                 format!("{kind}Statuses"): [{"state": {"running": {"startedAt": at(0)}}}],
             }});
             assert_eq!(is_in_time(&pod, Time::from_secs(age_s)), expected, "{age_s} {pod}");
+        }
+    }
+
+    #[test]
+    fn a_restart_gives_no_new_time_to_a_container_that_had_used_up_its_own() {
+        let at = |second: i64| Time::from_secs(second).to_rfc3339();
+        let (plain, slow) = (json!({}), json!({"startupProbe": {"failureThreshold": 30}}));
+        for (why, spec, grace_s, unready_at, ended_at, reason, expected) in [
+            ("it was never ready", &plain, 30, 0, 101, "Error", false),
+            ("it was stopped during its start", &plain, 30, 0, 90, "Error", true),
+            ("it was stopped during its slow start", &slow, 30, 0, 290, "Error", true),
+            ("it had become unready", &plain, 30, 500, 541, "Error", false),
+            ("its stop made it unready", &plain, 30, 500, 532, "Error", true),
+            ("its long stop made it unready", &plain, 300, 500, 802, "Error", true),
+            ("it was ready after that run", &plain, 30, 990, 500, "Error", true),
+            ("it lost power during its start", &plain, 30, 0, 999, "ContainerStatusUnknown", true),
+        ] {
+            let pod = json!({"spec": {"terminationGracePeriodSeconds": grace_s, "containers": [spec]}, "status": {
+                "conditions": [{"type": "ContainersReady", "lastTransitionTime": at(unready_at)}],
+                "containerStatuses": [{
+                    "state": {"running": {"startedAt": at(1000)}},
+                    "lastState": {"terminated": {"startedAt": at(0), "finishedAt": at(ended_at), "reason": reason}},
+                }],
+            }});
+            assert_eq!(is_in_time(&pod, Time::from_secs(1005)), expected, "{why}");
         }
     }
 }

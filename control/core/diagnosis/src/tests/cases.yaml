@@ -100,6 +100,63 @@ a Pod that serves its own node has no substitute:
     - {metadata: {name: replica}, spec: {nodeName: n3}, status: {phase: Running}}
   codes: [NotReady, NotReady, NotReady]
   says: ["error: DaemonSet a/x", "error: Pod a/port", "warning: Pod a/replica", "its work on node `n3`"]
+a failing Pod's error lasts until its replacement is ready:
+  Node: *cordoned
+  DaemonSet: &replacing
+    - metadata: {uid: set}
+      status:
+        desiredNumberScheduled: 2
+        numberReady: 1
+        conditions:
+          - type: WavesRecord
+            message: '{"record": {"format": 1, "started": {"n3": 0}, "accepted": ["n3/work"]}}'
+  Pod:
+    - &successor
+      metadata: &new_of_set {name: new, ownerReferences: &by_set [{uid: set, controller: true}]}
+      spec: {nodeName: n3}
+      status: {phase: Running, containerStatuses: [{state: &just_started {running: {startedAt: "2026-01-01T11:59:55Z"}}}]}
+  codes: [NotReady]
+  says: ["error: DaemonSet a/x: A failing Pod is being replaced", "node `n3`"]
+a failing Pod's error lasts while it stops:
+  Node: *cordoned
+  DaemonSet: *replacing
+  Pod:
+    - metadata: {ownerReferences: *by_set, deletionTimestamp: "2026-01-01T12:00:20Z"}
+      spec: {nodeName: n3}
+      status: &second_run {phase: Running, containerStatuses: [{state: *just_started, lastState: {terminated: {reason: Unknown}}}]}
+  codes: [NotReady]
+a replacement has its time beside a Pod that serves again:
+  Node: *cordoned
+  DaemonSet: *replacing
+  Pod: [*successor, {metadata: {ownerReferences: *by_set}, spec: {nodeName: n3}, status: {phase: Running, conditions: [*ready]}}]
+  codes: []
+a replacement has its time in a later start, and a prefetch is none:
+  Node: *cordoned
+  DaemonSet: *replacing
+  Pod:
+    - {metadata: *new_of_set, spec: {nodeName: n3}, status: *second_run}
+    - metadata: {ownerReferences: *by_set, labels: {dhow.dev/prefetch: h}, creationTimestamp: "2026-01-01T11:59:55Z"}
+      spec: {nodeName: n3}
+  codes: []
+a replacement has its time if the Pod before it worked, or if its update is over:
+  Node: *cordoned
+  DaemonSet:
+    - metadata: {uid: set}
+      status:
+        desiredNumberScheduled: 2
+        numberReady: 1
+        conditions: [{type: WavesRecord, message: '{"record": {"format": 1, "started": {"n3": 0}}}'}]
+    - metadata: {name: over, uid: over}
+      status:
+        desiredNumberScheduled: 2
+        numberReady: 1
+        conditions: [{type: WavesRecord, message: '{"record": {"format": 1, "accepted": ["n3/work"]}}'}]
+  Pod:
+    - *successor
+    - metadata: {ownerReferences: [{uid: over, controller: true}]}
+      spec: {nodeName: n3}
+      status: {phase: Running, containerStatuses: [{state: *just_started}]}
+  codes: []
 an earlier wait for a node does not explain a slow start:
   Node: *cordoned
   Pod: [{spec: {nodeName: n3}}]
