@@ -10,6 +10,10 @@ const STEP_MS: u64 = 60_000;
 const INIT_MS: u64 = 300_000;
 /// The time that a stop can take beyond the Pod's grace period.
 const STOP_SLACK_MS: u64 = 10_000;
+/// Part of the message of a container that ended with its agent. Its exit code is the same as after a failed probe.
+const ENDED_WITH_AGENT: &str = "node agent was stopped";
+/// The reason of a container that ended with an agent that did not stop in order.
+pub const LOST: &str = "ContainerStatusUnknown";
 
 /// Checks whether the Pod is starting for the first time, and has not used up its time for the present step.
 pub fn is_in_time(pod: &Tree, now: Time) -> bool {
@@ -23,8 +27,7 @@ pub fn is_in_time(pod: &Tree, now: Time) -> bool {
             let Some(started) = meta::time(status, "state.running.startedAt") else { continue };
             let spec = pod["spec"][specs].as_array().into_iter().flatten().find(|spec| spec["name"] == status["name"]);
             let spec = spec.unwrap_or(&Tree::Null);
-            let own_ms = probe_ms(&spec["startupProbe"]).saturating_add(probe_ms(&spec["readinessProbe"]));
-            let allowed_ms = own_ms.max(if specs == "containers" { STEP_MS } else { INIT_MS });
+            let allowed_ms = probes_ms(spec).max(if specs == "containers" { STEP_MS } else { INIT_MS });
             runs = true;
             is_in_time &= is_within(Some(started), allowed_ms)
                 && !has_been_ready(pod, started)
@@ -33,6 +36,11 @@ pub fn is_in_time(pod: &Tree, now: Time) -> bool {
     }
     let steps = meta::list(pod, "status.conditions").iter().filter_map(|it| meta::time(it, "lastTransitionTime"));
     if runs { is_in_time } else { is_within(steps.max().or(meta::creation_timestamp(pod)), STEP_MS) }
+}
+
+/// Returns whether the `terminated` state of a container is due to the end of its agent.
+pub fn ended_with_agent(end: &Tree) -> bool {
+    end["reason"] == LOST || meta::text(end, "message").contains(ENDED_WITH_AGENT)
 }
 
 /// The condition changes after a container's start only if the Pod was ready in between.
@@ -46,13 +54,20 @@ fn was_overdue(pod: &Tree, run: &Tree, allowed_ms: u64) -> bool {
     let times = (meta::time(run, "startedAt"), meta::time(run, "finishedAt"), readiness_changed(pod));
     let (Some(started), Some(finished), Some(unready)) = times else { return false };
     let grace_s = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
+    // The condition covers all containers, so the slowest one may have been the cause.
+    let specs = ["spec.initContainers", "spec.containers"].into_iter().flat_map(|path| meta::list(pod, path));
+    let allowed_ms = specs.map(probes_ms).fold(allowed_ms, u64::max);
     let overdue_ms = finished.ms_since(started).saturating_sub(allowed_ms).min(finished.ms_since(unready));
     // Nobody knows when a run ended that was lost with its node.
-    run["reason"] != "ContainerStatusUnknown" && overdue_ms.saturating_sub(STOP_SLACK_MS) > grace_s.saturating_mul(1000)
+    run["reason"] != LOST && overdue_ms.saturating_sub(STOP_SLACK_MS) > grace_s.saturating_mul(1000)
 }
 
 fn readiness_changed(pod: &Tree) -> Option<Time> {
     meta::time(meta::condition(pod, "ContainersReady")?, "lastTransitionTime")
+}
+
+fn probes_ms(container: &Tree) -> u64 {
+    probe_ms(&container["startupProbe"]).saturating_add(probe_ms(&container["readinessProbe"]))
 }
 
 /// Returns the time after which a probe that has never succeeded counts as failed.
@@ -94,18 +109,20 @@ mod tests {
     #[test]
     fn a_restart_gives_no_new_time_to_a_container_that_had_used_up_its_own() {
         let at = |second: i64| Time::from_secs(second).to_rfc3339();
-        let (plain, slow) = (json!({}), json!({"startupProbe": {"failureThreshold": 30}}));
-        for (why, spec, grace_s, unready_at, ended_at, reason, expected) in [
+        let (plain, slow) = (json!([{}]), json!([{"startupProbe": {"failureThreshold": 30}}]));
+        let beside_slow = json!([{}, slow[0]]);
+        for (why, specs, grace_s, unready_at, ended_at, reason, expected) in [
             ("it was never ready", &plain, 30, 0, 101, "Error", false),
             ("it was stopped during its start", &plain, 30, 0, 90, "Error", true),
             ("it was stopped during its slow start", &slow, 30, 0, 290, "Error", true),
+            ("another container was still starting", &beside_slow, 30, 0, 290, "Error", true),
             ("it had become unready", &plain, 30, 500, 541, "Error", false),
             ("its stop made it unready", &plain, 30, 500, 532, "Error", true),
             ("its long stop made it unready", &plain, 300, 500, 802, "Error", true),
             ("it was ready after that run", &plain, 30, 990, 500, "Error", true),
             ("it lost power during its start", &plain, 30, 0, 999, "ContainerStatusUnknown", true),
         ] {
-            let pod = json!({"spec": {"terminationGracePeriodSeconds": grace_s, "containers": [spec]}, "status": {
+            let pod = json!({"spec": {"terminationGracePeriodSeconds": grace_s, "containers": specs}, "status": {
                 "conditions": [{"type": "ContainersReady", "lastTransitionTime": at(unready_at)}],
                 "containerStatuses": [{
                     "state": {"running": {"startedAt": at(1000)}},

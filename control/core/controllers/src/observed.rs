@@ -125,11 +125,6 @@ impl<'a> ObservedPod<'a> {
         self.0.controller.as_deref()
     }
 
-    /// The name of its node. Empty until it has one.
-    pub fn node(self) -> &'a str {
-        self.0.node.as_ref().map_or("", |node| node.as_str())
-    }
-
     /// Whether it has neither finished nor begun to terminate.
     pub fn is_active(self) -> bool {
         self.0.active()

@@ -9,6 +9,7 @@ use crate::views::{ConditionStatus, Node, Pod, Site};
 use dhow_api::field::Fault;
 use dhow_api::{Tree, meta, site};
 use dhow_fleet::waves::{Activity, Phase, Status, Window};
+use dhow_health::start::{LOST, ended_with_agent, is_in_time};
 use dhow_state::Object;
 use dhow_types::Time;
 use serde_json::json;
@@ -19,12 +20,8 @@ use std::sync::Arc;
 pub(crate) const POLL_MS: u64 = 5_000;
 /// The time in which a node that is back reports its Pods, and in which a Pod shows the faults that it had before.
 const RETURN_MS: u64 = 60_000;
-/// Part of the message of a container that ended with its agent. Its exit code is the same as after a failed probe.
-const ENDED_WITH_AGENT: &str = "node agent was stopped";
 /// The reason of a Pod's condition `Ready`, and then of its waiting containers, when the agent stops in order.
 const AGENT_STOPPED: &str = "AgentStopped";
-/// The reason of a container that ended with an agent that did not stop in order.
-const LOST: &str = "ContainerStatusUnknown";
 
 /// Returns the name of a node's Site, if that exists.
 pub(crate) fn site_of<'a>(cache: &Cache, node: &'a Node) -> Option<&'a str> {
@@ -47,7 +44,7 @@ pub(crate) fn ails(ctx: &Ctx<'_>, pod: &Pod) -> bool {
         return pod.is_failing;
     }
     let tree = pod.object.tree();
-    should_run(&tree) && (pod.restarts > 0 || !dhow_health::start::is_in_time(&tree, ctx.now))
+    should_run(&tree) && (pod.restarts > 0 || !is_in_time(&tree, ctx.now))
 }
 
 fn should_run(pod: &Tree) -> bool {
@@ -56,11 +53,6 @@ fn should_run(pod: &Tree) -> bool {
 
 fn is_waiting(pod: &Tree, reason: &str) -> bool {
     meta::list(pod, "status.containerStatuses").iter().any(|status| status["state"]["waiting"]["reason"] == reason)
-}
-
-/// Returns whether the `terminated` state of a container is due to the end of its agent.
-pub(crate) fn ended_with_agent(end: &Tree) -> bool {
-    end["reason"] == LOST || meta::text(end, "message").contains(ENDED_WITH_AGENT)
 }
 
 /// Returns what a Pod shows about the last shutdown of its node's agent. `pause_ms` is that of the rollout.
@@ -80,7 +72,7 @@ pub(crate) fn activity(ctx: &Ctx<'_>, node: &Node, pod: &Pod, pause_ms: u64) -> 
     let statuses = meta::list(&tree, "status.containerStatuses").iter();
     let end = statuses.filter_map(|it| meta::at(it, "lastState.terminated")).find(|end| ended_with_agent(end));
     let is_starting = is_within(ctx.cache.ready_seen(&node.object.key.name), RETURN_MS)
-        || (end.is_some() && dhow_health::start::is_in_time(&tree, ctx.now));
+        || (end.is_some() && is_in_time(&tree, ctx.now));
     match end {
         _ if !is_starting => Activity::Running,
         Some(end) if end["reason"] != LOST => Activity::Stopped,

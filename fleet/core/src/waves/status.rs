@@ -1,6 +1,6 @@
 //! The status of a rollout, and its place in each kind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dhow_api::{Tree, meta};
 use serde::{Deserialize, Serialize};
@@ -74,6 +74,9 @@ pub struct Status {
     /// Changes of a DaemonSet's configuration whose rollout is about to begin.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pending: Option<Pending>,
+    /// The nodes on which a DaemonSet's Pod has failed, until a Pod works there again. It outlasts the Pod itself.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub failing: BTreeSet<String>,
     pub record: Record,
 }
 

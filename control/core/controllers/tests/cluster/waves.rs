@@ -319,6 +319,31 @@ fn only_a_node_that_got_worse_stops_a_daemon_set() {
 }
 
 #[test]
+fn a_node_counts_as_failing_until_a_pod_works_there() {
+    let scripts: [&[(&str, &[&str])]; 7] = [
+        // The next revision and an undo inherit the failure of a revision that never completed.
+        &[("image=bad", &[]), ("seconds=70 break=v3 image=v3", &["a1"]), ("break=v1 undo", &["a1"]), ("image=v4", &[])],
+        &[("errors=b1", &["b1"]), ("break=v1 evict=b1", &["b1"]), ("leader", &["b1"])],
+        &[("break=v1 evict=b1", &[]), ("seconds=70", &["b1"])],
+        // The gate still excuses this node, but it has been repaired.
+        &[("errors=a2 image=v2 seconds=90", &[]), ("break=v1 undo", &[])],
+        &[("errors=b1 seconds=5 night=b1 seconds=200", &["b1"]), ("on=b1", &[])],
+        &[("night=b1 off=c1 seconds=200", &[])],
+        &[("errors=b1 waves-first-sites=b seconds=5 nowhere seconds=200", &[])],
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        let mut world = tills(seed, &json!({"maxUnavailable": 1}));
+        apply(&mut world, SET, "waves-timeout=5m");
+        for (events, expected) in script {
+            events.split_whitespace().for_each(|event| apply(&mut world, SET, event));
+            world.settle();
+            let status = Status::of(&world.get(SET.0, SET.1, SET.2).unwrap()).unwrap();
+            assert_eq!(Vec::from_iter(&status.failing), *expected, "after `{events}` of {script:?}: {status:?}");
+        }
+    }
+}
+
+#[test]
 fn an_agent_update_goes_on_after_an_orderly_shutdown() {
     for (event, expected) in [("night=a1", "Progressing 1 1 - -"), ("off=a1", "Blocked 1 - - -")] {
         let mut world = tills(1, &json!({}));

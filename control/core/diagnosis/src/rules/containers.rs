@@ -5,6 +5,7 @@ use crate::snapshot::{Snapshot, message};
 use crate::text::{advice, count, quoted, sentence};
 use dhow_api::{Tree, meta, site};
 use dhow_health::pull::PullReason;
+use dhow_health::start;
 
 const UNSIGNED: &str = "SignatureValidationFailed";
 pub(super) const RAISE_MEMORY: &str = "Raise `resources.limits.memory`, or reduce the program's memory use.";
@@ -51,9 +52,9 @@ pub(super) fn recent_restart(cluster: &Snapshot, pod: &Tree, events: &[&Tree]) -
     containers(pod, events).find_map(|container| {
         let end = meta::at(container.status, "lastState.terminated")?;
         let has_crashed = match meta::text(end, "reason") {
-            "AgentStopped" | "ContainerStatusUnknown" | "Unknown" => false,
+            "AgentStopped" | start::LOST | "Unknown" => false,
             "OOMKilled" | "Evicted" => true,
-            _ => !was_stopped(end) || container.failed_check().is_some(),
+            _ => !was_stopped(end) || (container.failed_check().is_some() && !start::ended_with_agent(end)),
         };
         let is_over = container.status["state"]["terminated"].is_object();
         (has_crashed && !is_over && cluster.age_ms(end, "finishedAt") < RESTART_SHOWN_MS)

@@ -22,7 +22,7 @@ const RETRIED: [&str; 6] =
 const RETRIES_MAX: u64 = 6;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
-    let (past, replacements) = (workloads::past_jobs(cluster), starts::Replacements::of(cluster));
+    let (past, failing) = (workloads::past_jobs(cluster), starts::FailingNodes::of(cluster));
     // A failed Pod no longer matters once its workload has succeeded or replaced it.
     let has_moved_on = |workload: &Tree| match meta::kind(workload) {
         "Job" => past.contains(meta::uid(workload)),
@@ -38,7 +38,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         let pod = object.tree();
         let problem =
             if object.index.deleting { deletions::overdue(cluster, &pod) } else { explain(cluster, view, &pod) };
-        let Some(problem) = problem.or_else(|| replacements.problem(view, &pod)) else { continue };
+        let Some(problem) = problem.or_else(|| failing.problem(view, &pod)) else { continue };
         // A lost broker needs its own repair, whatever else fails.
         let lost = unsubscribed(&pod)
             .filter(|lost| view.is_active() && lost.code != problem.code && problem.code != "NodeDown");

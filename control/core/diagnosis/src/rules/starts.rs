@@ -5,9 +5,9 @@ use crate::report::{Output, Problem, View};
 use crate::snapshot::{Snapshot, condition, message};
 use dhow_api::{Tree, meta, site};
 use dhow_controllers::ObservedPod;
-use dhow_fleet::waves::{Status, pods};
+use dhow_fleet::waves::Status;
 use dhow_health::start;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Failures of a misdirected readiness probe that are reported even while the Pod may still start.
 const PROBE_FAILURES_MIN: i64 = 3;
@@ -88,37 +88,22 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
     Some(problem.view(View::Events))
 }
 
-/// The nodes on which a rollout in waves is replacing a failing Pod, each after the UID of its DaemonSet.
-pub(super) struct Replacements(BTreeSet<(String, String)>);
+/// The [failing nodes](Status::failing) of each DaemonSet with waves, by its UID.
+pub(super) struct FailingNodes<'a>(BTreeMap<&'a str, BTreeSet<String>>);
 
-impl Replacements {
-    pub(super) fn of(cluster: &Snapshot) -> Self {
-        let mut all = BTreeSet::new();
-        for (set, Status { record, .. }) in cluster.all("DaemonSet").filter_map(|set| Some((set, Status::of(set)?))) {
-            let mut nodes: BTreeSet<&str> = record.started.keys().map(String::as_str).collect();
-            nodes.retain(|node| pods::before(&record, node) != pods::Health::Good);
-            if !nodes.is_empty() {
-                for pod in cluster.observed.pods_of(set).into_iter().filter(|pod| pod.is_active() && pod.is_ready()) {
-                    nodes.remove(pod.node());
-                }
-            }
-            all.extend(nodes.into_iter().map(|node| (meta::uid(set).to_owned(), node.to_owned())));
-        }
-        Self(all)
+impl<'a> FailingNodes<'a> {
+    pub(super) fn of(cluster: &'a Snapshot) -> Self {
+        Self(cluster.all("DaemonSet").filter_map(|set| Some((meta::uid(set), Status::of(set)?.failing))).collect())
     }
 
-    /// Keeps the error of a failing Pod while it stops and its successor starts. Nothing is known to be repaired yet.
+    /// Keeps the error of a failing Pod while it stops and starts again. Nothing is known to be repaired yet.
     pub(super) fn problem(&self, view: ObservedPod<'_>, pod: &Tree) -> Option<Problem> {
-        let node = meta::text(pod, "spec.nodeName");
-        self.0.get(&(view.controller()?.to_owned(), node.to_owned()))?;
-        // The record outlasts a repair, so it says nothing about a later start.
-        let has_restarted =
-            meta::list(pod, "status.containerStatuses").iter().any(|it| it["lastState"]["terminated"].is_object());
-        let is_concerned = meta::label(pod, site::PREFETCH).is_none() && (meta::is_deleting(pod) || !has_restarted);
-        is_concerned.then(|| {
-            Problem::error("NotReady", "A failing Pod is being replaced")
-                .cause(format!("The Pod on node `{node}` failed before its update, and the new one is not ready yet."))
-                .next("Wait for the new Pod. This error ends when it is ready, or else gives way to its own problem.")
+        let node = self.0.get(view.controller()?)?.get(meta::text(pod, "spec.nodeName"))?;
+        let is_serving = view.is_active() && view.is_ready();
+        (!is_serving && meta::label(pod, site::PREFETCH).is_none()).then(|| {
+            Problem::error("NotReady", "Not ready again after a failure")
+                .cause(format!("The Pod on node `{node}` was failing, and is being replaced or restarted."))
+                .next("Wait until it is ready. If it fails again, its own problem is shown instead.")
                 .view(View::Events)
         })
     }

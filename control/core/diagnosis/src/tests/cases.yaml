@@ -107,56 +107,56 @@ a failing Pod's error lasts until its replacement is ready:
       status:
         desiredNumberScheduled: 2
         numberReady: 1
-        conditions:
-          - type: WavesRecord
-            message: '{"record": {"format": 1, "started": {"n3": 0}, "accepted": ["n3/work"]}}'
+        conditions: [{type: WavesRecord, message: '{"failing": ["n3"], "record": {"format": 1}}'}]
   Pod:
-    - &successor
-      metadata: &new_of_set {name: new, ownerReferences: &by_set [{uid: set, controller: true}]}
+    - metadata: {ownerReferences: &by_set [{uid: set, controller: true}]}
       spec: {nodeName: n3}
-      status: {phase: Running, containerStatuses: [{state: &just_started {running: {startedAt: "2026-01-01T11:59:55Z"}}}]}
+      status: &in_start {phase: Running, containerStatuses: [{state: {running: {startedAt: "2026-01-01T11:59:55Z"}}}]}
   codes: [NotReady]
-  says: ["error: DaemonSet a/x: A failing Pod is being replaced", "node `n3`"]
+  says: ["error: DaemonSet a/x: Not ready again after a failure", "node `n3`"]
 a failing Pod's error lasts while it stops:
   Node: *cordoned
   DaemonSet: *replacing
   Pod:
     - metadata: {ownerReferences: *by_set, deletionTimestamp: "2026-01-01T12:00:20Z"}
       spec: {nodeName: n3}
-      status: &second_run {phase: Running, containerStatuses: [{state: *just_started, lastState: {terminated: {reason: Unknown}}}]}
+      status: {phase: Running, conditions: [*ready]}
   codes: [NotReady]
-a replacement has its time beside a Pod that serves again:
-  Node: *cordoned
-  DaemonSet: *replacing
-  Pod: [*successor, {metadata: {ownerReferences: *by_set}, spec: {nodeName: n3}, status: {phase: Running, conditions: [*ready]}}]
-  codes: []
-a replacement has its time in a later start, and a prefetch is none:
-  Node: *cordoned
+a failing Pod's error is not that of a ready one, of a prefetch, or of another node or workload:
+  Node: [{metadata: {name: n2}, spec: *range, status: &is_up {conditions: [*ready]}}, {metadata: {name: n3}, spec: *range, status: *is_up}]
   DaemonSet: *replacing
   Pod:
-    - {metadata: *new_of_set, spec: {nodeName: n3}, status: *second_run}
-    - metadata: {ownerReferences: *by_set, labels: {dhow.dev/prefetch: h}, creationTimestamp: "2026-01-01T11:59:55Z"}
+    - metadata: {name: ready, ownerReferences: *by_set}
       spec: {nodeName: n3}
+      status: {phase: Running, conditions: [*ready, {type: dhow.dev/WorkFailing, status: "False"}]}
+    - {metadata: {name: prefetch, ownerReferences: *by_set, labels: {dhow.dev/prefetch: h}}, spec: {nodeName: n3}, status: *in_start}
+    - {metadata: {name: elsewhere, ownerReferences: *by_set}, spec: {nodeName: n2}, status: *in_start}
+    - {metadata: {name: other}, spec: {nodeName: n3}, status: *in_start}
   codes: []
-a replacement has its time if the Pod before it worked, or if its update is over:
-  Node: *cordoned
-  DaemonSet:
-    - metadata: {uid: set}
-      status:
-        desiredNumberScheduled: 2
-        numberReady: 1
-        conditions: [{type: WavesRecord, message: '{"record": {"format": 1, "started": {"n3": 0}}}'}]
-    - metadata: {name: over, uid: over}
-      status:
-        desiredNumberScheduled: 2
-        numberReady: 1
-        conditions: [{type: WavesRecord, message: '{"record": {"format": 1, "accepted": ["n3/work"]}}'}]
+a container that ended with its agent was not stopped by its probe:
   Pod:
-    - *successor
-    - metadata: {ownerReferences: [{uid: over, controller: true}]}
-      spec: {nodeName: n3}
-      status: {phase: Running, containerStatuses: [{state: *just_started}]}
-  codes: []
+    - metadata: {name: agent}
+      status:
+        phase: Running
+        conditions: [*ready]
+        containerStatuses:
+          - name: c
+            lastState: {terminated: {exitCode: 143, finishedAt: "2026-01-01T11:59:00Z", message: The node agent was stopped.}}
+    - metadata: {name: probe}
+      status:
+        phase: Running
+        conditions: [*ready]
+        containerStatuses: [{name: c, lastState: {terminated: {exitCode: 143, finishedAt: "2026-01-01T11:59:00Z"}}}]
+  Event:
+    - involvedObject: {kind: Pod, namespace: a, name: agent, fieldPath: "spec.containers{c}"}
+      reason: Unhealthy
+      message: Startup probe failed
+    - metadata: {name: y}
+      involvedObject: {kind: Pod, namespace: a, name: probe, fieldPath: "spec.containers{c}"}
+      reason: Unhealthy
+      message: Startup probe failed
+  codes: [StartupProbeFailed]
+  omits: a/agent
 an earlier wait for a node does not explain a slow start:
   Node: *cordoned
   Pod: [{spec: {nodeName: n3}}]

@@ -6,13 +6,14 @@ use super::{Fit, Placement, Round, Spot, is_unconfirmed};
 use crate::events::Note;
 use crate::plan::Plan;
 use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH, Site};
-use crate::waves::{POLL_MS, activity, ails, ended_with_agent, is_held, report_faults, site_of, windows};
+use crate::waves::{POLL_MS, activity, ails, is_held, report_faults, site_of, windows};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::pods::{self, Health};
 use dhow_fleet::waves::{
     self, Activity, Controls, Decision, Member, Order, Progress, Record, Rollout, Settings, Status,
 };
+use dhow_health::start::{ended_with_agent, is_in_time};
 use dhow_types::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,10 +47,17 @@ impl Round<'_> {
         let settings = Settings::of_daemon_set(set, &mut faults).unwrap_or_default();
         let mut controls = Controls::of(set, &mut faults);
         controls.paused |= !faults.is_empty();
-        let timeout_ms = settings.timeout_ms;
+        let Settings { timeout_ms, pause_ms, .. } = settings;
         stored.record.held = self.held_sites(&stored.record);
         let Decision { mut status, orders, wake } = self.decide(settings, &controls, &stored.record, choosers);
         (status.warnings, status.pending) = (stored.warnings.clone(), stored.pending.clone());
+        let failing = self.spots.iter().filter(|spot| self.is_failing(spot, &stored, pause_ms));
+        status.failing = failing.map(|spot| spot.name.to_owned()).collect();
+        // Nothing is written when a Pod runs out of time to start.
+        let mut undecided = self.spots.iter().filter(|spot| !spot.is_offline && !status.failing.contains(spot.name));
+        if undecided.any(|spot| spot.pods.iter().any(|pod| pod.active() && !pod.ready())) {
+            plan.again_in(POLL_MS);
+        }
         if let Some(pending) = status.pending.as_ref().filter(|_| status.phase == waves::Phase::Complete) {
             status.phase = waves::Phase::Waiting;
             status.message = format!("{} has changed; waiting for further changes", Name::of(&pending.object));
@@ -178,6 +186,22 @@ impl Round<'_> {
         let old = spot.pods.last().filter(|pod| !pod.deleting() && !self.is_present(pod));
         let old = old.filter(|pod| is_completed(self.revision_of(pod)));
         pods::ailments(stored, spot.name, old.map(|pod| self.health(pod)))
+    }
+
+    /// Decides whether a node belongs in [`Status::failing`].
+    fn is_failing(&self, spot: &Spot<'_>, stored: &Status, pause_ms: u64) -> bool {
+        let has_work = spot.is_desired || !spot.pods.is_empty();
+        let Some(node) = self.ctx.cache.named::<Node>(spot.name).filter(|_| has_work) else { return false };
+        let mut pods = spot.pods.iter().filter(|pod| pod.active());
+        if pods.clone().any(|pod| pod.ready()) {
+            return pods.all(|pod| !pod.ready() || pod.is_failing);
+        }
+        let fails = |pod: &Pod| {
+            self.health(pod) == Health::Down
+                && activity(self.ctx, node, pod, pause_ms) == Activity::Running
+                && (failure(pod).is_some() || !is_in_time(&pod.object.tree(), self.ctx.now))
+        };
+        stored.failing.contains(spot.name) || (node.ready == Some(ConditionStatus::True) && pods.any(|pod| fails(pod)))
     }
 
     fn health(&self, pod: &Pod) -> Health {
