@@ -53,6 +53,31 @@ fn a_primary_with_a_fault_is_named_when_no_copy_can_take_over() {
 }
 
 #[test]
+fn a_full_primary_keeps_its_pod_while_no_other_node_accepts_one() {
+    let press = |world: &mut World, node: &str, status: &str| {
+        let mut node = world.get("nodes", "", node).unwrap();
+        let conditions = node["status"]["conditions"].as_array_mut().unwrap();
+        conditions.retain(|it| it["type"] != "DiskPressure");
+        conditions.push(json!({"type": "DiskPressure", "status": status}));
+        world.update_status(node).unwrap();
+    };
+    for (pressed, stays) in [(&["b", "c"][..], true), (&["a", "b", "c"], true), (&["a", "b"], false), (&["a"], false)] {
+        let mut world = running(7, &json!({}));
+        pressed.iter().for_each(|node| press(&mut world, node, "True"));
+        world.settle();
+        annotate(&mut world, "data", REPORTS_ANNOTATION, r#"{"a": {"fault": "its disk is full"}}"#);
+        world.settle();
+        assert_eq!(world.events("VolumeFailover").is_empty(), stays, "{pressed:?}");
+        if stays {
+            assert_eq!(state(&world, "data"), "a* b | a | PrimaryFailed");
+            press(&mut world, "b", "False");
+            world.settle();
+            assert!(state(&world, "data").contains("b* | b |"), "{}", state(&world, "data"));
+        }
+    }
+}
+
+#[test]
 fn a_claim_that_was_pending_in_a_backup_gets_no_empty_volume_in_place_of_its_data() {
     let mut world = world(53, &["a", "b", "c"], &json!({}));
     world.create(claim("disk", "local"));

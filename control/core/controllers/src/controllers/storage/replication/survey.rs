@@ -66,6 +66,7 @@ impl<'a> Survey<'a> {
         let scope = replicated::Scope::of_volume(ctx.cache, volume);
         let mut survey = Self { volume, claim, record, users, situation, scope, obstacle: None, next_overdue_ms: None };
         record.members.iter().for_each(|name| survey.add_site(ctx, name, parameters.rebuild_after_s));
+        survey.situation.is_pinned |= survey.has_nowhere_to_go(ctx);
         survey.choose_primary(ctx);
         survey
     }
@@ -105,6 +106,24 @@ impl<'a> Survey<'a> {
         } else {
             format!("The copy on node {name} stays until it is replaced: {}.", self.scope.spare_needs())
         })
+    }
+
+    /// Returns whether the Pod of a failed primary would find no other node while those of the copies refuse new Pods.
+    /// Where it is, it works again as soon as its disk has room. A replacement would wait for their taints to end.
+    fn has_nowhere_to_go(&self, ctx: &Ctx<'_>) -> bool {
+        let Record { primary, members, .. } = self.record;
+        let refuses = |node: &Arc<Node>| node.taints.iter().any(|it| it.key.starts_with(replicated::STATE_TAINTS));
+        let is_open = |node: &&Arc<Node>| {
+            let name = node.name();
+            name != *primary
+                && health(ctx, &name) == Health::Ready
+                && (self.scope.admits(node) || members.contains(&name))
+        };
+        let mut stayers = self.users.iter().filter(|user| user.node == primary && !user.pod.deleting());
+        self.volume.reports.fault(primary).is_some()
+            && self.health(primary) == Health::Ready
+            && members.iter().filter_map(|name| ctx.cache.named::<Node>(name.as_str())).any(refuses)
+            && stayers.any(|user| !ctx.cache.all::<Node>("").filter(is_open).any(|node| fits(user.pod, node)))
     }
 
     fn is_readable_on(&self, node: &Node) -> bool {
