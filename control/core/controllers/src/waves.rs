@@ -51,7 +51,7 @@ fn should_run(pod: &Tree) -> bool {
     matches!(meta::text(pod, "spec.restartPolicy"), "" | "Always") && !is_waiting(pod, site::WAITING_FOR_SCHEDULE)
 }
 
-fn is_waiting(pod: &Tree, reason: &str) -> bool {
+pub(crate) fn is_waiting(pod: &Tree, reason: &str) -> bool {
     meta::list(pod, "status.containerStatuses").iter().any(|status| status["state"]["waiting"]["reason"] == reason)
 }
 

@@ -87,6 +87,7 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
             world.update_status(node).unwrap();
         }
         "off" => world.lose(&[value], true),
+        "cut" => world.lose(&[value], false),
         "on" => world.bring_back(value),
         "window" => world.edit(site::RESOURCE, value, |site| {
             site["spec"]["updateWindow"] = json!({"start": "01:05", "end": "02:00", "timeZone": "Europe/Berlin"});
@@ -102,6 +103,12 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
             let mut pod = pod.unwrap();
             pod["status"]["containerStatuses"] = json!([{"name": pod["spec"]["containers"][0]["name"],
                 "restartCount": 1, "lastState": {"terminated": {"exitCode": 143, "message": message}}}]);
+            world.update_status(pod).unwrap();
+        }
+        "mounting" => {
+            let mut pod = pod.unwrap();
+            pod["status"]["containerStatuses"] = json!([{"name": pod["spec"]["containers"][0]["name"],
+                "state": {"waiting": {"reason": "ContainerCreating"}}}]);
             world.update_status(pod).unwrap();
         }
         "night" => {
@@ -320,11 +327,13 @@ fn only_a_node_that_got_worse_stops_a_daemon_set() {
 
 #[test]
 fn a_node_counts_as_failing_until_a_pod_works_there() {
-    let scripts: [&[(&str, &[&str])]; 7] = [
+    let scripts: [&[(&str, &[&str])]; 9] = [
         // The next revision and an undo inherit the failure of a revision that never completed.
-        &[("image=bad", &[]), ("seconds=70 break=v3 image=v3", &["a1"]), ("break=v1 undo", &["a1"]), ("image=v4", &[])],
+        &[("image=bad", &[]), ("seconds=80 break=v3 image=v3", &["a1"]), ("break=v1 undo", &["a1"]), ("image=v4", &[])],
         &[("errors=b1", &["b1"]), ("break=v1 evict=b1", &["b1"]), ("leader", &["b1"])],
-        &[("break=v1 evict=b1", &[]), ("seconds=70", &["b1"])],
+        &[("break=v1 evict=b1", &[]), ("seconds=80", &["b1"])],
+        &[("seconds=70 break=v1 evict=b1 seconds=45 cut=b1 seconds=90", &[])],
+        &[("seconds=70 break=v1 evict=b1 seconds=5 mounting=b1 seconds=90", &[])],
         // The gate still excuses this node, but it has been repaired.
         &[("errors=a2 image=v2 seconds=90", &[]), ("break=v1 undo", &[])],
         &[("errors=b1 seconds=5 night=b1 seconds=200", &["b1"]), ("on=b1", &[])],

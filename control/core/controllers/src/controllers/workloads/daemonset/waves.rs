@@ -6,7 +6,7 @@ use super::{Fit, Placement, Round, Spot, is_unconfirmed};
 use crate::events::Note;
 use crate::plan::Plan;
 use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH, Site};
-use crate::waves::{POLL_MS, activity, ails, is_held, report_faults, site_of, windows};
+use crate::waves::{POLL_MS, activity, ails, is_held, is_waiting, report_faults, site_of, windows};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::pods::{self, Health};
@@ -196,10 +196,15 @@ impl Round<'_> {
         if pods.clone().any(|pod| pod.ready()) {
             return pods.all(|pod| !pod.ready() || pod.is_failing);
         }
+        // A slow pull or mount is no failure, and the status of a node that has just lost power says nothing.
+        let is_overdue = |pod: &Pod| {
+            let (tree, heard) = (pod.object.tree(), self.ctx.cache.renewed(spot.name));
+            pod.phase == Phase::Running && !is_waiting(&tree, "ContainerCreating") && !is_in_time(&tree, heard)
+        };
         let fails = |pod: &Pod| {
             self.health(pod) == Health::Down
                 && activity(self.ctx, node, pod, pause_ms) == Activity::Running
-                && (failure(pod).is_some() || !is_in_time(&pod.object.tree(), self.ctx.now))
+                && (failure(pod).is_some() || is_overdue(pod))
         };
         stored.failing.contains(spot.name) || (node.ready == Some(ConditionStatus::True) && pods.any(|pod| fails(pod)))
     }
