@@ -18,6 +18,8 @@ pub const PROMOTE_ANNOTATION: &str = "dhow.dev/promote-copy";
 pub const RESTORED_ANNOTATION: &str = "dhow.dev/restored-generation";
 /// The fault of a node that a restored record has missed. Its copy is kept until an administrator promotes one.
 pub const DIVERGED: &str = "it has newer data than the restored cluster knows of";
+/// The fault of a node whose copy is intact, and works again as soon as the disk has room.
+pub const DISK_FULL: &str = "its disk is full";
 /// Maximum characters of an error message in a report. The rest is dropped.
 const MESSAGE_CHARS_MAX: usize = 256;
 

@@ -36,7 +36,8 @@ mod tests;
 pub mod transfer;
 
 pub use annotations::{
-    DIVERGED, MOVE_ANNOTATION, PROMOTE_ANNOTATION, PromotionError, REPORTS_ANNOTATION, RESTORED_ANNOTATION, Reports,
+    DISK_FULL, DIVERGED, MOVE_ANNOTATION, PROMOTE_ANNOTATION, PromotionError, REPORTS_ANNOTATION, RESTORED_ANNOTATION,
+    Reports,
 };
 pub use io::{Content, In, LinkId, Out, Seq, Stored, StreamId};
 pub use last_copy::LastCopy;

@@ -9,7 +9,7 @@ use dhow_replication::{Parameters, RECORD_ANNOTATION, REPLICATED_DRIVER, Record}
 use dhow_types::NodeName;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use placement::{STATE_TAINTS, Scope, with_home};
+pub(crate) use placement::{Scope, with_home};
 
 /// The feature of agents that can hold copies.
 pub(crate) const FEATURE: &str = "replication";

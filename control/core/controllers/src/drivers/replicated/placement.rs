@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The label of a node that, with the value `false`, keeps copies off it.
 const COPIES_LABEL: &str = "dhow.dev/volume-copies";
 /// The prefix of the taints for a node's state, such as a shortage of disk space.
-pub(crate) const STATE_TAINTS: &str = "node.kubernetes.io/";
+const STATE_TAINTS: &str = "node.kubernetes.io/";
 /// The annotation with a volume's [`Home`]. A volume that never had a copy in a Site has none.
 const HOME_ANNOTATION: &str = "dhow.dev/volume-site";
 

@@ -70,10 +70,24 @@ fn a_full_primary_keeps_its_pod_while_no_other_node_accepts_one() {
         assert_eq!(world.events("VolumeFailover").is_empty(), stays, "{pressed:?}");
         if stays {
             assert_eq!(state(&world, "data"), "a* b | a | PrimaryFailed");
+            assert!(message(&world, "data").contains("Pod db-0 stays"), "{}", message(&world, "data"));
             press(&mut world, "b", "False");
             world.settle();
             assert!(state(&world, "data").contains("b* | b |"), "{}", state(&world, "data"));
         }
+    }
+}
+
+#[test]
+fn only_a_full_disk_keeps_a_pod_that_other_nodes_do_not_tolerate() {
+    for (fault, stays) in [("its disk is full", true), ("its disk is too slow, or hangs", false)] {
+        let mut world = running(7, &json!({}));
+        for node in ["b", "c"] {
+            world.edit("nodes", node, |node| node["spec"]["taints"] = json!([{"key": "team", "effect": "NoSchedule"}]));
+        }
+        annotate(&mut world, "data", REPORTS_ANNOTATION, &json!({"a": {"fault": fault}}).to_string());
+        world.settle();
+        assert_eq!(world.events("VolumeFailover").is_empty(), stays, "{fault}");
     }
 }
 

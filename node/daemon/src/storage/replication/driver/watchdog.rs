@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
+use dhow_replication::DISK_FULL;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -45,7 +46,7 @@ pub(super) async fn run(context: &Context, views: &watch::Receiver<View>) -> Inf
             volume.fail(&io::ErrorKind::TimedOut.into());
         }
         let slow = (is_slow || of_guests >= 2 * dhow_volume::WAIT_MAX).then_some("its disk is too slow, or hangs");
-        let full = full_at.filter(|at| at.elapsed() < FULL_FOR).map(|_| "its disk is full");
+        let full = full_at.filter(|at| at.elapsed() < FULL_FOR).map(|_| DISK_FULL);
         context.facts.lock().disk_fault = slow.or(full);
     }
 }

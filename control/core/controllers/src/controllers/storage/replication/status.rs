@@ -95,7 +95,14 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
     } else if record.leader().filter(is_up).is_none() {
         ("PrimaryLost", pinned().unwrap_or_else(|| "No node with a current copy is ready.".to_owned()))
     } else if survey.fault(&record.primary).is_some() {
-        let advice = pinned().filter(|_| sound > 0);
+        let stranded = survey.stranded(ctx).map(|pod| {
+            format!(
+                "Pod {} stays, because the other nodes are cordoned or tainted, or it does not select them. Free space on \
+                 node {}, or let another node accept the Pod.",
+                pod.object.key.name, record.primary
+            )
+        });
+        let advice = stranded.or_else(pinned).filter(|_| sound > 0);
         ("PrimaryFailed", advice.unwrap_or_else(|| "No other copy can take over yet. Repair the primary.".to_owned()))
     } else if sound >= situation.copies {
         survey.misplaced(ctx).map_or(("InSync", String::new()), |advice| ("Misplaced", advice))

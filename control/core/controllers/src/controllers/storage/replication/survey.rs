@@ -6,7 +6,7 @@ use crate::scheduler::{Fit, Placement};
 use crate::views::{Claim, ConditionStatus, Node, Phase, Pod, Volume, resource, stays_on_lost_node, tolerations};
 use dhow_api::meta;
 use dhow_replication::steps::{Health, Site, Situation};
-use dhow_replication::{Parameters, Record};
+use dhow_replication::{DISK_FULL, Parameters, Record};
 use dhow_state::{Key, Object};
 use dhow_types::{ColdSort, NodeName};
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl<'a> Survey<'a> {
         let scope = replicated::Scope::of_volume(ctx.cache, volume);
         let mut survey = Self { volume, claim, record, users, situation, scope, obstacle: None, next_overdue_ms: None };
         record.members.iter().for_each(|name| survey.add_site(ctx, name, parameters.rebuild_after_s));
-        survey.situation.is_pinned |= survey.has_nowhere_to_go(ctx);
+        survey.situation.is_pinned |= survey.stranded(ctx).is_some();
         survey.choose_primary(ctx);
         survey
     }
@@ -108,22 +108,22 @@ impl<'a> Survey<'a> {
         })
     }
 
-    /// Returns whether the Pod of a failed primary would find no other node while those of the copies refuse new Pods.
-    /// Where it is, it works again as soon as its disk has room. A replacement would wait for their taints to end.
-    fn has_nowhere_to_go(&self, ctx: &Ctx<'_>) -> bool {
+    /// Returns a Pod on a full primary that no other node would accept. Where it is, it works again as soon as the disk
+    /// has room. A replacement could not even return there until the taint for disk pressure ends, minutes later.
+    pub(super) fn stranded(&self, ctx: &Ctx<'_>) -> Option<&'a Pod> {
         let Record { primary, members, .. } = self.record;
-        let refuses = |node: &Arc<Node>| node.taints.iter().any(|it| it.key.starts_with(replicated::STATE_TAINTS));
+        if self.fault(primary) != Some(DISK_FULL) || self.health(primary) != Health::Ready {
+            return None;
+        }
         let is_open = |node: &&Arc<Node>| {
             let name = node.name();
             name != *primary
                 && health(ctx, &name) == Health::Ready
                 && (self.scope.admits(node) || members.contains(&name))
         };
-        let mut stayers = self.users.iter().filter(|user| user.node == primary && !user.pod.deleting());
-        self.volume.reports.fault(primary).is_some()
-            && self.health(primary) == Health::Ready
-            && members.iter().filter_map(|name| ctx.cache.named::<Node>(name.as_str())).any(refuses)
-            && stayers.any(|user| !ctx.cache.all::<Node>("").filter(is_open).any(|node| fits(user.pod, node)))
+        let pods = self.users.iter().filter(|user| user.node == primary).map(|user| &**user.pod);
+        pods.filter(|pod| !pod.deleting())
+            .find(|pod| !ctx.cache.all::<Node>("").filter(is_open).any(|node| fits(pod, node)))
     }
 
     fn is_readable_on(&self, node: &Node) -> bool {
