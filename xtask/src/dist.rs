@@ -46,7 +46,7 @@ struct SizeLimits {
 impl SizeLimits {
     fn of(build: Build) -> Self {
         match (build.variant, build.arch) {
-            (Variant::Full, _) => Self { binary: 95_000_000, archive: 34_000_000 },
+            (Variant::Full, _) => Self { binary: 88_000_000, archive: 34_000_000 },
             (Variant::Small, Arch::Aarch64) => Self { binary: 26_000_000, archive: 11_000_000 },
             (Variant::Small, Arch::X86_64) => Self { binary: 32_000_000, archive: 11_500_000 },
             (Variant::Slim, Arch::Aarch64) => Self { binary: 19_300_000, archive: 8_000_000 },
