@@ -72,7 +72,7 @@ fn go_servers_behave_as_natively() {
     let curl = format!("curl --silent --no-buffer --noproxy '*' http://{address}");
     assert_eq!(
         project.run(&format!("{curl}/pod")).trim(),
-        r#"{"dns":true,"interfaces":true,"locks":true,"paths":true,"service":true}"#
+        r#"{"dns":true,"interfaces":true,"paths":true,"refusals":true,"service":true}"#
     );
     let stop = format!("{curl}/stop | {{ read waiting; dhow delete deployment go-app >&2; cat; }}");
     assert_eq!(project.run(&stop), "\"stopped\"\n");

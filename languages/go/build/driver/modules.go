@@ -31,8 +31,8 @@ type plan struct {
 	Linux set
 	// Adapted has the packages with an overlay, by import path.
 	Adapted map[string]listed
-	// kept has the variants that were not needed, by import path.
-	kept map[string]variant
+	// unlocked maps the import paths of libraries to their files for wasip1 that skip a lock.
+	unlocked map[string]string
 }
 
 // originals maps the stand-ins of modules in the module cache to those modules.
@@ -50,7 +50,7 @@ func resumePlan(arguments []string) *plan {
 		text, _ := os.ReadFile(file) // Most are optional.
 		digest.Write(text)
 	}
-	next := &plan{fmt.Sprintf("%x", digest.Sum(nil)), set{}, map[string]listed{}, map[string]variant{}}
+	next := &plan{fmt.Sprintf("%x", digest.Sum(nil)), set{}, map[string]listed{}, map[string]string{}}
 	var last plan
 	if text, err := os.ReadFile(planFile); err == nil && json.Unmarshal(text, &last) == nil && last.Key == next.Key {
 		for _, p := range last.Adapted {
@@ -68,12 +68,10 @@ func (plan *plan) save() {
 	check(os.WriteFile(planFile, must(json.Marshal(plan)), 0o666))
 }
 
-// reportSkippedLocks names the packages that pretend to lock. With their files for Linux, they would stop working.
+// reportSkippedLocks names the libraries that may pretend to lock, and whose files for Linux cannot be used.
 func (plan *plan) reportSkippedLocks() {
-	for _, path := range slices.Sorted(maps.Keys(plan.kept)) {
-		if name := plan.kept[path].skippedLock(); name != "" {
-			fmt.Fprintf(os.Stderr, "warning: %s locks or syncs files on Linux, but its `%s` does nothing in WebAssembly\n", path, name)
-		}
+	for _, path := range slices.Sorted(maps.Keys(plan.unlocked)) {
+		fmt.Fprintf(os.Stderr, "warning: %s locks files on Linux, but not in its %s for wasip1\n", path, plan.unlocked[path])
 	}
 }
 
@@ -118,11 +116,15 @@ func (plan *plan) adapt(p listed) {
 		return
 	default:
 		v := linuxVariant(p.Dir)
-		if !plan.Linux[p.Module.Path] && !v.improvesOnStubs() {
-			plan.kept[p.ImportPath] = v
+		if !p.Module.Main {
+			v = v.withLocks()
+			if file := v.skippedLock(); file != "" {
+				plan.unlocked[p.ImportPath] = file
+			}
+		}
+		if !plan.Linux[p.Module.Path] && !v.isNeeded() {
 			return
 		}
-		delete(plan.kept, p.ImportPath)
 		v.apply(p)
 	}
 	plan.Adapted[p.ImportPath] = p

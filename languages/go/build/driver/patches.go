@@ -41,6 +41,11 @@ var patches = []textPatch{
 	{"os/dir_unix.go", "syscall.Dirent{}", "syscall.WASIDirent{}"},
 	{"internal/poll/fd_wasip1.go", "syscall.Dirent{}", "syscall.WASIDirent{}"},
 	{"syscall/fs_wasip1.go", "HasPrefix(path, p.name)", "HasPrefix(path, p.name) && endsAtSlash(path, p.name)"},
+	{"internal/poll/fd_poll_runtime.go", "type pollDesc struct {", "type pollDesc struct { fd int"},
+	{"internal/poll/fd_poll_runtime.go", "pd.runtimeCtx = ctx", "pd.runtimeCtx, pd.fd = ctx, fd.Sysfd"},
+	{"internal/poll/fd_poll_runtime.go", "runtime_pollWait(pd.runtimeCtx, mode)", "pd.await(mode)"},
+	// Stores take this for the size of their pages. With WebAssembly's 64 KiB, each commit would write 16 times as much.
+	{"runtime/runtime.go", "return int(physPageSize)", "return 4096"},
 	{"runtime/lock_wasip1.go", "func notetsleepg(", "func spinOnNote("},
 	{"runtime/lock_wasip1.go", "func notewakeup(", "func setNote("},
 	// All goroutines share the thread's count of LockOSThread, and iter.Pull would crash if another one changed it.

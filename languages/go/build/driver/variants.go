@@ -19,7 +19,11 @@ const linuxArch = "arm64"
 var buildTags []string
 
 // variant is what changes when a package is compiled as for Linux.
-type variant struct{ removed, added []*source }
+type variant struct {
+	removed, added []*source
+	// kept has the files that name wasip1, and refused the files for Linux that give way to them or exclude wasip1.
+	kept, refused []*source
+}
 
 func tagsIn(flags []string) (tags []string) {
 	for i, flag := range flags {
@@ -72,43 +76,91 @@ func linuxVariant(directory string) (v variant) {
 		context.GOARCH = "wasm"
 	}
 	onlyWASI, onlyLinux := differingFiles(directory, context)
-	var kept []*source
 	for _, path := range onlyWASI {
 		if file := load(path); file.namesWASI() {
-			kept = append(kept, file)
+			v.kept = append(v.kept, file)
 		} else {
 			v.removed = append(v.removed, file)
 		}
 	}
-	taken := names(kept...)
+	taken := names(v.kept...)
 	for _, path := range onlyLinux {
-		file := load(path)
-		conflicts := slices.ContainsFunc(file.declarations(), func(d declaration) bool { return taken[d.name] })
-		if !conflicts && !file.namesWASI() && !file.imports("C") {
+		switch file := load(path); {
+		case file.imports("C"):
+		case file.conflicts(taken) || file.namesWASI():
+			v.refused = append(v.refused, file)
+		default:
 			v.added = append(v.added, file)
 		}
 	}
 	return v
 }
 
-func (s *source) namesWASI() bool {
-	return strings.Contains(filepath.Base(s.path)+constraintLine.FindString(s.header()), "wasip1") ||
-		strings.Contains(s.text, "\n//go:wasm")
+// withLocks overrules a library's files for wasip1 that only stand in for files that lock. They were written for runtimes
+// without locks, and often report one that they do not hold.
+func (v variant) withLocks() variant {
+	locking := filter(v.refused, (*source).locks)
+	provided := names(locking...)
+	isStandIn := func(file *source) bool {
+		hasOwnName := slices.ContainsFunc(file.declarations(), func(d declaration) bool { return !provided[d.name] })
+		return file.conflicts(provided) && !hasOwnName && !file.locks() && !file.callsHost()
+	}
+	standIns := filter(v.kept, isStandIn)
+	kept := slices.DeleteFunc(slices.Clone(v.kept), isStandIn)
+	taken := names(kept...)
+	if len(standIns) == 0 || slices.ContainsFunc(locking, func(file *source) bool { return file.conflicts(taken) }) {
+		return v
+	}
+	refused := slices.DeleteFunc(slices.Clone(v.refused), (*source).locks)
+	return variant{slices.Concat(v.removed, standIns), slices.Concat(v.added, locking), kept, refused}
 }
 
-// improvesOnStubs reports whether a package compiles for WASI only by leaving out something that a Pod has: serial ports
-// or the signal to stop. Other fallbacks stay, because they work where the code for Linux would get ENOSYS.
+func filter(files []*source, keeps func(*source) bool) []*source {
+	return slices.DeleteFunc(slices.Clone(files), func(file *source) bool { return !keeps(file) })
+}
+
+func (s *source) conflicts(taken set) bool {
+	return slices.ContainsFunc(s.declarations(), func(d declaration) bool { return taken[d.name] })
+}
+
+func (s *source) namesWASI() bool {
+	return strings.Contains(filepath.Base(s.path)+constraintLine.FindString(s.header()), "wasip1") || s.callsHost()
+}
+
+func (s *source) callsHost() bool {
+	return strings.Contains(s.text, "\n//go:wasm")
+}
+
+func (s *source) locks() bool {
+	return lockCall.MatchString(s.text)
+}
+
+// isNeeded reports whether a package that compiles for WASI lacks something that its files for Linux have in a Pod.
+// Other fallbacks stay, because they work where the code for Linux would get ENOSYS.
+func (v variant) isNeeded() bool {
+	return v.addsLocks() || v.addsSync() || v.improvesOnStubs()
+}
+
+// addsLocks reports whether only the files for Linux lock. No fallback is trusted, because one that opens a file and
+// returns looks like one that works.
+func (v variant) addsLocks() bool {
+	takesOver := func(file *source) bool { return len(v.removed) > 0 || file.declaresAny([]string{"init"}) }
+	return slices.ContainsFunc(filter(v.added, (*source).locks), takesOver) && !slices.ContainsFunc(v.removed, (*source).locks)
+}
+
+// improvesOnStubs reports whether a package only has stubs for serial ports, file watches or the signal to stop.
 func (v variant) improvesOnStubs() bool {
 	isUseful := slices.ContainsFunc(v.added, func(file *source) bool {
-		return baudRate.MatchString(file.text) || file.imports("os/signal") && strings.Contains(file.text, ".SIGTERM")
+		return portOrWatch.MatchString(file.text) || file.imports("os/signal") && strings.Contains(file.text, ".SIGTERM")
 	})
 	if !isUseful || len(v.removed) == 0 {
 		return false
 	}
 	provided := names(v.added...)
+	stubs := names(v.removed...)
 	for _, file := range v.removed {
 		for _, d := range file.declarations() {
-			if f := d.function; f != nil && (!isStub(f) || f.Recv == nil && !provided[d.name]) {
+			if f := d.function; f != nil && (!isStub(f, stubs) || f.Recv == nil && !provided[d.name]) {
 				return false
 			}
 		}
@@ -116,27 +168,39 @@ func (v variant) improvesOnStubs() bool {
 	return true
 }
 
-// skippedLock returns a function that succeeds without doing anything, where the file for Linux locks or syncs.
-func (v variant) skippedLock() string {
-	locking := names(slices.DeleteFunc(slices.Clone(v.added), func(file *source) bool { return !lockOrSync.MatchString(file.text) })...)
+// addsSync reports whether a function succeeds without doing anything, where the file for Linux syncs.
+func (v variant) addsSync() bool {
+	syncing := names(filter(v.added, func(file *source) bool { return syncCall.MatchString(file.text) })...)
 	for _, file := range v.removed {
 		for _, d := range file.declarations() {
-			if f := d.function; locking[d.name] && f != nil && f.Body != nil && isStub(f) && success.MatchString(file.textOf(f.Body)) {
-				return d.name
+			if f := d.function; syncing[d.name] && f != nil && f.Body != nil && isStub(f, nil) && success.MatchString(file.textOf(f.Body)) {
+				return true
 			}
+		}
+	}
+	return false
+}
+
+// skippedLock returns a file for wasip1 that does not lock, although it takes the place of one that does.
+func (v variant) skippedLock() string {
+	locking := names(filter(v.refused, (*source).locks)...)
+	for _, file := range v.kept {
+		if file.conflicts(locking) && !file.locks() {
+			return filepath.Base(file.path)
 		}
 	}
 	return ""
 }
 
 var (
-	baudRate   = regexp.MustCompile(`\.(B9600|BOTHER)\b`)
-	lockOrSync = regexp.MustCompile(`\b(syscall|unix)\.(Flock|FcntlFlock|Fsync|Fdatasync)\(`)
-	success    = regexp.MustCompile(`(?m)(\breturn (.*, )?nil\s*(//|\}|$)|\A\{\s*\})`)
+	portOrWatch = regexp.MustCompile(`\.(B9600|BOTHER|InotifyInit1?)\b`)
+	lockCall    = regexp.MustCompile(`\b(syscall|unix)\.(Flock|FcntlFlock|SYS_FLOCK|F_(OFD_)?SETLKW?)\b`)
+	syncCall    = regexp.MustCompile(`\b(syscall|unix)\.(Fsync|Fdatasync)\(`)
+	success     = regexp.MustCompile(`(?m)(\breturn (.*, )?nil\s*(//|\}|$)|\A\{\s*\})`)
 )
 
-// isStub reports whether a function calls nothing, except to fail.
-func isStub(function *ast.FuncDecl) bool {
+// isStub reports whether a function calls nothing but other stubs, except to fail.
+func isStub(function *ast.FuncDecl, stubs set) bool {
 	for node := range ast.Preorder(function) {
 		if call, isCall := node.(*ast.CallExpr); isCall {
 			name := ""
@@ -145,7 +209,7 @@ func isStub(function *ast.FuncDecl) bool {
 					name += "." + identifier.Name
 				}
 			}
-			if name != ".errors.New" && name != ".fmt.Errorf" && name != ".panic" {
+			if name != ".errors.New" && name != ".fmt.Errorf" && name != ".panic" && !stubs[strings.TrimPrefix(name, ".")] {
 				return false
 			}
 		}

@@ -81,6 +81,7 @@ func libraries(http.ResponseWriter, *http.Request) any {
 	maps.Copy(checks, useDatabaseFiles())
 	maps.Copy(checks, useStandardLibrary())
 	maps.Copy(checks, makeSystemCalls())
+	maps.Copy(checks, shareFiles())
 	return checks
 }
 

@@ -79,7 +79,7 @@ func describePod(http.ResponseWriter, *http.Request) any {
 		"service":    must(http.Get("http://go-app/healthz")).StatusCode == http.StatusOK,
 		"dns":        missing.(*net.DNSError).IsNotFound && records[0].Port == 80,
 		"interfaces": slices.ContainsFunc(must(net.InterfaceAddrs()), func(a net.Addr) bool { return a.(*net.IPNet).IP.Equal(own) }),
-		"locks":      lacksSystemCalls(),
+		"refusals":   lacksSystemCalls() && limitsWatches(),
 		"paths":      os.IsNotExist(misplaced),
 	}
 }

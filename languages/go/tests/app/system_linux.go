@@ -26,6 +26,7 @@ func makeSystemCalls() object {
 	check(errors.Join(unix.Fdatasync(fd), unix.Rename(folder+"/a", folder+"/b"), unix.Stat(folder+"/b", &status)))
 	check(errors.Join(unix.Fchmod(fd, 0o600), unix.Access(folder, unix.W_OK), unix.Access(folder+"/b", unix.W_OK)))
 	info := must(file.Stat())
+	check(errors.Join(os.MkdirAll(folder+"/c/d", 0o700), os.Symlink("c/d", folder+"/link")))
 	return object{
 		"descriptors": string(must(os.ReadFile(folder+"/b"))) == "os unix raw" &&
 			must(unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0))&unix.O_ACCMODE == unix.O_RDWR,
@@ -34,7 +35,8 @@ func makeSystemCalls() object {
 		"error numbers": errors.Is(unix.Unlink(folder+"/a"), fs.ErrNotExist) && errors.Is(os.Mkdir(folder, 0o700), unix.EEXIST) &&
 			errors.Is(unix.EOPNOTSUPP, errors.ErrUnsupported) && unix.EWOULDBLOCK == syscall.EAGAIN && unix.Fsync(-1) == syscall.EBADF &&
 			unix.ErrnoName(syscall.ENOENT) == "ENOENT" && unix.EHOSTDOWN.Error() == "host is down",
-		"signal numbers": unix.SignalName(syscall.SIGWINCH) == "SIGWINCH",
+		"parent of a link": os.SameFile(must(os.Stat(folder+"/link/..")), must(os.Stat(folder+"/c"))),
+		"signal numbers":   unix.SignalName(syscall.SIGWINCH) == "SIGWINCH",
 	}
 }
 
@@ -43,12 +45,9 @@ func lacksSystemCalls() bool {
 	file := must(os.CreateTemp("", ""))
 	defer file.Close()
 	fd := int(file.Fd())
-	_, mapping := unix.Mmap(fd, 0, 1, unix.PROT_READ, unix.MAP_SHARED)
+	_, mapping := unix.Mmap(fd, 0, 1, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	child := exec.Cmd{Path: file.Name(), Stdin: file, Stdout: file, Stderr: file, SysProcAttr: &syscall.SysProcAttr{Setpgid: true}}
-	for _, err := range []error{
-		syscall.Flock(fd, syscall.LOCK_EX), unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}),
-		unix.Syncfs(fd), unix.Msync(make([]byte, 1), unix.MS_SYNC), mapping, child.Run(),
-	} {
+	for _, err := range []error{unix.Syncfs(fd), unix.Msync(make([]byte, 1), unix.MS_SYNC), mapping, child.Run()} {
 		if !errors.Is(err, unix.ENOSYS) {
 			return false
 		}

@@ -2,6 +2,12 @@
 
 package syscall
 
+import (
+	"internal/stringslite"
+	"sync"
+	"unsafe"
+)
+
 // DeliverSignal is set if the program imports os/signal. It reports whether the program survives the signal.
 var DeliverSignal func(Signal) bool
 
@@ -26,6 +32,27 @@ func hostname() string {
 		return name
 	}
 	return "localhost"
+}
+
+// hasOneTree reports whether the node resolves ".." across mounts, as it does since 0.7.
+var hasOneTree = sync.OnceValue(func() bool {
+	var st Stat_t
+	return len(preopens) > 0 && preopens[0].name == "/" &&
+		path_filestat_get(preopens[0].fd, 0, unsafe.StringData(".."), 2, unsafe.Pointer(&st)) == 0
+})
+
+// preparePath leaves ".." to the node. Go's own function drops the name before it, which may be a symbolic link.
+func preparePath(path string) (int32, *byte, size) {
+	if stringslite.Index(path, "..") < 0 || !hasOneTree() {
+		return wasi_preparePath(path)
+	}
+	if !isAbs(path) {
+		path = cwd + "/" + path
+	}
+	for isAbs(path) {
+		path = path[1:]
+	}
+	return preopens[0].fd, unsafe.StringData(path), size(len(path))
 }
 
 // endsAtSlash reports whether a prefix of a path is a whole directory. Go would look for /database in a mount at /data.

@@ -34,6 +34,25 @@ func dispatch(trap uintptr, a [6]uintptr) (int, error) {
 		panic("syscall: a Pod cannot sync all files at once: call Sync on each file")
 	case SYS_FCNTL:
 		return control(fd, a[1], a[2])
+	case SYS_FLOCK:
+		return 0, lockWhole(fd, int(a[1]))
+	case SYS_FALLOCATE:
+		// Libraries take this error for a file system without the feature, and set the file's size instead.
+		return 0, ENOTSUP
+	case SYS_MMAP:
+		return mapFile(a[1], int(a[2]), int(a[3]), int(int32(a[4])), int64(a[5]))
+	case SYS_MUNMAP:
+		return 0, unmapFile(a[0], a[1])
+	case SYS_MSYNC:
+		return 0, adviseMapping(a[0], a[1], int(a[2]))
+	case SYS_MADVISE, SYS_MLOCK, SYS_MUNLOCK:
+		return 0, adviseMapping(a[0], a[1], 0)
+	case SYS_INOTIFY_INIT1:
+		return openNotifier(int(a[0]))
+	case SYS_INOTIFY_ADD_WATCH:
+		return addWatch(fd, stringAt(a[1]), uint32(a[2]))
+	case SYS_INOTIFY_RM_WATCH:
+		return 0, removeWatch(fd, int32(a[1]))
 	case SYS_IOCTL:
 		return 0, controlPort(fd, uint32(a[1]), a[2])
 	case SYS_PIPE2:
@@ -130,17 +149,17 @@ func access(path string, mode uintptr) error {
 			return err
 		}
 	case mode&write != 0 && st.Filetype == FILETYPE_REGULAR_FILE:
-		fd, err := Open(path, O_WRONLY, 0)
-		if err != nil {
-			return err
-		}
-		return Close(fd)
+		return withWritable(path, func(*openFile) error { return nil })
 	}
 	return nil
 }
 
-// control is fcntl without locks and duplicates.
+// control is fcntl without duplicates.
 func control(fd int, command, argument uintptr) (int, error) {
+	switch command {
+	case F_GETLK, F_SETLK, F_SETLKW, ofdGetLock, ofdSetLock, ofdAwaitLock:
+		return 0, lockRange(fd, command, at[Flock_t](argument))
+	}
 	var stat fdstat
 	if errno := fd_fdstat_get(int32(fd), &stat); errno != 0 {
 		return 0, errno

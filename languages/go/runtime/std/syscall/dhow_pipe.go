@@ -57,17 +57,25 @@ func (p pipeEnd) read(into []byte, blocks bool) (int, error) {
 	if p.isWriter {
 		return 0, EBADF
 	}
-	for p.Lock(); len(p.data) == 0 && !p.isBroken; p.Lock() {
-		p.Unlock()
-		if !blocks {
-			return 0, EAGAIN
-		}
-		awaitAny(noTimeout, &watched{stream: p, event: pollIn})
+	if err := p.lockWithInput(blocks); err != nil {
+		return 0, err
 	}
 	defer p.unlockAndWake()
 	n := copy(into, p.data)
 	p.data = p.data[n:]
 	return n, nil
+}
+
+// lockWithInput locks the pipe once it has data or is broken.
+func (p pipeEnd) lockWithInput(blocks bool) error {
+	for p.Lock(); len(p.data) == 0 && !p.isBroken; p.Lock() {
+		p.Unlock()
+		if !blocks {
+			return EAGAIN
+		}
+		awaitAny(noTimeout, &watched{stream: p, event: pollIn})
+	}
+	return nil
 }
 
 func (p pipeEnd) write(from []byte) (int, error) {

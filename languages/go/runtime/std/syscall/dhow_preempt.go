@@ -1,4 +1,4 @@
-// Lets other goroutines run between system calls.
+// Lets other goroutines run between and during system calls.
 
 package syscall
 
@@ -8,3 +8,8 @@ import _ "unsafe" // For go:linkname.
 //
 //go:linkname preemptionPoint
 func preemptionPoint()
+
+// sleepGoroutine is time.Sleep, which this package cannot import. It is defined in package runtime.
+//
+//go:linkname sleepGoroutine
+func sleepGoroutine(nanoseconds int64)

@@ -1,4 +1,4 @@
-// Blocking calls on serial ports and pipes. They block only their goroutine, as they do on Linux.
+// Blocking calls on serial ports, pipes and inotify descriptors. They block only their goroutine, as they do on Linux.
 
 package syscall
 
@@ -84,7 +84,7 @@ func Read(fd int, p []byte) (int, error) {
 func Write(fd int, p []byte) (done int, err error) {
 	s, found := streamAt(fd)
 	if !found {
-		return wasi_Write(fd, p)
+		return writeFile(fd, p)
 	}
 	for rest := append([]byte(nil), p...); len(rest) > 0; {
 		n, err := s.write(rest)
@@ -107,7 +107,7 @@ func Close(fd int) error {
 		setStream(fd, nil, false)
 		s.close()
 	}
-	return wasi_Close(fd)
+	return closeFile(fd)
 }
 
 // SetNonblock selects whether reads and writes fail with EAGAIN instead of waiting.
