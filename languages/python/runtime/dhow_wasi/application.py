@@ -29,6 +29,7 @@ from . import (
     asgi,
     command,
     django_setup,
+    fcntl,
     files,
     hashing,
     imports,
@@ -70,6 +71,7 @@ class Application:
         hashing.install()
         vars(time)["sleep"] = waiting.sleep
         locks.install()
+        fcntl.install()
         threads.install()
         signals.install()
         loop.install()

@@ -32,6 +32,14 @@ LINKED = ".cpython-314-wasm32-wasi.so"
 BUILT_AT = int(time.time())
 _BUILD_DIRECTORIES = tuple(filter(None, sys.path))
 
+try:
+    from wit_world.imports.environment import initial_cwd as _initial_cwd
+except ImportError:
+    # A project may have its own world.
+    def _initial_cwd() -> str | None:
+        return None
+
+
 # Whether the build is over.
 is_mounted = False
 # The size and the compressed content of each file.
@@ -43,6 +51,7 @@ missed: set[str] = set()
 _native: set[str] = set()
 # The modification times of the files that stay out because Git ignores them.
 _withheld: dict[str, int] = {}
+_mask = 0o022
 
 
 def is_in_project(path: str) -> bool:
@@ -64,6 +73,12 @@ def is_file(path: str) -> bool:
 
 def is_packed(path: str) -> bool:
     return _absolute(path) in _files and not _is_in_container(path)
+
+
+def is_copy(descriptor: int) -> bool:
+    """Whether the descriptor is of a packed file, and so of a copy that no one shares."""
+    status = os.fstat(descriptor)
+    return not status.st_nlink and status.st_mtime == BUILT_AT
 
 
 def is_native(directory: str, name: str) -> bool:
@@ -132,8 +147,9 @@ def mount() -> None:
         # In a read-only container, relative paths still reach the packed files from `/`.
         with contextlib.suppress(OSError):
             cast(_Overlay, os.mkdir).real(PROJECT)
-        with contextlib.suppress(OSError):
-            os.chdir(os.environ.get("PWD", PROJECT))
+    directory = _initial_cwd() or os.environ.get("PWD", PROJECT if IS_STAGED else "/")
+    with contextlib.suppress(OSError):
+        os.chdir(directory)
 
 
 def install(roots: list[str]) -> None:
@@ -160,6 +176,7 @@ def install(roots: list[str]) -> None:
             _Overlay(os.access, lambda _, mode, **__: not mode & os.W_OK),
         )
     }
+    vars(os).update(fchmod=_fchmod, umask=_umask)
     for names in map(vars, sys.modules.values()):
         names.update(
             {k: overlays[id(v)] for k, v in names.items() if id(v) in overlays}
@@ -278,12 +295,25 @@ def _open(
 
 def _open_descriptor(path: str, flags: int, *_: object, **__: object) -> int:
     """Opens a temporary copy, because only a real file has a descriptor."""
+    if _absolute(path) in _directories and _is_in_container(path):
+        return cast(int, cast(_Overlay, os.open).real(path, flags))
     mode = "wb" if flags & os.O_WRONLY else "rb"
     with _open(path, mode) as file, tempfile.NamedTemporaryFile() as copy:
         with open(copy.name, "wb") as writer:
             writer.write(file.read())
         os.utime(copy.name, (BUILT_AT, BUILT_AT))
         return os.open(copy.name, flags)
+
+
+def _fchmod(fd: int, mode: int) -> None:
+    """Like `os.chmod`, it has no effect, because WASI has no modes."""
+    os.fstat(fd)
+
+
+def _umask(mask: int, /) -> int:
+    global _mask
+    previous, _mask = _mask, mask & 0o777
+    return previous
 
 
 def _mkdir(path: str, *_: object, **__: object) -> None:

@@ -92,6 +92,13 @@ class RLock(threading._PyRLock):  # type: ignore[misc,name-defined]
         self._block = Lock()
 
 
+def pause(seconds: float) -> None:
+    """Unlike `time.sleep`, it also turns an event loop that the caller has interrupted."""
+    waiter = Waiter()
+    waiter.acquire()
+    waiter.acquire(timeout=seconds)
+
+
 def install() -> None:
     vars(threading).update(Lock=Lock, _allocate_lock=Waiter, _CRLock=RLock)
     vars(queue)["SimpleQueue"] = vars(queue)["_PySimpleQueue"]

@@ -21,6 +21,7 @@ from flask import current_app, render_template, send_from_directory, url_for
 from werkzeug.exceptions import NotFound
 
 import database_checks
+import lock_checks
 
 IN_CLUSTER = sys.platform == "wasi"
 KEY = "k" * 32
@@ -47,6 +48,7 @@ def check(url: str) -> dict[str, bool]:
         "host name": socket.gethostname().startswith("py-app-") == IN_CLUSTER,
         **check_uploads(),
         **database_checks.check(),
+        **lock_checks.check(),
         **(check_refusals(url) | check_psycopg() if IN_CLUSTER else {}),
     }
 
