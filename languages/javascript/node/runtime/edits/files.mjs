@@ -90,22 +90,22 @@ export default [
   },
   {
     reason:
-      "A watcher was no `EventEmitter`, reported a write before it was done, and reported a removal without end.",
+      "A watcher was no `EventEmitter`, had no limit, and missed a file that was replaced. `watchFile` took 5 s to see a new ConfigMap.",
     test: "files.js",
     file: `${builtin}/fs.js`,
     replace: [
-      [/^/, "import EventEmitter from 'node:events';"],
       [
-        /(class \w+Watcher) (\{\s+constructor\(\) \{)/g,
+        /^function _scanDir.*?(?=^const _statWatchers)/ms,
+        `import EventEmitter from 'node:events'; import { FSWatcher as Watcher } from '${ours}/watcher';
+        export let FSWatcher = Watcher;`,
+      ],
+      [
+        /(class StatWatcher) (\{\s+constructor\(\) \{)/,
         "$1 extends EventEmitter $2 super();",
       ],
-      [/^ {4}on\(event, listener\).*?(?=^ {4}(close|stop)\(\))/gms, ""],
+      [/^ {4}on\(event, listener\).*?(?=^ {4}stop\(\))/ms, ""],
       ["_eventListeners['change'] = []", "removeAllListeners('change')"],
-      ["_activeWatchers.add(this);", ""],
-      [
-        /if \(st\.error\) \{(?=\s+this\.emit)/,
-        "$& if (this._fileMtime === null) return; this._fileMtime = null;",
-      ],
+      ["options.interval || 5007", "options.interval || 1000"],
     ],
   },
   {
@@ -180,18 +180,9 @@ export default [
   },
   {
     reason:
-      "The folders above a mount may not exist, and the files in it had no real path.",
-    // The case checks only other paths, because it has no such mount.
+      "The node resolves paths. Upstream removed `..` before links were followed, and dropped a final slash.",
     test: "files.js",
-    file: `${builtin}/fs.rs`,
-    replace: [
-      [
-        "std::fs::symlink_metadata(&current)?;",
-        `match std::fs::symlink_metadata(&current) {
-      Err(err) if err.kind() == std::io::ErrorKind::NotFound && index + 1 < todo.len() => { index += 1; continue; }
-      other => other?,
-    };`,
-      ],
-    ],
+    file: "wasm-rquickjs/skeleton/src/internal/runtime_services.rs",
+    replace: [["normalize_absolute_path(&anchored)", "Ok(anchored)"]],
   },
 ];

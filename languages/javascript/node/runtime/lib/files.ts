@@ -1,6 +1,5 @@
 // The system calls below upstream's `fs`, with the names and results that it expects.
 
-import { resolve } from "node:path";
 import * as upstream from "__wasm_rquickjs_builtin/fs_native";
 import { fileURLToPath } from "__wasm_rquickjs_builtin/url";
 import { write as writeOutput } from "./native/engine.js";
@@ -18,7 +17,7 @@ type Failure = {
   dest?: string;
 };
 
-const [EISDIR, ENOENT, ENOTDIR] = [31, 44, 54];
+const [EISDIR, ENOENT] = [31, 44];
 const [O_DSYNC, O_SYNC, W_OK] = [0o10000, 0o4010000, 2];
 const [DIRECTORY, FILE, LINK] = [0o40000, 0o100000, 0o120000];
 
@@ -72,21 +71,9 @@ function text(path: Path): string {
     : fileURLToPath(path);
 }
 
-/** WASI cannot follow `..` out of a mount. */
-function absolute(path: string): string {
-  if (path[0] === "/" && !/\/[./]/.test(path)) return path;
-  return resolve(path) + (path.endsWith("/") ? "/" : "");
-}
-
-/** Returns the error for a path that upstream takes for another: an empty one, or a file's with a final slash. */
+/** Returns the error for an empty path, which the C library takes for the working directory. */
 function misread(path: string, syscall: string): Failure | undefined {
   if (path === "") return failure(-ENOENT, syscall, path);
-  if (
-    path.endsWith("/") &&
-    resolve(path) !== "/" &&
-    stat(resolve(path)).stat?.isFile
-  )
-    return failure(-ENOTDIR, syscall, path);
 }
 
 /** Wraps a call of upstream's. */
@@ -162,13 +149,12 @@ function stat(path: Path, syscall = "stat"): ReturnType<typeof describe> {
   const error = misread(name, syscall);
   return error
     ? { error }
-    : describe(system.stat(absolute(name), syscall !== "lstat"), syscall, name);
+    : describe(system.stat(name, syscall !== "lstat"), syscall, name);
 }
 
 function open(path: Path, flags: number): { fd: number; error?: Failure } {
   const name = text(path);
-  const fd =
-    name === "" ? -ENOENT : system.open(absolute(name), flags & ~O_SYNC);
+  const fd = name === "" ? -ENOENT : system.open(name, flags & ~O_SYNC);
   if (fd >= 0 && flags & O_DSYNC) synchronous.add(fd);
   return { fd, error: failure(fd, "open", name) };
 }
@@ -229,6 +215,12 @@ function copy(from: Path, to: Path): Failure | undefined {
     return byPath(upstream.fs_copy_file, "copyfile", 2)(from, to);
 }
 
+function symlink(target: Path, path: Path): Failure | undefined {
+  const [from, to] = [target, path].map(text);
+  const result = from && to ? system.symlink(from, to) : -ENOENT;
+  return failure(result, "symlink", from, to);
+}
+
 function remove(
   path: string,
   recursive: unknown,
@@ -282,7 +274,7 @@ export default {
   fs_access: (path: string, mode: number) =>
     stat(path, "access").error ??
     (mode & W_OK
-      ? failure(system.check_writable(absolute(path)), "access", path)
+      ? failure(system.check_writable(path), "access", path)
       : undefined),
   // Only the container can reach its files, so these have no effect.
   fs_chmod: (path: Path) => stat(path, "chmod").error,
@@ -293,10 +285,16 @@ export default {
   fs_copy_file: copy,
   fs_rm: remove,
   fs_link: byPath(upstream.fs_link, "link", 2),
-  fs_symlink: byPath(upstream.fs_symlink, "symlink", 2),
+  fs_symlink: symlink,
   rename: byPath(upstream.rename, "rename", 2),
   unlink: byPath(upstream.unlink, "unlink"),
-  fs_mkdir: byPath(upstream.fs_mkdir, "mkdir"),
+  // Rust cannot create the parents of a path that ends with a dot.
+  fs_mkdir: (path: Path, recursive: boolean, mode: number) =>
+    byPath(upstream.fs_mkdir, "mkdir")(
+      recursive ? text(path).replace(/(\/\.?)+$/, "/") : path,
+      recursive,
+      mode,
+    ),
   fs_rmdir: byPath(upstream.fs_rmdir, "rmdir"),
   fs_truncate: byPath(upstream.fs_truncate, "open"),
   fs_utimes: byPath(upstream.fs_utimes, "utime"),

@@ -1,4 +1,4 @@
-//! System calls on file descriptors, and `stat`. Each returns a negative WASI error number if it fails.
+//! System calls on file descriptors, `stat` and `symlink`. Each returns a negative WASI error number if it fails.
 
 use std::ffi::CString;
 
@@ -13,6 +13,9 @@ const FLAGS: [(i32, i32); 8] = [
     (0o400000, libc::O_NOFOLLOW),
     (0o4000000, libc::O_SYNC),
 ];
+
+/// The size of the result of `realpath`.
+const PATH_MAX: usize = 4096;
 
 fn checked(result: i32) -> i32 {
     if result < 0 { -std::io::Error::last_os_error().raw_os_error().unwrap_or(libc::EIO) } else { result }
@@ -42,10 +45,25 @@ fn status(call: impl FnOnce(*mut libc::stat) -> i32) -> Vec<f64> {
     ]
 }
 
+/// Like `stat`, for which wasi-libc gives the inode number of the link instead of its target's.
+///
+/// # Safety
+/// The arguments must be valid for `stat`.
+unsafe fn stat_target(path: *const libc::c_char, into: *mut libc::stat) -> i32 {
+    unsafe {
+        let result = libc::lstat(path, into);
+        if result < 0 || (*into).st_mode & libc::S_IFMT != libc::S_IFLNK {
+            return result;
+        }
+        let mut target = [0; PATH_MAX];
+        if libc::realpath(path, target.as_mut_ptr()).is_null() { -1 } else { libc::lstat(target.as_ptr(), into) }
+    }
+}
+
 // SAFETY: in all of these calls, the pointers are valid for their lengths, and no JavaScript runs meanwhile.
 #[rquickjs::module]
 pub mod native {
-    use super::{FLAGS, checked, status, with_path};
+    use super::{FLAGS, checked, stat_target, status, with_path};
     use crate::bytes::contents;
     use rquickjs::TypedArray;
 
@@ -105,9 +123,14 @@ pub mod native {
     }
 
     #[rquickjs::function]
+    pub fn symlink(target: String, path: String) -> i32 {
+        with_path(target, |target| with_path(path, |path| unsafe { libc::symlink(target, path) }))
+    }
+
+    #[rquickjs::function]
     pub fn stat(path: String, follow: bool) -> Vec<f64> {
         status(|into| {
-            with_path(path, |path| unsafe { if follow { libc::stat(path, into) } else { libc::lstat(path, into) } })
+            with_path(path, |path| unsafe { if follow { stat_target(path, into) } else { libc::lstat(path, into) } })
         })
     }
 

@@ -63,6 +63,12 @@ async function main() {
   });
   assert.deepEqual(fs.readdirSync("copy"), ["b"]);
 
+  fs.mkdirSync("copy/inner/.", { recursive: true });
+  fs.symlinkSync(`${folder}/copy/inner`, "inner");
+  assert.equal(fs.statSync("inner").ino, fs.statSync("copy/inner").ino);
+  assert.equal(text("inner/../b"), "a\nb");
+  assert.deepEqual(fs.readdirSync("inner/..").sort(), ["b", "inner"]);
+
   let calls = 0;
   fs.stat("a", () => assert.fail(`${++calls}`));
   await once(process, "uncaughtException");
@@ -77,8 +83,49 @@ async function main() {
   while ((await once(watcher, "change"))[1] !== "new");
   watcher.removeAllListeners().close();
 
+  await watchConfigMap();
+
   fs.rmSync(folder, { recursive: true });
   fs.writeSync(1, "ok\n");
+}
+
+/** Updates a folder as a node updates the volume of a ConfigMap. */
+async function watchConfigMap() {
+  const publish = (version) => {
+    fs.mkdirSync(`map/..${version}`, { recursive: true });
+    fs.writeFileSync(`map/..${version}/key`, version);
+    fs.utimesSync(`map/..${version}/key`, 1, 1);
+    fs.symlinkSync(`..${version}`, "map/..data_tmp");
+    fs.renameSync("map/..data_tmp", "map/..data");
+  };
+  publish("1");
+  fs.symlinkSync("..data/key", "map/key");
+
+  const seen = async (path, wanted) => {
+    for await (const { eventType, filename } of fs.promises.watch(path))
+      if (`${eventType} ${filename}` === wanted) return text("map/key");
+  };
+  const waits = [
+    seen("map", "rename ..data"),
+    seen("map/key", "change key"),
+    seen("map/key", "rename key"),
+    once(fs.watchFile("map/key", { interval: 20 }, Boolean), "change").then(
+      () => text("map/key"),
+    ),
+  ];
+  // Node.js takes the first `stat` of `watchFile` in the background.
+  await new Promise((resolve) => setTimeout(resolve, 200));
+  publish("2");
+  fs.rmSync("map/..1", { recursive: true });
+  assert.deepEqual(await Promise.all(waits), ["2", "2", "2", "2"]);
+  fs.unwatchFile("map/key");
+
+  if (process.platform !== "wasi") return;
+  const watchers = Array.from({ length: 1024 }, () => fs.watch("a"));
+  assert.throws(() => fs.watch("a"), { code: "ENOSPC", syscall: "watch" });
+  for (const watcher of watchers) watcher.close();
+  // It does not keep the program running.
+  fs.watch("a", { persistent: false });
 }
 
 main();

@@ -23,5 +23,6 @@ export function set_times(
   modifiedSeconds: number,
 ): number;
 export function check_writable(path: string): number;
+export function symlink(target: string, path: string): number;
 export function stat(path: string, follow: boolean): Status;
 export function fstat(fd: number): Status;
