@@ -54,7 +54,9 @@ func closeFile(fd int) error {
 		return EBADF
 	}
 	file.isClosed = true
-	defer closeUnused(file.inode)
+	if file.hasProcessLock {
+		defer closeUnused(file.inode)
+	}
 	if file.mappings > 0 {
 		// An older node has no locks to release.
 		fd_advise(int32(fd), processLockTag, 0, adviceUnlock)
@@ -66,9 +68,6 @@ func closeFile(fd int) error {
 
 // closeUnused closes the descriptors of a file that only this package still has, unless that could end a POSIX lock.
 func closeUnused(inode uint64) {
-	if inode == 0 {
-		return
-	}
 	for _, file := range openFiles {
 		if file.inode == inode && file.hasProcessLock && !file.isClosed {
 			return

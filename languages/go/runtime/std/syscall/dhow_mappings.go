@@ -3,6 +3,7 @@
 package syscall
 
 import (
+	"runtime"
 	"sync/atomic"
 	"unsafe"
 )
@@ -12,6 +13,8 @@ const (
 	mappingPageBytes = 4096
 	// mappingBytesMax is half of the address space. A longer mapping fails with ENOMEM.
 	mappingBytesMax = 2 << 30
+	// unmappedBytesMax is how much ended mappings may hold before the next one waits for a garbage collection.
+	unmappedBytesMax = 16 << 20
 	// endOfFile is the largest offset.
 	endOfFile = 1<<63 - 1
 )
@@ -31,7 +34,8 @@ type fileMapping struct {
 var (
 	fileMappings = map[uintptr]*fileMapping{}
 	// hasMappings spares the writes of most programs all further work.
-	hasMappings atomic.Bool
+	hasMappings   atomic.Bool
+	unmappedBytes int
 )
 
 // mapFile is mmap. Nothing could notice a write to memory, so it refuses every mapping that allows one.
@@ -59,6 +63,11 @@ func mapFile(length uintptr, protection, flags, fd int, offset int64) (int, erro
 	if err != nil {
 		return 0, err
 	}
+	if unmappedBytes >= unmappedBytesMax {
+		// Memory never shrinks, and the collector would start only after the allocation had grown it.
+		unmappedBytes = 0
+		runtime.GC()
+	}
 	// A write that ends from now on waits for filesLock, and then finds this mapping.
 	hasMappings.Store(true)
 	m := &fileMapping{file: file, offset: offset, data: make([]byte, wholePages(length))}
@@ -85,6 +94,7 @@ func unmapFile(address, length uintptr) error {
 	}
 	delete(fileMappings, address)
 	hasMappings.Store(len(fileMappings) > 0)
+	unmappedBytes += len(m.data)
 	m.file.mappings--
 	closeUnused(m.file.inode)
 	return nil
