@@ -2,7 +2,7 @@
 # Sourced by each `check`. It changes to a temporary copy of the check's folder, so that no tool writes to the sources.
 set -euo pipefail
 folder=$(realpath "$(dirname "$0")")
-root=$(realpath "$folder/../..")
+root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
 # shellcheck source=../tests/guests/toolchain.sh
 source "$root/tests/guests/toolchain.sh"
 export WASI_SDK_PATH=${WASI_SDK_PATH:-$tools/wasi-sdk}

@@ -14,6 +14,7 @@ mod project;
 mod running;
 mod sample;
 mod tools;
+mod tree;
 
 /// Declares each language's `tests/mod.rs`, and a test that runs its `check`.
 macro_rules! languages {

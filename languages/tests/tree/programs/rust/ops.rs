@@ -1,0 +1,65 @@
+//! Runs each argument as an operation on files, and prints a line for it. `../../README.md` lists the operations.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write as _};
+use std::time::Duration;
+
+fn main() {
+    for operation in std::env::args().skip(1) {
+        let words: Vec<_> = operation.split(' ').collect();
+        match run(&words) {
+            Ok(answer) => println!("{answer}"),
+            Err(error) => {
+                println!("{}", error.raw_os_error().map_or(error.to_string(), |code| format!("errno {code}")))
+            }
+        }
+    }
+}
+
+fn run(words: &[&str]) -> io::Result<String> {
+    match *words {
+        ["read", path] => return fs::read_to_string(path),
+        ["list", path] => return list(path),
+        ["stat", path] => return fs::metadata(path).map(describe),
+        ["lstat", path] => return fs::symlink_metadata(path).map(describe),
+        ["readlink", path] => return Ok(fs::read_link(path)?.display().to_string()),
+        ["write", path, text] => fs::write(path, text)?,
+        ["append", path, text] => File::options().append(true).open(path)?.write_all(text.as_bytes())?,
+        ["create", path] => drop(File::create_new(path)?),
+        ["empty", path] => File::options().write(true).open(path)?.set_len(0)?,
+        ["mkdir", path] => fs::create_dir(path)?,
+        ["rmdir", path] => fs::remove_dir(path)?,
+        ["unlink", path] => fs::remove_file(path)?,
+        ["rename", from, to] => fs::rename(from, to)?,
+        ["link", from, to] => fs::hard_link(from, to)?,
+        #[allow(deprecated, reason = "its replacement for WASI is unstable")]
+        ["symlink", target, path] => fs::soft_link(target, path)?,
+        ["await", path] => {
+            while fs::metadata(path).is_err() {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        }
+        _ => return Err(io::Error::other("unknown operation")),
+    }
+    Ok("ok".to_owned())
+}
+
+fn list(path: &str) -> io::Result<String> {
+    let mut names = String::from("names");
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let suffix = if entry.file_type()?.is_dir() { "/" } else { "" };
+        names += &format!(" {}{suffix}", entry.file_name().display());
+    }
+    Ok(names)
+}
+
+fn describe(metadata: Metadata) -> String {
+    if metadata.is_dir() {
+        "directory".to_owned()
+    } else if metadata.is_symlink() {
+        "link".to_owned()
+    } else {
+        format!("file {}", metadata.len())
+    }
+}
