@@ -5,8 +5,10 @@ use dhow_testing::CommandExt as _;
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
-/// The commits of 0.3, 0.4 and 0.5.
-const LATER_RELEASES: [&str; 3] = ["c112e4f", "cae00e0", "448ede4"];
+/// The commits of 0.3, 0.4, 0.5 and 0.6.
+const LATER_RELEASES: [&str; 4] = ["c112e4f", "cae00e0", "448ede4", "d64f74a"];
+/// Those that have databases by path, and whose clusters were killed.
+const SINCE_0_5: [&str; 2] = ["448ede4", "d64f74a"];
 
 /// The options of their clusters, and a retention that covers the fixtures' age.
 const OPTIONS: [&str; 4] =
@@ -149,9 +151,38 @@ fn check_later_release(cluster: &Cluster, release: &str, rows: &str) {
         }
         cluster.dhow(&["rollout", "status", "daemonset/till"]);
     }
-    if release == "448ede4" {
+    if SINCE_0_5.contains(&release) {
         check_databases_by_path(cluster);
     }
+}
+
+/// Checks that the Pods of `kiosk` keep their revision and their node's ConfigMap until its rollout is approved.
+/// `phase` is the rollout's phase at first.
+fn check_unfinished_rollout(cluster: &Cluster, phase: &str) {
+    let pods_say = |expected: &str| {
+        eventually(|| {
+            let pods = cluster.dhow(&["get", "pods", "-l", "app=kiosk", "-o", "name"]);
+            let ask = |pod| cluster.client().args(["exec", pod, "--", "sh", "-c", "echo $V $WHO"]).try_run();
+            let mut lines = pods.lines().map(ask).collect::<Result<Vec<_>, _>>()?;
+            lines.sort();
+            (lines.concat() == expected).then_some(()).ok_or(lines.concat())
+        });
+    };
+    let reaches = |phase: &str| {
+        let path = r#"jsonpath={.status.conditions[?(@.type=="Waves")].reason}"#;
+        eventually(|| match cluster.dhow(&["get", "daemonset/kiosk", "-o", path]) {
+            reason if reason.trim() == phase => Ok(()),
+            reason => Err(reason),
+        });
+    };
+    reaches(phase);
+    if phase == "Paused" {
+        cluster.dhow(&["fleet", "resume", "daemonset/kiosk"]);
+        reaches("AwaitingApproval");
+    }
+    pods_say(&std::fs::read_to_string(fixture("d64f74a/kiosk.txt")).unwrap());
+    cluster.dhow(&["fleet", "approve", "daemonset/kiosk"]);
+    pods_say("2 old.node.dhow-1\n2 old.node.dhow-2\n2 old.node.dhow-3\n");
 }
 
 fn ask_ingress(cluster: &Cluster) -> std::io::Result<String> {
@@ -162,7 +193,7 @@ fn ask_ingress(cluster: &Cluster) -> std::io::Result<String> {
     Ok(answer)
 }
 
-/// Reads the databases of the claim `paths`, with the mounts that `dhow init` of 0.5 wrote.
+/// Reads the databases of the claim `paths`, with the mounts that `dhow init` wrote.
 fn check_databases_by_path(cluster: &Cluster) {
     for (name, path) in [("read-unmounted", "/app/db.sqlite3"), ("read-mounted", "/app/data/shop.db")] {
         let container = serde_json::json!({
@@ -191,8 +222,11 @@ fn the_data_directories_of_later_releases_open_whole() {
         let dir = tempfile::tempdir().unwrap();
         unpack(&format!("{release}/data.tar.zst"), dir.path());
         let cluster = Cluster::start(&dir.path().join("data"), &OPTIONS);
-        // The cluster of 0.5 was killed, so its last row is only in the databases' logs.
-        check_later_release(&cluster, release, if release == "448ede4" { "1 2 3 4" } else { "1 2 3" });
+        // The last row of a cluster that was killed is only in the databases' logs.
+        check_later_release(&cluster, release, if SINCE_0_5.contains(&release) { "1 2 3 4" } else { "1 2 3" });
+        if release == "d64f74a" {
+            check_unfinished_rollout(&cluster, "AwaitingApproval");
+        }
         let snapshot = cluster.dhow(&["get", "volumesnapshot/before", "-o", "jsonpath={.status.readyToUse}"]);
         assert_eq!(snapshot.trim(), "true");
         eventually(|| {
@@ -215,6 +249,10 @@ fn the_backups_of_later_releases_are_restored_with_their_volumes() {
         if name == "volumes" {
             eventually(|| cluster.client().arg("restore").arg(&backup).arg("--volumes").try_run());
             check_later_release(&cluster, release, "1 2 3");
+            if release == "d64f74a" {
+                // A restore pauses unfinished rollouts.
+                check_unfinished_rollout(&cluster, "Paused");
+            }
         } else {
             check_second_release(&cluster);
         }

@@ -181,6 +181,7 @@ fn the_backups_of_all_releases_are_verified_without_a_cluster() {
         fixture("released-c112e4f/volumes.dhow-backup"),
         fixture("released-cae00e0/volumes.dhow-backup"),
         fixture("released-448ede4/volumes.dhow-backup"),
+        fixture("released-d64f74a/volumes.dhow-backup"),
         zstd::decode_all(&fixture("volumes.dhow-backup.zst")[..]).unwrap(),
     ] {
         assert!(verify(&backup).unwrap().starts_with("verified: "));
