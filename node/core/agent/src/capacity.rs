@@ -4,6 +4,8 @@
 //! for each loaded program. An HTTP container needs none of its own. The scheduler cannot tell a command from an HTTP
 //! handler, so the node's allocatable Pods assume that every further Pod is a command, and grow with each Pod that
 //! turns out not to be one.
+//!
+//! The limit of open files lowers the number of commands in the same way. A dormant container holds no descriptor.
 
 /// Memory mappings that a slot stands for. Commands were measured at 5.9 to 6.9.
 pub const MAPPINGS_PER_SLOT: u64 = 6;
@@ -11,6 +13,8 @@ pub const MAPPINGS_PER_SLOT: u64 = 6;
 const MAPPINGS_SHARE_PERCENT: u64 = 80;
 /// Slots beyond that share, so that a node full of commands has room for their programs.
 const SPARE_SLOTS: u64 = 128;
+/// File descriptors that a Pod with a command is assumed to hold, for its mounts, files and sockets.
+const DESCRIPTORS_PER_COMMAND: u64 = 4;
 /// Most Pods with commands: no more were measured.
 const COMMAND_PODS_MAX: u64 = 10_000;
 /// Most Pods of any kind, and the least that a node offers, which is a kubelet's default.
@@ -66,16 +70,24 @@ impl PodCapacity {
         Self { pods: self.pods, command_pods: self.command_pods.min(command_pods), slots: self.slots.min(slots) }
     }
 
+    /// Lowers the Pods with commands to those that a pool of file descriptors is enough for.
+    #[must_use]
+    pub fn with_descriptors(self, descriptors: u64) -> Self {
+        Self { command_pods: self.command_pods.min((descriptors / DESCRIPTORS_PER_COMMAND).max(1)), ..self }
+    }
+
     /// Returns the next value of `allocatable.pods`. It changes in steps, because each change is a write of the Node.
     ///
     /// It is never below the `active` Pods, for the scheduler would preempt all Pods beyond it to place one.
     /// `was_full` tells whether the active Pods have reached the `current` value.
     pub fn allocatable(&self, current: u64, was_full: bool, used: SlotUse, active: u64, addresses: u64) -> u64 {
         let free_slots = self.slots.saturating_sub(used.slots);
-        let room = free_slots.min((self.command_pods + SPARE_SLOTS).saturating_sub(used.command_pods));
+        // A node for few commands needs smaller steps, or it would never offer more for its HTTP Pods.
+        let spare = self.command_pods.div_ceil(8).min(SPARE_SLOTS);
+        let room = free_slots.min((self.command_pods + spare).saturating_sub(used.command_pods));
         // A node with few addresses gets more when its Pods use them up. Earlier control nodes stop at 16,384.
         let max = self.pods.min(addresses.max(COMMAND_PODS_MAX));
-        let (safe, step) = ((used.pods + room).min(max), room / 16 + SPARE_SLOTS);
+        let (safe, step) = ((used.pods + room).min(max), room / 16 + spare);
         let base = if safe >= self.command_pods { self.command_pods } else { 0 };
         let wanted = (used.pods + room).saturating_sub(step).clamp(base, max);
         let is_round = wanted == max || wanted == self.command_pods;
@@ -122,7 +134,10 @@ mod tests {
 
     /// Starts Pods until the node is full. Returns their number and the writes of the Node.
     fn fill(mappings: u64, addresses: u64, commands_of: impl Fn(u64) -> u64) -> (u64, u64) {
-        let capacity = PodCapacity::new(mappings, LARGE);
+        fill_node(PodCapacity::new(mappings, LARGE), addresses, commands_of)
+    }
+
+    fn fill_node(capacity: PodCapacity, addresses: u64, commands_of: impl Fn(u64) -> u64) -> (u64, u64) {
         let (mut allocatable, mut writes) = (capacity.command_pods, 0);
         let mut used = SlotUse { slots: 1, ..SlotUse::default() };
         while used.pods < allocatable {
@@ -148,6 +163,20 @@ mod tests {
         assert!((4300..4432).contains(&pods), "{pods}");
         let (pods, _) = fill(DEFAULT, 131_000, |number| u64::from(number >= 50_000));
         assert!((57_000..58_864).contains(&pods), "{pods}");
+    }
+
+    #[test]
+    fn few_descriptors_lower_the_commands_but_not_the_http_pods() {
+        for (descriptors, commands) in [(128, 32), (512, 128), (2048, 512), (3584, 896), (524_288, 8736)] {
+            let capacity = PodCapacity::new(DEFAULT, LARGE).with_descriptors(descriptors);
+            assert_eq!(fill_node(capacity, 131_000, |_| 1), (commands, 0), "{descriptors}");
+            assert_eq!(fill_node(capacity, 131_000, |_| 0).0, 110_000, "{descriptors}");
+            let (mixed, _) = fill_node(capacity, 131_000, |number| u64::from(number >= 5000));
+            assert!(mixed > 5000 && mixed <= 5000 + commands + commands.div_ceil(8), "{descriptors}: {mixed}");
+            let after_restart = |active| capacity.allocatable(20_000, false, SlotUse::default(), active, 131_000);
+            assert_eq!((after_restart(0), after_restart(9000)), (commands, 9000), "{descriptors}");
+        }
+        assert_eq!(PodCapacity::new(DEFAULT, LARGE).with_descriptors(0).command_pods, 1);
     }
 
     #[test]

@@ -94,7 +94,10 @@ impl Capacity {
         let mappings = mappings.unwrap_or(MAX_MAP_COUNT_DEFAULT);
         let pods = PodCapacity::new(mappings, memory - memory_reserve(memory));
         let pods = dhow_engine::AddressSpace::of_process().commands_max().map_or(pods, |slots| pods.within(slots));
-        tracing::info!(pods = pods.pods, with_commands = pods.command_pods, mappings, "the node's Pod capacity");
+        let descriptors = dhow_switch::descriptors::pool_size() as u64;
+        let pods = pods.with_descriptors(descriptors);
+        let with_commands = pods.command_pods;
+        tracing::info!(pods = pods.pods, with_commands, mappings, descriptors, "the node's Pod capacity");
         let storage = host::file_system(data_dir).map_or(0, |found| found.bytes.capacity);
         Self { cpu_m, memory, storage, pods, mappings, extended: BTreeMap::new() }
     }

@@ -91,7 +91,9 @@ pub(super) fn unscheduled(cluster: &Snapshot, pod: ObservedPod<'_>, verdict: &Tr
         Obstacle::Placement | Obstacle::Node => {
             "Change the Pod's `nodeSelector`, affinity or spread rules, or label a node to match."
         }
-        Obstacle::Room => "Add a node with `dhow agent`, or remove other Pods.",
+        Obstacle::Room => {
+            "Add a node with `dhow agent`, or remove other Pods. A node offers fewer Pods if its agent has a low limit of open files."
+        }
     };
     problem.next(next)
 }

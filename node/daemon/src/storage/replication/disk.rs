@@ -8,6 +8,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use dhow_replication::{Content, Point, Seq, StreamId};
+use dhow_switch::descriptors;
+use dhow_tasks::Share;
 use dhow_volume::{CopyError, Frame, Limits, Position, Replica, Scrub};
 
 use super::position::{self, Origin};
@@ -21,6 +23,10 @@ use crate::volumes::removal::{if_there, remove_dir};
 const SCRUB_BYTES: u64 = 4 << 20;
 /// The limits of an open copy, until [`Disk::append`] sets them.
 const NO_GROWTH: Limits = Limits::new(0);
+/// The descriptors of an open copy: its directory, log and lock.
+const COPY_DESCRIPTORS: usize = 3;
+/// The owner of the descriptors of all copies. No namespace can have this name.
+const OWNER: &str = "copies of volumes";
 
 #[derive(Clone, Debug)]
 pub(super) struct Paths {
@@ -56,6 +62,8 @@ pub(super) struct Disk {
     paths: Paths,
     space: Box<dyn Fn() -> Space + Send>,
     replica: Option<Replica>,
+    /// Kept while the copy is closed, so that a shortage cannot keep it from opening again.
+    descriptors: Option<Share>,
     /// The copy's data and the spare space when the stream began.
     ceiling: u64,
     /// True if the stream has caught up.
@@ -79,7 +87,16 @@ pub(super) enum Inspection {
 impl Disk {
     pub(super) fn new(paths: Paths, space: impl Fn() -> Space + Send + 'static) -> Self {
         let space = Box::new(space);
-        Self { paths, space, replica: None, ceiling: 0, is_level: false, is_beside: false, state_file: None }
+        Self {
+            paths,
+            space,
+            replica: None,
+            descriptors: None,
+            ceiling: 0,
+            is_level: false,
+            is_beside: false,
+            state_file: None,
+        }
     }
 
     /// Judges the data that an earlier process has left.
@@ -283,6 +300,10 @@ impl Disk {
     }
 
     fn replica(&mut self) -> Result<&mut Replica, CopyError> {
+        if self.descriptors.is_none() {
+            let taken = descriptors::take(OWNER, COPY_DESCRIPTORS);
+            self.descriptors = Some(taken.ok_or_else(|| io::Error::other(descriptors::refusal(OWNER)))?);
+        }
         let open = self.take_replica()?;
         Ok(self.replica.insert(open))
     }
