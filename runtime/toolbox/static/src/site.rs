@@ -90,7 +90,9 @@ fn directories(root: &str) -> Vec<(String, Descriptor)> {
     let mounts: Vec<_> = get_directories().into_iter().map(trimmed).collect();
     let own = nearest(&mounts, root).and_then(|(directory, rest)| open(directory, rest, OpenFlags::DIRECTORY).ok());
     let inner = mounts.into_iter().filter_map(|(path, directory)| {
-        Some((below(&path, root).filter(|rest| !rest.is_empty())?.to_owned(), directory))
+        let rest = below(&path, root).filter(|rest| !rest.is_empty())?.to_owned();
+        // A link could lead out of a preopened directory, but not out of an opened one.
+        Some((rest, open(&directory, ".", OpenFlags::DIRECTORY).ok()?))
     });
     own.map(|directory| (String::new(), directory)).into_iter().chain(inner).collect()
 }

@@ -117,7 +117,7 @@ impl<W: Write> Packing<'_, W> {
         let (stat, found) = match look(full, self.options.has('h')) {
             Ok(found) => found,
             Err(error) => {
-                self.complain(name, full, &error);
+                self.complain(name, &error);
                 return Ok(());
             }
         };
@@ -149,15 +149,15 @@ impl<W: Write> Packing<'_, W> {
                 let mut padded = Padded { file: file.take(stat.size), left: stat.size, broken: None };
                 self.put(header, name, "", &mut padded)?;
                 if let Some(error) = padded.broken {
-                    self.complain(name, full, &error);
+                    self.complain(name, &error);
                 }
             }
         }
         Ok(())
     }
 
-    fn complain(&mut self, name: &str, full: &str, error: &io::Error) {
-        report(self.cx, "tar", at(name, full, error));
+    fn complain(&mut self, name: &str, error: &io::Error) {
+        report(self.cx, "tar", at(name, error));
         self.code = 2;
     }
 
@@ -284,9 +284,9 @@ impl Unpacking {
         if *full == self.root {
             return Ok(());
         }
-        let failed = |error: io::Error| at(name, full, &error);
+        let failed = |error: io::Error| at(name, &error);
         if let Some((parent, _)) = full.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) {
-            tree::make_all(parent).map_err(|error| at(parent, parent, &error))?;
+            tree::make_all(parent).map_err(|error| at(parent, &error))?;
         }
         let target = String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
         let replace = || drop(fs::remove_file(full));
@@ -299,7 +299,7 @@ impl Unpacking {
             EntryType::Link => {
                 let linked = self.place(&target)?;
                 match files::stat_link(&linked) {
-                    Err(error) => Err(at(&format!("{name}: a link to {target}"), &linked, &error)),
+                    Err(error) => Err(at(&format!("{name}: a link to {target}"), &error)),
                     Ok(stat) if stat.kind == Kind::Dir => {
                         Err(Fail::Say(format!("{name}: left out, for it is a hard link to a directory")))
                     }

@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use super::{Cx, Fail, Outcome, at};
 use crate::io::Output;
-use crate::{files, platform};
+use crate::platform;
 
 /// The largest block, since a whole block is held in memory. A larger `bs` is refused.
 const BLOCK_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -81,9 +81,6 @@ fn open_at(cx: &Cx, operands: &Operands<'_>, offset: u64) -> Result<std::fs::Fil
     }
     let full = cx.path(operands.output);
     let open = || {
-        if !files::is_mounted(&full) {
-            return Err(io::ErrorKind::ReadOnlyFilesystem.into());
-        }
         let mut file = OpenOptions::new().create(true).write(true).truncate(false).open(&full)?;
         if operands.truncates {
             file.set_len(offset)?;
@@ -91,7 +88,7 @@ fn open_at(cx: &Cx, operands: &Operands<'_>, offset: u64) -> Result<std::fs::Fil
         file.seek(SeekFrom::Start(offset))?;
         Ok(file)
     };
-    open().map_err(|error| at(operands.output, &full, &error))
+    open().map_err(|error| at(operands.output, &error))
 }
 
 impl<'a> Operands<'a> {

@@ -39,7 +39,7 @@ pub(super) fn find(cx: &mut Cx, args: &[String]) -> Outcome {
         let full = cx.path(path);
         match files::stat_link(&full) {
             Ok(stat) => search.visit(cx, path, &full, stat, 0)?,
-            Err(error) => search.code = report(cx, "find", at(path, &full, &error)),
+            Err(error) => search.code = report(cx, "find", at(path, &error)),
         }
     }
     Ok(search.code)
@@ -68,7 +68,7 @@ fn read(cx: &Cx, args: &[String]) -> Result<Search, Fail> {
             "-newer" => {
                 let path = value()?;
                 let full = cx.path(&path);
-                Test::Newer(files::stat(&full).map_err(|error| at(&path, &full, &error))?.modified)
+                Test::Newer(files::stat(&full).map_err(|error| at(&path, &error))?.modified)
             }
             "-empty" => Test::Empty,
             "-maxdepth" => {
@@ -121,7 +121,7 @@ impl Search {
                         }
                     }
                 }
-                Err(error) => self.code = report(cx, "find", at(path, full, &error)),
+                Err(error) => self.code = report(cx, "find", at(path, &error)),
             }
         }
         if self.inside_first && depth >= self.depth_min {
@@ -164,7 +164,7 @@ fn holds(cx: &mut Cx, test: &Test, path: &str, full: &str, stat: &Stat, code: &m
                 _ => std::fs::remove_file(full),
             };
             if let Err(error) = removed {
-                *code = report(cx, "find", at(path, full, &error));
+                *code = report(cx, "find", at(path, &error));
             }
             true
         }

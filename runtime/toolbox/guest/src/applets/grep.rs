@@ -180,7 +180,7 @@ fn search(
         Ok(!(options.has('q') || options.has('l')))
     })
     .map_err(|fail| match fail {
-        Fail::Say(text) => at(path, &full, &std::io::Error::other(text)),
+        Fail::Say(text) => at(path, &std::io::Error::other(text)),
         other => other,
     })?;
     if options.has('l') && count > 0 {

@@ -22,7 +22,7 @@ pub(super) fn ls(cx: &mut Cx, args: &[String]) -> Outcome {
         match found {
             Ok(stat) if stat.kind == Kind::Dir && !options.has('d') => dirs.push((path.clone(), full)),
             Ok(stat) => plain.push((path.clone(), full, stat)),
-            Err(error) => code = report(cx, "ls", at(path, &full, &error)),
+            Err(error) => code = report(cx, "ls", at(path, &error)),
         }
     }
     let several = paths.len() > 1 || options.has('R');
@@ -37,7 +37,7 @@ pub(super) fn ls(cx: &mut Cx, args: &[String]) -> Outcome {
         let names = match files::list(&full) {
             Ok(names) => names,
             Err(error) => {
-                code = report(cx, "ls", at(&path, &full, &error));
+                code = report(cx, "ls", at(&path, &error));
                 continue;
             }
         };
@@ -130,7 +130,7 @@ pub(super) fn du(cx: &mut Cx, args: &[String]) -> Outcome {
     let own = [".".to_owned()];
     for path in if options.rest.is_empty() { &own[..] } else { &options.rest } {
         let full = cx.path(path);
-        files::stat_link(&full).map_err(|error| at(path, &full, &error))?;
+        files::stat_link(&full).map_err(|error| at(path, &error))?;
         let total = add_up(cx, &options, path, &full)?;
         tell(cx, &options, path, total)?;
     }
@@ -192,7 +192,7 @@ pub(super) fn realpath(cx: &mut Cx, args: &[String]) -> Outcome {
         }
         match files::stat(&full) {
             Ok(_) => cx.line(&full)?,
-            Err(error) => code = report(cx, "realpath", at(path, &full, &error)),
+            Err(error) => code = report(cx, "realpath", at(path, &error)),
         }
     }
     Ok(code)
@@ -208,7 +208,7 @@ pub(super) fn stat(cx: &mut Cx, args: &[String]) -> Outcome {
         let found = match found {
             Ok(found) => found,
             Err(error) => {
-                code = report(cx, "stat", at(path, &full, &error));
+                code = report(cx, "stat", at(path, &error));
                 continue;
             }
         };

@@ -95,7 +95,7 @@ impl Cx {
         if files::is_dir(&full) {
             return Err(Fail::Say(format!("{path}: Is a directory")));
         }
-        File::open(&full).map(Input::file).map_err(|error| at(path, &full, &error))
+        File::open(&full).map(Input::file).map_err(|error| at(path, &error))
     }
 
     /// Reads a whole file.
@@ -115,12 +115,9 @@ impl Cx {
         }
         let full = self.path(path);
         settle()?;
-        if !files::is_mounted(&full) {
-            return Err(at(path, &full, &io::ErrorKind::ReadOnlyFilesystem.into()));
-        }
         let mut options = OpenOptions::new();
         options.create(true).write(!append).append(append).truncate(!append);
-        options.open(&full).map(Output::file).map_err(|error| at(path, &full, &error))
+        options.open(&full).map(Output::file).map_err(|error| at(path, &error))
     }
 
     /// Writes a line.
@@ -157,8 +154,8 @@ impl From<String> for Fail {
 }
 
 /// What went wrong with a path.
-pub fn at(path: &str, full: &str, error: &io::Error) -> Fail {
-    Fail::Say(format!("{path}: {}", files::why(full, error)))
+pub fn at(path: &str, error: &io::Error) -> Fail {
+    Fail::Say(format!("{path}: {}", files::why(error)))
 }
 
 /// What becomes of a command: its exit code.

@@ -89,7 +89,7 @@ pub(super) fn sed(cx: &mut Cx, args: &[String]) -> Outcome {
                 break;
             }
         }
-        cx.create(path, false)?.write_all(&out).map_err(|error| at(path, &cx.path(path), &error))?;
+        cx.create(path, false)?.write_all(&out).map_err(|error| at(path, &error))?;
     }
     Ok(0)
 }

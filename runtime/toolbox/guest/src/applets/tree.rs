@@ -34,15 +34,12 @@ pub(super) fn mkdir(cx: &mut Cx, args: &[String]) -> Outcome {
     let options = Options::read(args, "pm:", &[("parents", 'p'), ("mode", 'm')])?;
     each(cx, "mkdir", &options.rest, |_, path, full| {
         if options.has('p') {
-            return make_all(full).map_err(|error| at(path, full, &error));
+            return make_all(full).map_err(|error| at(path, &error));
         }
         if files::stat(full).is_ok() {
             return Err(Fail::Say(format!("{path}: File exists")));
         }
-        if !files::is_mounted(full) {
-            return Err(at(path, full, &io::ErrorKind::ReadOnlyFilesystem.into()));
-        }
-        fs::create_dir(full).map_err(|error| at(path, full, &error))
+        fs::create_dir(full).map_err(|error| at(path, &error))
     })
 }
 
@@ -54,15 +51,12 @@ pub(super) fn make_all(full: &str) -> io::Result<()> {
     if let Some((parent, _)) = full.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) {
         make_all(parent)?;
     }
-    if !files::is_mounted(full) {
-        return Err(io::ErrorKind::ReadOnlyFilesystem.into());
-    }
     fs::create_dir(full)
 }
 
 pub(super) fn rmdir(cx: &mut Cx, args: &[String]) -> Outcome {
     let options = Options::read(args, "", &[])?;
-    each(cx, "rmdir", &options.rest, |_, path, full| fs::remove_dir(full).map_err(|error| at(path, full, &error)))
+    each(cx, "rmdir", &options.rest, |_, path, full| fs::remove_dir(full).map_err(|error| at(path, &error)))
 }
 
 pub(super) fn rm(cx: &mut Cx, args: &[String]) -> Outcome {
@@ -80,7 +74,7 @@ pub(super) fn rm(cx: &mut Cx, args: &[String]) -> Outcome {
             Ok(_) => files::remove_all(full),
             Err(error) => Err(error),
         };
-        removed.map_err(|error| at(path, full, &error))
+        removed.map_err(|error| at(path, &error))
     })
 }
 
@@ -108,7 +102,7 @@ pub(super) fn cp(cx: &mut Cx, args: &[String]) -> Outcome {
     for (source, to) in pairs(cx, &options.rest)? {
         let from = cx.path(&source);
         let done = match files::stat(&from) {
-            Err(error) => Err(at(&source, &from, &error)),
+            Err(error) => Err(at(&source, &error)),
             Ok(stat) if stat.kind == Kind::Dir && !recursive => {
                 Err(Fail::Say(format!("{source}: Is a directory (not copied without -r)")))
             }
@@ -130,9 +124,9 @@ pub(super) fn copy(from: &str, to: &str, keep_links: bool) -> Result<(), Fail> {
         return Err(Fail::Quiet(130));
     }
     let stat = if keep_links { files::stat_link(from) } else { files::stat(from) };
-    let done = match stat.map_err(|error| at(from, from, &error))?.kind {
+    let done = match stat.map_err(|error| at(from, &error))?.kind {
         Kind::Dir => {
-            make_all(to).map_err(|error| at(to, to, &error))?;
+            make_all(to).map_err(|error| at(to, &error))?;
             for name in files::list(from)? {
                 copy(&files::join(from, &name), &files::join(to, &name), keep_links)?;
             }
@@ -145,7 +139,7 @@ pub(super) fn copy(from: &str, to: &str, keep_links: bool) -> Result<(), Fail> {
         }),
         Kind::File => copy_file(from, to),
     };
-    done.map_err(|error| at(to, to, &error))
+    done.map_err(|error| at(to, &error))
 }
 
 /// By reading and writing: copying as the standard library does it also sets permissions, which WASI does not have.
@@ -160,13 +154,14 @@ pub(super) fn mv(cx: &mut Cx, args: &[String]) -> Outcome {
     for (source, to) in pairs(cx, &options.rest)? {
         let from = cx.path(&source);
         let done = match files::stat_link(&from) {
-            Err(error) => Err(at(&source, &from, &error)),
+            Err(error) => Err(at(&source, &error)),
             Ok(_) => match fs::rename(&from, &to) {
                 Ok(()) => Ok(()),
                 // Into another volume.
-                Err(_) if !to.starts_with(&format!("{from}/")) => copy(&from, &to, true)
-                    .and_then(|()| files::remove_all(&from).map_err(|error| at(&source, &from, &error))),
-                Err(error) => Err(at(&source, &from, &error)),
+                Err(_) if !to.starts_with(&format!("{from}/")) => {
+                    copy(&from, &to, true).and_then(|()| files::remove_all(&from).map_err(|error| at(&source, &error)))
+                }
+                Err(error) => Err(at(&source, &error)),
             },
         };
         if let Err(fail) = done {
@@ -195,7 +190,7 @@ pub(super) fn ln(cx: &mut Cx, args: &[String]) -> Outcome {
             true => Fail::Say(format!(
                 "{target}: a link within a volume cannot name a path from the root; use a relative one"
             )),
-            false => at(&link, &link, &error),
+            false => at(&link, &error),
         })?;
     }
     Ok(0)
@@ -207,11 +202,8 @@ pub(super) fn touch(cx: &mut Cx, args: &[String]) -> Outcome {
         if options.has('c') && files::stat(full).is_err() {
             return Ok(());
         }
-        if !files::is_mounted(full) {
-            return Err(at(path, full, &io::ErrorKind::ReadOnlyFilesystem.into()));
-        }
         let file = OpenOptions::new().create(true).append(true).open(full);
         let touched = file.and_then(|file| file.set_modified(SystemTime::now()));
-        touched.map_err(|error| at(path, full, &error))
+        touched.map_err(|error| at(path, &error))
     })
 }

@@ -3,9 +3,6 @@
 use std::io;
 use std::time::Duration;
 
-/// The system's code for what is not permitted.
-pub const EPERM: i32 = 1;
-
 /// Reads the program's input.
 pub fn read(_buffer: &mut [u8]) -> io::Result<usize> {
     Ok(0)

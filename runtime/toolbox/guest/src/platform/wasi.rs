@@ -12,8 +12,6 @@ use wasip2::filesystem::preopens;
 use wasip2::io::poll::{Pollable, poll};
 use wasip2::io::streams::InputStream;
 
-pub use libc::EPERM;
-
 /// How much is read at a time.
 const READ_BYTES: u64 = 64 * 1024;
 
