@@ -94,7 +94,6 @@ PLAIN_PATHS = [
     do("stat /etc/new", "ENOENT"),
     do("write tmp/file two"),
     do("read /tmp/file", "two"),
-    do("stat key", "ENOENT"),
 ]
 
 IN_WORKING_DIR = [
@@ -249,6 +248,12 @@ ROWS = [
         "only the first mount has a name",
         (SHARED,),
         [do("write /shared/file one"), do("read /file", "ENOENT"), do("read file", "ENOENT", FIRST_MOUNT)],
+    ),
+    Row(
+        "a first mount that is not kept changes no other path",
+        (CONFIG,),
+        [do("stat key", "ENOENT", FIRST_MOUNT._replace(answer="file 3")), *PLAIN_PATHS],
+        programs=("rust", "c", "zig", "go"),
     ),
     Row("workingDir takes effect", (CONFIG, DATA), IN_WORKING_DIR, "/data/work"),
     Row("workingDir takes effect, with volumes added", (*UNRELATED, DATA, CONFIG), IN_WORKING_DIR, "/data/work"),

@@ -42,6 +42,9 @@ except ImportError:
 
 # Whether the build is over.
 is_mounted = False
+# Whether `/` stands in for the project's directory, which a read-only root lacks.
+_is_project_at_root = False
+_libc_chdir = os.chdir
 # The size and the compressed content of each file.
 _files: dict[str, tuple[int, bytes]] = {}
 _directories: dict[str, set[str]] = {}
@@ -141,15 +144,23 @@ def pack(patterns: list[str]) -> None:
 
 
 def mount() -> None:
-    global is_mounted
+    global is_mounted, _is_project_at_root
     is_mounted = True
     if IS_STAGED:
         # In a read-only container, relative paths still reach the packed files from `/`.
         with contextlib.suppress(OSError):
             cast(_Overlay, os.mkdir).real(PROJECT)
     directory = _initial_cwd() or os.environ.get("PWD", PROJECT if IS_STAGED else "/")
-    with contextlib.suppress(OSError):
-        os.chdir(directory)
+    try:
+        _libc_chdir(directory)
+    except OSError:
+        _is_project_at_root = directory == PROJECT
+
+
+def _chdir(path: Any) -> None:
+    """wasi-libc would keep the `..` and the links of the path for `getcwd`."""
+    _libc_chdir(path)
+    _libc_chdir(os.path.realpath(os.getcwd()))
 
 
 def install(roots: list[str]) -> None:
@@ -176,7 +187,7 @@ def install(roots: list[str]) -> None:
             _Overlay(os.access, lambda _, mode, **__: not mode & os.W_OK),
         )
     }
-    vars(os).update(fchmod=_fchmod, umask=_umask)
+    vars(os).update(chdir=_chdir, fchmod=_fchmod, umask=_umask)
     for names in map(vars, sys.modules.values()):
         names.update(
             {k: overlays[id(v)] for k, v in names.items() if id(v) in overlays}
@@ -267,6 +278,8 @@ def _absolute(path: str) -> str:
 
 
 def _is_in_container(path: str) -> bool:
+    if _is_project_at_root and not os.path.isabs(path) and os.path.abspath(path) == "/":
+        return False
     try:
         cast(_Overlay, os.stat).real(path)
     except OSError:
