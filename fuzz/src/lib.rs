@@ -18,6 +18,7 @@ pub mod protobuf;
 pub mod quic_header;
 pub mod socks;
 pub mod spdy;
+pub mod tree;
 pub mod volume;
 
 mod executor;

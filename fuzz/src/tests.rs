@@ -13,7 +13,7 @@ macro_rules! replay {
     };
 }
 
-replay!(cel, cron, dns, http1, image, jsonpath, patch, protobuf, quic_header, socks, spdy, volume);
+replay!(cel, cron, dns, http1, image, jsonpath, patch, protobuf, quic_header, socks, spdy, tree, volume);
 
 #[test]
 #[should_panic(expected = "the future hangs")]

@@ -53,7 +53,8 @@ spec:
   volumes: [{name: conf, configMap: {name: conf}}, {name: data, emptyDir: {}}, {name: site, image: {reference: IMAGE}}]
   containers:
   - {name: starts, image: IMAGE}
-  - {name: writes, image: IMAGE, args: [touch made ../made /made]}
+  - {name: writes, image: IMAGE, args: [touch made ../made /made; rm word; mv lib moved; ls . moved]}
+  - {name: protected, image: IMAGE, args: [touch made ../made /made], securityContext: {readOnlyRootFilesystem: true}}
   - {name: beside, image: IMAGE, args: [cat conf lib/part], volumeMounts: [{name: conf, mountPath: /srv/site/conf, subPath: word}]}
   - {name: elsewhere, image: IMAGE, args: [pwd; touch made; ls; cat /srv/site/word], workingDir: /data,
      volumeMounts: [{name: data, mountPath: /data}]}
@@ -352,7 +353,8 @@ fn a_container_sees_the_files_of_its_image_and_starts_where_that_says() {
     let refused = |path: &str| format!("touch: {path}: Read-only file system\n");
     for (container, expected) in [
         ("starts", "/srv/site\nof the image\n".to_owned()),
-        ("writes", ["made", "../made", "/made"].map(refused).concat()),
+        ("writes", ".:\nmade\nmoved\nshell.wasm\ntool.wasm\n\nmoved:\npart\n".to_owned()),
+        ("protected", ["made", "../made", "/made"].map(refused).concat()),
         ("beside", "of the cluster, and a part\n".to_owned()),
         ("elsewhere", "/data\nmade\nof the image\n".to_owned()),
         ("mounts", "of the image\n, and a part\n".to_owned() + &refused("/other/x")),
@@ -372,7 +374,8 @@ fn a_container_sees_the_files_of_its_image_and_starts_where_that_says() {
         Some(exec(&["cat", "word"])).filter(|said| said == "of the image\n").ok_or("it does not run yet".to_owned())
     });
     assert_eq!(exec(&["/srv/site/tool.wasm", "read", "/srv/site/lib/part"]), ", and a part\n\n");
-    assert_eq!(exec(&["/srv/site/tool.wasm", "write", "/srv/site/word", "x"]), "error: PermissionDenied\n");
+    assert_eq!(exec(&["/srv/site/tool.wasm", "write", "/srv/site/word", "x"]), "written\n");
+    assert_eq!(exec(&["cat", "word"]), "x");
 }
 
 #[test]
@@ -493,8 +496,8 @@ fn the_components_of_a_spin_application_run_as_one_container() {
     let port = cluster.node_port("shop");
     assert_eq!(http_get(port, "/env?MODE"), "fast");
     assert_eq!(http_get(port, "/header?spin-path-info"), "/header");
-    // This program wants to write to its file: what it hears tells whether it sees one.
-    for (path, says) in [("/files", "Operation not permitted"), ("/none", "No such file or directory")] {
+    // This program counts in its file, and only one component has that.
+    for (path, says) in [("/files", "200 OK"), ("/none", "No such file or directory")] {
         let answer = exchange(port, format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").as_bytes());
         assert!(answer.as_ref().is_ok_and(|answer| answer.contains(says)), "{path}: {answer:?}");
     }

@@ -40,6 +40,7 @@ mod node_groups;
 mod node_limits;
 mod node_protection;
 mod noisy_neighbour;
+mod open_files;
 mod operators;
 mod output;
 mod own_namespace;

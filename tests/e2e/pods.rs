@@ -28,6 +28,13 @@ spec:
 ---
 apiVersion: v1
 kind: Pod
+metadata: {name: unsaved-store}
+spec:
+  restartPolicy: Never
+  containers: [{name: c, image: 'stores:1.0', args: [set, cart, key, value]}]
+---
+apiVersion: v1
+kind: Pod
 metadata: {name: last-lines}
 spec:
   restartPolicy: Never
@@ -313,6 +320,7 @@ fn a_container_finds_its_files_and_is_heard_after_its_end() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
     cluster.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
+    cluster.dhow(&["push", "tests/guests/stores.wasm", "stores:1.0"]);
     cluster.dhow(&["apply", "-f", &cluster.manifest("ending.yaml", ENDING)]);
     let ended = |pod: &str| {
         eventually(|| {
@@ -324,6 +332,10 @@ fn a_container_finds_its_files_and_is_heard_after_its_end() {
     eventually(|| {
         let status = status(&cluster, "unsaved").to_string();
         status.contains("has written files in `/opt`").then_some(()).ok_or(status)
+    });
+    eventually(|| {
+        let status = status(&cluster, "unsaved-store").to_string();
+        status.contains("the key-value bucket `cart`, and mounts no volume named `default`").then_some(()).ok_or(status)
     });
     let lines = ended("last-lines");
     assert!(lines.contains("as I was told") && lines.contains("wasm trap"), "{lines}");

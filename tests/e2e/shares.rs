@@ -89,15 +89,16 @@ fn pods_on_two_nodes_share_a_claim_and_an_unmounted_share_is_never_used() {
     shows(&cluster, &format!("get pv {ours} -o yaml"), "dhow.dev/volume-created");
 
     let file = json!([{"name": "data", "mountPath": "/etc/word", "subPath": "word"}]);
-    start_with(&cluster, ["default", "file", "dhow-2"], &["write", "/etc/word", "lost"], file);
-    shows(&cluster, "get events", "is a file in a shared volume");
+    start_with(&cluster, ["default", "file", "dhow-2"], &["write", "/etc/word", "third"], file);
+    shows(&cluster, "logs file", "written");
+    assert_eq!(fs::read_to_string(share.join(&ours).join("word")).unwrap(), "third");
 
     start(&cluster, ["other", "link", "dhow-2"], &["link", &format!("../{ours}"), "/data/link"]);
     shows(&cluster, "get pod link -n other", "Completed");
     assert!(share.join(&theirs).join("link/word").exists(), "the link leads to the other claim");
     for (name, path) in [("by-link", "/data/link/word".to_owned()), ("by-dots", format!("/data/../{ours}/word"))] {
         start(&cluster, ["other", name, "dhow-2"], &["read", &path]);
-        shows(&cluster, &format!("logs {name} -n other"), "error: PermissionDenied");
+        shows(&cluster, &format!("logs {name} -n other"), "error: NotFound");
     }
 
     // An unmount leaves an empty directory.

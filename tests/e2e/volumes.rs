@@ -226,9 +226,11 @@ fn nothing_leads_out_of_a_volume() {
         "{refused}"
     );
     cluster.dhow(&["apply", "-f", &cluster.manifest("escaping.yaml", ESCAPING)]);
-    for container in ["read-up", "read-out", "read-dots", "read-absolute", "write-out"] {
+    for container in ["read-up", "read-out", "read-dots", "read-absolute"] {
         log(&cluster, "escaping", container, |log| log.starts_with("error:"));
     }
+    // The link leads to the container's own root.
+    log(&cluster, "escaping", "write-out", |log| log == "written\n");
     assert_eq!(log(&cluster, "escaping", "read-in", |log| !log.is_empty()), "through a link\n");
     let waiting = eventually(|| {
         let pod = get(&cluster, &["pod", "escaping"]);
@@ -255,7 +257,7 @@ fn the_hosts_paths_are_open_only_if_somebody_says_so() {
     let manifest = OF_THE_HOST.replace("OPEN", open.to_str().unwrap());
     cluster.dhow(&["apply", "-f", &cluster.manifest("host.yaml", &manifest)]);
     for (container, word) in
-        [("memory", "written\n"), ("host", "written\n"), ("read-only", "error: PermissionDenied\n")]
+        [("memory", "written\n"), ("host", "written\n"), ("read-only", "error: ReadOnlyFilesystem\n")]
     {
         log(&cluster, "of-host", container, |log| log == word);
     }

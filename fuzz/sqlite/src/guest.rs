@@ -92,6 +92,7 @@ pub(crate) fn container(root: &Path, claims: &Volumes, volumes: &[&str], timeout
         env: [("DHOW_SQLITE_TIMEOUT".to_owned(), timeout.to_owned())].into(),
         mounts: volumes.iter().map(mount).collect(),
         scratch: Vec::new(),
+        image: Vec::new(),
         api_access: None,
         cluster_api: None,
         hardware: Vec::new(),

@@ -80,6 +80,14 @@ impl Shares {
         Some(Share { pool: self.clone(), owner, amount, ticket: 0 })
     }
 
+    /// Tells whether an owner could take so many places one after the other.
+    pub fn has_room(&self, owner: &str, amount: usize) -> bool {
+        let pool = self.lock();
+        let held = pool.accounts.get(owner).map_or(0, |account| account.held);
+        let before_last = amount.saturating_sub(1);
+        pool.fits(held, amount) && is_within_share(held + before_last, pool.free - before_last)
+    }
+
     /// Waits for a place. Dropping the future gives up its position and loses no place.
     pub fn wait(&self, owner: &str) -> impl Future<Output = Share> {
         self.wait_many(owner, 1)

@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 /// The shortest list of files that is searched for closed ones without need.
 const SWEEP_MIN: usize = 64;
+/// The part of the pool that a namespace's mounts leave of its share, for the files and sockets of its running Pods.
+const WORKING_DIVISOR: usize = 16;
 /// The shortest time between two warnings about refusals.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
@@ -63,6 +65,11 @@ pub fn take(owner: &str, count: usize) -> Option<Share> {
     POOL.take(owner, count)
 }
 
+/// Tells whether an owner could keep so many more descriptors for a container's lifetime, and still open files.
+pub fn has_room_to_keep(owner: &str, count: usize) -> bool {
+    POOL.has_room(owner, count + pool_size() / WORKING_DIVISOR)
+}
+
 /// The message for an owner that got no descriptors.
 pub fn refusal(owner: &str) -> String {
     POOL.refusal(owner)
@@ -85,10 +92,7 @@ impl Pool {
         let take = || self.shares.take_many(owner, count).filter(|_| count == 1 || self.shares.take(owner).is_some());
         take().or_else(|| {
             let (mut state, now) = (self.state.lock(), Instant::now());
-            if state.swept_until.is_none_or(|until| until <= now) {
-                state.sweep();
-                state.swept_until = Some(now + now.elapsed() * 10);
-            }
+            state.sweep_if_due(now);
             let share = take();
             if share.is_none() && state.warned.is_none_or(|at| at + WARN_EVERY <= now) {
                 state.warned = Some(now);
@@ -96,6 +100,13 @@ impl Pool {
             }
             share
         })
+    }
+
+    fn has_room(&self, owner: &str, count: usize) -> bool {
+        self.shares.has_room(owner, count) || {
+            self.state.lock().sweep_if_due(Instant::now());
+            self.shares.has_room(owner, count)
+        }
     }
 
     fn refusal(&self, owner: &str) -> String {
@@ -112,6 +123,13 @@ impl Pool {
 }
 
 impl State {
+    fn sweep_if_due(&mut self, now: Instant) {
+        if self.swept_until.is_none_or(|until| until <= now) {
+            self.sweep();
+            self.swept_until = Some(now + now.elapsed() * 10);
+        }
+    }
+
     fn sweep(&mut self) {
         self.files.retain(|(file, _)| file.strong_count() > 0);
         self.open = self.files.len();
@@ -121,6 +139,16 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_owner_has_room_for_what_it_could_take() {
+        let pool = Pool::new(100);
+        let _held = pool.take("a", 60).unwrap();
+        for (owner, room) in [("a", 15), ("b", 30)] {
+            assert!(pool.has_room(owner, room) && !pool.has_room(owner, room + 1), "{owner}");
+            assert_eq!(std::iter::from_fn(|| pool.take(owner, 1)).collect::<Vec<_>>().len(), room, "{owner}");
+        }
+    }
 
     #[test]
     fn a_file_counts_until_it_is_closed() {

@@ -84,15 +84,9 @@ pub(crate) enum DiskError {
     /// The node may not use the volume at present.
     #[error("this node does not hold the volume's current data; see the claim's conditions")]
     Fenced,
-    /// A replicated volume would not see the writes to such a mount.
-    #[error("the subPath `{0}` is a single file of a replicated volume: mount its directory, or set `readOnly: true`")]
-    SingleFile(String),
     /// Nothing is there to be mounted.
     #[error("the subPath `{0}` does not exist in the volume, and is not created for a read-only mount")]
     NoSubPath(String),
-    /// A container would write to a single file of a shared volume.
-    #[error("the subPath `{0}` is a file in a shared volume; mount its directory, or set readOnly")]
-    SharedFile(String),
     /// A link leads out of the volume.
     #[error("the subPath `{0}` escapes its volume")]
     Escapes(String),

@@ -47,6 +47,8 @@ pub struct ContainerSpec {
     pub size_limits: Vec<(PathBuf, u64)>,
     /// Directories of the container's own that the guest sees.
     pub scratch: Vec<Scratch>,
+    /// The files of its image, which show through those directories.
+    pub image: Vec<ImageDir>,
     /// The absolute path at which the guest finds what it needs to call the API server, if it may. The node makes these files
     /// when a guest first looks for them.
     pub api_access: Option<String>,
@@ -114,7 +116,7 @@ pub struct MemoryInUse {
     pub used: u64,
 }
 
-/// A directory of the host that a container sees.
+/// A directory or regular file of the host that a container sees.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     /// A directory of the host that no guest can replace.
@@ -157,8 +159,8 @@ impl Default for HttpServing {
     }
 }
 
-/// A directory that a container has for itself. It is made, with these files, when a guest first asks which directories
-/// there are: most never do, and a node runs thousands of containers.
+/// A directory that a container has for itself. It is made, with these files, when a guest first needs it: most
+/// never do, and a node runs thousands of containers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scratch {
     /// Where it is to lie on the host.
@@ -169,6 +171,15 @@ pub struct Scratch {
     pub files: Vec<(String, String)>,
     /// Whether writes fail.
     pub read_only: bool,
+}
+
+/// A directory that an image provides: all its files, or those of one layer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImageDir {
+    /// A directory of the host that has the files under their full paths, and that nobody changes.
+    pub root: PathBuf,
+    /// The absolute path of the directory that it provides.
+    pub guest: String,
 }
 
 /// How a program is entered, told from what it exports.

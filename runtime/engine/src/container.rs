@@ -350,6 +350,16 @@ impl Container {
         self.shared.accounts.files.take_unsaved_folders()
     }
 
+    /// Returns why a path of its program may not have started in its working directory, once.
+    pub fn take_working_dir_notice(&self) -> Option<dhow_host::WorkingDirNotice> {
+        self.shared.accounts.files.take_working_dir_notice()
+    }
+
+    /// Likewise, for the built-in stores outside volumes that it has written to.
+    pub fn take_unsaved_stores(&self) -> Option<String> {
+        self.shared.accounts.files.take_unsaved_stores()
+    }
+
     /// Describes the messages that its triggers have set aside, if there are any.
     pub fn set_aside_messages(&self) -> Option<String> {
         self.shared.outages.lock().iter().find_map(Outage::set_aside)
@@ -644,7 +654,7 @@ fn aside(
         }
         None => {
             let dirs = spec.mounts.iter().map(|mount| mount.host.join(&mount.below)).collect();
-            engine.file_threads().open(dirs).map(|aside| Some(Arc::new(aside)))
+            engine.file_threads().open(&spec.namespace, dirs).map(|aside| Some(Arc::new(aside)))
         }
     }
 }
@@ -658,7 +668,7 @@ async fn run(
     sink: &Sink,
     shared: &Arc<Shared>,
 ) -> End {
-    start_go_in_root(programs, &mut templates, sink);
+    set_working_dir_sources(programs, &mut templates);
     watch_requests(&templates, sink, shared);
     tokio::select! {
         end = async {
@@ -680,10 +690,9 @@ async fn run(
     }
 }
 
-fn start_go_in_root(programs: &[Routed], templates: &mut [Template], sink: &Sink) {
-    for (_, template) in programs.iter().zip(templates).filter(|(routed, _)| routed.program.is_go()) {
-        let log = matches!(sink, Sink::Log { .. }).then(|| sink.clone());
-        template.start_go_in_root(Arc::new(move |line| log.iter().for_each(|log| log.note(line))));
+fn set_working_dir_sources(programs: &[Routed], templates: &mut [Template]) {
+    for (routed, template) in programs.iter().zip(templates) {
+        template.set_working_dir_source(routed.program.working_dir_source());
     }
 }
 

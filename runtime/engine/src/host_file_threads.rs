@@ -10,6 +10,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use dhow_switch::descriptors;
+use dhow_tasks::Share;
 use dhow_types::ColdSort as _;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
@@ -22,6 +24,8 @@ const THREADS_MAX: usize = 8;
 /// Threads that former starts on the same directories may have left behind between them. Beyond it the next start is
 /// refused.
 const STUCK_MAX: usize = 64;
+/// The descriptors of a runtime: two for its epoll instance, one to wake it, and one for signals.
+const DESCRIPTORS: usize = 4;
 
 /// The threads of a process that are set aside, by the directories that they are for.
 #[derive(Default)]
@@ -30,11 +34,11 @@ pub(crate) struct FileThreadsByDirectory {
 }
 
 /// The threads of one start; there as long as one of them is.
-#[derive(Default)]
 struct Threads {
     count: AtomicUsize,
     /// Whether the container has ended.
     are_left: AtomicBool,
+    _descriptors: Share,
 }
 
 /// The threads of one start of a container. Dropped, they end as soon as they can.
@@ -45,8 +49,8 @@ pub(crate) struct FileThreads {
 
 impl FileThreadsByDirectory {
     /// Threads for a container that sees these directories. Fails, in words for the Pod's owner, if former ones are
-    /// stuck there.
-    pub(crate) fn open(&self, mut dirs: Vec<PathBuf>) -> Result<FileThreads, String> {
+    /// stuck there, or if its namespace gets no descriptors.
+    pub(crate) fn open(&self, namespace: &str, mut dirs: Vec<PathBuf>) -> Result<FileThreads, String> {
         dirs.cold_sort();
         let mut all = self.all.lock();
         all.retain(|(_, threads)| threads.strong_count() > 0);
@@ -59,7 +63,8 @@ impl FileThreadsByDirectory {
                  mounts: check for a pipe without a writer or an unresponsive disk"
             ));
         }
-        let threads = Arc::new(Threads::default());
+        let _descriptors = descriptors::take(namespace, DESCRIPTORS).ok_or_else(|| descriptors::refusal(namespace))?;
+        let threads = Arc::new(Threads { count: AtomicUsize::new(0), are_left: AtomicBool::new(false), _descriptors });
         let (begun, ended, threads) = (threads.clone(), threads.clone(), Arc::downgrade(&threads));
         // A worker beside them drives what the guest waits for.
         let runtime = Builder::new_multi_thread()
@@ -112,7 +117,7 @@ mod tests {
         let held = Arc::new(Mutex::new(held));
         let (stuck, told) = mpsc::channel();
         for _ in 0..STUCK_MAX / THREADS_MAX {
-            let aside = file_threads.open(dirs()).unwrap();
+            let aside = file_threads.open("a", dirs()).unwrap();
             for _ in 0..THREADS_MAX {
                 let (held, stuck) = (held.clone(), stuck.clone());
                 aside.handle().spawn_blocking(move || {
@@ -125,14 +130,14 @@ mod tests {
             (0..THREADS_MAX).for_each(|_| told.recv().unwrap());
         }
         // Those that live are no matter.
-        let _others: Vec<_> = (0..3).map(|_| file_threads.open(vec![PathBuf::from("/a")]).unwrap()).collect();
+        let _others: Vec<_> = (0..3).map(|_| file_threads.open("a", vec![PathBuf::from("/a")]).unwrap()).collect();
         let same = vec![PathBuf::from("/a"), PathBuf::from("/b")];
-        let refused = file_threads.open(same.clone()).err().unwrap();
+        let refused = file_threads.open("a", same.clone()).err().unwrap();
         assert!(refused.contains("operations from previous runs are still blocked"), "{refused}");
-        assert!(file_threads.open(vec![PathBuf::from("/a")]).is_ok());
+        assert!(file_threads.open("a", vec![PathBuf::from("/a")]).is_ok());
         drop(release);
         let deadline = Deadline::new("the blocked operations to finish");
-        while file_threads.open(same.clone()).is_err() {
+        while file_threads.open("a", same.clone()).is_err() {
             deadline.check();
             std::thread::yield_now();
         }

@@ -5,4 +5,4 @@ pub(crate) mod cpu;
 pub(crate) mod file_account;
 pub(crate) mod memory;
 pub(crate) mod quota;
-mod unsaved;
+pub(crate) mod unsaved;

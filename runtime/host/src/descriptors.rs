@@ -17,7 +17,7 @@ use crate::socket::readiness::{ByNumber, Poller, Signal};
 pub(crate) struct Descriptors {
     /// Empty until the module first uses a descriptor.
     pub(crate) entries: Vec<Option<Entry>>,
-    /// Preopens are added on first use, because that creates the container's scratch directories.
+    /// Preopens are added on first use.
     pub(crate) has_preopens: bool,
     /// The memory that holds the buffers of their calls, once it has been looked up.
     pub(crate) memory: Option<wasmtime::Memory>,

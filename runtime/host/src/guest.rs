@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use dhow_runtime_contract::{Mount, Scratch, SpinComponent};
+use dhow_runtime_contract::{ImageDir, Mount, Scratch, SpinComponent};
 use dhow_spin::{AllowedHosts, VARIABLE_PREFIX, Variables};
 use dhow_switch::PodNet;
 use dhow_volume::Volume;
 use parking_lot::Mutex;
 use wasmtime::component::ResourceTable;
 use wasmtime_wasi::cli::{StdinStream, StdoutStream};
-use wasmtime_wasi::filesystem::WasiFilesystemCtxView;
+use wasmtime_wasi::filesystem::{WasiFilesystemCtx, WasiFilesystemCtxView};
 use wasmtime_wasi::p2::OutputStream;
 use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
@@ -28,12 +28,12 @@ use crate::descriptors::Descriptors;
 use crate::device::HostInterface;
 use crate::dial::Dialer;
 use crate::error::SetupError;
-use crate::files::Files;
 use crate::files::api_access::{AccessDir, ApiAccess};
 use crate::files::claims::Claims;
-use crate::files::first_mount::{FirstMount, PathCheck};
 use crate::files::handles::Handles;
 use crate::files::view::FilesystemView;
+use crate::files::working_dir::{Start, WorkingDirSource};
+use crate::files::{self, Files};
 use crate::grants::{Grants, Notes};
 use crate::http::local::LocalCalls;
 use crate::http::{HttpClient, Outgoing};
@@ -61,6 +61,8 @@ pub struct Setup {
     pub mounts: Vec<Mount>,
     /// Directories of the container's own.
     pub scratch: Vec<Scratch>,
+    /// The files of its image.
+    pub image: Vec<ImageDir>,
     /// Where they find what they need to call the API server, and who makes these files.
     pub api_access: Option<(String, Arc<dyn ApiAccess>)>,
     /// Who calls the API server for them, if they may.
@@ -112,7 +114,7 @@ impl Accounts {
 pub struct Template {
     environment: Arc<Environment>,
     files: Files,
-    first_mount: Option<Arc<FirstMount>>,
+    start: Start,
     http: Arc<HttpClient>,
     net: PodNet,
     about: Arc<PodInfo>,
@@ -127,7 +129,6 @@ pub struct Template {
 /// The steps that a container takes only once, carried from one [`Template`] to the next while it is dormant.
 #[derive(Debug, Default)]
 pub struct History {
-    is_scratch_made: bool,
     migrated: BTreeSet<String>,
     logged_denials: BTreeSet<String>,
     api_files: Option<Box<(std::path::PathBuf, tokio::time::Instant)>>,
@@ -168,6 +169,7 @@ impl Template {
             env,
             mounts,
             scratch,
+            image,
             api_access,
             cluster_api,
             hardware,
@@ -194,9 +196,12 @@ impl Template {
         };
         let caller = cluster_api.map(|cluster| Arc::new(Caller::new(cluster, net.identity().uid.clone())));
         let access = api_access.map(|(path, node)| Arc::new(AccessDir::new(path, net.identity().uid.clone(), node)));
-        let trust = Trust::new(&variables, &mounts, access.as_ref());
+        let account = accounts.files.clone();
+        let files =
+            Files::open(files::Setup { mounts, scratch, image, working_dir: working_dir.clone(), access, account })?;
+        let trust = Trust::new(&variables, &files);
         let age_max = crate::dial::route::age_max(&variables);
-        let certificate = ClientCertificate::new(&variables, &mounts);
+        let certificate = ClientCertificate::new(&variables, &files);
         let dialer = Dialer { net: net.clone(), trust, certificate, grants, age_max };
         Ok(Self {
             has_large_settings: settings.bytes() > 0,
@@ -221,8 +226,8 @@ impl Template {
                 variables,
                 working_dir: working_dir.map(Into::into),
             }),
-            files: Files::open_for(&net.identity().namespace, mounts, scratch, access)?.with_claims(&accounts.files),
-            first_mount: None,
+            files,
+            start: Start::default(),
             net,
             about: Arc::new(about),
             caller,
@@ -231,14 +236,11 @@ impl Template {
         })
     }
 
-    /// Sets `PWD` for a Go program that has no working directory, which would otherwise start in its first mount.
-    pub fn start_go_in_root(&mut self, notes: Notes) {
-        let Environment { args, variables, working_dir } = &*self.environment;
-        if working_dir.is_none() && !variables.iter().any(|(name, _)| name == "PWD") {
-            let variables = variables.iter().cloned().chain([("PWD".to_owned(), "/".to_owned())]).collect();
-            self.environment = Arc::new(self.environment.with(args.clone(), variables));
-            self.first_mount = FirstMount::of(&self.files, notes);
-        }
+    /// Makes the working directory take effect for the program that is to run.
+    pub fn set_working_dir_source(&mut self, source: WorkingDirSource) {
+        let Environment { variables, working_dir, .. } = &*self.environment;
+        let pwd = variables.iter().find(|(name, _)| source == WorkingDirSource::Variable && name == "PWD");
+        self.start = Start::new(&self.files, working_dir.as_deref().or(pwd.map(|(_, dir)| dir.as_str())), source);
     }
 
     /// Whether a template from the same [`Setup`] can take its place later. One with large settings might find its memory
@@ -255,20 +257,16 @@ impl Template {
     /// Returns what a template that takes its place must not repeat.
     pub fn history(&self) -> History {
         History {
-            is_scratch_made: self.files.is_scratch_made(),
             migrated: self.services.migrated.lock().clone(),
             logged_denials: self.services.dialer.grants.logged(),
-            api_files: self.files.access.as_ref().and_then(|access| access.freshness()),
+            api_files: self.files.access().and_then(|access| access.freshness()),
         }
     }
 
     /// Takes the place of an earlier template, before the first instance is created.
-    pub fn restore(&self, History { is_scratch_made, migrated, logged_denials, api_files }: &History) {
-        if let (Some(access), Some(freshness)) = (&self.files.access, api_files) {
+    pub fn restore(&self, History { migrated, logged_denials, api_files }: &History) {
+        if let (Some(access), Some(freshness)) = (self.files.access(), api_files) {
             access.restore(freshness);
-        }
-        if *is_scratch_made {
-            self.files.set_scratch_made();
         }
         self.services.migrated.lock().clone_from(migrated);
         self.services.dialer.grants.set_logged(logged_denials);
@@ -286,7 +284,7 @@ impl Template {
 
     /// Returns the mounted volumes whose changes an HTTP response must wait for, if there are any.
     pub fn held_volumes(&self) -> Option<Arc<[Arc<Volume>]>> {
-        let held = self.files.claims().iter().flatten().filter(|volume| volume.holds_responses());
+        let held = self.files.claims().filter(|volume| volume.holds_responses());
         held.clone().next().map(|_| held.cloned().collect())
     }
 
@@ -340,9 +338,7 @@ impl Template {
     ) -> Guest {
         let log = stderr.p2_stream();
         let random_max = memory.limit().min(wasmtime_wasi::random::DEFAULT_MAX_SIZE);
-        let mut wasi =
-            WasiCtxBuilder::new().max_random_size(random_max).stdin(stdin).stdout(stdout).stderr(stderr).build();
-        *wasi.filesystem() = self.files.mounted();
+        let wasi = WasiCtxBuilder::new().max_random_size(random_max).stdin(stdin).stdout(stdout).stderr(stderr).build();
         let mut table = ResourceTable::new();
         table.set_max_capacity(HANDLES_MAX);
         Guest {
@@ -350,13 +346,14 @@ impl Template {
             descriptors: Descriptors::default(),
             inputs: Inputs::default(),
             wasi,
+            no_preopens: WasiFilesystemCtx::default(),
             http: WasiHttpCtx::new(),
             outgoing: Outgoing::new(self.http.clone()),
             net: self.net.clone(),
             files: self.files.clone(),
             claims: Claims::default(),
             handles: Handles::default(),
-            path_check: self.first_mount.clone().map(PathCheck::new),
+            start: self.start.clone(),
             file_account: self.accounts.files.clone(),
             environment: self.environment.clone(),
             log,
@@ -406,13 +403,15 @@ pub struct Guest {
     pub(crate) descriptors: Descriptors,
     pub(crate) inputs: Inputs,
     wasi: WasiCtx,
+    /// `wasmtime-wasi` wants this for operations on open files.
+    no_preopens: WasiFilesystemCtx,
     http: WasiHttpCtx,
     pub outgoing: Outgoing,
     net: PodNet,
     pub(crate) files: Files,
     pub(crate) claims: Claims,
     pub(crate) handles: Handles,
-    path_check: Option<PathCheck>,
+    start: Start,
     pub file_account: Arc<FileAccount>,
     pub environment: Arc<Environment>,
     /// The standard error stream, for `wasi:logging`.
@@ -445,7 +444,7 @@ impl Guest {
         let Services { state, stores, bucket_client, hardware, .. } = &*self.services;
         let has_services =
             !(self.state.is_empty() && state.is_empty() && stores.is_empty() && bucket_client.is_empty());
-        let has_used_outside = self.has_used_outside.get() || self.handles.has_used_volume;
+        let has_used_outside = self.has_used_outside.get() || self.handles.has_used_volume();
         !has_used_outside && !self.outgoing.has_sent && !has_services && hardware.is_empty()
     }
 
@@ -456,18 +455,13 @@ impl Guest {
 
     /// Returns its files, with the limits of the container.
     pub(crate) fn guarded_files(&mut self) -> FilesystemView<'_> {
-        let access = self.files.access.clone();
-        let (ctx, scratch) = self.files.parts();
         FilesystemView {
-            inner: WasiFilesystemCtxView { ctx, table: &mut self.table },
-            account: self.file_account.clone(),
-            access,
-            scratch,
+            inner: WasiFilesystemCtxView { ctx: &mut self.no_preopens, table: &mut self.table },
+            files: &self.files,
             cli: self.wasi.cli(),
             stop: &self.stop,
             handles: &mut self.handles,
             claims: &mut self.claims,
-            path_check: self.path_check.as_ref(),
         }
     }
 
@@ -476,9 +470,9 @@ impl Guest {
         self.files.clone()
     }
 
-    /// Returns the container's mounts, each with the claim that it had when the container started.
+    /// Returns the container's mounted directories, each with the claim that it had when the container started.
     pub fn mounts(&self) -> impl Iterator<Item = (&Mount, Option<Arc<Volume>>)> {
-        self.files.mounts.iter().enumerate().map(|(at, mount)| (mount, self.files.claims().get(at).cloned().flatten()))
+        self.files.mounts()
     }
 
     /// Returns the Pod's network.

@@ -18,7 +18,7 @@
 //! | 0 | `error`, `pod`, `state` | plain data |
 //! | 0 | `sqlite_locks`, `sqlite_logs` | SQLite's locking protocol |
 //! | 1 | `device` | the interfaces of an embedding program, and serial ports |
-//! | 1 | `files`, `socket` | mounts, claims and sockets, for all versions of WASI |
+//! | 1 | `files`, `socket` | the file tree, claims, locks and sockets, for all versions of WASI |
 //! | 2 | `descriptors`, `tls` | the descriptors of a module; the container's CAs and certificate |
 //! | 3 | `dial` | outgoing connections |
 //! | 4 | `http` | outgoing requests |
@@ -75,6 +75,7 @@ pub use accounts::memory::{
     NodeOutOfMemory, OutOfMemory, Pages, Purpose, written_bytes,
 };
 pub use accounts::quota::{Quota, Quotas, SpaceNeeded};
+pub use accounts::unsaved::WorkingDirNotice;
 pub use cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};
 pub use cluster_api::{ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiKind, ApiPart, ApiSelection, ApiWatch, ClusterApi};
 pub use device::events::{EventQueue, SendError};
@@ -84,9 +85,10 @@ pub use device::{Caller, HostInterface, Value};
 pub use dial::route::Route;
 pub use dial::{DialError, Dialer, handshake};
 pub use error::SetupError;
-pub use files::Files;
 pub use files::api_access::{ApiAccess, ApiFiles};
 pub use files::reader::FileReader;
+pub use files::working_dir::WorkingDirSource;
+pub use files::{DatabaseLocation, Files};
 pub use grants::{Grant, Grants, Notes};
 pub use guest::{Accounts, Guest, History, Services, Setup, Template};
 pub use http::Outgoing;
@@ -96,6 +98,7 @@ pub use link::{
 };
 pub use p1::{DHOW_MODULE, add_to_linker as add_p1_to_linker, imports_stop_notice, is_p1_extension, module_bytes};
 pub use p2::candidate::linker_for_candidate;
+pub use p2::environment::imports_working_dir;
 pub use p3::add_to_linker as add_p3_to_linker;
 pub use pod::{Environment, PodInfo, StopNotice};
 pub use state::{Slot, State};

@@ -17,7 +17,7 @@ const PENDING: c_int = 3;
 pub(crate) const EXCLUSIVE: c_int = 4;
 
 /// A start and a length.
-type Range = (libc::off_t, libc::off_t);
+pub(crate) type Range = (libc::off_t, libc::off_t);
 const PENDING_BYTE: Range = (0x4000_0000, 1);
 const RESERVED_BYTE: Range = (0x4000_0001, 1);
 const SHARED_BYTES: Range = (0x4000_0002, 510);
@@ -84,11 +84,11 @@ pub fn is_open_in_program(file: &File) -> io::Result<bool> {
 }
 
 /// Whether no other connection holds a lock that conflicts with this one.
-fn is_free(file: &File, kind: c_int, range: Range) -> io::Result<bool> {
+pub(crate) fn is_free(file: &File, kind: c_int, range: Range) -> io::Result<bool> {
     Ok(fcntl(file, libc::F_OFD_GETLK, kind, range)? == libc::F_UNLCK)
 }
 
-fn try_lock(file: &File, kind: c_int, range: Range) -> io::Result<bool> {
+pub(crate) fn try_lock(file: &File, kind: c_int, range: Range) -> io::Result<bool> {
     match fcntl(file, libc::F_OFD_SETLK, kind, range) {
         Ok(_) => Ok(true),
         Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => Ok(false),

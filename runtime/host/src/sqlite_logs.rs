@@ -7,10 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, Metadata};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use dhow_files::Found;
 use parking_lot::Mutex;
 
 /// Abandoned logs that are remembered. An older one is reported as damage.
@@ -54,22 +52,15 @@ pub fn is_abandoned(log: &Metadata) -> bool {
     abandoned.iter().position(|known| *known == inode(log)).and_then(|at| abandoned.remove(at)).is_some()
 }
 
-/// Gives [`Notice::Opened`] for a file of a claim.
-pub(crate) async fn opened(file: Arc<File>) -> std::io::Result<()> {
-    if let Some(listener) = listener(&file.metadata()?) {
-        wasmtime_wasi::runtime::spawn_blocking(move || listener(Notice::Opened)).await;
-    }
+/// Gives [`Notice::Opened`] for a file of a claim. Blocks.
+pub(crate) fn opened(file: &File) -> std::io::Result<()> {
+    listener(&file.metadata()?).inspect(|listener| listener(Notice::Opened));
     Ok(())
 }
 
-/// Gives [`Notice::Leaving`] for a name in a claim. Blocks.
-pub(crate) fn leaving(dir: &File, path: &str) {
-    let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
-    let Ok(parent) = Found::open(format!("/proc/self/fd/{}", dir.as_raw_fd()).as_ref(), Path::new(parent)) else {
-        return;
-    };
-    let look =
-        |suffix: &str| parent.path().join([name, suffix].concat()).symlink_metadata().ok().filter(Metadata::is_file);
+/// Gives [`Notice::Leaving`] for a name in a directory of a claim. Blocks.
+pub(crate) fn leaving(dir: &File, name: &str) {
+    let look = |suffix: &str| sibling(dir, name, suffix).filter(Metadata::is_file);
     let Some(database) = look("") else { return };
     listener(&database).inspect(|listener| listener(Notice::Leaving));
     if let Some(log) = look("-wal") {
@@ -77,4 +68,9 @@ pub(crate) fn leaving(dir: &File, path: &str) {
         abandoned.truncate(ABANDONED_MAX - 1);
         abandoned.push_front(inode(&log));
     }
+}
+
+/// Describes `NAME` and a suffix in a directory, without following a link.
+pub(crate) fn sibling(dir: &File, name: &str, suffix: &str) -> Option<Metadata> {
+    std::fs::symlink_metadata(format!("/proc/self/fd/{}/{name}{suffix}", dir.as_raw_fd())).ok()
 }

@@ -8,17 +8,16 @@ mod client_certificate;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use dhow_files::Found;
-use dhow_runtime_contract::Mount;
 use parking_lot::Mutex;
+use rustix::fs::{FileType, OFlags};
+use rustix::io::Errno;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
-use crate::files::api_access::AccessDir;
+use crate::files::Files;
 pub(crate) use client_certificate::ClientCertificate;
 
 /// The environment variable by which programs everywhere name a bundle of their own.
@@ -43,10 +42,7 @@ pub enum Trust {
 pub struct OwnBundle {
     /// As the container names it.
     name: String,
-    /// The directory of the host that it lies below; none if the container sees no such file.
-    root: Option<(PathBuf, PathBuf)>,
-    /// Where it lies among the files for calling the API server, if it is one of them.
-    access: Option<(Arc<AccessDir>, PathBuf)>,
+    files: Files,
     loaded: Mutex<Option<Loaded>>,
 }
 
@@ -68,25 +64,22 @@ impl FileId {
 
 impl Trust {
     /// Of a container with this environment and these directories.
-    pub(crate) fn new(env: &[(String, String)], mounts: &[Mount], access: Option<&Arc<AccessDir>>) -> Self {
+    pub(crate) fn new(env: &[(String, String)], files: &Files) -> Self {
         let Some(name) = variable(env, VARIABLE) else { return Self::Node };
-        let root = locate(name, mounts);
-        let access = access.and_then(|access| Some((access.clone(), access.rest(Path::new(name))?.to_owned())));
-        Self::Own(Arc::new(OwnBundle { name: name.to_owned(), root, access, loaded: Mutex::new(None) }))
+        Self::Own(Arc::new(OwnBundle { name: name.to_owned(), files: files.clone(), loaded: Mutex::new(None) }))
     }
 
     /// The settings for a new connection, or why there are none.
     pub async fn client_config(&self) -> Result<Arc<ClientConfig>, String> {
-        let load: Box<dyn FnOnce() -> _ + Send> = match self {
-            Self::Node => Box::new(of_node),
-            Self::Own(bundle) => {
-                let bundle = bundle.clone();
-                let failed = |name: &str, error| format!("reading `{name}` ({VARIABLE}): {error}");
-                let root = bundle.root().await.map_err(|error| failed(&bundle.name, error))?;
-                Box::new(move || bundle.config(root).map_err(|error| failed(&bundle.name, error)))
-            }
+        let Self::Own(bundle) = self else {
+            return dhow_tasks::spawn_blocking(of_node).await.unwrap_or_else(|error| Err(error.to_string()));
         };
-        dhow_tasks::spawn_blocking(load).await.unwrap_or_else(|error| Err(error.to_string()))
+        let own = bundle.clone();
+        let loaded = bundle.files.read(&bundle.name, move |_, place| {
+            let (file, id) = open_pem(&place)?;
+            latest(&own.loaded, id, || read_pem(file))
+        });
+        loaded.await.map_err(|error| format!("reading `{}` ({VARIABLE}): {error}", bundle.name))
     }
 }
 
@@ -96,40 +89,17 @@ fn of_node() -> Result<Arc<ClientConfig>, String> {
         .map_err(|error| format!("reading `{}`: {error}", path.display()))
 }
 
-impl OwnBundle {
-    /// Where it lies: a directory of the host, and the way from there.
-    async fn root(&self) -> io::Result<(PathBuf, PathBuf)> {
-        match &self.access {
-            Some((access, rest)) => Ok((access.open().await?.1, rest.clone())),
-            None => Ok(self.root.clone().ok_or(io::ErrorKind::NotFound)?),
-        }
-    }
-
-    fn config(&self, (root, below): (PathBuf, PathBuf)) -> io::Result<Arc<ClientConfig>> {
-        let (file, id) = open_pem(&root, &below)?;
-        latest(&self.loaded, id, || read_pem(file))
-    }
-}
-
 /// The value of a variable, unless it is empty.
 fn variable<'a>(env: &'a [(String, String)], name: &str) -> Option<&'a str> {
     env.iter().rev().find(|(known, _)| known == name).map(|(_, value)| &**value).filter(|value| !value.is_empty())
 }
 
-/// Returns the host directory that holds a path of the container, and the path below it.
-fn locate(path: &str, mounts: &[Mount]) -> Option<(PathBuf, PathBuf)> {
-    let holders = mounts.iter().filter_map(|mount| Some((mount, Path::new(path).strip_prefix(&mount.guest).ok()?)));
-    let (mount, rest) = holders.max_by_key(|(mount, _)| mount.guest.len())?;
-    Some((mount.host.clone(), mount.below.join(rest)))
-}
-
-fn open_pem(root: &Path, below: &Path) -> io::Result<(File, FileId)> {
-    let found = Found::open(root, below)?;
+fn open_pem(place: &dhow_tree::Place) -> io::Result<(File, FileId)> {
     // Opening a pipe could take for ever.
-    if !found.is_file()? {
+    if place.kind().ok_or(Errno::NOENT)? != FileType::RegularFile {
         return Err(io::Error::other("it is not a file"));
     }
-    let file = File::open(found.path())?;
+    let file = place.reopen(OFlags::RDONLY)?;
     let meta = file.metadata()?;
     if meta.len() > BUNDLE_BYTES_MAX {
         return Err(io::Error::other(format!("it is larger than {BUNDLE_BYTES_MAX} bytes")));
@@ -214,18 +184,10 @@ gVA=
     #[tokio::test]
     async fn a_container_trusts_whom_its_own_file_names_and_notices_a_new_one() {
         let dir = tempfile::tempdir().unwrap();
-        let mount = |guest: &str, host: &Path| Mount {
-            host: host.to_owned(),
-            below: PathBuf::new(),
-            guest: guest.to_owned(),
-            read_only: true,
-            volume: None,
-            is_persistent: false,
-        };
         let elsewhere = tempfile::tempdir().unwrap();
-        let mounts = [mount("/", elsewhere.path()), mount("/etc/ca", dir.path())];
-        let trust = |path: &str| Trust::new(&[(VARIABLE.to_owned(), path.to_owned())], &mounts, None);
-        assert!(matches!(trust(""), Trust::Node) && matches!(Trust::new(&[], &mounts, None), Trust::Node));
+        let files = Files::mounting(&[(elsewhere.path(), "/"), (dir.path(), "/etc/ca")], Arc::default()).unwrap();
+        let trust = |path: &str| Trust::new(&[(VARIABLE.to_owned(), path.to_owned())], &files);
+        assert!(matches!(trust(""), Trust::Node) && matches!(Trust::new(&[], &files), Trust::Node));
         let own = trust("/etc/ca/ca.crt");
         let failure = async |trust: &Trust| trust.client_config().await.err().unwrap_or_default();
         assert!(failure(&own).await.starts_with("reading `/etc/ca/ca.crt` (SSL_CERT_FILE): "));

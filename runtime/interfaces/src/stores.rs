@@ -20,6 +20,8 @@ use std::time::{Duration, SystemTime};
 use dhow_files::Found;
 use dhow_host::{FileAccount, Guest, Quota, SpaceNeeded};
 use dhow_runtime_contract::Mount;
+use dhow_switch::descriptors;
+use dhow_tasks::Share;
 use dhow_types::Backoff;
 use dhow_volume::{Flush, Offset, Times, Volume};
 use parking_lot::Mutex;
@@ -34,6 +36,9 @@ use crate::stores::names::{NAME_BYTES_MAX, decode, encode, file_name, name_file}
 const DEFAULT: &str = "default";
 /// Where all of this lies in a volume. It is hidden, because it is not the guest's own files.
 const HIDDEN: &str = ".dhow";
+/// The kind of store that databases are, and the word for one in messages.
+const SQLITE: &str = "sqlite";
+const DATABASE_NOUN: &str = "SQLite database";
 /// The file whose lock makes one change follow the other.
 const LOCK: &str = ".lock";
 /// How long a change waits for the others of its directory. A hundred on a slow disk take less; the guest hears of it
@@ -132,11 +137,13 @@ impl Stores {
     pub(crate) fn open(&self, kind: &'static str, name: &str) -> io::Result<Option<Arc<Dir>>> {
         self.open_once((kind, name.to_owned()), || {
             let Some(location) = self.location(name) else { return Ok(None) };
-            if name == DEFAULT || self.volumes.contains_key(name) {
-                location.dir(&[kind])
+            let dir = if name == DEFAULT || self.volumes.contains_key(name) {
+                location.dir(&[kind])?
             } else {
-                location.dir(&[&format!("{kind}-named"), &encode(name)?])
-            }
+                location.dir(&[&format!("{kind}-named"), &encode(name)?])?
+            };
+            let noun = if kind == SQLITE { DATABASE_NOUN } else { "key-value bucket" };
+            Ok(dir.map(|dir| location.watch(dir, noun, name)))
         })
     }
 
@@ -184,6 +191,11 @@ impl StoreLocation {
         self.find_dir(path, true)
     }
 
+    /// Makes the directory of a store report its writes, if they end with the container.
+    pub(crate) fn watch(&self, dir: Dir, noun: &'static str, name: &str) -> Dir {
+        Dir { unsaved: self.is_own.then(|| (noun, name.into())), ..dir }
+    }
+
     fn find_dir(&self, path: &[&str], makes: bool) -> io::Result<Option<Dir>> {
         let volume = self.checked_volume()?;
         // An empty directory must not take the place of a volume that has moved away or was unmounted.
@@ -192,7 +204,7 @@ impl StoreLocation {
         }
         let found = Found::open(&self.root, &self.below)?;
         let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
-        let mut dir = Dir { quota: self.account.quota(&fd)?, fd, volume, read_only: self.read_only };
+        let mut dir = Dir::new(&self.account, fd, volume, self.read_only)?;
         for name in [HIDDEN].iter().chain(path) {
             match dir.enter(name, makes && !self.read_only)? {
                 Some(below) => dir = below,
@@ -229,7 +241,7 @@ impl StoreLocation {
     pub(crate) fn file_names(&self) -> io::Result<Vec<String>> {
         let found = Found::open(&self.root, &self.below)?;
         let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
-        let mut names = Dir { fd, quota: None, volume: self.checked_volume()?, read_only: true }.file_names()?;
+        let mut names = Dir::new(&self.account, fd, self.checked_volume()?, true)?.file_names()?;
         names.sort_unstable();
         Ok(names)
     }
@@ -244,6 +256,10 @@ pub(crate) struct Dir {
     /// Makes all changes.
     pub(crate) volume: Arc<Volume>,
     pub(crate) read_only: bool,
+    account: Arc<FileAccount>,
+    /// The kind and name of its store, if that is in no volume.
+    unsaved: Option<(&'static str, Box<str>)>,
+    _descriptor: Share,
 }
 
 impl AsFd for Dir {
@@ -258,6 +274,25 @@ pub(crate) struct Locked(#[expect(dead_code, reason = "dropping it releases the 
 const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
 impl Dir {
+    /// Fails if the container's namespace has used up its share of the node's descriptors.
+    fn new(account: &Arc<FileAccount>, fd: OwnedFd, volume: Arc<Volume>, read_only: bool) -> io::Result<Self> {
+        let (quota, _descriptor) = (account.quota(&fd)?, take_descriptors(account, 1)?);
+        Ok(Self { fd, quota, volume, read_only, account: account.clone(), unsaved: None, _descriptor })
+    }
+
+    /// Counts files in it that the node keeps open toward the share of the container's namespace.
+    #[cfg(feature = "services")]
+    pub(crate) fn take_descriptors(&self, count: usize) -> io::Result<Share> {
+        take_descriptors(&self.account, count)
+    }
+
+    /// Records that the container has written to its store.
+    pub(crate) fn note_write(&self) {
+        if let Some((noun, name)) = &self.unsaved {
+            self.account.note_unsaved_store(noun, name);
+        }
+    }
+
     /// The directory of this name, made if it is to be.
     pub(crate) fn enter(&self, name: &str, make: bool) -> io::Result<Option<Self>> {
         let open = || sys::openat(&self.fd, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty());
@@ -274,9 +309,15 @@ impl Dir {
             found => found,
         };
         match found {
-            Ok(fd) => {
-                Ok(Some(Self { fd, quota: self.quota.clone(), volume: self.volume.clone(), read_only: self.read_only }))
-            }
+            Ok(fd) => Ok(Some(Self {
+                fd,
+                quota: self.quota.clone(),
+                volume: self.volume.clone(),
+                read_only: self.read_only,
+                account: self.account.clone(),
+                unsaved: None,
+                _descriptor: take_descriptors(&self.account, 1)?,
+            })),
             Err(Errno::NOENT) => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -380,6 +421,7 @@ impl Dir {
             self.volume.remove_file(self, UNFINISHED).ok();
             return Err(error);
         }
+        self.note_write();
         self.sync()
     }
 
@@ -472,6 +514,11 @@ impl Dir {
         }
         self.try_lock()?.map_or(Ok(()), |_locked| self.unlink(file))
     }
+}
+
+fn take_descriptors(account: &FileAccount, count: usize) -> io::Result<Share> {
+    let namespace = account.namespace();
+    descriptors::take(namespace, count).ok_or_else(|| io::Error::other(descriptors::refusal(namespace)))
 }
 
 /// Reads a file; fails if it is larger than `bytes_max`.

@@ -44,5 +44,5 @@ pub use registry::Volumes;
 pub use size::{NAME_BYTES, PAGE_BYTES, Usage, pages_of};
 pub use sqlite_locks::remove_sqlite_locks;
 pub use subscription::{Ended, QUEUE_BYTES_MAX, Subscription};
-pub use volume::{Bypass, Flush, Paused, Replicated, Volume, WAIT_MAX};
+pub use volume::{Flush, Paused, Replicated, Volume, WAIT_MAX};
 pub use writes::{Offset, Times, append};

@@ -85,7 +85,6 @@ pub(crate) struct State {
     in_doubt: BTreeSet<FileId>,
     pub(crate) queues: BTreeMap<u64, Queue>,
     next_queue: u64,
-    bypasses: usize,
     pub(crate) has_copies: bool,
     pub(crate) comparison: Comparison,
     /// Exact only for a replicated volume.
@@ -204,18 +203,6 @@ impl Volume {
             self.is_recording.store(false, Ordering::Relaxed);
         }
         self.writers.wake();
-    }
-
-    /// Declares that a file is written through a hard link in another directory while the guard lives. Subscriptions
-    /// fail, because they would miss these writes. `None` for a replicated volume.
-    pub fn bypass(self: &Arc<Self>) -> Option<Bypass> {
-        if self.is_replicated {
-            return None;
-        }
-        let mut state = self.state.lock();
-        state.bypasses += 1;
-        self.fail_queues(&mut state);
-        Some(Bypass(self.clone()))
     }
 
     /// Fails with `EIO` if the volume is fenced, closed or has failed.
@@ -478,16 +465,6 @@ impl State {
     }
 }
 
-/// The guard of [`Volume::bypass`].
-#[derive(Debug)]
-pub struct Bypass(Arc<Volume>);
-
-impl Drop for Bypass {
-    fn drop(&mut self) {
-        self.0.state.lock().bypasses -= 1;
-    }
-}
-
 /// Keeps a volume unchanged.
 #[derive(Debug)]
 pub struct Paused<'a> {
@@ -508,10 +485,6 @@ impl Paused<'_> {
         let mut queue = Queue::default();
         match state.access {
             Access::Failed => return Err(io::Error::other("the volume's disk failed")),
-            _ if state.bypasses > 0 => {
-                let why = "a Pod mounts a single file of the volume for writing: stop the claim's Pods";
-                return Err(io::Error::other(why));
-            }
             Access::Closed => queue.ended = Some(Ended::Closed),
             Access::Open | Access::Fenced => {}
         }

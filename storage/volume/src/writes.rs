@@ -93,12 +93,9 @@ impl Volume {
         Ok(())
     }
 
-    /// Creates a symbolic link. An absolute target fails with `EPERM`.
+    /// Creates a symbolic link.
     pub fn symlink(&self, target: impl AsRef<Path>, dir: impl AsFd, path: impl AsRef<Path>) -> io::Result<()> {
         let target = target.as_ref();
-        if target.has_root() {
-            return Err(Errno::PERM.into());
-        }
         self.change(|recorder| {
             let place = Place::find(dir.as_fd(), path.as_ref())?;
             let create = || sys::symlinkat(target, &place, &place.name);

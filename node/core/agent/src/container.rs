@@ -115,6 +115,8 @@ pub(crate) struct ContainerRun {
     pub(crate) quick_code: Option<Box<(u32, QuickCode)>>,
     /// The folders outside volumes in which this or an earlier attempt has written files.
     pub(crate) unsaved_folders: Option<Box<str>>,
+    /// Likewise, the built-in stores.
+    pub(crate) unsaved_stores: Option<Box<str>>,
     /// Start again whatever the restart policy says: its image was changed, or its resources.
     pub(crate) renewed: bool,
     /// It runs with other resources than its pod has by now.
@@ -145,6 +147,7 @@ impl ContainerRun {
             troubles: Vec::new(),
             quick_code: None,
             unsaved_folders: None,
+            unsaved_stores: None,
             renewed: false,
             misfit: None,
             passed: false,

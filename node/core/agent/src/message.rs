@@ -153,6 +153,18 @@ pub enum Degradation {
         /// Their list.
         folders: String,
     },
+    /// It has written to built-in stores that are in no volume. This is sent only when the stores change.
+    WroteUnsavedStores {
+        /// Their list.
+        stores: String,
+    },
+    /// One of its paths may not have started in its `workingDir`. This is sent at most twice.
+    MissedWorkingDir {
+        /// The path, and what to do.
+        message: String,
+        /// Whether the program has probably got the wrong file.
+        is_warning: bool,
+    },
     /// It keeps messages that its handlers failed on.
     SetAside {
         /// Their number and directory.

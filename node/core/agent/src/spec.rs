@@ -133,6 +133,7 @@ pub fn container_spec(
         foreign_files: false,
         size_limits: Vec::new(),
         scratch,
+        image: Vec::new(),
         api_access: api_access::path(pod, container).map(str::to_owned),
         working_dir: container.working_dir.clone().filter(|dir| !dir.is_empty()),
         bounds: bounds(pod, container),

@@ -40,6 +40,7 @@ pub(super) async fn load_helpers(
         .collect();
     for (name, image) in &images {
         lease.take_own()?;
+        lease.hold_code(pod.metadata.namespace.as_deref().unwrap_or_default(), &image.digest)?;
         let program = containers.images.program_for(pod, at, image, answers).await;
         lease.helpers.push(program.map_err(|fault| match fault {
             StartFault::Create(why) => StartFault::Create(format!("/bin/{name}.wasm: {why}")),

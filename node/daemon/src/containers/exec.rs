@@ -20,7 +20,7 @@ use crate::containers::{Containers, commands, mqtt_home, toolbox};
 use crate::events::warning;
 use crate::images::file_programs::{Allowed, FileError, FileRequest};
 use crate::images::toolbox::is_toolbox;
-use crate::volumes::container_files::{ContainerFiles, ImageDir, WritableFile};
+use crate::volumes::container_files::ContainerFiles;
 
 /// What is kept of the output of a probe's or hook's command for its message.
 const OUTPUT_BYTES_MAX: usize = 10 * 1024;
@@ -90,7 +90,8 @@ pub(crate) struct Command {
 
 /// The program that a command means.
 enum Program {
-    File(WritableFile),
+    /// The `.wasm` file that its first word names.
+    File,
     Named(Box<Image>),
     Toolbox,
     Own,
@@ -98,8 +99,8 @@ enum Program {
 
 fn program_of(words: &[String], view: &ContainerFiles, named: Option<Image>) -> Program {
     let Some(word) = words.first() else { return Program::Own };
-    match (view.locate(word).filter(|_| word.ends_with(".wasm")), named) {
-        (Some(file), _) => Program::File(file),
+    match (word.ends_with(".wasm") && view.may_have(word), named) {
+        (true, _) => Program::File,
         (_, Some(image)) => Program::Named(Box::new(image)),
         _ if dhow_toolbox::applet(word).is_some() => Program::Toolbox,
         _ => Program::Own,
@@ -139,24 +140,26 @@ pub(crate) async fn start(
     let (mut spec, view) = container_spec(containers, request).await.map_err(fault)?;
     let which = program_of(&words, &view, commands::named(containers, &own, &words));
     let is_toolbox = matches!(which, Program::Toolbox) || (matches!(which, Program::Own) && is_toolbox(&own));
-    let is_file = matches!(which, Program::File(_) | Program::Named(_));
+    let is_file = matches!(which, Program::File | Program::Named(_));
     if !matches!(which, Program::Own) {
         // The manifest describes the image's own program only.
         spec.spin = None;
     }
     let images = &containers.images;
     let loaded = match which {
-        Program::File(file) => {
+        Program::File => {
             let private = containers.layout.private(&at.uid, &at.container, attempt);
             let dir = private.ok_or("the container no longer exists")?.on_disk.join("exec");
             let allowed = if images.forbids_unsigned_files() {
-                let dirs = ImageDir::all(images.store(), &own);
-                let files = ImageDir::innermost(&dirs, &words[0]).map(|dir| dir.root.clone());
+                let files = view.image_dir(&words[0]).map(|dir| dir.root.clone());
                 Allowed::FromImage { files, path: words[0].trim_start_matches('/').into() }
             } else {
                 Allowed::Any
             };
-            let request = FileRequest { pod, container: &within, dir, file: Arc::new(move || file.open()), allowed };
+            let files = view.clone();
+            let path = words[0].clone();
+            let request =
+                FileRequest { pod, container: &within, dir, file: Arc::new(move || files.open(&path)), allowed };
             match Box::pin(images.file_programs.load(request)).await {
                 Err(unreadable @ FileError::Read(_)) => return Err(unreadable.to_string()),
                 loaded => loaded.map_err(|err| err.to_string()),
@@ -240,7 +243,7 @@ mod tests {
         ] {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
             let found = match program_of(&words, &view, None) {
-                Program::File(_) | Program::Named(_) => "file",
+                Program::File | Program::Named(_) => "file",
                 Program::Toolbox => "toolbox",
                 Program::Own => "own",
             };

@@ -14,7 +14,7 @@ use dhow_types::Chain;
 use tokio::sync::mpsc;
 
 use crate::containers::Containers;
-use crate::containers::slots::Lease;
+use crate::containers::slots::{Lease, digests};
 use crate::events::warning;
 use crate::images::PullRequest;
 
@@ -40,6 +40,8 @@ pub(crate) async fn program(
     ProgramRequest { pod, at, image, dir }: ProgramRequest<'_>,
     lease: &mut Lease,
 ) -> Result<Program, StartFault> {
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    digests(image).try_for_each(|digest| lease.hold_code(namespace, digest))?;
     let alone = match containers.images.program_for(pod, at, image, answers).await {
         Err(StartFault::Create(why)) if image.defaults.spin.is_none() && others(pod, at).next().is_some() => why,
         loaded => return loaded,
@@ -57,7 +59,7 @@ pub(crate) async fn program(
         }
     }
     let path = dir.join(FILE);
-    let turn = LINKING.wait(pod.metadata.namespace.as_deref().unwrap_or_default()).await;
+    let turn = LINKING.wait(namespace).await;
     let linking = dhow_tasks::spawn_blocking({
         let (path, alone) = (path.clone(), alone.clone());
         move || {
@@ -79,6 +81,7 @@ pub(crate) async fn program(
         containers.events.record(warning(pod, &at.uid, "LibrarySettingsUnused", message));
     }
     lease.take_own()?;
+    lease.hold_code(namespace, &digest)?;
     containers.images.program_for(pod, at, &Image { digest, path, ..image.clone() }, answers).await
 }
 

@@ -12,7 +12,7 @@ use dhow_image::Image;
 use dhow_runtime_contract::{ContainerSpec, EntryPoint, LogConfig, Mount};
 use dhow_switch::PodNet;
 use dhow_tasks::{Share, Shares, now};
-use dhow_types::{Chain, IpPair};
+use dhow_types::IpPair;
 use tokio::sync::mpsc;
 
 use crate::containers::linking::{self, ProgramRequest};
@@ -25,7 +25,7 @@ use crate::images::toolbox::is_toolbox;
 use crate::layout::{AttemptDir, Layout};
 use crate::logs::files::{FILE_BYTES_MAX, FILES_MAX};
 use crate::set_up_memory::Reserved;
-use crate::volumes::container_files::{ContainerFiles, ImageDir, TMP};
+use crate::volumes::container_files::{ContainerFiles, TMP, image_dirs};
 use crate::volumes::set_up::PodVolumes;
 
 /// Where an attempt keeps what its program stores in no volume, among the files of its own.
@@ -113,6 +113,9 @@ pub(super) async fn prepare(
     }
     // Within the limit of starts, so that few slots are taken whose mappings cannot be counted yet.
     let stays_awake = stays_awake(&containers.layout, &program, &spec);
+    if stays_awake {
+        super::slots::check_mounts(&spec.namespace, others.iter().map(|(_, spec)| spec).chain([&spec]))?;
+    }
     lease.start(&at.uid, stays_awake)?;
     // Dormant containers share one copy of their service links.
     let bytes = (own.bytes() + if stays_awake { links.bytes() } else { 0 }) * (1 + others.len());
@@ -241,25 +244,21 @@ pub(crate) async fn container_spec(
     let stores = private.on_disk.join(STORES);
     let private = private.of_program(number);
     let own_dir = private.on_disk.clone();
-    let mut files = ImageDir::all(containers.images.store(), image);
-    files.iter_mut().for_each(|dir| dir.is_writable &= !spec::has_read_only_root(container));
-    let view = if plans.is_empty() && files.is_empty() {
-        ContainerFiles::make(&private, Vec::new(), own, &[]).map_err(|err| Chain(&err).to_string())
+    let mounts = if plans.is_empty() {
+        Vec::new()
     } else {
         volumes.check_shares(&containers.mounter.shares).await.map_err(StartFault::Config)?;
         let volumes = volumes.clone();
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-        containers.mounter.on_disk(namespace, move || look(&private, &volumes, &plans, own, &files)).await
+        let mounted = containers.mounter.on_disk(namespace, move || mount_all(&private, &volumes, &plans));
+        mounted.await.map_err(StartFault::Config)?
     };
-    let mut view = view.map_err(StartFault::Config)?;
-    view.add_dev(&own_dir);
+    let mut view = ContainerFiles::new(&own_dir, mounts, own, image_dirs(containers.images.store(), image));
     if spec::has_read_only_root(container) {
         view.protect(files::message_path(container));
-    } else {
-        view.add_root(&own_dir);
     }
-    let mounts = view.mounts.iter().chain(&view.image).cloned().collect();
-    let mut spec = spec::container_spec(pod, container, attempt, env, (mounts, view.scratch.clone()));
+    let mut spec = spec::container_spec(pod, container, attempt, env, (view.mounts.clone(), view.scratch.clone()));
+    spec.image.clone_from(&view.image);
     apply_defaults(&image.defaults, container, &mut spec);
     if is_toolbox(image) {
         spec.args = toolbox::arguments(spec.args);
@@ -281,19 +280,11 @@ pub(crate) async fn container_spec(
     ))
 }
 
-/// What a container with these mounts sees, and with these files of its image. Blocks.
-fn look(
-    private: &AttemptDir,
-    volumes: &PodVolumes,
-    plans: &[volumes::MountPlan],
-    own: Vec<(String, String)>,
-    image: &[ImageDir],
-) -> Result<ContainerFiles, String> {
-    let mounted = plans.iter().map(|plan| volumes.mount(plan, private)).collect::<Result<Vec<_>, String>>();
-    let view = mounted
-        .and_then(|mounted| ContainerFiles::make(private, mounted, own, image).map_err(|err| Chain(&err).to_string()));
+/// Prepares the directories and files that a container mounts. Blocks.
+fn mount_all(private: &AttemptDir, volumes: &PodVolumes, plans: &[volumes::MountPlan]) -> Result<Vec<Mount>, String> {
+    let mounted = plans.iter().map(|plan| volumes.mount(plan, private)).collect();
     volumes.settle();
-    view
+    mounted
 }
 
 #[cfg(test)]
@@ -316,7 +307,7 @@ mod tests {
         let plan =
             volumes::MountPlan { volume, sub_path, guest, read_only: false, frozen: false, is_persistent: false };
         let made = || {
-            look(&private, &volumes, std::slice::from_ref(&plan), Vec::new(), &[]).unwrap();
+            mount_all(&private, &volumes, std::slice::from_ref(&plan)).unwrap();
             dir.path().join("pods/u1").exists()
         };
         assert!(made());

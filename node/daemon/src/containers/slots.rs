@@ -1,16 +1,22 @@
 //! Counts the memory mappings of containers, and refuses a start before the process runs out of them.
 //! [`dhow_agent::capacity`] defines the slots. Some programs need more mappings than a slot stands for, so the
 //! process's actual mappings are checked too.
+//!
+//! File descriptors are not slots. Their pool is divided among namespaces, so that a node with too many Pods, as after a
+//! restart with a lower limit, refuses those of the namespace that has the most.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::iter;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use dhow_agent::StartFault;
 use dhow_agent::capacity::{MAPPINGS_PER_SLOT, PodCapacity, SlotUse};
 use dhow_image::Image;
+use dhow_runtime_contract::ContainerSpec;
+use dhow_switch::descriptors;
+use dhow_tasks::Share;
 use dhow_types::Uid;
 use parking_lot::Mutex;
 
@@ -22,6 +28,8 @@ const RESERVED_MAPPINGS: u64 = 1_000;
 const MAPPINGS_ASSUMED: u64 = 2 * MAPPINGS_PER_SLOT;
 /// The time for which a count that left no room is not repeated. Counting takes tens of milliseconds on a full node.
 const FULL_FOR: Duration = Duration::from_secs(5);
+/// A loaded program keeps its compiled code open: twice if it is both a handler and a command, or has quick code.
+const DESCRIPTORS_PER_PROGRAM: usize = 2;
 
 /// The slots of the node.
 pub(crate) struct Slots {
@@ -39,6 +47,8 @@ struct Inner {
     full_since: Option<Instant>,
     /// The number of leases for each program's digest.
     programs: BTreeMap<String, usize>,
+    /// The descriptors of each loaded program, by its digest. The namespace that has loaded it pays.
+    code: BTreeMap<String, Weak<Share>>,
     /// The started containers of each Pod, and the commands among them.
     pods: BTreeMap<Uid, (u32, u32)>,
 }
@@ -49,6 +59,8 @@ pub(crate) struct Lease {
     image: Arc<Image>,
     /// Slots that it shares with no other container.
     own: u32,
+    /// The descriptors of its programs.
+    code: Vec<Arc<Share>>,
     /// Its Pod and whether it is a command, once it starts.
     started: Option<(Uid, bool)>,
     /// The memory of its environment.
@@ -57,8 +69,21 @@ pub(crate) struct Lease {
     pub(crate) helpers: Vec<dhow_engine::Program>,
 }
 
-fn digests(image: &Image) -> impl Iterator<Item = &String> {
+pub(super) fn digests(image: &Image) -> impl Iterator<Item = &String> {
     iter::once(image).chain(&image.others).map(|image| &image.digest)
+}
+
+/// Refuses a container whose mounts stay open, if they would leave its namespace too few descriptors to work with.
+pub(super) fn check_mounts<'a>(
+    namespace: &str,
+    specs: impl IntoIterator<Item = &'a ContainerSpec>,
+) -> Result<(), StartFault> {
+    let mounts = specs.into_iter().flat_map(|spec| &spec.mounts).filter(|mount| mount.volume.is_some()).count();
+    if mounts == 0 || descriptors::has_room_to_keep(namespace, mounts) {
+        return Ok(());
+    }
+    let why = descriptors::refusal(namespace);
+    Err(StartFault::Create(format!("the node cannot keep the container's mounts open: {why}")))
 }
 
 /// Counts the mappings of this process; 0 without `/proc`.
@@ -88,6 +113,7 @@ impl Slots {
             slots: self.clone(),
             image,
             own: 0,
+            code: Vec::new(),
             started: None,
             environment: Reserved::default(),
             helpers: Vec::new(),
@@ -127,6 +153,23 @@ impl Lease {
         self.slots.check(&mut inner, 1)?;
         inner.used.slots += 1;
         self.own += 1;
+        Ok(())
+    }
+
+    /// Takes the descriptors of a program that is about to be loaded, unless another container has it loaded.
+    pub(crate) fn hold_code(&mut self, namespace: &str, digest: &str) -> Result<(), StartFault> {
+        let code = &mut self.slots.inner.lock().code;
+        if let Some(share) = code.get(digest).and_then(Weak::upgrade) {
+            self.code.push(share);
+            return Ok(());
+        }
+        let Some(share) = descriptors::take(namespace, DESCRIPTORS_PER_PROGRAM).map(Arc::new) else {
+            let why = descriptors::refusal(namespace);
+            return Err(StartFault::Create(format!("the node cannot load another program: {why}")));
+        };
+        code.retain(|_, share| share.strong_count() > 0);
+        code.insert(digest.to_owned(), Arc::downgrade(&share));
+        self.code.push(share);
         Ok(())
     }
 
@@ -203,6 +246,21 @@ mod tests {
         USED.fetch_add(MAPPINGS_ASSUMED + 1, Ordering::Relaxed);
         assert!(matches!(start_in(&slots, "b", "tool", true), Err(StartFault::Create(_))));
         assert!(start_in(&slots, "b", "tool", false).is_ok());
+    }
+
+    #[test]
+    fn replicas_share_the_descriptors_of_their_program() {
+        let slots = Arc::new(Slots::new(PodCapacity::new(65_530, 1 << 30), 65_530));
+        let load = |digest: &str| {
+            let mut lease = start_in(&slots, "a", digest, false).unwrap();
+            lease.hold_code("team", digest).unwrap();
+            lease
+        };
+        let [first, second, other] = ["web", "web", "shop"].map(load);
+        assert!(Arc::ptr_eq(&first.code[0], &second.code[0]) && !Arc::ptr_eq(&first.code[0], &other.code[0]));
+        let share = Arc::downgrade(&first.code[0]);
+        drop((first, second));
+        assert_eq!(share.strong_count(), 0);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::k8s::Pod;
-use dhow_agent::{ContainerRef, Degradation, In, PullFault, StartFault};
+use dhow_agent::{ContainerRef, In, PullFault, StartFault};
 use dhow_engine::Container;
 use dhow_image::Image;
 use dhow_runtime_contract::{Exit, PullPolicy};
@@ -22,6 +22,7 @@ use crate::images::PullRequest;
 use crate::interner::Interner;
 use crate::panics::catch_panic;
 use crate::sandbox::RunningContainer;
+use crate::sandbox::usage::take_unsaved;
 
 /// How long a start counts against the limit of starts once the engine has it: an instance is made in less than a
 /// millisecond, unless its program computes in its `start` function, and others must not wait for that.
@@ -123,7 +124,7 @@ pub(crate) async fn finish(
     let needs_record = saved_exits::is_needed(&containers, &at);
     // A short run ends before its first sample.
     let unsaved =
-        containers.sandboxes.with(&at.uid, |it| it.running.get(&at.container)?.container.take_unsaved_folders());
+        containers.sandboxes.with(&at.uid, |it| Some(take_unsaved(&it.running.get(&at.container)?.container)));
     containers.sandboxes.ended(&at.uid, &at.container, attempt);
     if let Some(last_word) = last_word {
         exit.message = last_word.read(&exit).await;
@@ -134,11 +135,8 @@ pub(crate) async fn finish(
     let finished = if needs_record { saved_exits::save(&containers, &at, attempt, &exit).await } else { None };
     clean_up(&containers, &at, attempt).await;
     drop((containers, lease));
-    if let Some(folders) = unsaved.flatten() {
-        answers
-            .send(In::Degraded { at: at.clone(), strain: Degradation::WroteOutsideVolumes { folders } })
-            .await
-            .ok()?;
+    for strain in unsaved.flatten().unwrap_or_default() {
+        answers.send(In::Degraded { at: at.clone(), strain }).await.ok()?;
     }
     answers.send(In::Exited { at, attempt, exit }).await.ok()?;
     // Afterwards, so that the status does not wait for the disk.

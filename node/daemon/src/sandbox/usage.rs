@@ -110,10 +110,20 @@ impl Meter {
             fault.map(|fault| Degradation::Unanswered { requests, fault }),
             container.lost_subscription().map(|why| Degradation::Unsubscribed { why }),
             container.set_aside_messages().map(|messages| Degradation::SetAside { messages }),
-            container.take_unsaved_folders().map(|folders| Degradation::WroteOutsideVolumes { folders }),
         ];
-        strains.into_iter().flatten().chain(self.outcomes.sample(at, container, &usage, &clients, net)).collect()
+        let outcomes = self.outcomes.sample(at, container, &usage, &clients, net);
+        strains.into_iter().flatten().chain(take_unsaved(container)).chain(outcomes).collect()
     }
+}
+
+/// Returns what a container has written outside volumes or its working directory, if that has changed since the previous call.
+pub(crate) fn take_unsaved(container: &Container) -> Vec<Degradation> {
+    let files = container.take_unsaved_folders().map(|folders| Degradation::WroteOutsideVolumes { folders });
+    let stores = container.take_unsaved_stores().map(|stores| Degradation::WroteUnsavedStores { stores });
+    let working_dir = container
+        .take_working_dir_notice()
+        .map(|notice| Degradation::MissedWorkingDir { message: notice.message, is_warning: notice.is_warning });
+    files.into_iter().chain(stores).chain(working_dir).collect()
 }
 
 impl UsageMeters {

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use dhow_agent::volumes::MountPlan;
 use dhow_files::Found;
 use dhow_runtime_contract::Mount;
-use dhow_volume::{Bypass, Mounted, Volume, Volumes};
-use parking_lot::Mutex;
+use dhow_volume::{Mounted, Volume, Volumes};
 
 use super::{DiskError, io_at};
 
@@ -18,14 +17,12 @@ pub(crate) struct MountedClaim {
     volume: Arc<Volume>,
     _mounted: Mounted,
     registry: Volumes,
-    /// Set once a container has mounted a single file for writing. That is a hard link in another directory.
-    bypass: Mutex<Option<Bypass>>,
 }
 
 impl MountedClaim {
     pub(crate) fn open(registry: &Volumes, dir: &Path) -> Self {
         let volume = registry.open(dir);
-        Self { _mounted: volume.mount(), volume, registry: registry.clone(), bypass: Mutex::default() }
+        Self { _mounted: volume.mount(), volume, registry: registry.clone() }
     }
 
     /// Returns a container's mount, and creates its `subPath`. Never creates the claim's own directory. Blocks.
@@ -40,14 +37,10 @@ impl MountedClaim {
                 .and_then(|()| Found::open(host, below)),
             found => found,
         };
-        let found = found.map_err(|error| match error.kind() {
+        found.map_err(|error| match error.kind() {
             io::ErrorKind::CrossesDevices => DiskError::Escapes(plan.sub_path.clone()),
             _ => io_at(below)(error),
         })?;
-        if !plan.read_only && found.is_file().map_err(io_at(below))? {
-            let bypass = volume.bypass().ok_or_else(|| DiskError::SingleFile(plan.sub_path.clone()))?;
-            *self.bypass.lock() = Some(bypass);
-        }
         let (guest, read_only, volume) = (plan.guest.clone(), plan.read_only, Some(plan.volume.clone()));
         Ok(Mount { host: host.to_owned(), below: below.to_owned(), guest, read_only, volume, is_persistent: true })
     }
@@ -90,25 +83,5 @@ mod tests {
         assert!(matches!(claim.mount(&plan("out/made", false)), Err(DiskError::Escapes(_))));
         volume.fence();
         assert!(matches!(claim.mount(&plan("", true)), Err(DiskError::Fenced)));
-    }
-
-    #[test]
-    fn a_writable_single_file_is_never_copied_unnoticed() {
-        let (dir, volumes) = (tempfile::tempdir().unwrap(), Volumes::default());
-        std::fs::write(dir.path().join("file"), "").unwrap();
-        let local = volumes.open(dir.path());
-        let (subscription, claim) = (local.subscribe().unwrap(), MountedClaim::open(&volumes, dir.path()));
-        claim.mount(&plan("file", true)).unwrap();
-        assert!(subscription.try_next().is_ok());
-        claim.mount(&plan("file", false)).unwrap();
-        assert!(subscription.try_next().is_err());
-        assert!(local.subscribe().unwrap_err().to_string().contains("single file"));
-        drop(claim);
-        assert!(local.subscribe().is_ok());
-
-        let claim = MountedClaim::open(&volumes, dir.path());
-        let _replicated = volumes.open_replicated(dir.path(), Replicated::default()).unwrap();
-        assert!(matches!(claim.mount(&plan("file", false)), Err(DiskError::SingleFile(_))));
-        assert!(claim.mount(&plan("file", true)).is_ok());
     }
 }

@@ -125,10 +125,6 @@ impl PodVolumes {
         let mounted = match self.local.get(name) {
             // `mount` would create it, empty.
             Some(volume) if !place.root.exists() => Err(DiskError::Vanished(volume.clone())),
-            // A single file is mounted by a hard link, and across file systems writes would go to a copy.
-            _ if self.in_shares.contains_key(name) && !plan.read_only && place.root.join(&plan.sub_path).is_file() => {
-                Err(DiskError::SharedFile(plan.sub_path.clone()))
-            }
             _ => self.claims.get(name).map_or_else(|| mount(place, plan, private), |claim| claim.mount(plan)),
         };
         mounted.map_err(|err| format!("mounting volume \"{name}\": {}", Chain(&err)))
@@ -501,8 +497,8 @@ mod tests {
             mount("secret", "sub", "/sub"),
             mount("conf", "a", "/srv/conf"),
         ];
-        let view = ContainerFiles::make(&private, mounted, Vec::new(), &[]).unwrap();
-        let seen = |path: &str| fs::read_to_string(view.locate(path).unwrap().open().unwrap().path()).unwrap();
+        let view = ContainerFiles::new(&private.on_disk, mounted, Vec::new(), Vec::new());
+        let seen = |path: &str| fs::read_to_string(view.open(path).unwrap().path()).unwrap();
         let found = ["/etc/word", "/etc/conf", "/sub/b", "/srv/conf"].map(seen);
         assert_eq!(found, ["secret", "conf", "secret", "conf"]);
         assert_eq!(files_that_say("secret", &disk), 0);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use dhow_host::{Guest, HostInterface, Wasi, imports_lifecycle, released_name};
+use dhow_host::{Guest, HostInterface, Wasi, WorkingDirSource, imports_lifecycle, released_name};
 use dhow_interfaces::{
     Handlers, SpinHandlerPre, event_export, is_known_import, is_p1_extension, is_stubbed_import, origin_of,
     required_wasi,
@@ -52,6 +52,8 @@ pub(crate) struct Linked {
     pub(crate) command: Option<Command>,
     /// Whether Go's compiler has made it. The loader sets this.
     pub(crate) is_go: OnceLock<bool>,
+    /// Whether it imports the function that tells its working directory.
+    pub(crate) imports_working_dir: bool,
     /// The program that this one is another entry point of, which stays loaded with it.
     _origin: Option<Program>,
 }
@@ -59,7 +61,16 @@ pub(crate) struct Linked {
 impl Linked {
     pub(crate) fn new(digest: &str, pre: Pre) -> Self {
         let (digest, is_go) = (digest.to_owned(), OnceLock::new());
-        Self { digest, pre, handlers: None, dedicated: None, command: None, is_go, _origin: None }
+        Self {
+            digest,
+            pre,
+            handlers: None,
+            dedicated: None,
+            command: None,
+            is_go,
+            imports_working_dir: false,
+            _origin: None,
+        }
     }
 }
 
@@ -132,7 +143,8 @@ impl Program {
     /// Returns the same program with another entry point.
     pub(crate) fn with_entry(&self, pre: Pre) -> Self {
         let (is_go, origin) = (self.inner.is_go.clone(), Some(self.clone()));
-        Self::of(Linked { is_go, _origin: origin, ..Linked::new(self.digest(), pre) })
+        let imports_working_dir = self.inner.imports_working_dir;
+        Self::of(Linked { is_go, imports_working_dir, _origin: origin, ..Linked::new(self.digest(), pre) })
     }
 
     /// Returns the program as a command, if it is one or exports `wasi:cli/run` beside its HTTP handler. It has the
@@ -146,7 +158,17 @@ impl Program {
         Some(Self { optimized: best.optimized.clone(), ..best.with_entry(Pre::Command(best.inner.command.clone()?)) })
     }
 
-    pub(crate) fn is_go(&self) -> bool {
+    pub(crate) fn working_dir_source(&self) -> WorkingDirSource {
+        if self.is_go() {
+            WorkingDirSource::Variable
+        } else if self.inner.imports_working_dir {
+            WorkingDirSource::Interface
+        } else {
+            WorkingDirSource::None
+        }
+    }
+
+    fn is_go(&self) -> bool {
         self.inner.is_go.get() == Some(&true)
     }
 

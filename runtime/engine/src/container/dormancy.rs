@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::connect::InputSource;
 use super::packed::PackedSpec;
-use super::{DesiredState, End, EndGuard, Routed, Shared, start_go_in_root, templates, watch_requests};
+use super::{DesiredState, End, EndGuard, Routed, Shared, set_working_dir_sources, templates, watch_requests};
 use crate::compile::program::Pre;
 use crate::io::output::Sink;
 use crate::serve::Service;
@@ -171,7 +171,7 @@ async fn rebuild(record: &mut Record) -> Result<Vec<Template>, End> {
 async fn serve(shared: &Arc<Shared>, record: &mut Record, mut templates: Vec<Template>) -> Option<End> {
     let Record { programs, saved, serving, sink, listeners, guard: EndGuard { engine, .. }, .. } = record;
     let mut ports = Ports::new(mem::take(listeners));
-    start_go_in_root(programs, &mut templates, sink);
+    set_working_dir_sources(programs, &mut templates);
     watch_requests(&templates, sink, shared);
     templates.iter().zip(&*saved).for_each(|(template, saved)| template.restore(&saved.history));
     let service = match Service::new(engine, programs, templates.clone(), *serving, sink, shared) {

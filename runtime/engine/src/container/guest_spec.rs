@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use dhow_host::{Accounts, PodInfo, Setup};
-use dhow_runtime_contract::{ContainerSpec, Mount, Scratch, SpinComponent};
+use dhow_runtime_contract::{ContainerSpec, ImageDir, Mount, Scratch, SpinComponent};
 use dhow_switch::PodNet;
 
 use crate::engine::Engine;
@@ -17,6 +17,7 @@ pub(super) struct GuestSpec {
     pub(super) env: Arc<[(String, String)]>,
     pub(super) mounts: Vec<Mount>,
     pub(super) scratch: Vec<Scratch>,
+    pub(super) image: Vec<ImageDir>,
     pub(super) api_access: Option<String>,
     pub(super) extended_resources: Vec<String>,
     pub(super) working_dir: Option<String>,
@@ -33,6 +34,7 @@ impl From<ContainerSpec> for GuestSpec {
             env: spec.env,
             mounts: spec.mounts,
             scratch: spec.scratch,
+            image: spec.image,
             api_access: spec.api_access,
             extended_resources: spec.extended_resources,
             working_dir: spec.working_dir,
@@ -53,6 +55,7 @@ impl GuestSpec {
             env: self.env,
             mounts: self.mounts,
             scratch: self.scratch,
+            image: self.image,
             cluster_api: engine.cluster_api().filter(|_| self.api_access.is_some()).cloned(),
             api_access: self.api_access.and_then(|path| Some((path, engine.api_access()?.clone()))),
             hardware: engine.hardware(&self.extended_resources),

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use dhow_host::PodInfo;
-use dhow_runtime_contract::{Mount, Scratch, SpinComponent};
+use dhow_runtime_contract::{ImageDir, Mount, Scratch, SpinComponent};
 use parking_lot::Mutex;
 
 use super::GuestSpec;
@@ -37,6 +37,7 @@ impl PackedSpec {
             env,
             mounts,
             scratch,
+            image,
             api_access,
             extended_resources,
             working_dir,
@@ -46,7 +47,7 @@ impl PackedSpec {
             spin,
         } = spec;
         let mut out = Writer::default();
-        out.put(args).put(mounts).put(scratch).put(api_access).put(extended_resources).put(working_dir);
+        out.put(args).put(mounts).put(scratch).put(image).put(api_access).put(extended_resources).put(working_dir);
         out.put(node).put(container).put(labels).put(stores).put(cluster_buckets);
         Self { bytes: out.finish(), env: PackedEnv::new(env, blocks), spin: spin.clone() }
     }
@@ -61,6 +62,7 @@ impl PackedSpec {
             args: from.take(),
             mounts: from.take(),
             scratch: from.take(),
+            image: from.take(),
             api_access: from.take(),
             extended_resources: from.take(),
             working_dir: from.take(),
@@ -301,6 +303,17 @@ impl Packable for Scratch {
     }
 }
 
+impl Packable for ImageDir {
+    fn pack(&self, out: &mut Writer) {
+        let Self { root, guest } = self;
+        out.put(root).put(guest);
+    }
+
+    fn unpack(from: &mut Reader<'_>) -> Self {
+        Self { root: from.take(), guest: from.take() }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -332,6 +345,7 @@ mod tests {
                 mount(b"sub", b"sub", None),
             ],
             scratch: vec![Scratch { host: path(b"/pods/u/=etc"), guest: "/etc".to_owned(), files, read_only: true }],
+            image: vec![ImageDir { root: path(b"/images/a"), guest: "/app".to_owned() }],
             api_access: Some("/var/run".to_owned()),
             extended_resources: vec!["example.com/port".to_owned()],
             working_dir: None,

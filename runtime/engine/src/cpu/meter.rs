@@ -627,7 +627,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_guest_is_polled_only_while_its_runtime_is_alive() {
-        let threads = Arc::new(FileThreadsByDirectory::default().open(Vec::new()).unwrap());
+        let threads = Arc::new(FileThreadsByDirectory::default().open("default", Vec::new()).unwrap());
         let (cpu, ticker) = (Cpu::new((None, None), None, Some(Arc::downgrade(&threads))), Ticker::start().unwrap());
         let mut guest = std::pin::pin!(async {
             // The container exits during the first poll.

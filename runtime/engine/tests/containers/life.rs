@@ -143,7 +143,7 @@ async fn mounts_are_seen_and_read_only_ones_are_not_written() {
     assert!(run(&tool, with(true, &["tool", "write", "/data/no", "text"])).await.1.starts_with("error: "));
     assert!(!dir.path().join("no").exists());
     let mut missing = with(true, &["tool", "env"]);
-    missing.mounts[0].host = dir.path().join("in");
+    missing.mounts[0].host = dir.path().join("none");
     let (exit, _) = run(&tool, missing).await;
     assert_eq!((exit.code, exit.reason), (128, ExitReason::ContainerCannotRun));
     assert!(exit.message.contains("/data"), "{}", exit.message);

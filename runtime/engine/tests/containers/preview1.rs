@@ -130,8 +130,8 @@ async fn a_read_only_mount_cannot_be_changed() {
     let (dir, tool) = (tempfile::tempdir().unwrap(), load("tool1").await);
     std::fs::write(dir.path().join("f"), "text").unwrap();
     for (args, expected) in [
-        (&["tool", "write", "/data/f", "other"][..], "error: PermissionDenied\n"),
-        (&["tool", "link", "f", "/data/g"], "error: PermissionDenied\n"),
+        (&["tool", "write", "/data/f", "other"][..], "error: ReadOnlyFilesystem\n"),
+        (&["tool", "link", "f", "/data/g"], "error: ReadOnlyFilesystem\n"),
         (&["tool", "read", "/data/f"], "text\n"),
     ] {
         assert_eq!(run(&tool, with_data(dir.path(), true, args), Net::new().pod(2)).await.1, expected);
@@ -139,13 +139,14 @@ async fn a_read_only_mount_cannot_be_changed() {
 }
 
 #[tokio::test]
-async fn scratch_directories_are_created_when_a_module_looks_for_directories() {
+async fn a_scratch_directory_is_created_when_a_module_writes_to_it() {
     let dir = tempfile::tempdir().unwrap();
     let host = dir.path().join("tmp");
     let scratch = Scratch { host: host.clone(), guest: "/tmp".to_owned(), files: Vec::new(), read_only: false };
-    for (body, exists) in [(call("fd_write", &[1, 0, 1, 16]), false), (call("fd_prestat_get", &[3, 16]), true)] {
-        let (exit, _) = run_body(&body, ContainerSpec { scratch: vec![scratch.clone()], ..spec(&[]) }).await;
-        assert_eq!((exit.code, host.exists()), (0, exists), "{body}");
+    let tool = load("tool1").await;
+    for (args, exists) in [(&["tool", "read", "/tmp/f"][..], false), (&["tool", "write", "/tmp/f", "text"], true)] {
+        run(&tool, ContainerSpec { scratch: vec![scratch.clone()], ..spec(args) }, Net::new().pod(2)).await;
+        assert_eq!(host.exists(), exists, "{args:?}");
     }
 }
 

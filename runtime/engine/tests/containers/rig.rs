@@ -161,6 +161,7 @@ pub(crate) fn spec(args: &[&str]) -> ContainerSpec {
         foreign_files: false,
         size_limits: Vec::new(),
         scratch: Vec::new(),
+        image: Vec::new(),
         api_access: None,
         working_dir: None,
         bounds: Bounds::default(),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use dhow_runtime_contract::{ContainerSpec, ExitReason, Mount};
 
-use crate::rig::{Net, load, output, run, serve, spec};
+use crate::rig::{Net, load, output, run, serve, spec, start};
 
 /// A container that mounts `volume` of the host's `root` and keeps its own files in `own`.
 fn with(root: &Path, volume: &str, read_only: bool, args: &[&str]) -> ContainerSpec {
@@ -61,6 +61,32 @@ async fn a_bucket_is_a_volume() {
     assert_eq!(said(with(root, "data", false, &["x", "set", "default", "a", "own"])).await, "Ok(())\n");
     assert_eq!(said(with(root, "default", false, &["x", "get", "default", "a"])).await, "None\n");
     assert_eq!(said(spec(&["x", "get", "default", "a"])).await, "Error::NoSuchStore\n");
+}
+
+#[tokio::test]
+async fn only_writes_to_stores_outside_volumes_are_reported() {
+    const CREATE: &str = "CREATE TABLE t (n)";
+    let cases: [(&str, &str, &[&str], Option<&str>); 12] = [
+        ("stores", "data", &["set", "default", "a", "b"], Some("the key-value bucket `default`")),
+        ("stores", "data", &["get", "default", "a"], None),
+        ("stores", "data", &["set", "data", "a", "b"], None),
+        ("stores", "default", &["set", "other", "a", "b"], None),
+        ("stores", "data", &["blobs", "photos"], Some("the blob container `photos`")),
+        ("stores", "data", &["blobs", "data"], None),
+        ("spin_stores", "data", &["sql", "default", CREATE], Some("the SQLite database `default`")),
+        ("spin_stores", "data", &["sql", "default", "SELECT * FROM sqlite_schema"], None),
+        ("spin_stores", "data", &["sql", "default", "CREATE TEMP TABLE t (n)", "INSERT INTO t VALUES (1)"], None),
+        ("spin_stores", "default", &["sql", "other", CREATE], None),
+        ("spin_stores", "data", &["sql-drivers", ":memory:", CREATE], None),
+        ("spin_stores", "data", &["sql-drivers", "/app.db", CREATE], Some("the SQLite database `/app.db`")),
+    ];
+    for (guest, volume, args, expected) in cases {
+        let root = tempfile::tempdir().unwrap();
+        let spec = with(root.path(), volume, false, &[&["x"], args].concat());
+        let container = start(&load(guest).await, spec, Net::new().pod(2));
+        assert_eq!(container.wait().await.code, 0, "{}", output(&container));
+        assert_eq!(container.take_unsaved_stores().as_deref(), expected, "{args:?}: {}", output(&container));
+    }
 }
 
 #[tokio::test]

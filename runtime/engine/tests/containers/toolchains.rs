@@ -136,39 +136,25 @@ async fn programs_in_go() {
     is_a_daemon(&program).await;
 }
 
-/// `/data` is the first mount, in which relative paths used to start.
+/// `/data` is the first mount, which must not change what a path means.
 async fn starts_in_the_root(program: &Program) {
     for (existing, path, working_dir, expected) in [
-        ("other", "data/note", None, Ok("/  <nil>")),
-        ("other", "new", None, Ok("/  <nil>")),
-        ("kept", "new", None, Err("`/new` is in no volume")),
-        ("kept", ".", None, Err("lists `/`")),
-        ("kept", "/root/new", None, Ok("/  <nil>")),
-        ("var/kept", "var/new", None, Err("`/var/new` is in no volume")),
-        ("note", "/data/note", None, Ok("/ old <nil>")),
-        ("note", "note", Some("/data"), Ok("/data old <nil>")),
-        ("note", "note", Some("/"), Ok("/  <nil>")),
-        ("note", "note", None, Err("`/note` does not exist, but `/data/note` does")),
-        ("uploads/a", "uploads/b", None, Err("but `/data/uploads` does")),
-        ("data/note", "data/note", None, Err("`/data/note` does not exist")),
-        ("database", "database", None, Err("but `/data/database` does")),
+        ("other", "data/note", None, "/  <nil>"),
+        ("note", "data/note", None, "/ old <nil>"),
+        ("note", "note", None, "/  <nil>"),
+        ("note", "note", Some("/data"), "/data old <nil>"),
     ] {
         let (volume, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let file = volume.path().join(existing);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, "old").unwrap();
         let mut spec = with_data(volume.path(), false, &["go", "append", path]);
-        spec.mounts[0].is_persistent = existing.ends_with("kept");
+        spec.mounts[0].is_persistent = true;
         spec.scratch =
             vec![Scratch { host: root.path().join("root"), guest: "/".into(), files: Vec::new(), read_only: false }];
         spec.env = working_dir.iter().map(|dir: &&str| ("PWD".to_owned(), (*dir).to_owned())).collect();
         let (exit, said) = run(program, spec, Net::new().pod(2)).await;
-        match expected {
-            Ok(text) => assert_eq!((exit.code, said.trim_end()), (0, text), "{path}: {exit:?}"),
-            Err(part) => {
-                assert!(exit.message.contains(part) && exit.message.contains("`workingDir`"), "{path}: {exit:?}")
-            }
-        }
+        assert_eq!((exit.code, said.trim_end()), (0, expected), "{path}: {exit:?}");
     }
 }
 

@@ -5,17 +5,18 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use dhow_switch::descriptors;
 use dhow_tasks::Share;
+use dhow_tree::Layer;
 use dhow_volume::{Volume, Volumes};
 use parking_lot::Mutex;
 use wasmtime_wasi::filesystem::Descriptor;
 
 use crate::accounts::quota::{Quota, Quotas, path_of};
-use crate::accounts::unsaved::{UnsavedFolders, is_temporary};
+use crate::accounts::unsaved::{Unsaved, WorkingDirNotice, is_temporary};
 
 /// Files and directories that a container may have open, what a Linux process may unless it is told otherwise. The node
 /// has a descriptor for each. Beyond it opening fails.
@@ -47,8 +48,12 @@ pub struct FileAccount {
     namespace: Arc<str>,
     /// The claims of the node.
     volumes: Option<Volumes>,
-    unsaved: Mutex<Option<Box<UnsavedFolders>>>,
+    unsaved: Mutex<Option<Box<Unsaved>>>,
     written: Option<Arc<Mutex<WrittenFiles>>>,
+    /// The state of the writable layer, which commands share and which outlasts dormancy.
+    pub(crate) layer: Arc<Layer>,
+    /// The byte ranges that its instances have locked.
+    pub(crate) locked_ranges: AtomicUsize,
 }
 
 /// The files that are open, and those that are being opened. A stream keeps its file open after the guest has let go of
@@ -158,7 +163,7 @@ impl FileAccount {
 
     /// Records that the container writes a file, given by its absolute path, that is in no volume.
     pub fn note_unsaved(&self, file: &Path) {
-        self.unsaved.lock().get_or_insert_default().add(file);
+        self.unsaved.lock().get_or_insert_default().folders.add(file);
         self.list(file, |written| &mut written.unsaved);
     }
 
@@ -176,7 +181,26 @@ impl FileAccount {
 
     /// Lists the folders of the unsaved files, if they have changed since the previous call.
     pub fn take_unsaved_folders(&self) -> Option<String> {
-        self.unsaved.lock().as_mut()?.take_change()
+        self.unsaved.lock().as_mut()?.folders.take_change()
+    }
+
+    /// Records that the container has written to a built-in store that is in no volume. `kind` is a noun.
+    pub fn note_unsaved_store(&self, kind: &'static str, name: &str) {
+        self.unsaved.lock().get_or_insert_default().stores.add(kind, name);
+    }
+
+    /// Lists those stores, if they have changed since the previous call.
+    pub fn take_unsaved_stores(&self) -> Option<String> {
+        self.unsaved.lock().as_mut()?.stores.take_change()
+    }
+
+    pub(crate) fn note_working_dir(&self, notice: WorkingDirNotice) {
+        self.unsaved.lock().get_or_insert_default().working_dir.add(notice);
+    }
+
+    /// Returns a container's first notice and its first warning, each once.
+    pub fn take_working_dir_notice(&self) -> Option<WorkingDirNotice> {
+        self.unsaved.lock().as_mut()?.working_dir.pending.take()
     }
 
     fn open(&self) -> parking_lot::MutexGuard<'_, Open> {
@@ -205,11 +229,6 @@ pub struct FilePermit(Arc<FileAccount>, Option<Share>);
 
 impl FilePermit {
     /// The file is open, for as long as somebody holds it.
-    pub(crate) fn take(self, opened: &Descriptor) {
-        self.hold(file_of(opened));
-    }
-
-    /// The same for a file that the host has opened for the guest.
     pub fn hold(mut self, file: &Arc<File>) {
         if let Some(descriptor) = self.1.take() {
             descriptors::hold(descriptor, file);

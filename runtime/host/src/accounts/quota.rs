@@ -170,7 +170,7 @@ impl Quota {
     }
 
     /// Takes room that is known to be there.
-    fn take_known(&self, need: SpaceNeeded) -> bool {
+    pub(crate) fn take_known(&self, need: SpaceNeeded) -> bool {
         self.take_within(need, 0)
     }
 

@@ -61,7 +61,9 @@ impl files::Host for Guest {
     async fn mode(&mut self, path: String) -> wasmtime::Result<Result<u32, String>> {
         // The disk of the host may hang.
         self.note_outside_use();
-        Ok(match tokio::time::timeout(LOOK_MAX, self.files.clone().mode(path)).await {
+        let files = self.files.clone();
+        let mode = files.read(&path, |tree, place| Ok(tree.status(&place)?.mode));
+        Ok(match tokio::time::timeout(LOOK_MAX, mode).await {
             Ok(found) => found.map_err(|error| error.to_string()),
             Err(_) => Err("the file system is not responding".to_owned()),
         })

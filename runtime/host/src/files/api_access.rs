@@ -5,17 +5,14 @@
 //! token that is never read is never renewed.
 
 use std::fmt;
-use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_types::Uid;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-use wasmtime_wasi::filesystem::{Descriptor, Dir};
-use wasmtime_wasi::{FsPerms, OpenMode};
 
 use crate::cluster::Answer;
 use crate::files::view::OPERATION_MAX;
@@ -43,123 +40,81 @@ pub(crate) struct AccessDir {
     guest: String,
     pod: Uid,
     node: Arc<dyn ApiAccess>,
-    /// What guests hold that have not looked into it. It is no directory, so that nothing can be opened by it.
-    unopened: OnceLock<Dir>,
     looked: Mutex<Looked>,
 }
 
 /// What came of the last look.
 #[derive(Default)]
 struct Looked {
-    opened: Option<(Dir, PathBuf)>,
-    /// The freshness from before the container was dormant, until the directory is open again.
-    saved: Option<(PathBuf, Instant)>,
-    /// Why there is nothing.
+    /// It stays if the node cannot renew its files: an old token is better than none.
+    dir: Option<PathBuf>,
+    /// Why there is no directory.
     fault: String,
     /// When the node is asked again.
     until: Option<Instant>,
 }
 
-impl Looked {
-    /// Opens the saved directory. After a failure, the next access retries.
-    fn reopen(&mut self) {
-        if let (None, Some((dir, until))) = (&self.opened, &self.saved)
-            && let Ok(file) = File::open(dir)
-        {
-            (self.opened, self.until) = (Some((read_only(file), dir.clone())), Some(*until));
-            self.saved = None;
-        }
-    }
-
-    /// What was there before stays if the node cannot make it fresh: the old token is better than none.
-    fn result(&self) -> io::Result<(Dir, PathBuf)> {
-        self.opened.clone().ok_or_else(|| io::Error::other(self.fault.clone()))
-    }
-}
-
 impl AccessDir {
     pub(crate) fn new(guest: String, pod: Uid, node: Arc<dyn ApiAccess>) -> Self {
-        Self { guest, pod, node, unopened: OnceLock::new(), looked: Mutex::default() }
+        Self { guest, pod, node, looked: Mutex::default() }
     }
 
-    /// What a guest has at first, and the path at which it sees that.
-    pub(crate) fn preopened(&self) -> io::Result<(Descriptor, &str)> {
-        let dir = match self.unopened.get() {
-            Some(dir) => dir,
-            None => {
-                let dir = read_only(File::open("/dev/null")?);
-                self.unopened.get_or_init(|| dir)
-            }
-        };
-        Ok((Descriptor::Dir(dir.clone()), &self.guest))
+    /// Returns the path at which guests see it.
+    pub(crate) fn guest(&self) -> &str {
+        &self.guest
     }
 
-    /// What follows the directory in a path of the guest's, if the path leads into it.
-    pub(crate) fn rest<'a>(&self, path: &'a Path) -> Option<&'a Path> {
-        path.strip_prefix(&self.guest).ok()
+    /// Returns the directory on the node, once that has been made.
+    pub(crate) fn dir(&self) -> Option<PathBuf> {
+        self.looked.lock().dir.clone()
     }
 
-    /// Whether a descriptor of the guest's is this directory.
-    pub(crate) fn is(&self, descriptor: &Descriptor) -> bool {
-        let Descriptor::Dir(dir) = descriptor else { return false };
-        let same = |known: &Dir| Arc::ptr_eq(&known.dir, &dir.dir);
-        self.unopened.get().is_some_and(same) || self.looked.lock().opened.as_ref().is_some_and(|(dir, _)| same(dir))
+    /// Whether its files can be used without [`Self::renew`].
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.freshness().is_some_and(|freshness| Instant::now() < freshness.1)
     }
 
-    /// Returns the directory that was opened, and the time until which its files are fresh.
+    /// Returns the directory, and the time until which its files are fresh.
     pub(crate) fn freshness(&self) -> Option<Box<(PathBuf, Instant)>> {
         let looked = self.looked.lock();
-        let opened = looked.opened.as_ref().map(|(_, dir)| dir.clone()).zip(looked.until);
-        opened.or_else(|| looked.saved.clone()).map(Box::new)
+        looked.dir.clone().zip(looked.until).map(Box::new)
     }
 
     /// Restores [`Self::freshness`] after the container was dormant, so that a wake-up needs no API server.
-    pub(crate) fn restore(&self, freshness: &(PathBuf, Instant)) {
-        self.looked.lock().saved = Some(freshness.clone());
+    pub(crate) fn restore(&self, (dir, until): &(PathBuf, Instant)) {
+        *self.looked.lock() = Looked { dir: Some(dir.clone()), fault: String::new(), until: Some(*until) };
     }
 
-    /// The directory with fresh files, and where it lies on the host.
-    pub(crate) async fn open(&self) -> io::Result<(Dir, PathBuf)> {
-        {
+    /// Has the node make or renew the files, if that is due. Fails if there are none.
+    pub(crate) async fn renew(&self) -> io::Result<()> {
+        let is_due = self.looked.lock().until.is_none_or(|until| until <= Instant::now());
+        if is_due {
+            let answer = timeout(OPERATION_MAX, self.node.files(&self.pod)).await;
             let mut looked = self.looked.lock();
-            looked.reopen();
-            if looked.until.is_some_and(|until| Instant::now() < until) {
-                return looked.result();
-            }
+            let fresh_for = match answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+                Ok(ApiFiles { dir, fresh_for }) => {
+                    looked.dir = Some(dir);
+                    fresh_for
+                }
+                Err(error) => {
+                    looked.fault = error.to_string();
+                    FAILED_FOR
+                }
+            };
+            looked.until = Some(Instant::now() + fresh_for);
         }
-        let answer = timeout(OPERATION_MAX, self.node.files(&self.pod)).await;
-        let answer = answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        let mut looked = self.looked.lock();
-        let fresh_for = answer.and_then(|ApiFiles { dir, fresh_for }| {
-            if looked.opened.as_ref().is_none_or(|(_, known)| *known != dir) {
-                looked.opened = Some((read_only(File::open(&dir)?), dir));
-            }
-            Ok(fresh_for)
-        });
-        let fresh_for = fresh_for.unwrap_or_else(|error| {
-            looked.fault = error.to_string();
-            FAILED_FOR
-        });
-        looked.until = Some(Instant::now() + fresh_for);
-        looked.result()
+        let looked = self.looked.lock();
+        if looked.dir.is_some() { Ok(()) } else { Err(io::Error::other(looked.fault.clone())) }
     }
-}
-
-fn read_only(dir: File) -> Dir {
-    Dir::new(dir, FsPerms::ReadOnly, OpenMode::READ, false)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use wasmtime::component::{Resource, ResourceTable};
-    use wasmtime_wasi::filesystem::WasiFilesystemCtxView;
-    use wasmtime_wasi::p2::bindings::filesystem::types::{DescriptorFlags, HostDescriptor, OpenFlags, PathFlags};
-
     use super::*;
-    use crate::files::Files;
-    use crate::files::view::FilesystemView;
+    use crate::files::view::tests::State;
+    use crate::files::{Files, Setup};
 
     const FRESH_FOR: Duration = Duration::from_secs(60);
 
@@ -184,41 +139,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node = Arc::new(Node { dir: dir.path().to_owned(), asked: AtomicUsize::new(0) });
         let access = Arc::new(AccessDir::new("/var/run/api".to_owned(), Uid::new("u1"), node.clone()));
-        let files = Files::open(Vec::new(), Vec::new(), Some(access.clone())).unwrap();
-        let (mut ctx, mut table) = (files.mounted(), ResourceTable::new());
-        let (descriptor, path) = access.preopened().unwrap();
-        assert_eq!(path, "/var/run/api");
-        let given = table.push(descriptor).unwrap();
-        let held = || Resource::new_borrow(given.rep());
-        let mut view = FilesystemView {
-            scratch: &[],
-            cli: &mut Default::default(),
-            stop: &Arc::default(),
-            handles: &mut Default::default(),
-            path_check: None,
-            inner: WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table },
-            account: Arc::default(),
-            access: Some(access.clone()),
-            claims: &mut Default::default(),
-        };
-        HostDescriptor::get_type(&mut view, held()).await.unwrap();
-        HostDescriptor::get_flags(&mut view, held()).await.unwrap();
+        let mut state = State::new(Files::open(Setup { access: Some(access), ..Setup::default() }).unwrap());
         let asked = || node.asked.load(Ordering::Relaxed);
+        assert_eq!(state.list("/var/run").await, Ok("api".to_owned()));
         assert_eq!(asked(), 0, "nobody has looked");
-
-        let mut read = async || {
-            let flags = (PathFlags::empty(), OpenFlags::empty(), DescriptorFlags::READ);
-            let opened = view.open_at(held(), flags.0, "token".to_owned(), flags.1, flags.2).await;
-            let file = opened.map_err(|error| error.downcast().unwrap())?;
-            let (bytes, _) = view.read(file, 100, 0).await.map_err(|error| error.downcast().unwrap())?;
-            Ok::<_, wasmtime_wasi::p2::bindings::filesystem::types::ErrorCode>(String::from_utf8(bytes).unwrap())
-        };
         for (passed, expected) in [(0, "token 0"), (1, "token 0"), (60, "token 1"), (3600, "token 2")] {
             tokio::time::advance(Duration::from_secs(passed)).await;
-            assert_eq!(read().await.unwrap(), expected);
+            assert_eq!(state.read("/var/run/api/token").await.unwrap(), expected);
         }
         assert_eq!(asked(), 3);
-        assert_eq!(files.clone().mode("/var/run/api/token".to_owned()).await.unwrap() & 0o600, 0o600);
     }
 
     #[tokio::test(start_paused = true)]
@@ -227,29 +156,17 @@ mod tests {
         let access = |node: &Arc<Node>| AccessDir::new("/api".to_owned(), Uid::new("u1"), node.clone());
         let first = access(&Arc::new(Node { dir: dir.path().to_owned(), asked: AtomicUsize::new(0) }));
         assert!(first.freshness().is_none());
-        first.open().await.unwrap();
+        first.renew().await.unwrap();
 
         let failing = Arc::new(Node { dir: "/does/not/exist".into(), asked: AtomicUsize::new(0) });
         let woken = access(&failing);
         woken.restore(&first.freshness().unwrap());
         for (passed, expected) in [(59, 0), (1, 1)] {
             tokio::time::advance(Duration::from_secs(passed)).await;
-            assert_eq!(woken.open().await.unwrap().1, dir.path());
+            woken.renew().await.unwrap();
+            assert_eq!(woken.dir().unwrap(), dir.path());
             assert_eq!(failing.asked.load(Ordering::Relaxed), expected);
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn saved_files_that_fail_to_open_are_kept_and_retried() {
-        let parent = tempfile::tempdir().unwrap();
-        let saved = (parent.path().join("files"), Instant::now() + FRESH_FOR);
-        let failing = Arc::new(Node { dir: "/does/not/exist".into(), asked: AtomicUsize::new(0) });
-        let woken = AccessDir::new("/api".to_owned(), Uid::new("u1"), failing);
-        woken.restore(&saved);
-        assert!(woken.open().await.is_err());
-        assert_eq!(woken.freshness().as_deref(), Some(&saved));
-        std::fs::create_dir(&saved.0).unwrap();
-        assert_eq!(woken.open().await.unwrap().1, saved.0);
     }
 
     #[tokio::test(start_paused = true)]
@@ -258,7 +175,7 @@ mod tests {
         let access = AccessDir::new("/api".to_owned(), Uid::new("u1"), node.clone());
         for (passed, expected) in [(0, 1), (1, 1), (5, 2)] {
             tokio::time::advance(Duration::from_secs(passed)).await;
-            assert!(access.open().await.is_err());
+            assert!(access.renew().await.is_err());
             assert_eq!(node.asked.load(Ordering::Relaxed), expected);
         }
     }

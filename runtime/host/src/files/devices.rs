@@ -1,6 +1,6 @@
 //! The devices in `/dev`, for all versions of WASI.
 //!
-//! A descriptor needs a file of the host. Each device has one, which all guests share and none can change. It answers
+//! A descriptor needs a file of the host. Each device has one, which no guest can change. It answers
 //! `stat` and `sync` as Linux does.
 
 use std::fs::File;
@@ -9,6 +9,7 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use dhow_tree::Open;
 use rustix::io::Errno;
 use wasmtime_wasi::FsPerms;
 use wasmtime_wasi::cli::WasiCliCtxView;
@@ -19,7 +20,6 @@ use wasmtime_wasi::p2::{
     DynInputStream, DynOutputStream, InputStream, OutputStream, Pollable, StreamError, StreamResult,
 };
 
-use crate::files::claims::Open;
 use crate::files::writer::PERMIT_BYTES;
 use crate::pod::StopNotice;
 
@@ -66,17 +66,18 @@ impl Device {
         } else if open.write && (self.is_input() || self == Self::CaBundle) {
             return Err(Errno::ACCESS.into());
         }
-        let mut file = self.host_file()?;
-        file.open_mode.set(OpenMode::READ, open.read || !open.write);
-        file.open_mode.set(OpenMode::WRITE, open.write);
-        Ok(Descriptor::File(file))
+        let mut mode = OpenMode::empty();
+        mode.set(OpenMode::READ, open.read || !open.write);
+        mode.set(OpenMode::WRITE, open.write);
+        // A descriptor of its own, so that it counts as an open file.
+        Ok(Descriptor::File(wasi::File::new(self.host_file()?.try_clone()?, FsPerms::ReadOnly, mode, false)))
     }
 
-    pub(crate) fn host_file(self) -> io::Result<wasi::File> {
-        static FILES: [OnceLock<wasi::File>; Device::StopNotice as usize + 1] = [const { OnceLock::new() }; _];
+    pub(crate) fn host_file(self) -> io::Result<&'static File> {
+        static FILES: [OnceLock<File>; Device::StopNotice as usize + 1] = [const { OnceLock::new() }; _];
         let shared = &FILES[self as usize];
         if let Some(file) = shared.get() {
-            return Ok(file.clone());
+            return Ok(file);
         }
         let file = match self {
             Self::Null => File::open("/dev/null")?,
@@ -85,7 +86,7 @@ impl Device {
             Self::CaBundle => File::open(dhow_http::system_bundle().ok_or(Errno::NOENT)?.0)?,
             Self::Stdin | Self::Stdout | Self::Stderr | Self::StopNotice => OwnedFd::from(io::pipe()?.0).into(),
         };
-        Ok(shared.get_or_init(|| wasi::File::new(file, FsPerms::ReadOnly, OpenMode::READ, false)).clone())
+        Ok(shared.get_or_init(|| file))
     }
 
     /// Returns the stream that reads it, or `None` if its host file has the data.

@@ -1,114 +1,80 @@
 //! Remembers where in the container each of an instance's descriptors is, and how it was opened.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use dhow_runtime_contract::Mount;
+use dhow_tree::{Base, PATH_BYTES_MAX, normalize};
 use dhow_volume::Flush;
 use wasmtime::component::Resource;
 use wasmtime_wasi::filesystem::Descriptor;
 
 use crate::files::devices::Device;
+use crate::files::working_dir::Rule;
 
-/// The longest path that is remembered, as on Linux. A deeper file goes by the path of a directory above it.
-const PATH_BYTES_MAX: usize = 4096;
-
-/// A part of a container's file system.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Area {
-    #[default]
-    Volume,
-    /// A directory of the container's own, into which single files of volumes are linked.
-    MountedFiles,
-    /// The image, the scratch directories and the files of the service account.
-    Own,
+/// What a descriptor stands for.
+#[derive(Clone)]
+pub(crate) enum Handle {
     Device(Device),
-}
-
-impl Area {
-    pub(crate) fn of(mount: &Mount) -> Self {
-        match mount.volume {
-            Some(_) => Self::Volume,
-            None if mount.guest == "/" && mount.read_only => Self::Own,
-            None => Self::MountedFiles,
-        }
-    }
-}
-
-/// A path as the guest named it. Symbolic links and later renames are not followed.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Location {
-    pub(crate) area: Area,
-    /// Absolute and normalized. The root is empty.
-    pub(crate) path: String,
-}
-
-impl Location {
-    fn join(&self, relative: &str) -> Self {
-        let mut path = self.path.clone();
-        let mut is_exact = !relative.starts_with('/');
-        for name in relative.split('/').take(PATH_BYTES_MAX) {
-            match name {
-                "" | "." => {}
-                ".." => path.truncate(path.rfind('/').unwrap_or(0)),
-                _ if path.len() + name.len() < PATH_BYTES_MAX => path.extend(["/", name]),
-                _ => {
-                    is_exact = false;
-                    break;
-                }
-            }
-        }
-        let is_file = is_exact && !relative.ends_with(['/', '.']) && !relative.is_empty();
-        let area = match self.area {
-            Area::Device(_) => Area::Own,
-            area => Device::at(&path).filter(|_| is_file).map_or(area, Area::Device),
-        };
-        Self { area, path }
-    }
-}
-
-struct Opened {
-    location: Location,
-    /// What follows each write, for `O_SYNC` and `O_DSYNC`.
-    sync: Option<Flush>,
+    File {
+        /// What follows each write, for `O_SYNC` and `O_DSYNC`.
+        sync: Option<Flush>,
+        /// Its path, if it is a file of the image, which must be copied before it is changed or locked.
+        in_image: Option<String>,
+    },
+    Directory {
+        base: Base,
+        /// Set if the descriptor holds only a placeholder, because the directory is known by its path.
+        is_by_path: bool,
+        rule: Option<Arc<Rule>>,
+    },
 }
 
 #[derive(Default)]
 pub(crate) struct Handles {
-    by_handle: BTreeMap<u32, Opened>,
-    /// Whether the instance has used files that others may change.
-    pub(crate) has_used_volume: bool,
+    by_handle: BTreeMap<u32, Handle>,
+    /// Whether the instance has used files that others may change. Its calls set this on other threads.
+    has_used_volume: Option<Arc<AtomicBool>>,
+    /// Whether the instance has called `initial-cwd`.
+    pub(crate) has_asked_for_working_dir: bool,
 }
 
 impl Handles {
     /// Records a new descriptor. Every new descriptor needs this, because handles are reused.
-    pub(crate) fn set(&mut self, fd: &Resource<Descriptor>, location: Location, sync: Option<Flush>) {
-        self.by_handle.insert(fd.rep(), Opened { location, sync });
+    pub(crate) fn set(&mut self, fd: &Resource<Descriptor>, handle: Handle) {
+        self.by_handle.insert(fd.rep(), handle);
     }
 
     pub(crate) fn close(&mut self, fd: &Resource<Descriptor>) {
         self.by_handle.remove(&fd.rep());
     }
 
-    /// Returns the location of a path that is relative to a directory.
-    pub(crate) fn locate(&self, dir: &Resource<Descriptor>, path: &str) -> Location {
-        self.by_handle.get(&dir.rep()).map(|dir| dir.location.join(path)).unwrap_or_default()
+    pub(crate) fn get(&self, fd: &Resource<Descriptor>) -> Option<&Handle> {
+        self.by_handle.get(&fd.rep())
+    }
+
+    /// Returns the canonical form of a file's path that is relative to a directory, without looking at any file.
+    pub(crate) fn literal_path(&self, dir: &Resource<Descriptor>, path: &str) -> Option<String> {
+        let Handle::Directory { base, .. } = self.get(dir)? else { return None };
+        let names_file =
+            (1..PATH_BYTES_MAX).contains(&path.len()) && !path.starts_with('/') && !path.ends_with(['/', '.']);
+        names_file.then(|| normalize(&format!("{}/{path}", base.path())))
     }
 
     pub(crate) fn device(&self, fd: &Resource<Descriptor>) -> Option<Device> {
-        if let Area::Device(device) = self.area(fd) { Some(device) } else { None }
+        if let Handle::Device(device) = self.get(fd)? { Some(*device) } else { None }
     }
 
     pub(crate) fn sync(&self, fd: &Resource<Descriptor>) -> Option<Flush> {
-        self.by_handle.get(&fd.rep())?.sync
+        if let Handle::File { sync, .. } = self.get(fd)? { *sync } else { None }
     }
 
-    /// Records an operation on a descriptor.
-    pub(crate) fn note_use(&mut self, fd: &Resource<Descriptor>) {
-        self.has_used_volume |= matches!(self.area(fd), Area::Volume | Area::MountedFiles);
+    pub(crate) fn volume_use(&mut self) -> Arc<AtomicBool> {
+        self.has_used_volume.get_or_insert_default().clone()
     }
 
-    fn area(&self, fd: &Resource<Descriptor>) -> Area {
-        self.by_handle.get(&fd.rep()).map(|opened| opened.location.area).unwrap_or_default()
+    pub(crate) fn has_used_volume(&self) -> bool {
+        self.has_used_volume.as_ref().is_some_and(|has| has.load(Ordering::Relaxed))
     }
 }
 
@@ -118,7 +84,7 @@ mod tests {
 
     #[test]
     fn a_device_is_found_from_any_directory() {
-        let too_long = format!("null/{}", "x".repeat(PATH_BYTES_MAX));
+        let too_long = format!("{}null", "./".repeat(PATH_BYTES_MAX));
         for (dir, relative, device) in [
             ("/dev", "stdout", Some(Device::Stdout)),
             ("", "./dev//null", Some(Device::Null)),
@@ -130,8 +96,14 @@ mod tests {
             ("/dev", "null/", None),
             ("/dev", &too_long, None),
         ] {
-            let found = Location { area: Area::Own, path: dir.to_owned() }.join(relative);
-            assert_eq!(found.area, device.map_or(Area::Own, Area::Device), "{dir} {relative}");
+            let mut handles = Handles::default();
+            let fd = Resource::new_borrow(0);
+            handles.set(&fd, Handle::Directory { base: Base::at(dir), is_by_path: true, rule: None });
+            assert_eq!(
+                handles.literal_path(&fd, relative).and_then(|path| Device::at(&path)),
+                device,
+                "{dir} {relative}"
+            );
         }
     }
 }

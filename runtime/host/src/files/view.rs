@@ -1,23 +1,20 @@
-//! `wasi:filesystem` with the limits of a container: open files, timeouts, bytes read and written, quotas of volumes in
-//! memory. `wasmtime-wasi` does the work, except for changes to claims ([`crate::files::claims`]).
+//! `wasi:filesystem` with the limits of a container: open files, timeouts, bytes read and written, and quotas. Paths go to
+//! the container's tree ([`crate::files::calls`]), and changes of a claim to its volume ([`crate::files::claims`]).
 
-mod opening;
+pub(crate) mod descriptors;
 
-use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dhow_runtime_contract::Scratch;
-use dhow_tasks::spawn_blocking;
 use dhow_volume::{Flush, Offset, Volume};
-use rustix::fs::{FileType, fstat};
-use rustix::io::Errno;
+use rustix::fs::FileType;
 use tokio::time::{Instant, timeout, timeout_at};
 use wasmtime::component::{HasData, Resource, ResourceTableError};
 use wasmtime_wasi::cli::{WasiCliCtx, WasiCliCtxView};
 use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystemCtxView};
+use wasmtime_wasi::p2::bindings::clocks::wall_clock::Datetime;
 use wasmtime_wasi::p2::bindings::filesystem::types::{
     Advice, DescriptorFlags, DescriptorStat, DescriptorType, DirectoryEntry, DirectoryEntryStream, ErrorCode, Filesize,
     Host, HostDescriptor, HostDirectoryEntryStream, MetadataHashValue, NewTimestamp, OpenFlags, PathFlags,
@@ -29,14 +26,13 @@ use wasmtime_wasi::p2::{
 use crate::accounts::background::{GENERAL, in_turn};
 use crate::accounts::file_account::{FileAccount, file_of};
 use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
-use crate::files::api_access::AccessDir;
-use crate::files::claims::{Claimed, Claims, Pair, flag_of, locks, open_of, times_of};
-use crate::files::first_mount::{PathCheck, PathUse};
+use crate::files::Files;
+use crate::files::claims::{Claimed, Claims, flag_of, open_of, times_of};
 use crate::files::handles::Handles;
-use crate::files::listing;
 use crate::files::reader::FileReader;
 use crate::files::writer::FileWriter;
 use crate::pod::StopNotice;
+use descriptors::conversions;
 
 /// How long one operation on a file may take. A disk that hangs, or a pipe that nobody writes to, is then an error that
 /// the guest sees; ordinary disks answer a thousand times as fast.
@@ -52,39 +48,33 @@ impl HasData for Filesystem {
 /// The files of one instance.
 pub(crate) struct FilesystemView<'a> {
     pub(crate) inner: WasiFilesystemCtxView<'a>,
-    pub(crate) account: Arc<FileAccount>,
-    pub(crate) access: Option<Arc<AccessDir>>,
-    pub(crate) scratch: &'a [Scratch],
+    pub(crate) files: &'a Files,
     pub(crate) cli: &'a mut WasiCliCtx,
     pub(crate) stop: &'a Arc<StopNotice>,
     pub(crate) handles: &'a mut Handles,
     pub(crate) claims: &'a mut Claims,
-    pub(crate) path_check: Option<&'a PathCheck>,
 }
 
-/// Traps if the path of a Go program misses its files. This is not a method, because a view is not `Sync`.
-async fn check_path(check: Option<&PathCheck>, fd: u32, path: &str, usage: PathUse) -> FsResult<()> {
-    let Some(check) = check else { return Ok(()) };
-    bounded(async { Box::pin(check.check(fd, path, usage)).await.map_err(FsError::trap) }).await
-}
+conversions!(Datetime, FsError);
 
 /// Ends an operation that hangs. Its thread stays with it until it comes back; nobody waits for that.
 async fn bounded<T, E: Into<FsError>>(operation: impl Future<Output = Result<T, E>>) -> FsResult<T> {
     timeout(OPERATION_MAX, in_turn(&GENERAL, operation)).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
 }
 
-/// Bounds a rename or link in a claim. `wasmtime-wasi` would report `EXDEV` as an I/O error.
-async fn crossed(operation: impl Future<Output = io::Result<()>>) -> FsResult<()> {
-    let is_apart = |error: &io::Error| error.kind() == io::ErrorKind::CrossesDevices;
-    let convert = |error| if is_apart(&error) { ErrorCode::CrossDevice.into() } else { FsError::from(error) };
-    bounded(async { operation.await.map_err(convert) }).await
+/// The same for an operation of Dhow's own.
+async fn done<T>(operation: impl Future<Output = io::Result<T>>) -> FsResult<T> {
+    bounded(async { operation.await.map_err(error_of) }).await
 }
 
 /// Ends a comparison that hangs. It has no error that a guest could be told, and a wrong answer may cost it a file: so it
 /// is a trap.
-pub(crate) async fn compared(comparison: impl Future<Output = wasmtime::Result<bool>>) -> wasmtime::Result<bool> {
+pub(crate) async fn compared(
+    statuses: impl Future<Output = io::Result<[dhow_tree::Status; 2]>>,
+) -> wasmtime::Result<bool> {
     let hangs = |_| wasmtime::Error::msg(format!("`is-same-object` did not finish within {OPERATION_MAX:?}"));
-    timeout(OPERATION_MAX, comparison).await.map_err(hangs)?
+    let [one, other] = timeout(OPERATION_MAX, statuses).await.map_err(hangs)??;
+    Ok(one.id == other.id)
 }
 
 impl Host for FilesystemView<'_> {
@@ -97,42 +87,71 @@ impl Host for FilesystemView<'_> {
     }
 }
 
-/// Operations that are `wasmtime-wasi`'s but for their end, and for what they need first. In a claim, those that
-/// change something pass its volume.
-macro_rules! bounded {
-    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, device $at:ident $of:ident)? $(, uses $usage:ident $path:ident)? $(, needs $need:ident)? $(, changes $change:ident $with:tt)?;)*) => {$(
-        async fn $name(&mut self, fd: Resource<Descriptor>, $($arg: $ty),*) -> FsResult<$ret> {
-            $(if let Some(device) = self.device_at(&fd, &$at)?? {
-                let found = bounded(self.inner.$of(Resource::new_borrow(device.rep()))).await;
-                self.inner.table.delete(device)?;
-                return found;
-            })?
-            self.look(&fd).await?;
-            $(check_path(self.path_check, fd.rep(), &$path, PathUse::$usage).await?;)?
-            $(self.take(&fd, SpaceNeeded::$need).await?;)?
-            $(if let Some(claimed) = self.claimed(&fd)? {
-                return bounded(claimed.$change $with).await;
-            })?
-            bounded(self.inner.$name(fd, $($arg),*)).await
-        }
-    )*};
-}
-
 impl HostDescriptor for FilesystemView<'_> {
-    bounded! {
-        sync_data() -> (), changes sync(Flush::Data);
-        set_size(size: Filesize) -> (), changes set_size(size);
-        set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
-        sync() -> (), changes sync(Flush::All);
-        stat() -> DescriptorStat;
-        stat_at(flags: PathFlags, path: String) -> DescriptorStat, device path stat, uses Find path;
-        set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
-            changes set_times_at(flags.contains(PathFlags::SYMLINK_FOLLOW), path, times_of!(accessed, modified));
-        readlink_at(path: String) -> String;
-        symlink_at(target: String, path: String) -> (), needs Link, changes symlink(target, path);
-        unlink_file_at(path: String) -> (), changes remove_file(path);
-        metadata_hash() -> MetadataHashValue;
-        metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue, device path metadata_hash;
+    async fn sync(&mut self, fd: Resource<Descriptor>) -> FsResult<()> {
+        done(self.subject(&fd)??.sync(Flush::All)).await
+    }
+
+    async fn sync_data(&mut self, fd: Resource<Descriptor>) -> FsResult<()> {
+        done(self.subject(&fd)??.sync(Flush::Data)).await
+    }
+
+    async fn set_size(&mut self, fd: Resource<Descriptor>, size: Filesize) -> FsResult<()> {
+        done(self.subject(&fd)??.set_size(size)).await
+    }
+
+    async fn set_times(
+        &mut self,
+        fd: Resource<Descriptor>,
+        accessed: NewTimestamp,
+        modified: NewTimestamp,
+    ) -> FsResult<()> {
+        done(self.subject(&fd)??.set_times(times_of!(accessed, modified))).await
+    }
+
+    async fn stat(&mut self, fd: Resource<Descriptor>) -> FsResult<DescriptorStat> {
+        Ok(self.status(&fd).await?.0)
+    }
+
+    async fn metadata_hash(&mut self, fd: Resource<Descriptor>) -> FsResult<MetadataHashValue> {
+        Ok(self.status(&fd).await?.1)
+    }
+
+    async fn stat_at(&mut self, fd: Resource<Descriptor>, flags: PathFlags, path: String) -> FsResult<DescriptorStat> {
+        Ok(self.status_at(&fd, flags, path).await?.0)
+    }
+
+    async fn metadata_hash_at(
+        &mut self,
+        fd: Resource<Descriptor>,
+        flags: PathFlags,
+        path: String,
+    ) -> FsResult<MetadataHashValue> {
+        Ok(self.status_at(&fd, flags, path).await?.1)
+    }
+
+    async fn set_times_at(
+        &mut self,
+        fd: Resource<Descriptor>,
+        flags: PathFlags,
+        path: String,
+        accessed: NewTimestamp,
+        modified: NewTimestamp,
+    ) -> FsResult<()> {
+        let times = times_of!(accessed, modified);
+        done(self.call(&fd, path)??.set_times(flags.contains(PathFlags::SYMLINK_FOLLOW), times)).await
+    }
+
+    async fn readlink_at(&mut self, fd: Resource<Descriptor>, path: String) -> FsResult<String> {
+        done(self.call(&fd, path)??.read_link()).await
+    }
+
+    async fn symlink_at(&mut self, fd: Resource<Descriptor>, target: String, path: String) -> FsResult<()> {
+        done(self.call(&fd, path)??.symlink(target)).await
+    }
+
+    async fn unlink_file_at(&mut self, fd: Resource<Descriptor>, path: String) -> FsResult<()> {
+        done(self.call(&fd, path)??.remove_file()).await
     }
 
     async fn advise(
@@ -142,44 +161,24 @@ impl HostDescriptor for FilesystemView<'_> {
         len: Filesize,
         advice: Advice,
     ) -> FsResult<()> {
-        // All guests share a device's file, so none may lock it.
-        if self.handles.device(&fd).is_some() {
-            return Ok(());
+        match self.lock(&fd, offset, len, advice)?.map_err(error_of)? {
+            Some(lock) => done(lock.run()).await,
+            None if self.handles.device(&fd).is_some() => Ok(()),
+            None => bounded(self.inner.advise(fd, offset, len, advice)).await,
         }
-        if offset == locks::REQUEST_OFFSET {
-            return bounded(self.for_locks(&fd)?.request_lock(len)).await;
-        }
-        self.look(&fd).await?;
-        bounded(self.inner.advise(fd, offset, len, advice)).await
     }
 
     async fn create_directory_at(&mut self, fd: Resource<Descriptor>, path: String) -> FsResult<()> {
-        self.look(&fd).await?;
-        check_path(self.path_check, fd.rep(), &path, PathUse::Create).await?;
-        self.take(&fd, SpaceNeeded::Directory).await?;
-        match self.claimed(&fd)? {
-            _ if path.ends_with(locks::SUFFIX) => {
-                bounded(self.for_locks(&fd)?.create_lock_dir(path, self.open_files())).await
-            }
-            Some(claimed) => bounded(claimed.create_dir(path)).await,
-            None => bounded(self.inner.create_directory_at(fd, path)).await,
-        }
+        let open = self.lockable_files(&path);
+        done(self.call(&fd, path)??.create_dir(open)).await
     }
 
     async fn remove_directory_at(&mut self, fd: Resource<Descriptor>, path: String) -> FsResult<()> {
-        self.look(&fd).await?;
-        match self.claimed(&fd)? {
-            _ if path.ends_with(locks::SUFFIX) => bounded(self.for_locks(&fd)?.remove_lock_dir(path)).await,
-            Some(claimed) => bounded(claimed.remove_dir(path)).await,
-            None => bounded(self.inner.remove_directory_at(fd, path)).await,
-        }
+        done(self.call(&fd, path)??.remove_dir()).await
     }
 
     async fn read_directory(&mut self, fd: Resource<Descriptor>) -> FsResult<Resource<DirectoryEntryStream>> {
-        self.look(&fd).await?;
-        let Descriptor::Dir(dir) = self.inner.table.get(&fd)? else { return Err(ErrorCode::NotDirectory.into()) };
-        let dir = dir.dir.clone();
-        let entries = bounded(async { io::Result::Ok(spawn_blocking(move || listing::read(&dir)).await??) }).await?;
+        let entries = done(self.dir_call(&fd)??.list()).await?;
         Ok(Resource::new_own(self.inner.table.push::<Entries>(entries.into_iter())?.rep()))
     }
 
@@ -200,34 +199,9 @@ impl HostDescriptor for FilesystemView<'_> {
         open_flags: OpenFlags,
         flags: DescriptorFlags,
     ) -> FsResult<Resource<Descriptor>> {
-        let (open, location) = (open_of!(path_flags, open_flags, flags), self.handles.locate(&fd, &path));
-        if let Some(device) = self.open_device(&location, open)?? {
-            return Ok(device);
-        }
-        self.look(&fd).await?;
-        let usage = if open_flags.contains(OpenFlags::CREATE) { PathUse::Create } else { PathUse::Open };
-        check_path(self.path_check, fd.rep(), &path, usage).await?;
-        // WASI has no name for "too many open files"; this is the one for what the host has no more of.
-        let room = self.account.room().ok_or(ErrorCode::InsufficientMemory)?;
-        if open_flags.contains(OpenFlags::CREATE) && self.take(&fd, SpaceNeeded::Name).await.is_err() {
-            // What is there already can be opened all the same, also to be emptied.
-            let there = self.stat_at(Resource::new_borrow(fd.rep()), path_flags, path.clone()).await;
-            there.map_err(|_| ErrorCode::InsufficientSpace)?;
-        }
-        let volume = self.claims.volume(&fd).cloned();
-        // `wasmtime-wasi` refuses the flags for synchronous writes.
-        let flags = flags & (DescriptorFlags::READ | DescriptorFlags::WRITE | DescriptorFlags::MUTATE_DIRECTORY);
-        let opened = match self.claimed(&fd)?.filter(|_| open.changes()) {
-            Some(claimed) => self.inner.table.push(bounded(claimed.open(path, open)).await?)?,
-            None => bounded(self.inner.open_at(fd, path_flags, path, open_flags, flags)).await?,
-        };
-        self.claims.set(&opened, volume);
-        self.note_opened(&opened, location, open)?;
-        room.take(self.inner.table.get(&opened)?);
-        if let Some(claimed) = self.claimed(&opened)? {
-            bounded(claimed.opened()).await?;
-        }
-        Ok(opened)
+        let (open, sync) = open_of!(path_flags, open_flags, flags);
+        let opened = done(self.call(&fd, path)??.open(open, sync)).await?;
+        Ok(self.adopt(opened)?)
     }
 
     async fn link_at(
@@ -238,13 +212,8 @@ impl HostDescriptor for FilesystemView<'_> {
         to: Resource<Descriptor>,
         new_path: String,
     ) -> FsResult<()> {
-        self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
-        self.take(&to, SpaceNeeded::Name).await?;
-        if let Some(pair) = self.pair(&fd, &to)? {
-            return crossed(pair.link(flags.contains(PathFlags::SYMLINK_FOLLOW), path, new_path)).await;
-        }
-        let dirs = self.files(&fd, &to)?;
-        told_apart(bounded(self.inner.link_at(fd, flags, path, to, new_path)).await, dirs).await
+        let to = self.call(&to, new_path)??;
+        done(self.call(&fd, path)??.link(flags.contains(PathFlags::SYMLINK_FOLLOW), to)).await
     }
 
     async fn rename_at(
@@ -254,15 +223,8 @@ impl HostDescriptor for FilesystemView<'_> {
         to: Resource<Descriptor>,
         new_path: String,
     ) -> FsResult<()> {
-        check_path(self.path_check, to.rep(), &new_path, PathUse::Create).await?;
-        self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
-        let (dirs, target) = (self.files(&fd, &to)?, self.handles.locate(&to, &new_path));
-        match self.pair(&fd, &to)? {
-            Some(pair) => crossed(pair.rename(path, new_path)).await?,
-            None => told_apart(bounded(self.inner.rename_at(fd, path, to, new_path)).await, dirs).await?,
-        }
-        self.note_written(&target);
-        Ok(())
+        let to = self.call(&to, new_path)??;
+        done(self.call(&fd, path)??.rename(to)).await
     }
 
     async fn read(&mut self, fd: Resource<Descriptor>, len: Filesize, offset: Filesize) -> FsResult<(Vec<u8>, bool)> {
@@ -275,7 +237,7 @@ impl HostDescriptor for FilesystemView<'_> {
         }
         self.claims.check(&fd)?;
         let read = bounded(self.inner.read(fd, len, offset)).await?;
-        self.account.count_read(read.0.len());
+        self.files.account().count_read(read.0.len());
         Ok(read)
     }
 
@@ -301,7 +263,7 @@ impl HostDescriptor for FilesystemView<'_> {
             }
         };
         let written = bounded(write).await?;
-        self.account.count_written(usize::try_from(written).unwrap_or(usize::MAX));
+        self.files.account().count_written(usize::try_from(written).unwrap_or(usize::MAX));
         match self.handles.sync(&fd) {
             Some(Flush::All) => self.sync(fd).await?,
             Some(Flush::Data) => self.sync_data(fd).await?,
@@ -317,7 +279,7 @@ impl HostDescriptor for FilesystemView<'_> {
         let Descriptor::File(file) = self.inner.table.get(&fd)? else { return Err(ErrorCode::IsDirectory.into()) };
         let reader: DynInputStream = Box::new(FileReader::new(file.file.clone(), offset));
         let volume = self.claims.volume(&fd).cloned();
-        let stream: DynInputStream = Box::new(Guarded { volume, ..Guarded::new(reader, &self.account) });
+        let stream: DynInputStream = Box::new(Guarded { volume, ..Guarded::new(reader, self.files.account()) });
         Ok(self.inner.table.push(stream)?)
     }
 
@@ -330,7 +292,9 @@ impl HostDescriptor for FilesystemView<'_> {
     }
 
     async fn is_same_object(&mut self, a: Resource<Descriptor>, b: Resource<Descriptor>) -> wasmtime::Result<bool> {
-        compared(self.inner.is_same_object(a, b)).await
+        let a = self.subject(&a)??;
+        let b = self.subject(&b)??;
+        compared(async { Ok([a.status().await?, b.status().await?]) }).await
     }
 
     fn drop(&mut self, fd: Resource<Descriptor>) -> wasmtime::Result<()> {
@@ -341,85 +305,44 @@ impl HostDescriptor for FilesystemView<'_> {
 }
 
 impl FilesystemView<'_> {
-    /// What bounds a file, or the files of a directory.
+    /// Describes an open file or directory in one operation.
+    pub(crate) async fn status(&mut self, fd: &Resource<Descriptor>) -> FsResult<(DescriptorStat, MetadataHashValue)> {
+        let status = done(self.subject(fd)??.status()).await?;
+        Ok((stat_of(status), hash_of(status)))
+    }
+
+    /// The same for a path.
+    pub(crate) async fn status_at(
+        &mut self,
+        dir: &Resource<Descriptor>,
+        flags: PathFlags,
+        path: String,
+    ) -> FsResult<(DescriptorStat, MetadataHashValue)> {
+        let status = done(self.call(dir, path)??.status(flags.contains(PathFlags::SYMLINK_FOLLOW))).await?;
+        Ok((stat_of(status), hash_of(status)))
+    }
+
+    /// Identifies an entry of a directory's listing.
+    pub(crate) async fn entry_hash(&mut self, dir: &Resource<Descriptor>, name: String) -> FsResult<MetadataHashValue> {
+        let mut call = self.dir_call(dir)??;
+        call.path = name;
+        done(call.status(false)).await.map(hash_of)
+    }
+
+    /// Returns the quota of an open file.
     pub(crate) fn quota(
         &self,
         fd: &Resource<Descriptor>,
     ) -> Result<io::Result<Option<Arc<Quota>>>, ResourceTableError> {
         Ok(match self.claims.volume(fd) {
-            Some(volume) => Ok(self.account.claim_quota(volume)),
-            None => self.account.quota(file_of(self.inner.table.get(fd)?)),
+            Some(volume) => Ok(self.files.account().claim_quota(volume)),
+            None => self.files.account().quota(file_of(self.inner.table.get(fd)?)),
         })
     }
 
     /// Returns the writer for a descriptor in a claim.
     pub(crate) fn claimed(&self, fd: &Resource<Descriptor>) -> Result<Option<Claimed>, ResourceTableError> {
         Ok(self.claims.get(fd, self.inner.table.get(fd)?))
-    }
-
-    /// Returns the writer for an operation on the locks of a program's own SQLite.
-    pub(crate) fn for_locks(&mut self, fd: &Resource<Descriptor>) -> Result<Claimed, ResourceTableError> {
-        Ok(self.claims.for_locks(fd, self.inner.table.get(fd)?))
-    }
-
-    /// Returns the files that the instance has open, without directories.
-    pub(crate) fn open_files(&mut self) -> Vec<Arc<File>> {
-        let descriptors = self.inner.table.iter_mut().filter_map(|entry| entry.downcast_ref::<Descriptor>());
-        descriptors.filter(|it| matches!(it, Descriptor::File(_))).map(|it| file_of(it).clone()).collect()
-    }
-
-    /// Returns the writer for a rename or link, if either directory is in a claim.
-    pub(crate) fn pair(
-        &self,
-        from: &Resource<Descriptor>,
-        to: &Resource<Descriptor>,
-    ) -> Result<Option<Pair>, ResourceTableError> {
-        let end = |fd| Ok::<_, ResourceTableError>((self.claimed(fd)?, self.inner.table.get(fd)?));
-        Ok(Pair::new([end(from)?, end(to)?]))
-    }
-
-    /// Sees to it that there are files behind a directory that the node fills only for those who look. Guests ask for the type
-    /// and flags of each directory when they begin: that is no look.
-    async fn look(&mut self, fd: &Resource<Descriptor>) -> FsResult<()> {
-        self.handles.note_use(fd);
-        self.claims.check(fd)?;
-        if let Some(access) = self.access.clone()
-            && access.is(self.inner.table.get(fd)?)
-        {
-            let (dir, _) = access.open().await?;
-            *self.inner.table.get_mut(fd)? = Descriptor::Dir(dir);
-        }
-        Ok(())
-    }
-
-    /// Takes room in the volume of a directory.
-    async fn take(&mut self, dir: &Resource<Descriptor>, need: SpaceNeeded) -> FsResult<()> {
-        Ok(take(self.quota(dir)??, need).await?)
-    }
-
-    /// Fails with `apart` if no file may go from one directory to the other. All volumes in memory lie on one file system; but as
-    /// each has a bound, they are to a guest what they are elsewhere: file systems of their own.
-    pub(crate) fn one_volume<E: From<ResourceTableError>>(
-        &mut self,
-        one: &Resource<Descriptor>,
-        other: &Resource<Descriptor>,
-        apart: E,
-    ) -> Result<(), E> {
-        self.handles.note_use(one);
-        self.handles.note_use(other);
-        match (self.quota(one)?, self.quota(other)?) {
-            (Ok(one), Ok(other)) if one.as_ref().map(Arc::as_ptr) == other.as_ref().map(Arc::as_ptr) => Ok(()),
-            _ => Err(apart),
-        }
-    }
-
-    /// What stands behind two descriptors.
-    pub(crate) fn files(
-        &self,
-        one: &Resource<Descriptor>,
-        other: &Resource<Descriptor>,
-    ) -> Result<[Arc<File>; 2], ResourceTableError> {
-        Ok([file_of(self.inner.table.get(one)?).clone(), file_of(self.inner.table.get(other)?).clone()])
     }
 
     /// Returns the stream of a device. It has no timeout, and does not count as use of the disk.
@@ -457,39 +380,24 @@ impl FilesystemView<'_> {
             Some(quota) => Box::new(Bounded::new(inner, quota, at)),
             None => inner,
         };
-        let stream: DynOutputStream = Box::new(Guarded::new(inner, &self.account));
+        let stream: DynOutputStream = Box::new(Guarded::new(inner, self.files.account()));
         Ok(self.inner.table.push(stream)?)
     }
 }
 
-/// `wasmtime-wasi` has no code for a move from one file system to another, which programs answer by copying. It tells of an I/O
-/// error: this gives that its own code.
-async fn told_apart(done: FsResult<()>, dirs: [Arc<File>; 2]) -> FsResult<()> {
-    let Err(error) = done else { return Ok(()) };
-    Err(match error.downcast() {
-        Ok(ErrorCode::Io) if on_different_filesystems(dirs).await => ErrorCode::CrossDevice.into(),
-        Ok(code) => code.into(),
-        Err(trap) => FsError::trap(trap),
-    })
-}
-
-/// Whether two directories are on different file systems, as far as can be determined before the timeout.
-pub(crate) async fn on_different_filesystems([one, other]: [Arc<File>; 2]) -> bool {
-    let compare = spawn_blocking(move || Ok::<_, Errno>(fstat(&one)?.st_dev != fstat(&other)?.st_dev));
-    matches!(timeout(OPERATION_MAX, compare).await, Ok(Ok(Ok(true))))
-}
-
-/// Takes room in a volume, if that is bounded.
-pub(crate) async fn take(quota: Option<Arc<Quota>>, need: SpaceNeeded) -> io::Result<()> {
-    let taken = match quota {
-        Some(quota) => quota.take(need).await,
-        None => true,
-    };
-    if taken { Ok(()) } else { Err(Errno::NOSPC.into()) }
+fn type_of(kind: FileType) -> DescriptorType {
+    match kind {
+        FileType::RegularFile => DescriptorType::RegularFile,
+        FileType::Directory => DescriptorType::Directory,
+        FileType::Symlink => DescriptorType::SymbolicLink,
+        FileType::CharacterDevice => DescriptorType::CharacterDevice,
+        FileType::BlockDevice => DescriptorType::BlockDevice,
+        FileType::Fifo | FileType::Socket | FileType::Unknown => DescriptorType::Unknown,
+    }
 }
 
 /// The table's entry for a [`DirectoryEntryStream`], which has no public constructor.
-type Entries = std::vec::IntoIter<Result<listing::Entry, Errno>>;
+type Entries = std::vec::IntoIter<dhow_tree::Entry>;
 
 impl HostDirectoryEntryStream for FilesystemView<'_> {
     async fn read_directory_entry(
@@ -498,15 +406,7 @@ impl HostDirectoryEntryStream for FilesystemView<'_> {
     ) -> FsResult<Option<DirectoryEntry>> {
         let entry = self.inner.table.get_mut(&Resource::<Entries>::new_borrow(stream.rep()))?.next();
         let Some((name, kind)) = entry.transpose().map_err(io::Error::from)? else { return Ok(None) };
-        let type_ = match kind {
-            FileType::RegularFile => DescriptorType::RegularFile,
-            FileType::Directory => DescriptorType::Directory,
-            FileType::Symlink => DescriptorType::SymbolicLink,
-            FileType::CharacterDevice => DescriptorType::CharacterDevice,
-            FileType::BlockDevice => DescriptorType::BlockDevice,
-            FileType::Fifo | FileType::Socket | FileType::Unknown => DescriptorType::Unknown,
-        };
-        Ok(Some(DirectoryEntry { type_, name }))
+        Ok(Some(DirectoryEntry { type_: type_of(kind), name }))
     }
 
     fn drop(&mut self, stream: Resource<DirectoryEntryStream>) -> wasmtime::Result<()> {
@@ -640,4 +540,4 @@ impl OutputStream for Guarded<DynOutputStream> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -4,7 +4,7 @@
 use wasmtime::component::Resource;
 use wasmtime_wasi::p1::types::{Errno, Error, Fd};
 use wasmtime_wasi::p2::bindings::filesystem::types::{
-    DescriptorType, DirectoryEntry, HostDescriptor, HostDirectoryEntryStream, PathFlags,
+    DescriptorType, DirectoryEntry, HostDescriptor, HostDirectoryEntryStream,
 };
 use wiggle::{GuestMemory, GuestPtr};
 
@@ -41,16 +41,18 @@ impl Guest {
             let Some(entry) = listing.as_ref().and_then(|listing| listing.get(next)).cloned() else { break };
             next += 1;
             let directory = handle.borrow();
-            // The parent of a preopened directory is out of reach, so both dots have the directory's own inode. So do
+            // The parent of an opened directory is out of reach, so both dots have the directory's own inode. So do
             // serial ports, which have no file in it.
             let hash = if next <= DOTS.len() || self.serial_at(fd, &entry.name)?.is_some() {
                 self.guarded_files().metadata_hash(directory).await
             } else {
-                self.guarded_files().metadata_hash_at(directory, PathFlags::empty(), entry.name.clone()).await
+                self.guarded_files().entry_hash(&directory, entry.name.clone()).await
             };
             let inode = match hash.map_err(Error::from) {
                 Ok(hash) => hash.lower,
                 Err(error) if is_removed(&error) => continue,
+                // A mount that fails must not keep its parent from being listed.
+                Err(error) if error.downcast_ref() == Some(&Errno::Io) => u64::MAX,
                 Err(error) => return Err(error),
             };
             let rest = buffer.as_ptr().add(used)?.as_array(buffer.len() - used);

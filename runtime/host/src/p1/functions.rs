@@ -46,7 +46,11 @@ impl WasiSnapshotPreview1 for Guest {
     }
 
     async fn fd_advise(&mut self, _: &mut Memory<'_>, fd: Fd, offset: u64, len: u64, advice: Advice) -> Result<()> {
-        let file = self.file(fd)?.handle.borrow();
+        // A directory can be locked.
+        let file = match self.entry(fd)? {
+            Entry::Directory(directory) => directory.handle.borrow(),
+            _ => self.file(fd)?.handle.borrow(),
+        };
         Ok(self.guarded_files().advise(file, offset, len, advice.into()).await?)
     }
 

@@ -85,8 +85,7 @@ impl Guest {
             Entry::File(file) => file.handle,
             Entry::Directory(directory) => directory.handle,
         };
-        let mut files = self.guarded_files();
-        filestat(files.stat(handle.borrow()).await?, files.metadata_hash(handle.borrow()).await?)
+        filestat(self.guarded_files().status(&handle.borrow()).await?)
     }
 
     pub(super) async fn path_status(&mut self, base: Fd, lookup: Lookupflags, path: String) -> Result<Filestat> {
@@ -94,9 +93,7 @@ impl Guest {
             return Ok(only_type(Filetype::CharacterDevice));
         }
         let base = self.directory(base)?.handle;
-        let mut files = self.guarded_files();
-        let stat = files.stat_at(base.borrow(), lookup.into(), path.clone()).await?;
-        filestat(stat, files.metadata_hash_at(base.borrow(), lookup.into(), path).await?)
+        filestat(self.guarded_files().status_at(&base.borrow(), lookup.into(), path).await?)
     }
 }
 
@@ -105,7 +102,7 @@ fn only_type(filetype: Filetype) -> Filestat {
 }
 
 /// The hash covers device and inode, so it serves as the inode number of a single device.
-fn filestat(stat: DescriptorStat, hash: MetadataHashValue) -> Result<Filestat> {
+fn filestat((stat, hash): (DescriptorStat, MetadataHashValue)) -> Result<Filestat> {
     let nanos = |time: Option<Datetime>| time.map_or(Ok(0), u64::try_from);
     Ok(Filestat {
         dev: 1,

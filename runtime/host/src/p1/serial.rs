@@ -28,7 +28,7 @@ impl Guest {
             return Ok(None);
         }
         let base = self.base(base)?;
-        let path = self.guarded_files().handles.locate(&base, path).path;
+        let Some(path) = self.handles.literal_path(&base, path) else { return Ok(None) };
         Ok(self.serial_devices().find(|device| path.strip_prefix("/dev/") == Some(&device.name)).cloned())
     }
 

@@ -1,9 +1,7 @@
 //! Lists directories for WASI 0.3, with a timeout.
 
-use std::fs::File;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rustix::fs::FileType;
@@ -13,18 +11,10 @@ use wasmtime::component::{Destination, StreamProducer, StreamResult, VecBuffer};
 use wasmtime_wasi::p3::bindings::filesystem::types::{DescriptorType, DirectoryEntry, ErrorCode};
 
 use super::filesystem::{Ended, report_end};
-use crate::accounts::background::spawn_file_work;
-use crate::files::api_access::AccessDir;
-use crate::files::listing;
+use crate::accounts::background::{GENERAL, in_turn, sponsored};
+use crate::files::calls::Call;
 use crate::files::view::OPERATION_MAX;
 use crate::guest::Guest;
-
-/// The directory that is listed.
-pub(super) enum Listed {
-    Open(Arc<File>),
-    /// Its files are made now.
-    Access(Arc<AccessDir>),
-}
 
 /// What lies in a directory, up to the first thing that went wrong.
 type Entries = (Vec<DirectoryEntry>, Result<(), ErrorCode>);
@@ -37,18 +27,13 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub(super) fn new(dir: Listed, ended: Ended) -> Self {
+    pub(super) fn new(dir: Call, ended: Ended) -> Self {
         let work = async move {
-            let dir = match dir {
-                Listed::Open(dir) => dir,
-                Listed::Access(access) => match access.open().await {
-                    Ok((dir, _)) => dir.dir,
-                    Err(error) => return (Vec::new(), Err(ErrorCode::from(&error))),
-                },
-            };
-            let listed = timeout(OPERATION_MAX, spawn_file_work(move || list(&dir))).await;
-            let failed = || (Vec::new(), Err(ErrorCode::Io));
-            listed.map_or_else(|_| failed(), |listed| listed.unwrap_or_else(|_| failed()))
+            // A task of its own, because a stream that its guest stops polling must not keep a turn on the file threads.
+            let task = wasmtime_wasi::runtime::spawn(sponsored(timeout(OPERATION_MAX, in_turn(&GENERAL, dir.list()))));
+            let mut entries = Vec::new();
+            let how = add(task.await.unwrap_or_else(|elapsed| Err(elapsed.into())), &mut entries);
+            (entries, how.map_err(|error| ErrorCode::from(&error)))
         };
         Self { work: Some(Box::pin(work)), ended: Some(ended) }
     }
@@ -88,22 +73,15 @@ impl Drop for Listing {
     }
 }
 
-fn list(dir: &File) -> Entries {
-    let mut entries = Vec::new();
-    let how = add(dir, &mut entries);
-    (entries, how)
-}
-
-fn add(dir: &File, entries: &mut Vec<DirectoryEntry>) -> Result<(), ErrorCode> {
-    let failed = |errno| ErrorCode::from(&io::Error::from(errno));
-    for entry in listing::read(dir).map_err(failed)? {
-        let (name, kind) = entry.map_err(failed)?;
+fn add(listed: io::Result<Vec<dhow_tree::Entry>>, entries: &mut Vec<DirectoryEntry>) -> io::Result<()> {
+    for entry in listed? {
+        let (name, kind) = entry?;
         entries.push(DirectoryEntry { type_: type_of(kind), name });
     }
     Ok(())
 }
 
-fn type_of(kind: FileType) -> DescriptorType {
+pub(super) fn type_of(kind: FileType) -> DescriptorType {
     match kind {
         FileType::RegularFile => DescriptorType::RegularFile,
         FileType::Directory => DescriptorType::Directory,
@@ -113,21 +91,5 @@ fn type_of(kind: FileType) -> DescriptorType {
         FileType::CharacterDevice => DescriptorType::CharacterDevice,
         FileType::BlockDevice => DescriptorType::BlockDevice,
         FileType::Unknown => DescriptorType::Other(None),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rustix::fs::{Mode, OFlags};
-
-    use super::*;
-
-    #[test]
-    fn a_preopened_directory_can_be_listed() {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("f"), "").unwrap();
-        let preopened = rustix::fs::open(dir.path(), OFlags::PATH | OFlags::DIRECTORY, Mode::empty()).unwrap();
-        let (entries, outcome) = list(&preopened.into());
-        assert!(outcome.is_ok() && entries.iter().map(|entry| &entry.name).eq(["f"]), "{entries:?} {outcome:?}");
     }
 }

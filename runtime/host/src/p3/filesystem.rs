@@ -1,8 +1,7 @@
 //! `wasi:filesystem` of 0.3, with the same limits as that of 0.2 ([`crate::files::view`]), whose streams it wraps.
 
-use std::fs::File;
+use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -15,20 +14,22 @@ use wasmtime::component::{
     StreamResult,
 };
 use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystem, WasiFilesystemView};
-use wasmtime_wasi::p2::bindings::filesystem::types::HostDescriptor as FilesOfP2;
+use wasmtime_wasi::p2::bindings::filesystem::types::{Advice as AdviceOfP2, HostDescriptor as FilesOfP2};
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, FsResult, StreamError};
+use wasmtime_wasi::p3::bindings::clocks::system_clock::Instant;
 use wasmtime_wasi::p3::bindings::filesystem::types::{
     Advice, DescriptorFlags, DescriptorStat, DescriptorType, DirectoryEntry, ErrorCode, Filesize, Host, HostDescriptor,
     HostDescriptorWithStore, MetadataHashValue, NewTimestamp, OpenFlags, PathFlags,
 };
 use wasmtime_wasi::p3::filesystem::{FilesystemError, FilesystemResult};
 
-use super::directory::{Listed, Listing};
+use super::directory::{Listing, type_of};
 use crate::accounts::background::{CONCURRENT, in_turn};
-use crate::accounts::quota::SpaceNeeded;
-use crate::files::claims::{Claimed, flag_of, locks, open_of, times_of};
+use crate::files::calls::Call;
+use crate::files::claims::{flag_of, open_of, times_of};
 use crate::files::devices::Device;
-use crate::files::view::{self, Filesystem, FilesystemView, OPERATION_MAX, compared};
+use crate::files::view::descriptors::{Subject, conversions};
+use crate::files::view::{Filesystem, FilesystemView, OPERATION_MAX, compared};
 use crate::guest::Guest;
 
 /// How much of a file is read or written at a time.
@@ -42,14 +43,12 @@ async fn bounded<T, E: Into<FilesystemError>>(operation: impl Future<Output = Re
     timeout(OPERATION_MAX, in_turn(&CONCURRENT, operation)).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
 }
 
-/// Bounds a rename or link in a claim, as in 0.2.
-async fn crossed(operation: impl Future<Output = std::io::Result<()>>) -> FilesystemResult<()> {
-    let convert = |error: std::io::Error| match error.kind() {
-        std::io::ErrorKind::CrossesDevices => ErrorCode::CrossDevice.into(),
-        _ => FilesystemError::from(error),
-    };
-    bounded(async { operation.await.map_err(convert) }).await
+/// The same for an operation of Dhow's own.
+async fn done<T>(operation: impl Future<Output = io::Result<T>>) -> FilesystemResult<T> {
+    bounded(async { operation.await.map_err(error_of) }).await
 }
+
+conversions!(Instant, FilesystemError);
 
 impl Host for FilesystemView<'_> {
     fn convert_error_code(&mut self, error: FilesystemError) -> wasmtime::Result<ErrorCode> {
@@ -63,183 +62,168 @@ impl HostDescriptor for FilesystemView<'_> {
     }
 }
 
-/// Operations that are `wasmtime-wasi`'s but for their end, and for what they need first. In a claim, those that
-/// change something pass its volume.
-macro_rules! bounded {
-    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, device $at:ident $of:ident)? $(, needs $need:ident)? $(, changes $change:ident $with:tt)?;)*) => {$(
-        async fn $name(
-            store: &Accessor<Guest, Self>,
-            fd: Resource<Descriptor>,
-            $($arg: $ty),*
-        ) -> FilesystemResult<$ret> {
-            $(if let Some(device) = store.with(|mut access| access.get().device_at(&fd, &$at))?? {
-                let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-                let found = bounded(WasiFilesystem::$of(&inner, Resource::new_borrow(device.rep()))).await;
-                store.with(|mut access| access.get().inner.table.delete(device))?;
-                return found;
-            })?
-            look(store, &fd).await?;
-            $(take(store, &fd, SpaceNeeded::$need).await?;)?
-            $(if let Some(claimed) = claimed(store, &fd)? {
-                return bounded(claimed.$change $with).await;
-            })?
-            let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-            bounded(WasiFilesystem::$name(&store, fd, $($arg),*)).await
-        }
-    )*};
-}
+type Store = Accessor<Guest, Filesystem>;
 
 impl HostDescriptorWithStore<Guest> for Filesystem {
-    bounded! {
-        advise(offset: Filesize, length: Filesize, advice: Advice) -> ();
-        sync_data() -> (), changes sync(Flush::Data);
-        set_size(size: Filesize) -> (), changes set_size(size);
-        set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
-        sync() -> (), changes sync(Flush::All);
-        stat() -> DescriptorStat;
-        stat_at(flags: PathFlags, path: String) -> DescriptorStat, device path stat;
-        set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
-            changes set_times_at(flags.contains(PathFlags::SYMLINK_FOLLOW), path, times_of!(accessed, modified));
-        readlink_at(path: String) -> String;
-        symlink_at(target: String, path: String) -> (), needs Link, changes symlink(target, path);
-        unlink_file_at(path: String) -> (), changes remove_file(path);
-        metadata_hash() -> MetadataHashValue;
-        metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue, device path metadata_hash;
+    async fn sync(store: &Store, fd: Resource<Descriptor>) -> FilesystemResult<()> {
+        done(subject(store, &fd)?.sync(Flush::All)).await
     }
 
-    async fn create_directory_at(
-        store: &Accessor<Guest, Self>,
+    async fn sync_data(store: &Store, fd: Resource<Descriptor>) -> FilesystemResult<()> {
+        done(subject(store, &fd)?.sync(Flush::Data)).await
+    }
+
+    async fn set_size(store: &Store, fd: Resource<Descriptor>, size: Filesize) -> FilesystemResult<()> {
+        done(subject(store, &fd)?.set_size(size)).await
+    }
+
+    async fn set_times(
+        store: &Store,
         fd: Resource<Descriptor>,
-        path: String,
+        accessed: NewTimestamp,
+        modified: NewTimestamp,
     ) -> FilesystemResult<()> {
-        look(store, &fd).await?;
-        take(store, &fd, SpaceNeeded::Directory).await?;
-        let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        match claimed(store, &fd)? {
-            _ if path.ends_with(locks::SUFFIX) => {
-                let open = store.with(|mut access| access.get().open_files());
-                bounded(store.with(|mut access| access.get().for_locks(&fd))?.create_lock_dir(path, open)).await
+        done(subject(store, &fd)?.set_times(times_of!(accessed, modified))).await
+    }
+
+    async fn stat(store: &Store, fd: Resource<Descriptor>) -> FilesystemResult<DescriptorStat> {
+        done(subject(store, &fd)?.status()).await.map(stat_of)
+    }
+
+    async fn metadata_hash(store: &Store, fd: Resource<Descriptor>) -> FilesystemResult<MetadataHashValue> {
+        done(subject(store, &fd)?.status()).await.map(hash_of)
+    }
+
+    async fn stat_at(
+        store: &Store,
+        fd: Resource<Descriptor>,
+        flags: PathFlags,
+        path: String,
+    ) -> FilesystemResult<DescriptorStat> {
+        done(call(store, &fd, path)?.status(flags.contains(PathFlags::SYMLINK_FOLLOW))).await.map(stat_of)
+    }
+
+    async fn metadata_hash_at(
+        store: &Store,
+        fd: Resource<Descriptor>,
+        flags: PathFlags,
+        path: String,
+    ) -> FilesystemResult<MetadataHashValue> {
+        done(call(store, &fd, path)?.status(flags.contains(PathFlags::SYMLINK_FOLLOW))).await.map(hash_of)
+    }
+
+    async fn set_times_at(
+        store: &Store,
+        fd: Resource<Descriptor>,
+        flags: PathFlags,
+        path: String,
+        accessed: NewTimestamp,
+        modified: NewTimestamp,
+    ) -> FilesystemResult<()> {
+        let times = times_of!(accessed, modified);
+        done(call(store, &fd, path)?.set_times(flags.contains(PathFlags::SYMLINK_FOLLOW), times)).await
+    }
+
+    async fn readlink_at(store: &Store, fd: Resource<Descriptor>, path: String) -> FilesystemResult<String> {
+        done(call(store, &fd, path)?.read_link()).await
+    }
+
+    async fn symlink_at(store: &Store, fd: Resource<Descriptor>, target: String, path: String) -> FilesystemResult<()> {
+        done(call(store, &fd, path)?.symlink(target)).await
+    }
+
+    async fn unlink_file_at(store: &Store, fd: Resource<Descriptor>, path: String) -> FilesystemResult<()> {
+        done(call(store, &fd, path)?.remove_file()).await
+    }
+
+    async fn advise(
+        store: &Store,
+        fd: Resource<Descriptor>,
+        offset: Filesize,
+        len: Filesize,
+        advice: Advice,
+    ) -> FilesystemResult<()> {
+        let action = match advice {
+            Advice::Normal => AdviceOfP2::Normal,
+            Advice::Sequential => AdviceOfP2::Sequential,
+            Advice::Random => AdviceOfP2::Random,
+            Advice::WillNeed => AdviceOfP2::WillNeed,
+            Advice::DontNeed => AdviceOfP2::DontNeed,
+            Advice::NoReuse => AdviceOfP2::NoReuse,
+        };
+        match store.with(|mut access| access.get().lock(&fd, offset, len, action))?.map_err(error_of)? {
+            Some(lock) => done(lock.run()).await,
+            None => {
+                let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
+                bounded(WasiFilesystem::advise(&store, fd, offset, len, advice)).await
             }
-            Some(claimed) => bounded(claimed.create_dir(path)).await,
-            None => bounded(WasiFilesystem::create_directory_at(&inner, fd, path)).await,
         }
     }
 
-    async fn remove_directory_at(
-        store: &Accessor<Guest, Self>,
-        fd: Resource<Descriptor>,
-        path: String,
-    ) -> FilesystemResult<()> {
-        look(store, &fd).await?;
-        let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        match claimed(store, &fd)? {
-            _ if path.ends_with(locks::SUFFIX) => {
-                bounded(store.with(|mut access| access.get().for_locks(&fd))?.remove_lock_dir(path)).await
-            }
-            Some(claimed) => bounded(claimed.remove_dir(path)).await,
-            None => bounded(WasiFilesystem::remove_directory_at(&inner, fd, path)).await,
-        }
+    async fn create_directory_at(store: &Store, fd: Resource<Descriptor>, path: String) -> FilesystemResult<()> {
+        let open = store.with(|mut access| access.get().lockable_files(&path));
+        done(call(store, &fd, path)?.create_dir(open)).await
     }
 
-    async fn get_flags(store: &Accessor<Guest, Self>, fd: Resource<Descriptor>) -> FilesystemResult<DescriptorFlags> {
+    async fn remove_directory_at(store: &Store, fd: Resource<Descriptor>, path: String) -> FilesystemResult<()> {
+        done(call(store, &fd, path)?.remove_dir()).await
+    }
+
+    async fn get_flags(store: &Store, fd: Resource<Descriptor>) -> FilesystemResult<DescriptorFlags> {
         let sync = flag_of!(store.with(|mut access| access.get().handles.sync(&fd)));
         let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
         Ok(bounded(WasiFilesystem::get_flags(&store, fd)).await? | sync)
     }
 
-    async fn get_type(store: &Accessor<Guest, Self>, fd: Resource<Descriptor>) -> FilesystemResult<DescriptorType> {
+    async fn get_type(store: &Store, fd: Resource<Descriptor>) -> FilesystemResult<DescriptorType> {
         let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
         bounded(WasiFilesystem::get_type(&store, fd)).await
     }
 
     async fn open_at(
-        store: &Accessor<Guest, Self>,
+        store: &Store,
         fd: Resource<Descriptor>,
         path_flags: PathFlags,
         path: String,
         open_flags: OpenFlags,
         flags: DescriptorFlags,
     ) -> FilesystemResult<Resource<Descriptor>> {
-        let open = open_of!(path_flags, open_flags, flags);
-        let location = store.with(|mut access| access.get().handles.locate(&fd, &path));
-        if let Some(device) = store.with(|mut access| access.get().open_device(&location, open))?? {
-            return Ok(device);
-        }
-        look(store, &fd).await?;
-        let room = store.with(|mut access| access.get().account.room()).ok_or(ErrorCode::InsufficientMemory)?;
-        let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        if open_flags.contains(OpenFlags::CREATE) && take(store, &fd, SpaceNeeded::Name).await.is_err() {
-            let there = WasiFilesystem::stat_at(&inner, Resource::new_borrow(fd.rep()), path_flags, path.clone());
-            bounded(there).await.map_err(|_| ErrorCode::InsufficientSpace)?;
-        }
-        // `wasmtime-wasi` refuses the flags for synchronous writes.
-        let flags = flags & (DescriptorFlags::READ | DescriptorFlags::WRITE | DescriptorFlags::MUTATE_DIRECTORY);
-        let volume = store.with(|mut access| access.get().claims.volume(&fd).cloned());
-        let opened = match claimed(store, &fd)?.filter(|_| open.changes()) {
-            Some(claimed) => {
-                let opened = bounded(claimed.open(path, open)).await?;
-                store.with(|mut access| access.get().inner.table.push(opened))?
-            }
-            None => bounded(WasiFilesystem::open_at(&inner, fd, path_flags, path, open_flags, flags)).await?,
-        };
-        store.with(|mut access| -> FilesystemResult<()> {
-            access.get().claims.set(&opened, volume);
-            access.get().note_opened(&opened, location, open)?;
-            room.take(access.get().inner.table.get(&opened)?);
-            Ok(())
-        })?;
-        if let Some(claimed) = claimed(store, &opened)? {
-            bounded(claimed.opened()).await?;
-        }
-        Ok(opened)
+        let (open, sync) = open_of!(path_flags, open_flags, flags);
+        let opened = done(call(store, &fd, path)?.open(open, sync)).await?;
+        Ok(store.with(|mut access| access.get().adopt(opened))?)
     }
 
     async fn link_at(
-        store: &Accessor<Guest, Self>,
+        store: &Store,
         fd: Resource<Descriptor>,
         flags: PathFlags,
         path: String,
         to: Resource<Descriptor>,
         new_path: String,
     ) -> FilesystemResult<()> {
-        let apart = FilesystemError::from(ErrorCode::CrossDevice);
-        store.with(|mut access| access.get().one_volume(&fd, &to, apart))?;
-        take(store, &to, SpaceNeeded::Name).await?;
-        if let Some(pair) = store.with(|mut access| access.get().pair(&fd, &to))? {
-            return crossed(pair.link(flags.contains(PathFlags::SYMLINK_FOLLOW), path, new_path)).await;
-        }
-        let dirs = store.with(|mut access| access.get().files(&fd, &to))?;
-        let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        told_apart(bounded(WasiFilesystem::link_at(&store, fd, flags, path, to, new_path)).await, dirs).await
+        let to = call(store, &to, new_path)?;
+        done(call(store, &fd, path)?.link(flags.contains(PathFlags::SYMLINK_FOLLOW), to)).await
     }
 
     async fn rename_at(
-        store: &Accessor<Guest, Self>,
+        store: &Store,
         fd: Resource<Descriptor>,
         path: String,
         to: Resource<Descriptor>,
         new_path: String,
     ) -> FilesystemResult<()> {
-        let apart = FilesystemError::from(ErrorCode::CrossDevice);
-        store.with(|mut access| access.get().one_volume(&fd, &to, apart))?;
-        let dirs = store.with(|mut access| access.get().files(&fd, &to))?;
-        let target = store.with(|mut access| access.get().handles.locate(&to, &new_path));
-        let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        match store.with(|mut access| access.get().pair(&fd, &to))? {
-            Some(pair) => crossed(pair.rename(path, new_path)).await?,
-            None => told_apart(bounded(WasiFilesystem::rename_at(&inner, fd, path, to, new_path)).await, dirs).await?,
-        }
-        store.with(|mut access| access.get().note_written(&target));
-        Ok(())
+        let to = call(store, &to, new_path)?;
+        done(call(store, &fd, path)?.rename(to)).await
     }
 
     async fn is_same_object(
-        store: &Accessor<Guest, Self>,
+        store: &Store,
         fd: Resource<Descriptor>,
         other: Resource<Descriptor>,
     ) -> wasmtime::Result<bool> {
-        let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        compared(in_turn(&CONCURRENT, WasiFilesystem::is_same_object(&store, fd, other))).await
+        let one = store.with(|mut access| access.get().subject(&fd))??;
+        let other = store.with(|mut access| access.get().subject(&other))??;
+        compared(in_turn(&CONCURRENT, async { Ok([one.status().await?, other.status().await?]) })).await
     }
 
     fn read_directory(
@@ -247,20 +231,10 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         fd: Resource<Descriptor>,
     ) -> wasmtime::Result<(StreamReader<DirectoryEntry>, FutureReader<Result<(), ErrorCode>>)> {
         let (ended, end) = oneshot::channel();
-        let view = store.get();
-        view.handles.note_use(&fd);
-        let dir = match view.inner.table.get(&fd)? {
-            _ if view.claims.check(&fd).is_err() => Err(ErrorCode::Io),
-            dir if view.access.as_ref().is_some_and(|access| access.is(dir)) => {
-                view.access.map(Listed::Access).ok_or(ErrorCode::Io)
-            }
-            Descriptor::Dir(dir) => Ok(Listed::Open(dir.dir.clone())),
-            Descriptor::File(_) => Err(ErrorCode::NotDirectory),
-        };
-        let reader = match dir {
+        let reader = match store.get().dir_call(&fd)? {
             Ok(dir) => StreamReader::new(&mut store, Listing::new(dir, ended))?,
-            Err(code) => {
-                report_end(&mut Some(ended), Err(code));
+            Err(error) => {
+                report_end(&mut Some(ended), Err(ErrorCode::from(&error)));
                 StreamReader::new(&mut store, std::iter::empty())?
             }
         };
@@ -310,48 +284,12 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
     }
 }
 
-/// Gives a move between file systems its own code, as in 0.2.
-async fn told_apart(done: FilesystemResult<()>, dirs: [Arc<File>; 2]) -> FilesystemResult<()> {
-    let Err(error) = done else { return Ok(()) };
-    Err(match error.downcast() {
-        Ok(ErrorCode::Io) if view::on_different_filesystems(dirs).await => ErrorCode::CrossDevice.into(),
-        Ok(code) => code.into(),
-        Err(trap) => FilesystemError::trap(trap),
-    })
+fn call(store: &Store, dir: &Resource<Descriptor>, path: String) -> FilesystemResult<Call> {
+    Ok(store.with(|mut access| access.get().call(dir, path))??)
 }
 
-/// Sees to it that there are files behind a directory that the node fills only for those who look, as in 0.2.
-async fn look(store: &Accessor<Guest, Filesystem>, fd: &Resource<Descriptor>) -> FilesystemResult<()> {
-    let access = store.with(|mut access| -> FilesystemResult<_> {
-        let view = access.get();
-        view.handles.note_use(fd);
-        view.claims.check(fd)?;
-        let descriptor = view.inner.table.get(fd)?;
-        Ok(view.access.filter(|access| access.is(descriptor)))
-    })?;
-    if let Some(access) = access {
-        let (dir, _) = access.open().await?;
-        store.with(|mut store| -> FilesystemResult<()> {
-            *store.get().inner.table.get_mut(fd)? = Descriptor::Dir(dir);
-            Ok(())
-        })?;
-    }
-    Ok(())
-}
-
-/// Returns the writer for a descriptor in a claim.
-fn claimed(store: &Accessor<Guest, Filesystem>, fd: &Resource<Descriptor>) -> FilesystemResult<Option<Claimed>> {
-    Ok(store.with(|mut access| access.get().claimed(fd))?)
-}
-
-/// Takes room in the volume of a directory.
-async fn take(
-    store: &Accessor<Guest, Filesystem>,
-    dir: &Resource<Descriptor>,
-    need: SpaceNeeded,
-) -> FilesystemResult<()> {
-    let quota = store.with(|mut access| access.get().quota(dir))??;
-    Ok(view::take(quota, need).await?)
+fn subject(store: &Store, fd: &Resource<Descriptor>) -> FilesystemResult<Subject> {
+    Ok(store.with(|mut access| access.get().subject(fd))??)
 }
 
 /// A stream of 0.2, or why there is none, in the words of 0.3.

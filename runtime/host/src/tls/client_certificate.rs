@@ -5,7 +5,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use dhow_runtime_contract::Mount;
 use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -13,7 +12,8 @@ use rustls::{ClientConfig, InconsistentKeys};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::{FileId, locate, open_pem, read_pem, variable};
+use super::{FileId, open_pem, read_pem, variable};
+use crate::files::Files;
 
 /// The variables that name the certificate chain and its key.
 pub(super) const VARIABLES: [&str; 2] = ["DHOW_CLIENT_CERT_FILE", "DHOW_CLIENT_KEY_FILE"];
@@ -21,6 +21,7 @@ pub(super) const VARIABLES: [&str; 2] = ["DHOW_CLIENT_CERT_FILE", "DHOW_CLIENT_K
 pub(crate) struct ClientCertificate {
     chain: PemFile,
     key: PemFile,
+    files: Files,
     loaded: Mutex<Option<Loaded>>,
 }
 
@@ -28,8 +29,6 @@ struct PemFile {
     variable: &'static str,
     /// `None` if the variable is not set.
     path: Option<String>,
-    /// A host directory and the path below it. `None` if no mount holds the file.
-    location: Option<(PathBuf, PathBuf)>,
 }
 
 /// Settings, and what they were made of.
@@ -41,16 +40,15 @@ struct Loaded {
 
 impl ClientCertificate {
     /// Returns `None` if the environment names neither file.
-    pub(crate) fn new(env: &[(String, String)], mounts: &[Mount]) -> Option<Arc<Self>> {
-        let [chain, key] = VARIABLES.map(|name| {
-            let path = variable(env, name);
-            PemFile { variable: name, path: path.map(str::to_owned), location: path.and_then(|it| locate(it, mounts)) }
-        });
-        (chain.path.is_some() || key.path.is_some()).then(|| Arc::new(Self { chain, key, loaded: Mutex::new(None) }))
+    pub(crate) fn new(env: &[(String, String)], files: &Files) -> Option<Arc<Self>> {
+        let [chain, key] =
+            VARIABLES.map(|name| PemFile { variable: name, path: variable(env, name).map(str::to_owned) });
+        let is_named = chain.path.is_some() || key.path.is_some();
+        is_named.then(|| Arc::new(Self { chain, key, files: files.clone(), loaded: Mutex::new(None) }))
     }
 
     pub(crate) fn key_file(&self) -> Option<PathBuf> {
-        self.key.location.as_ref().map(|(root, below)| root.join(below))
+        self.files.identity(self.key.path.as_ref()?)
     }
 
     /// Returns a copy of `base` that presents the certificate.
@@ -59,7 +57,8 @@ impl ClientCertificate {
     }
 
     fn load(&self, base: Arc<ClientConfig>) -> Result<Arc<ClientConfig>, String> {
-        let ((chain, chain_id), (key, key_id)) = (self.chain.open()?, self.key.open()?);
+        let (chain, chain_id) = self.chain.open(&self.files)?;
+        let (key, key_id) = self.key.open(&self.files)?;
         let (mut loaded, files) = (self.loaded.lock(), [chain_id, key_id]);
         if let Some(loaded) = loaded.as_ref().filter(|it| it.files == files && Arc::ptr_eq(&it.base, &base)) {
             return Ok(loaded.config.clone());
@@ -87,9 +86,9 @@ impl ClientCertificate {
 }
 
 impl PemFile {
-    fn open(&self) -> Result<(File, FileId), String> {
-        let location = self.location.as_ref().ok_or(io::ErrorKind::NotFound.into());
-        location.and_then(|(root, below)| open_pem(root, below)).map_err(|error| self.failure(error))
+    fn open(&self, files: &Files) -> Result<(File, FileId), String> {
+        let path = self.path.as_ref().ok_or(io::ErrorKind::NotFound.into());
+        path.and_then(|path| open_pem(&files.tree().find(path)?)).map_err(|error| self.failure(error))
     }
 
     fn failure(&self, reason: impl std::fmt::Display) -> String {

@@ -7,23 +7,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use dhow_files::{Found, if_found};
-use dhow_host::SpaceNeeded;
-use dhow_runtime_contract::Mount;
+use dhow_host::{DatabaseLocation, SpaceNeeded};
 use dhow_volume::{Damage, Volume};
 use rustix::fs::{self as sys, AtFlags, Mode, OFlags, Stat};
 use rustix::io::Errno;
 
 use super::names::encode;
-use super::{DEFAULT, DIRECTORY, Dir, HIDDEN, StoreLocation, Stores};
+use super::{DATABASE_NOUN, DEFAULT, DIRECTORY, Dir, HIDDEN, SQLITE, StoreLocation, Stores};
 
-const KIND: &str = "sqlite";
 const NAMED: &str = "sqlite-named";
 const SCRATCH: &str = "sqlite-scratch";
 const TEMPORARY: &str = "sqlite-temporary";
 /// The name of a database in a hidden directory.
 const MAIN: &str = "main.db";
-/// Symbolic links that lead to one file, as in Linux.
-const LINKS_MAX: usize = 40;
 
 /// The name of a database's file, which need not exist. Its journal and log have the same name with a suffix.
 #[derive(Clone)]
@@ -41,6 +37,8 @@ pub(crate) struct HiddenPlace<'a> {
     location: StoreLocation,
     mount: Option<&'a Path>,
     name: String,
+    /// The path that the program has asked for.
+    path: PathBuf,
 }
 
 impl DatabaseFile {
@@ -119,9 +117,9 @@ impl Stores {
     /// Returns the database of a label. `None` if its directory does not exist and cannot be created.
     pub(crate) fn labeled_database(&self, label: &str) -> io::Result<Option<DatabaseFile>> {
         let (name, is_own_volume) = (encode(label)?, label == DEFAULT || self.volumes.contains_key(label));
-        let below: &[&str] = if is_own_volume { &[KIND] } else { &[NAMED, &name] };
+        let below: &[&str] = if is_own_volume { &[SQLITE] } else { &[NAMED, &name] };
         let mount = self.location(label).and_then(|location| self.mount_of(&location));
-        Ok(self.open(KIND, label)?.map(|dir| DatabaseFile::hidden(dir, mount, below)))
+        Ok(self.open(SQLITE, label)?.map(|dir| DatabaseFile::hidden(dir, mount, below)))
     }
 
     /// Returns a database that ends with the container, whichever volumes it has.
@@ -148,7 +146,8 @@ impl Stores {
         let mounts = self.mounts.iter().rev();
         let above = mounts.filter_map(|(mount, location)| Some((location.clone(), path.strip_prefix(mount).ok()?)));
         let place = |(location, name): (StoreLocation, &Path)| {
-            Ok(HiddenPlace { mount: self.mount_of(&location), location, name: encode(&name.to_string_lossy())? })
+            let name = encode(&name.to_string_lossy())?;
+            Ok(HiddenPlace { mount: self.mount_of(&location), location, name, path: path.to_owned() })
         };
         above.chain(self.default().map(|location| (location, path))).map(place).collect()
     }
@@ -156,60 +155,56 @@ impl Stores {
     /// Returns `None` if the place has no directory, and is not to get one.
     pub(crate) fn hidden_database(&self, place: &HiddenPlace<'_>, makes: bool) -> io::Result<Option<DatabaseFile>> {
         let below = [NAMED, &place.name];
-        let Some(dir) = place.location.find_dir(&below, makes)? else { return Ok(None) };
+        let Some(mut dir) = place.location.find_dir(&below, makes)? else { return Ok(None) };
+        if !place.path.starts_with("/tmp") {
+            dir = place.location.watch(dir, DATABASE_NOUN, &place.path.to_string_lossy());
+        }
         Ok(self.share(dir, MAIN)?.map(|dir| DatabaseFile::hidden(dir, place.mount, &below)))
     }
 
-    /// Returns the file at a path in a mount, within which links are followed. `None` if its directory is missing, and is
-    /// not to be made.
+    /// Returns the file of the database `path`. `None` if its directory is missing, and is not to be made.
     pub(crate) fn database_at(
         &self,
-        (mount, claim): &(Mount, Option<Arc<Volume>>),
-        path: &Path,
+        at: &DatabaseLocation,
+        path: &str,
         makes: bool,
     ) -> io::Result<Option<DatabaseFile>> {
-        let volume = claim.clone().unwrap_or_else(Volume::unmanaged);
+        let volume = at.claim.clone().unwrap_or_else(Volume::unmanaged);
         volume.check()?;
-        let root = Found::open(&mount.host, &mount.below)?;
-        let open = |below: &Path| -> io::Result<Dir> {
-            let found = Found::open(&root.path(), below).map_err(|error| match error.kind() {
-                io::ErrorKind::CrossesDevices => io::Error::other(format!("a link leads out of `{}`", mount.guest)),
-                _ => error,
-            })?;
-            let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
-            Ok(Dir { quota: self.account.quota(&fd)?, fd, volume: volume.clone(), read_only: mount.read_only })
-        };
-        let mut below: PathBuf = path.strip_prefix(&mount.guest).map_err(io::Error::other)?.into();
-        for _ in 0..LINKS_MAX {
-            let (Some(parent), Some(name)) = (below.parent(), below.file_name().and_then(|name| name.to_str())) else {
-                return Err(Errno::ISDIR.into());
-            };
-            let dir = match if_found(open(parent))? {
-                Some(dir) => dir,
-                None if makes && !mount.read_only => {
-                    let existing = parent.ancestors().find_map(|above| Some((open(above).ok()?, above)));
-                    let (mut dir, above) = existing.ok_or(Errno::NOENT)?;
-                    for name in parent.iter().skip(above.iter().count()) {
-                        // Only a link can put `..` here.
-                        let name = name.to_str().filter(|name| *name != "..").ok_or(Errno::NOENT)?;
-                        dir = dir.enter(name, true)?.ok_or(Errno::NOENT)?;
-                    }
-                    dir
-                }
-                None => return Ok(None),
-            };
-            let Ok(target) = sys::readlinkat(&dir, name, Vec::new()) else {
-                let path = path.to_string_lossy().into();
-                return Ok(self.share(dir, name)?.map(|dir| DatabaseFile {
-                    dir,
-                    name: name.into(),
-                    path,
-                    is_hidden: false,
-                }));
-            };
-            below = parent.join(target.to_str().map_err(io::Error::other)?);
+        let mut root = Found::open(&at.host.root, &at.host.below)?;
+        let mut below = at.host.rest.clone();
+        if at.is_single_file {
+            // SQLite needs a directory and a name. It only reads there.
+            let file = std::fs::read_link(root.path())?;
+            below = file.file_name().ok_or(Errno::NOENT)?.into();
+            root = Found::open(file.parent().ok_or(Errno::NOENT)?, Path::new(""))?;
         }
-        Err(Errno::LOOP.into())
+        let read_only = at.host.read_only || at.is_single_file;
+        let open = |below: &Path| -> io::Result<Dir> {
+            let fd = sys::open(Found::open(&root.path(), below)?.path(), DIRECTORY, Mode::empty())?;
+            Dir::new(&self.account, fd, volume.clone(), read_only)
+        };
+        let (Some(parent), Some(name)) = (below.parent(), below.file_name().and_then(|name| name.to_str())) else {
+            return Err(Errno::ISDIR.into());
+        };
+        let dir = match if_found(open(parent))? {
+            Some(dir) => dir,
+            None if makes && !read_only => {
+                let existing = parent.ancestors().find_map(|above| Some((open(above).ok()?, above)));
+                let (mut dir, above) = existing.ok_or(Errno::NOENT)?;
+                for name in parent.iter().skip(above.iter().count()) {
+                    dir = dir.enter(name.to_str().ok_or(Errno::NOENT)?, true)?.ok_or(Errno::NOENT)?;
+                }
+                dir
+            }
+            None => return Ok(None),
+        };
+        Ok(self.share(dir, name)?.map(|dir| DatabaseFile {
+            dir,
+            name: name.into(),
+            path: path.into(),
+            is_hidden: false,
+        }))
     }
 
     /// Counts a database among the open stores, and lets its connections share one descriptor of its directory.

@@ -73,7 +73,7 @@ fn metadata_and_links() {
     assert!(fs::symlink_metadata("/data/soft").unwrap().is_symlink());
     assert_eq!(fs::metadata("/data/soft").unwrap().modified().unwrap(), time);
     assert_eq!(fs::metadata("/data/old").unwrap_err().kind(), ErrorKind::NotFound);
-    assert!(fs::read_dir("/data/..").is_err());
+    assert!(fs::read_dir("/data/..").unwrap().any(|entry| entry.unwrap().file_name() == "data"));
 }
 
 /// The listing needs several calls, and entries are removed between them.

@@ -1,10 +1,11 @@
-//! Notes the workloads that write files outside their volumes.
+//! Notes the workloads that write files or built-in stores outside their volumes.
 
 use crate::findings::Findings;
 use crate::report::Problem;
 use crate::snapshot::{Snapshot, condition};
 
 const CONDITION: &str = "dhow.dev/FilesOutsideVolumes";
+const CODE: &str = "FilesOutsideVolumes";
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for view in cluster.observed.pods().filter(|pod| !pod.object().index.deleting) {
@@ -14,9 +15,14 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         }
         let pod = object.only("status");
         let Some(state) = condition(&pod, CONDITION, "True") else { continue };
-        let note = Problem::expected("FilesOutsideVolumes", "Writes files that end with the container")
-            .stated_in(state)
-            .next("To keep them, mount a claim at that folder. If they are temporary, mount an `emptyDir` there.");
+        let note = match state["reason"].as_str() {
+            Some("NoStoreVolume") => Problem::expected(CODE, "Writes to a store that ends with the container").next(
+                "To keep the data, mount a claim under the volume name `default`. If it is temporary, mount an `emptyDir` under that name.",
+            ),
+            _ => Problem::expected(CODE, "Writes files that end with the container")
+                .next("To keep them, mount a claim at that folder. If they are temporary, mount an `emptyDir` there."),
+        };
+        let note = note.stated_in(state);
         found.add_to(cluster.subject_of(view), Problem { pods: vec![object.key.name.to_string()], ..note });
     }
 }

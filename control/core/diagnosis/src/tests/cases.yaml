@@ -259,6 +259,10 @@ files outside volumes are only a note:
   Pod: [{status: {conditions: [*ready, {type: dhow.dev/FilesOutsideVolumes, status: "True", message: Files in /data}]}}]
   codes: []
   says: [end with the container, /data]
+a store outside volumes needs a volume's name:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/FilesOutsideVolumes, status: "True", reason: NoStoreVolume, message: the bucket}]}}]
+  codes: []
+  says: [a store that ends with the container, the volume name `default`]
 only the latest run of a CronJob counts:
   CronJob: [{metadata: {uid: cron}}]
   Job:

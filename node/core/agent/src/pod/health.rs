@@ -61,9 +61,11 @@ impl ContainerProblem {
                 let message = format!("Container {container} has set aside {messages}");
                 (count > 0).then_some(ConditionReason { reason: "HandlerFailed", message })
             }
-            Degradation::Worked { .. } | Degradation::WroteOutsideVolumes { .. } | Degradation::Connected { .. } => {
-                None
-            }
+            Degradation::Worked { .. }
+            | Degradation::WroteOutsideVolumes { .. }
+            | Degradation::WroteUnsavedStores { .. }
+            | Degradation::MissedWorkingDir { .. }
+            | Degradation::Connected { .. } => None,
             Degradation::Unanswered { fault, .. } => {
                 let requests = if count == 1 { "request" } else { "requests" };
                 let last = &fault.message;
@@ -112,6 +114,15 @@ impl PodRun {
                 self.containers[at].unsaved_folders = Some(folders.as_str().into());
                 return self.report.touch(now);
             }
+            Degradation::WroteUnsavedStores { stores } => {
+                self.containers[at].unsaved_stores = Some(stores.as_str().into());
+                return self.report.touch(now);
+            }
+            Degradation::MissedWorkingDir { message, is_warning } => {
+                let kind = if *is_warning { EventKind::Warning } else { EventKind::Normal };
+                let message = format!("In container {}, {message}", self.containers[at].name);
+                return self.event(now, Some(at), kind, "AmbiguousWorkingDir", message, out);
+            }
             Degradation::Throttled { ms } => (THROTTLED, *ms),
             Degradation::Unanswered { requests, .. } => (FAILING, *requests),
             Degradation::Unsubscribed { .. } => (UNSUBSCRIBED, 1),
@@ -155,12 +166,23 @@ impl PodRun {
         self.due(self.judged_at, now);
     }
 
-    /// Describes the files outside volumes of the first container that has any, apart from debug containers.
+    /// Describes the stores and the files outside volumes, each of the first container that has any, apart from debug
+    /// containers.
     pub(crate) fn unsaved_files(&self) -> Option<ConditionReason> {
-        self.containers.iter().filter(|it| it.part != ContainerRole::Ephemeral).find_map(|container| {
+        let containers = || self.containers.iter().filter(|it| it.part != ContainerRole::Ephemeral);
+        let stores = containers().find_map(|container| {
+            let (name, stores) = (&container.name, container.unsaved_stores.as_ref()?);
+            let message = format!("Container {name} has written to {stores}, and mounts no volume named `default`");
+            Some(ConditionReason { reason: "NoStoreVolume", message })
+        });
+        let files = containers().find_map(|container| {
             let (name, folders) = (&container.name, container.unsaved_folders.as_ref()?);
             let message = format!("Container {name} has written files in {folders}, where no volume is mounted");
             Some(ConditionReason { reason: "NoVolume", message })
+        });
+        stores.into_iter().chain(files).reduce(|one, other| ConditionReason {
+            reason: one.reason,
+            message: format!("{}; {}", one.message, other.message),
         })
     }
 

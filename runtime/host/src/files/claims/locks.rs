@@ -6,17 +6,19 @@
 //!   also locks the file. A directory without such a lock is therefore stale.
 //! * Python's adapter asks for each of SQLite's levels, with `advise` at [`REQUEST_OFFSET`]. A new import would keep
 //!   programs without a database from starting on older agents.
+//!
+//! [`file_locks`](super::file_locks) adds `flock` and `fcntl` to those requests.
 
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata};
 use std::io;
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dhow_files::{Found, if_found};
+use dhow_files::if_found;
+use dhow_tree::{Place, Tree};
 use dhow_volume::{FileId, Volume, WAIT_MAX};
 use parking_lot::Mutex;
 use rustix::fs::{self as sys, OFlags};
@@ -25,8 +27,10 @@ use tokio::time::timeout;
 use wasmtime_wasi::runtime::spawn_blocking;
 
 use super::Claimed;
+use super::file_locks::FileLocks;
 use crate::accounts::file_account::file_of;
 use crate::sqlite_locks::{self as bytes, EXCLUSIVE, NONE, RESERVED, SHARED};
+use crate::sqlite_logs::sibling;
 
 /// No file is this long. `languages/python/packages/vfs/vfs.c` has the other end.
 pub(crate) const REQUEST_OFFSET: u64 = u64::from_be_bytes(*b"dhowlock");
@@ -45,7 +49,10 @@ const BLANK_STALE_AFTER: Duration = Duration::from_secs(10);
 
 /// The locked files of an instance. A change in a claim holds them too, because it can outlast the instance.
 #[derive(Default)]
-pub(crate) struct Locks(Mutex<BTreeMap<Owner, Arc<File>>>);
+pub(crate) struct Locks {
+    databases: Mutex<BTreeMap<Owner, Arc<File>>>,
+    pub(super) files: FileLocks,
+}
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Owner {
@@ -55,12 +62,13 @@ enum Owner {
     Directory(Inode, String),
 }
 
-type Inode = (u64, u64);
+pub(super) type Inode = (u64, u64);
 
 impl Locks {
     /// Lets a file close, unless a lock directory needs it.
     pub(super) fn close(&self, file: &File) {
-        self.0.lock().remove(&Owner::Descriptor(file.as_raw_fd()));
+        self.databases.lock().remove(&Owner::Descriptor(file.as_raw_fd()));
+        self.files.close(file);
     }
 }
 
@@ -68,7 +76,7 @@ impl Claimed {
     /// Answers `EALREADY` for yes and `EBUSY` for no, because older agents answer any advice with success.
     pub(crate) async fn request_lock(&self, request: u64) -> io::Result<()> {
         let file = file_of(&self.descriptor).clone();
-        self.claim.locks.0.lock().insert(Owner::Descriptor(file.as_raw_fd()), file.clone());
+        self.claim.locks.databases.lock().insert(Owner::Descriptor(file.as_raw_fd()), file.clone());
         let apply = move || {
             let raise = |level| bytes::raise(&file, NONE, level).map(|reached| reached == level);
             let is_granted = match request {
@@ -94,39 +102,6 @@ impl Claimed {
         }
         Err(Errno::ALREADY.into())
     }
-
-    /// Creates a directory whose name ends with [`SUFFIX`]. `open` has the instance's files.
-    pub(crate) async fn create_lock_dir(&self, path: String, open: Vec<Arc<File>>) -> io::Result<()> {
-        let (locks, name) = (self.claim.locks.clone(), path.clone());
-        let create = move |volume: &Volume, dir: &File| {
-            // A program that makes requests has its own use for such a directory.
-            let makes_requests = matches!(locks.0.lock().keys().next(), Some(Owner::Descriptor(_)));
-            match LockDir::find(dir, &name).and_then(|it| Some((it.database(open)?, it))) {
-                Some((database, lock_dir)) if !makes_requests => lock_dir.take(volume, &database, &locks).map(Some),
-                _ => volume.create_dir(dir, &name).map(|()| None),
-            }
-        };
-        if let Some(id) = self.change(self.dir()?, create).await?
-            && self.claim.volume.is_in_doubt(id)
-            && let Err(error) = confirm(&self.claim.volume, id).await
-        {
-            return self.remove_lock_dir(path).await.and(Err(error));
-        }
-        Ok(())
-    }
-
-    /// Removes a directory whose name ends with [`SUFFIX`], and ends its lock.
-    pub(crate) async fn remove_lock_dir(&self, path: String) -> io::Result<()> {
-        let locks = self.claim.locks.clone();
-        let remove = move |volume: &Volume, dir: &File| {
-            let removed = if_found(volume.remove_dir(dir, &path))?;
-            match LockDir::find(dir, &path).and_then(|it| locks.0.lock().remove(&it.owner)) {
-                Some(file) => bytes::lower(&file, NONE),
-                None => removed.ok_or(Errno::NOENT.into()),
-            }
-        };
-        self.change(self.dir()?, remove).await
-    }
 }
 
 /// Confirms a commit that has failed while it waited for the copies. Otherwise a retry that finds its row would report
@@ -138,16 +113,12 @@ async fn confirm(volume: &Volume, database: FileId) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the number of a file below `dir`. Blocks.
-pub(super) fn id_at(dir: &File, path: &str) -> Option<FileId> {
-    Some(FileId(find(dir, Path::new(path))?.path().metadata().ok()?.ino()))
+/// Returns the number of a file in a directory. Blocks.
+pub(crate) fn id_at(dir: &File, name: &str) -> Option<FileId> {
+    Some(FileId(sibling(dir, name, "")?.ino()))
 }
 
-fn find(dir: &File, path: &Path) -> Option<Found> {
-    Found::open(&PathBuf::from(format!("/proc/self/fd/{}", dir.as_raw_fd())), path).ok()
-}
-
-fn inode(meta: &Metadata) -> Inode {
+pub(super) fn inode(meta: &Metadata) -> Inode {
     (meta.dev(), meta.ino())
 }
 
@@ -172,24 +143,69 @@ impl Header {
     }
 }
 
-/// The place of a lock directory. All calls block.
-struct LockDir<'a> {
-    parent: Found,
+/// The place of a directory whose name ends with [`SUFFIX`]. All calls block.
+pub(crate) struct LockDir {
+    volume: Arc<Volume>,
+    parent: Arc<File>,
     /// The name of the file that it locks.
-    name: &'a str,
+    name: String,
     owner: Owner,
 }
 
-impl<'a> LockDir<'a> {
-    fn find(dir: &File, path: &'a str) -> Option<Self> {
-        let path = Path::new(path);
-        let (parent, name) = (find(dir, path.parent()?)?, path.file_name()?.to_str()?.strip_suffix(SUFFIX)?);
-        let owner = Owner::Directory(inode(&parent.path().metadata().ok()?), name.to_owned());
-        Some(Self { parent, name, owner })
+/// A lock directory that has locked its database, whose last commit is in doubt.
+pub(crate) struct Unconfirmed {
+    dir: LockDir,
+    locks: Arc<Locks>,
+    database: FileId,
+}
+
+impl Unconfirmed {
+    /// Gives up the lock if that fails.
+    pub(crate) async fn confirm(self) -> io::Result<()> {
+        let Self { dir, locks, database } = self;
+        let Err(error) = confirm(&dir.volume, database).await else { return Ok(()) };
+        let release = move || dir.release(dir.volume.remove_dir(&dir.parent, dir.own_name()), &locks);
+        spawn_blocking(release).await.and(Err(error))
+    }
+}
+
+impl LockDir {
+    /// Returns `None` unless the place has such a name, and a guest may change it.
+    pub(crate) fn at(tree: &Tree, place: &Place) -> Option<Self> {
+        let name = place.name().strip_suffix(SUFFIX).filter(|_| !place.is_in_image())?.to_owned();
+        let parent = tree.writable_parent(place).ok()?;
+        let owner = Owner::Directory(inode(&parent.metadata().ok()?), name.clone());
+        let volume = tree.root_of(place).claim.clone().unwrap_or_else(Volume::unmanaged);
+        Some(Self { volume, parent, name, owner })
+    }
+
+    /// Creates the directory, and locks its database if that is among the `open` files of the instance.
+    pub(crate) fn create(self, open: Vec<Arc<File>>, locks: &Arc<Locks>) -> io::Result<Option<Unconfirmed>> {
+        // A program that makes requests has its own use for such a directory.
+        let makes_requests = matches!(locks.databases.lock().keys().next(), Some(Owner::Descriptor(_)));
+        let Some(database) = self.database(open).filter(|_| !makes_requests) else {
+            return self.volume.create_dir(&self.parent, self.own_name()).map(|()| None);
+        };
+        let database = self.take(&self.volume, &database, locks)?;
+        Ok(self.volume.is_in_doubt(database).then(|| Unconfirmed { dir: self, locks: locks.clone(), database }))
+    }
+
+    /// Ends the lock of the directory, after the attempt to remove it.
+    pub(crate) fn release(&self, removed: io::Result<()>, locks: &Locks) -> io::Result<()> {
+        let removed = if_found(removed)?;
+        let held = locks.databases.lock().remove(&self.owner);
+        match held {
+            Some(file) => bytes::lower(&file, NONE),
+            None => removed.ok_or(Errno::NOENT.into()),
+        }
+    }
+
+    fn own_name(&self) -> String {
+        [&self.name, SUFFIX].concat()
     }
 
     fn sibling(&self, suffix: &str) -> Option<Metadata> {
-        self.parent.path().join([self.name, suffix].concat()).symlink_metadata().ok()
+        sibling(&self.parent, &self.name, suffix)
     }
 
     /// Picks the database among open files.
@@ -203,7 +219,7 @@ impl<'a> LockDir<'a> {
         let id = FileId(database.metadata()?.ino());
         {
             // The kernel would grant a descriptor its own lock again.
-            let mut held = locks.0.lock();
+            let mut held = locks.databases.lock();
             if held.contains_key(&self.owner) || held.values().any(|file| Arc::ptr_eq(file, database)) {
                 return Err(Errno::EXIST.into());
             }
@@ -211,7 +227,7 @@ impl<'a> LockDir<'a> {
         }
         self.lock_and_create(volume, database).map(|()| id).or_else(|error| {
             let unlocked = bytes::lower(database, NONE);
-            locks.0.lock().remove(&self.owner);
+            locks.databases.lock().remove(&self.owner);
             unlocked.and(Err(error))
         })
     }
@@ -228,7 +244,8 @@ impl<'a> LockDir<'a> {
         if header != Header::Wal && has("-wal") {
             return Err(Errno::NOTSUP.into());
         }
-        let (name, has_journal) = ([self.name, SUFFIX].concat(), has("-journal"));
+        let name = self.own_name();
+        let has_journal = has("-journal");
         if let Some(found) = self.sibling(SUFFIX) {
             let age = found.modified()?.elapsed().unwrap_or_else(|ahead| ahead.duration());
             let is_stale = header != Header::Blank || has_journal || age >= BLANK_STALE_AFTER;
@@ -241,6 +258,6 @@ impl<'a> LockDir<'a> {
     }
 }
 
-fn is_writable(file: &File) -> bool {
+pub(super) fn is_writable(file: &File) -> bool {
     sys::fcntl_getfl(file).is_ok_and(|flags| flags.contains(OFlags::RDWR))
 }

@@ -1,55 +1,80 @@
 //! Tests the quotas and timeouts of file operations.
 
+use std::os::unix::fs::MetadataExt;
+
+use wasmtime::component::ResourceTable;
+use wasmtime_wasi::filesystem::WasiFilesystemCtx;
+
 use super::*;
 use crate::accounts::quota::Quotas;
-use crate::files::Files;
-use dhow_runtime_contract::Mount;
-use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
-use wasmtime::component::ResourceTable;
-use wasmtime_wasi::p2::bindings::filesystem::preopens;
+use crate::files::working_dir::Start;
 
-/// The rest of an instance.
-#[derive(Default)]
-struct State {
+mod working_dir;
+
+/// An instance without a program.
+pub(crate) struct State {
+    files: Files,
+    ctx: WasiFilesystemCtx,
+    table: ResourceTable,
     cli: WasiCliCtx,
     stop: Arc<StopNotice>,
     handles: Handles,
     claims: Claims,
+    preopens: Vec<(Resource<Descriptor>, String)>,
 }
 
 impl State {
-    fn view<'a>(&'a mut self, inner: WasiFilesystemCtxView<'a>, account: Arc<FileAccount>) -> FilesystemView<'a> {
-        let Self { cli, stop, handles, claims } = self;
-        FilesystemView { inner, account, access: None, scratch: &[], cli, stop, handles, claims, path_check: None }
+    pub(crate) fn new(files: Files) -> Self {
+        Self::starting(files, &Start::default())
+    }
+
+    fn starting(files: Files, start: &Start) -> Self {
+        let (ctx, table, cli, stop, handles, claims, preopens) = Default::default();
+        let mut state = Self { files, ctx, table, cli, stop, handles, claims, preopens };
+        state.preopens = state.view().preopen(start).unwrap();
+        state
+    }
+
+    fn view(&mut self) -> FilesystemView<'_> {
+        let Self { files, ctx, table, cli, stop, handles, claims, .. } = self;
+        FilesystemView { inner: WasiFilesystemCtxView { ctx, table }, files, cli, stop, handles, claims }
+    }
+
+    fn preopens(&self) -> Vec<u32> {
+        self.preopens.iter().map(|(fd, _)| fd.rep()).collect()
+    }
+
+    async fn open(&mut self, dir: u32, path: &str, flags: OpenFlags) -> Result<Resource<Descriptor>, ErrorCode> {
+        let dir = Resource::new_borrow(dir);
+        let mut view = self.view();
+        let opened = view.open_at(dir, PathFlags::SYMLINK_FOLLOW, path.into(), flags, DescriptorFlags::READ).await;
+        opened.map_err(|error| error.downcast().unwrap())
+    }
+
+    /// Reads a file by an absolute path.
+    pub(crate) async fn read(&mut self, path: &str) -> Result<String, ErrorCode> {
+        let file = self.open(self.preopens()[0], path, OpenFlags::empty()).await?;
+        Ok(String::from_utf8(self.view().read(file, 100, 0).await.unwrap().0).unwrap())
+    }
+
+    pub(crate) async fn list(&mut self, path: &str) -> Result<String, ErrorCode> {
+        let dir = self.open(self.preopens()[0], path, OpenFlags::DIRECTORY).await?;
+        let entries = self.view().dir_call(&dir).unwrap().unwrap().list().await.unwrap();
+        Ok(entries.into_iter().map(|entry| entry.unwrap().0).collect::<Vec<_>>().join(" "))
     }
 }
 
 #[tokio::test]
 async fn a_volume_keeps_its_files_and_holds_no_more_than_it_may() {
     let root = tempfile::tempdir().unwrap();
-    let mount = |name: &str| {
-        let host = root.path().join(name);
-        std::fs::create_dir(&host).unwrap();
-        Mount {
-            host,
-            below: PathBuf::new(),
-            guest: name.to_owned(),
-            read_only: false,
-            volume: None,
-            is_persistent: false,
-        }
-    };
-    let mounts = ["a", "b", "c"].map(mount).into();
-    std::fs::write(root.path().join("a/f"), "text").unwrap();
-    let account =
-        Arc::new(FileAccount::new(&Quotas::default(), &["a", "b"].map(|name| (root.path().join(name), 1 << 20))));
-    let (mut ctx, mut table) = (Files::open(mounts, Vec::new(), None).unwrap().mounted(), ResourceTable::new());
-    let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
-    let dirs = preopens::Host::get_directories(&mut inner).unwrap();
-    let dir = |number: usize| Resource::new_borrow(dirs[number].0.rep());
-    let mut state = State::default();
-    let mut view = state.view(inner, account);
+    let [a, b, c] = ["a", "b", "c"].map(|name| root.path().join(name));
+    [&a, &b, &c].iter().for_each(|dir| std::fs::create_dir(dir).unwrap());
+    std::fs::write(a.join("f"), "text").unwrap();
+    let account = Arc::new(FileAccount::new(&Quotas::default(), &[(a.clone(), 1 << 20), (b.clone(), 1 << 20)]));
+    let mut state = State::new(Files::mounting(&[(&a, "/a"), (&b, "/b"), (&c, "/c")], account).unwrap());
+    let dirs = state.preopens();
+    let dir = |number: usize| Resource::new_borrow(dirs[number]);
+    let mut view = state.view();
     let refused = |done: FsResult<()>| matches!(done.map_err(|e| e.downcast().unwrap()), Err(ErrorCode::CrossDevice));
     for (from, to, stays) in [(0, 1, true), (0, 2, true), (2, 0, true), (0, 0, false)] {
         let flags = PathFlags::empty();
@@ -75,24 +100,13 @@ async fn a_claim_fills_to_its_size_at_any_depth_and_in_any_shape() {
     for shape in ["write", "stream", "append", "directories"] {
         let root = tempfile::tempdir().unwrap();
         let host = root.path().to_owned();
-        let volume = dhow_volume::Volumes::default().open_replicated(&host, Default::default()).unwrap();
-        let account = Arc::new(FileAccount::new(&Quotas::default(), &[(host.clone(), SIZE)]));
-        let mount = Mount {
-            host,
-            below: PathBuf::new(),
-            guest: "x".to_owned(),
-            read_only: false,
-            volume: None,
-            is_persistent: false,
-        };
-        let (mut ctx, mut table) =
-            (Files::open(vec![mount], Vec::new(), None).unwrap().mounted(), ResourceTable::new());
-        let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
-        let mut dir = preopens::Host::get_directories(&mut inner).unwrap()[0].0.rep();
-        let mut state = State::default();
-        let mut view = state.view(inner, account);
+        let volumes = dhow_volume::Volumes::default();
+        let volume = volumes.open_replicated(&host, Default::default()).unwrap();
+        let account = FileAccount::new(&Quotas::default(), &[(host.clone(), SIZE)]).with_volumes(volumes);
+        let mut state = State::new(Files::mounting(&[(&host, "/x")], Arc::new(account)).unwrap());
+        let mut dir = state.preopens()[0];
+        let mut view = state.view();
         let (fd, name, plain) = (Resource::<Descriptor>::new_borrow, "n".repeat(255), PathFlags::empty());
-        view.claims.set(&fd(dir), Some(volume.clone()));
         for _ in 0..110 {
             view.create_directory_at(fd(dir), name.clone()).await.unwrap();
             dir = view
@@ -129,21 +143,11 @@ async fn a_claim_fills_to_its_size_at_any_depth_and_in_any_shape() {
 async fn a_move_to_another_file_system_says_so() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap()];
     std::fs::write(dirs[0].path().join("f"), "text").unwrap();
-    let mount = |dir: &tempfile::TempDir| Mount {
-        host: dir.path().to_owned(),
-        below: PathBuf::new(),
-        guest: "x".to_owned(),
-        read_only: false,
-        volume: None,
-        is_persistent: false,
-    };
-    let mounts = dirs.iter().map(mount).collect();
-    let (mut ctx, mut table) = (Files::open(mounts, Vec::new(), None).unwrap().mounted(), ResourceTable::new());
-    let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
-    let found = preopens::Host::get_directories(&mut inner).unwrap();
-    let mut state = State::default();
-    let mut view = state.view(inner, Arc::default());
-    let dir = |number: usize| Resource::new_borrow(found[number].0.rep());
+    let mut state =
+        State::new(Files::mounting(&[(dirs[0].path(), "/a"), (dirs[1].path(), "/b")], Arc::default()).unwrap());
+    let found = state.preopens();
+    let mut view = state.view();
+    let dir = |number: usize| Resource::new_borrow(found[number]);
     let moved = view.rename_at(dir(0), "f".to_owned(), dir(1), "g".to_owned()).await;
     assert_eq!(moved.unwrap_err().downcast().unwrap(), ErrorCode::CrossDevice);
     let linked = view.link_at(dir(0), PathFlags::empty(), "f".to_owned(), dir(1), "g".to_owned()).await;

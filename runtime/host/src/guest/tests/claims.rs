@@ -48,10 +48,10 @@ impl Instance {
     }
 
     fn with_scratch(mounts: &[(&Path, &str, bool)], scratch: Vec<Scratch>, volumes: &Volumes) -> Self {
-        let mount = |&(host, below, read_only): &(&Path, &str, bool)| Mount {
+        let mount = |(number, &(host, below, read_only)): (usize, &(&Path, &str, bool))| Mount {
             host: host.into(),
             below: below.into(),
-            guest: "/data".into(),
+            guest: format!("/data{number}"),
             read_only,
             volume: None,
             is_persistent: false,
@@ -63,8 +63,9 @@ impl Instance {
         let template = Template::new(Setup {
             args: Vec::new(),
             env: [].into(),
-            mounts: mounts.iter().map(mount).collect(),
+            mounts: mounts.iter().enumerate().map(mount).collect(),
             scratch,
+            image: Vec::new(),
             api_access: None,
             cluster_api: None,
             hardware: Vec::new(),
@@ -213,6 +214,22 @@ async fn the_removal_of_an_sqlite_journal_waits_for_the_copies_if_the_program_sy
 }
 
 #[tokio::test]
+async fn changes_to_a_file_that_is_mounted_alone_are_recorded() {
+    let (dir, volumes) = (tempfile::tempdir().unwrap(), Volumes::default());
+    std::fs::write(dir.path().join("f"), "old").unwrap();
+    let volume = replicated(&volumes, dir.path());
+    let mut guest = Instance::mounting(&[(dir.path(), "f", false)], &volumes);
+    let (subscription, root) = (volume.subscribe().unwrap(), guest.fd(0));
+    let opened = guest
+        .files()
+        .open_at(root, PathFlags::empty(), "data0".into(), OpenFlags::TRUNCATE, DescriptorFlags::WRITE)
+        .await;
+    guest.files().write(opened.unwrap(), b"new".to_vec(), 0).await.unwrap();
+    let changes: Vec<_> = subscription.take_all().unwrap().into_iter().map(|record| record.change).collect();
+    assert!(matches!(changes[..], [Change::SetLen { len: 0, .. }, Change::Write { .. }]), "{changes:?}");
+}
+
+#[tokio::test]
 async fn a_reused_handle_does_not_inherit_a_claim() {
     let (dirs, volumes) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), Volumes::default());
     let volume = volumes.open(dirs[0].path());
@@ -265,11 +282,11 @@ async fn an_instance_is_self_contained_until_it_looks_into_a_volume() {
     let root = Scratch { host: dir.path().join("root"), guest: "/".into(), files: Vec::new(), read_only: false };
     let mut guest = Instance::with_scratch(&[(dir.path(), "", false)], vec![root], &Volumes::default());
     // Each instance of a Python handler starts like this.
-    let (fd, root) = (guest.fd(0), guest.fd(1));
+    let (root, fd) = (guest.fd(0), guest.fd(1));
     guest.files().create_directory_at(root, "app".into()).await.unwrap();
     guest.files().get_type(fd).await.unwrap();
     assert!(guest.store.data().is_self_contained());
-    let fd = guest.fd(0);
+    let fd = guest.fd(1);
     guest.files().stat_at(fd, PathFlags::empty(), "missing".into()).await.unwrap_err();
     assert!(!guest.store.data().is_self_contained());
 }

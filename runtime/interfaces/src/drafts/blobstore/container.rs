@@ -91,6 +91,7 @@ impl VolumeContainer {
         let place = stores.default().ok_or_else(|| io::Error::other("the container has no storage for it"))?;
         let Some(all) = place.dir(&[CONTAINERS])? else { return Ok(None) };
         let dir = all.enter(&encode(name)?, make && !place.read_only)?;
+        let dir = dir.map(|dir| place.watch(dir, "blob container", name));
         Ok(dir.map(|dir| of(place, Some(dir))))
     }
 

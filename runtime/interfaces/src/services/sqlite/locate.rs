@@ -42,14 +42,18 @@ impl Container {
 
     fn locate_path(&self, name: &str, access: Access) -> Result<Located, Error> {
         let (path, stores) = (Path::new(name), &self.stores);
-        let found = self.files.mount_above(path);
-        let plain = |makes| found.as_ref().map_or(Ok(None), |mount| stores.database_at(mount, path, makes));
+        let found = self.files.locate_database(name, access != Access::Read)?;
+        let plain = |makes| found.as_ref().map_or(Ok(None), |found| stores.database_at(found, name, makes));
         let has_file = || plain(false)?.map_or(Ok(false), |file| file.has_content(DATABASE));
-        let (mount, claim) = found.as_ref().map(|(mount, claim)| (mount, claim.as_ref())).unzip();
-        let is_in_volume = mount.is_some_and(|mount| mount.volume.is_some());
-        let is_writable = mount.is_some_and(|mount| !mount.read_only);
-        let is_persistent = claim.flatten().is_some() || mount.is_some_and(|mount| mount.is_persistent);
-        let is_for_older = match claim.flatten() {
+        let claim = found.as_ref().and_then(|found| found.claim.as_ref());
+        let is_in_volume = found.as_ref().is_some_and(|found| found.is_in_volume);
+        let is_writable = found.as_ref().is_some_and(|found| !found.host.read_only);
+        let is_persistent = found.as_ref().is_some_and(|found| found.is_persistent || found.claim.is_some());
+        if is_writable && access != Access::Read && found.as_ref().is_some_and(|found| found.is_single_file) {
+            let why = "it is mounted as a single file, so a crash would lose its journal: mount its directory";
+            return Err(Error::Io(why.to_owned()));
+        }
+        let is_for_older = match claim {
             Some(volume) => !volume.allows_new_formats(),
             None => is_persistent && !self.account.allows_new_formats(),
         };
@@ -131,19 +135,10 @@ impl Container {
                 if file.is_some() && is_in_volume && is_writable && access != Access::Read {
                     self.account.note_saved(path);
                 }
-                if let Some(file) = file.as_ref().filter(|_| is_writable && !is_in_volume && !is_temporary) {
-                    // The mount of a single file is a hard link.
-                    if access != Access::Read && file.stat(DATABASE)?.is_some_and(|stat| stat.st_nlink > 1) {
-                        let why =
-                            "it is mounted as a single file, so a crash would lose its journal: mount its directory";
-                        return Err(Error::Io(why.to_owned()));
-                    } else if access == Access::Connect {
-                        self.account.note_unsaved(path);
-                        let advice = "mount a claim at its directory";
-                        self.warn(format!(
-                            "the database `{name}` is in no volume and ends with the container: {advice}"
-                        ));
-                    }
+                if file.is_some() && is_writable && !is_in_volume && !is_temporary && access == Access::Connect {
+                    self.account.note_unsaved(path);
+                    let advice = "mount a claim at its directory";
+                    self.warn(format!("the database `{name}` is in no volume and ends with the container: {advice}"));
                 }
                 open(file, access)
             }

@@ -158,6 +158,7 @@ impl Place {
         }
         self.transfer(work)?;
         context.container.account.count_written(len);
+        self.dir().note_write();
         Ok(())
     }
 

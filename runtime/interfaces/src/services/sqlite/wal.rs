@@ -82,6 +82,8 @@ pub(super) struct Active {
     /// The generation of the log at the last [`flush`](Self::flush), and the frame at which that ended.
     flushed: Mutex<(u64, u64)>,
     _listener: Arc<Listener>,
+    /// For `database` and `file`.
+    _descriptors: dhow_tasks::Share,
 }
 
 /// A file whose lock ends with this value, even while a new child process has a copy of the descriptor.
@@ -240,7 +242,7 @@ impl Log {
         if self.active().is_some() || at.stat(DATABASE)?.is_none_or(|stat| stat.st_ino != id.0 || stat.st_size == 0) {
             return Ok(true);
         }
-        let is_passive = is_passive(at);
+        let (is_passive, descriptors) = (is_passive(at), at.dir.take_descriptors(2)?);
         let held = if is_passive { share(at)? } else { exclude(at)? };
         let Some(database) = held else { return Ok(false) };
         if records::is_log(at)? {
@@ -274,6 +276,7 @@ impl Log {
             committed: AtomicU64::new(0),
             flushed: Mutex::default(),
             _listener: listener,
+            _descriptors: descriptors,
         });
         slot.active = Some(self.active.get_or_init(|| active).clone());
         Ok(true)

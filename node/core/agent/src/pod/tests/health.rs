@@ -62,6 +62,13 @@ fn files_outside_volumes_stay_in_the_status_without_further_writes() {
     sim.pass(600_000);
     assert!(sim.told(OUTSIDE_VOLUMES).unwrap().starts_with("True NoVolume Container c has written files in `/data`"));
     assert_eq!(sim.statuses.len(), before + 1);
+
+    sim.strain(Degradation::WroteUnsavedStores { stores: "the bucket `a`".into() });
+    sim.pass(600_000);
+    let told = sim.told(OUTSIDE_VOLUMES).unwrap();
+    assert!(
+        told.starts_with("True NoStoreVolume Container c has written to the bucket `a`") && told.contains("`/data`")
+    );
 }
 
 #[test]

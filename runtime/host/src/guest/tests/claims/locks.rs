@@ -1,10 +1,11 @@
-//! Tests the locks of a program's own SQLite.
+//! Tests the locks of a program's own SQLite, and those of `flock` and `fcntl`.
 
 use std::fs;
 
 use wasmtime_wasi::p2::bindings::filesystem::types::Advice;
 
 use super::*;
+use crate::files::claims::file_locks::{OF_DESCRIPTOR, OF_INSTANCE, RANGES_MAX, START_BITS};
 use crate::files::claims::locks::REQUEST_OFFSET;
 
 const ROLLBACK: &[u8] = b"SQLite format 3\0\x10\0\x01\x01";
@@ -97,4 +98,96 @@ async fn an_unconfirmed_commit_is_confirmed_before_it_is_read() {
     assert_eq!((other.lock().await, guest.request(1).await), (Err(ErrorCode::Io), ErrorCode::Io));
     volume.confirm(volume.last());
     assert_eq!(guest.request(1).await, ErrorCode::Already);
+}
+
+impl Instance {
+    /// Makes a request such as `flock exclusive`, `posix write 0 10` or `close`.
+    async fn ask(&mut self, file: usize, request: &str) -> ErrorCode {
+        let fd = self.fd(file);
+        let (offset, len, advice) = match request.split(' ').collect::<Vec<_>>()[..] {
+            ["close"] => {
+                HostDescriptor::drop(&mut self.files(), Resource::new_own(fd.rep())).unwrap();
+                return ErrorCode::Already;
+            }
+            ["flock", "shared"] => (REQUEST_OFFSET, 8, Advice::Normal),
+            ["flock", "exclusive"] => (REQUEST_OFFSET, 9, Advice::Normal),
+            ["flock", "unlock"] => (REQUEST_OFFSET, 10, Advice::Normal),
+            [owner, action, start, len] => {
+                let tag = if owner == "posix" { OF_INSTANCE } else { OF_DESCRIPTOR };
+                let advice = match action {
+                    "read" => Advice::Sequential,
+                    "write" => Advice::Random,
+                    "test" => Advice::DontNeed,
+                    _ => Advice::Normal,
+                };
+                (tag << START_BITS | start.parse::<u64>().unwrap(), len.parse().unwrap(), advice)
+            }
+            _ => unreachable!(),
+        };
+        code(self.files().advise(fd, offset, len, advice).await).unwrap_err()
+    }
+
+    async fn open_for_reading(&mut self, mount: usize, name: &str) -> usize {
+        let dir = self.fd(mount);
+        let opened =
+            self.files().open_at(dir, PathFlags::empty(), name.into(), OpenFlags::empty(), DescriptorFlags::READ).await;
+        self.fds.push(opened.unwrap().rep());
+        self.fds.len() - 1
+    }
+}
+
+#[tokio::test]
+async fn file_locks_follow_the_rules_of_linux() {
+    // Each instance has a file open twice (0, 1), and then for reading (2) and its directory (3). `!` marks a conflict.
+    for steps in [
+        "a0 flock exclusive, b0 flock shared!, a1 flock shared!, a0 flock shared, b2 flock shared, a0 flock exclusive!",
+        "a2 flock exclusive, b0 flock exclusive!, a2 close, b0 flock exclusive, b0 flock unlock, a0 flock exclusive",
+        "a3 flock exclusive, b3 flock exclusive!, a3 close, b3 flock exclusive",
+        "a0 posix write 0 10, a1 posix write 5 10, b0 posix read 14 1!, b0 posix test 9 1!, b0 posix write 15 0",
+        "a2 posix read 0 0, a0 posix write 0 0, b0 posix read 99 1!, a1 close, b0 posix write 0 0",
+        "a0 ofd write 0 10, a1 ofd write 9 1!, a1 close, b0 ofd read 0 1!, a0 ofd unlock 0 5, b0 ofd read 0 5, b0 ofd read 5 1!",
+        "a0 flock exclusive, b0 posix write 0 0",
+    ] {
+        let (dir, volumes) = (tempfile::tempdir().unwrap(), Volumes::default());
+        let mut guests = [(); 2].map(|()| Instance::new(dir.path(), &volumes));
+        for guest in &mut guests {
+            guest.create(0, "f").await;
+            guest.create(0, "f").await;
+            guest.open_for_reading(0, "f").await;
+            guest.open_for_reading(0, ".").await;
+        }
+        for step in steps.split(", ") {
+            let guest = &mut guests[usize::from(step.starts_with('b'))];
+            let file = MOUNTS + step[1..2].parse::<usize>().unwrap();
+            let expected = if step.ends_with('!') { ErrorCode::Busy } else { ErrorCode::Already };
+            assert_eq!(guest.ask(file, step[3..].trim_end_matches('!')).await, expected, "{step} in: {steps}");
+        }
+        drop(guests);
+        let mut next = Instance::new(dir.path(), &volumes);
+        let file = next.create(0, "f").await;
+        for request in ["flock exclusive", "posix write 0 0"] {
+            assert_eq!(next.ask(file, request).await, ErrorCode::Already, "after: {steps}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn locks_of_ranges_have_a_limit_and_need_the_right_mode() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut guest = Instance::new(dir.path(), &Volumes::default());
+    let file = guest.create(0, "f").await;
+    let reader = guest.open_for_reading(0, "f").await;
+    assert_eq!(guest.ask(reader, "posix write 0 0").await, ErrorCode::BadDescriptor);
+    assert_eq!(guest.ask(0, "flock shared").await, ErrorCode::NoLock, "a preopened directory");
+    for number in 0..=RANGES_MAX {
+        let expected = if number < RANGES_MAX { ErrorCode::Already } else { ErrorCode::NoLock };
+        assert_eq!(guest.ask(file, &format!("ofd write {} 3", number * 4)).await, expected, "{number}");
+    }
+    for (request, expected) in [
+        ("ofd unlock 1 1", ErrorCode::NoLock),
+        ("ofd unlock 0 8", ErrorCode::Already),
+        ("posix read 0 1", ErrorCode::Already),
+    ] {
+        assert_eq!(guest.ask(file, request).await, expected, "{request}");
+    }
 }

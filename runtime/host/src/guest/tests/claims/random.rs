@@ -1,4 +1,4 @@
-//! Runs the same random operations in a plain directory, where `wasmtime-wasi` does the work, and in a claim.
+//! Runs the same random operations in a plain directory and in a claim.
 
 use std::process::Command;
 
