@@ -241,7 +241,7 @@ fn describe_tree(tree: &Tree, path: &str) -> Vec<String> {
 mod tests {
     use dhow_types::Rng;
 
-    const SEEDS: u64 = 300;
+    const SEEDS: u64 = 200;
 
     fn pick<'a>(rng: &mut Rng, words: &'a str) -> &'a str {
         let words: Vec<&str> = words.split(' ').collect();

@@ -111,7 +111,7 @@ fn pods_on_two_nodes_share_a_claim_and_an_unmounted_share_is_never_used() {
     shows(&cluster, "get events", "the share `nfs` is not mounted on this node");
     // It replaces only an empty directory.
     fs::rename(&away, &share).unwrap();
-    shows(&cluster, "logs late", "second");
+    shows(&cluster, "logs late", "third");
     shows(&cluster, &format!("get pv {theirs}"), "not found");
     let mut left: Vec<_> = fs::read_dir(&share).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     left.sort();

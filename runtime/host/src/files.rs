@@ -17,8 +17,9 @@ use std::sync::Arc;
 use dhow_runtime_contract::{ImageDir, Mount, Scratch};
 use dhow_switch::descriptors;
 use dhow_tasks::{Share, spawn_blocking};
-use dhow_tree::{HostPath, Place, Provider, Root, Tree};
+use dhow_tree::{Base, HostPath, Last, Place, Provider, Root, Tree};
 use dhow_volume::Volume;
+use rustix::fs::FileType;
 
 use crate::accounts::file_account::FileAccount;
 use crate::accounts::quota::Quota;
@@ -170,9 +171,11 @@ impl Files {
         let Some(mut place) = dhow_files::if_found(tree.find(path))? else { return Ok(None) };
         let root = tree.root_of(&place);
         if may_change && !root.read_only && root.mounted().is_none() {
-            if place.is_in_image() {
+            if place.kind() == Some(FileType::RegularFile) {
                 for suffix in DATABASE_SUFFIXES {
-                    tree.copy_up(&mut tree.find(&[place.path(), suffix].concat())?)?;
+                    let mut file =
+                        tree.resolve(&Base::at("/"), &format!(".{}{suffix}", place.path()), Last::NoFollow)?;
+                    tree.copy_up(&mut file)?;
                 }
                 place = tree.find(path)?;
             }

@@ -193,7 +193,7 @@ impl StoreLocation {
 
     /// Makes the directory of a store report its writes, if they end with the container.
     pub(crate) fn watch(&self, dir: Dir, noun: &'static str, name: &str) -> Dir {
-        Dir { unsaved: self.is_own.then(|| (noun, name.into())), ..dir }
+        Dir { unsaved: self.is_own.then(|| Unsaved::Store(noun, name.into())), ..dir }
     }
 
     fn find_dir(&self, path: &[&str], makes: bool) -> io::Result<Option<Dir>> {
@@ -257,9 +257,19 @@ pub(crate) struct Dir {
     pub(crate) volume: Arc<Volume>,
     pub(crate) read_only: bool,
     account: Arc<FileAccount>,
-    /// The kind and name of its store, if that is in no volume.
-    unsaved: Option<(&'static str, Box<str>)>,
+    /// Set if its store is in no volume.
+    unsaved: Option<Unsaved>,
     _descriptor: Share,
+}
+
+/// What to report at a write.
+#[derive(Debug)]
+enum Unsaved {
+    /// A kind and a name.
+    Store(&'static str, Box<str>),
+    /// The path of a database.
+    #[cfg_attr(not(feature = "services"), expect(dead_code, reason = "only SQLite has paths"))]
+    File(PathBuf),
 }
 
 impl AsFd for Dir {
@@ -288,8 +298,10 @@ impl Dir {
 
     /// Records that the container has written to its store.
     pub(crate) fn note_write(&self) {
-        if let Some((noun, name)) = &self.unsaved {
-            self.account.note_unsaved_store(noun, name);
+        match &self.unsaved {
+            Some(Unsaved::Store(noun, name)) => self.account.note_unsaved_store(noun, name),
+            Some(Unsaved::File(path)) => self.account.note_unsaved(path),
+            None => {}
         }
     }
 

@@ -53,12 +53,12 @@ impl Layer {
 
     /// Gives a scratch directory those of its first files that it lacks, once.
     pub(crate) fn fill(&self, scratch: &Scratch) -> io::Result<()> {
-        let is_filled = || scratch.files.is_empty() || self.state().filled.read().contains(&hash(&scratch.host));
-        if is_filled() {
+        if scratch.files.is_empty() || self.state().filled.read().contains(&hash(&scratch.host)) {
             return Ok(());
         }
-        let _changing = self.state().changing.lock();
-        if is_filled() {
+        // Not the lock for changes: a lookup must not wait for a copy.
+        let mut filled = self.state().filled.write();
+        if filled.contains(&hash(&scratch.host)) {
             return Ok(());
         }
         fs::create_dir_all(&scratch.host)?;
@@ -71,7 +71,7 @@ impl Layer {
                 Err(error) => return Err(error),
             }
         }
-        self.state().filled.write().push(hash(&scratch.host));
+        filled.push(hash(&scratch.host));
         Ok(())
     }
 }

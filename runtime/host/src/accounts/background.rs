@@ -22,6 +22,11 @@ pub(crate) static GENERAL: LazyLock<Shares> = LazyLock::new(|| Shares::new(GENER
 /// For the calls of WASI 0.3. They are not polled during a blocking call of their guest, which must not wait for them.
 pub(crate) static CONCURRENT: LazyLock<Shares> = LazyLock::new(|| Shares::new(CONCURRENT_THREADS));
 
+tokio::task_local! {
+    /// The share of the innermost [`in_turn`].
+    static TURN: Option<Arc<Share>>;
+}
+
 /// The container that pays for work. The engine implements it.
 pub trait Sponsor: Send + Sync {
     /// Returns its namespace, unless it has file threads of its own.
@@ -97,11 +102,21 @@ pub fn metered<F: Future>(future: F) -> impl Future<Output = F::Output> {
 /// Runs a future that uses one file thread at a time, within the current namespace's share of `threads`.
 pub(crate) async fn in_turn<F: Future>(threads: &Shares, operation: F) -> F::Output {
     let sponsor = current();
-    let _share = match sponsor.as_ref().and_then(|sponsor| sponsor.file_owner()) {
-        Some(owner) => Some(threads.wait(owner).await),
+    let share = match sponsor.as_ref().and_then(|sponsor| sponsor.file_owner()) {
+        Some(owner) => Some(Arc::new(threads.wait(owner).await)),
         None => None,
     };
-    operation.await
+    TURN.scope(share, operation).await
+}
+
+/// Makes the work of an operation [`in_turn`] keep that turn until it ends, even if the operation is dropped first.
+/// Otherwise a namespace could start and abandon slow calls until they hold all threads.
+pub(crate) fn keeping_turn<T, W: FnOnce() -> T>(work: W) -> impl FnOnce() -> T + use<T, W> {
+    let turn = TURN.try_with(Clone::clone).ok();
+    move || {
+        let _turn = turn;
+        work()
+    }
 }
 
 /// The result of [`spawn_file_work`], or an error if it panicked. Dropping it cancels work that has not started.
@@ -180,6 +195,20 @@ mod tests {
             assert_eq!(result.await, Ok(true));
         }
         assert_eq!(a.1.load(Ordering::Relaxed), 100);
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_operation_keeps_its_turn_while_its_work_runs() {
+        let (threads, a) = (Shares::new(4), Arc::new(Namespace("a", AtomicU32::new(0))));
+        let mut work = None;
+        let operation = in_turn(&threads, async {
+            work = Some(keeping_turn(|| {}));
+            std::future::pending::<()>().await;
+        });
+        assert!(of(&a, || futures_util::FutureExt::now_or_never(operation)).is_none());
+        assert_eq!(threads.held("a"), 1);
+        work.unwrap()();
+        assert_eq!(threads.held("a"), 0);
     }
 
     #[tokio::test(start_paused = true)]

@@ -16,6 +16,7 @@ use wasmtime_wasi::FsPerms;
 use wasmtime_wasi::filesystem::{self as wasi, Descriptor, OpenMode};
 use wasmtime_wasi::runtime::spawn_blocking;
 
+use crate::accounts::background::keeping_turn;
 use crate::accounts::file_account::file_of;
 use crate::accounts::quota::{Quota, SpaceNeeded};
 use crate::files::Files;
@@ -24,7 +25,7 @@ use crate::files::claims::Claimed;
 use crate::files::claims::locks::{self, LockDir, Locks};
 use crate::files::devices::Device;
 use crate::files::handles::Handle;
-use crate::files::working_dir::{Intent, Rule};
+use crate::files::working_dir::{Intent, Lookup, Rule};
 use crate::sqlite_logs;
 
 /// A path that a guest has given, with all that an operation on it needs.
@@ -44,6 +45,8 @@ pub(crate) struct NewDescriptor {
     pub(super) descriptor: Descriptor,
     pub(super) handle: Handle,
     pub(super) claim: Option<Arc<Volume>>,
+    /// See [`Handles::may_be_shared`](crate::files::handles::Handles::may_be_shared).
+    pub(super) may_be_shared: bool,
 }
 
 /// What an operation needs of the volume of its last path.
@@ -99,7 +102,7 @@ impl Call {
         let files = self.files.clone();
         let dir = self.run(Last::Follow, Intent::Open, Need::Nothing, |_, place| Ok(place.clone())).await?;
         // On this thread, the entries count toward the container's memory.
-        dhow_tasks::spawn_blocking(move || files.tree().list(&dir)).await?
+        dhow_tasks::spawn_blocking(keeping_turn(move || files.tree().list(&dir))).await?
     }
 
     /// `sync` follows each write.
@@ -256,10 +259,8 @@ impl Call {
 
     fn resolve(&self, last: Last, intent: Intent) -> io::Result<Place> {
         let tree = self.files.tree();
-        let place = match &self.rule {
-            Some(rule) => rule.resolve(&self.files, &self.base, &self.path, last, intent),
-            None => tree.resolve(&self.base, &self.path, last),
-        };
+        let lookup = Lookup { files: &self.files, base: &self.base, path: &self.path, last, intent };
+        let place = self.rule.as_ref().map_or_else(|| lookup.as_sent(), |rule| rule.resolve(&lookup));
         // A failure may depend on a volume too.
         if place.as_ref().map_or(self.files.mounts().next().is_some(), |place| tree.root_of(place).mounted().is_some())
         {
@@ -284,7 +285,7 @@ impl Request {
                 })
             };
             let wait;
-            (wait, self, work) = match spawn_blocking(step).await? {
+            (wait, self, work) = match spawn_blocking(keeping_turn(step)).await? {
                 Step::Done(result) => return Ok(result),
                 Step::Waits(wait, request, work) => (wait, request, work),
             };
@@ -339,7 +340,12 @@ fn last(follow: bool) -> Last {
 }
 
 fn open_device(device: Device, open: Open) -> io::Result<NewDescriptor> {
-    Ok(NewDescriptor { descriptor: device.open(open)?, handle: Handle::Device(device), claim: None })
+    Ok(NewDescriptor {
+        descriptor: device.open(open)?,
+        handle: Handle::Device(device),
+        claim: None,
+        may_be_shared: false,
+    })
 }
 
 fn open_place(files: &Files, place: &mut Place, open: Open, sync: Option<Flush>) -> io::Result<NewDescriptor> {
@@ -374,7 +380,9 @@ fn open_place(files: &Files, place: &mut Place, open: Open, sync: Option<Flush>)
             (Descriptor::File(wasi::File::new(file, perms, mode, false)), Handle::File { sync, in_image })
         }
     };
-    Ok(NewDescriptor { descriptor, handle, claim })
+    let may_be_shared =
+        root.mounted().is_some_and(|(mount, _)| mount.read_only && !mount.is_persistent) && claim.is_none();
+    Ok(NewDescriptor { descriptor, handle, claim, may_be_shared })
 }
 
 /// Returns a directory's descriptor. Its permissions are never consulted: the tree decides what may be changed.

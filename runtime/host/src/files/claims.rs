@@ -20,6 +20,7 @@ use wasmtime::component::Resource;
 use wasmtime_wasi::filesystem::Descriptor;
 use wasmtime_wasi::runtime::spawn_blocking;
 
+use crate::accounts::background::keeping_turn;
 use crate::accounts::file_account::file_of;
 use crate::files::writer::FileWriter;
 use locks::Locks;
@@ -201,7 +202,7 @@ impl Claimed {
             claim.has_failed_sync.fetch_or(synced.is_err() && !claim.volume.is_replicated(), Ordering::Relaxed);
             synced
         };
-        spawn_blocking(local).await?;
+        spawn_blocking(keeping_turn(local)).await?;
         self.claim.volume.confirmed(seq).await
     }
 
@@ -213,7 +214,7 @@ impl Claimed {
     ) -> io::Result<T> {
         let claim = self.claim.clone();
         claim.volume.room().await?;
-        spawn_blocking(move || apply(&claim.volume, &file)).await
+        spawn_blocking(keeping_turn(move || apply(&claim.volume, &file))).await
     }
 
     fn file(&self) -> io::Result<Arc<File>> {

@@ -1,6 +1,6 @@
 //! Remembers where in the container each of an instance's descriptors is, and how it was opened.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -33,6 +33,9 @@ pub(crate) enum Handle {
 #[derive(Default)]
 pub(crate) struct Handles {
     by_handle: BTreeMap<u32, Handle>,
+    /// The descriptors in read-only volumes that end with their Pod. Those of the type `image` show the files that the node
+    /// keeps for all namespaces.
+    pub(crate) may_be_shared: BTreeSet<u32>,
     /// Whether the instance has used files that others may change. Its calls set this on other threads.
     has_used_volume: Option<Arc<AtomicBool>>,
     /// Whether the instance has called `initial-cwd`.
@@ -43,6 +46,7 @@ impl Handles {
     /// Records a new descriptor. Every new descriptor needs this, because handles are reused.
     pub(crate) fn set(&mut self, fd: &Resource<Descriptor>, handle: Handle) {
         self.by_handle.insert(fd.rep(), handle);
+        self.may_be_shared.remove(&fd.rep());
     }
 
     pub(crate) fn close(&mut self, fd: &Resource<Descriptor>) {

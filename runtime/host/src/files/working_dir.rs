@@ -5,9 +5,9 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use dhow_tree::{Base, Last, Place, Tree};
+use dhow_tree::{Base, Last, Place};
+use rustix::fs::FileType;
 
 use crate::accounts::unsaved::WorkingDirNotice;
 use crate::files::Files;
@@ -38,8 +38,10 @@ pub(crate) enum Rule {
     Ambiguous { working_dir: Base },
     /// The program can ask for its working directory, but may not do so.
     Unasked { working_dir: Base },
-    /// The container has no `workingDir`, and earlier releases started the program in its first mount.
-    Former { mount: Base, is_persistent: bool, has_moved: Option<AtomicBool> },
+    /// The container has no `workingDir`, and the program uses its first preopen, which earlier releases made this mount.
+    FirstMount { mount: Base, is_persistent: bool },
+    /// The container has no `workingDir`, and Dhow 0.4 started the program in this persistent mount. It is only told.
+    FormerMount { mount: Base },
 }
 
 /// What a call does with its path.
@@ -67,110 +69,36 @@ impl Start {
         }
         let first = files.mounts().map(|(mount, _)| mount).next().filter(|mount| mount.volume.is_some());
         let Some(first) = first.filter(|_| files.has_own_root()) else { return Self::default() };
-        let former = |has_moved| {
-            rule(Rule::Former { mount: Base::at(&first.guest), is_persistent: first.is_persistent, has_moved })
-        };
+        let mount = Base::at(&first.guest);
+        let is_persistent = first.is_persistent;
         match source {
-            WorkingDirSource::None => Self { dot: Some((Base::at("/"), former(Some(false.into())))), named: None },
-            // Go makes all paths absolute, so its paths must keep their meaning.
-            WorkingDirSource::Variable if first.is_persistent => Self { dot: None, named: former(None) },
+            WorkingDirSource::None => {
+                Self { dot: Some((Base::at("/"), rule(Rule::FirstMount { mount, is_persistent }))), named: None }
+            }
+            WorkingDirSource::Variable if is_persistent => Self { dot: None, named: rule(Rule::FormerMount { mount }) },
             WorkingDirSource::Variable | WorkingDirSource::Interface => Self::default(),
         }
     }
 }
 
+/// A path that is relative to a preopened directory.
+pub(crate) struct Lookup<'a> {
+    pub(crate) files: &'a Files,
+    pub(crate) base: &'a Base,
+    pub(crate) path: &'a str,
+    pub(crate) last: Last,
+    pub(crate) intent: Intent,
+}
+
 impl Rule {
-    /// Resolves a path that is relative to a preopened directory. Blocks.
-    pub(crate) fn resolve(
-        &self,
-        files: &Files,
-        base: &Base,
-        path: &str,
-        last: Last,
-        intent: Intent,
-    ) -> io::Result<Place> {
-        let tree = files.tree();
-        // The path as the program wrote it, without a leading slash.
-        let written = format!("{}/{path}", base.path());
-        let written = &written[1..];
-        let first = written.split('/').next().unwrap_or_default();
-        let warn = |message| files.account().note_working_dir(WorkingDirNotice { message, is_warning: true });
-        let as_sent = || tree.resolve(base, path, last);
-        if path.is_empty() || path.starts_with('/') {
-            return as_sent();
-        }
-        let is_dots = matches!(first, "." | "..");
+    /// Blocks.
+    pub(crate) fn resolve(&self, lookup: &Lookup<'_>) -> io::Result<Place> {
         match self {
-            Self::Ambiguous { working_dir } => {
-                let dir = working_dir.path();
-                if written == "." && intent == Intent::Open {
-                    let message =
-                        format!("the program cannot learn its `workingDir`, so `/` opens `{dir}`, as `.` does");
-                    files.account().note_working_dir(WorkingDirNotice { message, is_warning: false });
-                }
-                if is_dots || !has(tree, &Base::at("/"), first) {
-                    return tree.resolve(working_dir, written, last);
-                } else if !has(tree, working_dir, first) {
-                    return as_sent();
-                }
-                // A mount's own name comes as `.`, which would require a directory of the other candidate too.
-                let relative = written.strip_suffix("/.").filter(|_| path == ".").unwrap_or(written);
-                let absolute = as_sent();
-                let is_absolute = absolute.as_ref().is_ok_and(|place| place.kind().is_some());
-                let is_relative = has(tree, working_dir, relative);
-                if is_relative && !is_absolute {
-                    return tree.resolve(working_dir, relative, last);
-                } else if is_relative == is_absolute
-                    && (is_relative || intent == Intent::CreateFile)
-                    && intent != Intent::Look
-                {
-                    warn(format!(
-                        "the program cannot learn its `workingDir`, and both `/` and `{dir}` have `{first}`, so it got \
-                         `/{relative}`: if it means `{dir}/{relative}`, give it that path, or rename `{dir}/{first}`"
-                    ));
-                }
-                absolute
-            }
-            Self::Unasked { working_dir } => {
-                let place = as_sent()?;
-                if intent == Intent::CreateFile && place.kind().is_none() && place.path().rfind('/') == Some(0) {
-                    warn(format!(
-                        "the program has not asked WASI for its `workingDir`, and created `{}`: if that belongs in `{}`, \
-                         give it absolute paths",
-                        place.path(),
-                        working_dir.path()
-                    ));
-                }
-                Ok(place)
-            }
-            Self::Former { mount, has_moved: Some(has_moved), .. } if has_moved.load(Ordering::Relaxed) => {
-                tree.resolve(mount, path, last)
-            }
-            Self::Former { mount, is_persistent, has_moved } => {
-                let dir = mount.path();
-                let advice = || format!("set `workingDir` to `{dir}` if relative paths belong there, or else to `/`");
-                let is_new = !is_dots && !has(tree, &Base::at("/"), first);
-                // A mount of a machine's root has the system files that any program looks for.
-                if is_new && has(tree, mount, first) && !has(tree, mount, "proc") {
-                    let Some(has_moved) = has_moved else {
-                        warn(format!(
-                            "the program looks for `/{first}`, but only `{dir}/{first}` exists: {}",
-                            advice()
-                        ));
-                        return as_sent();
-                    };
-                    // New files belong there too, if they are kept.
-                    has_moved.store(*is_persistent, Ordering::Relaxed);
-                    warn(format!("only `{dir}` has `{first}`, so the program got that: {}", advice()));
-                    return tree.resolve(mount, path, last);
-                }
-                let misses_data =
-                    (is_new && intent == Intent::CreateFile) || (written == "." && intent == Intent::Open);
-                if misses_data && *is_persistent && has_moved.is_some() {
-                    warn(format!("the program uses `{written}` in `/`, which is in no volume: {}", advice()));
-                }
-                as_sent()
-            }
+            _ if lookup.path.is_empty() || lookup.path.starts_with('/') => lookup.as_sent(),
+            Self::Ambiguous { working_dir } => lookup.ambiguous(working_dir),
+            Self::Unasked { working_dir } => lookup.unasked(working_dir),
+            Self::FirstMount { mount, is_persistent } => lookup.in_first_mount(mount, *is_persistent),
+            Self::FormerMount { mount } => lookup.beside_former_mount(mount),
         }
     }
 
@@ -180,6 +108,135 @@ impl Rule {
     }
 }
 
-fn has(tree: &Tree, dir: &Base, path: &str) -> bool {
-    tree.resolve(dir, path, Last::NoFollow).is_ok_and(|place| place.kind().is_some())
+impl Lookup<'_> {
+    pub(crate) fn as_sent(&self) -> io::Result<Place> {
+        self.files.tree().resolve(self.base, self.path, self.last)
+    }
+
+    /// A name that the root has is the root's, so that no absolute path into a volume or the image changes its meaning.
+    fn ambiguous(&self, working_dir: &Base) -> io::Result<Place> {
+        let tree = self.files.tree();
+        let dir = working_dir.path();
+        let written = self.written();
+        let first = first_name(&written);
+        if written == "." && self.intent == Intent::Open {
+            self.note(format!("the program cannot learn its `workingDir`, so `/` opens `{dir}`, as `.` does"));
+        }
+        if is_dots(first) {
+            return tree.resolve(working_dir, &written, self.last);
+        } else if !self.root_has(first) {
+            let place = tree.resolve(working_dir, &written, self.last)?;
+            // A program that can succeed means the root.
+            let is_futile = self.creates() && place.kind().is_none() && tree.root_of(&place).read_only;
+            return if is_futile && written.trim_end_matches('/') == first { self.as_sent() } else { Ok(place) };
+        }
+        let absolute = self.as_sent();
+        let kind = absolute.as_ref().ok().and_then(Place::kind);
+        let doubt = || {
+            format!(
+                "the program cannot learn its `workingDir`, and `/` has `{first}`, so it got `/{written}`: if it means \
+                 `{dir}/{written}`, give it that path"
+            )
+        };
+        if kind == Some(FileType::Directory) {
+            if self.intent == Intent::CreateDirectory && written == first && !self.has(working_dir, first) {
+                self.note(doubt());
+            }
+        } else if self.has(working_dir, first) {
+            let other = written.rsplit_once('/').filter(|_| self.creates()).map_or(&*written, |(parent, _)| parent);
+            let is_kept = absolute.as_ref().is_ok_and(|place| tree.root_of(place).mounted().is_some());
+            if self.has(working_dir, other) {
+                // A file that is written to a volume is not lost, whichever the program meant.
+                if is_kept && self.creates() { self.note(doubt()) } else { self.warn(doubt()) }
+            }
+        }
+        absolute
+    }
+
+    fn unasked(&self, working_dir: &Base) -> io::Result<Place> {
+        let place = self.as_sent()?;
+        if self.intent == Intent::CreateFile && place.kind().is_none() && place.path().rfind('/') == Some(0) {
+            self.warn(format!(
+                "the program has not asked WASI for its `workingDir`, and created `{}`: if that belongs in `{}`, give it \
+                 absolute paths",
+                place.path(),
+                working_dir.path()
+            ));
+        }
+        Ok(place)
+    }
+
+    /// A released program keeps its data in a persistent mount. Any other mount only adds names that the root lacks.
+    fn in_first_mount(&self, mount: &Base, is_persistent: bool) -> io::Result<Place> {
+        let first = first_name(self.path.trim_start_matches("./"));
+        let is_in_mount = match first {
+            ".." => false,
+            "" | "." => is_persistent,
+            _ if is_persistent => self.has(mount, first) || !self.root_has(first),
+            _ => self.has(mount, first) && !self.root_has(first),
+        };
+        if !is_in_mount {
+            return self.as_sent();
+        }
+        let dir = mount.path();
+        self.note(format!(
+            "`{}` is in the first volume, `{dir}`, because there is no `workingDir`: {}",
+            self.path,
+            advice(dir)
+        ));
+        self.files.tree().resolve(mount, self.path, self.last)
+    }
+
+    fn beside_former_mount(&self, mount: &Base) -> io::Result<Place> {
+        let written = self.written();
+        let first = first_name(&written);
+        // A mount of a machine's root has the system files that any program looks for.
+        if !self.root_has(first) && self.has(mount, first) && !self.has(mount, "proc") {
+            let dir = mount.path();
+            self.warn(format!("the program looks for `/{first}`, but only `{dir}/{first}` exists: {}", advice(dir)));
+        }
+        self.as_sent()
+    }
+
+    /// Returns the path as the program wrote it, without a leading slash.
+    fn written(&self) -> String {
+        match (self.base.path().strip_prefix('/'), self.path) {
+            (None, path) => path.to_owned(),
+            (Some(dir), ".") => dir.to_owned(),
+            (Some(dir), path) => format!("{dir}/{path}"),
+        }
+    }
+
+    fn creates(&self) -> bool {
+        matches!(self.intent, Intent::CreateFile | Intent::CreateDirectory)
+    }
+
+    fn has(&self, dir: &Base, path: &str) -> bool {
+        self.files.tree().resolve(dir, path, Last::NoFollow).is_ok_and(|place| place.kind().is_some())
+    }
+
+    fn root_has(&self, name: &str) -> bool {
+        // A path through a mount's own preopen needs no lookup.
+        !self.base.path().is_empty() || self.has(self.base, name)
+    }
+
+    fn note(&self, message: String) {
+        self.files.account().note_working_dir(WorkingDirNotice { message, is_warning: false });
+    }
+
+    fn warn(&self, message: String) {
+        self.files.account().note_working_dir(WorkingDirNotice { message, is_warning: true });
+    }
+}
+
+fn first_name(path: &str) -> &str {
+    path.split('/').next().unwrap_or_default()
+}
+
+fn is_dots(name: &str) -> bool {
+    matches!(name, "." | "..")
+}
+
+fn advice(dir: &str) -> String {
+    format!("set `workingDir` to `{dir}` if relative paths belong there, or else to `/`")
 }

@@ -13,7 +13,7 @@ use rustix::fs::{self as sys, AtFlags, Mode, OFlags, Stat};
 use rustix::io::Errno;
 
 use super::names::encode;
-use super::{DATABASE_NOUN, DEFAULT, DIRECTORY, Dir, HIDDEN, SQLITE, StoreLocation, Stores};
+use super::{DATABASE_NOUN, DEFAULT, DIRECTORY, Dir, HIDDEN, SQLITE, StoreLocation, Stores, Unsaved};
 
 const NAMED: &str = "sqlite-named";
 const SCRATCH: &str = "sqlite-scratch";
@@ -199,6 +199,7 @@ impl Stores {
             }
             None => return Ok(None),
         };
+        let dir = Dir { unsaved: (!at.is_in_volume).then(|| Unsaved::File(path.into())), ..dir };
         Ok(self.share(dir, name)?.map(|dir| DatabaseFile {
             dir,
             name: name.into(),

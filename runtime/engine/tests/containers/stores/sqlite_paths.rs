@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use dhow_runtime_contract::{ContainerSpec, Mount, Scratch};
+use dhow_runtime_contract::{ContainerSpec, ImageDir, Mount, Scratch};
 
 use super::sqlite::{check, started, statements};
 use super::sqlite_wal::claim;
@@ -172,4 +172,24 @@ async fn an_open_database_is_complete_when_a_program_reads_it_and_loses_its_log_
         expect(root, &[DATA], &format!("/data/{name}"), "no such table").await;
         assert_eq!(data.join(format!("{name}-wal.damaged")).exists(), is_lost);
     }
+}
+
+#[tokio::test]
+async fn a_database_of_the_image_is_copied_and_reported_only_when_it_is_written() {
+    let (dir, _volume) = claim();
+    let root = dir.path();
+    run(root, &[DATA], "/data/db/a.db", &CREATE).await;
+    let original = fs::read(root.join("data/db/a.db")).unwrap();
+    for (statements, expected) in [(&SELECT[..], None), (&["CREATE TABLE more (n)"], Some("`/db`"))] {
+        let own = tempfile::tempdir().unwrap();
+        let host = own.path().join("root");
+        let scratch = vec![Scratch { host, guest: "/".into(), files: Vec::new(), read_only: false }];
+        let image = vec![ImageDir { root: root.join("data"), guest: "/".into() }];
+        let args = [&["x", "sql-drivers", "/db/a.db"], statements].concat();
+        let spec = ContainerSpec { scratch, image, ..crate::rig::spec(&args) };
+        let container = crate::rig::start(&crate::rig::load("spin_stores").await, spec, crate::rig::Net::new().pod(2));
+        assert_eq!(container.wait().await.code, 0);
+        assert_eq!(container.take_unsaved_folders().as_deref(), expected, "{statements:?}");
+    }
+    assert_eq!(fs::read(root.join("data/db/a.db")).unwrap(), original);
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use dhow_tree::{Base, Status};
 use dhow_volume::{Flush, Times};
+use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 use wasmtime::component::{Resource, ResourceTableError};
 use wasmtime_wasi::filesystem::{Descriptor, OpenMode};
@@ -124,6 +125,12 @@ impl FilesystemView<'_> {
         };
         Ok(Ok(match Request::parse(offset, len, advice) {
             Some(_) if is_shared => return Ok(Err(Errno::NOLCK.into())),
+            // It would lock other Pods out. No other lock can, because none of these files can be opened for writing.
+            Some(Request::Flock(FlockOperation::NonBlockingLockExclusive))
+                if self.handles.may_be_shared.contains(&fd.rep()) =>
+            {
+                return Ok(Err(Errno::NOLCK.into()));
+            }
             Some(request) => {
                 let own = self.path_of(fd)?;
                 let account = self.files.account().clone();
@@ -147,13 +154,14 @@ impl FilesystemView<'_> {
 
     /// Gives the instance a descriptor that it has opened.
     pub(crate) fn adopt(&mut self, new: NewDescriptor) -> Result<Resource<Descriptor>, ResourceTableError> {
-        let NewDescriptor { descriptor, handle, claim } = new;
+        let NewDescriptor { descriptor, handle, claim, may_be_shared } = new;
         let fd = self.inner.table.push(descriptor)?;
         if let Handle::Device(Device::StopNotice) = handle {
             self.stop.set_expected();
         }
         self.claims.set(&fd, claim);
         self.handles.set(&fd, handle);
+        self.handles.may_be_shared.extend(may_be_shared.then(|| fd.rep()));
         Ok(fd)
     }
 }

@@ -135,7 +135,9 @@ impl Container {
                 if file.is_some() && is_in_volume && is_writable && access != Access::Read {
                     self.account.note_saved(path);
                 }
-                if file.is_some() && is_writable && !is_in_volume && !is_temporary && access == Access::Connect {
+                // A database that comes with the image may only be read, and is reported at its first write.
+                let is_new = access == Access::Connect && file.is_some() && !has_file()?;
+                if is_new && is_writable && !is_in_volume && !is_temporary {
                     self.account.note_unsaved(path);
                     let advice = "mount a claim at its directory";
                     self.warn(format!("the database `{name}` is in no volume and ends with the container: {advice}"));

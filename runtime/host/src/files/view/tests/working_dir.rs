@@ -8,7 +8,7 @@ use super::*;
 use crate::files::Setup;
 use crate::files::working_dir::WorkingDirSource::{self, Interface, None as Unable, Variable};
 
-/// Returns an instance with the claim `/data`, and these files. Each contains its own path.
+/// Returns an instance with a claim at `/data` and read-only at `/ro`, and these files. Each contains its own path.
 fn instance(dir: &std::path::Path, source: WorkingDirSource, working_dir: Option<&str>, files: &str) -> State {
     fs::create_dir_all(dir.join("image")).unwrap();
     fs::create_dir_all(dir.join("data")).unwrap();
@@ -17,15 +17,16 @@ fn instance(dir: &std::path::Path, source: WorkingDirSource, working_dir: Option
         fs::create_dir_all(host.parent().unwrap()).unwrap();
         fs::write(host, file).unwrap();
     }
+    let mount = |guest: &str, read_only| Mount {
+        host: dir.join("data"),
+        below: "".into(),
+        guest: guest.into(),
+        read_only,
+        volume: Some("data".into()),
+        is_persistent: true,
+    };
     let files = Files::open(Setup {
-        mounts: vec![Mount {
-            host: dir.join("data"),
-            below: "".into(),
-            guest: "/data".into(),
-            read_only: false,
-            volume: Some("data".into()),
-            is_persistent: true,
-        }],
+        mounts: vec![mount("/data", false), mount("/ro", true)],
         scratch: vec![Scratch { host: dir.join("own"), guest: "/".into(), files: Vec::new(), read_only: false }],
         image: vec![ImageDir { root: dir.join("image"), guest: "/".into() }],
         working_dir: working_dir.map(str::to_owned),
@@ -46,19 +47,20 @@ async fn a_relative_path_starts_in_the_working_directory_or_the_pod_is_told() {
         (Unable, data, "/in", ". ../in", "/in", false),
         (Unable, data, "/in", "/ in", "/in", false),
         (Unable, data, "/in", "/ ./in", "/data/in", false),
-        (Unable, data, "/etc/a /data/etc/b", "/ etc/a", "/etc/a", false),
-        (Unable, data, "/etc/a /data/etc/b", "/ etc/b", "/data/etc/b", false),
+        (Unable, data, "/etc/a /data/etc/b", "/ etc/a", "/etc/a", true),
+        (Unable, data, "/etc/a /data/etc/b", "/ etc/b", "/etc/b", true),
         (Unable, data, "/etc/a /data/etc/b", "/ etc/new", "/etc/new", true),
         (Unable, data, "/in /data/in", "/ in", "/in", true),
         (Unable, Some("/work"), "", "/ out", "/work/out", false),
-        (Unable, Some("/work"), "/work/data/in", "/data in", "/work/data/in", false),
+        (Unable, Some("/work"), "/work/data/in", "/data in", "/data/in", false),
+        (Unable, Some("/ro"), "", "/ out", "/out", false),
         (Interface, data, "", "/ out", "/out", true),
         (Variable, data, "", "/ out", "/out", false),
         // Earlier releases started these in their first mount.
         (Unable, None, "/data/db", "/ db", "/db", false),
-        (Unable, None, "/data/db", ". db", "/data/db", true),
-        (Unable, None, "/db /data/db", ". db", "/db", false),
-        (Unable, None, "", ". out", "/out", true),
+        (Unable, None, "/data/db", ". db", "/data/db", false),
+        (Unable, None, "/db", ". db", "/db", false),
+        (Unable, None, "", ". out", "/data/out", false),
         (Unable, Some("/"), "/data/db", "/ db", "/db", false),
         (Variable, None, "/data/db", "/ db", "/db", true),
         (Variable, None, "/data/db", "/ other", "/other", false),
@@ -80,11 +82,11 @@ async fn a_relative_path_starts_in_the_working_directory_or_the_pod_is_told() {
 #[test]
 fn only_a_program_that_needs_it_gets_the_directory_dot() {
     for (source, working_dir, expected) in [
-        (Unable, Some("/data"), ". / /data"),
-        (Unable, None, ". / /data"),
-        (Unable, Some("/"), "/ /data"),
-        (Interface, Some("/data"), "/ /data"),
-        (Variable, None, "/ /data"),
+        (Unable, Some("/data"), ". / /data /ro"),
+        (Unable, None, ". / /data /ro"),
+        (Unable, Some("/"), "/ /data /ro"),
+        (Interface, Some("/data"), "/ /data /ro"),
+        (Variable, None, "/ /data /ro"),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let state = instance(dir.path(), source, working_dir, "");

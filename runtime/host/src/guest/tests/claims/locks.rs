@@ -179,6 +179,9 @@ async fn locks_of_ranges_have_a_limit_and_need_the_right_mode() {
     let reader = guest.open_for_reading(0, "f").await;
     assert_eq!(guest.ask(reader, "posix write 0 0").await, ErrorCode::BadDescriptor);
     assert_eq!(guest.ask(0, "flock shared").await, ErrorCode::NoLock, "a preopened directory");
+    let shared = guest.open_for_reading(2, "f").await;
+    assert_eq!(guest.ask(shared, "flock exclusive").await, ErrorCode::NoLock, "it could be an image volume");
+    assert_eq!(guest.ask(shared, "flock shared").await, ErrorCode::Already);
     for number in 0..=RANGES_MAX {
         let expected = if number < RANGES_MAX { ErrorCode::Already } else { ErrorCode::NoLock };
         assert_eq!(guest.ask(file, &format!("ofd write {} 3", number * 4)).await, expected, "{number}");
