@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Component, Path, PathBuf};
 
-use rustix::fs::{self as sys, AtFlags, CWD, FileType, Mode, OFlags};
+use rustix::fs::{self as sys, FileType, Mode, OFlags};
 use rustix::io::Errno;
 
 /// Links on one way, as in Linux.
@@ -48,11 +48,6 @@ impl Found {
     /// Whether it is an ordinary file.
     pub fn is_file(&self) -> io::Result<bool> {
         Ok(kind(&self.0)? == FileType::RegularFile)
-    }
-
-    /// Gives the file another name, on the same file system.
-    pub fn link(&self, name: &Path) -> io::Result<()> {
-        Ok(sys::linkat(CWD, self.path(), CWD, name, AtFlags::SYMLINK_FOLLOW)?)
     }
 }
 
@@ -184,8 +179,7 @@ mod tests {
         fs::rename(root.join("a"), root.join("z")).unwrap();
         symlink("../..", root.join("a")).unwrap();
         assert_eq!(fs::read_to_string(open.path().join("file")).unwrap(), "inside");
-        found.link(&dir.path().join("other")).unwrap();
-        assert_eq!(fs::read_to_string(dir.path().join("other")).unwrap(), "inside");
+        assert_eq!(fs::read_to_string(found.path()).unwrap(), "inside");
     }
 
     /// Somebody swaps a directory for a link that leads out, again and again.

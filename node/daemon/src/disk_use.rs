@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::{DirEntry, Metadata};
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use dhow_agent::eviction::Availability;
@@ -138,8 +137,7 @@ impl Scan {
 /// Walks all of it. Blocks.
 pub(crate) fn measure(places: &PodPaths, scan: &mut Scan) -> DiskUse {
     let containers = places.containers.iter().map(|(name, (own, logs))| {
-        // What nobody can write to is a second name of a file of the image, which all its containers share.
-        let own = taken(walk(own).flatten().filter(|meta| meta.is_dir() || meta.mode() & 0o200 != 0));
+        let own = taken(walk(own).flatten());
         (name.clone(), ContainerDisk { own, logs: scan.logs(logs) })
     });
     let containers = containers.collect();
@@ -165,7 +163,6 @@ mod tests {
     use crate::layout::Layout;
     use dhow_agent::k8s::Pod;
     use serde_json::json;
-    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn what_lies_in_a_directory_counts_and_what_a_link_shows_does_not() {
@@ -179,12 +176,9 @@ mod tests {
         std::os::unix::fs::symlink(dir.path(), data.join("loop")).unwrap();
         // A file with a hole takes what is in it, not what is said of it.
         std::fs::File::create(data.join("hole")).unwrap().set_len(1 << 30).unwrap();
-        // One of its own, and one of its image.
         let shown = dir.path().join("shown");
         std::fs::create_dir(&shown).unwrap();
         std::fs::write(shown.join("own"), "").unwrap();
-        std::fs::write(shown.join("image"), vec![1; 1 << 20]).unwrap();
-        std::fs::set_permissions(shown.join("image"), std::fs::Permissions::from_mode(0o444)).unwrap();
         let pod = json!({"metadata": {"namespace": "ns", "name": "web", "uid": "u1"}});
         let pod: Pod = serde_json::from_value(pod).unwrap();
         let logs = ["c", "shown"].map(|container| Layout::new(dir.path()).logs(&pod, container).unwrap());

@@ -83,11 +83,10 @@ impl From<PathBuf> for AttemptDir {
 }
 
 impl AttemptDir {
-    /// The directory for what is taken from these volumes: in memory if one of them lies there.
-    pub(crate) fn beside<'a>(&self, volumes: impl IntoIterator<Item = &'a Path>) -> &Path {
-        let mut volumes = volumes.into_iter();
+    /// The directory for what is taken from a volume: in memory if that lies there.
+    pub(crate) fn beside(&self, volume: &Path) -> &Path {
         match &self.in_memory {
-            Some((root, own)) if volumes.any(|volume| volume.starts_with(root)) => own,
+            Some((root, own)) if volume.starts_with(root) => own,
             _ => &self.on_disk,
         }
     }

@@ -221,7 +221,7 @@ pub(crate) fn mount(volume: &VolumeDir, plan: &MountPlan, private: &AttemptDir) 
     }
     let (mut host, mut below) = (root.clone(), below.clone());
     if plan.frozen {
-        (host, below) = (private.beside([&**root]).join(encode(&plan.guest)), PathBuf::new());
+        (host, below) = (private.beside(root).join(encode(&plan.guest)), PathBuf::new());
         if !host.exists() {
             keep(&sub_path(volume, plan)?, &host).map_err(io_at(&host))?;
         }
