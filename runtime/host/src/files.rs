@@ -55,7 +55,7 @@ pub(crate) struct Setup {
     pub(crate) account: Arc<FileAccount>,
 }
 
-/// Where the node's SQLite finds a database that a program names by its path.
+/// The location of a database that a program names by its path.
 #[derive(Debug)]
 pub struct DatabaseLocation {
     pub host: HostPath,

@@ -262,7 +262,7 @@ pub(crate) struct Dir {
     _descriptor: Share,
 }
 
-/// What to report at a write.
+/// The subject of the note that a write causes.
 #[derive(Debug)]
 enum Unsaved {
     /// A kind and a name.

@@ -24,7 +24,7 @@ const UNFINISHED: &str = "unfinished-copy";
 /// does in Linux's overlay file system.
 const DIRECTORY_COPY_MAX: Duration = Duration::from_secs(20);
 
-/// What the disk does not show of a container's layer. It lasts as long as the container.
+/// The in-memory state of a container's layer. It lasts as long as the container.
 #[derive(Debug, Default)]
 pub struct Layer(OnceLock<Box<State>>);
 
@@ -39,7 +39,7 @@ struct State {
     changing: ReentrantMutex<()>,
 }
 
-/// What a copy needs of its original.
+/// Selects whether a copy gets the content of its original.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Content {
     Kept,

@@ -16,7 +16,7 @@ use crate::tree::{Source, Tree, hash};
 
 const PIN: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
-/// What one directory of the node has at a path.
+/// The result of a lookup in one directory of the node.
 pub(crate) enum Probe {
     Found(Pinned),
     Missing,

@@ -33,7 +33,7 @@ pub(crate) struct Within {
     pub(crate) len: usize,
 }
 
-/// What a place holds.
+/// The content of a place.
 #[derive(Clone, Debug)]
 pub(crate) enum Node {
     /// Its parent may be missing too.

@@ -49,7 +49,7 @@ pub(crate) struct NewDescriptor {
     pub(super) may_be_shared: bool,
 }
 
-/// What an operation needs of the volume of its last path.
+/// The requirement of an operation on the volume of its last path.
 #[derive(Clone, Copy)]
 enum Need {
     Nothing,

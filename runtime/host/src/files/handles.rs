@@ -12,12 +12,12 @@ use wasmtime_wasi::filesystem::Descriptor;
 use crate::files::devices::Device;
 use crate::files::working_dir::Rule;
 
-/// What a descriptor stands for.
+/// The target of a descriptor.
 #[derive(Clone)]
 pub(crate) enum Handle {
     Device(Device),
     File {
-        /// What follows each write, for `O_SYNC` and `O_DSYNC`.
+        /// The flush after each write, for `O_SYNC` and `O_DSYNC`.
         sync: Option<Flush>,
         /// Its path, if it is a file of the image, which must be copied before it is changed or locked.
         in_image: Option<String>,

@@ -44,7 +44,7 @@ pub(crate) enum Rule {
     FormerMount { mount: Base },
 }
 
-/// What a call does with its path.
+/// The purpose of a call's path.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Intent {
     Look,
