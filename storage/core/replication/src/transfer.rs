@@ -71,6 +71,8 @@ pub enum Outcome {
     Present,
     /// The check found nothing.
     Missing,
+    /// The export is complete, and these paths in the volume were damaged.
+    Damaged(Vec<String>),
     Failed(String),
 }
 
