@@ -1,11 +1,18 @@
-//! File systems in image files, which can fill up and lose their power.
+//! File systems in image files, which can fill up, lose their power and have bad sectors.
+
+mod flash;
+mod sectors;
 
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
+
+use flash::Flash;
+pub use sectors::SectorFault;
 
 use crate::process::with_context;
 use crate::{Capability, Missing, Namespace, output, require_programs};
@@ -40,18 +47,37 @@ pub struct Disk {
     mount_point: PathBuf,
     file_system: FileSystem,
     size_mib: u64,
+    flash: Option<Flash>,
 }
 
 impl Disk {
     /// Checks that this machine can mount both file systems. It needs [`Namespace::check_support`].
     pub fn check_support() -> Result<(), Missing> {
+        Self::probe(Capability::DiskImages, |namespace, path| {
+            Self::create(namespace.clone(), &path.join("ext4"), FileSystem::Ext4, SIZE_MIB_MIN)?;
+            Self::create(namespace, &path.join("xfs"), FileSystem::Xfs, SIZE_MIB_MIN)
+        })
+    }
+
+    /// Checks the same, and that sectors can be unreadable.
+    pub fn check_flash_support() -> Result<(), Missing> {
+        Self::check_support()?;
+        Self::probe(Capability::Fuse, |namespace, path| {
+            Self::create_flash(namespace, &path.join("flash"), FileSystem::Ext4, SIZE_MIB_MIN)
+        })
+    }
+
+    fn probe(
+        capability: Capability,
+        create: impl FnOnce(Arc<Namespace>, &Path) -> io::Result<Self>,
+    ) -> Result<(), Missing> {
         require_programs(&["mount", "umount", "mkfs.ext4", "mkfs.xfs"])?;
-        let dir = std::env::temp_dir().join(format!("dhow-disk-{}", std::process::id()));
-        let mounted = [FileSystem::Ext4, FileSystem::Xfs].into_iter().try_for_each(|file_system| {
-            Self::create(Arc::new(Namespace::with_mounts()?), &dir.join("disk"), file_system, SIZE_MIB_MIN).map(drop)
-        });
+        let namespace = Namespace::with_mounts().map_err(|_| Missing::Capability(capability))?;
+        // The tests of one process may probe at the same time.
+        let dir = std::env::temp_dir().join(format!("dhow-disk-{}", namespace.pid()));
+        let mounted = create(Arc::new(namespace), &dir).map(drop);
         let _removed = fs::remove_dir_all(dir);
-        mounted.map_err(|_| Missing::Capability(Capability::DiskImages))
+        mounted.map_err(|_| Missing::Capability(capability))
     }
 
     /// Creates `MOUNT_POINT.img`, and mounts it in a namespace [with mounts](Namespace::with_mounts).
@@ -61,13 +87,29 @@ impl Disk {
         file_system: FileSystem,
         mib: u64,
     ) -> io::Result<Self> {
-        assert!(namespace.has_mounts(), "a disk is mounted only in a private namespace");
-        fs::create_dir_all(mount_point)?;
-        let mount_point = mount_point.canonicalize()?;
-        let disk =
-            Self { namespace, image: mount_point.with_extension("img"), mount_point, file_system, size_mib: mib };
-        disk.format()?;
+        let disk = Self::formatted(namespace, mount_point, file_system, mib)?;
         disk.mount().map(|()| disk)
+    }
+
+    /// Creates a disk whose sectors can also be [unreadable](SectorFault::Unreadable). It is slower.
+    pub fn create_flash(
+        namespace: Arc<Namespace>,
+        mount_point: &Path,
+        file_system: FileSystem,
+        mib: u64,
+    ) -> io::Result<Self> {
+        let mut disk = Self::formatted(namespace, mount_point, file_system, mib)?;
+        disk.flash = Some(Flash::mount(&disk.namespace, &disk.image)?);
+        disk.mount().map(|()| disk)
+    }
+
+    fn formatted(namespace: Arc<Namespace>, path: &Path, file_system: FileSystem, size_mib: u64) -> io::Result<Self> {
+        assert!(namespace.has_mounts(), "a disk is mounted only in a private namespace");
+        fs::create_dir_all(path)?;
+        let mount_point = path.canonicalize()?;
+        let image = mount_point.with_extension("img");
+        let disk = Self { namespace, image, mount_point, file_system, size_mib, flash: None };
+        disk.format().map(|()| disk)
     }
 
     /// Returns the path of the file system inside its namespace.
@@ -82,15 +124,23 @@ impl Disk {
         path.into()
     }
 
+    /// Returns the words of a command that give another one this disk at its mount point, but leave it its network.
+    pub fn wrapper(&self) -> [String; 4] {
+        ["nsenter", "--mount", "--target", &self.namespace.pid().to_string()].map(str::to_owned)
+    }
+
     /// Replaces an unmounted disk by an empty one.
     pub fn format(&self) -> io::Result<()> {
-        let _removed = fs::remove_file(&self.image);
+        match &self.flash {
+            Some(flash) => flash.unreadable().clear(),
+            None => drop(fs::remove_file(&self.image)),
+        }
         File::create(&self.image)?.set_len(self.size_mib << 20)?;
         let (program, flags) = match self.file_system {
-            FileSystem::Ext4 => ("mkfs.ext4", ["-q", "-m0", "-Elazy_journal_init"].as_slice()),
+            FileSystem::Ext4 => ("mkfs.ext4", ["-q", "-b4096", "-m0", "-Elazy_journal_init"].as_slice()),
             FileSystem::Xfs => ("mkfs.xfs", ["-q"].as_slice()),
         };
-        output(self.namespace.command(program).args(flags).arg(&self.image), "").map(drop)
+        output(Command::new(program).args(flags).arg(&self.image), "").map(drop)
     }
 
     /// Mounts the disk, which replays its journal.

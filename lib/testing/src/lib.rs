@@ -25,7 +25,7 @@ mod systemd;
 mod tools;
 
 pub use deadline::{ChildExt, CommandExt, Deadline, wait_until};
-pub use disk::{Disk, FileSystem, Space};
+pub use disk::{Disk, FileSystem, SectorFault, Space};
 pub use launcher::{Dhow, Launch, Node, ON_FULL_DISKS};
 pub use lines::Lines;
 pub use namespace::{Namespace, in_new_network};

@@ -25,6 +25,8 @@ pub enum Capability {
     Nftables,
     /// Loop devices, with ext4 and XFS.
     DiskImages,
+    /// FUSE below a loop device, and `close_range` of Linux 5.9.
+    Fuse,
     /// A writable hierarchy of version 2.
     Cgroups,
     /// A writable file system in memory, such as `/dev/shm`.
@@ -62,6 +64,7 @@ impl Display for Missing {
             Missing::Capability(Capability::Ipv6) => "this machine has no IPv6",
             Missing::Capability(Capability::Nftables) => "this kernel does not support nftables or bridges",
             Missing::Capability(Capability::DiskImages) => "this machine cannot mount images of ext4 and XFS",
+            Missing::Capability(Capability::Fuse) => "this machine cannot serve a disk's image through FUSE",
             Missing::Capability(Capability::Cgroups) => "this machine does not allow creating version 2 cgroups",
             Missing::Capability(Capability::Tmpfs) => "this machine has no writable tmpfs",
             Missing::Capability(Capability::PagemapScan) => "this kernel does not support PAGEMAP_SCAN",
