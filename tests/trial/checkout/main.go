@@ -2,6 +2,7 @@
 //
 //	/append   records the body as a sale
 //	/rows     checks the database, and lists the sales
+//	/catalog  returns the checksum of the image's file catalog.bin
 //	/ready    succeeds unless the printer is jammed
 //	/version  returns the variable VERSION
 //
@@ -13,6 +14,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"log"
 	"net/http"
@@ -45,6 +47,7 @@ func main() {
 		handle("/", func(string) (string, error) { return "", errors.New("a planted defect") })
 	} else {
 		handle("/rows", func(string) (string, error) { return sales.list() })
+		handle("/catalog", func(string) (string, error) { return checksum("catalog.bin") })
 		handle("/append", func(line string) (string, error) { return "", sell(sales, line) })
 	}
 	log.Fatal(http.ListenAndServe(":8080", nil))
@@ -58,6 +61,11 @@ func sell(sales *salesDB, line string) error {
 		return err
 	}
 	return sales.add(line)
+}
+
+func checksum(path string) (string, error) {
+	content, err := os.ReadFile(path)
+	return fmt.Sprint(crc32.ChecksumIEEE(content)), err
 }
 
 func check(part string) error {

@@ -37,8 +37,7 @@ impl Trial<'_> {
         });
         let mut was_served = false;
         for serial in 1.. {
-            if !matches!(client, Client::ReplicatedSales(shop) | Client::Gateway(shop) | Client::Readings(shop) if self.is_lull(shop))
-            {
+            if !self.is_paused(client) {
                 let begin = self.journal.now();
                 let outcome = self.attempt(client, serial).map_err(|error| format!("{error:#}"));
                 if self.has_ended() {
@@ -198,6 +197,17 @@ impl Trial<'_> {
 
     fn call_ledger(&self, worker: Host, path: &str, body: &str) -> anyhow::Result<String> {
         call(&self.testbed.network.hub, &format!("{}:30081/{path}", worker.ip()), "ledger", body)
+    }
+
+    fn is_paused(&self, client: Client) -> bool {
+        match client {
+            Client::Sales(device) => self.writes[&Store::Sales(device)].is_paused(),
+            Client::ReplicatedSales(shop) => {
+                self.is_lull(shop) || self.writes[&Store::ReplicatedSales(shop)].is_paused()
+            }
+            Client::Gateway(shop) | Client::Readings(shop) => self.is_lull(shop),
+            _ => false,
+        }
     }
 
     fn is_lull(&self, shop: Shop) -> bool {

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Parser, ValueEnum};
+use dhow_testing::SectorFault;
 use std::path::{Component, Path};
 use std::time::Duration;
 
@@ -84,8 +85,14 @@ pub enum Action {
     Flip { target: Target, path: String, number: u64 },
     /// TARGET PATH: a power cut, after which this file of the data directory is empty
     Empty { target: Target, path: String },
-    /// DEVICE|SHOP database|log NUMBER: a zeroed sector of the checkout's or the replicated ledger's database
-    Damage { target: Target, file: DatabaseFile, number: u64 },
+    /// DEVICE|SHOP|CONTROL-NODE database|log|idle|copy|image NUMBER [zeroed|flipped|unreadable]: a bad sector
+    Damage {
+        target: Target,
+        part: DamagedPart,
+        number: u64,
+        #[arg(default_value = "zeroed", value_parser = parse_sector_fault)]
+        fault: SectorFault,
+    },
     /// DEVICE printer|drawer: every version of its checkout fails each sale; the probe notices only the printer
     Jam {
         host: Host,
@@ -180,11 +187,24 @@ pub enum ClockStep {
     To1970,
 }
 
+/// The place of a bad sector. A device's database is the checkout's, and a shop's is its replicated ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum DatabaseFile {
+pub enum DamagedPart {
     /// It is damaged while the program runs.
     Database,
-    /// It is damaged during a power cut.
+    /// A control node's or a database's, during a power cut. Without a log, the database is damaged.
+    Log,
+    /// The same, after ten seconds without a write.
+    Idle,
+    /// The database in the copy of a shop's ledger.
+    Copy,
+    /// An unpacked file of a device's checkout.
+    Image,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DatabaseFile {
+    Database,
     Log,
 }
 
@@ -417,7 +437,12 @@ impl Action {
 
     pub(super) fn needs_checkout(&self) -> bool {
         self.app() == Some(App::Checkout)
-            || matches!(self, Action::Jam { .. } | Action::Damage { target: Target::Host(_), .. })
+            || matches!(self, Action::Jam { .. } | Action::Damage { target: Target::Host(Host::Device(..)), .. })
+    }
+
+    /// Returns the machines on which it can make a sector unreadable.
+    pub(super) fn needs_flash(&self) -> Option<Target> {
+        if let Action::Damage { target, fault: SectorFault::Unreadable, .. } = self { Some(*target) } else { None }
     }
 
     /// Returns true if the workers need a disk of their own for volumes.
@@ -426,10 +451,11 @@ impl Action {
     }
 
     pub(super) fn needs_s3(&self) -> bool {
-        matches!(
-            self,
-            Action::Backup | Action::Restore | Action::Damage { .. } | Action::Replace { host: Host::Device(..) }
-        )
+        match self {
+            Action::Damage { target: Target::Host(Host::Server(_)), .. } => false,
+            Action::Damage { part, .. } => !matches!(part, DamagedPart::Copy | DamagedPart::Image),
+            _ => matches!(self, Action::Backup | Action::Restore | Action::Replace { host: Host::Device(..) }),
+        }
     }
 
     fn lasts(&self) -> bool {
@@ -457,8 +483,13 @@ impl Action {
             PowerCut { target } | Night { target } | Kill { target } | Stop { target } | FullDisk { target } => *target,
             LowDisk { target } | Clock { target, .. } | Flip { target, .. } | Empty { target, .. } => *target,
             Uplink { shop, .. } | Broker { shop } | FullClaim { shop } | Lull { shop } => Target::Shop(*shop),
-            Damage { target: target @ (Target::Shop(_) | Target::Host(Host::Device(..))), .. } => *target,
-            Damage { .. } => bail!("name one device or one shop"),
+            Damage { target, part, .. } => match (target, part) {
+                (Target::Shop(_), DamagedPart::Image) => bail!("name one device for `image`"),
+                (Target::Host(Host::Device(..)), DamagedPart::Copy) => bail!("name a shop for `copy`"),
+                (Target::Shop(_) | Target::Host(Host::Device(..)), _) => *target,
+                (Target::Host(Host::Server(_)), DamagedPart::Log) => *target,
+                _ => bail!("name one device or one shop, or a control node with `log`"),
+            },
             Jam { host, .. } if host.shop().is_none() => bail!("only a device has these parts"),
             Replace { host } | Jam { host, .. } => Target::Host(*host),
             Release { .. } | UpdateAgents { .. } => Target::Shops,
@@ -475,6 +506,15 @@ fn parse_duration(text: &str) -> anyhow::Result<Duration> {
     let seconds =
         units.iter().find_map(|(unit, size)| Some(u64::from(text.strip_suffix(*unit)?.parse::<u32>().ok()?) * size));
     seconds.map(Duration::from_secs).with_context(|| format!("`{text}` is not a duration, such as 30s, 5m, 2h or 3d"))
+}
+
+fn parse_sector_fault(text: &str) -> anyhow::Result<SectorFault> {
+    match text {
+        "zeroed" => Ok(SectorFault::Zeroed),
+        "flipped" => Ok(SectorFault::Flipped),
+        "unreadable" => Ok(SectorFault::Unreadable),
+        _ => bail!("a sector is `zeroed`, `flipped` or `unreadable`"),
+    }
 }
 
 fn parse_step(text: &str) -> anyhow::Result<ClockStep> {
@@ -519,6 +559,10 @@ mod tests {
             ("+1s uplink shop-c modem for 1s", "no modem"),
             ("shops 1\n+1s night shop-b for 1s", "more than `shops 1`"),
             ("+1s damage worker-1 log 1", "one device or one shop"),
+            ("+1s damage control-1 image 1", "a control node with `log`"),
+            ("+1s damage till-a1 copy 1", "name a shop"),
+            ("+1s damage shop-a image 1", "name one device"),
+            ("+1s damage shop-a log 1 wet", "`flipped` or `unreadable`"),
             ("+1s jam control-1 printer for 1s", "only a device"),
             ("+1s release kiosk-crash until check", "only `jam`, and `night`"),
             ("+1s night shop-a until check\n+1s backup", "only rollouts in waves"),

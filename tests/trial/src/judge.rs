@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use super::event::{Action, AgentVersion, App, DatabaseFile};
+use super::event::{Action, AgentVersion, App, DamagedPart, DatabaseFile};
 use super::expectation::{Client, Excuse, Period, RECOVERY, Span};
 use super::host::{Host, Shop};
 use super::writes::Store;
@@ -26,6 +26,9 @@ pub(super) const QUIET_AFTER: Duration = Duration::from_secs(300);
 /// The same for alerts. They wait three minutes and outlast a problem by one. A scrape and an evaluation add another.
 const ALERT_WITHIN: Duration = REPORT_WITHIN.saturating_add(Duration::from_secs(240));
 pub(super) const NO_ALERT_AFTER: Duration = QUIET_AFTER.saturating_add(Duration::from_secs(120));
+
+/// The time without writes after which a database's log must no longer be the only place of a commit.
+pub(super) const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 /// The interval at which the status is read while one of those rules applies.
 pub(super) const STATUS_INTERVAL: Duration = Duration::from_secs(5);
@@ -57,9 +60,31 @@ pub(super) enum Rule {
 pub(super) enum Aftermath {
     /// It is consistent, and lacks this many of the latest writes.
     Lost(usize),
+    /// It is complete, but the sector is still bad.
+    Latent,
     /// It is readable, but never had this content.
     Mixed,
     Unreadable(String),
+}
+
+/// The most that one bad sector may cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    Nothing,
+    LatestWrites,
+    /// A page of the database. A backup must have the rest.
+    Page,
+}
+
+impl Loss {
+    pub(super) fn allowed(store: Store, part: DamagedPart, file: DatabaseFile) -> Self {
+        match file {
+            _ if store.has_copy() => Loss::Nothing,
+            DatabaseFile::Database => Loss::Page,
+            DatabaseFile::Log if part == DamagedPart::Idle => Loss::Nothing,
+            DatabaseFile::Log => Loss::LatestWrites,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -295,18 +320,19 @@ impl Judge {
         }
     }
 
-    /// Applies the rules "kept" and "honest" to a damaged database, whose claim the status may name.
-    pub(super) fn damage(&mut self, store: Store, file: DatabaseFile, aftermath: &Aftermath, is_named: bool) {
-        let has_copy = matches!(store, Store::ReplicatedSales(_));
+    /// Applies the rules "kept" and "honest" to a damaged database, whose file the status may name.
+    pub(super) fn damage(&mut self, store: Store, loss: Loss, aftermath: &Aftermath, is_named: bool) {
         let (is_unavoidable, detail) = match aftermath {
             Aftermath::Lost(0) => return,
-            Aftermath::Lost(count) => (!has_copy, format!("the last {count} confirmed writes are missing")),
+            Aftermath::Lost(count) => {
+                (loss == Loss::LatestWrites, format!("the last {count} confirmed writes are missing"))
+            }
+            Aftermath::Latent => (loss == Loss::Page, "the bad sector is still there".to_owned()),
             Aftermath::Mixed => (false, "the database never had this content".to_owned()),
-            // Only a copy can replace a page of the database itself.
-            Aftermath::Unreadable(error) => (!has_copy && file == DatabaseFile::Database, error.clone()),
+            Aftermath::Unreadable(error) => (loss == Loss::Page, error.clone()),
         };
         if !is_named {
-            self.report(Rule::Honest, format!("damaged {store}"), format!("no problem names its claim: {detail}"));
+            self.report(Rule::Honest, format!("damaged {store}"), format!("no problem names the file: {detail}"));
         }
         if !is_unavoidable {
             self.report(Rule::Kept, format!("damaged {store}"), detail);

@@ -226,6 +226,13 @@ fn play(mut program: Program, conditions: &Conditions, say: Say) -> anyhow::Resu
             program.script.events.retain(|event| !matches!(event.action, Action::Clock { .. }));
         }
     }
+    if program.script.has(|action| action.needs_flash().is_some())
+        && let Err(missing) = Disk::check_flash_support()
+    {
+        ensure!(program.limit.is_some(), "{missing}: remove the events with `unreadable`");
+        say(&format!("warning: {missing}, so this run has no unreadable sectors"));
+        program.script.events.retain(|event| event.action.needs_flash().is_none());
+    }
     if from.is_some() {
         say("warning: a run with `--from` has no gateways");
         program.script.events.retain(|event| {
@@ -242,7 +249,9 @@ fn play(mut program: Program, conditions: &Conditions, say: Say) -> anyhow::Resu
     journal.note(&format!("{}; logs in {}", program.title, dir.display()));
 
     let has_volume_disks = program.script.has(Action::needs_volume_disks);
-    let config = Config { dir: &dir, binary: &binary, from: from.as_deref(), shops, systemd_root, has_volume_disks };
+    let flash = program.script.events.iter().filter_map(|event| event.action.needs_flash()).collect();
+    let config =
+        Config { dir: &dir, binary: &binary, from: from.as_deref(), shops, systemd_root, has_volume_disks, flash };
     let trial = Trial::new(Testbed::create(config).context("creating the testbed")?, &journal);
     let mut played = fs::File::create(dir.join("played.events"))?;
     write!(played, "shops {}\n{}", shops.len(), if has_systemd { "systemd\n" } else { "" })?;

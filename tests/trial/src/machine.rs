@@ -4,6 +4,7 @@
 //! namespace and a boot ID of its own. Events may overlap, so each condition is a count.
 
 mod files;
+mod sectors;
 
 use anyhow::{Context as _, bail, ensure};
 use dhow_testing::{Dhow, Disk, FileSystem, Namespace, ProcessTree, Systemd, SystemdFiles};
@@ -15,7 +16,8 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-pub(super) use files::find_database;
+pub(super) use files::{find_database, read_files};
+pub(super) use sectors::{BadSector, has_data, is_database};
 
 use super::event::DiskFault;
 use super::failing_disk::FailingDisk;
@@ -87,6 +89,8 @@ struct State {
 pub(super) struct Hardware {
     pub(super) file_system: FileSystem,
     pub(super) has_volume_disk: bool,
+    /// Its sectors can be unreadable.
+    pub(super) has_flash: bool,
     pub(super) systemd_root: Option<PathBuf>,
 }
 
@@ -94,7 +98,8 @@ impl Machine {
     /// Creates a machine that is switched on, and has no service yet.
     pub(super) fn create(host: Host, run: &Path, releases: Arc<Releases>, parts: Hardware) -> anyhow::Result<Self> {
         let (dir, namespace) = (run.join(host.to_string()), Arc::new(Namespace::with_mounts()?));
-        let disk = |name: &str, mib| Disk::create(namespace.clone(), &dir.join(name), parts.file_system, mib);
+        let create = if parts.has_flash { Disk::create_flash } else { Disk::create };
+        let disk = |name: &str, mib| create(namespace.clone(), &dir.join(name), parts.file_system, mib);
         let (disk, volumes) = (disk("disk", DISK_MIB)?, parts.has_volume_disk.then(|| disk("volumes", VOLUMES_MIB)));
         let (state, volumes, systemd_root) = (Mutex::default(), volumes.transpose()?, parts.systemd_root);
         let machine = Self { state, disk, volumes, namespace, host, dir, releases, systemd_root };

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 pub(super) use backups::Backup;
+use damage::Damage;
 
 use super::api::{Printed, list};
 use super::event::{Action, AgentVersion, Change, Event, Key, Length};
@@ -133,7 +134,9 @@ impl Trial<'_> {
                 let backup = self.insist_on_backup(operator)?;
                 self.replace_device(operator, host, &backup, event.length)
             }
-            Action::Damage { target, file, number } => self.damage(operator, target, file, number),
+            Action::Damage { target, part, number, fault } => {
+                self.damage(operator, target, Damage { part, number, fault })
+            }
             Action::Rotate { key } => self.rotate(key),
             Action::Previews { count } => self.previews(operator, count),
             Action::Scenario { scenario, role, number } => volumes::play(
@@ -296,6 +299,7 @@ impl Trial<'_> {
         let machine = self.testbed.machine(host);
         let mut service = machine.service()?;
         service.build = self.testbed.releases.tested.clone();
+        service.shorten_scrubs();
         self.journal.record(&format!("  installing {} on {host}", service.build.version));
         self.during(&Action::Night { target: Target::Host(host) }, || {
             self.insist(|| machine.install(service.clone()))?;

@@ -11,7 +11,7 @@ use super::host::{SERVERS, SHOPS, Shop, WORKERS};
 const ROUNDS: usize = 500;
 
 /// Each placeholder becomes one of its values. `{shop}` is the same within a round, so that events meet.
-const VALUES: [(&str, &[&str]); 13] = [
+const VALUES: [(&str, &[&str]); 14] = [
     ("{soon}", &["0s", "2s", "5s", "10s", "20s"]),
     ("{short}", &["3s", "10s", "20s", "35s", "55s"]),
     ("{long}", &["10s", "35s", "100s", "160s"]),
@@ -21,7 +21,8 @@ const VALUES: [(&str, &[&str]); 13] = [
     ("{bad-uplink}", &["lossy", "slow", "flapping", "portal", "no-udp"]),
     ("{app}", &["checkout", "checkout", "kiosk"]),
     ("{hardware}", &["printer", "drawer"]),
-    ("{part}", &["database", "log"]),
+    ("{part}", &["database", "log", "idle"]),
+    ("{sector}", &["zeroed", "flipped", "flipped", "unreadable", "unreadable"]),
     ("{key}", &["ca", "token", "encryption"]),
     ("{state}", &["identity", "last-known", "compiled", "images/names.json", "servers"]),
     ("{file}", &["identity/node.crt", "identity/node.key", "identity/ca.crt", "last-known", "servers", "address"]),
@@ -85,14 +86,15 @@ const OPERATIONS: [(usize, &str); 17] = [
 
 /// Rounds without other events: procedures that assume that the other machines work, a measurement, and states that
 /// last long enough for an alert.
-const LONE_OPERATIONS: [(usize, &str); 12] = [
+const LONE_OPERATIONS: [(usize, &str); 13] = [
     (2, "0s jam {device} {hardware} until check; 10s release checkout; {short} night {other-shop} until check"),
     (1, "0s night {shop} for 520s; 30s release {app}"),
     (1, "0s release {app}-errors for 400s"),
     (1, "0s power-cut control-1 for 400s; 0s power-cut control-2 for 400s"),
     (1, "0s partition control-2 servers both for 400s; 0s partition control-3 servers both for 400s"),
-    (1, "0s damage {device} {part} {number}"),
-    (1, "0s damage {shop} {part} {number}"),
+    (2, "0s damage {device} {part} {number} {sector}"),
+    (3, "0s damage {shop} {part} {number} {sector}; 0s damage {shop} copy {number} {sector}"),
+    (3, "0s damage {server} log {number} {sector}; 0s damage {device} image {number} {sector}"),
     (2, "0s replace {device} for {short}"),
     (2, "0s replace {server} for {long}"),
     (1, "0s restore"),

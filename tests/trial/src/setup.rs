@@ -22,6 +22,9 @@ const POD_TIMEOUT: Duration = Duration::from_secs(45);
 pub(super) const STORAGE: &str = "node-restriction.kubernetes.io/storage=true";
 const INGRESS: &str = "node-restriction.kubernetes.io/ingress=true";
 
+/// Lets an agent find a bad sector well within the judge's two minutes.
+pub(super) const SCRUB: &str = "--scrub-period 30s";
+
 impl Testbed {
     /// Starts the first control node, which may have been restored, and lets the others join it.
     pub fn start_control_plane(&self, build: Option<&Build>) -> anyhow::Result<()> {
@@ -73,12 +76,9 @@ impl Testbed {
         let token = self.api.run(&format!("dhow token create --agent --name {host} --once {place}"))?.output;
         let server = Some(format!("https://{}", through.map_or(format!("{HUB}:6443"), Host::api_address)));
         let build = self.machine(SERVERS[0]).service()?.build;
-        self.machine(host).install(Service {
-            build,
-            server,
-            token: Some(token),
-            flags: format!("--name {host} {flags}"),
-        })
+        let mut service = Service { build, server, token: Some(token), flags: format!("--name {host} {flags}") };
+        service.shorten_scrubs();
+        self.machine(host).install(service)
     }
 
     /// Pushes the guest as `chain:VERSION`, with other bytes for each version so that nodes must fetch it.
@@ -122,6 +122,19 @@ impl Testbed {
         let _deleted = api.text("DELETE", &format!("{PODS}?labelSelector=new-on%3D{worker}"), None);
         answered.map(drop).with_context(|| format!("the Pod did not answer within {} s", POD_TIMEOUT.as_secs()))
     }
+}
+
+impl Service {
+    /// Adds [`SCRUB`] to the options of an agent that knows it.
+    pub(super) fn shorten_scrubs(&mut self) {
+        if self.server.is_some() && has_scrub(&self.build) && !self.flags.contains(SCRUB) {
+            self.flags += &format!(" {SCRUB}");
+        }
+    }
+}
+
+pub(super) fn has_scrub(build: &Build) -> bool {
+    !(1..=6).any(|minor| build.version.starts_with(&format!("0.{minor}.")))
 }
 
 fn server_flags(server: Host) -> String {

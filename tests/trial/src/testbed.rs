@@ -36,6 +36,8 @@ pub struct Config<'a> {
     /// The Debian root in which systemd runs the services.
     pub systemd_root: Option<PathBuf>,
     pub has_volume_disks: bool,
+    /// The machines whose sectors can be unreadable, which costs processor time.
+    pub flash: Vec<Target>,
 }
 
 pub struct Testbed {
@@ -63,7 +65,7 @@ pub struct Fault<'a> {
 impl Testbed {
     /// Creates the machines and starts the peers, but no `dhow` process. The calling thread must outlive the result.
     pub fn create(config: Config) -> anyhow::Result<Self> {
-        let Config { dir, binary, from, shops, systemd_root, has_volume_disks } = config;
+        let Config { dir, binary, from, shops, systemd_root, has_volume_disks, flash } = config;
         let releases = Arc::new(Releases::create(dir.join("shared"), binary, from)?);
         let mut machines = BTreeMap::new();
         for (index, host) in Host::all(shops).enumerate() {
@@ -71,6 +73,7 @@ impl Testbed {
                 // Each role has both, and so has each shop.
                 file_system: [FileSystem::Ext4, FileSystem::Xfs][(index + index / 8) % 2],
                 has_volume_disk: has_volume_disks && matches!(host, Host::Worker(_)),
+                has_flash: flash.iter().any(|target| target.includes(host)),
                 systemd_root: systemd_root.clone(),
             };
             let machine = Machine::create(host, dir, releases.clone(), hardware);

@@ -33,7 +33,11 @@ struct History {
     count: usize,
     /// The time of the last deliberate loss, which also covers the writes that were then in flight.
     given_up: Option<Instant>,
+    is_paused: bool,
 }
+
+/// Keeps a store's client from writing until it is dropped.
+pub(super) struct Pause<'a>(&'a Writes);
 
 /// How a store differs from what its clients know.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -53,6 +57,10 @@ impl Store {
             ]
         };
         shops.iter().flat_map(of_shop).flatten().chain([Store::Orders, Store::Ledger, Store::Objects]).collect()
+    }
+
+    pub(super) fn has_copy(self) -> bool {
+        !matches!(self, Store::Sales(_) | Store::Tickets(_))
     }
 
     /// Returns the namespace and name of the claim that has its database, with the lines in the table `rows`.
@@ -79,6 +87,15 @@ impl Writes {
             history.confirmed.insert(line.to_owned(), (started, Instant::now()));
         }
         Ok(())
+    }
+
+    pub(super) fn pause(&self) -> Pause<'_> {
+        self.0.lock().is_paused = true;
+        Pause(self)
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.0.lock().is_paused
     }
 
     /// Forgets the writes that the operator has chosen to lose: those confirmed since a time, or else all so far.
@@ -118,11 +135,29 @@ impl Writes {
         }
     }
 
+    /// Searches for the writes that were confirmed before a time in the bytes of files that SQLite cannot read.
+    pub(super) fn search(&self, before: Instant, files: &[Vec<u8>]) -> Difference {
+        let texts: Vec<_> = files.iter().map(|bytes| String::from_utf8_lossy(bytes)).collect();
+        let mut difference = self.compare(before, "");
+        // Each line ends with its number.
+        let has = |text: &str, line: &str| {
+            text.match_indices(line).any(|(at, _)| !text[at + line.len()..].starts_with(|it: char| it.is_ascii_digit()))
+        };
+        difference.lost.retain(|line| !texts.iter().any(|text| has(text, line)));
+        difference
+    }
+
     /// Keeps a difference from being reported again.
     pub(super) fn accept(&self, difference: &Difference) {
         let mut history = self.0.lock();
         history.confirmed.retain(|line, _| !difference.lost.contains(line));
         history.sent.extend(difference.misplaced.iter().cloned());
+    }
+}
+
+impl Drop for Pause<'_> {
+    fn drop(&mut self) {
+        self.0.0.lock().is_paused = false;
     }
 }
 
@@ -175,5 +210,14 @@ mod tests {
         assert_eq!(writes.compare(Instant::now(), "kept\nforeign").lost, ["later"]);
         writes.give_up(Some(read));
         assert_eq!(writes.compare(Instant::now(), "").lost, ["kept"]);
+    }
+
+    #[test]
+    fn a_search_finds_only_whole_lines() {
+        let writes = Writes::default();
+        for line in ["sale 1", "sale 2", "sale 12"] {
+            writes.attempt(line, || Ok(())).unwrap();
+        }
+        assert_eq!(writes.search(Instant::now(), &[b"\xffsale 12\x09".to_vec(), b"sale 2".to_vec()]).lost, ["sale 1"]);
     }
 }

@@ -166,24 +166,33 @@ fn an_outage_fires_an_alert_and_a_healthy_day_does_not() {
 }
 
 #[test]
-fn damage_leaves_a_consistent_state_and_any_loss_is_named() {
-    use DatabaseFile::{Database, Log};
-    let (local, replicated) = (Store::Sales(SHOPS[0].devices()[0]), Store::ReplicatedSales(SHOPS[0]));
+fn damage_costs_nothing_with_a_copy_and_any_loss_is_named() {
+    use DamagedPart::{Copy, Idle};
+    let local = Store::Sales(SHOPS[0].devices()[0]);
+    let replicated = Store::ReplicatedSales(SHOPS[0]);
+    let log = (DamagedPart::Log, DatabaseFile::Log);
+    let database = (DamagedPart::Database, DatabaseFile::Database);
     let unreadable = || Aftermath::Unreadable(String::new());
-    for (store, file, aftermath, is_named, expected) in [
-        (local, Log, Aftermath::Lost(0), false, &[][..]),
-        (local, Log, Aftermath::Lost(3), true, &[]),
-        (local, Log, Aftermath::Lost(3), false, &[Rule::Honest]),
-        (local, Log, Aftermath::Mixed, true, &[Rule::Kept]),
-        (local, Log, unreadable(), true, &[Rule::Kept]),
-        (local, Database, unreadable(), true, &[]),
-        (replicated, Log, Aftermath::Lost(3), true, &[Rule::Kept]),
-        (replicated, Database, unreadable(), false, &[Rule::Honest, Rule::Kept]),
+    for (store, (part, file), aftermath, is_named, expected) in [
+        (local, log, Aftermath::Lost(0), false, &[][..]),
+        (local, log, Aftermath::Lost(3), true, &[]),
+        (local, log, Aftermath::Lost(3), false, &[Rule::Honest]),
+        (local, log, Aftermath::Mixed, true, &[Rule::Kept]),
+        (local, log, unreadable(), true, &[Rule::Kept]),
+        (local, (Idle, DatabaseFile::Log), Aftermath::Lost(3), true, &[Rule::Kept]),
+        (local, (Idle, DatabaseFile::Database), unreadable(), true, &[]),
+        (local, database, unreadable(), true, &[]),
+        (local, database, Aftermath::Lost(3), true, &[Rule::Kept]),
+        (local, database, Aftermath::Latent, true, &[]),
+        (local, database, Aftermath::Latent, false, &[Rule::Honest]),
+        (replicated, log, Aftermath::Lost(3), true, &[Rule::Kept]),
+        (replicated, database, unreadable(), false, &[Rule::Honest, Rule::Kept]),
+        (replicated, (Copy, DatabaseFile::Database), Aftermath::Latent, true, &[Rule::Kept]),
     ] {
         let mut judge = Judge::default();
-        judge.damage(store, file, &aftermath, is_named);
+        judge.damage(store, Loss::allowed(store, part, file), &aftermath, is_named);
         let broken: Vec<Rule> = judge.violations.iter().map(|violation| violation.rule).collect();
-        assert_eq!(broken, expected, "{store} {file:?} {aftermath:?}");
+        assert_eq!(broken, expected, "{store} {part:?} {file:?} {aftermath:?}");
     }
 }
 

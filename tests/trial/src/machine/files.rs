@@ -10,8 +10,6 @@ use super::Machine;
 use crate::event::DatabaseFile;
 use crate::plan::Random;
 
-const SECTOR_BYTES: usize = 4096;
-
 impl Machine {
     /// Returns the path of the data directory for other namespaces.
     pub(crate) fn data(&self) -> PathBuf {
@@ -20,8 +18,7 @@ impl Machine {
 
     /// Returns the words of a command that give another one this machine's disk, and the data directory's path there.
     pub(crate) fn with_disk(&self) -> ([String; 4], PathBuf) {
-        let words = ["nsenter", "--mount", "--target", &self.namespace.pid().to_string()].map(str::to_owned);
-        (words, self.disk.mount_point().join(self.data_name()))
+        (self.disk.wrapper(), self.disk.mount_point().join(self.data_name()))
     }
 
     /// Removes a directory below the data directory, or with an empty name all of it.
@@ -43,19 +40,6 @@ impl Machine {
         file.write_all_at(&[byte[0] ^ (1 << random.below(8))], offset)?;
         file.sync_all()?;
         Ok(format!("{}: byte {offset} of {}", self.host, name.strip_prefix(self.data())?.display()))
-    }
-
-    /// Zeroes a sector of a volume's database or log, and describes it. `number` counts the sectors that have data.
-    pub(crate) fn zero_sector(&self, volume: &Path, file: DatabaseFile, number: u64) -> anyhow::Result<String> {
-        let _mounted = self.state.lock();
-        let path = find_database(&self.data().join(volume), file)?;
-        let content = fs::read(&path)?;
-        let sectors = content.chunks(SECTOR_BYTES).enumerate();
-        let used: Vec<_> = sectors.filter(|(_, bytes)| bytes.iter().any(|byte| *byte != 0)).collect();
-        let (index, bytes) = used[number.checked_rem(used.len() as u64).context("the file has no data")? as usize];
-        let file = File::options().write(true).open(&path)?;
-        file.write_all_at(&vec![0; bytes.len()], (index * SECTOR_BYTES) as u64).and_then(|()| file.sync_all())?;
-        Ok(format!("{}: sector {index} of {} in {}", self.host, used.len(), path.strip_prefix(self.data())?.display()))
     }
 
     /// Creates an empty file below the data directory. This change and its removal survive a power cut.
@@ -122,18 +106,24 @@ impl Machine {
     }
 }
 
-/// Finds a file of the only SQLite database in a volume, wherever the node keeps it.
-pub(crate) fn find_database(volume: &Path, file: DatabaseFile) -> anyhow::Result<PathBuf> {
-    let extensions: &[&str] = if file == DatabaseFile::Log { &["db-wal", "db-journal"] } else { &["db"] };
+/// Finds the only SQLite database in a volume, wherever the node keeps it.
+pub(crate) fn find_database(volume: &Path) -> anyhow::Result<PathBuf> {
     let mut files = Vec::new();
     list_files(volume, &mut files);
-    files.retain(|(path, _)| path.extension().is_some_and(|it| extensions.iter().any(|wanted| it == *wanted)));
-    ensure!(files.len() == 1, "`{}` has {} files of the type {extensions:?}", volume.display(), files.len());
+    files.retain(|(path, _)| DatabaseFile::Database.matches(path));
+    ensure!(files.len() == 1, "`{}` has {} databases", volume.display(), files.len());
     Ok(files.remove(0).0)
 }
 
+/// Returns the content of each file in a volume.
+pub(crate) fn read_files(volume: &Path) -> anyhow::Result<Vec<Vec<u8>>> {
+    let mut files = Vec::new();
+    list_files(volume, &mut files);
+    files.into_iter().map(|(path, _)| Ok(fs::read(path)?)).collect()
+}
+
 /// Collects the regular files that are not empty, with their sizes.
-fn list_files(path: &Path, files: &mut Vec<(PathBuf, usize)>) {
+pub(super) fn list_files(path: &Path, files: &mut Vec<(PathBuf, usize)>) {
     let Ok(metadata) = fs::symlink_metadata(path) else { return };
     if metadata.is_dir() {
         fs::read_dir(path).into_iter().flatten().flatten().for_each(|entry| list_files(&entry.path(), files));

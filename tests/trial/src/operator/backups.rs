@@ -1,6 +1,6 @@
 //! Backups, and the procedures that need one. See "Back up and restore a cluster".
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use dhow_testing::{Dhow, ON_FULL_DISKS, Seaweed, output};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -12,10 +12,10 @@ use crate::clients::intact_objects;
 use crate::event::{Action, AgentVersion, DatabaseFile, Length};
 use crate::host::{Host, SERVERS};
 use crate::judge::Rule;
-use crate::machine::find_database;
+use crate::machine::{BadSector, find_database, read_files};
 use crate::run::Trial;
 use crate::setup::{STORAGE, poll};
-use crate::writes::Store;
+use crate::writes::{Difference, Store};
 
 /// The pause after a failed backup. The S3 server frees deleted objects late, so quick attempts would fill it.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -34,12 +34,8 @@ pub(crate) struct Backup {
 impl Trial<'_> {
     /// Makes one backup. If Dhow reports it as good, it must restore; only then is it returned.
     pub(super) fn back_up(&self, operator: &mut Operator) -> anyhow::Result<Option<Backup>> {
-        if operator.s3.is_none() {
-            operator.s3 = self.testbed.network.hub.enter(|| Seaweed::start(&self.testbed.dir.join("s3")))?;
-        }
-        let serial = operator.next_serial();
-        let (s3, key) = (operator.s3.as_ref().context("there is no S3 server")?, format!("{serial}.dhow-backup"));
-        let backup = Backup { location: format!("{}/{key}", s3.url()), begun: Instant::now() };
+        let (backup, key) = self.name_backup(operator)?;
+        let s3 = operator.s3.as_ref().context("there is no S3 server")?;
         let made = self.testbed.api.run(&format!("dhow backup {} --volumes", backup.location));
         if made.is_err() {
             // An incomplete backup would stay, and the next attempt follows soon.
@@ -47,8 +43,7 @@ impl Trial<'_> {
             self.sleep(RETRY_PAUSE)?;
         }
         made?;
-        let rehearsed = self.rehearse(&backup);
-        let _removed = std::fs::remove_dir_all(self.testbed.dir.join("rehearsal"));
+        let rehearsed = self.rehearse(&backup, None);
         if let Err(error) = &rehearsed {
             self.judge.lock().report(Rule::Kept, "backup", format!("it was reported as good, but: {error:#}"));
         }
@@ -59,16 +54,54 @@ impl Trial<'_> {
         self.insist(|| self.back_up(operator)?.context("no backup is good"))
     }
 
-    /// Follows "Rehearse a restore" and "Restore lost volumes", and looks for the confirmed objects and rows.
-    fn rehearse(&self, backup: &Backup) -> anyhow::Result<()> {
+    /// Makes a backup while a store has a bad sector. It must name a damaged database, and have everything else.
+    pub(super) fn back_up_damaged(
+        &self,
+        operator: &mut Operator,
+        store: Store,
+        sector: &BadSector,
+        file: DatabaseFile,
+    ) -> anyhow::Result<()> {
+        let (backup, _) = self.name_backup(operator)?;
+        let printed = match self.testbed.api.run(&format!("dhow backup {} --volumes", backup.location)) {
+            Ok(printed) => format!("{} {}", printed.warnings, printed.output),
+            Err(error) => format!("{error:#}"),
+        };
+        self.journal.record(&format!("  the backup prints: {printed}"));
+        let name = sector.file_name();
+        // A write may have repaired the sector meanwhile.
+        let remains = file == DatabaseFile::Database && self.testbed.machine(sector.host).still_has(sector);
+        ensure!(!remains || printed.contains(&name), "the backup does not name `{name}`: {printed}");
+        self.rehearse(&backup, Some((store, sector))).context("the backup has not saved the rest")
+    }
+
+    /// Returns the next backup, and its key in the S3 server, which it starts.
+    fn name_backup(&self, operator: &mut Operator) -> anyhow::Result<(Backup, String)> {
+        if operator.s3.is_none() {
+            operator.s3 = self.testbed.network.hub.enter(|| Seaweed::start(&self.testbed.dir.join("s3")))?;
+        }
+        let key = format!("{}.dhow-backup", operator.next_serial());
+        let s3 = operator.s3.as_ref().context("there is no S3 server")?;
+        Ok((Backup { location: format!("{}/{key}", s3.url()), begun: Instant::now() }, key))
+    }
+
+    fn rehearse(&self, backup: &Backup, damaged: Option<(Store, &BadSector)>) -> anyhow::Result<()> {
+        let rehearsed = self.restore_and_compare(backup, damaged);
+        let _removed = std::fs::remove_dir_all(self.testbed.dir.join("rehearsal"));
+        rehearsed
+    }
+
+    /// Follows "Rehearse a restore" and "Restore lost volumes", and looks for the confirmed objects and rows. A damaged
+    /// store may lack only the rows of its bad sector.
+    fn restore_and_compare(&self, backup: &Backup, damaged: Option<(Store, &BadSector)>) -> anyhow::Result<()> {
         let testbed = &self.testbed;
         let run =
             |line: &str| poll(Duration::from_secs(60), || Ok(testbed.api.run(&format!("{line} {REHEARSAL}"))?.output));
-        let compare = |store: Store, lines: &str| match self.writes[&store].compare(backup.begun, lines).faults().next()
-        {
+        let check = |store: Store, difference: Difference| match difference.faults().next() {
             Some((_, fault)) => Err(anyhow::anyhow!("in `{store}`, {fault}")),
             None => Ok(()),
         };
+        let compare = |store: Store, lines: &str| check(store, self.writes[&store].compare(backup.begun, lines));
         testbed.api.run(&format!("dhow restore {} --data-dir rehearsal", backup.location))?;
         let dhow = Dhow::new(&testbed.releases.tested.path).inside(&testbed.network.hub);
         let (dir, log) = (testbed.dir.join("rehearsal"), File::create(testbed.dir.join("rehearsal.log"))?);
@@ -89,8 +122,14 @@ impl Trial<'_> {
         drop(agent);
         for store in testbed.stores().filter(|store| store.claim().is_some()) {
             let volume = dir.join("spare").join(testbed.volume_of(store, REHEARSAL)?);
+            if let Some((_, sector)) = damaged.filter(|(it, _)| *it == store) {
+                let mut files = read_files(&volume)?;
+                files.push(sector.original.clone());
+                check(store, self.writes[&store].search(backup.begun, &files))?;
+                continue;
+            }
             let mut sqlite = Command::new("sqlite3");
-            sqlite.args(["-bail", "-init", "/dev/null"]).arg(find_database(&volume, DatabaseFile::Database)?);
+            sqlite.args(["-bail", "-init", "/dev/null"]).arg(find_database(&volume)?);
             let printed = output(&mut sqlite, "PRAGMA integrity_check; SELECT line FROM rows;")
                 .with_context(|| format!("`{store}` is corrupt"))?;
             let lines = printed.strip_prefix("ok").with_context(|| format!("`{store}` is corrupt: {printed:.200}"))?;
