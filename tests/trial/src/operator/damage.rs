@@ -129,7 +129,8 @@ impl Trial<'_> {
         let (files, file) = match damage.part {
             DamagedPart::Copy => {
                 let copy = Path::new("volumes/.replication/copies").join(volume.strip_prefix("volumes")?);
-                (machine.find_files(&copy.join("files"), is_database)?, DatabaseFile::Database)
+                // A new copy has everything in its log, until its first scrub or restart.
+                (self.insist(|| machine.find_files(&copy.join("files"), is_database))?, DatabaseFile::Database)
             }
             DamagedPart::Database => (database()?, DatabaseFile::Database),
             _ => match machine.find_files(volume, |path| DatabaseFile::Log.matches(path) && has_data(path)) {
