@@ -3,7 +3,8 @@
 //! Data is written to a temporary file next to the target, synced and renamed; then the directory is synced. A reader
 //! sees the old content or the new, never a mix. [`write`] is for data that fits in memory, [`NewFile`] for streamed
 //! data. Keys and backups are read back first, by [`NewFile::commit_verified`]. [`Lock`] keeps a second process out of a directory. [`Found`] is an entry of a directory that others can write
-//! to, [`walk`] lists such a directory recursively, and [`remove_dir_all`] removes it.
+//! to, [`walk`] lists such a directory recursively, and [`remove_dir_all`] removes it. [`read_pieces`] reads past the
+//! page cache.
 //!
 //! Invariants: a file never has wider permissions than requested, not even briefly. All calls block, so async callers
 //! use a blocking thread. Knows nothing about the content.
@@ -11,11 +12,13 @@
 mod beneath;
 mod lock;
 pub mod mirrored;
+mod read;
 mod remove;
 mod walk;
 
 pub use beneath::Found;
 pub use lock::{Lock, LockError};
+pub use read::{Origin, Pace, has_digest, is_damage, read_pieces};
 pub use remove::remove_dir_all;
 pub use walk::{Entries, Entry, walk};
 

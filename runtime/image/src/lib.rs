@@ -9,8 +9,9 @@
 //!
 //! Invariants:
 //! * Content in the store matches its digest: it is verified on download, and again on first use after a restart.
-//! * A file gets its final name only when it is complete. The same holds for an image's other files, which are never
-//!   modified afterward.
+//!   Unpacked files have checksums. [`Store::verify`] checks both on the disk, and [`Store::repair`] pulls them again.
+//! * A file gets its final name only when it is complete. The same holds for an image's other files, which only a
+//!   repair modifies afterward.
 //! * If the configuration requires a signature, it is verified before the program is fetched.
 //! * One signature covers a release. The install script and an updating agent check it with a key on the machine before
 //!   they run or replace anything. The registry is not trusted.
@@ -44,7 +45,7 @@ pub use pull::{PullError, Sources};
 pub use push::{PushError, Upload, push, push_spin_app};
 pub use reference::{InvalidReference, Reference};
 pub use spin_app::{SpinApp, SpinAppError};
-pub use store::{Files, Image, Kept, MountedLayer, NamedImage, PullPlan, Store};
+pub use store::{DamagedImage, Files, Image, Kept, MountedLayer, NamedImage, PullPlan, Store};
 
 /// The largest program that is taken in, far above the biggest seen (13 MiB).
 pub const IMAGE_BYTES_MAX: u64 = 256 << 20;

@@ -276,7 +276,8 @@ impl Pull<'_> {
     async fn unchanged(&mut self) -> Result<Option<Image>, PullError> {
         let Source::Remote(remote) = &mut self.from else { return Ok(None) };
         let Some(record) = self.store.record(self.name) else { return Ok(None) };
-        if !record.parts.is_current() || !is_signed(self.keys, &record) || !self.store.has(&record.parts).await? {
+        let is_usable = record.parts.is_current() && is_signed(self.keys, &record);
+        if !is_usable || self.store.has_damage(&record.parts) || !self.store.has(&record.parts).await? {
             return Ok(None);
         }
         let path = format!("manifests/{}", self.reference.wanted());
@@ -416,7 +417,7 @@ impl Pull<'_> {
     /// Has a program in the store that is a layer.
     async fn bare(&mut self, layer: Descriptor) -> Result<Parts, PullError> {
         self.check(&layer)?;
-        if self.store.whole(&layer.digest).await?.is_none() {
+        if self.store.lacks(&layer.digest).await? {
             let download = self.download(&layer).await?;
             self.store.keep(&layer.digest, download).await?;
         }

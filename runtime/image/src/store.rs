@@ -1,7 +1,10 @@
 //! The node's image store: programs and image files by digest, and the mapping from names to images.
 
+mod checksums;
 mod commands;
+mod damage;
 mod inventory;
+mod mend;
 mod mounted;
 mod parts;
 
@@ -19,6 +22,7 @@ use dhow_files::{Access, mirrored};
 use dhow_runtime_contract::PullPolicy;
 use dhow_tasks::BoxFuture;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::config::file_name;
 use crate::download::{Download, Downloads};
@@ -26,6 +30,8 @@ use crate::manifest::{Defaults, digest_of};
 use crate::pull::{self, PullError, Sources};
 use crate::{IMAGE_BYTES_MAX, Reference};
 
+use checksums::Checksums;
+pub use damage::DamagedImage;
 pub use inventory::{Kept, NamedImage};
 pub use mounted::MountedLayer;
 pub use parts::Files;
@@ -35,6 +41,8 @@ const BLOBS: &str = "sha256";
 const NAMES: &str = "names.json";
 /// Directories with the files of images.
 const FILES: &str = "files";
+/// The checksums of each of those directories. Earlier releases remove all else from that one.
+const CHECKSUMS: &str = "checksums";
 /// Where layers lie while programs are taken out of them.
 const SCRATCH: &str = "unpacking";
 /// Layers of images that have not come whole yet, so that the next attempt has them.
@@ -106,6 +114,7 @@ struct Inner {
     changes: AtomicU64,
     /// One lock a name, so that a name asked for a thousand times at once is fetched once.
     fetching: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    damage_found: Notify,
 }
 
 #[derive(Default)]
@@ -118,6 +127,8 @@ struct State {
     used: BTreeMap<String, SystemTime>,
     /// Digests whose files have been checked since the start.
     checked: BTreeSet<String>,
+    /// Damaged programs, and damaged directories with their first such file, by digest.
+    damaged: BTreeMap<String, Option<PathBuf>>,
     /// Names whose records predate grants, and when their registries were last tried.
     reread: BTreeMap<String, Instant>,
     /// Files on the node that were read, and their state then.
@@ -143,7 +154,9 @@ impl Store {
         let dir = dir.as_ref().to_owned();
         let blobs = dir.join(BLOBS);
         fs::create_dir_all(&blobs).and_then(|()| dhow_files::remove_unfinished(&blobs)).map_err(io_at(&blobs))?;
-        if_found(fs::remove_dir_all(dir.join(SCRATCH))).map_err(io_at(&dir))?;
+        // A removed image that the disk cannot read stays there, and must not keep the node from starting.
+        let removed = if_found(fs::remove_dir_all(dir.join(SCRATCH))).map(drop);
+        removed.or_else(|error| if dhow_files::is_damage(&error) { Ok(()) } else { Err(io_at(&dir)(error)) })?;
         let names = dir.join(NAMES);
         let mut names = match mirrored::read(&names, Access::Public, |text| {
             serde_json::from_slice::<BTreeMap<String, Record>>(text).is_ok()
@@ -155,11 +168,18 @@ impl Store {
             }
             Err(error) => return Err(io_at(&names)(error)),
         };
+        for folder in [FILES, CHECKSUMS].map(|name| dir.join(name)) {
+            inventory::remove_unreferenced(&folder, &names).map_err(io_at(&folder))?;
+        }
         let files = dir.join(FILES);
-        fs::create_dir_all(&files)
-            .and_then(|()| inventory::remove_unreferenced(&files, &names))
-            .map_err(io_at(&files))?;
-        let inner = Inner { dir, state: Mutex::default(), changes: AtomicU64::new(0), fetching: Mutex::default() };
+        fs::create_dir_all(&files).map_err(io_at(&files))?;
+        let inner = Inner {
+            dir,
+            state: Mutex::default(),
+            changes: AtomicU64::new(0),
+            fetching: Mutex::default(),
+            damage_found: Notify::new(),
+        };
         let store = Self { inner: Arc::new(inner) };
         store.add_missing_commands(&mut names);
         let layers = names.values().flat_map(|record| &record.parts.layers);
@@ -193,21 +213,27 @@ impl Store {
             if policy == PullPolicy::Never {
                 return Err(PullError::NotPresent { name });
             }
-            let turn = self.inner.fetching.lock().entry(name.clone()).or_default().clone();
-            let held = turn.lock().await;
-            // Whoever held the turn before has fetched it.
-            let fetched = match policy {
-                PullPolicy::IfNotPresent => self.present(&parsed, &name, sources).await?,
-                _ => None,
+            let fetch = async {
+                // Whoever held the turn before has fetched it.
+                if policy == PullPolicy::IfNotPresent
+                    && let Some(image) = self.present(&parsed, &name, sources).await?
+                {
+                    return Ok(image);
+                }
+                pull::fetch(self, sources, &parsed, name.clone()).await
             };
-            let image = match fetched {
-                Some(image) => Ok(image),
-                None => pull::fetch(self, sources, &parsed, name).await,
-            };
-            drop(held);
-            self.inner.fetching.lock().retain(|_, turn| Arc::strong_count(turn) > 1);
-            image
+            self.in_turn(&name, fetch).await
         })
+    }
+
+    /// Runs `work` while nothing else fetches this name.
+    async fn in_turn<T>(&self, name: &str, work: impl Future<Output = T>) -> T {
+        let turn = self.inner.fetching.lock().entry(name.to_owned()).or_default().clone();
+        let held = turn.lock().await;
+        let done = work.await;
+        drop(held);
+        self.inner.fetching.lock().retain(|_, turn| Arc::strong_count(turn) > 1);
+        done
     }
 
     /// The digest of an image whose record predates grants, unless its registry has been tried recently.
@@ -288,12 +314,12 @@ impl Store {
         Image { others: record.parts.others.iter().map(image).collect(), ..image(&record.parts) }
     }
 
-    /// What an image with this digest comes to, if all of it is here under any name.
+    /// What an image with this digest comes to, if all of it is here and intact under any name.
     pub(crate) async fn parts_of(&self, manifest: &str) -> Result<Option<Parts>, PullError> {
         let is_it = |record: &&Record| record.manifest == manifest && record.parts.is_current();
         let found = self.inner.state.lock().names.values().find(is_it).cloned();
         let Some(Record { parts, .. }) = found else { return Ok(None) };
-        Ok(self.has(&parts).await?.then_some(parts))
+        Ok((!self.has_damage(&parts) && self.has(&parts).await?).then_some(parts))
     }
 
     /// What a full name meant when it was last asked for.
@@ -342,14 +368,6 @@ impl Store {
         self.inner.dir.join(FILES).join(hex(digest))
     }
 
-    /// The files that came of layers with this digest, if some image has them.
-    pub(crate) fn known_files(&self, digest: &str) -> Option<Files> {
-        self.touch(digest);
-        let state = self.inner.state.lock();
-        let mut all = state.names.values().flat_map(|record| record.parts.all_files());
-        all.find(|files| files.digest == digest && self.files(files).exists()).cloned()
-    }
-
     /// Notes that a program is in use.
     pub fn touch(&self, digest: &str) {
         self.inner.state.lock().used.insert(digest.to_owned(), SystemTime::now());
@@ -392,9 +410,11 @@ impl Store {
         {
             return Ok(Some(meta.len()));
         }
-        let (read, expected) = (path.clone(), digest.to_owned());
-        let found = blocking(move || {
-            if_found(fs::read(&read).map(|bytes| (digest_of(&bytes) == expected, bytes.len() as u64)))
+        let read = path.clone();
+        let expected = digest.to_owned();
+        let found = blocking(move || match fs::read(&read) {
+            Err(error) if dhow_files::is_damage(&error) => Ok(Some((false, 0))),
+            bytes => if_found(bytes.map(|bytes| (digest_of(&bytes) == expected, bytes.len() as u64))),
         })
         .await
         .map_err(io_at(&path))?;
@@ -412,6 +432,11 @@ impl Store {
         }
     }
 
+    /// Tells whether a pull has to store this program.
+    pub(crate) async fn lacks(&self, digest: &str) -> Result<bool, PullError> {
+        Ok(self.is_damaged(digest) || self.whole(digest).await?.is_none())
+    }
+
     /// Keeps a file whose digest has been checked.
     pub(crate) async fn keep(&self, digest: &str, file: Download) -> Result<(), PullError> {
         file.finish(self.path(digest)).await.map_err(io_at(&self.path(digest)))?;
@@ -426,17 +451,28 @@ impl Store {
         Ok(())
     }
 
-    /// Keeps the files of an image, of which all have been synced.
-    pub(crate) async fn adopt_files(&self, files: &Files, at: PathBuf) -> Result<(), PullError> {
-        match self.take(at, self.files(files)).await {
-            // Somebody else had the same layers and was faster. File systems differ in how they say it.
-            Err(PullError::Io { source, .. })
-                if matches!(source.kind(), io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::AlreadyExists) =>
-            {
-                Ok(())
+    /// Keeps the files of an image. If the store has them already, it takes only those that are damaged there.
+    pub(crate) async fn adopt_files(&self, digest: &str, unpacked: Unpacked) -> Result<(), PullError> {
+        self.touch(digest);
+        let root = self.files_at(digest);
+        let sums = self.checksums_at(digest);
+        let adopt = move || {
+            // Checksums that a power cut loses are computed again, so they need no sync of their own.
+            sums.parent().map(fs::create_dir_all).transpose()?;
+            fs::rename(unpacked.dir.with_added_extension(CHECKSUMS), &sums)?;
+            match fs::rename(&unpacked.dir, &root) {
+                // File systems differ in how they say it.
+                Err(error)
+                    if matches!(error.kind(), io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::AlreadyExists) =>
+                {
+                    mend::mend(&root, &unpacked.dir, &unpacked.sums)
+                }
+                renamed => renamed.and_then(|()| root.parent().map_or(Ok(()), dhow_files::sync_directory)),
             }
-            taken => taken,
-        }
+        };
+        blocking(adopt).await.map_err(io_at(&self.files_at(digest)))?;
+        self.inner.state.lock().damaged.remove(digest);
+        Ok(())
     }
 
     async fn take(&self, at: PathBuf, path: PathBuf) -> Result<(), PullError> {
@@ -449,7 +485,9 @@ impl Store {
     }
 
     fn came(&self, digest: &str) {
-        self.inner.state.lock().checked.insert(digest.to_owned());
+        let mut state = self.inner.state.lock();
+        state.checked.insert(digest.to_owned());
+        state.damaged.remove(digest);
         self.changed();
     }
 
@@ -551,6 +589,22 @@ fn open_program(path: &Path) -> io::Result<(fs::File, fs::Metadata)> {
     }
     let meta = file.metadata()?;
     Ok((file, meta))
+}
+
+/// The files of an image in a [`Scratch`], with their checksums beside them.
+pub(crate) struct Unpacked {
+    pub(crate) dir: PathBuf,
+    sums: Checksums,
+}
+
+impl Unpacked {
+    /// Computes the checksums, and makes everything durable. Blocks.
+    pub(crate) fn seal(dir: PathBuf) -> io::Result<Self> {
+        let sums = Checksums::of_new(&dir)?;
+        fs::write(dir.with_added_extension(CHECKSUMS), sums.encode())?;
+        dhow_files::sync_file_system(&dir)?;
+        Ok(Self { dir, sums })
+    }
 }
 
 /// A directory that goes when it is dropped.

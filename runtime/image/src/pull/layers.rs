@@ -9,7 +9,7 @@ use super::{Pull, PullError, mounted};
 use crate::IMAGE_BYTES_MAX;
 use crate::archive::{Archive, ArchiveError, LIMITS};
 use crate::manifest::{Descriptor, ImageConfig, MANIFEST_BYTES_MAX, digest_of};
-use crate::store::{Files, Parts, Scratch, blocking, io_at};
+use crate::store::{Files, Parts, Scratch, Unpacked, blocking, io_at};
 
 impl Pull<'_> {
     /// Has the program of these layers in the store, and the other files if there are any.
@@ -27,7 +27,9 @@ impl Pull<'_> {
             Ok((archive, taken))
         });
         let ((archive, taken), scratch) = looked.await?;
-        if self.store.whole(&taken.digest).await?.is_none() {
+        // The files get a link to the stored program, and their checksums from it.
+        self.store.distrust(&taken.digest);
+        if self.store.lacks(&taken.digest).await? {
             self.store.adopt(&taken.digest, taken.path).await?;
         }
         let program = Parts { defaults, ..Parts::bare(taken.digest, taken.size) };
@@ -81,19 +83,15 @@ impl Pull<'_> {
     ) -> Result<Files, PullError> {
         let layers: Vec<_> = layers.iter().map(|layer| layer.digest.as_str()).collect();
         let digest = digest_of(layers.join("\n").as_bytes());
-        if let Some(known) = self.store.known_files(&digest) {
-            return Ok(known);
-        }
+        // Also if the store has them: programs are taken from these files, which must not be damaged.
         let unpacked = self.unpack(scratch, move |dir| {
             let all = dir.join("all");
             let size = archive.unpack(&program, &all)?;
-            dhow_files::sync_file_system(&all)?;
-            Ok((all, size))
+            Ok((Unpacked::seal(all)?, size))
         });
         let ((all, size), _scratch) = unpacked.await?;
-        let files = Files { digest, size, below: None };
-        self.store.adopt_files(&files, all).await?;
-        Ok(files)
+        self.store.adopt_files(&digest, all).await?;
+        Ok(Files { digest, size, below: None })
     }
 
     /// Works on the layers that lie in `scratch`.

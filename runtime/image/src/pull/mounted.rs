@@ -6,7 +6,7 @@ use super::{Pull, PullError};
 use crate::IMAGE_BYTES_MAX;
 use crate::archive::{Archive, LIMITS, Limits};
 use crate::manifest::{DIRECTORY, Defaults, Descriptor, MOUNTED_LAYERS_MAX, clean, digest_of};
-use crate::store::{MountedLayer, Parts};
+use crate::store::{MountedLayer, Parts, Unpacked};
 
 /// Returns the name of the program in `/bin` if the layers can be mounted. Otherwise they are merged, as when another
 /// tool has added one.
@@ -48,7 +48,9 @@ impl Pull<'_> {
         self.check(descriptor)?;
         let directory = descriptor.annotations[DIRECTORY].clone();
         let digest = digest_of(format!("{} at {directory}", descriptor.digest).as_bytes());
-        if let Some(known) = self.store.known_layer(&digest).await? {
+        if let Some(known) = self.store.known_layer(&digest).await?
+            && !known.commands.values().chain([&digest]).any(|part| self.store.is_damaged(part))
+        {
             return Ok(known);
         }
         let (scratch, paths) = self.fetched(std::slice::from_ref(descriptor)).await?;
@@ -57,12 +59,11 @@ impl Pull<'_> {
             // These layers have one fixed time. Web servers derive ETags from it, and would hide a change of a file.
             archive.keeps_times = false;
             let size = archive.unpack(dir, &all)?;
-            dhow_files::sync_file_system(&all)?;
-            Ok((all, size))
+            Ok((Unpacked::seal(all)?, size))
         });
         let ((all, size), _scratch) = unpacked.await?;
         let commands =
-            if directory == "/" { self.store.adopt_commands(all.clone()).await? } else { Default::default() };
+            if directory == "/" { self.store.adopt_commands(all.dir.clone()).await? } else { Default::default() };
         let layer = MountedLayer { digest, size, directory, commands };
         self.store.adopt_layer(&layer, all).await?;
         Ok(layer)

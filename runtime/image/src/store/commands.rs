@@ -46,10 +46,14 @@ impl Store {
             let digest = format!("sha256:{}", dhow_files::sha256(&file)?);
             let path = self.path(&digest);
             self.touch(&digest);
+            if self.is_damaged(&digest) {
+                if_found(fs::remove_file(&path))?;
+            }
             match fs::hard_link(&file, &path) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
                 _ => dhow_files::sync_directory(path.parent().unwrap_or(&path))?,
             }
+            self.inner.state.lock().damaged.remove(&digest);
             Ok((name, digest))
         };
         programs(&root.join("bin"))?.into_iter().take(COMMANDS_MAX).map(link).collect()

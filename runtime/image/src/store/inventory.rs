@@ -126,10 +126,13 @@ impl Store {
                 // Each in one step, so that none is ever there in part.
                 for files in before.difference(&files_of(&state.names)) {
                     if_found(fs::rename(store.files_at(files), unnamed.path().join(hex(files))))?;
+                    if_found(fs::remove_file(store.checksums_at(files)))?;
                     state.used.remove(files);
+                    state.damaged.remove(files);
                 }
                 state.files.retain(|_, seen| seen.digest != digest);
                 state.checked.remove(&digest);
+                state.damaged.remove(&digest);
                 state.used.remove(&digest);
                 dhow_files::mirrored::write(&names, &serde_json::to_vec_pretty(&state.names)?, Access::Public)?;
                 Ok(true)
@@ -146,14 +149,14 @@ fn files_of(names: &BTreeMap<String, Record>) -> BTreeSet<String> {
     names.values().flat_map(|record| record.parts.all_files()).map(|files| files.digest.clone()).collect()
 }
 
-/// Removes files that no name refers to, which remain if the node stopped before naming them.
+/// Removes files or checksums that no name refers to, which remain if the node stopped before naming them.
 pub(super) fn remove_unreferenced(dir: &Path, names: &BTreeMap<String, Record>) -> io::Result<()> {
     let mut named = files_of(names);
     named.extend(names.values().flat_map(|record| &record.parts.layers).map(|layer| layer.digest.clone()));
-    for entry in fs::read_dir(dir)? {
+    for entry in if_found(fs::read_dir(dir))?.into_iter().flatten() {
         let entry = entry?;
         if !named.iter().any(|digest| entry.file_name() == hex(digest)) {
-            fs::remove_dir_all(entry.path())?;
+            if entry.file_type()?.is_dir() { fs::remove_dir_all(entry.path()) } else { fs::remove_file(entry.path()) }?;
         }
     }
     Ok(())

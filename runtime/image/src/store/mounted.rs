@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Files, Store};
+use super::{Store, Unpacked};
 use crate::pull::PullError;
 
 /// A layer that provides one directory of a container.
@@ -40,11 +40,11 @@ impl Store {
         Ok(Some(layer))
     }
 
-    /// Keeps a layer whose files have been synced.
-    pub(crate) async fn adopt_layer(&self, layer: &MountedLayer, at: PathBuf) -> Result<(), PullError> {
+    /// Keeps a layer.
+    pub(crate) async fn adopt_layer(&self, layer: &MountedLayer, unpacked: Unpacked) -> Result<(), PullError> {
         self.touch(&layer.digest);
         // First, so that it is collected even if the pull is canceled.
         self.inner.state.lock().layers.insert(layer.digest.clone(), layer.clone());
-        self.adopt_files(&Files { digest: layer.digest.clone(), size: layer.size, below: None }, at).await
+        self.adopt_files(&layer.digest, unpacked).await
     }
 }

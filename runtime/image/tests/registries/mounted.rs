@@ -11,14 +11,14 @@ use serde_json::json;
 
 use crate::cluster::{get, registry};
 
-const WASM: &str = "\0asm\x0d\0\x01\0";
+pub(crate) const WASM: &str = "\0asm\x0d\0\x01\0";
 
-fn write(dir: &Path, path: &str, text: &str) {
+pub(crate) fn write(dir: &Path, path: &str, text: &str) {
     let path = dir.join(path);
     fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(path, text)).unwrap();
 }
 
-fn application(dir: &Path, version: u32, packages_at: &str) {
+pub(crate) fn application(dir: &Path, version: u32, packages_at: &str) {
     let description = json!({
         "version": version, "runtime": "runtime", "name": "node", "args": ["main.js"],
         "dependencies": {packages_at: "packages"},
