@@ -185,11 +185,13 @@ impl Disk {
         Ok(Some((file, length)))
     }
 
-    /// Removes a blob that the disk has damaged, so that it can be pushed again.
+    /// Removes a blob that the disk has damaged, so that it is fetched from another control node or pushed again.
     pub(crate) async fn remove_damaged(&self, digest: &Digest) -> Result<(), Refusal> {
         let Some((mut file, _)) = self.blob(digest).await? else { return Ok(()) };
-        if Digest::of_file(&mut file).await? == *digest {
-            return Ok(());
+        match Digest::of_file(&mut file).await {
+            Ok(found) if found == *digest => return Ok(()),
+            Err(error) if !dhow_files::is_damage(&error) => return Err(error.into()),
+            _ => {}
         }
         // Somebody may have pushed it again meanwhile, or removed it.
         let (read, path) = (file.metadata().await?, self.blob_path(digest));
@@ -213,7 +215,10 @@ impl Disk {
         let media_type = String::from_utf8_lossy(&media_type.ok_or_else(|| unknown(digest.as_str()))?).into_owned();
         let (mut file, length) = self.blob(&digest).await?.ok_or_else(|| unknown(digest.as_str()))?;
         let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or_default());
-        file.read_to_end(&mut bytes).await?;
+        // The part of an unreadable manifest has another digest.
+        file.read_to_end(&mut bytes)
+            .await
+            .or_else(|error| if dhow_files::is_damage(&error) { Ok(0) } else { Err(error) })?;
         // A damaged manifest counts as missing, so that it is fetched from another control node or pushed again.
         let own_type = serde_json::from_slice::<serde_json::Value>(&bytes).unwrap_or_default()["mediaType"].take();
         if Digest::of(&bytes) != digest

@@ -6,7 +6,8 @@
 //! [`unpack`] are for backups.
 //!
 //! Invariants: a blob or manifest becomes visible only when it is complete and synced, and only under the digest of its
-//! content. Both are served only under a repository that has them. A tag is updated by one rename. This crate does
+//! content. Both are served only under a repository that has them, and only while they have that digest.
+//! A tag is updated by one rename. This crate does
 //! not know the caller: the server authenticates and authorizes first, and names the [`Owner`] of a push.
 
 mod archive;
@@ -159,9 +160,9 @@ impl Registry {
             }
             (Route::Blob { name, digest }, method) if read => {
                 self.require_blob(&name, &digest).await?;
+                self.disk.remove_damaged(&digest).await?;
                 // Who asks whether it is here is about to push it.
                 if method == Method::HEAD {
-                    self.disk.remove_damaged(&digest).await?;
                     self.disk.refresh(&digest)?;
                 }
                 self.blob(&digest, route::query_value(query, "offset").and_then(|offset| offset.parse().ok())).await

@@ -55,10 +55,12 @@ async fn what_the_disk_has_damaged_can_be_pushed_again() {
     let path = format!("/v2/a/b/blobs/{digest}");
     assert_eq!(ask(&registry, "HEAD", &path, b"").await.status, 200);
     let blob = std::fs::read_dir(dir.path().join("blobs")).unwrap().next().unwrap().unwrap().path();
-    std::fs::write(blob, b"\0bsm").unwrap();
-    assert_eq!(ask(&registry, "HEAD", &path, b"").await.status, 404);
-    push_blob(&registry, "a/b", b"\0asm").await;
-    assert_eq!(ask(&registry, "GET", &path, b"").await.body, b"\0asm");
+    for (method, query) in [("HEAD", ""), ("GET", ""), ("GET", "?offset=1")] {
+        std::fs::write(&blob, b"\0bsm").unwrap();
+        assert_eq!(ask(&registry, method, &format!("{path}{query}"), b"").await.status, 404, "{method} {query}");
+        push_blob(&registry, "a/b", b"\0asm").await;
+        assert_eq!(ask(&registry, "GET", &path, b"").await.body, b"\0asm");
+    }
 }
 
 #[tokio::test]
