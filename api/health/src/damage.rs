@@ -1,4 +1,4 @@
-//! The damaged databases that a node reports, as a condition of their claim.
+//! The damaged files that a node reports, as a condition of their claim.
 
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
@@ -9,6 +9,8 @@ use serde_json::json;
 pub const CONDITION: &str = "Damaged";
 /// Its reason if a database is corrupt.
 pub const CORRUPT: &str = "DatabaseCorrupt";
+/// Its reason if a file differs from its checksums or cannot be read, and no database is known to be corrupt.
+pub const FILE_DAMAGED: &str = "FileDamaged";
 /// Its reason if the databases are consistent, but a log was damaged.
 pub const COMMITS_LOST: &str = "CommitsLost";
 
@@ -24,11 +26,13 @@ pub struct DamagedFiles {
     pub databases: Vec<String>,
     /// The logs that were kept.
     pub logs: Vec<String>,
+    /// The files that differ from their checksums, or cannot be read.
+    pub files: Vec<String>,
 }
 
 impl DamagedFiles {
     pub fn is_empty(&self) -> bool {
-        self.databases.is_empty() && self.logs.is_empty()
+        *self == Self::default()
     }
 
     /// Sets or removes the condition of a claim.
@@ -46,12 +50,23 @@ impl DamagedFiles {
     }
 
     fn describe(&self, node: &str) -> Option<(&'static str, String)> {
-        if !self.databases.is_empty() {
-            return Some((CORRUPT, format!("SQLite on node {node} found corruption in {}.", list(&self.databases))));
-        }
-        let logs = list(&self.logs);
-        let message = format!("SQLite on node {node} could not apply all of a log. What remains of it is in {logs}.");
-        (!self.logs.is_empty()).then_some((COMMITS_LOST, message))
+        let kinds = [
+            (CORRUPT, &self.databases, format!("SQLite on node {node} found corruption in")),
+            (
+                FILE_DAMAGED,
+                &self.files,
+                format!("The disk of node {node} has damaged, or a program outside Dhow has changed,"),
+            ),
+            (
+                COMMITS_LOST,
+                &self.logs,
+                format!("SQLite on node {node} could not apply all of a log. What remains of it is in"),
+            ),
+        ];
+        let found = kinds.iter().filter(|(_, paths, _)| !paths.is_empty());
+        let (reason, ..) = found.clone().next()?;
+        let sentences: Vec<String> = found.map(|(_, paths, words)| format!("{words} {}.", list(paths))).collect();
+        Some((reason, sentences.join(" ")))
     }
 }
 
@@ -73,12 +88,15 @@ mod tests {
     fn the_condition_follows_the_reports_and_keeps_its_start() {
         let sound = json!({"status": {"conditions": [{"type": "Replicated"}]}});
         let (mut claim, paths) = (sound.clone(), |text: &str| text.split_terminator(' ').map(str::to_owned).collect());
-        for (second, databases, logs, reason, end) in [
-            (1, "", "a-wal.damaged", COMMITS_LOST, "`a-wal.damaged`."),
-            (2, "a\n", "a-wal.damaged", CORRUPT, "`a\\n`."),
-            (3, "a b c d e", "", CORRUPT, "`c` and 2 more."),
+        for (second, databases, logs, files, reason, end) in [
+            (1, "", "a-wal.damaged", "", COMMITS_LOST, "`a-wal.damaged`."),
+            (2, "a\n", "", "", CORRUPT, "`a\\n`."),
+            (2, "", "", "f", FILE_DAMAGED, "outside Dhow has changed, `f`."),
+            (2, "a", "", "f", CORRUPT, "`f`."),
+            (2, "", "a-wal.damaged", "f", FILE_DAMAGED, "`a-wal.damaged`."),
+            (3, "a b c d e", "", "", CORRUPT, "`c` and 2 more."),
         ] {
-            let files = DamagedFiles { databases: paths(databases), logs: paths(logs) };
+            let files = DamagedFiles { databases: paths(databases), logs: paths(logs), files: paths(files) };
             files.record(&mut claim, "n", Time::from_secs(second));
             let state = meta::condition(&claim, CONDITION).unwrap();
             assert!(state["reason"] == reason && meta::text(state, "message").ends_with(end), "{state}");

@@ -155,7 +155,11 @@ impl Meter {
 async fn find_damage(storage: &Storage, dir: PathBuf) -> Option<DamagedFiles> {
     let (volumes, mut files) = (storage.engine.volumes().clone(), DamagedFiles::default());
     for (path, damage) in dhow_tasks::spawn_blocking(move || volumes.damage(&dir)).await.ok()? {
-        let paths = if damage == Damage::Database { &mut files.databases } else { &mut files.logs };
+        let paths = match damage {
+            Damage::Database => &mut files.databases,
+            Damage::Log => &mut files.logs,
+            Damage::File => &mut files.files,
+        };
         paths.push(path.display().to_string());
     }
     Some(files)

@@ -22,6 +22,7 @@
 mod annotations;
 pub mod aside;
 mod borrower;
+pub mod damaged_snapshots;
 mod io;
 mod last_copy;
 mod lineage;

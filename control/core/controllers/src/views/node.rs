@@ -6,7 +6,7 @@ use crate::conditions::condition;
 use dhow_api::{Tree, meta};
 use dhow_fleet::{REQUEST_ANNOTATION, Report, Request, waves};
 use dhow_net_types::{Cidr, INGRESS_NODE_LABEL, is_ingress_node};
-use dhow_replication::aside;
+use dhow_replication::{aside, damaged_snapshots};
 use dhow_routes::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 use dhow_state::Object;
 use dhow_types::{NodeName, Time};
@@ -68,6 +68,8 @@ pub(crate) struct Node {
     /// Whether it says that it is short of memory, and of disk.
     pub(crate) memory_pressure: bool,
     pub(crate) disk_pressure: bool,
+    /// The damage of each damaged snapshot, by its name on the node.
+    pub(crate) damaged_snapshots: BTreeMap<String, String>,
     pub(crate) pod_cidr: Option<String>,
     /// Its valid Pod ranges of both families, including the extra ones.
     pub(crate) pod_ranges: BTreeSet<Cidr>,
@@ -228,6 +230,7 @@ impl Node {
                 .collect(),
             volume_features: volume_features(&tree).to_owned(),
             set_aside: aside::parse(meta::annotation(&tree, aside::ANNOTATION)),
+            damaged_snapshots: damaged_snapshots::parse(meta::annotation(&tree, damaged_snapshots::ANNOTATION)),
             agent: Agent::of(&tree),
             pod_cidr: (!cidr.is_empty()).then(|| cidr.to_owned()),
             lan: meta::annotation(&tree, "dhow.dev/quic-address")

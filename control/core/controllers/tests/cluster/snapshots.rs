@@ -231,6 +231,17 @@ fn a_snapshot_is_ready_only_while_its_data_exists_and_is_never_taken_again() {
     world.pass(40_000);
     assert_eq!(status(&world, "s"), taken);
 
+    let mut report = |damaged: Tree| {
+        let mut node = world.get("nodes", "", &handle.node).unwrap();
+        meta::set_annotation(&mut node, dhow_replication::damaged_snapshots::ANNOTATION, &damaged.to_string());
+        world.update(node).unwrap();
+        world.settle();
+        status(&world, "s")
+    };
+    let damaged = report(json!({&handle.name: "the file `day`"}));
+    assert!(damaged["readyToUse"] == false && meta::text(&damaged, "error.message").ends_with("`day`"), "{damaged}");
+    assert_eq!(report(json!({"another": "the file `day`"})), taken);
+
     world.dead.insert(handle.node.clone());
     world.delete("nodes", "", &handle.node, Propagation::Background);
     world.settle();

@@ -163,6 +163,12 @@ fn abnormal(condition: &Tree) -> Option<Fault> {
                 .stated_in(condition)
                 .next("Run the workload on this node again with the same names, or move or delete those files there."),
         ),
+        "ImageDamaged" => (
+            "with a damaged image".into(),
+            Problem::error("ImageDamaged", "An image on the node is damaged, and cannot be pulled again")
+                .stated_in(condition)
+                .next("Check the node's disk. Let it reach the registry, or push the image again; the node keeps retrying."),
+        ),
         _ => (
             format!("with {kind}={status}"),
             Problem::warning("NodeCondition", format!("The node reports {kind}={status}"))

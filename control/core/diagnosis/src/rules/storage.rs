@@ -59,16 +59,29 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         found.add(volume, problem.view(View::Events));
     }
     for snapshot in cluster.all("VolumeSnapshot").filter(|snapshot| !meta::truth(snapshot, "status.readyToUse")) {
-        let problem = match meta::at(snapshot, "status.error").or(cluster.warnings_of(snapshot).first().copied()) {
-            Some(error) => Problem::error("SnapshotFailed", "The snapshot cannot be used").cause(message(error)),
-            None if cluster.age_ms(snapshot, "metadata.creationTimestamp") < SNAPSHOT_MS => continue,
-            None => {
-                Problem::warning("SnapshotPending", "The snapshot is not ready").cause("No driver has completed it.")
-            }
-        };
-        let next = "Check that its class exists, that its claim is bound, and that the volume's node is ready.";
-        found.add(snapshot, problem.next(next).view(View::Events));
+        if let Some(problem) = unusable(cluster, snapshot) {
+            found.add(snapshot, problem.view(View::Events));
+        }
     }
+}
+
+fn unusable(cluster: &Snapshot, snapshot: &Tree) -> Option<Problem> {
+    let was_taken = meta::at(snapshot, "status.creationTime").is_some();
+    let problem = match meta::at(snapshot, "status.error").or(cluster.warnings_of(snapshot).first().copied()) {
+        // No workload depends on it, and a claim that waits for it has its own error.
+        Some(error) if was_taken => {
+            let [namespace, name] = [meta::namespace(snapshot), meta::name(snapshot)].map(quoted);
+            let problem = Problem::warning("SnapshotUnavailable", "The snapshot's data is unavailable");
+            return Some(problem.cause(message(error)).next(format!(
+                "Unless its node returns with intact data, it is lost: backups do not contain snapshots. Remove it \
+                 with `kubectl delete volumesnapshot -n {namespace} {name}`, and take a new one."
+            )));
+        }
+        Some(error) => Problem::error("SnapshotFailed", "The snapshot cannot be used").cause(message(error)),
+        None if cluster.age_ms(snapshot, "metadata.creationTimestamp") < SNAPSHOT_MS => return None,
+        None => Problem::warning("SnapshotPending", "The snapshot is not ready").cause("No driver has completed it."),
+    };
+    Some(problem.next("Check that its class exists, that its claim is bound, and that the volume's node is ready."))
 }
 
 /// Returns the node of a claim's local volume.
@@ -116,17 +129,20 @@ fn damaged(claim: &Tree) -> Option<Problem> {
     let state = condition(claim, damage::CONDITION, "True")?;
     let [namespace, name] = [meta::namespace(claim), meta::name(claim)].map(quoted);
     let restore = format!("stop its Pods and run `dhow restore BACKUP --volumes --claim {namespace}/{name} --replace`");
-    let problem = match state["reason"] == damage::COMMITS_LOST {
-        true => Problem::warning("CommitsLost", "A database may have lost its latest commits").next(format!(
-            "Check the node's disk and the latest records. Then delete the `.damaged` file in the claim, or {restore}. \
-             Until then, no backup of the claim replaces an earlier one."
+    let problem = match meta::text(state, "reason") {
+        damage::COMMITS_LOST => Problem::warning("CommitsLost", "A database may have lost its latest commits").next(format!(
+            "Check the node's disk. Later commits are only in the `-wal.recovered` database beside it, if there is one: copy \
+             the missing rows from there. Then delete the `.damaged` file, or {restore}. Until then, no backup of the \
+             claim replaces an earlier one."
         )),
-        false => {
-            Problem::error("DatabaseCorrupt", "A database is corrupt, so the claim is not backed up").next(format!(
-                "Check the node's disk. Unless a good copy takes over, {restore}. Or rename the file to go on \
-                 without it; save the last good backup first, because new ones will replace it."
-            ))
-        }
+        damage::FILE_DAMAGED => Problem::error("FileDamaged", "A file is damaged, or was changed outside Dhow").next(format!(
+            "Check the node's disk. Unless a good copy repairs the file, replace it from a backup, or {restore}. To accept \
+             it as it is, replace it with a copy of itself in a Pod: `cp FILE FILE.new && mv FILE.new FILE`."
+        )),
+        _ => Problem::error("DatabaseCorrupt", "A database is corrupt").next(format!(
+            "Check the node's disk. Unless a good copy takes over, {restore}. Or rename the file to go on \
+             without it; save the last good backup first, because new ones will replace it."
+        )),
     };
     Some(problem.stated_in(state))
 }

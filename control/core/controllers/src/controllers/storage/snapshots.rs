@@ -6,7 +6,7 @@
 //! Invariants:
 //! * The objects of other drivers are left to their own controllers.
 //! * A volume's data is complete before its PersistentVolume exists, so no Pod can see a part of it.
-//! * A snapshot is taken once. If its data is lost, it is not ready, and is never filled with later data.
+//! * A snapshot is taken once. If its data is lost or damaged, it is not ready, and is never filled with later data.
 //! * A claim gets only the data of its own namespace, or of a content that names its namespace.
 
 pub(crate) mod content;

@@ -8,7 +8,7 @@ use dhow_api::kinds::CLUSTER_SIGNERS;
 use dhow_api::{bucket, site};
 use dhow_fleet::{REPORT_ANNOTATION, Report};
 use dhow_net_types::{INGRESS_PORTS, SERVICE_PORTS};
-use dhow_replication::aside;
+use dhow_replication::{aside, damaged_snapshots};
 use std::net::{IpAddr, SocketAddr};
 
 const KIB: usize = 1 << 10;
@@ -54,6 +54,7 @@ fn node_annotation(key: &str) -> Option<&'static Shape> {
         REPORT_ANNOTATION => &Parsed(Report::BYTES_MAX, |text| Report::parse(text).map(drop)),
         // 200 copies with the longest names of files.
         aside::ANNOTATION => &Text(128 * KIB),
+        damaged_snapshots::ANNOTATION => &Text(damaged_snapshots::BYTES_MAX),
         _ => return None,
     })
 }
@@ -77,7 +78,7 @@ pub(super) const NODE_STATUS: Shape = Fields(&[
     (&["daemonEndpoints"], Fields(&[(&["kubeletEndpoint"], Fields(&[(&["Port"], Scalar)]))])),
 ]);
 
-const NODE_CONDITIONS: [&str; 9] = [
+const NODE_CONDITIONS: [&str; 10] = [
     "Ready",
     "MemoryPressure",
     "DiskPressure",
@@ -87,6 +88,7 @@ const NODE_CONDITIONS: [&str; 9] = [
     "DuplicateIdentity",
     "LinkDegraded",
     "MessagesStranded",
+    "ImageDamaged",
 ];
 
 const CONDITION: Shape = Fields(&[

@@ -31,7 +31,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     if seen.is(resource::SNAPSHOT_CONTENTS) {
         wake(seen.key.clone());
     } else if let (old, new) = seen.views::<Node>()
-        && old.map(|node| node.ready) != new.map(|node| node.ready)
+        && old.map(|it| (it.ready, &it.damaged_snapshots)) != new.map(|it| (it.ready, &it.damaged_snapshots))
     {
         let contents = cache.all::<SnapshotContent>("");
         let affected = contents.filter(|it| it.handle.as_ref().is_none_or(|handle| handle.node == *seen.key.name));
@@ -88,7 +88,7 @@ fn provide(ctx: &Ctx<'_>, content: &SnapshotContent, plan: &mut Plan) {
     }
 }
 
-/// Keeps a content ready only while its node is ready and has the data. A new leader asks at once, which covers a restore.
+/// Keeps a content ready only while its node is ready and has intact data. A new leader asks at once, which covers a restore.
 fn verify(ctx: &Ctx<'_>, content: &SnapshotContent, handle: &SnapshotHandle, plan: &mut Plan) {
     let site = ctx.cache.named::<Node>(&handle.node).and_then(|node| ctx.cache.profile_of(node));
     let interval_ms = site.map_or(0, |profile| profile.status_ms).max(CHECK_INTERVAL_MS);
@@ -109,6 +109,9 @@ fn find(cache: &Cache, content: &SnapshotContent, handle: &SnapshotHandle) -> Re
     let name = &handle.node;
     let node = cache.named::<Node>(name);
     let node = node.ok_or_else(|| format!("the data is on node {name}, which is not in the cluster"))?;
+    if let Some(damage) = node.damaged_snapshots.get(&handle.name) {
+        return Err(format!("the data on node {name} is damaged: {damage}"));
+    }
     if node.ready != Some(ConditionStatus::True) {
         return Err(format!("the data is on node {name}, which is not ready"));
     }
