@@ -55,6 +55,7 @@ mod released;
 mod replicated;
 mod rotation;
 mod run;
+mod scrub;
 mod service;
 mod shares;
 mod shop;

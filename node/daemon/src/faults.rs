@@ -12,7 +12,8 @@ pub(crate) const ADDRESS_PROBLEM: &str = "AddressProblem";
 pub(crate) const DUPLICATE_IDENTITY: &str = "DuplicateIdentity";
 pub(crate) const LINK_DEGRADED: &str = "LinkDegraded";
 pub(crate) const MESSAGES_STRANDED: &str = "MessagesStranded";
-const CONDITIONS: [&str; 4] = [ADDRESS_PROBLEM, DUPLICATE_IDENTITY, LINK_DEGRADED, MESSAGES_STRANDED];
+pub(crate) const IMAGE_DAMAGED: &str = "ImageDamaged";
+const CONDITIONS: [&str; 5] = [ADDRESS_PROBLEM, DUPLICATE_IDENTITY, LINK_DEGRADED, MESSAGES_STRANDED, IMAGE_DAMAGED];
 
 /// The current faults, the oldest first. Cheap to clone.
 #[derive(Clone, Default)]

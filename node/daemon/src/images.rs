@@ -3,6 +3,7 @@
 pub(crate) mod access;
 mod built_in;
 pub(crate) mod file_programs;
+mod repair;
 pub(crate) mod toolbox;
 
 use std::collections::BTreeSet;

@@ -5,12 +5,14 @@
 //! compiled/                                       compiled code
 //! identity/                                       this node's key and certificate, the cluster's CA
 //! lock                                            identifies the agent that owns the directory
+//! checksums-generation                            tells whether the stored checksums of the volumes still hold
 //! last-known, last-known.copy                     the last known cluster state
 //! secrets.key                                     the key for the Secrets in it, if the node keeps any
 //! address                                         this node's address at the last start
 //! servers                                         the addresses of the control nodes, one per line
 //! generation                                      the cluster's generation, once it has been restored
 //! limits-since                                    Pods that started before this time may have more variables and files
+//! scrub                                           the progress and the findings of the scrub
 //! pods/<uid>/volumes/<volume>/                    volumes that are removed with their Pod
 //! volumes/<handle>/                               volumes that outlive Pods
 //! mqtt/<ns>/<kind>/<workload>/<container>/        the subscriptions of an MQTT session, and its failed messages
@@ -243,6 +245,11 @@ impl Layout {
         self.root.join("last-known")
     }
 
+    /// The progress of the scrub.
+    pub(crate) fn scrub(&self) -> PathBuf {
+        self.root.join("scrub")
+    }
+
     /// What was pulled.
     pub(crate) fn images(&self) -> PathBuf {
         self.root.join("images")
@@ -295,13 +302,19 @@ impl Layout {
         Some(self.local_volumes().join(component(handle)?))
     }
 
+    /// Returns the directory of all snapshots.
+    #[cfg(feature = "snapshots")]
+    pub(crate) fn snapshots(&self) -> PathBuf {
+        self.root.join("snapshots")
+    }
+
     /// Returns the directory of a snapshot; `None` if the name could leave the directory of snapshots.
     #[cfg(feature = "snapshots")]
     pub(crate) fn snapshot(&self, name: &str) -> Option<PathBuf> {
-        Some(self.root.join("snapshots").join(component(name)?))
+        Some(self.snapshots().join(component(name)?))
     }
 
-    /// Returns the file with the checksums of a snapshot. Those of earlier releases have none.
+    /// Returns the file with the checksums of a snapshot. Those of earlier releases get it from the scrub.
     #[cfg(feature = "snapshots")]
     pub(crate) fn snapshot_checksums(&self, name: &str) -> Option<PathBuf> {
         Some(self.root.join("snapshot-checksums").join(component(name)?))

@@ -68,9 +68,9 @@
 // | 7 | `update` | `Driver`, `StarterLink` | the starter, and the agent's updates of itself |
 // | 8 | `config` | `Config` | the settings |
 // | 8 | `guests` | `Credentials` | buckets, credential files and API calls of programs |
-// | 8 | `housekeeping` | `Collector`, `Monitor` | garbage collection and eviction |
+// | 8 | `housekeeping` | `Collector`, `Monitor` | garbage collection, eviction and the repair of images |
 // | 8 | `network` | `Feeder`, `Ingress` | the network tables, Ingresses, health checks, the local proxy |
-// | 8 | `storage` | `Storage` | reclaims, replicates and transfers PersistentVolumes |
+// | 8 | `storage` | `Storage` | reclaims, replicates and transfers PersistentVolumes; the scrub |
 // | 9 | `containers` | `Containers` | starts containers; `exec`, probes and hooks |
 // | 10 | `kubelet` | `Kubelet`, `Reports` | the kubelet API; statistics and metrics |
 // | 10 | `pods` | `Pods`, `SandboxSetUp` | the loop around the agent |

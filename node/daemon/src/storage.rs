@@ -1,8 +1,10 @@
-//! Maintains the PersistentVolumes on this node's disk: reclaims, replicates and transfers them.
+//! Maintains the PersistentVolumes on this node's disk: reclaims, replicates, scrubs and transfers them.
 
+pub(crate) mod checksums;
 pub(crate) mod reclaim;
 #[cfg(feature = "replication")]
 pub(crate) mod replication;
+pub(crate) mod scrub;
 #[cfg(feature = "snapshots")]
 pub(crate) mod transfer;
 pub(crate) mod usage;
@@ -30,6 +32,9 @@ pub(crate) struct Storage {
     pub(crate) thresholds: dhow_agent::eviction::Thresholds,
     #[cfg(feature = "replication")]
     pub(crate) allocatable_storage: i64,
+    /// The snapshots that a copy has failed to read, which the scrub verifies next.
+    #[cfg(feature = "snapshots")]
+    pub(crate) suspect_snapshots: parking_lot::Mutex<std::collections::BTreeSet<String>>,
     pub(crate) volume_sizes: VolumeSizes,
     pub(crate) reported: usage::Reported,
     pub(crate) shares: Shares,

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::compile::account::CompileAccount;
-use crate::compile::cache::Cache;
+use crate::compile::cache::{Cache, CodeFile};
 use crate::compile::linkers::Linkers;
 use crate::compile::loader::prepare::{CodeNeeds, PrepareError};
 use crate::compile::loader::{LoadOptions, Loader};
@@ -277,6 +277,16 @@ impl Engine {
     /// The code that was made of programs, by their digests: bytes, and when it was made. Blocks.
     pub fn compiled(&self) -> io::Result<BTreeMap<String, (u64, SystemTime)>> {
         self.inner.loader.cache().list()
+    }
+
+    /// Lists the files of compiled code. Blocks.
+    pub fn code_files(&self) -> io::Result<Vec<CodeFile>> {
+        self.inner.loader.cache().files()
+    }
+
+    /// Removes damaged code, so that new containers get other code. Returns whether running ones still have it. Blocks.
+    pub fn discard_code(&self, file: &CodeFile) -> io::Result<bool> {
+        self.inner.loader.discard(file)
     }
 
     /// Removes the code of a program. Returns `false` if it is in use, and stays.

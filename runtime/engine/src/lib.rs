@@ -44,6 +44,7 @@ mod triggers;
 pub use compile::account::CompileAccount;
 pub use compile::address_space::AddressSpace;
 pub use compile::bundle::PARTS_MAX;
+pub use compile::cache::CodeFile;
 pub use compile::features::check;
 pub use compile::inspect::{Description, describe};
 pub use compile::loader::LoadOptions;
@@ -64,6 +65,8 @@ pub use dhow_host::{
     BucketId, Caller, Change, ClusterApi, ClusterBuckets, Entry, EventQueue, HostInterface, NodeMemory,
     SERIAL_RESOURCE_PREFIX, SendError, Value,
 };
+#[cfg(feature = "services")]
+pub use dhow_interfaces::RecoveredClaim;
 pub use dhow_interfaces::SavedSession;
 pub use engine::{Config, Engine, EngineError};
 

@@ -29,7 +29,7 @@ const OF_SERVERS: &[Heading] = &[
     ("Backups", &["backup"]),
     ("Logs, metrics and traces", &["log-", "otlp-", "metrics-", "ready-"]),
     ("Access to the host", &["allow-", "file-image", "share", "serial-"]),
-    ("Pods and images", &["scheduler-", "eviction-", "shutdown-", "registry-", "compile", "pulley"]),
+    ("Pods and images", &["scheduler-", "eviction-", "scrub-", "shutdown-", "registry-", "compile", "pulley"]),
 ];
 const OF_RUN: &[Heading] =
     &[("Container", &["env", "volume", "secret", "memory", "cpu"]), ("Network", &["port", "internal", "host"])];

@@ -72,6 +72,9 @@ pub(crate) struct NodeArgs {
     /// Memory and disk thresholds that trigger Pod eviction, e.g. memory.available<100Mi,nodefs.available<5%
     #[arg(long, value_name = "THRESHOLDS", value_parser = Thresholds::parse)]
     eviction_hard: Option<Thresholds>,
+    /// The interval at which the node reads its volumes, snapshots and images to find damage [default: 24h]
+    #[arg(long, value_name = "DURATION", value_parser = scrub_period)]
+    scrub_period: Option<Duration>,
     /// The longest time that containers get to exit when the agent stops, whatever their Pods' grace periods
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     shutdown_grace_seconds: u32,
@@ -102,6 +105,11 @@ enum CompileWhere {
     ControlNode,
 }
 
+fn scrub_period(text: &str) -> Result<Duration, &'static str> {
+    let ms = dhow_types::duration_ms(text).filter(|ms| *ms >= 1000);
+    ms.map(Duration::from_millis).ok_or("expected a duration of at least 1s, such as 24h or 168h")
+}
+
 impl NodeArgs {
     pub(crate) fn shutdown_grace(&self) -> Duration {
         Duration::from_secs(self.shutdown_grace_seconds.into())
@@ -126,6 +134,7 @@ impl NodeArgs {
         options.shares = dhow_node::Shares::new(&self.shares, &self.allow_host_paths)
             .map_err(|why| anyhow::anyhow!("--share: {why}"))?;
         options.deny_egress.clone_from(&self.deny_egress);
+        options.scrub_period = self.scrub_period;
         if self.keep_secrets {
             options.keep_secrets =
                 self.keep_secrets_key_file.clone().map_or(KeepSecrets::KeyInDataDir, KeepSecrets::KeyFile);

@@ -26,4 +26,7 @@ pub struct StartOptions {
     pub updates: Updates,
     /// Address ranges outside the cluster that Pods cannot reach, except for the API and listed outer Services.
     pub deny_egress: Vec<dhow_mesh::Cidr>,
+    /// The interval at which the node verifies its volumes, snapshots and images: 24 hours by default, and at least a
+    /// second.
+    pub scrub_period: Option<std::time::Duration>,
 }

@@ -42,7 +42,7 @@ pub(crate) struct Collector {
 impl Collector {
     /// Returns the digests of the programs and files that the node's Pods need, also to start again offline. Returns `None`
     /// until the node knows its Pods.
-    fn needed(&self) -> Option<BTreeSet<String>> {
+    pub(super) fn needed(&self) -> Option<BTreeSet<String>> {
         let pods = self.sandboxes.are_listed().then(|| self.sandboxes.known())?.into_iter().map(|(_, pod)| pod);
         let has_finished =
             |pod: &Pod| matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Succeeded" | "Failed"));
@@ -89,7 +89,7 @@ async fn remove_development_images(collector: &Collector, since: SystemTime) {
 }
 
 /// Removes an image and its code, unless it was requested after `used`. Returns `true` if it is gone.
-async fn remove(collector: &Collector, digest: &str, used: SystemTime) -> bool {
+pub(super) async fn remove(collector: &Collector, digest: &str, used: SystemTime) -> bool {
     let removed = collector.images.store().remove(digest, used).await;
     let is_gone =
         removed.inspect_err(|err| tracing::warn!(err = %Chain(err), "removing an image failed")).unwrap_or(false);

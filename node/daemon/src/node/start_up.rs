@@ -31,6 +31,7 @@ use crate::events::Recorder;
 use crate::guests::credentials::LateCredentials;
 use crate::hardware::Hardware;
 use crate::housekeeping::gc;
+use crate::housekeeping::repair::Repairer;
 use crate::kubelet::reports::Reports;
 use crate::kubelet::{self, Kubelet};
 use crate::last_known;
@@ -45,12 +46,15 @@ use crate::pods::Pods;
 use crate::pods::refresh::{Refresh, RefreshParts, refresh_volumes};
 use crate::pods::runner::keep_running;
 use crate::storage::Storage;
+use crate::storage::checksums;
 use crate::storage::reclaim::reclaim_volumes;
+use crate::storage::scrub::Scrub;
 use crate::storage::usage::report_usage;
 
 /// Opens the node's resources, builds its parts and starts their tasks.
 pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node, NodeError> {
-    let StartOptions { logs, shares, keep_secrets, move_ports, deny_egress, updates, ready_address } = options;
+    let StartOptions { logs, shares, keep_secrets, move_ports, deny_egress, updates, ready_address, scrub_period } =
+        options;
     BUILT.check(&config, &logs)?;
 
     // Resources. Only these steps can fail.
@@ -75,7 +79,7 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let store = Store::open(data.layout.images()).map_err(NodeError::Images)?;
     let engine = start_engine(&config, &control, &credentials, &data.layout, store.downloads(), &updates)?;
     engine.volumes().set_allows_new_formats(updates.allows_new_formats());
-    engine.volumes().keep_damage_in(data.layout.local_volumes().join(crate::volumes::identity::DAMAGE_DIR));
+    engine.volumes().keep_records_in(data.layout.local_volumes(), data.checksums_generation);
     let (network, kubelet_streams) = Network::open(&config, ip, &control.client).await?;
     let capacity = Capacity { extended: hardware.advertise(&config.data_dir), ..Capacity::of_host(&config.data_dir) };
     network.switch.deny_egress(deny_egress);
@@ -124,7 +128,13 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     #[cfg(feature = "replication")]
     node.replicate(storage.clone());
     let refresh = node.refresh_parts(&containers);
-    node.launch(Launch { registration, feeder, storage, refresh, changed_pods, pods: pods.clone(), hold });
+    let scrub = Scrub {
+        storage: storage.clone(),
+        images: containers.images.store().clone(),
+        period: scrub_period,
+        annotations: feeder.derived.annotations.subscribe(),
+    };
+    node.launch(Launch { registration, feeder, storage, scrub, refresh, changed_pods, pods: pods.clone(), hold });
 
     let StartUp { data, control, network, tasks, .. } = node;
     Ok(Node { pods, tasks, network, control, node_ports, metrics, proxy, ready, revocation, lock: data.lock })
@@ -282,6 +292,7 @@ struct Launch {
     registration: Registration,
     feeder: Feeder,
     storage: Arc<Storage>,
+    scrub: Scrub,
     refresh: RefreshParts,
     changed_pods: mpsc::Receiver<Uid>,
     pods: Arc<Pods>,
@@ -292,7 +303,7 @@ struct Launch {
 impl Launch {
     /// Registers the node, fills the network tables, runs the Pods, and then reports the node as ready.
     async fn run(self, pod_tasks: Tasks, background: Tasks) {
-        let Self { mut registration, feeder, storage, refresh, changed_pods, pods, hold } = self;
+        let Self { mut registration, feeder, storage, scrub, refresh, changed_pods, pods, hold } = self;
         let stop = pod_tasks.stop_token();
         let registered = async {
             tokio::select! {
@@ -319,9 +330,14 @@ impl Launch {
         background.spawn("scale from zero", scale_from_zero::run(switch, client, node, background.stop_token()));
         pod_tasks.spawn("images", gc::run(pods.eviction.collector.clone(), stop.clone()));
         pod_tasks.spawn("volumes", refresh_volumes(refresh, changed_pods, stop.clone()));
+        background.spawn("checksums", checksums::keep(storage.engine.volumes().clone(), background.stop_token()));
         pod_tasks.spawn("volume usage", report_usage(storage.clone(), stop.clone()));
         pod_tasks.spawn("deleted volumes", reclaim_volumes(storage, stop.clone()));
         let Registration { client, node, faults, .. } = registration.clone();
+        pod_tasks.spawn("scrub", scrub.run(stop.clone()));
+        let collector = pods.eviction.collector.clone();
+        let repairer = Repairer { collector, objects: pods.containers.objects.clone(), faults: faults.clone() };
+        pod_tasks.spawn("image repair", repairer.run(stop.clone()));
         let stranded = Reporter { containers: pods.containers.clone(), client, node, faults };
         pod_tasks.spawn("stranded messages", stranded.run(stop.clone()));
         let (saved, sandboxes) = (pods.last_known.clone(), pods.sandboxes.clone());

@@ -19,7 +19,7 @@ use crate::counters::Counters;
 use crate::events::Recorder;
 use crate::guests::credentials::Credentials;
 use crate::hardware::Hardware;
-use crate::housekeeping::eviction::Monitor;
+use crate::housekeeping::eviction::{Monitor, measure_at_start};
 use crate::housekeeping::gc::Collector;
 use crate::images::Images;
 use crate::images::access::ImageAccess;
@@ -148,6 +148,8 @@ impl StartUp {
             thresholds: self.config.eviction.clone(),
             #[cfg(feature = "replication")]
             allocatable_storage: containers.location.allocatable_storage,
+            #[cfg(feature = "snapshots")]
+            suspect_snapshots: parking_lot::Mutex::default(),
             shares: containers.mounter.shares.clone(),
             volume_sizes: containers.volume_sizes.clone(),
             reported: Reported::default(),
@@ -247,10 +249,11 @@ impl StartUp {
             client: self.control.client.clone(),
             node: self.config.name.clone(),
         };
+        let (evictor, pressure) = measure_at_start(self.config.eviction.clone(), &self.data.layout);
         Arc::new(Monitor {
-            pressure: watch::Sender::default(),
+            pressure: watch::Sender::new(pressure),
             collector: Arc::new(collector),
-            thresholds: self.config.eviction.clone(),
+            evictor,
             sandboxes: containers.sandboxes.clone(),
             volume_sizes: containers.volume_sizes.clone(),
             engine: self.engine.clone(),

@@ -40,6 +40,17 @@ const UNNAMED: &str = "unnamed";
 /// on a busy node it gets little processor time.
 const OPTIMIZE_WALL_FACTOR: u64 = 12;
 
+/// A file of compiled code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CodeFile {
+    /// The file's path.
+    pub path: PathBuf,
+    /// The digest of the program that it was compiled from.
+    pub program: String,
+    /// The SHA-256 that its content must have, in hex.
+    pub sha256: String,
+}
+
 /// The directory of compiled code and the engines it is for.
 pub(crate) struct Cache {
     dir: PathBuf,
@@ -117,6 +128,17 @@ impl Cache {
             *one = (one.0 + meta.len(), one.1.max(made));
         }
         Ok(found)
+    }
+
+    /// Lists the complete files.
+    pub(crate) fn files(&self) -> io::Result<Vec<CodeFile>> {
+        let describe = |name: String| {
+            let mut parts = name.strip_suffix(".cwasm")?.split('.');
+            let program = parts.next()?.replacen('-', ":", 1);
+            let sha256 = parts.nth(1).filter(|code| code.len() == 64)?.to_owned();
+            Some(CodeFile { path: self.dir.join(&name), program, sha256 })
+        };
+        Ok(fs::read_dir(&self.dir)?.filter_map(|entry| describe(entry.ok()?.file_name().into_string().ok()?)).collect())
     }
 
     /// Removes what was made of a program. Who runs it keeps it until its end.

@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedMutexGuard, mpsc, oneshot};
 
 use crate::compile::account::CompileAccount;
-use crate::compile::cache::Cache;
+use crate::compile::cache::{Cache, CodeFile};
 use crate::compile::go;
 use crate::compile::linkers::EngineFamily;
 use crate::compile::process::Compiler;
@@ -364,6 +364,14 @@ impl Loader {
             tracing::warn!(digest, %error, "removing compiled code failed");
         }
         true
+    }
+
+    /// Removes a damaged file, so that the next load compiles its program again. Returns whether that is in use. Blocks.
+    pub(crate) fn discard(&self, file: &CodeFile) -> io::Result<bool> {
+        dhow_files::if_found(std::fs::remove_file(&file.path))?;
+        let slot = self.slot(&file.program);
+        // A load that holds the lock has found no program in use.
+        Ok(slot.program.try_lock().is_ok_and(|mut program| std::mem::take(&mut *program).is_in_use()))
     }
 
     pub(crate) fn keep_quick_code(&self) {
