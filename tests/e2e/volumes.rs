@@ -271,14 +271,39 @@ fn the_hosts_paths_are_open_only_if_somebody_says_so() {
 
 /// Applies a Pod that runs statements on the database of the claim `data`, with a memory limit of 16 MiB.
 fn run_sql(cluster: &Cluster, name: &str, statements: &[&str]) {
-    let args = [&["sql", "data"], statements].concat();
+    run_with_claim(cluster, name, "sql:1.0", &[&["sql", "data"], statements].concat());
+}
+
+fn run_with_claim(cluster: &Cluster, name: &str, image: &str, args: &[&str]) {
     let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Mi"}}}});
-    let container = json!({"name": "c", "image": "sql:1.0", "args": args, "resources": {"limits": {"memory": "16Mi"}},
+    let container = json!({"name": "c", "image": image, "args": args, "resources": {"limits": {"memory": "16Mi"}},
         "volumeMounts": [{"name": "data", "mountPath": "/data"}]});
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {"restartPolicy": "Never",
         "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}], "containers": [container]}});
     cluster.dhow(&["apply", "-f", &cluster.manifest("sql.yaml", &format!("{claim}\n---\n{pod}"))]);
+}
+
+#[test]
+fn a_database_that_is_copied_or_renamed_after_a_crash_has_all_its_commits() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    cluster.dhow(&["push", "tests/guests/spin_stores.wasm", "sql:1.0"]);
+    let insert = "INSERT INTO t VALUES (7) RETURNING n";
+    run_sql(&cluster, "writer", &["ATTACH '/data/shop.db' AS s", "CREATE TABLE s.t (n)", insert, ".hang"]);
+    log(&cluster, "writer", "c", |log| log.contains("[7]"));
+    cluster.kill();
+
+    let cluster = Cluster::start(dir.path(), &[]);
+    let rotate = "cd /data && cp shop.db copy.db && mv shop.db january.db && echo rotated";
+    run_with_claim(&cluster, "rotate", "dhow.dev/toolbox", &["sh", "-c", rotate]);
+    log(&cluster, "rotate", "c", |log| log.contains("rotated"));
+    run_sql(
+        &cluster,
+        "reader",
+        &["ATTACH '/data/copy.db' AS c", "ATTACH '/data/january.db' AS j", "SELECT * FROM c.t, j.t"],
+    );
+    log(&cluster, "reader", "c", |log| log.contains("[7,7]"));
 }
 
 #[test]

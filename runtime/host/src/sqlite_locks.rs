@@ -7,7 +7,6 @@ use std::ffi::c_int;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::sync::OnceLock;
 
 // The values of `SQLITE_LOCK_*`.
 pub(crate) const NONE: c_int = 0;
@@ -25,17 +24,6 @@ const WRITER_BYTES: Range = (0x4000_0000, 2);
 const ALL_BYTES: Range = (0x4000_0000, 512);
 /// Not part of SQLite's protocol.
 const OPEN_BYTE: Range = (0x4000_0200, 1);
-
-static ON_CONTENTION: OnceLock<fn(&File)> = OnceLock::new();
-
-/// Sets the function that is called, on a blocking thread, whenever a program's own SQLite finds a database locked.
-pub fn on_contention(listener: fn(&File)) {
-    ON_CONTENTION.get_or_init(|| listener);
-}
-
-pub(crate) fn report_contention(database: &File) {
-    ON_CONTENTION.get().inspect(|listener| listener(database));
-}
 
 /// Raises a lock, and returns the level that was reached.
 pub fn raise(file: &File, held: c_int, wanted: c_int) -> io::Result<c_int> {

@@ -1,10 +1,12 @@
 //! Tells the node's SQLite when a program treats one of its databases as a file.
 //!
 //! A database in a claim has a write-ahead log whether or not its program has asked for one. Without these notices, a copy
-//! would lack the latest commits, and the log would be applied to a file that has taken the database's place.
+//! would lack the latest commits, the log would be applied to a file that has taken the database's place, and an idle
+//! connection would lock a program's own SQLite out.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, Metadata};
+use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::{Arc, Weak};
@@ -15,8 +17,8 @@ use parking_lot::Mutex;
 const ABANDONED_MAX: usize = 1024;
 
 type Inode = (u64, u64);
-/// It may block.
-pub type Listener = dyn Fn(Notice) + Send + Sync;
+/// It may block. An error means that the database's file lacks commits.
+pub type Listener = dyn Fn(Notice) -> io::Result<()> + Send + Sync;
 
 /// By the inode of the database.
 static LISTENERS: Mutex<BTreeMap<Inode, Weak<Listener>>> = Mutex::new(BTreeMap::new());
@@ -27,8 +29,12 @@ static ABANDONED: Mutex<VecDeque<Inode>> = Mutex::new(VecDeque::new());
 pub enum Notice {
     /// The program has opened the file, and has not read it yet.
     Opened,
-    /// The file is about to be removed, renamed, replaced or emptied.
-    Leaving,
+    /// Another SQLite has found the file locked.
+    Wanted,
+    /// The file is about to get another name.
+    Renamed,
+    /// The file is about to be removed, replaced or emptied.
+    Removed,
 }
 
 fn inode(meta: &Metadata) -> Inode {
@@ -52,17 +58,31 @@ pub fn is_abandoned(log: &Metadata) -> bool {
     abandoned.iter().position(|known| *known == inode(log)).and_then(|at| abandoned.remove(at)).is_some()
 }
 
-/// Gives [`Notice::Opened`] for a file of a claim. Blocks.
-pub(crate) fn opened(file: &File) -> std::io::Result<()> {
-    listener(&file.metadata()?).inspect(|listener| listener(Notice::Opened));
-    Ok(())
+/// Gives a notice for an open file. Blocks.
+pub fn notify(file: &File, notice: Notice) -> io::Result<()> {
+    listener(&file.metadata()?).map_or(Ok(()), |listener| listener(notice))
 }
 
-/// Gives [`Notice::Leaving`] for a name in a directory of a claim. Blocks.
-pub(crate) fn leaving(dir: &File, name: &str) {
+/// Takes a lock on a database. If that fails, has the node's SQLite release the file, and tries again before a busy
+/// connection takes it back. Blocks.
+pub fn contend(database: &File, mut try_lock: impl FnMut() -> io::Result<bool>) -> io::Result<bool> {
+    if try_lock()? {
+        return Ok(true);
+    }
+    let _stays_locked = notify(database, Notice::Wanted);
+    try_lock()
+}
+
+/// Gives [`Notice::Renamed`] for a name in a directory of a claim. Blocks.
+pub(crate) fn renaming(dir: &File, name: &str) -> io::Result<()> {
+    sibling(dir, name, "").and_then(|database| listener(&database)).map_or(Ok(()), |listener| listener(Notice::Renamed))
+}
+
+/// Gives [`Notice::Removed`] for a name in a directory of a claim. Blocks.
+pub(crate) fn removing(dir: &File, name: &str) {
     let look = |suffix: &str| sibling(dir, name, suffix).filter(Metadata::is_file);
     let Some(database) = look("") else { return };
-    listener(&database).inspect(|listener| listener(Notice::Leaving));
+    let _commits_are_unwanted = listener(&database).map(|listener| listener(Notice::Removed));
     if let Some(log) = look("-wal") {
         let mut abandoned = ABANDONED.lock();
         abandoned.truncate(ABANDONED_MAX - 1);

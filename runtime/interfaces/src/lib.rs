@@ -49,4 +49,6 @@ pub use origins::origin_of;
 pub use services::mqtt::trigger::SavedSession;
 pub use services::spin_http::inbound::{SpinHandler, SpinHandlerPre};
 pub use services::spin_http::wagi::WagiCall;
+#[cfg(feature = "services")]
+pub use services::sqlite::RecoveredClaim;
 pub use stubs::{denied_name, instantiate_pre, is_stubbed_import};

@@ -228,12 +228,12 @@ impl StoreLocation {
 impl StoreLocation {
     /// Reads one of the volume's own files. Links are followed within the volume, as ConfigMaps and Secrets need.
     pub(crate) fn read_file(&self, name: &str, bytes_max: usize) -> io::Result<Vec<u8>> {
-        self.checked_volume()?;
+        let volume = self.checked_volume()?;
         let found = Found::open(&Found::open(&self.root, &self.below)?.path(), name.as_ref())?;
         if !found.is_file()? {
             return Err(io::ErrorKind::NotFound.into());
         }
-        read_at_most(File::open(found.path())?, bytes_max)
+        read_at_most(&volume, &File::open(found.path())?, bytes_max)
     }
 
     /// The names of the volume's own files, sorted.
@@ -395,7 +395,7 @@ impl Dir {
 
     /// The content of a file; fails if there is more of it than `bytes_max`.
     pub(crate) fn read(&self, name: &str, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-        self.open(name)?.map(|file| read_at_most(file, bytes_max)).transpose()
+        self.open(name)?.map(|file| read_at_most(&self.volume, &file, bytes_max)).transpose()
     }
 
     /// Writes a file, in place of the one that may be there. `content` is copied to its end. The caller holds the lock.
@@ -493,7 +493,7 @@ impl Dir {
     }
 
     fn read_name(&self, name_file: &str) -> io::Result<Option<Vec<u8>>> {
-        self.open_file(name_file)?.map(|file| read_at_most(file, NAME_BYTES_MAX)).transpose()
+        self.open_file(name_file)?.map(|file| read_at_most(&self.volume, &file, NAME_BYTES_MAX)).transpose()
     }
 
     /// When the directory last changed, in seconds since 1970.
@@ -534,9 +534,11 @@ fn take_descriptors(account: &FileAccount, count: usize) -> io::Result<Share> {
 }
 
 /// Reads a file; fails if it is larger than `bytes_max`.
-pub(crate) fn read_at_most(file: File, bytes_max: usize) -> io::Result<Vec<u8>> {
+pub(crate) fn read_at_most(volume: &Volume, file: &File, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    file.take(bytes_max as u64 + 1)
+        .read_to_end(&mut bytes)
+        .inspect_err(|error| volume.report_read_error(file, error))?;
     if bytes.len() > bytes_max {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {bytes_max} bytes")));
     }

@@ -17,19 +17,37 @@ pub(crate) struct MountedClaim {
     volume: Arc<Volume>,
     _mounted: Mounted,
     registry: Volumes,
+    /// The enforced size.
+    #[cfg_attr(not(feature = "services"), expect(dead_code, reason = "only SQLite's recovery needs it"))]
+    size_limit: Option<u64>,
+    #[cfg(feature = "services")]
+    recovered: parking_lot::Mutex<Option<Arc<dhow_engine::RecoveredClaim>>>,
 }
 
 impl MountedClaim {
-    pub(crate) fn open(registry: &Volumes, dir: &Path) -> Self {
+    pub(crate) fn open(registry: &Volumes, dir: &Path, size_limit: Option<u64>) -> Self {
         let volume = registry.open(dir);
-        Self { _mounted: volume.mount(), volume, registry: registry.clone() }
+        Self {
+            _mounted: volume.mount(),
+            volume,
+            registry: registry.clone(),
+            size_limit,
+            #[cfg(feature = "services")]
+            recovered: None.into(),
+        }
     }
 
-    /// Returns a container's mount, and creates its `subPath`. Never creates the claim's own directory. Blocks.
+    /// Returns a container's mount, after applying any leftover logs of databases and creating its `subPath`. Never
+    /// creates the claim's own directory. Blocks.
     pub(crate) fn mount(&self, plan: &MountPlan) -> Result<Mount, DiskError> {
         // A replicated volume is opened again when this node becomes its primary again.
         let volume = self.registry.find(self.volume.dir()).unwrap_or_else(|| self.volume.clone());
         volume.check().map_err(|_| DiskError::Fenced)?;
+        #[cfg(feature = "services")]
+        {
+            let recovered = dhow_engine::RecoveredClaim::of(&volume, self.size_limit).map_err(|_| DiskError::Fenced)?;
+            *self.recovered.lock() = Some(recovered);
+        }
         let (host, below) = (volume.dir(), Path::new(&plan.sub_path));
         let found = match Found::open(host, below) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Found::open(host, Path::new(""))
@@ -70,7 +88,7 @@ mod tests {
         symlink("missing", dir.path().join("dangling")).unwrap();
         let volumes = Volumes::default();
         let volume = volumes.open_replicated(dir.path(), Replicated::default()).unwrap();
-        let (subscription, claim) = (volume.subscribe().unwrap(), MountedClaim::open(&volumes, dir.path()));
+        let (subscription, claim) = (volume.subscribe().unwrap(), MountedClaim::open(&volumes, dir.path(), None));
         for sub_path in ["", "a/b", "a/b", "dangling/c"] {
             let mount = claim.mount(&plan(sub_path, false)).unwrap();
             assert!(mount.host == dir.path() && mount.host.join(mount.below).is_dir(), "{sub_path}");

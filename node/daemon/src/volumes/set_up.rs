@@ -183,12 +183,11 @@ pub(crate) async fn set_up(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair)
                 Ok((name, place))
             };
             let places = plans.into_iter().map(prepare).collect::<Result<BTreeMap<_, _>, String>>()?;
+            let claim =
+                |name: &String| MountedClaim::open(&registry, &places[name].root, size_limits.get(name).copied());
             Ok(PodVolumes {
                 images: images.into_values().map(|(image, _)| image).collect(),
-                claims: local
-                    .keys()
-                    .map(|name| (name.clone(), MountedClaim::open(&registry, &places[name].root)))
-                    .collect(),
+                claims: local.keys().map(|name| (name.clone(), claim(name))).collect(),
                 local,
                 in_shares,
                 _uses,

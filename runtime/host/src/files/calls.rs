@@ -26,7 +26,7 @@ use crate::files::claims::locks::{self, LockDir, Locks};
 use crate::files::devices::Device;
 use crate::files::handles::Handle;
 use crate::files::working_dir::{Intent, Lookup, Rule};
-use crate::sqlite_logs;
+use crate::sqlite_logs::{self, Notice};
 
 /// A path that a guest has given, with all that an operation on it needs.
 pub(crate) struct Call {
@@ -214,7 +214,7 @@ impl Call {
         let paths = vec![(self, Last::Name, Intent::Look), (to, Last::Name, Intent::CreateFile)];
         let rename = |files: &Files, places: &mut [Place]| {
             let [from, to] = in_one_quota(files, places)?;
-            leave(files, from);
+            claimed_parent(files, from).map_or(Ok(()), |(_, dir)| sqlite_logs::renaming(&dir, from.name()))?;
             leave(files, to);
             files.tree().rename(from, to)?;
             files.note_written(to);
@@ -370,7 +370,7 @@ fn open_place(files: &Files, place: &mut Place, open: Open, sync: Option<Flush>)
                 files.note_written(place);
             }
             if claim.is_some() {
-                sqlite_logs::opened(&file)?;
+                sqlite_logs::notify(&file, Notice::Opened)?;
             }
             let mut mode = OpenMode::empty();
             mode.set(OpenMode::READ, is_readable);
@@ -403,13 +403,15 @@ pub(crate) fn placeholder() -> io::Result<&'static wasi::Dir> {
     Ok(PLACEHOLDER.get_or_init(|| dir))
 }
 
-/// Tells the node's SQLite that a file of a claim is about to lose its name or its content. Returns the claim, and the
-/// file's directory.
+/// Tells the node's SQLite that a file of a claim is about to lose its content. Returns its [`claimed_parent`].
 fn leave(files: &Files, place: &Place) -> Option<(Arc<Volume>, Arc<File>)> {
+    claimed_parent(files, place).inspect(|(_, dir)| sqlite_logs::removing(dir, place.name()))
+}
+
+/// Returns the claim and the directory of a regular file that a guest may change.
+fn claimed_parent(files: &Files, place: &Place) -> Option<(Arc<Volume>, Arc<File>)> {
     let claim = files.tree().root_of(place).claim.clone().filter(|_| place.kind() == Some(FileType::RegularFile))?;
-    let dir = files.tree().writable_parent(place).ok()?;
-    sqlite_logs::leaving(&dir, place.name());
-    Some((claim, dir))
+    Some((claim, files.tree().writable_parent(place).ok()?))
 }
 
 /// Volumes with a size limit share a file system, but to a guest each is one of its own.

@@ -184,6 +184,13 @@ impl Claimed {
         }
     }
 
+    /// Reports a read that `wasmtime-wasi` has failed with an I/O error.
+    pub(super) async fn report_failed_read(&self) {
+        let volume = self.claim.volume.clone();
+        let file = file_of(&self.descriptor).clone();
+        spawn_blocking(keeping_turn(move || volume.report_read_error(&*file, &Errno::IO.into()))).await;
+    }
+
     pub(super) fn stream(&self, at: Offset) -> io::Result<FileWriter> {
         Ok(FileWriter::new(Some(self.claim.volume.clone()), self.file()?, at).holding(self.claim.locks.clone()))
     }

@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dhow_volume::Volume;
 use wasmtime_wasi::p2::{InputStream, Pollable, StreamError, StreamResult};
 
 use crate::accounts::background::{FileWork, spawn_file_work};
@@ -21,6 +22,8 @@ const READ_BYTES_MAX: usize = 64 * 1024;
 /// Reads a file from a place on.
 pub struct FileReader {
     file: Arc<File>,
+    /// Hears of failed reads.
+    volume: Option<Arc<Volume>>,
     /// Where the next byte for the guest is.
     at: u64,
     end: u64,
@@ -38,17 +41,18 @@ enum Step {
 }
 
 impl FileReader {
-    pub(crate) fn new(file: Arc<File>, at: u64) -> Self {
-        Self { file, at, end: u64::MAX, _permit: None, step: Step::Idle }
+    pub(crate) fn new(file: Arc<File>, volume: Option<Arc<Volume>>, at: u64) -> Self {
+        Self { file, volume, at, end: u64::MAX, _permit: None, step: Step::Idle }
     }
 
     /// Reads only this range of the file.
-    pub fn part(file: File, range: Range<u64>, permit: FilePermit) -> Self {
-        Self { file: file.into(), at: range.start, end: range.end, _permit: Some(permit), step: Step::Idle }
+    pub fn part(file: File, volume: Option<Arc<Volume>>, range: Range<u64>, permit: FilePermit) -> Self {
+        Self { file: file.into(), volume, at: range.start, end: range.end, _permit: Some(permit), step: Step::Idle }
     }
 
     fn begin(&mut self, size: usize) {
         let (file, at) = (self.file.clone(), self.at);
+        let volume = self.volume.clone();
         let size = (size.min(READ_BYTES_MAX) as u64).min(self.end.saturating_sub(at)) as usize;
         self.step = Step::Reading(spawn_file_work(move || {
             // One `poll` can start the reads of thousands of streams.
@@ -60,8 +64,12 @@ impl FileReader {
                 match file.read_at(&mut buffer, at) {
                     // A network's file system may say so.
                     Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                    read => {
-                        buffer.truncate(read?);
+                    Err(error) => {
+                        volume.inspect(|volume| volume.report_read_error(&*file, &error));
+                        return Err(error);
+                    }
+                    Ok(read) => {
+                        buffer.truncate(read);
                         return Ok(buffer);
                     }
                 }
@@ -136,7 +144,7 @@ mod tests {
     async fn who_follows_a_file_reads_what_is_added_to_it() {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(b"old ").unwrap();
-        let mut reader = FileReader::new(Arc::new(file.try_clone().unwrap()), 4);
+        let mut reader = FileReader::new(Arc::new(file.try_clone().unwrap()), None, 4);
         for text in ["one\n", "two\n", "three\n"] {
             file.write_all(text.as_bytes()).unwrap();
             // As a libc does it: ask, wait, ask again.

@@ -236,7 +236,16 @@ impl HostDescriptor for FilesystemView<'_> {
             };
         }
         self.claims.check(&fd)?;
-        let read = bounded(self.inner.read(fd, len, offset)).await?;
+        let claimed = self.claimed(&fd)?;
+        let read = async {
+            let read = self.inner.read(fd, len, offset).await;
+            let is_fault = read.as_ref().is_err_and(|error| matches!(error.downcast_ref(), Some(ErrorCode::Io)));
+            if let Some(claimed) = claimed.filter(|_| is_fault) {
+                claimed.report_failed_read().await;
+            }
+            read
+        };
+        let read = bounded(read).await?;
         self.files.account().count_read(read.0.len());
         Ok(read)
     }
@@ -277,8 +286,8 @@ impl HostDescriptor for FilesystemView<'_> {
             return Ok(self.inner.table.push(stream)?);
         }
         let Descriptor::File(file) = self.inner.table.get(&fd)? else { return Err(ErrorCode::IsDirectory.into()) };
-        let reader: DynInputStream = Box::new(FileReader::new(file.file.clone(), offset));
         let volume = self.claims.volume(&fd).cloned();
+        let reader: DynInputStream = Box::new(FileReader::new(file.file.clone(), volume.clone(), offset));
         let stream: DynInputStream = Box::new(Guarded { volume, ..Guarded::new(reader, self.files.account()) });
         Ok(self.inner.table.push(stream)?)
     }

@@ -11,8 +11,6 @@ mod container;
 mod s3;
 mod wasmcloud;
 
-use std::io::{self, Read, Seek};
-
 use dhow_host::{Charge, FilePermit, FileReader, Guest, Wasi};
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Linker, LinkerInstance, Resource, ResourceType};
@@ -78,14 +76,11 @@ impl Names {
     }
 }
 
-fn read_whole(mut part: Part) -> Result<Vec<u8>> {
+fn read_whole(part: Part) -> Result<Vec<u8>> {
     if part.len > PIECE_BYTES_MAX {
         return Err(format!("it is {} bytes; use a stream to read more than {PIECE_BYTES_MAX}", part.len));
     }
-    let mut bytes = Vec::with_capacity(part.len as usize);
-    part.file.seek(io::SeekFrom::Start(part.begin)).map_err(prose)?;
-    part.file.take(part.len).read_to_end(&mut bytes).map_err(prose)?;
-    Ok(bytes)
+    part.read(0, part.len).map_err(prose)
 }
 
 type Store<'a> = StoreContextMut<'a, Guest>;
@@ -263,8 +258,8 @@ fn link_values(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         },
     )?;
     l.func_wrap("[static]incoming-value.incoming-value-consume-async", |mut store: Store<'_>, (this,): (Incoming,)| {
-        let IncomingValue(Part { file, begin, len }, permit) = store.data_mut().table().delete(this)?;
-        let stream: DynInputStream = Box::new(FileReader::part(file, begin..begin + len, permit));
+        let IncomingValue(Part { file, volume, begin, len }, permit) = store.data_mut().table().delete(this)?;
+        let stream: DynInputStream = Box::new(FileReader::part(file, volume, begin..begin + len, permit));
         Ok((Result::Ok(store.data_mut().table().push(stream)?),))
     })
 }

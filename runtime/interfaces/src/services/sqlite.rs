@@ -17,6 +17,7 @@ mod drivers;
 mod file;
 mod functions;
 mod heap;
+mod leftovers;
 mod locate;
 mod migrations;
 pub(crate) mod modules;
@@ -41,6 +42,7 @@ use crate::calls::charge_arguments;
 use crate::calls::dropped;
 use crate::calls::items::Items;
 use crate::row::Row;
+pub use leftovers::RecoveredClaim;
 use session::Session;
 
 const UNVERSIONED: &str = "fermyon:spin/sqlite";

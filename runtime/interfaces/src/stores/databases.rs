@@ -2,12 +2,14 @@
 
 use std::fs::File;
 use std::io;
+use std::os::fd::BorrowedFd;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use dhow_files::{Found, if_found};
-use dhow_host::{DatabaseLocation, SpaceNeeded};
+use dhow_host::{DatabaseLocation, FileAccount, SpaceNeeded};
 use dhow_volume::{Damage, Volume};
 use rustix::fs::{self as sys, AtFlags, Mode, OFlags, Stat};
 use rustix::io::Errno;
@@ -45,6 +47,32 @@ impl DatabaseFile {
     fn hidden(dir: Arc<Dir>, mount: Option<&Path>, below: &[&str]) -> Self {
         let path = mount.unwrap_or(Path::new("")).join(HIDDEN).join(below.join("/")).join(MAIN);
         Self { dir, name: MAIN.into(), path: path.to_string_lossy().into(), is_hidden: true }
+    }
+
+    /// Returns a database in a directory of a claim that no container has asked for.
+    pub(crate) fn in_claim(
+        account: &Arc<FileAccount>,
+        volume: Arc<Volume>,
+        dir: BorrowedFd<'_>,
+        name: &str,
+    ) -> io::Result<Self> {
+        let dir = Dir::new(account, sys::openat(dir, ".", DIRECTORY, Mode::empty())?, volume, false)?;
+        Ok(Self { dir: Arc::new(dir), name: name.into(), path: name.into(), is_hidden: false })
+    }
+
+    /// Reads at most `len` bytes of one of its files.
+    pub(crate) fn read(&self, file: &File, len: usize, offset: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; len];
+        let mut read = 0;
+        let report = |error: &io::Error| self.dir.volume.report_read_error(file, error);
+        while read < len {
+            match file.read_at(&mut bytes[read..], offset + read as u64).inspect_err(report)? {
+                0 => break,
+                more => read += more,
+            }
+        }
+        bytes.truncate(read);
+        Ok(bytes)
     }
 
     pub(crate) fn name(&self, suffix: &str) -> String {

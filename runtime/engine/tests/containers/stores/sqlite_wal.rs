@@ -3,6 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use dhow_engine::RecoveredClaim;
+use dhow_host::sqlite_locks::{lower, try_exclude};
+use dhow_host::sqlite_logs::{Notice, contend, notify};
 use dhow_runtime_contract::ContainerSpec;
 use dhow_volume::{Change, Volume};
 use tempfile::TempDir;
@@ -135,16 +138,29 @@ async fn readers_do_not_wait_for_a_writer_and_see_nothing_of_one_that_is_killed(
 }
 
 #[tokio::test]
-async fn twenty_pods_lose_no_write() {
+async fn twenty_pods_lose_no_write_while_the_node_checkpoints_and_releases_their_log() {
     let (dir, _volume) = claim();
     let (root, net, program) = (dir.path(), Net::new(), load("spin_stores").await);
     let rows = fill(5);
     let all = [&["CREATE TABLE IF NOT EXISTS t (n)", "PRAGMA wal_autocheckpoint = 7"][..], &[&*rows; 10]].concat();
     let writers: Vec<_> = (0..20).map(|n| start(&program, statements(root, &all), net.pod(10 + n))).collect();
+    let path = file(root, "main.db");
+    let running = Arc::new(());
+    let is_running = Arc::downgrade(&running);
+    let disturber = std::thread::spawn(move || {
+        for notice in [Notice::Opened, Notice::Wanted].into_iter().cycle().take_while(|_| is_running.strong_count() > 0)
+        {
+            // The file may be missing yet, or busy.
+            std::fs::File::open(&path).and_then(|database| notify(&database, notice)).ok();
+            std::thread::yield_now();
+        }
+    });
     for writer in writers {
         writer.wait().await;
         assert!(!output(&writer).contains("Error"), "{}", output(&writer));
     }
+    drop(running);
+    disturber.join().unwrap();
     assert_eq!(sql(root, &["SELECT count(*) FROM t", "PRAGMA integrity_check"]).await, ["[1000]", "[ok]"]);
 }
 
@@ -220,6 +236,121 @@ async fn a_zeroed_sector_of_the_log_leaves_a_consistent_database_and_is_reported
         }
         assert!(rows.is_sorted() && (rows[39] > 210) == (log == LOGS[0]), "{log}: {rows:?}");
     }
+}
+
+#[tokio::test]
+async fn the_commits_after_a_zeroed_sector_are_kept_in_a_second_database() {
+    let [database, bytes] = crashed(LOGS[0]).await;
+    let (dir, _volume) = claim();
+    let root = dir.path();
+    std::fs::create_dir_all(file(root, "")).unwrap();
+    let sectors = [0, 1, 38];
+    for sector in sectors {
+        std::fs::write(file(root, "main.db"), &database).unwrap();
+        std::fs::write(file(root, LOGS[0]), with_zeros(&bytes, sector * 4096, 4096)).unwrap();
+        let attach = "ATTACH '/data/.dhow/sqlite/main.db-wal.recovered' AS r";
+        let found = sql(root, &[attach, "SELECT max(rowid) FROM r.t", "SELECT count(*) < 230 FROM main.t"]).await;
+        assert_eq!(found, ["[]", "[230]", "[1]"], "sector {sector}");
+        until(|| !file(root, LOGS[0]).exists()).await;
+    }
+    // Later damage replaces none of the kept files.
+    assert_eq!(std::fs::read_dir(file(root, "")).unwrap().count(), 1 + 2 * sectors.len());
+}
+
+#[tokio::test]
+async fn an_idle_connection_releases_its_database_and_then_sees_what_others_did() {
+    // Another SQLite commits 40 rows, and is killed in its next transaction.
+    let other = tempfile::tempdir().unwrap();
+    let all =
+        ["CREATE TABLE t (n)", &fill(40), "PRAGMA cache_size = 1", "BEGIN", "UPDATE t SET n = 0", &fill(9), ".hang"];
+    let killed = started(statements(other.path(), &all), 6).await;
+    let left = ["main.db", LOGS[1]].map(|name| (name, std::fs::read(file(other.path(), name)).unwrap()));
+    killed.kill();
+
+    let case = async |log: &str, before: &str| {
+        let (dir, _volume) = claim_with(log);
+        let root = dir.path();
+        sql(root, &["CREATE TABLE t (n)", &fill(2)]).await;
+        until(|| !file(root, log).exists()).await;
+        let count = "SELECT count(*), min(length(n)) FROM t";
+        let all = [before, count, ".wait", count, &fill(1), count, "PRAGMA integrity_check"];
+        let user = started(statements(root, &all), 2).await;
+        let database = std::fs::File::options().write(true).open(file(root, "main.db")).unwrap();
+        until(|| try_exclude(&database).unwrap()).await;
+        assert!(!file(root, log).exists());
+        left.iter().for_each(|(name, bytes)| std::fs::write(file(root, name), bytes).unwrap());
+        std::fs::write(root.join("data/go"), "").unwrap();
+        lower(&database, 0).unwrap();
+        user.wait().await;
+        assert!(output(&user).ends_with("[40,1000]\n[]\n[41,1000]\n[ok]\n"), "{log}, {before}: {}", output(&user));
+    };
+    let insert = "INSERT INTO t VALUES (1)";
+    tokio::join!(case(LOGS[0], "SELECT 1"), case(LOGS[0], insert), case(LOGS[1], insert));
+}
+
+#[tokio::test]
+async fn another_sqlite_gets_the_lock_between_transactions_and_makes_them_wait() {
+    let (dir, _volume) = claim();
+    let root = dir.path();
+    let all = ["CREATE TABLE t (n)", &fill(2), "PRAGMA busy_timeout = 50", ".wait", "SELECT count(*) FROM t", ".hang"];
+    let user = started(statements(root, &all), 3).await;
+    let database = std::fs::File::options().write(true).open(file(root, "main.db")).unwrap();
+    assert!(contend(&database, || try_exclude(&database)).unwrap());
+    assert!(!file(root, LOGS[0]).exists());
+    std::fs::write(root.join("data/go"), "").unwrap();
+    until(|| output(&user).lines().count() == 4).await;
+    assert!(output(&user).contains("database is locked"), "{}", output(&user));
+    lower(&database, 0).unwrap();
+    assert_eq!(sql(root, &["SELECT count(*) FROM t"]).await, ["[2]"]);
+    user.kill();
+}
+
+#[tokio::test]
+async fn leftover_logs_are_applied_to_databases_only_and_one_that_remains_guards_its_file() {
+    let [database, bytes] = crashed(LOGS[0]).await;
+    let (dir, volume) = claim();
+    let root = dir.path();
+    std::fs::create_dir_all(file(root, "")).unwrap();
+    for (name, content) in [("main.db", &database[..]), ("locked.db", &database), ("notes", b"no database")] {
+        std::fs::write(file(root, name), content).unwrap();
+        std::fs::write(file(root, &format!("{name}-wal")), &bytes).unwrap();
+    }
+    let locked = std::fs::File::options().write(true).open(file(root, "locked.db")).unwrap();
+    assert!(try_exclude(&locked).unwrap());
+    let _recovered = RecoveredClaim::of(&volume, None).unwrap();
+    let logs = || ["main.db-wal", "locked.db-wal", "notes-wal"].map(|log| file(root, log).exists());
+    assert_eq!(logs(), [false, true, true]);
+    assert_eq!(sql(root, &["SELECT count(*) FROM t"]).await, ["[230]"]);
+
+    let read = || super::lines("tool", with(root, "data", true, &["x", "read", "/data/.dhow/sqlite/locked.db"]));
+    assert_eq!(read().await, ["error: ResourceBusy"]);
+    lower(&locked, 0).unwrap();
+    read().await;
+    assert_eq!(logs(), [false, false, true]);
+}
+
+#[tokio::test]
+async fn a_copy_during_a_transaction_is_complete_or_refused() {
+    let (dir, _volume) = claim();
+    let root = dir.path();
+    let whole_mount = with(root, "data", true, &["x", "read", "/data/.dhow/sqlite/main.db"]);
+    let mut single_file = with(root, "data", true, &["x", "read", "/data"]);
+    single_file.mounts[0].below = ".dhow/sqlite/main.db".into();
+    let all = ["CREATE TABLE t (n)", "INSERT INTO t VALUES ('first row')", "BEGIN", "SELECT count(*) FROM t", ".hang"];
+    let reader = started(statements(root, &all), 4).await;
+    let copy = async |spec: &ContainerSpec| {
+        let container = start(&load("tool").await, spec.clone(), Net::new().pod(4));
+        let has_row = || std::fs::read(file(root, "main.db")).unwrap().ends_with(b"first row");
+        container.wait().await;
+        (output(&container), has_row())
+    };
+    let (log, has_row) = copy(&single_file).await;
+    assert!(has_row && !log.contains("Busy"), "{log}");
+    // The reader still needs the pages that this commit changes.
+    sql(root, &["INSERT INTO t VALUES (1)"]).await;
+    let (log, _) = copy(&whole_mount).await;
+    assert!(log.contains("Busy"), "{log}");
+    reader.kill();
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ use super::Claimed;
 use super::file_locks::FileLocks;
 use crate::accounts::file_account::file_of;
 use crate::sqlite_locks::{self as bytes, EXCLUSIVE, NONE, RESERVED, SHARED};
-use crate::sqlite_logs::sibling;
+use crate::sqlite_logs::{contend, sibling};
 
 /// No file is this long. `languages/python/packages/vfs/vfs.c` has the other end.
 pub(crate) const REQUEST_OFFSET: u64 = u64::from_be_bytes(*b"dhowlock");
@@ -77,8 +77,10 @@ impl Claimed {
     pub(crate) async fn request_lock(&self, request: u64) -> io::Result<()> {
         let file = file_of(&self.descriptor).clone();
         self.claim.locks.databases.lock().insert(Owner::Descriptor(file.as_raw_fd()), file.clone());
+        let volume = self.claim.volume.clone();
         let apply = move || {
-            let raise = |level| bytes::raise(&file, NONE, level).map(|reached| reached == level);
+            let try_raise = |level| bytes::raise(&file, NONE, level).map(|reached| reached == level);
+            let raise = |level| volume.check().and_then(|()| contend(&file, || try_raise(level)));
             let is_granted = match request {
                 UNLOCK => bytes::lower(&file, NONE).map(|()| true),
                 SHARE => raise(SHARED),
@@ -90,7 +92,6 @@ impl Claimed {
                 _ => Err(Errno::INVAL.into()),
             }?;
             if !is_granted {
-                bytes::report_contention(&file);
                 return Err(Errno::BUSY.into());
             }
             io::Result::Ok(FileId(file.metadata()?.ino()))
@@ -234,8 +235,7 @@ impl LockDir {
 
     fn lock_and_create(&self, volume: &Volume, database: &File) -> io::Result<()> {
         let lock = if is_writable(database) { bytes::try_exclude } else { bytes::try_exclude_writers };
-        if !lock(database)? {
-            bytes::report_contention(database);
+        if !contend(database, || lock(database))? {
             return Err(Errno::EXIST.into());
         }
         let header = Header::read(database).unwrap_or(Header::Blank);

@@ -2,8 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
+use dhow_volume::Volume;
 use wasmtime::component::{ComponentType, Lift, Lower};
 
 use crate::stores::names::encode;
@@ -72,8 +74,20 @@ pub(super) struct VolumeContainer {
 /// A part of an object. It stays readable if the object is removed.
 pub(super) struct Part {
     pub(super) file: File,
+    /// Hears of failed reads.
+    pub(super) volume: Option<Arc<Volume>>,
     pub(super) begin: u64,
     pub(super) len: u64,
+}
+
+impl Part {
+    /// Reads bytes at an offset in the part. Blocks.
+    pub(super) fn read(&self, offset: u64, len: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; len as usize];
+        let report = |error: &io::Error| self.volume.iter().for_each(|it| it.report_read_error(&self.file, error));
+        self.file.read_exact_at(&mut bytes, self.begin + offset).inspect_err(report)?;
+        Ok(bytes)
+    }
 }
 
 impl VolumeContainer {
@@ -160,7 +174,8 @@ impl VolumeContainer {
     pub(super) fn part(&self, name: &str, begin: u64, end: u64) -> Result<Part> {
         let file = self.existing_object(name)?;
         let end = end.saturating_add(1).min(file.metadata()?.len());
-        Ok(Part { file, begin, len: end.saturating_sub(begin) })
+        let volume = self.dir.as_ref().map(|dir| dir.volume.clone());
+        Ok(Part { file, volume, begin, len: end.saturating_sub(begin) })
     }
 
     pub(super) fn info(&self, name: &str) -> Result<ObjectMetadata> {

@@ -162,7 +162,7 @@ impl S3Container {
         while let Some(piece) = download.next().await? {
             file = blocking(move || file.write_all(&piece).map(|()| file)).await?;
         }
-        Ok(Part { file, begin: 0, len })
+        Ok(Part { file, volume: None, begin: 0, len })
     }
 
     pub(super) async fn write(&self, name: &str, content: Option<Arc<File>>) -> Result<()> {

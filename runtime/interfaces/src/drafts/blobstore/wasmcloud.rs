@@ -1,7 +1,6 @@
 //! `wasmcloud:blobstore`, the asynchronous form of `wasi:blobstore`.
 
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -284,10 +283,7 @@ impl StreamProducer<Guest> for Download {
         if sent == part.len {
             return Poll::Ready(Ok(StreamResult::Dropped));
         }
-        let read = move || {
-            let mut bytes = vec![0; (part.len - sent).min(READ_BYTES_MAX) as usize];
-            part.file.read_exact_at(&mut bytes, part.begin + sent).map(|()| Bytes::from(bytes))
-        };
+        let read = move || part.read(sent, (part.len - sent).min(READ_BYTES_MAX)).map(Bytes::from);
         let polled = self.reading.get_or_insert_with(|| Box::pin(blocking(read))).as_mut().poll(cx);
         if polled.is_pending() && finish {
             return Poll::Ready(Ok(StreamResult::Cancelled));

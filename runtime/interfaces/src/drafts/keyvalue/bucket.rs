@@ -251,7 +251,7 @@ fn entry(dir: &Dir, key: &str) -> io::Result<Option<Entry>> {
     let Some(file) = dir.open(key)? else { return Ok(None) };
     let meta = file.metadata()?;
     let version = format!("{:x}-{:x}-{:x}", meta.ino(), meta.mtime(), meta.mtime_nsec());
-    Ok(Some(Entry { value: read_at_most(file, VALUE_BYTES_MAX)?, version }))
+    Ok(Some(Entry { value: read_at_most(&dir.volume, &file, VALUE_BYTES_MAX)?, version }))
 }
 
 /// What is found under several keys.

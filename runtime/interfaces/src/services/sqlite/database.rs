@@ -17,7 +17,7 @@ use rusqlite::ffi::{self, SQLITE_OK, sqlite3, sqlite3_stmt};
 
 use super::heap::EXPENSIVE_BYTES;
 use super::names::{Access, Name};
-use super::place::Found;
+use super::place::{Found, Purpose};
 use super::rules::{ForeignKeys, KeyEffect, Pragma};
 use super::task::{Context, current};
 use super::{Error, Text, Value, functions, rules, vfs, wal};
@@ -86,6 +86,20 @@ impl Raw {
             ffi::sqlite3_busy_timeout(raw.db, c_int::MAX);
         }
         Ok(raw)
+    }
+
+    /// Has SQLite roll back the transaction that a killed program has left in a database. Returns `false` if it is locked.
+    pub(super) fn roll_back(context: &Context, found: &Found) -> bool {
+        let read = Self::open_found(context, Found { purpose: Purpose::Rollback, ..found.clone() }).and_then(|raw| {
+            // SAFETY: the connection is open.
+            unsafe {
+                ffi::sqlite3_busy_timeout(raw.db, 0);
+                check(ffi::sqlite3_exec(raw.db, c"PRAGMA schema_version".as_ptr(), None, null_mut(), null_mut()))
+            }
+        });
+        // After the rollback, the statement fails if the header asks for WAL mode.
+        context.take_reason();
+        read != Err(ffi::SQLITE_BUSY)
     }
 
     /// Prepares the first statement of `sql`; as in Spin, the rest is ignored. Null if there is none.
@@ -361,6 +375,7 @@ impl Database {
             (ffi::SQLITE_IOERR_LOCK | ffi::SQLITE_NOMEM, _) if is_interrupted => {
                 (ffi::SQLITE_INTERRUPT, Error::Io("interrupted".to_owned()))
             }
+            (vfs::RELEASED, _) => (ffi::SQLITE_BUSY, Error::Io(message)),
             (_, Some(reason)) if reason == vfs::LOCKED => (ffi::SQLITE_BUSY, Error::Io(reason)),
             (_, Some(reason)) => (code, Error::Io(format!("{message}: {reason}"))),
             (_, None) => (code, Error::Io(message)),

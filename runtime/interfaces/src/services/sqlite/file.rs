@@ -1,6 +1,5 @@
 //! An open database, journal or temporary file: never mapped, and within the volume's quota.
 
-use std::cell::Cell;
 use std::ffi::c_int;
 use std::fs::File;
 use std::io::{self, IoSliceMut};
@@ -17,15 +16,19 @@ use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use super::place::Place;
 use super::task::context;
 use super::wal;
-use crate::stores::Dir;
+use crate::stores::databases::DatabaseFile;
 
 /// The suffixes of a database's files.
 pub(super) const DATABASE: &str = "";
 pub(super) const JOURNAL: &str = "-journal";
 pub(super) const WAL: &str = "-wal";
 
+/// Begins a database.
+pub(super) const MAGIC: &[u8] = b"SQLite format 3\0";
 /// Begins a rollback journal, and ends the name of a super-journal in it.
 pub(super) const JOURNAL_MAGIC: [u8; 8] = [0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7];
+/// The bytes of a file that are copied at a time.
+const COPY_BYTES: usize = 256 << 10;
 
 pub(super) struct OpenFile {
     file: Arc<File>,
@@ -35,8 +38,6 @@ pub(super) struct OpenFile {
     lock: c_int,
     /// Its directory entry may not be on disk yet.
     is_new: bool,
-    /// Cleared once the file system has refused a read that does not wait.
-    has_nowait: Cell<bool>,
 }
 
 impl OpenFile {
@@ -60,7 +61,7 @@ impl OpenFile {
     }
 
     pub(super) fn of(place: Rc<Place>, suffix: &'static str, file: Arc<File>) -> Self {
-        Self { file, place, suffix, lock: SQLITE_LOCK_NONE, is_new: false, has_nowait: Cell::new(true) }
+        Self { file, place, suffix, lock: SQLITE_LOCK_NONE, is_new: false }
     }
 
     /// Returns how many bytes there were.
@@ -79,7 +80,7 @@ impl OpenFile {
             len
         } else {
             let file = file.clone();
-            let bytes = self.place.transfer(move |_| read_up_to(&file, len, offset))?;
+            let bytes = self.place.transfer(move |at| at.read(&file, len, offset))?;
             buffer[..bytes.len()].copy_from_slice(&bytes);
             bytes.len()
         };
@@ -89,9 +90,9 @@ impl OpenFile {
 
     /// Reads what is in the page cache, if the file system can tell.
     fn read_cached(&self, file: &File, buffer: &mut [u8], offset: u64) -> Option<usize> {
-        if self.has_nowait.get() {
+        if self.place.has_nowait.get() {
             match preadv2(file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.has_nowait.set(false),
+                Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.place.has_nowait.set(false),
                 read => return read.ok(),
             }
         }
@@ -108,7 +109,7 @@ impl OpenFile {
         self.place.write(bytes.len(), move |at| {
             // A checkpoint writes pages that have got their space at their commit, while the log still takes its own.
             let excess = log.map_or(Ok(0), |log| log.check().map(|()| 2 * wal::overdraft(&at.dir)))?;
-            write_within_quota(&at.dir, &file, &copy, offset, excess)
+            write_within_quota(at, &file, &copy, offset, excess)
         })
     }
 
@@ -170,7 +171,14 @@ impl OpenFile {
 
 /// Takes room for the pages that a write adds, up to `excess` beyond the volume's size. Overwriting needs none, so a
 /// rollback works on a full volume.
-pub(super) fn write_within_quota(dir: &Dir, file: &File, bytes: &[u8], offset: u64, excess: u64) -> io::Result<()> {
+pub(super) fn write_within_quota(
+    at: &DatabaseFile,
+    file: &File,
+    bytes: &[u8],
+    offset: u64,
+    excess: u64,
+) -> io::Result<()> {
+    let dir = &at.dir;
     let (meta, mut added) = (file.metadata()?, pages_of(offset, bytes.len()));
     // Blocks include the file system's index, so they do not tell whether a page beyond the end is allocated.
     let has_holes = meta.blocks() * 512 < meta.len();
@@ -179,7 +187,7 @@ pub(super) fn write_within_quota(dir: &Dir, file: &File, bytes: &[u8], offset: u
     }
     if let Err(full) = dir.take_beyond(SpaceNeeded::Bytes(added.clone().count() * PAGE_BYTES as usize), excess) {
         // A rollback also restores pages that are still holes.
-        if read_up_to(file, bytes.len(), offset)? == bytes {
+        if at.read(file, bytes.len(), offset)? == bytes {
             return Ok(());
         }
         // Holes are looked up only now, because some file systems flush the file for it.
@@ -190,14 +198,11 @@ pub(super) fn write_within_quota(dir: &Dir, file: &File, bytes: &[u8], offset: u
     dir.volume.write(file, Offset::At(offset), bytes)
 }
 
-pub(super) fn read_up_to(file: &File, len: usize, offset: u64) -> io::Result<Vec<u8>> {
-    let (mut bytes, mut read) = (vec![0; len], 0);
-    while read < len {
-        match file.read_at(&mut bytes[read..], offset + read as u64)? {
-            0 => break,
-            more => read += more,
-        }
-    }
-    bytes.truncate(read);
-    Ok(bytes)
+/// Copies the content of a file to an empty one, each given with its database.
+pub(super) fn copy_within_quota(
+    (from, source): (&DatabaseFile, &File),
+    (to, copy): (&DatabaseFile, &File),
+) -> io::Result<()> {
+    let mut offsets = (0..source.metadata()?.len()).step_by(COPY_BYTES);
+    offsets.try_for_each(|offset| write_within_quota(to, copy, &from.read(source, COPY_BYTES, offset)?, offset, 0))
 }

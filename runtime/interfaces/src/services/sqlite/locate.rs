@@ -10,7 +10,7 @@ use dhow_volume::Flush;
 
 use super::Error;
 use super::container::Container;
-use super::file::{DATABASE, JOURNAL, WAL, read_up_to, write_within_quota};
+use super::file::{DATABASE, JOURNAL, WAL, copy_within_quota};
 use super::names::{Access, Name};
 use super::place::{Found, Purpose};
 use super::wal::{self, Records, Slot};
@@ -20,7 +20,6 @@ use crate::stores::databases::DatabaseFile;
 const MOVED: &str = ".moved";
 /// The suffix of a database while it is copied from another volume.
 const ARRIVING: &str = ".arriving";
-const COPY_BYTES: usize = 256 << 10;
 
 pub(super) enum Located {
     Ready(Found),
@@ -191,9 +190,7 @@ fn relocate(from: &DatabaseFile, to: &DatabaseFile, is_in_same_mount: bool) -> i
     } else {
         let copy = || {
             let copy = to.create(ARRIVING, 0)?;
-            for offset in (0..database.0.metadata()?.len()).step_by(COPY_BYTES) {
-                write_within_quota(&to.dir, &copy, &read_up_to(&database.0, COPY_BYTES, offset)?, offset, 0)?;
-            }
+            copy_within_quota((from, &database.0), (to, &copy))?;
             volume.sync_local(&copy, Flush::All)
         };
         copy().inspect_err(|_| _ = to.remove(ARRIVING))?;

@@ -7,16 +7,17 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use dhow_host::sqlite_logs::contend;
 use dhow_volume::{FileId, Seq};
 use rusqlite::ffi::{SQLITE_LOCK_RESERVED, SQLITE_LOCK_SHARED};
 use rustix::fs as sys;
 use rustix::io::Errno;
 
+use super::database::Raw;
 use super::file::{DATABASE, JOURNAL, WAL};
-use super::session;
 use super::task::{closed, context};
 use super::threads::clean_up;
-use super::wal::{Active, Locks, Log, Records, Unwritten};
+use super::wal::{Active, Locks, Log, Records, Resumed, Taken, Unwritten};
 use crate::stores::databases::DatabaseFile;
 use crate::stores::{Dir, blocking};
 
@@ -40,6 +41,8 @@ pub(super) enum Purpose {
     Temporary,
     /// The database is read without locks, as it would be after these records.
     Preview(Option<Arc<Records>>),
+    /// The database is opened only to play its journal back.
+    Rollback,
 }
 
 impl Found {
@@ -70,6 +73,8 @@ pub(super) struct Place {
     has_removed_journal: Cell<bool>,
     /// Cleared by `PRAGMA synchronous = OFF`.
     pub(super) syncs: Cell<bool>,
+    /// Cleared once the file system has refused a read that does not wait.
+    pub(super) has_nowait: Cell<bool>,
     pub(super) found: Found,
 }
 
@@ -84,6 +89,7 @@ impl Place {
             has_synced: Cell::new(false),
             has_removed_journal: Cell::new(false),
             syncs: Cell::new(true),
+            has_nowait: Cell::new(true),
             found,
         }
     }
@@ -168,15 +174,9 @@ impl Place {
             return Ok(true);
         };
         let (shared, id) = (log.clone(), self.id.get());
-        // An idle connection may know the file by an earlier name.
-        let activate = move || {
-            shared.activate(id).inspect(|is_free| {
-                if !is_free {
-                    session::close_idle(id)
-                }
-            })
-        };
-        if log.active().is_none() && !self.slow(move |_| activate())? {
+        let main = self.main.get().cloned().ok_or_else(closed)?;
+        // An idle connection may know the file by another name.
+        if log.active().is_none() && !self.slow(move |_| contend(&main, || shared.activate(id)))? {
             return Ok(false);
         }
         if let Some(active) = log.active().filter(|active| active.id == id) {
@@ -247,17 +247,37 @@ impl Place {
         self.locks.get().filter(|_| is_open).map(|locks| &**locks).ok_or_else(closed)
     }
 
-    /// Takes locks of WAL mode. Returns `false` if another connection is in the way.
-    pub(super) fn lock_wal(&self, slots: Range<usize>, is_exclusive: bool) -> io::Result<bool> {
+    /// Takes locks of WAL mode, after the lock of the database's file if that was released.
+    pub(super) fn lock_wal(&self, slots: Range<usize>, is_exclusive: bool) -> io::Result<Taken> {
         let locks = self.wal_locks()?;
         if locks.log.is_passive && self.quick(|at| at.has_content(WAL))? {
             return Err(io::Error::other("a read-only database cannot have a `-wal` file: close its writers first"));
         }
-        let is_taken = locks.take(slots.clone(), is_exclusive)?;
-        if is_taken && locks.is_for_writing(&slots) {
-            self.resolve_doubt(SQLITE_LOCK_RESERVED).inspect_err(|_| locks.release(slots))?;
+        let mut taken = locks.take(slots.clone(), is_exclusive)?;
+        if taken == Taken::Released && self.resume(&locks.log)? {
+            taken = locks.take(slots.clone(), is_exclusive)?;
         }
-        Ok(is_taken)
+        if taken == Taken::Yes {
+            let level = if locks.is_for_writing(&slots) { SQLITE_LOCK_RESERVED } else { SQLITE_LOCK_SHARED };
+            self.resolve_doubt(level).inspect_err(|_| locks.release(slots))?;
+        }
+        Ok(taken)
+    }
+
+    /// Returns `false` if another SQLite is in the way.
+    fn resume(&self, log: &Arc<Active>) -> io::Result<bool> {
+        let resume = || {
+            let log = log.clone();
+            self.slow(move |_| log.resume())
+        };
+        match resume()? {
+            // A connection in WAL mode never looks for a journal.
+            Resumed::HasJournal if Raw::roll_back(context()?, &self.found) => match resume()? {
+                Resumed::HasJournal => Err(io::Error::other("rolling back the transaction of another program failed")),
+                resumed => Ok(resumed == Resumed::Ready),
+            },
+            resumed => Ok(resumed == Resumed::Ready),
+        }
     }
 
     pub(super) fn unlock_wal(&self, slots: Range<usize>) -> io::Result<()> {

@@ -1,7 +1,6 @@
 //! A guest's handle to a database, backed by a connection from the container's pool.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::MetadataExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -30,7 +29,7 @@ const TIMEOUT_VARIABLE: &str = "DHOW_SQLITE_TIMEOUT";
 static POOLS: Mutex<Vec<Weak<Pool<Connection>>>> = Mutex::new(Vec::new());
 
 /// Closes the idle connections to a file, whose log keeps it locked and out of date.
-pub(super) fn close_idle(id: FileId) {
+fn close_idle(id: FileId) {
     let pools: Vec<_> = POOLS.lock().iter().filter_map(Weak::upgrade).collect();
     let has_file = |database: &mut Database| database.context.only_place().is_some_and(|place| place.id.get() == id);
     pools.iter().for_each(|pool| pool.close_idle(|connection| connection.database().is_some_and(has_file)));
@@ -52,7 +51,6 @@ impl Databases {
             Some((_, text)) => dhow_types::duration_ms(text).map(Duration::from_millis),
             None => Some(TIMEOUT),
         };
-        dhow_host::sqlite_locks::on_contention(|file| _ = file.metadata().map(|meta| close_idle(FileId(meta.ino()))));
         let (pool, mut pools) = (Arc::new(Pool::new(CONNECTIONS_MAX)), POOLS.lock());
         pools.retain(|pool| pool.strong_count() > 0);
         pools.push(Arc::downgrade(&pool));

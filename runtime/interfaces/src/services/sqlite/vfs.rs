@@ -19,7 +19,7 @@ use super::file::{DATABASE, JOURNAL, OpenFile, WAL};
 use super::names::Name;
 use super::place::{Found, Place, Purpose};
 use super::task::{Context, current};
-use super::wal::LogFile;
+use super::wal::{LogFile, Taken};
 use super::{Error, heap};
 use crate::stores::blocking;
 
@@ -28,6 +28,9 @@ pub(super) const NAME: &CStr = c"dhow";
 pub(super) const PATH_BYTES_MAX: usize = 2048;
 /// The reason of a statement that has waited for a lock until its deadline.
 pub(super) const LOCKED: &str = "database is locked";
+/// The result of a lock of WAL mode while another SQLite has the database. After a plain `SQLITE_BUSY`, a reader would
+/// ignore its busy timeout, and fail with `SQLITE_PROTOCOL` after ten seconds.
+pub(super) const RELEASED: c_int = ffi::SQLITE_BUSY_RECOVERY;
 
 /// The structure that SQLite allocates for an open file.
 #[repr(C)]
@@ -343,7 +346,11 @@ unsafe extern "C" fn file_control(slot: *mut sqlite3_file, operation: c_int, arg
         (ffi::SQLITE_FCNTL_COMMIT_PHASETWO, _) => call(ffi::SQLITE_IOERR_FSYNC, |_| place.commit().map(|()| SQLITE_OK)),
         (ffi::SQLITE_FCNTL_CKPT_START, Some(log)) => call(ffi::SQLITE_IOERR_READ, |_| {
             let log = log.clone();
-            place.slow(move |_| log.verify()).map(|()| SQLITE_OK)
+            let verify = move |_: &_| {
+                log.verify();
+                Ok(SQLITE_OK)
+            };
+            place.slow(verify)
         }),
         // SAFETY: the argument is a place for the result.
         (ffi::SQLITE_FCNTL_HAS_MOVED, _) => call(ffi::SQLITE_IOERR_FSTAT, |_| unsafe {
@@ -390,7 +397,12 @@ unsafe extern "C" fn lock_index(slot: *mut sqlite3_file, first: c_int, count: c_
     if flags & ffi::SQLITE_SHM_UNLOCK != 0 {
         return call(ffi::SQLITE_IOERR_SHMLOCK, |_| place.unlock_wal(slots).map(|()| SQLITE_OK));
     }
-    try_lock(|| place.lock_wal(slots, flags & ffi::SQLITE_SHM_EXCLUSIVE != 0))
+    let mut taken = Taken::Busy;
+    let code = try_lock(|| {
+        taken = place.lock_wal(slots, flags & ffi::SQLITE_SHM_EXCLUSIVE != 0)?;
+        Ok(taken == Taken::Yes)
+    });
+    if code == ffi::SQLITE_BUSY && taken == Taken::Released { RELEASED } else { code }
 }
 
 extern "C" fn barrier(_: *mut sqlite3_file) {

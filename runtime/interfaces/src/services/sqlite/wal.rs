@@ -3,15 +3,19 @@
 //! The log is SQLite's own `-wal` file. But its index is on the node's heap (`index`), because a guest could change or
 //! truncate a mapped file. Other processes cannot share that, so the database is locked against them while its log is in use.
 //!
-//! The connections of a database share a [`Log`]. It starts empty, and is applied to the database when the last one closes
-//! or is killed (`recovery`). While an agent of 0.5 may have to read the log, it is stored in that release's form (`journal`).
+//! The connections of a database share a [`Log`]. It starts empty, and is applied to the database (`recovery`) when the
+//! last one closes or is killed, or when all are idle (`idle`, `schedule`).
+//! While an agent of 0.5 may have to read the log, it is stored in that release's form (`journal`).
 
 mod frames;
+mod idle;
 mod index;
 mod journal;
 mod log_file;
 mod records;
 mod recovery;
+mod salvage;
+mod schedule;
 mod space;
 
 use std::collections::BTreeMap;
@@ -22,18 +26,22 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use dhow_files::if_found;
 use dhow_host::sqlite_locks as locks;
-use dhow_host::sqlite_logs::{self, Listener, Notice};
-use dhow_volume::{Damage, FileId};
+use dhow_host::sqlite_logs::{self, Listener};
+use dhow_volume::FileId;
 use parking_lot::Mutex;
 use rusqlite::ffi::{SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED};
 use rustix::fs::{self as sys, OFlags};
+use rustix::io::Errno;
 
-use super::file::{DATABASE, JOURNAL, WAL, read_up_to};
+use super::file::{DATABASE, JOURNAL, WAL};
 use super::threads::clean_up;
 use crate::stores::databases::DatabaseFile;
-pub(super) use index::Locks;
+use frames::Frames;
+pub(super) use idle::Resumed;
+pub(super) use index::{Locks, Taken};
 pub(super) use log_file::{LogFile, Unwritten};
 pub(super) use records::Records;
+pub(super) use salvage::RECOVERED;
 pub(super) use space::{checkpoint_pages, overdraft};
 
 const REPLACED: &str = "the database was moved, replaced or removed";
@@ -63,6 +71,7 @@ pub(super) struct Log {
 /// A log that SQLite uses.
 pub(super) struct Active {
     at: DatabaseFile,
+    slot: Weak<Mutex<Slot>>,
     pub(super) id: FileId,
     database: Held,
     /// Nothing may be written, so the log stays empty.
@@ -73,15 +82,13 @@ pub(super) struct Active {
     /// The reason why its connections have to be opened again.
     retired: OnceLock<&'static str>,
     index: index::Index,
-    /// Created by the first write.
-    file: OnceLock<Arc<File>>,
+    /// Created by the first write, and removed by a release. Its lock is never held during I/O.
+    file: Mutex<Option<Arc<File>>>,
     /// Used only by the holder of SQLite's write lock.
     space: Mutex<space::Space>,
     /// The change of a replicated volume that completes the latest commit, or zero.
     committed: AtomicU64,
-    /// The generation of the log at the last [`flush`](Self::flush), and the frame at which that ended.
-    flushed: Mutex<(u64, u64)>,
-    _listener: Arc<Listener>,
+    listener: Arc<Listener>,
     /// For `database` and `file`.
     _descriptors: dhow_tasks::Share,
 }
@@ -108,7 +115,7 @@ fn is_passive(at: &DatabaseFile) -> bool {
 
 /// Returns the first bytes of a file; none if it is missing.
 pub(super) fn head(at: &DatabaseFile, suffix: &str) -> io::Result<Vec<u8>> {
-    if_found(at.open(suffix, OFlags::RDONLY))?.map_or(Ok(Vec::new()), |file| read_up_to(&file, 100, 0))
+    if_found(at.open(suffix, OFlags::RDONLY))?.map_or(Ok(Vec::new()), |file| at.read(&file, 100, 0))
 }
 
 /// Tells whether SQLite may have to roll a transaction back.
@@ -122,22 +129,24 @@ pub(super) fn exclude(at: &DatabaseFile) -> io::Result<Option<Held>> {
     Ok(locks::try_exclude(&file)?.then(|| Held(file)))
 }
 
-/// The same against writers.
-fn share(at: &DatabaseFile) -> io::Result<Option<Held>> {
-    let file = at.open(DATABASE, OFlags::RDONLY)?;
-    Ok((locks::raise(&file, SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED)? == SQLITE_LOCK_SHARED).then(|| Held(file)))
+/// Locks a database for its log: against all connections, or only against writers if the log is passive.
+fn lock(database: &File, is_passive: bool) -> io::Result<bool> {
+    if is_passive {
+        return Ok(locks::raise(database, SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED)? == SQLITE_LOCK_SHARED);
+    }
+    locks::try_exclude(database)
 }
 
-fn page_bytes(database: &File) -> io::Result<Option<u64>> {
+fn page_bytes(at: &DatabaseFile, database: &File) -> io::Result<Option<u64>> {
     // The header stores a size of 65,536 as 1.
-    let [high, low] = read_up_to(database, 2, 16)?[..] else { return Ok(None) };
+    let [high, low] = at.read(database, 2, 16)?[..] else { return Ok(None) };
     Ok(Some(u64::from(high) << 8 | u64::from(low) << 16).filter(is_page_size))
 }
 
 /// Tells whether a database is shorter than its header says.
-pub(super) fn is_truncated(database: &File) -> io::Result<bool> {
-    let pages = u64::from(u32_at(&read_up_to(database, 4, 28)?, 0));
-    Ok(database.metadata()?.len() < pages * page_bytes(database)?.unwrap_or(0))
+pub(super) fn is_truncated(at: &DatabaseFile, database: &File) -> io::Result<bool> {
+    let pages = u64::from(u32_at(&at.read(database, 4, 28)?, 0));
+    Ok(database.metadata()?.len() < pages * page_bytes(at, database)?.unwrap_or(0))
 }
 
 fn is_page_size(bytes: &u64) -> bool {
@@ -169,38 +178,36 @@ impl Slot {
         self.log.strong_count() > 0
     }
 
-    /// Applies the log of connections that have ended. If that fails, the log stays for the next [`recover`](Self::recover).
+    /// Applies the log of connections that have ended or were retired. If that fails, the log stays for the next
+    /// [`recover`](Self::recover).
     pub(super) fn settle(&mut self) -> io::Result<()> {
+        if self.active.as_ref().is_some_and(|active| active.retired.get().is_some()) {
+            self.log = Weak::new();
+        }
         let is_unused = !self.is_in_use();
         let Some(active) = self.active.take_if(|_| is_unused) else { return Ok(()) };
+        schedule::forget(&active);
+        active.note_doubt();
         let applied = active.apply();
         active.database.release();
         applied
     }
 
-    /// Completes the file `id`, which a program is about to use without SQLite.
-    fn handle(&mut self, id: FileId, notice: Notice) -> io::Result<()> {
-        match (self.active.as_ref().filter(|active| active.id == id), notice) {
-            (None, _) => Ok(()),
-            (Some(active), Notice::Opened) => active.flush(),
-            (Some(active), Notice::Leaving) => {
-                active.retired.get_or_init(|| REPLACED);
-                self.log = Weak::new();
-                self.settle()
-            }
-        }
+    /// Like [`recover`](Self::recover), but fails if a log remains that no connection uses.
+    pub(super) fn apply_leftover(&mut self, at: &DatabaseFile) -> io::Result<()> {
+        self.recover(at, false)?;
+        // Only a connection can roll a journal back, which comes before any log.
+        let is_due = self.active.is_none() && !is_passive(at) && at.has_content(DATABASE)? && !has_journal(at)?;
+        if is_due && at.has_content(WAL)? { Err(Errno::BUSY.into()) } else { Ok(()) }
     }
 
     /// Applies what earlier connections or a crash have left. Returns a log of 0.5 instead, which has to be verified first.
     /// A log without a database is left alone, unless the caller `creates` one.
     pub(super) fn recover(&mut self, at: &DatabaseFile, creates: bool) -> io::Result<Option<Records>> {
-        if let Some(active) = &self.active {
-            if !at.names(DATABASE, &active.database.0)? || !at.has_content(DATABASE)? {
-                active.retired.get_or_init(|| REPLACED);
-            }
-            if active.retired.get().is_some() {
-                self.log = Weak::new();
-            }
+        if let Some(active) = &self.active
+            && (!at.names(DATABASE, &active.database.0)? || !at.has_content(DATABASE)?)
+        {
+            active.retire(REPLACED);
         }
         self.settle()?;
         if self.active.is_some() || is_passive(at) { Ok(None) } else { recovery::recover(at, creates) }
@@ -243,8 +250,10 @@ impl Log {
             return Ok(true);
         }
         let (is_passive, descriptors) = (is_passive(at), at.dir.take_descriptors(2)?);
-        let held = if is_passive { share(at)? } else { exclude(at)? };
-        let Some(database) = held else { return Ok(false) };
+        let database = Held(at.open(DATABASE, if is_passive { OFlags::RDONLY } else { OFlags::RDWR })?);
+        if !lock(&database.0, is_passive)? {
+            return Ok(false);
+        }
         if records::is_log(at)? {
             return Err(io::Error::other("the database's log has not been verified: open the database again"));
         } else if has_journal(at)? {
@@ -252,18 +261,16 @@ impl Log {
         } else if !is_passive {
             recovery::apply_wal(at, &database.0)?;
         }
-        let Some(page_bytes) = page_bytes(&database.0)? else { return Ok(true) };
+        let Some(page_bytes) = page_bytes(at, &database.0)? else { return Ok(true) };
         // An agent of 0.5 refuses a database that is at its path, whatever its log is.
         let is_for_older = at.is_hidden && at.dir.is_in_claim() && !at.dir.volume.allows_new_formats();
         let shared = Arc::downgrade(&self.slot);
-        let listener: Arc<Listener> = Arc::new(move |notice| {
-            if let Some(Err(error)) = shared.upgrade().map(|slot| slot.lock().handle(id, notice)) {
-                tracing::debug!(%error, "applying the log of a database failed");
-            }
-        });
+        let listener: Arc<Listener> =
+            Arc::new(move |notice| shared.upgrade().map_or(Ok(()), |slot| idle::handle(&slot, id, notice)));
         sqlite_logs::listen(&database.0.metadata()?, &listener);
         let active = Arc::new(Active {
             at: at.clone(),
+            slot: Arc::downgrade(&self.slot),
             id,
             database,
             is_passive,
@@ -271,13 +278,13 @@ impl Log {
             page_bytes,
             retired: OnceLock::new(),
             index: index::Index::default(),
-            file: OnceLock::new(),
+            file: Mutex::default(),
             space: Mutex::default(),
             committed: AtomicU64::new(0),
-            flushed: Mutex::default(),
-            _listener: listener,
+            listener,
             _descriptors: descriptors,
         });
+        schedule::watch(&active);
         slot.active = Some(self.active.get_or_init(|| active).clone());
         Ok(true)
     }
@@ -307,14 +314,16 @@ impl Active {
         }
     }
 
-    /// Retires the log if the frames of the checkpoint that begins are damaged. SQLite would copy them unchecked. Blocks.
-    pub(super) fn verify(&self) -> io::Result<()> {
-        let Some(file) = self.file.get().filter(|_| self.suffix == WAL) else { return Ok(()) };
-        let frames = self.index.copied()..self.index.checkpoint_end();
-        if frames::scan(file, self.page_bytes, frames.clone())?.end < frames.end {
-            self.retired.get_or_init(|| "the database's log is damaged");
-            self.at.report(Damage::Log);
-        }
-        Ok(())
+    /// Makes all connections fail. The slot applies the log when it is next used.
+    fn retire(&self, why: &'static str) {
+        self.retired.get_or_init(|| why);
+    }
+
+    fn file(&self) -> Option<Arc<File>> {
+        self.file.lock().clone()
+    }
+
+    fn frames<'a>(&'a self, file: &'a File) -> Frames<'a> {
+        Frames { at: &self.at, file, page_bytes: self.page_bytes }
     }
 }

@@ -6,7 +6,7 @@ use dhow_volume::Damage;
 use rusqlite::ffi;
 use rustix::fs::OFlags;
 
-use super::super::file::DATABASE;
+use super::super::file::{DATABASE, MAGIC};
 use super::super::place::Found;
 use super::super::{Text, Value, wal};
 use super::{Database, Rows};
@@ -43,15 +43,18 @@ impl Database {
             return;
         };
         self.has_reported.set(true);
-        if !place.is_current().unwrap_or(false) {
+        // A database with salvaged commits lacks pages, and is on record already.
+        if place.found.file.name(DATABASE).contains(wal::RECOVERED) || !place.is_current().unwrap_or(false) {
             return;
         }
         let has_written = self.has_written;
         let _closed = place.slow(move |at| {
             // A program may try any file, such as an upload that is incomplete.
             let head = wal::head(at, DATABASE)?;
-            let is_database = head.starts_with(b"SQLite format 3\0") || head == [0; 100];
-            if at.is_hidden || has_written || (is_database && !wal::is_truncated(&at.open(DATABASE, OFlags::RDONLY)?)?)
+            let is_database = head.starts_with(MAGIC) || head == [0; 100];
+            if at.is_hidden
+                || has_written
+                || (is_database && !wal::is_truncated(at, &at.open(DATABASE, OFlags::RDONLY)?)?)
             {
                 at.report(Damage::Database);
             }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use dhow_volume::Flush;
 
-use super::super::file::JOURNAL_MAGIC;
+use super::super::file::{JOURNAL_MAGIC, MAGIC};
 use super::super::place::Place;
 use super::frames::{self, FRAME_HEADER_BYTES};
 use super::{Active, u32_at};
@@ -107,7 +107,7 @@ impl Active {
         let mut record = [&[0; 4], content, &[0; 8]].concat();
         let (content, end) = record[4..].split_at_mut(content.len());
         // The first page keeps the file format "rollback journal", which `VACUUM` would set to WAL.
-        if content.starts_with(b"SQLite format 3\0") {
+        if content.starts_with(MAGIC) {
             content[18..20].fill(1);
         }
         end[..4].copy_from_slice(&checksum(content).to_be_bytes());

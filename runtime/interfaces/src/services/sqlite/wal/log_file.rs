@@ -49,7 +49,6 @@ impl Unwritten {
 pub(in super::super) struct LogFile {
     place: Rc<Place>,
     log: Arc<Active>,
-    reader: Option<OpenFile>,
     /// Present for the form of 0.5.
     translator: Option<Translator>,
     /// The sync that SQLite asks for next is not needed.
@@ -66,13 +65,12 @@ impl LogFile {
             translator: (log.suffix == JOURNAL).then(Translator::default),
             place,
             log,
-            reader: None,
             is_synced: false,
             page: 0,
         })
     }
 
-    pub(in super::super) fn read(&mut self, buffer: &mut [u8], mut offset: u64) -> io::Result<usize> {
+    pub(in super::super) fn read(&self, buffer: &mut [u8], mut offset: u64) -> io::Result<usize> {
         if offset == 0 {
             return Err(io::Error::other("the index of the write-ahead log is damaged: close all connections"));
         }
@@ -83,13 +81,13 @@ impl LogFile {
         } else if self.place.unwritten.borrow().overlaps(offset, buffer.len()) {
             self.flush()?;
         }
-        let Some(file) = self.log.file.get() else { return Ok(0) };
-        self.reader.get_or_insert_with(|| OpenFile::of(self.place.clone(), WAL, file.clone())).read(buffer, offset)
+        let Some(file) = self.log.file() else { return Ok(0) };
+        OpenFile::of(self.place.clone(), WAL, file).read(buffer, offset)
     }
 
     pub(in super::super) fn write(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
         // The header of a new file has no earlier frames to invalidate.
-        self.is_synced = offset == 0 && self.log.file.get().is_none();
+        self.is_synced = offset == 0 && self.log.file().is_none();
         let has_committed = match &mut self.translator {
             Some(translator) => translator.write(&self.place, self.log.clone(), bytes, offset)?,
             None => self.write_wal(bytes, offset)?,
@@ -153,14 +151,14 @@ impl LogFile {
             return Ok(());
         }
         self.flush()?;
-        let Some(file) = self.log.file.get().cloned() else { return Ok(()) };
+        let Some(file) = self.log.file() else { return Ok(()) };
         self.place.slow(move |at| at.dir.volume.sync_local(&file, Flush::Data))
     }
 
     /// Only a checkpoint truncates the log, to nothing, because [`len`](Self::len) is below every limit.
     pub(in super::super) fn truncate(&self, len: u64) -> io::Result<()> {
         let (log, syncs) = (self.log.clone(), self.place.syncs.get());
-        if len > 0 || log.file.get().is_none() {
+        if len > 0 || log.file().is_none() {
             return Ok(());
         }
         self.place.write(0, move |at| {

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use dhow_volume::Damage;
 
-use super::super::file::{JOURNAL, read_up_to};
+use super::super::file::JOURNAL;
+use super::frames::Frames;
 use super::index::FRAMES_MAX;
 use super::{exclude, head, is_page_size, journal, page_bytes, recovery, u32_at};
 use crate::stores::databases::DatabaseFile;
@@ -34,12 +35,12 @@ pub(super) fn is_log(at: &DatabaseFile) -> io::Result<bool> {
 }
 
 /// Tells whether the end of a log after `count` records is a zeroed sector, behind which the records go on.
-pub(super) fn has_gap(file: &File, page_bytes: u64, count: u64) -> io::Result<bool> {
+pub(super) fn has_gap(at: &DatabaseFile, file: &File, page_bytes: u64, count: u64) -> io::Result<bool> {
     let (start, len) = (|frame| journal::page(page_bytes, frame) - 4, page_bytes as usize);
-    if read_up_to(file, SECTOR_BYTES, start(count) / SECTOR_BYTES as u64 * SECTOR_BYTES as u64)? != [0; SECTOR_BYTES] {
+    if at.read(file, SECTOR_BYTES, start(count) / SECTOR_BYTES as u64 * SECTOR_BYTES as u64)? != [0; SECTOR_BYTES] {
         return Ok(false);
     }
-    let record = read_up_to(file, len + 8, start(count + 1 + (SECTOR_BYTES / len) as u64))?;
+    let record = at.read(file, len + 8, start(count + 1 + (SECTOR_BYTES / len) as u64))?;
     let (number, sum) = (u32_at(&record, 0), u32_at(&record, 4 + len));
     Ok(number != 0
         && record
@@ -48,14 +49,14 @@ pub(super) fn has_gap(file: &File, page_bytes: u64, count: u64) -> io::Result<bo
 }
 
 impl Records {
-    pub(super) fn read(file: Arc<File>, database: &File) -> io::Result<Self> {
-        let header = read_up_to(&file, 28, 0)?;
+    pub(super) fn read(at: &DatabaseFile, file: Arc<File>, database: &File) -> io::Result<Self> {
+        let header = at.read(&file, 28, 0)?;
         let stated = Some(u64::from(u32_at(&header, 24))).filter(is_page_size);
-        let page_bytes = page_bytes(database)?.or(stated).unwrap_or(dhow_volume::PAGE_BYTES);
+        let page_bytes = page_bytes(at, database)?.or(stated).unwrap_or(dhow_volume::PAGE_BYTES);
         let (mut pages, mut count, mut database_pages) = (BTreeMap::new(), 0, u32_at(&header, 16));
         let is_whole = loop {
             let (offset, len) = (journal::page(page_bytes, count), page_bytes as usize);
-            let record = read_up_to(&file, len + 8, offset - 4)?;
+            let record = at.read(&file, len + 8, offset - 4)?;
             match u32_at(&record, 0) {
                 // A log without a complete header has had no commit, unless it was cut.
                 _ if record.len() < 4 => break count == 0 && !recovery::is_marked(database),
@@ -67,7 +68,7 @@ impl Records {
             count += 1;
         };
         // The database's header has its length, if its two change counters agree.
-        let first = pages.get(&1).map_or_else(|| read_up_to(database, 100, 0), |at| read_up_to(&file, 100, *at))?;
+        let first = pages.get(&1).map_or_else(|| at.read(database, 100, 0), |offset| at.read(&file, 100, *offset))?;
         if u32_at(&first, 24) == u32_at(&first, 92) && u32_at(&first, 28) > 0 {
             database_pages = u32_at(&first, 28);
         }
@@ -97,7 +98,7 @@ impl Records {
     pub(in super::super) fn conclude(&self, at: &DatabaseFile, is_good: bool) -> io::Result<()> {
         let database = if self.is_pending(at)? { exclude(at)? } else { None };
         // Pages of zeros can look like a gap, so that must not cost the records before it.
-        let is_damaged = !is_good || has_gap(&self.file, self.page_bytes, self.count)?;
+        let is_damaged = !is_good || has_gap(at, &self.file, self.page_bytes, self.count)?;
         database.map_or(Ok(()), |database| self.finish(at, &database.0, is_good, is_damaged))
     }
 
@@ -107,7 +108,13 @@ impl Records {
         }
         if applies {
             let len = if self.is_empty() { 0 } else { self.database_pages };
-            recovery::copy_pages(at, database, (&self.file, self.page_bytes), &self.pages, len)?;
+            recovery::copy_pages(
+                Frames { at, file: &self.file, page_bytes: self.page_bytes },
+                database,
+                &self.pages,
+                len,
+            )?;
+            recovery::announce_change(at, database)?;
         }
         if self.is_pending(at)? { recovery::end(at, database, JOURNAL, is_damaged) } else { Ok(()) }
     }

@@ -1,4 +1,4 @@
-//! Applies the log of a database that no connection uses, and reports lost commits. All calls block.
+//! Applies the log of a database that no transaction uses, and reports lost commits. All calls block.
 //!
 //! A log is verified before the first write, and only whole transactions are applied.
 
@@ -6,22 +6,22 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use dhow_files::if_found;
-use dhow_volume::{Damage, Flush, Offset};
+use dhow_volume::{Damage, Flush, Offset, WAIT_MAX};
 use rustix::fs::{self as sys, OFlags, XattrFlags};
 
-use super::super::file::{DATABASE, JOURNAL, WAL, read_up_to, write_within_quota};
-use super::frames::{self, Commits};
+use super::super::file::{DATABASE, JOURNAL, MAGIC, WAL, write_within_quota};
+use super::frames::{self, Commits, Frames};
 use super::index::FRAMES_MAX;
-use super::{Active, Locks, Records, exclude, has_journal, overdraft, page_bytes, records, u32_at};
+use super::{Active, Records, exclude, has_journal, overdraft, page_bytes, records, salvage, u32_at};
 use crate::stores::databases::DatabaseFile;
 
 /// An extended attribute of a database whose log has commits. It reveals the loss of the log, and stays on this disk.
 const LOGGED: &str = "user.dhow.logged";
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) fn mark(database: &File) {
     let _unsupported = sys::fsetxattr(database, LOGGED, b"1", XattrFlags::empty());
@@ -51,14 +51,15 @@ pub(super) fn recover(at: &DatabaseFile, creates: bool) -> io::Result<Option<Rec
     }
     let Some(database) = exclude(at)? else { return Ok(None) };
     if records::is_log(at)? {
-        return Records::read(at.open(JOURNAL, OFlags::RDONLY)?.into(), &database.0).map(Some);
+        return Records::read(at, at.open(JOURNAL, OFlags::RDONLY)?.into(), &database.0).map(Some);
     } else if has_journal(at)? {
         return Ok(None);
     } else if has_wal {
         apply_wal(at, &database.0)?;
     } else if at.is_hidden
-        && let (Some(file), Some(page_bytes)) = (if_found(at.open(JOURNAL, OFlags::RDONLY))?, page_bytes(&database.0)?)
-        && records::has_gap(&file, page_bytes, 0)?
+        && let (Some(file), Some(page_bytes)) =
+            (if_found(at.open(JOURNAL, OFlags::RDONLY))?, page_bytes(at, &database.0)?)
+        && records::has_gap(at, &file, page_bytes, 0)?
     {
         // It is a log of 0.5 whose header is lost.
         at.report(Damage::Log);
@@ -82,74 +83,118 @@ fn end_orphan(at: &DatabaseFile, suffix: &str) -> io::Result<()> {
 }
 
 fn keep(at: &DatabaseFile, suffix: &str) -> io::Result<()> {
-    at.rename(suffix, at, &format!("{suffix}.damaged"))
+    salvage::keep(at, suffix, &format!("{suffix}.damaged"))
 }
 
 /// Applies a `-wal` file that a crash has left or that was imported. The caller has locked the database.
 pub(super) fn apply_wal(at: &DatabaseFile, database: &File) -> io::Result<()> {
     let Some(file) = if_found(at.open(WAL, OFlags::RDONLY))? else { return Ok(()) };
-    let stated = frames::page_bytes(&file)?;
-    let Some(page_bytes) = stated.or(page_bytes(database)?) else {
+    let Some(page_bytes) = frames::page_bytes(at, &file)?.or(page_bytes(at, database)?) else {
         return Err(io::Error::other("neither the file nor its `-wal` file is from SQLite"));
     };
-    let commits = frames::scan(&file, page_bytes, 0..FRAMES_MAX + 1)?;
-    if commits.invalid > FRAMES_MAX {
-        return Err(io::Error::other(format!("its log exceeds {FRAMES_MAX} pages: open and close it with `sqlite3`")));
-    }
-    let has_lost_header = stated.is_none() && is_marked(database) && file.metadata()?.len() > page_bytes;
-    let is_damaged = has_lost_header || frames::has_lost_commits(&file, page_bytes, commits.invalid)?;
-    apply_commits(at, database, (&file, page_bytes), &commits, is_damaged)
+    let log = Frames { at, file: &file, page_bytes };
+    let scanned = verify(at, || {
+        let commits = log.scan(0..FRAMES_MAX + 1)?;
+        if commits.invalid > FRAMES_MAX {
+            let why = format!("its log exceeds {FRAMES_MAX} pages: open and close it with `sqlite3`");
+            return Err(io::Error::other(why));
+        }
+        let has_lost_header =
+            frames::page_bytes(at, &file)?.is_none() && is_marked(database) && file.metadata()?.len() > page_bytes;
+        let is_damaged = has_lost_header || commits.is_unreadable || log.has_lost_commits(commits.invalid)?;
+        Ok(Scanned { commits, is_damaged })
+    })?;
+    apply_commits(log, database, scanned)
 }
 
-fn apply_commits(
-    at: &DatabaseFile,
-    database: &File,
-    (file, page_bytes): (&File, u64),
-    commits: &Commits,
+struct Scanned {
+    commits: Commits,
     is_damaged: bool,
-) -> io::Result<()> {
-    if is_damaged {
-        at.report(Damage::Log);
+}
+
+/// Scans a log and reports any damage. A copy of the volume may then repair it, so it is scanned again.
+fn verify(at: &DatabaseFile, scan: impl Fn() -> io::Result<Scanned>) -> io::Result<Scanned> {
+    let scanned = scan()?;
+    if !scanned.is_damaged {
+        return Ok(scanned);
     }
-    let is_ahead = is_damaged && frames::is_ahead(database, file, page_bytes, commits)?;
-    copy_pages(at, database, (file, page_bytes), &commits.pages, if is_ahead { 0 } else { commits.database_pages })?;
+    at.report(Damage::Log);
+    let volume = &at.dir.volume;
+    let deadline = Instant::now() + WAIT_MAX;
+    while volume.comparison().holds_changes {
+        volume.check()?;
+        if Instant::now() >= deadline {
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "timed out waiting for the repair of the database's log",
+            ));
+        }
+        std::thread::sleep(REPAIR_POLL_INTERVAL);
+    }
+    if volume.is_replicated() { scan() } else { Ok(scanned) }
+}
+
+fn apply_commits(log: Frames<'_>, database: &File, Scanned { commits, is_damaged }: Scanned) -> io::Result<()> {
+    let at = log.at;
+    let is_ahead = is_damaged && log.is_ahead(database, &commits)?;
+    copy_pages(log, database, &commits.pages, if is_ahead { 0 } else { commits.database_pages })?;
+    announce_change(at, database)?;
+    if is_damaged {
+        salvage::write_recovered(log, database, commits.end);
+    }
     unmark(database);
-    if at.names(WAL, file)? { end(at, database, WAL, is_damaged) } else { Ok(()) }
+    if at.names(WAL, log.file)? { end(at, database, WAL, is_damaged) } else { Ok(()) }
 }
 
 /// Copies pages from their offsets in a log, and gives the database its length. With a length of zero it copies nothing.
 pub(super) fn copy_pages(
-    at: &DatabaseFile,
+    log: Frames<'_>,
     database: &File,
-    (file, page_bytes): (&File, u64),
     pages: &BTreeMap<u32, u64>,
     database_pages: u32,
 ) -> io::Result<()> {
-    let (dir, mut page, len) = (&*at.dir, vec![0; page_bytes as usize], u64::from(database_pages) * page_bytes);
     // A program that has emptied its database does not want the pages back.
-    if len > 0 && database.metadata()?.len() > 0 {
-        // After a power cut, all this has to be repeated.
-        dir.volume.sync_local(file, Flush::Data)?;
-        for (number, offset) in pages.range(1..=database_pages) {
-            file.read_exact_at(&mut page, *offset)?;
-            write_within_quota(dir, database, &page, u64::from(number - 1) * page_bytes, 2 * overdraft(dir))?;
-        }
-        if database.metadata()?.len() != len {
-            dir.volume.set_len(database, len)?;
-        }
+    if database_pages == 0 || database.metadata()?.len() == 0 {
+        return Ok(());
     }
-    // Commits in WAL mode leave the change counter alone, on which the cache of a connection in rollback mode relies.
-    let mut header = read_up_to(database, 96, 0)?;
-    if header.len() == 96 && header.starts_with(b"SQLite format 3\0") {
+    // After a power cut, all this has to be repeated.
+    log.at.dir.volume.sync_local(log.file, Flush::Data)?;
+    write_pages(log, database, pages, database_pages, 2 * overdraft(&log.at.dir))
+}
+
+/// Writes pages of a log to a file of `database_pages`, up to `excess` bytes beyond the volume's size.
+pub(super) fn write_pages(
+    Frames { at, file, page_bytes }: Frames<'_>,
+    to: &File,
+    pages: &BTreeMap<u32, u64>,
+    database_pages: u32,
+    excess: u64,
+) -> io::Result<()> {
+    for (number, offset) in pages.range(1..=database_pages) {
+        let page = at.read(file, page_bytes as usize, *offset)?;
+        if page.len() as u64 != page_bytes {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        write_within_quota(at, to, &page, u64::from(number - 1) * page_bytes, excess)?;
+    }
+    let len = u64::from(database_pages) * page_bytes;
+    if to.metadata()?.len() == len { Ok(()) } else { at.dir.volume.set_len(to, len) }
+}
+
+/// Raises the change counter and syncs the database. Commits in WAL mode leave that counter alone, on which the cache of a
+/// connection in rollback mode relies.
+pub(super) fn announce_change(at: &DatabaseFile, database: &File) -> io::Result<()> {
+    let mut header = at.read(database, 96, 0)?;
+    if header.len() == 96 && header.starts_with(MAGIC) {
         let counter = u32_at(&header, 24);
-        for at in [24, 92] {
-            if u32_at(&header, at) == counter {
-                header[at..at + 4].copy_from_slice(&counter.wrapping_add(1).to_be_bytes());
+        for field in [24, 92] {
+            if u32_at(&header, field) == counter {
+                header[field..field + 4].copy_from_slice(&counter.wrapping_add(1).to_be_bytes());
             }
         }
-        dir.volume.write(database, Offset::At(0), &header)?;
+        at.dir.volume.write(database, Offset::At(0), &header)?;
     }
-    dir.volume.sync_local(database, Flush::Data)
+    at.dir.volume.sync_local(database, Flush::Data)
 }
 
 /// Removes a log durably, or keeps it under another name.
@@ -160,24 +205,28 @@ pub(super) fn end(at: &DatabaseFile, database: &File, suffix: &str, is_damaged: 
 }
 
 impl Active {
-    /// Returns the committed frames that are not in the database.
-    fn pending(&self) -> Range<u64> {
-        let (generation, flushed) = *self.flushed.lock();
-        self.index.copied().max(if generation == self.index.generation() { flushed } else { 0 })..self.index.end()
+    /// Scans frames that the index knows to be committed.
+    fn scan(&self, file: &File, frames: Range<u64>) -> io::Result<Scanned> {
+        verify(&self.at, || {
+            let commits = self.frames(file).scan(frames.clone())?;
+            Ok(Scanned { is_damaged: commits.invalid < frames.end, commits })
+        })
     }
 
-    /// Copies all commits to the database, unless a transaction is open. SQLite's next checkpoint repeats that.
-    pub(super) fn flush(self: &Arc<Self>) -> io::Result<()> {
-        let locks = Locks::new(self.clone());
-        let Some(file) = self.file.get().filter(|_| self.suffix == WAL && !self.pending().is_empty()) else {
-            return Ok(());
-        };
-        if locks.pause()? {
-            let commits = frames::scan(file, self.page_bytes, self.pending())?;
-            copy_pages(&self.at, &self.database.0, (file, self.page_bytes), &commits.pages, commits.database_pages)?;
-            *self.flushed.lock() = (self.index.generation(), commits.end);
+    /// Returns the commits for a checkpoint, or retires the log if they are damaged.
+    pub(super) fn verified(&self, file: &File, frames: Range<u64>) -> Option<Commits> {
+        let scanned = self.scan(file, frames).ok().filter(|scanned| !scanned.is_damaged);
+        if scanned.is_none() {
+            self.retire("the database's log is damaged");
         }
-        Ok(())
+        scanned.map(|scanned| scanned.commits)
+    }
+
+    /// Retires the log if the frames of SQLite's checkpoint are damaged. It would copy them unchecked.
+    pub(in super::super) fn verify(&self) {
+        if let Some(file) = self.file().filter(|_| self.suffix == WAL) {
+            self.verified(&file, self.index.copied()..self.index.checkpoint_end());
+        }
     }
 
     /// Marks a commit that has failed while it waited for the copies. It may become visible when the log is applied.
@@ -188,18 +237,15 @@ impl Active {
         }
     }
 
-    /// Applies the log after its last connection. It uses the open files, so the commits follow a renamed database.
+    /// Applies and removes the log while no transaction uses it. It uses the open files, so the commits follow a renamed database.
     pub(super) fn apply(&self) -> io::Result<()> {
         let (at, database) = (&self.at, &self.database.0);
-        let Some(file) = self.file.get() else { return Ok(()) };
-        self.note_doubt();
+        let Some(file) = self.file() else { return Ok(()) };
         if self.suffix == JOURNAL {
-            let records = Records::read(file.clone(), database)?;
+            let records = Records::read(at, file, database)?;
             let is_whole = records.is_whole && records.count >= self.index.end();
             return records.finish(at, database, is_whole, !is_whole);
         }
-        let frames = self.pending();
-        let commits = frames::scan(file, self.page_bytes, frames.clone())?;
-        apply_commits(at, database, (file, self.page_bytes), &commits, commits.end < frames.end)
+        apply_commits(self.frames(&file), database, self.scan(&file, self.index.pending())?)
     }
 }

@@ -57,14 +57,14 @@ impl Active {
     }
 
     /// Returns the file, which the first call creates.
-    pub(super) fn created(&self, at: &DatabaseFile) -> io::Result<&File> {
+    pub(super) fn created(&self, at: &DatabaseFile) -> io::Result<Arc<File>> {
         self.check()?;
-        if let Some(file) = self.file.get() {
+        if let Some(file) = self.file() {
             return Ok(file);
         }
         let file = at.create(self.suffix, overdraft(&at.dir))?;
         at.dir.volume.sync_local(&*at.dir, Flush::All)?;
-        Ok(self.file.get_or_init(|| Arc::new(file)))
+        Ok(self.file.lock().insert(Arc::new(file)).clone())
     }
 
     /// Writes to the log, and lengthens it in advance.
@@ -76,10 +76,10 @@ impl Active {
             let len = ahead.next_multiple_of(PAGE_BYTES).min(kept).max(end);
             let added = len.div_ceil(PAGE_BYTES) - space.len.div_ceil(PAGE_BYTES);
             dir.take_beyond(SpaceNeeded::Bytes((added * PAGE_BYTES) as usize), overdraft(dir))?;
-            dir.volume.write(file, Offset::At(end), &vec![0; (len - end) as usize])?;
+            dir.volume.write(&file, Offset::At(end), &vec![0; (len - end) as usize])?;
             space.len = len;
         }
-        dir.volume.write(file, Offset::At(offset), bytes)
+        dir.volume.write(&file, Offset::At(offset), bytes)
     }
 
     pub(super) fn database_pages(&self) -> io::Result<u32> {
@@ -95,7 +95,7 @@ impl Active {
             )));
         }
         if self.database.0.metadata()?.nlink() == 0 {
-            self.retired.get_or_init(|| REPLACED);
+            self.retire(REPLACED);
             return self.check();
         }
         let (dir, mut space) = (&*at.dir, self.space.lock());
@@ -136,7 +136,7 @@ impl Active {
 
     pub(in super::super) fn shorten(&self, dir: &Dir, len: u64) -> io::Result<()> {
         self.check()?;
-        let Some(file) = self.file.get() else { return Ok(()) };
-        dir.volume.set_len(file, len).map(|()| self.space.lock().len = len)
+        let Some(file) = self.file() else { return Ok(()) };
+        dir.volume.set_len(&file, len).map(|()| self.space.lock().len = len)
     }
 }
