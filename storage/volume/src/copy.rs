@@ -9,6 +9,7 @@
 //! - After a power cut, a copy holds a prefix of the primary's history that includes everything that it confirmed.
 //! - A catch-up replaces the old state in one rename, at its `Commit`.
 //! - A copy checks all its blocks before it becomes a plain directory or is lent.
+//! - Damage that a catch-up finds in the primary's directory overwrites no block of a copy.
 //! - Names and links from a primary reach the file system only then, and no link is ever followed.
 //! - A failed write or sync is never retried: the `Replica` refuses all calls until it is opened again.
 //! - All calls block. Transport, epochs and authentication are the caller's.
@@ -18,12 +19,15 @@ mod checkpoint;
 mod clone;
 mod codec;
 mod disk;
+mod export;
 mod files;
 mod frame;
 mod log;
+mod manifest;
 mod pages;
 mod plain;
 mod replica;
+mod source;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -32,7 +36,9 @@ mod tree;
 pub use catch_up::{catch_up, catch_up_checked, position_of};
 pub use checkpoint::MANIFEST_BYTES_MAX;
 pub use clone::{clone_dir, read_archive, snapshot, verify_archive, verify_dir, write_archive};
+pub use export::{SpoolFile, export};
 pub use frame::{FRAME_BYTES_MAX, Frame};
+pub use manifest::manifest_of;
 pub use replica::{Replica, Scrub};
 
 use crate::Seq;

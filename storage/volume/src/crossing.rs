@@ -3,17 +3,23 @@
 mod descriptors;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use dhow_files::Entries;
 use parking_lot::RwLockReadGuard;
-use rustix::fs::{self as sys, FileType, XattrFlags};
+use rustix::fs::{self as sys, FileType, OFlags, XattrFlags};
 
-use crate::volume::Volume;
+use crate::checksums::Regular;
+use crate::paths::{Place, path_of, trimmed};
+use crate::reading::open_beneath;
+use crate::subscription::Queue;
+use crate::volume::{State, Volume};
 use descriptors::{Reach, Writer};
 
 /// An extended attribute of a volume's directory: a hard link from outside may remain, even after a restart of the agent.
@@ -54,6 +60,7 @@ impl Crossing<'_> {
     pub fn expose(self) {
         let _unsupported = self.mark();
         self.volume.state.lock().crossed.is_exposed = true;
+        let _logged = self.volume.checksums.as_ref().map(|checksums| checksums.forget_all());
     }
 
     /// Declares a rename to `path` to both sides. Subscriptions fail until its open files are closed. Blocks.
@@ -69,9 +76,34 @@ impl Crossing<'_> {
                     crossed.writers.extend(writers.iter().cloned());
                     crossed.outranks_snapshots = true;
                 }
-                Reach::Descriptors { .. } | Reach::Unknown => side.expose(),
+                Reach::Descriptors { .. } | Reach::Unknown => {
+                    side.expose();
+                    continue;
+                }
+            }
+            if side.forget_checksums(dir.as_fd(), path.as_ref()).is_err() {
+                side.expose();
             }
         }
+    }
+
+    /// The files at and below `path` can change elsewhere, and come back.
+    fn forget_checksums(&self, dir: BorrowedFd<'_>, path: &Path) -> io::Result<()> {
+        let Some(checksums) = &self.volume.checksums else { return Ok(()) };
+        let forget = |dir: BorrowedFd<'_>, name: &OsStr| {
+            let opened = open_beneath(dir, name, OFlags::PATH)?;
+            let locked = checksums.lock(&opened);
+            locked.map_or(Ok(()), |(_guard, file)| checksums.table().forget(file.id, 0..u64::MAX)).map(|()| opened)
+        };
+        let place = Place::find(dir, trimmed(path))?;
+        let moved = forget(place.as_fd(), &place.name)?;
+        if moved.metadata()?.is_dir() {
+            let mut entries = Entries::new(&path_of(moved.as_fd()));
+            while let Some(entry) = entries.next_entry().transpose()? {
+                forget(entry.dir, OsStr::from_bytes(entry.name().to_bytes()))?;
+            }
+        }
+        Ok(())
     }
 
     /// Not every file system has extended attributes, and a directory outside all claims has no path.
@@ -103,12 +135,15 @@ impl Volume {
         // This does not queue behind a subscriber, so opposite crossings between two volumes cannot deadlock.
         let guard = self.boundary.read_recursive();
         let mut state = self.state.lock();
+        // A backup can last for hours. It starts again as a snapshot.
+        state.queues.values_mut().filter(|queue| queue.is_deferring()).for_each(Queue::fail);
+        let has_subscriber = |state: &mut State| state.queues.values().any(|queue| queue.ended.is_none());
         if let Some(deadline) = state.crossed.wait_until {
-            self.writers.threads.wait_while_until(&mut state, |state| !state.queues.is_empty(), deadline);
+            self.writers.threads.wait_while_until(&mut state, has_subscriber, deadline);
         }
         if state.crossed.outranks_snapshots {
             self.fail_queues(&mut state);
-        } else if !state.queues.is_empty() {
+        } else if has_subscriber(&mut state) {
             return None;
         }
         Some(Crossing { volume: self, _guard: guard })
@@ -137,8 +172,17 @@ impl Volume {
         Ok(())
     }
 
+    /// Tells whether a crossing lets a file change without passing this volume.
+    pub(crate) fn may_change_unseen(&self, file: &Regular) -> bool {
+        let is_reachable =
+            |crossed: &Crossed| crossed.is_exposed || crossed.writers.iter().any(|it| it.writes(file.id.number));
+        let has_crossed = || sys::getxattr(self.dir(), CROSSED, &mut [0; 1]).is_ok();
+        let is_reachable = is_reachable(&self.state.lock().crossed);
+        is_reachable || (file.links > 1 && has_crossed())
+    }
+
     /// Forgets the writers that have been closed, and returns one of the others.
-    fn forget_closed(&self) -> Option<Writer> {
+    pub(crate) fn forget_closed(&self) -> Option<Writer> {
         let mut closed = self.state.lock().crossed.writers.clone();
         closed.retain(|writer| !writer.is_open());
         let writers = &mut self.state.lock().crossed.writers;

@@ -1,25 +1,31 @@
-//! The damaged databases that a node has seen in a volume, and the hold on changes while a copy is compared.
+//! The damaged files that a node has seen in a volume, and the hold on changes while they are repaired or compared.
 //!
 //! The record is outside the volume, because it describes one node's disk. An entry counts only while its evidence
-//! exists: the very file that was corrupt, or the log that was kept. Damage that no copy can repair is also listed in the
+//! exists: the very file that was damaged, or the log that was kept. Damage that no copy can repair is also listed in the
 //! volume, so that it stays known wherever the data goes.
 
+mod record;
+
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use dhow_files::{Access, Found};
 use parking_lot::{MappedMutexGuard, MutexGuard};
-use rustix::fs::{AtFlags, OFlags, StatxFlags, fstat, statx};
+use rustix::fs::OFlags;
 
+use crate::checksums::Regular;
+use crate::health::is_disk_fault;
 use crate::paths::path_of;
+use crate::registry::DAMAGE;
+use crate::scrub::BadPage;
 use crate::{Offset, Volume};
+pub(crate) use record::DamageRecord;
+use record::{Entry, Fault, identity};
 
-/// The version of the stored record, whose fields each end with a zero byte.
-const FORMAT: &str = "1";
 /// Maximum entries of a volume. Further damage is not recorded until one of them ends.
 const ENTRIES_MAX: usize = 16;
 /// The list in the volume. It has the format of the record, but no identities, and programs can change it.
@@ -29,13 +35,15 @@ const LIST_BYTES_MAX: u64 = 80 << 10;
 /// The endings that a database's name gets for a damaged log.
 const KEPT_LOGS: [&str; 2] = ["-wal.damaged", "-journal.damaged"];
 
-/// The damaged part of a SQLite database.
+/// A kind of damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// The database is corrupt.
+    /// SQLite has found a database corrupt.
     Database,
-    /// Its log was damaged or orphaned, so commits are lost.
+    /// The log of a database was damaged or orphaned, so commits are lost.
     Log,
+    /// A part of a file cannot be read, or does not match its checksum.
+    File,
 }
 
 /// The state of the comparison that follows damage to a replicated volume.
@@ -47,34 +55,104 @@ pub struct Comparison {
     pub holds_changes: bool,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct DamageRecord {
-    entries: Vec<Entry>,
-    /// True if a copy may still have the data without the damage.
-    is_uncompared: bool,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Entry {
-    /// The path of the database in the volume.
-    path: PathBuf,
-    /// The [`identity`] of a corrupt database. `None` for a damaged log.
-    file: Option<String>,
-}
-
 impl Volume {
-    /// Records damage to the database `name` in `dir`. If a copy is in sync, further changes wait until it has been
-    /// compared. Blocks.
+    /// Records damage to the file `name` in `dir`. If a copy is in sync, further changes wait until it has been used for a
+    /// repair, or compared. Blocks.
     pub fn report_damage(&self, dir: impl AsFd, name: &OsStr, damage: Damage) {
         let Some(entry) = self.entry(dir.as_fd(), name, damage) else { return };
-        let mut record = self.damage_record();
-        if record.entries.len() >= ENTRIES_MAX {
-            record.entries.retain(|entry| entry.evidence(self.dir()).is_some());
+        let record = self.damage_record();
+        if damage == Damage::Log || !record.entries.iter().any(|known| known.is_like(&entry)) {
+            self.add(record, entry);
         }
-        if !record.entries.contains(&entry) && record.entries.len() < ENTRIES_MAX {
-            tracing::warn!(dir = %self.dir().display(), path = ?entry.path, ?damage, "a database is damaged");
+    }
+
+    /// Records a failed read of one of the volume's files, if the disk is its cause. Blocks.
+    pub fn report_read_error(&self, file: impl AsFd, error: &io::Error) {
+        // A fenced volume fails its reads with the same error.
+        if is_disk_fault(error) && self.check().is_ok() {
+            self.record_bad_pages(file, Vec::new());
+        }
+    }
+
+    /// Records the bad pages of a file, or without any that a read has failed. Only news starts a comparison.
+    pub(crate) fn record_bad_pages(&self, file: impl AsFd, pages: Vec<BadPage>) {
+        let Some(entry) = self.entry_of(file.as_fd(), Fault::Pages(pages.clone())) else { return };
+        let mut record = self.damage_record();
+        let known = record.entries.iter_mut().find(|known| known.is_like(&entry));
+        match known.map(|known| &mut known.fault) {
+            Some(Fault::Pages(known)) if pages.is_empty() || *known == pages => {}
+            Some(Fault::Pages(known)) if pages.iter().all(|page| known.contains(page)) => {
+                *known = pages;
+                self.save(&record);
+            }
+            _ => self.add(record, entry),
+        }
+    }
+
+    /// Tells whether all these pages are on record.
+    #[cfg(feature = "copy")]
+    pub(crate) fn knows_bad_pages(&self, file: &File, pages: &[BadPage]) -> bool {
+        let Some(entry) = self.entry_of(file.as_fd(), Fault::Pages(Vec::new())) else { return false };
+        let covers = |known: &Vec<BadPage>| {
+            known.len() >= crate::scrub::BAD_PAGES_MAX || pages.iter().all(|it| known.contains(it))
+        };
+        let record = self.damage_record();
+        record.entries.iter().any(|it| it.is_like(&entry) && matches!(&it.fault, Fault::Pages(known) if covers(known)))
+    }
+
+    /// Takes a file's bad pages off the record, because all its pages have passed.
+    pub(crate) fn record_intact(&self, file: &File) {
+        if self.damage_record().entries.iter().any(|entry| matches!(entry.fault, Fault::Pages(_)))
+            && let Some(entry) = self.entry_of(file.as_fd(), Fault::Pages(Vec::new()))
+        {
+            self.remove_entries(|known| known.is_like(&entry));
+        }
+    }
+
+    /// Takes a database off the record, because its bad pages have been replaced.
+    pub(crate) fn record_repaired(&self, path: &Path) {
+        self.remove_entries(|known| known.path == path && known.fault == Fault::Database);
+    }
+
+    /// Returns the files that a repair could help, each with whether SQLite has found its damage.
+    pub(crate) fn suspects(&self) -> BTreeMap<PathBuf, bool> {
+        let mut suspects = BTreeMap::new();
+        for entry in &self.damage_record().entries {
+            if matches!(entry.fault, Fault::Database | Fault::Pages(_)) && self.evidence(entry).is_some() {
+                *suspects.entry(entry.path.clone()).or_default() |= entry.fault == Fault::Database;
+            }
+        }
+        suspects
+    }
+
+    /// Tells whether a read of a file has failed, and no scrub has followed.
+    pub(crate) fn has_unverified_damage(&self) -> bool {
+        let is_unverified = |entry: &Entry| entry.fault == Fault::Pages(Vec::new()) && entry.path != Path::new(".");
+        self.damage_record().entries.iter().any(|entry| is_unverified(entry) && self.evidence(entry).is_some())
+    }
+
+    /// Lets changes go on if nothing is left that a copy could repair. Blocks.
+    pub fn end_repair(&self) {
+        let record = self.damage_record();
+        // A damaged log is kept only after the hold, so it has no evidence yet.
+        let is_open =
+            |it: &Entry| it.fault == Fault::Log || (it.fault != Fault::Inherited && self.evidence(it).is_some());
+        if !record.entries.iter().any(is_open) {
+            self.release_changes(record);
+        }
+    }
+
+    fn add(&self, mut record: MappedMutexGuard<'_, DamageRecord>, entry: Entry) {
+        let is_log = entry.fault == Fault::Log;
+        record.entries.retain(|known| !known.is_like(&entry));
+        if record.entries.len() >= ENTRIES_MAX {
+            record.entries.retain(|entry| self.evidence(entry).is_some());
+        }
+        if record.entries.len() < ENTRIES_MAX {
+            let damage = entry.fault.damage();
+            tracing::warn!(dir = %self.dir().display(), path = ?entry.path, ?damage, "a file of a volume is damaged");
             record.entries.push(entry);
-        } else if damage == Damage::Database {
+        } else if !is_log {
             return;
         }
         record.is_uncompared = self.is_replicated();
@@ -89,6 +167,14 @@ impl Volume {
         self.update_list(&record);
     }
 
+    fn remove_entries(&self, has_ended: impl Fn(&Entry) -> bool) {
+        let mut record = self.damage_record();
+        if record.entries.iter().any(&has_ended) {
+            record.entries.retain(|entry| !has_ended(entry));
+            self.save(&record);
+        }
+    }
+
     /// Tells whether the database is on record as corrupt. Blocks.
     pub fn is_damaged(&self, dir: impl AsFd, name: &OsStr) -> bool {
         let record = self.damage_record();
@@ -98,21 +184,26 @@ impl Volume {
 
     /// Takes a database off the record, because it has passed an integrity check. Blocks.
     pub fn report_intact(&self, dir: impl AsFd, name: &OsStr) {
-        let (entry, mut record) = (self.entry(dir.as_fd(), name, Damage::Database), self.damage_record());
-        if let Some(index) = record.entries.iter().position(|known| Some(known) == entry.as_ref()) {
-            record.entries.remove(index);
-            self.save(&record);
-        }
+        let entry = self.entry(dir.as_fd(), name, Damage::Database);
+        self.remove_entries(|known| Some(known) == entry.as_ref());
     }
 
-    /// Returns the paths of the corrupt databases and the kept logs in the volume, and updates its list. Blocks.
+    /// Returns the paths of the damaged files and the kept logs in the volume, and updates its list. Blocks.
     pub fn damage(&self) -> Vec<(PathBuf, Damage)> {
         self.update_list(&self.damage_record());
         self.damaged_files()
     }
 
     pub(crate) fn damaged_files(&self) -> Vec<(PathBuf, Damage)> {
-        self.damage_record().entries.iter().filter_map(|entry| entry.evidence(self.dir())).collect()
+        let mut files: Vec<(PathBuf, Damage)> = Vec::new();
+        for (path, damage) in self.damage_record().entries.iter().filter_map(|entry| self.evidence(entry)) {
+            match files.iter_mut().find(|(known, _)| *known == path) {
+                Some((_, known)) if damage == Damage::Database => *known = damage,
+                Some(_) => {}
+                None => files.push((path, damage)),
+            }
+        }
+        files
     }
 
     /// Sets whether another copy is in sync. Without one, changes do not wait for a comparison.
@@ -138,8 +229,14 @@ impl Volume {
 
     /// Declares that no copy needs protection from the damage up to `round`, and lets changes go on. Blocks.
     pub fn end_comparison(&self, round: u64) {
-        let mut record = self.damage_record();
-        if self.comparison().round == round && std::mem::take(&mut record.is_uncompared) {
+        let record = self.damage_record();
+        if self.comparison().round == round {
+            self.release_changes(record);
+        }
+    }
+
+    fn release_changes(&self, mut record: MappedMutexGuard<'_, DamageRecord>) {
+        if std::mem::take(&mut record.is_uncompared) {
             self.state.lock().comparison.holds_changes = false;
             self.writers.wake();
             self.save(&record);
@@ -147,20 +244,53 @@ impl Volume {
         }
     }
 
-    /// Returns `None` for a database outside the volume, and so for any on the unmanaged one.
-    fn entry(&self, dir: BorrowedFd<'_>, name: &OsStr, damage: Damage) -> Option<Entry> {
+    /// Returns the path of an open file or directory in the volume. `None` if it is outside, and so on the unmanaged one.
+    pub(crate) fn path_in(&self, file: BorrowedFd<'_>) -> Option<PathBuf> {
         let root = self.dir().canonicalize().ok()?;
-        let path = path_of(dir).read_link().ok()?.strip_prefix(&root).ok()?.join(name);
-        let file = if damage == Damage::Database { Some(identity(&root, &path)?) } else { None };
-        Some(Entry { path, file })
+        Some(path_of(file).read_link().ok()?.strip_prefix(&root).ok()?.to_owned())
+    }
+
+    fn entry(&self, dir: BorrowedFd<'_>, name: &OsStr, damage: Damage) -> Option<Entry> {
+        let fault = match damage {
+            Damage::Database => Fault::Database,
+            Damage::Log => Fault::Log,
+            Damage::File => Fault::Pages(Vec::new()),
+        };
+        Entry::new(self.dir(), self.path_in(dir)?.join(name), fault)
+    }
+
+    fn entry_of(&self, file: BorrowedFd<'_>, fault: Fault) -> Option<Entry> {
+        let path = self.path_in(file)?;
+        Entry::new(self.dir(), if path == Path::new("") { ".".into() } else { path }, fault)
+    }
+
+    fn evidence(&self, Entry { path, file, fault }: &Entry) -> Option<(PathBuf, Damage)> {
+        if *fault == Fault::Log {
+            let logs = KEPT_LOGS.map(|ending| PathBuf::from([path.as_os_str(), ending.as_ref()].join(OsStr::new(""))));
+            return logs.into_iter().find(|log| Found::open(self.dir(), log).is_ok()).map(|log| (log, Damage::Log));
+        }
+        let found = Found::open(self.dir(), path).ok().filter(|found| identity(found).as_ref() == Some(file))?;
+        let is_rewritten = match (fault, &self.checksums, Regular::of(&found)) {
+            (Fault::Pages(pages), Some(checksums), Some(file)) if !pages.is_empty() => {
+                let has_changed =
+                    |page: &BadPage| checksums.table().sums(file.id, page.number..page.number + 1) != [page.expected];
+                file.len == 0 || pages.iter().all(has_changed)
+            }
+            _ => false,
+        };
+        (!is_rewritten).then(|| (path.clone(), fault.damage()))
     }
 
     fn damage_file(&self) -> Option<PathBuf> {
-        Some(self.node.damage_dir.get()?.join(self.dir().file_name()?))
+        self.node.path_for(DAMAGE, self.dir())
     }
 
     fn damage_record(&self) -> MappedMutexGuard<'_, DamageRecord> {
-        let read = || DamageRecord::decode(&std::fs::read(self.damage_file()?).ok()?);
+        let read = || {
+            let file = self.damage_file()?;
+            let unsaved = self.node.unsaved_damage.lock().get(&file).cloned();
+            DamageRecord::decode(&unsaved.or_else(|| std::fs::read(file).ok())?)
+        };
         MutexGuard::map(self.damage.lock(), |record| {
             record.get_or_insert_with(|| read().or_else(|| self.adopt_list()).unwrap_or_default())
         })
@@ -177,10 +307,7 @@ impl Volume {
     /// Starts the record of data that has come from another node.
     fn adopt_list(&self) -> Option<DamageRecord> {
         let listed = DamageRecord::decode(&self.read_list()?)?.entries.into_iter().take(ENTRIES_MAX);
-        let adopt = |Entry { path, file }| {
-            let file = if file.is_some() { Some(identity(self.dir(), &path)?) } else { None };
-            Some(Entry { path, file })
-        };
+        let adopt = |entry: Entry| Entry::new(self.dir(), entry.path.clone(), entry.for_list().fault);
         let record = DamageRecord { entries: listed.filter_map(adopt).collect(), is_uncompared: false };
         self.save(&record);
         Some(record)
@@ -191,8 +318,7 @@ impl Volume {
         if self.damage_file().is_none() || !self.has_room() {
             return;
         }
-        let present = record.entries.iter().filter(|entry| entry.evidence(self.dir()).is_some());
-        let entries = present.map(|it| Entry { path: it.path.clone(), file: it.file.as_ref().map(|_| "-".to_owned()) });
+        let entries = record.entries.iter().filter(|entry| self.evidence(entry).is_some()).map(Entry::for_list);
         let list = DamageRecord { entries: entries.collect(), is_uncompared: false };
         let bytes = (!list.entries.is_empty()).then(|| list.encode());
         let write = || -> io::Result<()> {
@@ -214,53 +340,15 @@ impl Volume {
         let write = || -> io::Result<()> {
             file.parent().map(std::fs::create_dir_all).transpose()?;
             dhow_files::write(&file, &record.encode(), Access::Private)?;
-            file.ancestors().skip(2).take(1).try_for_each(dhow_files::sync_directory)
+            file.ancestors().skip(2).take(2).try_for_each(dhow_files::sync_directory)
         };
-        if let Err(error) = write() {
-            tracing::warn!(path = %file.display(), %error, "storing the record of a volume's damage failed");
-        }
-    }
-}
-
-impl Entry {
-    fn evidence(&self, root: &Path) -> Option<(PathBuf, Damage)> {
-        if self.file.is_some() {
-            return (identity(root, &self.path) == self.file).then(|| (self.path.clone(), Damage::Database));
-        }
-        let logs = KEPT_LOGS.map(|ending| PathBuf::from([self.path.as_os_str(), ending.as_ref()].join(OsStr::new(""))));
-        logs.into_iter().find(|log| Found::open(root, log).is_ok()).map(|log| (log, Damage::Log))
-    }
-}
-
-/// Identifies a file by its number and, because numbers are used again, by its creation time if it has one.
-fn identity(root: &Path, path: &Path) -> Option<String> {
-    let file = Found::open(root, path).ok()?;
-    let created = statx(&file, "", AtFlags::EMPTY_PATH, StatxFlags::BTIME);
-    let (seconds, nanoseconds) = created.map_or((0, 0), |stat| (stat.stx_btime.tv_sec, stat.stx_btime.tv_nsec));
-    Some(format!("{} {seconds} {nanoseconds}", fstat(&file).ok()?.st_ino))
-}
-
-impl DamageRecord {
-    fn encode(&self) -> Vec<u8> {
-        let mut bytes = format!("{FORMAT}\0{}\0", u8::from(self.is_uncompared)).into_bytes();
-        for Entry { path, file } in &self.entries {
-            for field in [path.as_os_str().as_bytes(), file.as_deref().unwrap_or_default().as_bytes()] {
-                bytes.extend(field);
-                bytes.push(0);
+        match write() {
+            Ok(()) => _ = self.node.unsaved_damage.lock().remove(&file),
+            Err(error) => {
+                tracing::warn!(path = %file.display(), %error, "storing the record of a volume's damage failed");
+                self.node.unsaved_damage.lock().insert(file, record.encode());
             }
         }
-        bytes
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut fields = bytes.split(|byte| *byte == 0);
-        fields.next().filter(|format| *format == FORMAT.as_bytes())?;
-        let mut record = Self { is_uncompared: fields.next()? == b"1", entries: Vec::new() };
-        while let (Some(path), Some(file)) = (fields.next(), fields.next()) {
-            let file = (!file.is_empty()).then(|| String::from_utf8_lossy(file).into_owned());
-            record.entries.push(Entry { path: OsStr::from_bytes(path).into(), file });
-        }
-        Some(record)
     }
 }
 
@@ -275,7 +363,7 @@ mod tests {
     /// Opens the volume as a newly started agent does.
     fn open(root: &Path) -> (Arc<Volume>, File) {
         let volumes = Volumes::default();
-        volumes.keep_damage_in(root.join("damage"));
+        volumes.keep_records_in(root.to_owned(), 0);
         (
             volumes.open_replicated(&root.join("v"), Replicated::default()).unwrap(),
             File::open(root.join("v/d")).unwrap(),
@@ -308,7 +396,7 @@ mod tests {
             assert_eq!((volume.damage(), Volume::unmanaged().damage()), (vec![(path.into(), damage)], vec![]));
             assert!(volume.has_uncompared_damage() && volume.is_damaged(&dir, name) == (damage == Damage::Database));
             // Another node has only the data.
-            fs::remove_dir_all(root.path().join("damage")).unwrap();
+            fs::remove_dir_all(root.path().join(".replication/damage")).unwrap();
             let (volume, dir) = open(root.path());
             assert!(volume.damage() == [(path.into(), damage)] && !volume.has_uncompared_damage());
             match end {
@@ -341,7 +429,9 @@ mod tests {
 
     #[test]
     fn the_stored_format_stays_readable() {
-        let stored = ["1", "1", "a.db", "7 8 9", "b.db", "", ""].join("\0").into_bytes();
+        let stored = ["1", "1", "a.db", "7 8 9", "b.db", "", "c", "inherited:1 2 3", "d", "pages:1 2 3:4=5,6=7", ""]
+            .join("\0")
+            .into_bytes();
         assert_eq!(DamageRecord::decode(&stored).unwrap().encode(), stored);
         assert!(DamageRecord::decode(&[b"2", &stored[1..]].concat()).is_none());
     }

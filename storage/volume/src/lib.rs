@@ -7,7 +7,9 @@
 //! * While a volume is replicated or has a subscriber, a change is applied and recorded under one lock. The records
 //!   therefore have the order in which the file system saw them, also if their callers have stopped waiting.
 //! * Records name files by number, because descriptors outlive `rename` and `unlink`.
-//! * Reads take no lock. A volume without subscribers makes no system call for the record.
+//! * Guests' reads take no lock. A volume without subscribers makes no system call for the record.
+//! * Each page has a checksum or none, never a wrong one (`checksums`). Every read for a copy, a snapshot or a backup is
+//!   verified, and all damage enters one record (`damage`).
 //! * A replicated volume reports no successful `sync` after a failed one, or after an I/O error in a change.
 //! * A replicated volume accepts no tree that its copies would refuse. Holes count toward no size.
 //! * A volume has one measure of size: the pages that hold data, with each file counted once (`size`).
@@ -17,6 +19,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
 
 mod change;
+mod checksums;
 #[cfg(feature = "copy")]
 mod copy;
 mod crossing;
@@ -24,7 +27,9 @@ mod damage;
 mod health;
 mod hold;
 mod paths;
+mod reading;
 mod registry;
+mod scrub;
 mod shape;
 mod size;
 mod sqlite_locks;
@@ -35,12 +40,14 @@ mod writes;
 pub use change::{Change, Entry, FileId, Kind, Record, Seq, WRITE_BYTES_MAX};
 #[cfg(feature = "copy")]
 pub use copy::{
-    CopyError, FRAME_BYTES_MAX, Frame, Limits, MANIFEST_BYTES_MAX, Position, Replica, Scrub, catch_up,
-    catch_up_checked, clone_dir, position_of, read_archive, snapshot, verify_archive, verify_dir, write_archive,
+    CopyError, FRAME_BYTES_MAX, Frame, Limits, MANIFEST_BYTES_MAX, Position, Replica, Scrub, SpoolFile, catch_up,
+    catch_up_checked, clone_dir, export, manifest_of, position_of, read_archive, snapshot, verify_archive, verify_dir,
+    write_archive,
 };
 pub use crossing::{Crossing, Mounted};
 pub use damage::{Comparison, Damage};
-pub use registry::Volumes;
+pub use registry::{Volumes, remove_records};
+pub use scrub::{Pace, Repair};
 pub use size::{NAME_BYTES, PAGE_BYTES, Usage, pages_of};
 pub use sqlite_locks::remove_sqlite_locks;
 pub use subscription::{Ended, QUEUE_BYTES_MAX, Subscription};

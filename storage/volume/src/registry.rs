@@ -1,6 +1,6 @@
 //! The open volumes of a node, by directory.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -12,10 +12,15 @@ use dhow_files::Entries;
 use parking_lot::Mutex;
 use rustix::fs::FileType;
 
+use crate::checksums::Checksums;
 use crate::damage::Damage;
+use crate::scrub::Pace;
 use crate::shape::Names;
 use crate::sqlite_locks::remove_if_lock;
 use crate::volume::{Replicated, Volume};
+
+pub(crate) const DAMAGE: &str = "damage";
+const CHECKSUMS: &str = "checksums";
 
 /// The volumes that are in use on a node. A volume stays here while a Pod or a subscription holds it.
 #[derive(Clone, Debug, Default)]
@@ -28,9 +33,45 @@ pub struct Volumes {
 #[derive(Debug, Default)]
 pub(crate) struct NodeSettings {
     pub(crate) keeps_old_formats: AtomicBool,
-    pub(crate) damage_dir: OnceLock<PathBuf>,
+    records: OnceLock<Records>,
+    checksums: Mutex<BTreeMap<PathBuf, Arc<Checksums>>>,
+    /// The records of damage for which the disk has had no room, by their files.
+    pub(crate) unsaved_damage: Mutex<BTreeMap<PathBuf, Vec<u8>>>,
     /// It outlives a volume, because a program may exit at its first failed write.
     pub(crate) out_of_space: Mutex<BTreeSet<PathBuf>>,
+}
+
+#[derive(Debug)]
+struct Records {
+    volumes: PathBuf,
+    generation: u64,
+}
+
+impl NodeSettings {
+    /// Returns the place of one kind of record about the volume in `dir`.
+    pub(crate) fn path_for(&self, kind: &str, dir: &Path) -> Option<PathBuf> {
+        Some(record_path(&self.records.get()?.volumes, kind, dir.file_name()?))
+    }
+
+    /// Returns `None` for other directories, such as those of a file server, which other nodes change too.
+    pub(crate) fn checksums_of(&self, dir: &Path) -> Option<Arc<Checksums>> {
+        let generation = self.records.get().filter(|records| dir.parent() == Some(&records.volumes))?.generation;
+        let file = self.path_for(CHECKSUMS, dir)?;
+        let new = || Arc::new(Checksums::new(dir.to_owned(), file, generation));
+        Some(self.checksums.lock().entry(dir.to_owned()).or_insert_with(new).clone())
+    }
+}
+
+/// Removes the checksums and the record of damage of a directory that is removed or replaced. Blocks.
+pub fn remove_records(dir: &Path) -> io::Result<()> {
+    let Some((volumes, name)) = dir.parent().zip(dir.file_name()) else { return Ok(()) };
+    let remove = |kind| dhow_files::if_found(std::fs::remove_file(record_path(volumes, kind, name))).map(drop);
+    [DAMAGE, CHECKSUMS].into_iter().try_for_each(remove)
+}
+
+/// `.replication` is the only directory that earlier releases do not report as an orphaned volume.
+fn record_path(volumes: &Path, kind: &str, name: &OsStr) -> PathBuf {
+    volumes.join(".replication").join(kind).join(name)
 }
 
 impl Volumes {
@@ -75,9 +116,53 @@ impl Volumes {
         self.node.keeps_old_formats.store(!allows, Ordering::Relaxed);
     }
 
-    /// Stores the records of damage in `dir`, under the names of their volumes. Only the first call has an effect.
-    pub fn keep_damage_in(&self, dir: PathBuf) {
-        self.node.damage_dir.get_or_init(|| dir);
+    /// Keeps checksums and records of damage for the directories in `volumes`. Stored checksums count only if they have
+    /// this `generation`, which must change whenever the volumes may have been written to without them. Only the first
+    /// call has an effect. Blocks.
+    pub fn keep_records_in(&self, volumes: PathBuf, generation: u64) {
+        // Leftovers only take space.
+        let _removed = dhow_files::remove_unfinished(&record_path(&volumes, CHECKSUMS, "".as_ref()));
+        self.node.records.get_or_init(|| Records { volumes, generation });
+    }
+
+    /// Verifies the volume in `dir`, gives checksums to the pages that have none, and records its damage. Blocks.
+    pub fn scrub(&self, dir: &Path, pace: Pace<'_>) -> io::Result<()> {
+        self.open(dir).scrub(pace)
+    }
+
+    /// Tells whether the volume in `dir` has not been scrubbed on this node, or not since a read has failed. Blocks.
+    pub fn needs_checksums(&self, dir: &Path) -> bool {
+        let volume = self.find(dir).unwrap_or_else(|| Volume::on_node(dir.to_owned(), None, self.node.clone()));
+        let is_incomplete = |checksums: &Arc<Checksums>| {
+            checksums.is_current();
+            !checksums.table().is_complete
+        };
+        volume.checksums.as_ref().is_some_and(is_incomplete) || volume.has_unverified_damage()
+    }
+
+    /// Stores the checksums that have waited long enough. Call it every few seconds. Blocks.
+    pub fn save_due_checksums(&self) {
+        self.save_checksums_if(Checksums::is_save_due);
+    }
+
+    /// Stores all checksums. Without this, those of the latest changes are computed again after a restart. Blocks.
+    pub fn save_checksums(&self) {
+        self.save_checksums_if(|_| true);
+    }
+
+    fn save_checksums_if(&self, is_due: impl Fn(&Checksums) -> bool) {
+        let all = self.node.checksums.lock().clone();
+        for (dir, checksums) in all {
+            if is_due(&checksums)
+                && let Err(error) = checksums.save()
+            {
+                tracing::debug!(dir = %dir.display(), %error, "storing the checksums of a volume failed");
+            }
+            drop(checksums);
+            if !dir.exists() {
+                self.node.checksums.lock().retain(|other, it| *other != dir || Arc::strong_count(it) > 1);
+            }
+        }
     }
 
     /// Returns the [damage](Volume::damage) of the volume in `dir`, which need not be open. Blocks.

@@ -1,9 +1,9 @@
 //! The queue of changes for one subscriber.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::change::{Change, Kind, Record, Seq};
+use crate::change::{Change, FileId, Kind, Record, Seq};
 use crate::volume::{State, Volume};
 
 /// Queued bytes at which writers wait for a subscriber: about an eighth of a second at 1 Gbit/s. Writes that were
@@ -11,6 +11,9 @@ use crate::volume::{State, Volume};
 pub const QUEUE_BYTES_MAX: usize = 16 << 20;
 /// The memory of a record with two short names, without its content.
 const RECORD_BYTES: usize = 256;
+
+/// The unit in which a queue remembers writes without their bytes.
+pub(crate) const DEFERRED_BLOCK_BYTES: u64 = 64 << 10;
 
 /// The reason that a subscription has no more records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,14 +35,33 @@ pub(crate) struct Queue {
     records: VecDeque<Arc<Record>>,
     pub(crate) bytes: usize,
     pub(crate) ended: Option<Ended>,
+    /// Takes the place of the records of writes and new lengths. Such a queue fails instead of making writers wait.
+    deferred: Option<BTreeMap<FileId, Deferred>>,
+}
+
+/// The changes to a file's contents that a queue has left out.
+#[derive(Debug, Default)]
+pub(crate) struct Deferred {
+    /// The numbers of the blocks of [`DEFERRED_BLOCK_BYTES`] that were written to.
+    pub(crate) blocks: BTreeSet<u64>,
+    /// The shortest length that was set.
+    cut_to: Option<u64>,
 }
 
 impl Queue {
     pub(crate) fn push(&mut self, record: Arc<Record>) {
-        if self.ended.is_none() {
-            self.bytes += weight(&record);
-            self.records.push_back(record);
+        if self.ended.is_some() || self.deferred.as_mut().is_some_and(|deferred| defer(deferred, &record.change)) {
+            return;
         }
+        self.bytes += weight(&record);
+        self.records.push_back(record);
+        if self.is_deferring() && self.bytes >= QUEUE_BYTES_MAX {
+            self.fail();
+        }
+    }
+
+    pub(crate) fn is_deferring(&self) -> bool {
+        self.deferred.is_some()
     }
 
     pub(crate) fn fail(&mut self) {
@@ -51,6 +73,23 @@ impl Queue {
         self.bytes -= weight(&record);
         Ok(Some(record))
     }
+}
+
+/// Returns whether the change needs no record.
+fn defer(deferred: &mut BTreeMap<FileId, Deferred>, change: &Change) -> bool {
+    match change {
+        Change::Write { file, offset, bytes } => {
+            let end = (offset + bytes.len() as u64).div_ceil(DEFERRED_BLOCK_BYTES);
+            deferred.entry(*file).or_default().blocks.extend(offset / DEFERRED_BLOCK_BYTES..end);
+        }
+        Change::SetLen { file, len } => {
+            let cut_to = &mut deferred.entry(*file).or_default().cut_to;
+            *cut_to = Some(cut_to.unwrap_or(u64::MAX).min(*len));
+        }
+        Change::Create { file, .. } => _ = deferred.remove(file),
+        _ => {}
+    }
+    matches!(change, Change::Write { .. } | Change::SetLen { .. })
 }
 
 fn weight(record: &Record) -> usize {
@@ -104,6 +143,28 @@ impl Subscription {
                 Ok(None) | Err(_) => return Ok(records),
             }
         }
+    }
+
+    /// Leaves out further changes to the contents of files, so that no writer waits for this subscriber. The numbers of
+    /// its records then have gaps.
+    #[cfg(feature = "copy")]
+    pub(crate) fn defer_contents(&self) {
+        self.queue(&mut self.volume.state.lock()).deferred = Some(BTreeMap::new());
+    }
+
+    /// Ends [`defer_contents`](Self::defer_contents). Queues a record for each truncation, and returns the files that must
+    /// be read again.
+    #[cfg(feature = "copy")]
+    pub(crate) fn take_deferred(&self) -> BTreeMap<FileId, Deferred> {
+        let _paused = self.volume.pause();
+        let mut state = self.volume.state.lock();
+        let queue = self.queue(&mut state);
+        let deferred = queue.deferred.take().unwrap_or_default();
+        for (file, len) in deferred.iter().filter_map(|(file, deferred)| Some((*file, deferred.cut_to?))) {
+            let change = Change::SetLen { file, len };
+            queue.push(Arc::new(Record { seq: 0, modified: std::time::UNIX_EPOCH, change }));
+        }
+        deferred
     }
 
     /// Returns the size of the queue, in the unit of [`QUEUE_BYTES_MAX`].

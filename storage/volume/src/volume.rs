@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use tokio::sync::{Notify, watch};
 
 use crate::change::{Change, FileId, Record, Seq};
+use crate::checksums::Checksums;
 use crate::crossing::Crossed;
 use crate::damage::{Comparison, DamageRecord};
 use crate::health::{DiskCalls, is_disk_fault, is_out_of_space};
@@ -53,6 +54,8 @@ pub struct Volume {
     allows_new_formats: AtomicBool,
     /// Read at its first use. Taken before `order`.
     pub(crate) damage: Mutex<Option<DamageRecord>>,
+    /// `None` for a directory that is not one of the node's volumes.
+    pub(crate) checksums: Option<Arc<Checksums>>,
     pub(crate) hold: Option<Hold>,
     /// Shared by [crossings](Self::cross), and held exclusively to attach a subscriber. Taken before `order`.
     pub(crate) boundary: RwLock<()>,
@@ -124,6 +127,7 @@ impl Volume {
     pub(crate) fn on_node(dir: PathBuf, replicated: Option<Replicated>, node: Arc<NodeSettings>) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             this: this.clone(),
+            checksums: node.checksums_of(&dir),
             dir,
             is_replicated: replicated.is_some(),
             node,
@@ -182,6 +186,17 @@ impl Volume {
     /// little-endian and not synced. Only the first call has an effect.
     pub fn keep_last_in(&self, file: File, offset: u64) {
         self.last_file.get_or_init(|| (file, offset));
+    }
+
+    /// Writes to the file of [`keep_last_in`](Self::keep_last_in). A failure other than a full disk fails the volume.
+    pub(crate) fn store_last(&self, last: Seq) -> io::Result<()> {
+        match self.last_file.get().map(|(file, offset)| file.write_all_at(&last.to_le_bytes(), *offset)) {
+            Some(Err(error)) if !is_out_of_space(&error) => {
+                self.fail(&error);
+                Err(error)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Attaches a subscriber. Blocks until the changes in progress have ended.
@@ -319,7 +334,10 @@ impl Volume {
         let shared = self.order.read();
         if !self.is_recording.load(Ordering::Relaxed) {
             self.check()?;
-            return apply(None).inspect_err(|error| self.note_if_full(error));
+            // The checksums outlive the writer, and must not count toward its memory.
+            // SAFETY: `apply` makes system calls; it may block, but suspends no coroutine.
+            return unsafe { dhow_heap::with_owner(None, || apply(None)) }
+                .inspect_err(|error| self.note_if_full(error));
         }
         drop(shared);
         let _order = loop {
@@ -423,7 +441,7 @@ impl Volume {
         self.state.lock().in_doubt.contains(&dir)
     }
 
-    fn wait_blocking(&self, is_done: impl Fn(&State) -> bool) -> io::Result<()> {
+    pub(crate) fn wait_blocking(&self, is_done: impl Fn(&State) -> bool) -> io::Result<()> {
         let (mut state, deadline) = (self.state.lock(), Instant::now() + WAIT_MAX);
         loop {
             self.check()?;
@@ -520,13 +538,7 @@ impl Recorder<'_> {
     /// Records a change that has been applied. If `describe` fails, the history has a gap and the volume fails.
     pub(crate) fn record(self, describe: impl FnOnce() -> io::Result<Option<(SystemTime, Change)>>) -> io::Result<()> {
         let Some((modified, change)) = describe().inspect_err(|error| self.0.fail(error))? else { return Ok(()) };
-        if let Some((file, offset)) = self.0.last_file.get()
-            && let Err(error) = file.write_all_at(&(self.0.last() + 1).to_le_bytes(), *offset)
-            && !is_out_of_space(&error)
-        {
-            self.0.fail(&error);
-            return Err(error);
-        }
+        self.0.store_last(self.0.last() + 1)?;
         let mut state = self.0.state.lock();
         state.last += 1;
         let record = Arc::new(Record { seq: state.last, modified, change });

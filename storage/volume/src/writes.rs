@@ -11,10 +11,12 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 use rustix::fs::{self as sys, AtFlags, FileType, Mode, OFlags, Stat, Timespec, Timestamps, UTIME_OMIT};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use crate::change::{Change, Entry, FileId, Kind, WRITE_BYTES_MAX};
+use crate::checksums::{Checksums, Regular};
 use crate::paths::{LINKS_MAX, Place, has_trailing_slash, path_of, trimmed};
 use crate::shape::{Names, check_len, check_links};
 use crate::volume::{Flush, Recorder, Volume};
@@ -31,6 +33,13 @@ pub enum Offset {
 pub struct Times {
     pub accessed: Option<SystemTime>,
     pub modified: Option<SystemTime>,
+}
+
+/// A file that only one thread changes.
+struct Locked<'a> {
+    checksums: &'a Checksums,
+    file: Regular,
+    _guard: MutexGuard<'a, ()>,
 }
 
 impl Volume {
@@ -144,7 +153,7 @@ impl Volume {
                 // The kernel then requires a directory.
                 name.push("/");
             }
-            let rename = || sys::renameat(&from, &name, &to, &to.name);
+            let rename = || self.drop_name(&to, || sys::renameat(&from, &name, &to, &to.name));
             let Some(recorder) = recorder else { return Ok(rename()?) };
             let (old, new) = (Names::one(from.name.len()), Names::one(to.name.len()));
             // If the name is invalid, the rename reports it.
@@ -184,9 +193,10 @@ impl Volume {
     fn remove(&self, dir: BorrowedFd<'_>, path: &Path, flags: AtFlags) -> io::Result<()> {
         self.change(|recorder| {
             let place = Place::find(dir, path)?;
-            let Some(recorder) = recorder else { return Ok(sys::unlinkat(&place, &place.name, flags)?) };
+            let unlink = || self.drop_name(&place, || sys::unlinkat(&place, &place.name, flags));
+            let Some(recorder) = recorder else { return Ok(unlink()?) };
             let stat = existing(&place)?;
-            sys::unlinkat(&place, &place.name, flags)?;
+            unlink()?;
             recorder.remove_names(Names::of(&place.name, &stat));
             recorder.forget_removed();
             recorder.record(|| {
@@ -194,6 +204,27 @@ impl Volume {
                 Ok(Some((modified, Change::Remove { entry, file: id(&stat) })))
             })
         })
+    }
+
+    /// Runs a call that removes or replaces a name, and frees the checksums of a file that had no other.
+    fn drop_name(&self, place: &Place<'_>, call: impl FnOnce() -> Result<(), Errno>) -> Result<(), Errno> {
+        let Some(checksums) = &self.checksums else { return call() };
+        let file = Regular::at(place, &place.name).filter(|file| file.links == 1);
+        call()?;
+        if let Some(file) = file {
+            checksums.table().release(file.id);
+        }
+        Ok(())
+    }
+
+    /// Locks a file that is about to change. Returns `None` if it can have no checksums.
+    fn lock_checksums(&self, file: BorrowedFd<'_>) -> io::Result<Option<Locked<'_>>> {
+        let Some(checksums) = &self.checksums else { return Ok(None) };
+        let Some((guard, file)) = checksums.lock(file) else { return Ok(None) };
+        if self.may_change_unseen(&file) {
+            return checksums.table().forget(file.id, 0..u64::MAX).map(|()| None);
+        }
+        Ok(Some(Locked { checksums, file, _guard: guard }))
     }
 
     /// Writes all bytes. If it fails, the part that was written is recorded. Only an append of up to
@@ -214,12 +245,23 @@ impl Volume {
         let file = file.as_fd();
         self.change(|recorder| {
             let bytes = if recorder.is_some() { &bytes[..bytes.len().min(WRITE_BYTES_MAX)] } else { bytes };
-            let start = if let Offset::At(offset) = at { offset } else { sys::fstat(file)?.st_size.unsigned_abs() };
+            let locked = self.lock_checksums(file)?;
+            let start = match (at, &locked) {
+                (Offset::At(offset), _) => offset,
+                (Offset::End, Some(locked)) => locked.file.len,
+                (Offset::End, None) => sys::fstat(file)?.st_size.unsigned_abs(),
+            };
             check_len(start.saturating_add(bytes.len() as u64))?;
-            let written = rustix::io::retry_on_intr(|| match at {
-                Offset::At(offset) => rustix::io::pwrite(file, bytes, offset),
-                Offset::End => append(file, bytes),
-            })?;
+            let write = || {
+                Ok(rustix::io::retry_on_intr(|| match at {
+                    Offset::At(offset) => rustix::io::pwrite(file, bytes, offset),
+                    Offset::End => append(file, bytes),
+                })?)
+            };
+            let written = match locked {
+                Some(Locked { checksums, file, _guard }) => checksums.write(file, start, bytes, write)?,
+                None => write()?,
+            };
             if written == 0 {
                 return if bytes.is_empty() { Ok(0) } else { Err(io::ErrorKind::WriteZero.into()) };
             }
@@ -236,6 +278,8 @@ impl Volume {
     pub fn set_len(&self, file: impl AsFd, len: u64) -> io::Result<()> {
         self.change(|recorder| {
             check_len(len)?;
+            let locked = self.lock_checksums(file.as_fd())?;
+            locked.as_ref().map(|locked| locked.checksums.before_set_len(locked.file, len)).transpose()?;
             sys::ftruncate(&file, len)?;
             recorder.map_or(Ok(()), |recorder| recorder.changed(file.as_fd(), |file, len| Change::SetLen { file, len }))
         })

@@ -2,7 +2,9 @@
 
 use super::{Fleet, VISITS, change_boot, count_in, holds};
 use crate::harness::{eventually, get_once, launcher, own_address, reserve_processors};
+use dhow_testing::{Disk, FileSystem, Namespace, ON_FULL_DISKS, SectorFault};
 use std::fs;
+use std::sync::Arc;
 
 impl Fleet {
     /// Kills the nodes. The primary's state then looks as it does after a power cut.
@@ -41,7 +43,7 @@ fn a_site_fails_over_at_once_and_returns_from_a_power_cut_offline() {
         let data = fleet.dir.path().join(name);
         let agent = launcher()
             .agent(&data, &fleet.server.url)
-            .args(dhow_testing::ON_FULL_DISKS)
+            .args(ON_FULL_DISKS)
             .flag("--node-ip", own_address(&data).to_string())
             .spawn();
         fleet.agents.insert(name.to_owned(), agent.unwrap());
@@ -107,4 +109,53 @@ fn a_killed_primary_that_differs_does_not_overwrite_its_stale_copy() {
     fs::write(fleet.path(&primary, "").join("visits"), "broken").unwrap();
     [&primary, &copy].into_iter().for_each(|name| fleet.start_agent(name));
     eventually(|| holds("the good copy is set aside", fleet.copies_aside(&copy) == 1));
+}
+
+#[test]
+fn unreadable_sectors_of_a_primary_and_its_copy_are_repaired_from_each_other() {
+    if let Err(missing) = Namespace::check_support().and_then(|()| Disk::check_flash_support()) {
+        return missing.skip();
+    }
+    let _processors = reserve_processors();
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Disk::create_flash(
+        Arc::new(Namespace::with_mounts().unwrap()),
+        &dir.path().join("disk"),
+        FileSystem::Ext4,
+        512,
+    );
+    let disk = disk.unwrap();
+    let mut fleet = Fleet::without_guest(0);
+    for name in ["n1", "n2"] {
+        let agent = launcher()
+            .wrapped(disk.wrapper())
+            .agent(disk.mount_point().join(name), &fleet.server.url)
+            .args(["--token", fleet.server.dhow(&["token", "create", "--agent"]).trim(), "--name", name])
+            .args(ON_FULL_DISKS)
+            .flag("--node-ip", own_address(&fleet.dir.path().join(name)).to_string())
+            .flag("--scrub-period", "2s")
+            .start();
+        fleet.agents.insert(name.to_owned(), agent.unwrap());
+    }
+    fleet.deploy(&VISITS.replace("CLASS", "replicated"));
+    let [primary, copy] = fleet.in_sync(2).try_into().unwrap();
+    let volumes = |node: &str| disk.path().join(node).join("volumes");
+    let original = volumes(&primary).join(&fleet.volume).join("visits");
+    let copies = volumes(&copy).join(".replication/copies").join(&fleet.volume).join("files");
+    let stored = || {
+        let expected = fs::read(&original).map_err(|error| error.to_string())?;
+        let mut files = fs::read_dir(&copies).unwrap().map(|entry| entry.unwrap().path());
+        files.find(|file| fs::read(file).is_ok_and(|bytes| bytes == expected)).ok_or("the copy differs".to_owned())
+    };
+    for is_primary in [true, false] {
+        fleet.visit();
+        let stored_file = eventually(stored);
+        let expected = fs::read(&original).unwrap();
+        disk.damage(if is_primary { &original } else { &stored_file }, 0, SectorFault::Unreadable).unwrap();
+        eventually(stored);
+        assert_eq!(fs::read(&original).unwrap(), expected);
+        assert_eq!(fleet.in_sync(2), [primary.clone(), copy.clone()]);
+    }
+    assert_eq!(fleet.visit(), primary);
+    assert!(fleet.server.dhow(&["get", "events", "-A"]).contains("VolumeRepaired"));
 }

@@ -40,7 +40,18 @@ impl Fleet {
 
     fn zero_page(&self, node: &str) {
         let file = fs::File::options().write(true).open(self.database(node)).unwrap();
+        let modified = file.metadata().unwrap().modified().unwrap();
         file.write_all_at(&[0; 4096], 100 * 4096).unwrap();
+        file.set_modified(modified).unwrap();
+    }
+
+    /// Damages the database as it could be damaged under a release without checksums.
+    fn zero_page_unnoticed(&mut self, node: &str) {
+        self.stop_agent(node);
+        self.zero_page(node);
+        fs::remove_file(self.path(node, ".replication/checksums")).unwrap();
+        self.start_agent(node);
+        eventually(|| self.ask("/rows"));
     }
 
     #[track_caller]
@@ -50,43 +61,48 @@ impl Fleet {
 }
 
 #[test]
-fn a_good_copy_takes_over_from_a_corrupt_database_and_an_equal_one_does_not() {
+fn a_copy_repairs_a_corrupt_database_even_if_it_is_behind_and_an_equal_one_does_not_take_over() {
     let _processors = reserve_processors();
     let mut fleet = Fleet::with_ledger();
-    let first = fleet.in_sync(2).remove(0);
-    assert!(fleet.database(&first).with_extension("db-wal").exists(), "a new cluster writes the new formats");
-    fleet.ask("/append/1").unwrap();
-    let epoch = fleet.record()["epoch"].take();
-    fleet.zero_page(&first);
-    eventually(|| holds("it is repaired", fleet.ask("/check")? == "ok" && fleet.copies_aside(&first) == 1));
+    let [primary, copy] = fleet.in_sync(2).try_into().unwrap();
+    let intact = |fleet: &Fleet| holds("it is repaired", fleet.ask("/check")? == "ok");
+    eventually(|| fleet.ask("/append/1"));
+    assert!(fleet.database(&primary).with_extension("db-wal").exists(), "a new cluster writes the new formats");
+    fleet.zero_page(&primary);
+    eventually(|| intact(&fleet));
     assert_eq!(fleet.ask("/rows").unwrap(), "1");
     fleet.await_damage(false);
-    assert_ne!(fleet.record()["epoch"], epoch, "the copy has taken over");
-    // If the first node is repaired before the new Pod is scheduled, the Pod and the primary can return to it.
-    let [primary, copy] = fleet.in_sync(2).try_into().unwrap();
 
-    // Damage that the node has not seen reaches a copy that is behind.
+    // No program reads this damage, so the catch-up must find it.
     fleet.stop_agent(&copy);
     fleet.zero_page(&primary);
     eventually(|| fleet.ask("/append/2"));
     fleet.start_agent(&copy);
+    assert_eq!(fleet.in_sync(2), [primary.clone(), copy.clone()]);
+    assert!(fs::read(fleet.database(&primary)).unwrap()[100 * 4096..][..4096] != [0; 4096]);
+    eventually(|| intact(&fleet));
+
+    fleet.stop_agent(&copy);
+    eventually(|| fleet.ask("/append/3"));
+    fleet.zero_page_unnoticed(&primary);
+    fleet.start_agent(&copy);
     fleet.in_sync(2);
     let epoch = fleet.record()["epoch"].take();
     assert_ne!(fleet.ask("/check").unwrap_or_default(), "ok");
-    fleet.ask("/append/3").unwrap();
+    fleet.ask("/append/4").unwrap();
     fleet.await_damage(true);
     let aside = fleet.copies_aside(&primary) + fleet.copies_aside(&copy);
-    assert_eq!((fleet.record()["epoch"].take(), aside), (epoch, 1));
+    assert_eq!((fleet.record()["epoch"].take(), aside), (epoch, 0));
 }
 
 #[test]
-fn known_corruption_outlasts_a_restart_and_a_failover_and_reaches_no_backup_or_stale_copy() {
+fn known_corruption_outlasts_a_restart_and_a_failover_fails_a_backup_and_reaches_no_stale_copy() {
     let _processors = reserve_processors();
     let mut fleet = Fleet::with_ledger();
     let [primary, copy] = fleet.in_sync(2).try_into().unwrap();
     fleet.stop_agent(&copy);
     eventually(|| fleet.ask("/append/1"));
-    fleet.zero_page(&primary);
+    fleet.zero_page_unnoticed(&primary);
     assert_ne!(fleet.ask("/check").unwrap_or_default(), "ok");
     fleet.stop_agent(&primary);
     [&primary, &copy].into_iter().for_each(|name| fleet.start_agent(name));

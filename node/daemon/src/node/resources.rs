@@ -32,6 +32,7 @@ use crate::guests::credentials::LateCredentials;
 use crate::last_known::LastKnown;
 use crate::last_known::secret_key::KeepSecrets;
 use crate::layout::Layout;
+use crate::storage::checksums;
 use crate::update::Updates;
 
 /// Maximum wait for peers to acknowledge the shutdown. Those that are gone never do.
@@ -48,16 +49,19 @@ pub(super) struct DataDir {
     pub(super) layout: Layout,
     pub(super) last_known: Arc<LastKnown>,
     pub(super) lock: Lock,
+    pub(super) checksums_generation: u64,
 }
 
 impl DataDir {
     pub(super) async fn open(path: &Path, keep_secrets: &KeepSecrets) -> Result<Self, NodeError> {
         let layout = Layout::new(path);
         layout.create().map_err(|source| NodeError::DataDir { path: path.to_owned(), source })?;
+        let predecessor = checksums::last_owner(path);
         let lock = own(path).await?;
+        let checksums_generation = checksums::generation(path, &predecessor);
         let last_known = LastKnown::open(&layout, keep_secrets)
             .map_err(|source| NodeError::SecretsKey { path: keep_secrets.path(path), source })?;
-        Ok(Self { layout, last_known: Arc::new(last_known), lock })
+        Ok(Self { layout, last_known: Arc::new(last_known), lock, checksums_generation })
     }
 }
 

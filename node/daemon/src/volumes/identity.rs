@@ -14,9 +14,6 @@ use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 use super::removal::if_there;
 
-/// The directory in `volumes` with the records of damage, each of which describes one directory.
-pub(crate) const DAMAGE_DIR: &str = ".replication/damage";
-
 /// Stands for the creation time of a directory that was found missing.
 const LOST: u64 = u64::MAX;
 
@@ -75,9 +72,9 @@ pub(crate) fn install<T, E: From<io::Error>>(dir: &Path, rename: impl FnOnce() -
     rename()
 }
 
-/// Makes the next directory of this name the volume's own, and drops the record of damage to the present one.
+/// Makes the next directory of this name the volume's own, and drops the checksums and the record of damage of the present one.
 pub(crate) fn forget(dir: &Path) -> io::Result<()> {
-    if_there(std::fs::remove_file(dir.with_file_name(DAMAGE_DIR).join(dir.file_name().unwrap_or_default())))?;
+    dhow_volume::remove_records(dir)?;
     let file = file_of(dir);
     if_there(std::fs::remove_file(&file).and_then(|()| file.parent().map_or(Ok(()), dhow_files::sync_directory)))
 }

@@ -16,16 +16,19 @@ use rustix::fs::OFlags;
 use super::checkpoint::Checkpoint;
 use super::files::{BLOCK_BYTES, Content, DAMAGED, checksum};
 use super::pages::runs;
+use super::source::{Block, Source, differs};
 use super::survey::{PASSES_MAX, Step, Walk, open_root, survey, unstable};
 use super::tree::{Effect, Tree};
-use super::{CopyError, Frame, Limits, Position, Result, disk};
-use crate::{Change, Entry, FileId, Record, Seq};
+use super::{CopyError, Frame, Limits, Position, Result};
+use crate::subscription::{DEFERRED_BLOCK_BYTES, Deferred};
+use crate::{Change, Entry, FileId, Record, Seq, Volume};
 
 /// After it has forwarded changes, the scan reads about as much before it takes more, up to this many blocks or files.
 /// Otherwise a guest that writes as fast as the copy accepts would keep it from ever finishing.
 const BURST_READS_MAX: u64 = 64;
 /// The cost of forwarding a change, apart from its data, in bytes of data.
 const CHANGE_COST_BYTES: u64 = 4096;
+const _: () = assert!(DEFERRED_BLOCK_BYTES == BLOCK_BYTES, "both are read into one buffer");
 
 /// Sends the frames from `Begin` to `Commit` that make a copy equal to the directory `plain`. Returns the number of the
 /// last change that they include.
@@ -37,17 +40,21 @@ pub fn catch_up(
     manifest: &[u8],
     from: Position,
     limits: Limits,
-    changes: impl FnMut() -> io::Result<Vec<Record>>,
-    send: impl FnMut(Frame) -> io::Result<()>,
+    mut changes: impl FnMut() -> io::Result<Vec<Record>>,
+    mut send: impl FnMut(Frame) -> io::Result<()>,
 ) -> Result<Seq> {
-    catch_up_checked(plain, manifest, (from, &[]), limits, changes, send)
+    let mut base = Checkpoint::from_manifest(manifest, limits)?;
+    base.head.position = None;
+    send_differences(Source::Plain(plain), base, from, limits, &mut changes, &mut |frame| Ok(send(frame)?))
 }
 
-/// The same as [`catch_up`], for a directory that is known to be at the positions `level` when `changes` starts. If the
+/// The same as [`catch_up`] for a volume, whose pages it verifies. New damage is recorded, and fails the call.
+///
+/// The volume is known to be at the positions `level` when `changes` starts. If the
 /// copy is at one of them, any difference in its files is damage to the directory. The call then fails with
 /// [`CopyError::Differs`], unless a guest has made a change before the difference was found.
 pub fn catch_up_checked(
-    plain: &Path,
+    volume: &Volume,
     manifest: &[u8],
     (from, level): (Position, &[Position]),
     limits: Limits,
@@ -56,7 +63,7 @@ pub fn catch_up_checked(
 ) -> Result<Seq> {
     let mut base = Checkpoint::from_manifest(manifest, limits)?;
     base.head.position.take_if(|position| !level.contains(position));
-    send_differences(plain, base, from, limits, &mut changes, &mut |frame| Ok(send(frame)?))
+    send_differences(Source::Primary(volume), base, from, limits, &mut changes, &mut |frame| Ok(send(frame)?))
 }
 
 /// Returns the position of the copy with this manifest, or `None` if it has no data yet.
@@ -66,31 +73,53 @@ pub fn position_of(manifest: &[u8], limits: Limits) -> Result<Option<Position>> 
 
 /// A `base` with a position must match the directory. Not generic, so that hashing is compiled once, at this crate's optimization level.
 pub(super) fn send_differences(
-    plain: &Path,
+    source: Source<'_>,
     base: Checkpoint,
     from: Position,
     limits: Limits,
     changes: &mut dyn FnMut() -> io::Result<Vec<Record>>,
     send: &mut dyn FnMut(Frame) -> Result<()>,
 ) -> Result<Seq> {
-    let root = open_root(plain)?;
+    send_with_deferred(source, base, from, limits, changes, &mut BTreeMap::new, send)
+}
+
+/// The same as [`send_differences`], for `changes` that leave out the contents of files until `take_deferred` is called.
+pub(super) fn send_with_deferred(
+    mut source: Source<'_>,
+    base: Checkpoint,
+    from: Position,
+    limits: Limits,
+    changes: &mut dyn FnMut() -> io::Result<Vec<Record>>,
+    take_deferred: &mut dyn FnMut() -> BTreeMap<FileId, Deferred>,
+    send: &mut dyn FnMut(Frame) -> Result<()>,
+) -> Result<Seq> {
+    let root = open_root(source.dir())?;
     let mut feed = Feed { changes, last: from.seq };
-    let tree = survey(&root, limits, || feed.take())?;
-    let unsent = tree.nodes().map(|(file, _)| file).collect();
-    let (level_at, buffer) = (base.head.position.map(|_| from.seq), vec![0; BLOCK_BYTES as usize]);
-    let mut sender = Sender { feed, send, limits, tree, unsent, base, level_at, different: None, burst: 0, buffer };
+    let tree = survey(&root, limits, || feed.take(), &mut |name, error| source.lose(name, error))?;
+    let mut sender = Sender {
+        unsent: tree.nodes().map(|(file, _)| file).collect(),
+        deferred: BTreeMap::new(),
+        level_at: base.head.position.map(|_| from.seq),
+        different: None,
+        burst: 0,
+        buffer: vec![0; BLOCK_BYTES as usize],
+        source,
+        feed,
+        send,
+        limits,
+        tree,
+        base,
+    };
     sender.send_names()?;
-    for _ in 0..PASSES_MAX {
-        sender.send_contents(&root)?;
-        sender.note_missing();
+    sender.send_passes(&root)?;
+    sender.deferred = take_deferred();
+    if !sender.deferred.is_empty() {
         sender.forward_changes()?;
-        if sender.unsent.is_empty() {
-            let seq = sender.feed.last;
-            (sender.send)(Frame::Commit { epoch: from.epoch, seq })?;
-            return Ok(seq);
-        }
+        sender.send_passes(&root)?;
     }
-    Err(unstable().into())
+    let seq = sender.feed.last;
+    (sender.send)(Frame::Commit { epoch: from.epoch, seq })?;
+    Ok(seq)
 }
 
 /// The changes of the volume, checked for gaps.
@@ -112,7 +141,8 @@ impl<C: FnMut() -> io::Result<Vec<Record>>> Feed<C> {
     }
 }
 
-struct Sender<C, S> {
+struct Sender<'a, C, S> {
+    source: Source<'a>,
     feed: Feed<C>,
     send: S,
     limits: Limits,
@@ -120,6 +150,8 @@ struct Sender<C, S> {
     tree: Tree,
     /// Nodes whose contents and time are still to be read.
     unsent: BTreeSet<FileId>,
+    /// Files that have been sent, apart from these blocks.
+    deferred: BTreeMap<FileId, Deferred>,
     /// The copy's old state. Contents are taken out of it as they are reused.
     base: Checkpoint,
     /// The change at which the directory should equal `base`.
@@ -131,7 +163,7 @@ struct Sender<C, S> {
     buffer: Vec<u8>,
 }
 
-impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sender<C, S> {
+impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sender<'_, C, S> {
     fn send_names(&mut self) -> Result<()> {
         (self.send)(Frame::Begin { root: self.tree.root, mode: self.tree.node(self.tree.root).mode })?;
         let mut seen = BTreeSet::new();
@@ -147,6 +179,20 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         Ok(())
     }
 
+    /// Sends all contents, and then all changes that the reads may have missed.
+    fn send_passes(&mut self, root: &File) -> Result<()> {
+        for _ in 0..PASSES_MAX {
+            self.send_contents(root)?;
+            self.note_missing();
+            self.forward_changes()?;
+            self.deferred.retain(|file, _| self.tree.get(*file).is_some_and(|node| node.is_file()));
+            if self.unsent.is_empty() && self.deferred.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(unstable().into())
+    }
+
     /// Makes one pass over the tree. Nodes that have moved since it started stay unsent.
     fn send_contents(&mut self, root: &File) -> Result<()> {
         let mut walk = Walk::new(root, self.tree.root);
@@ -154,10 +200,15 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         let mut matches = BTreeMap::from([(self.tree.root, self.base.tree.root)]);
         while let Some(step) = walk.next() {
             let by_path = matches.get(&step.dir).and_then(|dir| self.base.tree.lookup(*dir, &step.name));
-            let base = *matches.entry(step.file).or_insert(by_path.unwrap_or(step.file));
+            let base = by_path.unwrap_or(step.file);
+            if self.tree.get(step.file).is_some_and(|node| node.is_dir()) {
+                matches.entry(step.file).or_insert(base);
+            }
             if self.unsent.contains(&step.file) {
                 self.send_node(&mut walk, &step, base, by_path.is_some())?;
                 self.count_read()?;
+            } else if self.deferred.contains_key(&step.file) {
+                self.send_deferred(&mut walk, &step)?;
             }
             if let Some(node) = self.tree.get(step.file) {
                 walk.descend(&step, &node.entries);
@@ -178,7 +229,32 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
             let name = is_expected.then_some(step.name.as_os_str());
             self.note_difference(name.filter(|_| old.len != metadata.len()));
             self.fill(Change::SetLen { file, len: metadata.len() }, UNIX_EPOCH)?;
-            self.send_blocks((file, name), &opened, metadata.len(), &old)?;
+            self.send_blocks(step, name, &opened, metadata.len(), &old)?;
+        }
+        self.fill(Change::Touch { file }, opened.metadata()?.modified()?)
+    }
+
+    fn send_deferred(&mut self, walk: &mut Walk<'_>, step: &Step) -> Result<()> {
+        let file = step.file;
+        let is_file = self.tree.get(file).is_some_and(|node| node.is_file());
+        let opened = if is_file { walk.open(step, OFlags::RDONLY)? } else { None };
+        let Some((opened, metadata)) = opened.filter(|(_, metadata)| metadata.is_file()) else { return Ok(()) };
+        self.fill(Change::SetLen { file, len: metadata.len() }, UNIX_EPOCH)?;
+        for block in self.deferred.remove(&file).unwrap_or_default().blocks {
+            let offset = block * DEFERRED_BLOCK_BYTES;
+            let len = self
+                .source
+                .read(Block { file: &opened, name: &step.name, start: offset, replaces: false }, &mut self.buffer)?;
+            if len > 0 {
+                self.fill(
+                    Change::Write { file, offset, bytes: Bytes::copy_from_slice(&self.buffer[..len]) },
+                    UNIX_EPOCH,
+                )?;
+            }
+            self.count_read()?;
+            if self.tree.get(file).is_none() {
+                return Ok(());
+            }
         }
         self.fill(Change::Touch { file }, opened.metadata()?.modified()?)
     }
@@ -207,18 +283,15 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         }
     }
 
-    fn send_blocks(
-        &mut self,
-        (file, name): (FileId, Option<&OsStr>),
-        opened: &File,
-        len: u64,
-        old: &Content,
-    ) -> Result<()> {
+    fn send_blocks(&mut self, step: &Step, name: Option<&OsStr>, opened: &File, len: u64, old: &Content) -> Result<()> {
+        let file = step.file;
         let mut from = 0;
         while let Some(block) = old.next_block(opened, from, len) {
             from = block + 1;
             let (start, old_sum) = (block * BLOCK_BYTES, old.sums.get(&block).copied());
-            let bytes = disk::read_at(opened, &mut self.buffer, start)?;
+            let replaces = old_sum.is_some_and(|sum| sum != DAMAGED);
+            let read = self.source.read(Block { file: opened, name: &step.name, start, replaces }, &mut self.buffer)?;
+            let bytes = &self.buffer[..read];
             if !bytes.is_empty() && checksum(bytes) != old_sum {
                 let bytes = Bytes::copy_from_slice(bytes);
                 self.note_difference(name.filter(|_| old_sum != Some(DAMAGED)));
@@ -258,7 +331,7 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         }
         self.burst = cost.div_ceil(BLOCK_BYTES).min(BURST_READS_MAX);
         let damaged = self.different.as_ref().filter(|_| self.level_at == Some(self.feed.last));
-        damaged.map_or(Ok(()), |name| Err(CopyError::Differs(format!("the file {name:?}"))))
+        damaged.map_or(Ok(()), |name| Err(differs(name)))
     }
 
     fn fill(&mut self, change: Change, modified: SystemTime) -> Result<()> {

@@ -9,9 +9,10 @@ use std::path::Path;
 use super::catch_up::send_differences;
 use super::checkpoint::Checkpoint;
 use super::codec::Reader;
+use super::source::Source;
 use super::tree::{Stored, Tree};
 use super::{CopyError, FORMAT, FRAME_BYTES_MAX, Frame, Limits, Position, Replica, Result};
-use crate::Volume;
+use crate::{Pace, Volume};
 
 const MAGIC: &[u8; 8] = b"dhowarch";
 const DAMAGED: CopyError = CopyError::Damaged("the volume's archive");
@@ -23,7 +24,7 @@ pub fn snapshot(volume: &Volume, to: &Path, limits: Limits) -> Result<Vec<u8>> {
         let subscription = volume.subscribe()?;
         let from = Position { epoch: 0, seq: subscription.start() };
         let changes = &mut || subscription.take_all().map_err(io::Error::other);
-        send_differences(volume.dir(), Checkpoint::empty(), from, limits, changes, &mut |frame| {
+        send_differences(Source::Snapshot(volume), Checkpoint::empty(), from, limits, changes, &mut |frame| {
             replica.append(&frame)
         })?;
         // A fenced primary may have been replaced.
@@ -37,25 +38,40 @@ pub fn clone_dir(from: &Path, to: &Path, limits: Limits) -> Result<Vec<u8>> {
 }
 
 /// Checks that a directory still has the files with which it was made.
-pub fn verify_dir(dir: &Path, manifest: &[u8]) -> Result<()> {
+pub fn verify_dir(dir: &Path, manifest: &[u8], pace: Pace<'_>) -> Result<()> {
     let base =
         Checkpoint::from_manifest(manifest, Limits::NONE).map_err(|_| CopyError::Damaged("its list of checksums"))?;
-    send_differences(dir, base, Position::default(), Limits::NONE, &mut || Ok(Vec::new()), &mut |_| Ok(())).map(drop)
+    let source = Source::Scrubbed(dir, pace);
+    send_differences(source, base, Position::default(), Limits::NONE, &mut || Ok(Vec::new()), &mut |_| Ok(())).map(drop)
 }
 
 /// Writes the archive of a directory that nothing writes to.
-pub fn write_archive(dir: &Path, mut out: impl Write, limits: Limits) -> Result<()> {
-    out.write_all(MAGIC)?;
-    out.write_all(&[FORMAT])?;
-    let (mut body, mut crc) = (Vec::new(), 0);
-    send_all(dir, limits, |frame| {
-        body.clear();
-        frame.encode(&mut body);
-        crc = crc32c::crc32c_append(crc, &body);
-        out.write_all([(body.len() as u32).to_le_bytes(), crc.to_le_bytes()].as_flattened())?;
-        Ok(out.write_all(&body)?)
-    })?;
-    Ok(out.flush()?)
+pub fn write_archive(dir: &Path, out: impl Write, limits: Limits) -> Result<()> {
+    let mut archive = ArchiveWriter::new(out)?;
+    send_all(dir, limits, |frame| archive.write(&frame))?;
+    Ok(archive.out.flush()?)
+}
+
+pub(super) struct ArchiveWriter<W> {
+    pub(super) out: W,
+    body: Vec<u8>,
+    crc: u32,
+}
+
+impl<W: Write> ArchiveWriter<W> {
+    pub(super) fn new(mut out: W) -> Result<Self> {
+        out.write_all(MAGIC)?;
+        out.write_all(&[FORMAT])?;
+        Ok(Self { out, body: Vec::new(), crc: 0 })
+    }
+
+    pub(super) fn write(&mut self, frame: &Frame) -> Result<()> {
+        self.body.clear();
+        frame.encode(&mut self.body);
+        self.crc = crc32c::crc32c_append(self.crc, &self.body);
+        self.out.write_all([(self.body.len() as u32).to_le_bytes(), self.crc.to_le_bytes()].as_flattened())?;
+        Ok(self.out.write_all(&self.body)?)
+    }
 }
 
 /// Unpacks an untrusted archive into the new directory `to`, as [`snapshot`] does. Reads nothing past its end.
@@ -107,7 +123,9 @@ fn read_frames(input: &mut dyn Read, accept: &mut dyn FnMut(&Frame) -> Result<()
 }
 
 fn send_all(dir: &Path, limits: Limits, mut send: impl FnMut(Frame) -> Result<()>) -> Result<()> {
-    send_differences(dir, Checkpoint::empty(), Position::default(), limits, &mut || Ok(Vec::new()), &mut send).map(drop)
+    let source = Source::Plain(dir);
+    send_differences(source, Checkpoint::empty(), Position::default(), limits, &mut || Ok(Vec::new()), &mut send)
+        .map(drop)
 }
 
 fn build(to: &Path, limits: Limits, fill: impl FnOnce(&mut Replica) -> Result<()>) -> Result<Vec<u8>> {

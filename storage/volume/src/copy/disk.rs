@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use rustix::fs::{Advice, CWD, FallocateFlags, RenameFlags, SeekFrom};
+use rustix::fs::{CWD, FallocateFlags, RenameFlags, SeekFrom};
 
 #[cfg(test)]
 use super::tests::power::step;
 use crate::PAGE_BYTES;
+use crate::reading::next_data;
 
 /// Above this many files or directories, one `syncfs` replaces their individual syncs. It also waits for unrelated data.
 pub(super) const SINGLE_SYNCS_MAX: usize = 256;
@@ -90,26 +91,6 @@ pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     sync_parent(from)
 }
 
-/// Drops a file's clean pages from the cache, so that the next read shows what the disk holds.
-pub(super) fn uncache(file: &File, offset: u64, len: u64) {
-    // Without it, reads are still correct.
-    let _advised = rustix::fs::fadvise(file, offset, len.try_into().ok(), Advice::DontNeed);
-}
-
-/// Reads until `buffer` is full or the file ends, and returns the part that was read.
-pub(super) fn read_at<'a>(file: &File, buffer: &'a mut [u8], offset: u64) -> io::Result<&'a [u8]> {
-    let mut filled = 0;
-    while filled < buffer.len() {
-        match file.read_at(&mut buffer[filled..], offset + filled as u64) {
-            Ok(0) => break,
-            Ok(read) => filled += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(&buffer[..filled])
-}
-
 /// Treats the removal of something that does not exist as a success.
 pub(super) fn removed(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
@@ -123,13 +104,4 @@ pub(super) fn data_in(file: &File, mut range: Range<u64>) -> impl Iterator<Item 
         range.start = hole.map_or(range.end, |hole| hole.min(range.end));
         Some(start..range.start)
     })
-}
-
-/// Returns the first offset from `offset` on that is not in a hole, or `None` if there is none.
-pub(super) fn next_data(file: &File, offset: u64) -> Option<u64> {
-    match rustix::fs::seek(file, SeekFrom::Data(offset)) {
-        Err(rustix::io::Errno::NXIO) => None,
-        // If the file system cannot tell, the read will.
-        found => Some(found.unwrap_or(offset)),
-    }
 }

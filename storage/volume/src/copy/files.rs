@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{self as sys, AtFlags, Mode, OFlags};
 use rustix::io::Errno;
@@ -12,6 +12,8 @@ use rustix::io::Errno;
 use super::disk;
 use super::pages::{Pages, runs};
 use super::tree::Stored;
+use crate::health::is_disk_fault;
+use crate::reading::{PAGE, next_data, read_pages, uncache};
 use crate::{Change, PAGE_BYTES};
 
 /// Unit of checksums, and of the differences that a catch-up sends.
@@ -42,7 +44,7 @@ impl Content {
     /// so that the cost of a comparison depends on the data, and not on the length.
     pub(super) fn next_block(&self, file: &File, from: u64, len: u64) -> Option<u64> {
         let expected = self.sums.range(from..).next().map(|(block, _)| *block);
-        let found = (expected != Some(from)).then(|| disk::next_data(file, from * BLOCK_BYTES)).flatten();
+        let found = (expected != Some(from)).then(|| next_data(file, from * BLOCK_BYTES)).flatten();
         let next = expected.into_iter().chain(found.map(|offset| offset / BLOCK_BYTES)).min();
         next.filter(|block| *block < len.div_ceil(BLOCK_BYTES))
     }
@@ -61,6 +63,8 @@ pub(super) type Contents = BTreeMap<Stored, Content>;
 #[derive(Debug)]
 pub(super) struct Files {
     pub(super) dir: File,
+    /// The directory that keeps the bytes of damaged blocks, which a catch-up replaces.
+    replaced: PathBuf,
     pub(super) contents: Contents,
     /// Files that are not synced, each with the blocks whose checksums are out of date.
     dirty: BTreeMap<Stored, BTreeSet<u64>>,
@@ -85,6 +89,7 @@ impl Files {
         }
         Ok(Self {
             dir: File::open(path)?,
+            replaced: path.with_file_name("replaced"),
             contents,
             dirty: BTreeMap::new(),
             recovering: false,
@@ -113,11 +118,29 @@ impl Files {
             }
             self.dirty.insert(stored, BTreeSet::new());
         }
-        match change {
-            Change::Write { offset, bytes, .. } => self.write(stored, *offset, bytes),
-            Change::SetLen { len, .. } => self.set_len(stored, *len),
+        let old_len = self.content(stored).len;
+        let apply = |files: &mut Self| match change {
+            Change::Write { offset, bytes, .. } => files.write(stored, *offset, bytes),
+            Change::SetLen { len, .. } => files.set_len(stored, *len),
             _ => Ok(()),
+        };
+        let Err(error) = apply(self) else { return Ok(()) };
+        // To change a part of a page, the kernel reads it.
+        let edges = match change {
+            Change::Write { offset, bytes, .. } => [*offset, offset + bytes.len() as u64 - 1, old_len],
+            Change::SetLen { len, .. } => [*len, *len, old_len],
+            _ => return Err(error),
+        };
+        let mut has_cleared = false;
+        for block in edges.map(|offset| offset / BLOCK_BYTES).into_iter().filter(|_| is_disk_fault(&error)) {
+            if self.read_sum(stored, block)? == Some(DAMAGED) {
+                self.content(stored).set(block, Some(DAMAGED));
+                self.dirty.entry(stored).or_default().remove(&block);
+                has_cleared = true;
+            }
         }
+        self.content(stored).len = old_len;
+        if has_cleared { apply(self) } else { Err(error) }
     }
 
     /// Links an existing file into the directory. Its checksums are computed by the next [`settle`](Self::settle).
@@ -192,16 +215,32 @@ impl Files {
 
     /// Marks a block as damaged if it does not match its checksum or cannot be read.
     pub(super) fn verify(&mut self, stored: Stored, block: u64) -> io::Result<()> {
-        let found = match self.read_sum(stored, block) {
-            Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => Some(DAMAGED),
-            found => found?,
-        };
-        let content = self.content(stored);
-        if content.sums.get(&block).copied() != found {
-            content.set(block, Some(DAMAGED));
+        let found = self.read_sum(stored, block)?;
+        let expected = self.content(stored).sums.get(&block).copied();
+        if expected != found && expected != Some(DAMAGED) {
+            // A full disk must not keep the damage from being marked.
+            let _lost = self.keep_replaced(stored, block);
+            self.content(stored).set(block, Some(DAMAGED));
             self.suspect = true;
         }
         Ok(())
+    }
+
+    /// Stores the block that was read last.
+    fn keep_replaced(&self, stored: Stored, block: u64) -> io::Result<()> {
+        let len = self.buffer.iter().rposition(|byte| *byte != 0).ok_or(io::ErrorKind::NotFound)? + 1;
+        std::fs::create_dir_all(&self.replaced)?;
+        std::fs::write(self.replaced.join(format!("{}.{}", stored.0, block * BLOCK_BYTES)), &self.buffer[..len])
+    }
+
+    /// Returns a page as the disk has it, without checking it.
+    pub(super) fn read_page(&mut self, stored: Stored, offset: u64) -> io::Result<Vec<u8>> {
+        let mut page = vec![0; PAGE];
+        if self.contents.contains_key(&stored) {
+            let read = read_pages(self.file(stored)?, &mut page, offset - offset % PAGE_BYTES)?;
+            page.truncate(read.len);
+        }
+        Ok(page)
     }
 
     /// Closes the last file, so that its name is looked up again.
@@ -284,10 +323,20 @@ impl Files {
         Ok(())
     }
 
+    /// Returns [`DAMAGED`] if a page cannot be read. That page becomes a hole, because it would fail every later write to
+    /// a part of it.
     fn read_sum(&mut self, stored: Stored, block: u64) -> io::Result<Option<u128>> {
         self.file(stored)?;
         let (_, file) = self.current.as_ref().expect("the file was just opened");
-        Ok(checksum(disk::read_at(file, &mut self.buffer, block * BLOCK_BYTES)?))
+        let read = read_pages(file, &mut self.buffer, block * BLOCK_BYTES)?;
+        self.buffer[read.len..].fill(0);
+        if read.unreadable.is_empty() {
+            return Ok(checksum(&self.buffer[..read.len]));
+        }
+        self.suspect = true;
+        uncache(file, block * BLOCK_BYTES, BLOCK_BYTES);
+        read.unreadable.into_iter().try_for_each(|page| disk::write_hole(file, &[0; PAGE], page * PAGE_BYTES))?;
+        Ok(Some(DAMAGED))
     }
 
     fn content(&mut self, stored: Stored) -> &mut Content {

@@ -21,6 +21,8 @@ use bytes::BufMut as _;
 use super::codec::Reader;
 use super::tree::Stored;
 use super::{CopyError, FRAME_BYTES_MAX, Frame, Result, disk};
+use crate::health::is_disk_fault;
+use crate::reading::{read_at, uncache};
 
 const HEADER_BYTES: usize = 32;
 /// Records are written out when this much is buffered, and the file grows in steps of this size.
@@ -53,7 +55,7 @@ impl Log {
     pub(super) fn open(path: &Path, salt: u64) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         // After a failed sync, the cache can hold records that the disk does not.
-        disk::uncache(&file, 0, 0);
+        uncache(&file, 0, 0);
         Ok(Self { allocated: file.metadata()?.len(), file, salt, buffer: Vec::new(), written: 0, synced: 0 })
     }
 
@@ -78,7 +80,7 @@ impl Log {
             self.written = record.end;
         }
         let mut buffer = vec![0; SEARCH_BYTES];
-        let (rest, salt) = (disk::read_at(&self.file, &mut buffer, self.written)?, self.salt.to_le_bytes());
+        let (rest, salt) = (self.read_at(&mut buffer, self.written)?, self.salt.to_le_bytes());
         for (distance, _) in rest.array_windows().enumerate().filter(|(_, window)| **window == salt) {
             if self.read(self.written + distance as u64)?.is_some_and(|later| later.synced > self.written) {
                 return Err(DAMAGED);
@@ -125,14 +127,14 @@ impl Log {
     /// Reads the record at `offset`, if a valid one is there.
     pub(super) fn read(&self, offset: u64) -> Result<Option<Logged>> {
         let mut header = [0; HEADER_BYTES];
-        let complete = disk::read_at(&self.file, &mut header, offset)?.len() == HEADER_BYTES;
+        let complete = self.read_at(&mut header, offset)?.len() == HEADER_BYTES;
         let mut fields = Reader(&header);
         let (salt, crc, len) = (fields.u64()?, fields.u32()?, fields.u32()? as usize);
         if !complete || salt != self.salt || len > FRAME_BYTES_MAX {
             return Ok(None);
         }
         let mut buffer = vec![0; len];
-        let body = disk::read_at(&self.file, &mut buffer, offset + HEADER_BYTES as u64)?;
+        let body = self.read_at(&mut buffer, offset + HEADER_BYTES as u64)?;
         if body.len() < len || crc32c::crc32c_append(crc32c::crc32c(&header[12..]), body) != crc {
             return Ok(None);
         }
@@ -143,6 +145,10 @@ impl Log {
             end: offset + (HEADER_BYTES + len) as u64,
             synced,
         }))
+    }
+
+    fn read_at<'a>(&self, buffer: &'a mut [u8], offset: u64) -> Result<&'a [u8]> {
+        read_at(&self.file, buffer, offset).map_err(|error| if is_disk_fault(&error) { DAMAGED } else { error.into() })
     }
 
     fn write_out(&mut self) -> io::Result<()> {

@@ -9,10 +9,11 @@ use rustix::fs::{self as sys, AtFlags, Mode, OFlags, Timespec, Timestamps};
 
 use super::codec::split_time;
 use super::files::Files;
-use super::survey::{Walk, open_beneath, open_root, survey, unstable};
+use super::survey::{Walk, open_root, survey, unstable};
 use super::tree::{Node, Tree};
 use super::{Limits, Result, disk};
 use crate::Kind;
+use crate::reading::open_beneath;
 
 /// A primary cannot make a file set-user-ID or set-group-ID.
 const FILE_MODE_MASK: u32 = 0o777;
@@ -81,7 +82,7 @@ pub(super) fn build(tree: &Tree, files: &Files, scratch: &Path) -> io::Result<Pa
 pub(super) fn adopt(plain: &Path, files: &mut Files) -> Result<Tree> {
     let root = open_root(plain)?;
     // The data is on this disk already.
-    let mut tree = survey(&root, Limits::NONE, || Ok(Vec::new()))?;
+    let mut tree = survey(&root, Limits::NONE, || Ok(Vec::new()), &mut |_, error| Err(error))?;
     let mut walk = Walk::new(&root, tree.root);
     while let Some(step) = walk.next() {
         let (_, metadata) = walk.open(&step, OFlags::PATH)?.ok_or_else(unstable)?;

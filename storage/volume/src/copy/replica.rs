@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File};
-use std::io;
+use std::io::{self, Read as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +14,8 @@ use super::files::{BLOCK_BYTES, Files};
 use super::log::{self, Log};
 use super::tree::{Effect, Stored, Tree};
 use super::{CopyError, Frame, Limits, MANIFEST_BYTES_MAX, Position, Result, check_limit, disk, plain};
+use crate::health::is_disk_fault;
+use crate::reading::{CACHE_UNIT_BYTES, uncache};
 use crate::{Change, FileId, Record};
 
 /// The log is applied to the files when this much of it is unapplied, which bounds the work of a promotion.
@@ -90,13 +92,7 @@ impl Replica {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         disk::sync_parent(dir)?;
         let lock = lock(dir)?;
-        let Checkpoint { head, tree, contents } = match std::fs::read(dir.join(CHECKPOINT)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Checkpoint::empty(),
-            bytes => Checkpoint::decode(&bytes?, Limits::NONE).map_err(|error| match error {
-                CopyError::Version(_) => error,
-                _ => Damaged("the copy's checkpoint"),
-            })?,
-        };
+        let Checkpoint { head, tree, contents } = read_checkpoint(dir)?;
         let log = Log::open(&dir.join("log"), head.salt)?;
         std::fs::create_dir_all(dir.join("files"))?;
         // Both must be durable before the first checkpoint. Also, a killed process may have left a checkpoint unsynced.
@@ -182,12 +178,28 @@ impl Replica {
         }
         let progress = self.guarded(|replica| {
             let progress = replica.verify_blocks(bytes.div_ceil(BLOCK_BYTES))?;
-            if replica.files.is_damaged() {
+            // The state in memory replaces a damaged checkpoint, and a log that could become damaged.
+            let is_due = || replica.log.len() > 0 || read_checkpoint(&replica.dir).is_err();
+            if (progress == Scrub::Done && is_due()) || replica.files.is_damaged() {
                 replica.checkpoint()?;
             }
             Ok(progress)
         })?;
         self.check_intact().map(|()| progress)
+    }
+
+    /// Returns the pages of the file `path` at these offsets, for the repair of a primary. They are not checked, because a
+    /// damaged block can have good pages, and the primary has their checksums.
+    pub fn pages(&mut self, path: &Path, offsets: &[u64]) -> Result<Vec<Vec<u8>>> {
+        if !matches!(self.phase, Phase::Staging(_)) {
+            self.guarded(Self::apply_log)?;
+        }
+        let file = path.iter().try_fold(self.tree.root, |dir, name| self.tree.lookup(dir, name));
+        let Some(stored) = file.map(|file| self.tree.node(file)).filter(|node| node.is_file()).map(|node| node.stored)
+        else {
+            return Ok(Vec::new());
+        };
+        offsets.iter().map(|offset| Ok(self.files.read_page(stored, *offset)?)).collect()
     }
 
     /// Lets [`promote`](Self::promote) succeed with damaged blocks, which keep their wrong contents.
@@ -432,7 +444,9 @@ impl Replica {
             }
             let mut next = self.files.next_block(stored, from)?;
             if let Some(block) = next {
-                disk::uncache(self.files.file(stored)?, block * BLOCK_BYTES, BLOCK_BYTES);
+                if from == 0 || (block * BLOCK_BYTES).is_multiple_of(CACHE_UNIT_BYTES) {
+                    uncache(self.files.file(stored)?, block * BLOCK_BYTES, BLOCK_BYTES);
+                }
                 self.files.verify(stored, block)?;
                 next = self.files.next_block(stored, block + 1)?;
             }
@@ -466,6 +480,23 @@ impl Staged {
 
     fn discard(&self, stored: Stored, files: &mut Files) -> io::Result<()> {
         if self.reused.contains(&stored) { Ok(()) } else { files.remove(stored) }
+    }
+}
+
+/// Returns the checkpoint as the disk has it, or an empty one if there is none.
+fn read_checkpoint(dir: &Path) -> Result<Checkpoint> {
+    const DAMAGED: CopyError = Damaged("the copy's checkpoint");
+    let mut bytes = Vec::new();
+    let read = File::open(dir.join(CHECKPOINT)).and_then(|mut file| {
+        uncache(&file, 0, 0);
+        file.read_to_end(&mut bytes)
+    });
+    match read {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Checkpoint::empty()),
+        Err(error) if is_disk_fault(&error) => Err(DAMAGED),
+        Err(error) => Err(error.into()),
+        Ok(_) => Checkpoint::decode(&bytes, Limits::NONE)
+            .map_err(|error| if let CopyError::Version(_) = error { error } else { DAMAGED }),
     }
 }
 

@@ -19,6 +19,8 @@ use rustix::io::Errno;
 
 use super::tree::{Stored, Tree};
 use super::{Limits, Result, check_limit};
+use crate::health::is_disk_fault;
+use crate::reading::open_beneath;
 use crate::{Change, Entry, FileId, Kind, Record};
 
 /// Maximum passes over a tree whose files keep being moved away. After that, the scan fails.
@@ -123,12 +125,6 @@ impl<'a> Walk<'a> {
     }
 }
 
-pub(super) fn open_beneath(dir: &File, name: &OsStr, flags: OFlags) -> rustix::io::Result<File> {
-    // `NONBLOCK`, in case the name has become a FIFO.
-    let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    sys::openat(dir, name, flags, Mode::empty()).map(File::from)
-}
-
 pub(super) fn open_root(path: &Path) -> io::Result<File> {
     Ok(sys::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into())
 }
@@ -144,8 +140,16 @@ struct Found {
     entries: BTreeMap<OsString, FileId>,
 }
 
+/// Gets a name that the disk cannot read, with its error. Unless it fails, the survey leaves that name out.
+pub(super) type Lost<'a> = &'a mut dyn FnMut(&OsStr, io::Error) -> io::Result<()>;
+
 /// Returns the names as they are after the last record that `changes` has returned. All files are empty in it.
-pub(super) fn survey(root: &File, limits: Limits, mut changes: impl FnMut() -> Result<Vec<Record>>) -> Result<Tree> {
+pub(super) fn survey(
+    root: &File,
+    limits: Limits,
+    mut changes: impl FnMut() -> Result<Vec<Record>>,
+    lost: Lost<'_>,
+) -> Result<Tree> {
     let root_id = FileId(root.metadata()?.ino());
     let mut nodes = BTreeMap::new();
     for _ in 0..PASSES_MAX {
@@ -153,7 +157,7 @@ pub(super) fn survey(root: &File, limits: Limits, mut changes: impl FnMut() -> R
         while let Some(step) = walk.next() {
             if !nodes.contains_key(&step.file) {
                 complete = false;
-                nodes.extend(read(&mut walk, &step, limits)?.map(|found| (step.file, found)));
+                nodes.extend(read(&mut walk, &step, limits, lost)?.map(|found| (step.file, found)));
                 changes()?.iter().for_each(|record| replay(&mut nodes, &record.change));
             }
             if let Some(found) = nodes.get(&step.file) {
@@ -168,7 +172,7 @@ pub(super) fn survey(root: &File, limits: Limits, mut changes: impl FnMut() -> R
     Err(unstable().into())
 }
 
-fn read(walk: &mut Walk<'_>, step: &Step, limits: Limits) -> Result<Option<Found>> {
+fn read(walk: &mut Walk<'_>, step: &Step, limits: Limits, lost: Lost<'_>) -> Result<Option<Found>> {
     let Some((file, metadata)) = walk.open(step, OFlags::PATH)? else { return Ok(None) };
     let mut found = Found { kind: None, mode: metadata.mode() & 0o7777, entries: BTreeMap::new() };
     if metadata.is_file() {
@@ -178,17 +182,17 @@ fn read(walk: &mut Walk<'_>, step: &Step, limits: Limits) -> Result<Option<Found
         found.kind = Some(Kind::Symlink { target: OsString::from_vec(target.into_bytes()) });
     } else if metadata.is_dir() {
         found.kind = Some(Kind::Directory);
-        found.entries = match list(&file, limits.names) {
-            Err(Errno::NOENT) => return Ok(None),
-            entries => entries.map_err(io::Error::from)?,
-        };
+        match list(&file, limits.names, &mut found.entries, lost) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if is_disk_fault(&error) => lost(&step.name, error)?,
+            listed => listed?,
+        }
     }
     Ok(Some(found))
 }
 
 /// Lists a directory. Stops after the first entry beyond `names_max`.
-fn list(dir: &File, names_max: u64) -> rustix::io::Result<BTreeMap<OsString, FileId>> {
-    let mut entries = BTreeMap::new();
+fn list(dir: &File, names_max: u64, entries: &mut BTreeMap<OsString, FileId>, lost: Lost<'_>) -> io::Result<()> {
     for entry in sys::Dir::new(open_beneath(dir, ".".as_ref(), OFlags::RDONLY)?)? {
         let entry = entry?;
         let name = OsStr::from_bytes(entry.file_name().to_bytes());
@@ -198,13 +202,14 @@ fn list(dir: &File, names_max: u64) -> rustix::io::Result<BTreeMap<OsString, Fil
         // The entry's own number differs from `st_ino` on some file systems.
         match sys::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => continue,
-            stat => entries.insert(name.to_owned(), FileId(stat?.st_ino)),
-        };
+            Err(errno) if is_disk_fault(&errno.into()) => lost(name, errno.into())?,
+            stat => _ = entries.insert(name.to_owned(), FileId(stat?.st_ino)),
+        }
         if entries.len() as u64 > names_max {
             break;
         }
     }
-    Ok(entries)
+    Ok(())
 }
 
 fn replay(nodes: &mut BTreeMap<FileId, Found>, change: &Change) {

@@ -2,9 +2,11 @@
 
 mod crashes;
 mod damage;
+mod export;
 mod guest;
 mod hostile;
 pub(super) mod power;
+mod primary;
 mod shapes;
 
 use std::cell::RefCell;
@@ -229,7 +231,8 @@ fn an_archive_restores_its_directory_or_nothing() {
 fn deep_and_wide_trees_need_no_stack() {
     let memory = in_memory();
     let guest = Guest::new(&memory.path().join("volume"), 0);
-    let descend = |dir: fs::File| survey::open_beneath(&dir, "deep".as_ref(), rustix::fs::OFlags::RDONLY).unwrap();
+    let descend =
+        |dir: fs::File| crate::reading::open_beneath(&dir, "deep".as_ref(), rustix::fs::OFlags::RDONLY).unwrap();
     let mut dir = guest.root.try_clone().unwrap();
     for index in 0..1500 {
         guest.volume.create_dir(&dir, "deep").unwrap();
@@ -240,7 +243,7 @@ fn deep_and_wide_trees_need_no_stack() {
     let small = std::thread::Builder::new().stack_size(128 << 10);
     let cloned =
         std::thread::scope(|threads| small.spawn_scoped(threads, || clone_dir(&from, &to, LIMITS)).unwrap().join());
-    verify_dir(&to, &cloned.unwrap().unwrap()).unwrap();
+    verify_dir(&to, &cloned.unwrap().unwrap(), &mut |_| Ok(())).unwrap();
     (0..1500).fold(fs::File::open(&to).unwrap(), |dir, _| descend(dir));
     dhow_files::remove_dir_all(memory.path()).unwrap();
 }

@@ -21,7 +21,7 @@ pub(super) enum Reach {
 
 /// A descriptor that was open for writing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Writer {
+pub(crate) struct Writer {
     /// Its entry in `/proc`.
     link: PathBuf,
     file: Identity,
@@ -60,6 +60,10 @@ impl Reach {
 }
 
 impl Writer {
+    pub(super) fn writes(&self, inode: u64) -> bool {
+        self.file.0 == inode
+    }
+
     pub(super) fn is_open(&self) -> bool {
         written_by(&self.link).map_or(true, |file| file == Some(self.file))
     }

@@ -5,7 +5,7 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use dhow_replication::{Content, Point, Seq, StreamId};
 use dhow_switch::descriptors;
@@ -259,6 +259,14 @@ impl Disk {
         })
     }
 
+    /// Returns pages of a file of the copy, or none if the node has no copy with that file.
+    pub(super) fn pages(&mut self, path: &Path, offsets: &[u64]) -> Result<Vec<Vec<u8>>, CopyError> {
+        if self.paths.plain.try_exists()? || !self.paths.copy.try_exists()? {
+            return Ok(Vec::new());
+        }
+        self.with_replica(|replica| replica.pages(path, offsets))
+    }
+
     /// Checks that the data is still there, and the next part of a copy if `scrub`.
     pub(super) fn inspect(&mut self, scrub: bool) -> Result<Inspection, CopyError> {
         let file = self.paths.state.metadata().ok().map(|meta| (meta.dev(), meta.ino()));
@@ -314,7 +322,11 @@ impl Disk {
 
     fn with_replica<T>(&mut self, work: impl FnOnce(&mut Replica) -> Result<T, CopyError>) -> Result<T, CopyError> {
         let result = work(self.replica()?);
-        self.replica.take_if(|_| result.is_err());
+        if result.is_err() {
+            // The stream's next change is then out of order, which says nothing about the primary.
+            self.is_level = false;
+            self.replica = None;
+        }
         result
     }
 }
@@ -363,7 +375,7 @@ mod tests {
     use super::*;
     use crate::storage::replication::Settings;
 
-    fn disk(root: &std::path::Path) -> Disk {
+    fn disk(root: &Path) -> Disk {
         Disk::new(Paths::new(&Layout::new(root), "pvc-1").unwrap(), || Space { claimed: 1 << 20, spare: 0 })
     }
 

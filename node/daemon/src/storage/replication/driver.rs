@@ -3,6 +3,7 @@
 mod actions;
 mod comparisons;
 mod lending;
+mod repairs;
 mod reports;
 mod sender;
 mod watchdog;
@@ -46,8 +47,6 @@ const SPARE_MARGIN_BYTES: u64 = 64 << 20;
 const NO_SPACE: &str = "the volume is larger than its claim, and the disk has no room for the rest";
 /// The error that ends a life whose disk was replaced.
 const REPLACED: std::io::ErrorKind = std::io::ErrorKind::StaleNetworkFileHandle;
-/// The rest between two scrubs of a copy. The first starts with the agent.
-const SCRUB_REST: Duration = Duration::from_secs(24 * 60 * 60);
 /// The interval at which a current copy stores the time, for the message of a forced promotion.
 const SYNCED_AT_EVERY_S: i64 = 600;
 /// The time without a link after which a copy is reported as unreachable. It is longer than the rest between attempts.
@@ -95,6 +94,15 @@ impl Context {
     ) -> Result<T, CopyError> {
         let disk = self.disk.clone();
         blocking(move || disk.with(work)).await
+    }
+
+    /// Kills the containers that use the volume. They start again as soon as this node can serve it.
+    fn restart_containers(&self) {
+        if self.gate.borrow().users > 0 {
+            let mut pods = self.storage.sandboxes.live();
+            pods.retain(|pod| pod.volumes.places.values().any(|place| place.root == self.paths.plain));
+            pods.iter().flat_map(|pod| &pod.running).for_each(|(_, running)| running.container.kill());
+        }
     }
 
     fn set_access(&self, access: Result<(), String>) {
@@ -198,8 +206,6 @@ struct Driver {
     /// Streams are refused until then, after a failure of the disk.
     rests_until: Option<Instant>,
     rest: Backoff,
-    /// The start of the next scrub.
-    scrub_at: Instant,
     is_inspecting: bool,
     inputs: (mpsc::Sender<In>, mpsc::Receiver<In>),
     offers: (mpsc::Sender<Offer>, mpsc::Receiver<Offer>),
@@ -278,7 +284,6 @@ impl Driver {
             heard: (0, Instant::now()),
             rests_until: None,
             rest: COPY_REST,
-            scrub_at: Instant::now(),
             is_inspecting: false,
             #[expect(clippy::disallowed_methods, reason = "one for each volume")]
             inputs: mpsc::channel(INPUTS_QUEUED_MAX),
@@ -346,6 +351,10 @@ impl Driver {
             Event::Tick => return self.tick().await,
             Event::Stream(VolumeStream { epoch: lineages::QUESTION, stream, .. }) => {
                 self.answer_question(stream);
+                None
+            }
+            Event::Stream(VolumeStream { epoch: repairs::QUESTION, peer, stream, .. }) => {
+                self.give_pages(&peer, stream);
                 None
             }
             Event::Stream(_) if self.rests_until.is_some_and(|until| Instant::now() < until) => None,
@@ -486,7 +495,8 @@ impl Driver {
             facts.synced_at = self.synced_at.filter(|_| !record.in_sync.contains(node));
         }
         if !std::mem::replace(&mut self.is_inspecting, true) {
-            let (context, scrub) = (self.context.clone(), content == Content::Whole && self.scrub_at <= Instant::now());
+            let context = self.context.clone();
+            let scrub = content == Content::Whole && !status.is_scrubbed.load(Relaxed);
             self.tasks
                 .spawn(boxed(async move { Event::Inspected(context.on_disk(move |disk| disk.inspect(scrub)).await) }));
         }
@@ -514,7 +524,7 @@ impl Driver {
                 Some(In::Degraded(Content::Missing))
             }
             (Ok(Inspection::Copy(Scrub::Done)), _) => {
-                self.scrub_at = Instant::now() + SCRUB_REST;
+                self.context.status.is_scrubbed.store(true, Relaxed);
                 None
             }
             (Ok(_), _) => None,

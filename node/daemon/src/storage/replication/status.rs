@@ -53,6 +53,8 @@ pub(super) struct Status {
     pub(super) is_fenced: AtomicBool,
     pub(super) is_in_sync: AtomicBool,
     pub(super) has_fault: AtomicBool,
+    /// False until the copy has been scrubbed, and again when the next scrub is due.
+    pub(super) is_scrubbed: AtomicBool,
     pub(super) epoch: AtomicU64,
     pub(super) sent_bytes: AtomicU64,
     pub(super) catch_up_bytes: AtomicU64,
@@ -109,6 +111,15 @@ impl Statuses {
     /// Has the Node's list of unused copies brought up to date.
     pub(crate) fn list_copies_again(&self) {
         self.used.send_modify(|_| {});
+    }
+
+    /// Starts a scrub of each copy, unless one is running. It reads 4 MiB a second, and a catch-up repairs its findings.
+    pub(crate) fn scrub_copies(&self) {
+        self.by_name
+            .lock()
+            .values()
+            .filter_map(Weak::upgrade)
+            .for_each(|status| status.is_scrubbed.store(false, Relaxed));
     }
 
     pub(super) fn add(&self, volume: &str, handle: &str, disk: &Arc<SharedDisk>) -> Arc<Status> {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use dhow_replication::transfer::{Outcome, Place, Request, Source};
-use dhow_volume::{CopyError, Damage, Limits, Volumes};
+use dhow_volume::{CopyError, Limits, SpoolFile, Volumes};
 use parking_lot::Mutex;
 use rustix::fs::{CWD, RenameFlags};
 
@@ -56,8 +56,6 @@ enum Fault {
     Replaced(Place, PathBuf),
     #[error("{0} cannot be used: {1}; to use it as it is, delete {2:?}")]
     Damaged(Place, CopyError, PathBuf),
-    #[error("the database {1:?} in {0} is damaged: see `dhow status`")]
-    Corrupt(Place, PathBuf),
     #[error("the disk has no room for a copy")]
     NoRoom,
     #[error(transparent)]
@@ -211,19 +209,24 @@ impl Directories {
         let unlimited = Limits::new(u64::MAX);
         if matches!(source.place, Place::Snapshot(_)) {
             self.read(&source.place, |from| dhow_volume::write_archive(from, output, unlimited))?;
-        } else {
-            let damage = self.volumes.damage(&self.path(&source.place)?);
-            if let Some((path, _)) = damage.into_iter().find(|(_, damage)| *damage == Damage::Database) {
-                return Err(Fault::Corrupt(source.place.clone(), path));
-            }
-            // Sent straight from the volume, a slow receiver would hold up the guests' writes.
-            let roomier =
-                std::cmp::max_by_key(self.layout.volume_transfers(), self.layout.transfers(), |dir| room(dir));
-            let scratch = self.scratch(&roomier)?;
+            return Ok(Outcome::Done);
+        } else if source.is_unused && self.check(&source.place)? == Outcome::Missing {
+            let scratch = self.scratch(&self.layout.transfers())?;
             self.copy(source, &scratch.data(), room)?;
             dhow_volume::write_archive(&scratch.data(), output, unlimited)?;
+            return Ok(Outcome::Done);
         }
-        Ok(Outcome::Done)
+        let open_spool = || {
+            let roomier =
+                std::cmp::max_by_key(self.layout.volume_transfers(), self.layout.transfers(), |dir| room(dir));
+            // The file outlives its name.
+            let scratch = self.scratch(&roomier)?;
+            Ok(SpoolFile { file: fs::File::create_new(scratch.data())?, room: room(&roomier) })
+        };
+        let damaged =
+            self.read(&source.place, |from| dhow_volume::export(&self.volumes.open(from), output, &open_spool))?;
+        let paths: Vec<String> = damaged.iter().map(|path| path.display().to_string()).collect();
+        Ok(if paths.is_empty() { Outcome::Done } else { Outcome::Damaged(paths) })
     }
 
     /// Reads a directory, and fails if it has left its place meanwhile. Every removal and demotion starts with that
@@ -232,7 +235,7 @@ impl Directories {
         let dir = self.path(place)?;
         match self.checksums(place) {
             Some(file) if file.exists() => {
-                let verify = |dir: &Path| Ok(dhow_volume::verify_dir(dir, &fs::read(&file)?));
+                let verify = |dir: &Path| Ok(dhow_volume::verify_dir(dir, &fs::read(&file)?, &mut |_| Ok(())));
                 Self::read_at(&dir, place, verify)?.map_err(|error| Fault::Damaged(place.clone(), error, file))?;
             }
             // A replicated volume has no identity.

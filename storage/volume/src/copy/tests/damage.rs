@@ -50,8 +50,9 @@ fn damage_reaches_neither_a_primary_nor_a_copy() {
 
         let (_memory, guest, mut replica, _) = pair();
         let (dir, at, manifest) = (guest.volume.dir(), replica.position().unwrap(), replica.manifest().unwrap());
-        let send =
-            |level: Position| catch_up_checked(dir, &manifest, (at, &[level]), LIMITS, || Ok(Vec::new()), |_| Ok(()));
+        let send = |level: Position| {
+            catch_up_checked(&guest.volume, &manifest, (at, &[level]), LIMITS, || Ok(Vec::new()), |_| Ok(()))
+        };
         fs::write(dir.join("another"), "file").unwrap();
         send(at).unwrap();
         damage(&dir.join("db"));

@@ -48,6 +48,11 @@ impl State {
         state
     }
 
+    /// Returns the state of one path.
+    pub(super) fn of(&self, path: &str) -> Self {
+        Self([(path.into(), self.0[Path::new(path)].clone())].into())
+    }
+
     pub(super) fn without_times(mut self) -> Self {
         self.0.values_mut().for_each(|(_, time, _)| *time = None);
         self
@@ -82,6 +87,10 @@ impl Guest {
     pub(super) fn new(dir: &Path, seed: u64) -> Self {
         fs::create_dir_all(dir).unwrap();
         let (volume, root) = (Volumes::default().open(dir), File::open(dir).unwrap());
+        Self::of(volume, root, seed)
+    }
+
+    pub(super) fn of(volume: Arc<Volume>, root: File, seed: u64) -> Self {
         Self { volume, root, rng: Rng::new(seed), held: None, subscription: None, epoch: 0 }
     }
 

@@ -180,18 +180,8 @@ impl Driver {
         self.context.status.is_fenced.store(false, Relaxed);
         tracing::info!(volume = self.context.settings.volume, "no longer leading a volume");
         blocking(move || io::Result::Ok(volume.close())).await?;
-        self.restart_containers();
+        self.context.restart_containers();
         Ok(())
-    }
-
-    /// Kills the containers whose files are closed for good. They start again if the volume comes back to this node.
-    fn restart_containers(&self) {
-        let Context { storage, paths, gate, .. } = &*self.context;
-        if gate.borrow().users > 0 {
-            let mut pods = storage.sandboxes.live();
-            pods.retain(|pod| pod.volumes.places.values().any(|place| place.root == paths.plain));
-            pods.iter().flat_map(|pod| &pod.running).for_each(|(_, running)| running.container.kill());
-        }
     }
 
     /// Ends a life. If it `is_orderly`, a reboot then finds the primary's directory as it was.
@@ -214,13 +204,26 @@ impl Driver {
 
     fn connect(&mut self, id: LinkId, to: NodeName, epoch: u64) {
         let lineage = self.lineage();
+        let members = self.member.record().into_iter().flat_map(|record| &record.members);
+        let others = members.filter(|node| **node != to && **node != self.context.storage.node).cloned().collect();
         let Some(Leading { volume, run, resumed_at, links, .. }) = &mut self.leading else { return };
         let (flush, status) = (Arc::new(Notify::new()), Arc::new(LinkStatus::default()));
         self.context.status.links.lock().insert(to.clone(), Arc::downgrade(&status));
         let (context, volume, inputs) = (self.context.clone(), volume.clone(), self.inputs.0.clone());
         let (run, resumed_at) = (*run, *resumed_at);
-        let sender =
-            Sender { context, volume, id, epoch, run, lineage, resumed_at, flush: flush.clone(), status, inputs };
+        let sender = Sender {
+            context,
+            volume,
+            id,
+            epoch,
+            run,
+            lineage,
+            resumed_at,
+            others,
+            flush: flush.clone(),
+            status,
+            inputs,
+        };
         let task = self.tasks.spawn(boxed(async move {
             let volume = &sender.context.settings.volume;
             match sender.run(&to).await {

@@ -13,7 +13,7 @@ use super::super::receiver::Offer;
 use super::{Driver, Event};
 
 /// With this many tasks, a volume answers no further question. The node that asks tries again.
-const TASKS_MAX: usize = 64;
+pub(super) const TASKS_MAX: usize = 64;
 
 impl Driver {
     pub(super) fn lineage(&self) -> Lineage {

@@ -4,7 +4,8 @@
 //! Each frame follows its length in four bytes, and a length of zero asks for an acknowledgement. See
 //! [`receiver`](super::super::receiver) for the answers.
 //!
-//! While damage holds the volume's changes, a link ends as soon as its copy has them all. The next one then compares both.
+//! While damage holds the volume's changes, a link ends as soon as its copy has them all. The next one then
+//! [repairs](super::repairs) the primary, and compares both.
 
 use std::io;
 use std::sync::Arc;
@@ -50,6 +51,8 @@ pub(super) struct Sender {
     pub(super) lineage: Lineage,
     /// See [`Leading::resumed_at`](super::Leading::resumed_at).
     pub(super) resumed_at: Option<Position>,
+    /// The nodes of the other copies, which can also repair the primary.
+    pub(super) others: Vec<NodeName>,
     pub(super) flush: Arc<Notify>,
     pub(super) status: Arc<LinkStatus>,
     pub(super) inputs: mpsc::Sender<In>,
@@ -67,6 +70,7 @@ impl Sender {
         }
         let mut reader = BufReader::new(reader);
         let manifest = read_manifest(&mut reader).await?;
+        self.repair(to).await?;
         let comparison = self.volume.comparison();
         let send = async {
             let subscription = self.catch_up(manifest, comparison, &mut writer).await?;
@@ -103,7 +107,7 @@ impl Sender {
             if volume.has_uncompared_damage() && volume.comparison() == comparison {
                 protect_copy(dhow_volume::position_of(&manifest, limits)?, &level, comparison)?;
             }
-            dhow_volume::catch_up_checked(volume.dir(), &manifest, (from, &level), limits, changes, send)?;
+            dhow_volume::catch_up_checked(&volume, &manifest, (from, &level), limits, changes, send)?;
             Ok(subscription)
         };
         let count = |data: u64, sent: u64| {
@@ -190,9 +194,9 @@ impl Sender {
 fn protect_copy(copy: Option<Position>, level: &[Position], comparison: Comparison) -> Result<(), CopyError> {
     match copy {
         Some(position) if comparison.holds_changes && level.contains(&position) => Ok(()),
-        Some(_) => Err(CopyError::Differs("a database".to_owned())),
+        Some(_) => Err(CopyError::Differs("a file".to_owned())),
         // A new copy must not get in sync with the damage before the good one has taken over.
-        None if comparison.holds_changes => Err(io::Error::other("a damaged database is being compared").into()),
+        None if comparison.holds_changes => Err(io::Error::other("a damaged file is being compared").into()),
         None => Ok(()),
     }
 }
