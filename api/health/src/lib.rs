@@ -3,8 +3,9 @@
 //! * [`work`]: whether the recent requests, messages and connections of a Pod succeeded.
 //! * [`claim`]: how full a claim is, and whether it refuses writes.
 //! * [`code`]: whether a server waits for optimized code, or runs without it.
-//! * [`damage`]: whether a claim has a damaged database.
+//! * [`damage`]: whether a claim has a damaged file.
 //! * [`pull`]: why an image cannot be pulled.
+//! * [`restore`]: what a restored cluster has yet to confirm or to get back.
 //! * [`start`]: how long a Pod may take to become ready.
 //!
 //! Invariants: no clock or I/O. A node reports a verdict when it changes, never the counts behind it.
@@ -13,6 +14,7 @@ pub mod claim;
 pub mod code;
 pub mod damage;
 pub mod pull;
+pub mod restore;
 pub mod start;
 pub mod work;
 

@@ -20,6 +20,7 @@ mod pods;
 mod quick_code;
 mod redundancy;
 mod references;
+mod restores;
 mod scaling;
 mod services;
 mod starts;
@@ -43,7 +44,7 @@ use dhow_api::Tree;
 const GRACE_MS: u64 = 15_000;
 
 /// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
-const RULES: [fn(&Snapshot, &mut Findings); 24] = [
+const RULES: [fn(&Snapshot, &mut Findings); 25] = [
     control::check,
     nodes::check,
     storage::check,
@@ -63,6 +64,7 @@ const RULES: [fn(&Snapshot, &mut Findings); 24] = [
     deletions::check,
     images::check,
     backups::check,
+    restores::check,
     redundancy::check,
     warnings::check,
     files::check,

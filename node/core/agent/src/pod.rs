@@ -580,6 +580,13 @@ impl PodRun {
 
     fn pod_changed(&mut self, now: Time, pod: Arc<Pod>, out: &mut Vec<Out>) {
         let generation = self.pod.metadata.generation;
+        // A control node annotates the Pods of a volume that it has restored.
+        if pod.metadata.annotations != self.pod.metadata.annotations {
+            self.volume_backoff.reset();
+            if let Sandbox::Absent { until } = &mut self.sandbox {
+                *until = None;
+            }
+        }
         self.take(now, pod);
         // Controllers and the scheduler rely on a final phase, so this node's next status must not take it back.
         self.archived |= self.ending().is_none() && has_final_phase(&self.pod);

@@ -5,7 +5,7 @@ use super::read;
 use super::resources::{HostPort, Resources};
 use dhow_api::Tree;
 use dhow_api::kinds::pod_requests::{Amounts, effective};
-use dhow_health::{Health, code, work};
+use dhow_health::{Health, code, restore, work};
 use dhow_state::Object;
 use dhow_types::{NodeName, Time};
 use serde::Deserialize;
@@ -59,6 +59,8 @@ pub(crate) struct Pod {
     pub(crate) phase: Phase,
     /// Since when the condition `Ready` is true.
     pub(crate) ready_since: Option<Time>,
+    /// Whether it was ready in a restored backup, and its node has neither reported nor been lost since.
+    is_unconfirmed: bool,
     /// Whether its node reports that most of its recent work fails.
     pub(crate) is_failing: bool,
     /// Whether its node delays its start until it has optimized code.
@@ -108,6 +110,11 @@ impl Pod {
 
     pub(crate) fn ready(&self) -> bool {
         self.ready_since.is_some()
+    }
+
+    /// Whether it gets requests. A restore must not interrupt those between nodes that have kept running.
+    pub(crate) fn serves(&self) -> bool {
+        self.ready() || self.is_unconfirmed
     }
 
     /// Its address of a family (`IPv4`, `IPv6`).
@@ -165,6 +172,7 @@ impl Pod {
                 && it.reason.as_ref().is_some_and(|reason| work::of_reason(&reason.0).1 == Health::Failing)
         });
         let not_ready = conditions.iter().find(|it| is(&it.kind, "Ready") && is(&it.status, "False"));
+        let is_unconfirmed = not_ready.is_some_and(|condition| has_reason(condition, restore::UNCONFIRMED));
         let stopped = not_ready.and_then(|condition| time(&condition.last_transition_time));
         let phase = match json.status.phase.as_ref().map_or("", |text| &*text.0) {
             "Running" => Phase::Running,
@@ -220,6 +228,7 @@ impl Pod {
             node: json.spec.node_name.filter(|name| !name.is_empty()).map(NodeName::new),
             phase,
             ready_since,
+            is_unconfirmed,
             is_failing,
             awaits_code,
             has_stale_verdict: unschedulable

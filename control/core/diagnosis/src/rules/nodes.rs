@@ -125,10 +125,14 @@ fn outage(cluster: &Snapshot, node: &Tree, closed_sites: &BTreeMap<&str, u64>) -
         (None, Some(state)) => problem.stated_in(state),
         (None, None) => problem.cause("Its agent has not reported yet."),
     };
+    let name = quoted(meta::name(node));
+    let remedy = match lost.is_some_and(|lost| lost["reason"] == dhow_health::restore::UNCONFIRMED) {
+        true => format!("join another with a token from `dhow token create --name {name} --once`"),
+        false => format!("run `dhow node remove {name}`"),
+    };
     let next = format!(
-        "Check that its agent runs, can reach a control node, and has the right date. If the machine is gone with its disk, run \
-         `dhow node remove {}`.",
-        quoted(meta::name(node))
+        "Check that its agent runs, can reach a control node, and has the right date. If the machine is gone with its \
+         disk, {remedy}."
     );
     Some((words.into(), problem.next(next)))
 }

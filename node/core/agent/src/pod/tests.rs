@@ -801,6 +801,18 @@ fn volumes_that_cannot_be_made_are_tried_again() {
 }
 
 #[test]
+fn a_new_annotation_ends_the_wait_for_the_next_mount() {
+    let mut sim = Sim::new(pod(json!({})));
+    let pod: Pod = serde_json::from_value(sim.pod.clone()).unwrap();
+    sim.agent.handle(sim.now, In::Pod(Arc::new(pod)), &mut Vec::new());
+    sim.feed(In::SandboxFailed { uid: Uid::new("u1"), message: "MountVolume.SetUp failed".into() });
+    sim.apply();
+    assert!(sim.wishes().is_empty());
+    sim.change(|pod| pod["metadata"]["annotations"] = json!({"dhow.dev/volume-restored": "now"}));
+    assert_eq!(sim.wishes(), ["start c 0"]);
+}
+
+#[test]
 fn readiness_gates_hold_readiness_back() {
     let mut sim = Sim::new(pod(json!({"readinessGates": [{"conditionType": "example.com/lb"}]})));
     sim.apply();

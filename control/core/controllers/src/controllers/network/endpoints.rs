@@ -108,7 +108,7 @@ fn subsets(cache: &Cache, service: &Service) -> (Vec<Tree>, usize) {
     let mut pods = backends(cache, service, service.families[0]);
     pods.retain(|Backend { pod, .. }| !pod.deleting() || service.publish_not_ready);
     // Under the limit, those that serve come first.
-    pods.cold_sort_by_key(|Backend { pod, .. }| !pod.ready());
+    pods.cold_sort_by_key(|Backend { pod, .. }| !pod.serves());
     for Backend { pod, ip, ports } in pods {
         size += 1;
         if size > ADDRESSES_MAX {
@@ -124,7 +124,7 @@ fn subsets(cache: &Cache, service: &Service) -> (Vec<Tree>, usize) {
         address["targetRef"] = target_ref(pod);
         let subset = subsets.entry(Tree::from(ports.clone()).to_string()).or_default();
         subset.ports = ports;
-        if pod.ready() || service.publish_not_ready { &mut subset.ready } else { &mut subset.not_ready }.push(address);
+        if pod.serves() || service.publish_not_ready { &mut subset.ready } else { &mut subset.not_ready }.push(address);
     }
     let tree = |mut subset: Subset| {
         let mut tree = json!({});

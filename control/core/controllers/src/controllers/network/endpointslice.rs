@@ -65,7 +65,7 @@ pub(super) fn wakes_of_service(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(
 fn serves_alike(old: &Pod, new: &Pod) -> bool {
     old.ip == new.ip
         && old.second_ip == new.second_ip
-        && old.ready() == new.ready()
+        && old.serves() == new.serves()
         && old.deleting() == new.deleting()
         && old.phase.is_terminal() == new.phase.is_terminal()
         && old.node == new.node
@@ -191,7 +191,7 @@ fn wanted(cache: &Cache, service: &Service, family: &str) -> BTreeMap<String, Gr
 }
 
 fn endpoint(cache: &Cache, service: &Service, pod: &Pod, ip: &str) -> Tree {
-    let (serving, terminating) = (pod.ready(), pod.deleting());
+    let (serving, terminating) = (pod.serves(), pod.deleting());
     let ready = service.publish_not_ready || (serving && !terminating);
     let mut tree = json!({
         "addresses": [ip],

@@ -107,7 +107,7 @@ pub(super) fn with_taints(mut tree: Tree, taints: Vec<Tree>) -> Tree {
 }
 
 fn mark_pods(ctx: &Ctx<'_>, node: &Node, plan: &mut Plan) {
-    for pod in ctx.cache.pods_on(&node.object.key.name).filter(|pod| pod.ready()) {
+    for pod in ctx.cache.pods_on(&node.object.key.name).filter(|pod| pod.serves()) {
         if plan.writes.len() >= BURST_MAX {
             plan.again_in(1);
             return;
@@ -115,6 +115,7 @@ fn mark_pods(ctx: &Ctx<'_>, node: &Node, plan: &mut Plan) {
         let mut tree = pod.object.tree();
         let Some(mut ready) = condition(&tree, "Ready").cloned() else { continue };
         ready["status"] = "False".into();
+        meta::remove(&mut ready, "reason");
         ready["lastTransitionTime"] = ctx.now.to_rfc3339().into();
         set_condition(&mut tree, ready);
         let note = Note::warning(&pod.object, "NodeNotReady", "Node is not ready");
