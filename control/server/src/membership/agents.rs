@@ -14,10 +14,12 @@ use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::keys::{self, Credential};
 use dhow_gate::write::View;
+use dhow_health::restore::UNCONFIRMED;
 use dhow_pki::token::{NODE_LABELS, NODE_NAME, NODE_TAINTS, PROOF_KEY, SINGLE_USE, USAGE_PENDING};
-use dhow_pki::{KeyId, PkiError, San};
-use dhow_state::{Expect, Key, Op, Txn};
+use dhow_pki::{KEY_ANNOTATION, KeyId, PkiError, San};
+use dhow_state::{Expect, Key, Object, Op, Txn};
 use serde_json::json;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// Names that a node may not have, since its certificate would then speak for another.
@@ -83,14 +85,22 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
 
 /// Refuses the name of an existing Node, whose Pods' Secrets would be open to the newcomer.
 pub(super) fn check_free(store: &Store, name: &str) -> Result<(), ApiError> {
-    if store.view().get(&Key::new("nodes", "", name)).is_some() {
-        let message = format!(
-            "a node `{name}` exists: choose another name or, if its machine was reinstalled, remove the old \
-             node first with `dhow node remove {name}` or `kubectl delete node {name}`"
-        );
-        return Err(ApiError::new(409, Reason::AlreadyExists, message).with_details(Details::of("nodes", name)));
-    }
-    Ok(())
+    let Some(node) = store.view().get(&Key::new("nodes", "", name)) else { return Ok(()) };
+    let remedy = match is_unconfirmed(&node.tree()) {
+        true => format!(
+            "if its machine was lost before the restore, use a new token from `dhow token create --name {name}`"
+        ),
+        false => format!(
+            "if its machine was reinstalled, remove the old node first with `dhow node remove {name}` or `kubectl \
+             delete node {name}`"
+        ),
+    };
+    let message = format!("a node `{name}` exists: choose another name or, {remedy}");
+    Err(ApiError::new(409, Reason::AlreadyExists, message).with_details(Details::of("nodes", name)))
+}
+
+fn is_unconfirmed(node: &Tree) -> bool {
+    meta::condition(node, "Ready").is_some_and(|ready| ready["reason"] == UNCONFIRMED)
 }
 
 /// Returns the labels and taints in a token's Secret.
@@ -115,11 +125,46 @@ pub(crate) fn prove_ca(membership: &Membership, id: &str, nonce: &str) -> Result
 /// Gives the name to the key, and spends a single-use token.
 async fn enroll(store: &Store, user: &User, name: &str, key: &KeyId) -> Result<(), ApiError> {
     let (spend_token, enrollment) = check_token(store, user, name, key)?;
+    if let Some(node) = replaced_node(store, user, name) {
+        let ops = spend_token.into_iter().chain(take_over(&node, key, &enrollment)?).collect();
+        let changed = || ApiError::unavailable(format!("the node `{name}` or the token has just changed: try again"));
+        let written = store.write_raw(Txn { ops }).await;
+        return written.map(drop).map_err(|error| if error.code == 409 { changed() } else { error });
+    }
     check_free(store, name)?;
     let ops = spend_token.into_iter().chain([keys::enroll(name, key, &enrollment)]).collect();
     // Only the token has a precondition: another node has just used it.
     let used = |error: ApiError| if error.code == 409 { ApiError::unauthorized() } else { error };
     store.write_raw(Txn { ops }).await.map(drop).map_err(used)
+}
+
+/// Returns the Node of this name if the user's token may replace its machine.
+fn replaced_node(store: &Store, user: &User, name: &str) -> Option<Arc<Object>> {
+    let node = store.view().get(&Key::new("nodes", "", name))?;
+    let token = store.view().get(&auth::token_key(auth::token_id(user)?))?;
+    let (cluster, _) = member::Cluster::of(&store.replica.state())?;
+    may_replace(&token.tree(), &node.tree(), cluster.generation).then_some(node)
+}
+
+/// Allows it for a node that has not reported since the restore, and a token that was created for it since. One from the
+/// backup does not count, because it may have been used or removed later.
+fn may_replace(token: &Tree, node: &Tree, restored_ms: u64) -> bool {
+    let created_ms = meta::creation_timestamp(token).map_or(0, |time| time.as_ms().unsigned_abs());
+    is_unconfirmed(node)
+        && auth::secret_value(token, NODE_NAME).is_some_and(|name| name == meta::name(node))
+        && created_ms / 1000 >= restored_ms / 1000
+}
+
+/// Returns the writes that give a Node to another key. It keeps its labels and taints, and gets those of the token.
+fn take_over(node: &Object, key: &KeyId, of_token: &Enrollment) -> Result<[Op; 2], ApiError> {
+    let mut tree = node.tree();
+    let mut enrollment = Enrollment::of_node(&tree);
+    enrollment.extend(of_token).map_err(|error| ApiError::bad_request(format!("the node would have an {error}")))?;
+    enrollment.apply(&mut tree);
+    meta::set_annotation(&mut tree, KEY_ANNOTATION, key.as_str());
+    let value = tree.to_string().into();
+    let put = Op::Put { key: node.key.clone(), value, expect: Expect::At(node.revision), expires: None };
+    Ok([put, keys::enroll(&node.key.name, key, &enrollment)])
 }
 
 /// Refuses a token that is for another name. Returns the writes that spend a single-use token, and its labels and taints.
@@ -170,6 +215,23 @@ fn may_serve_as(node: &str, members: &[Member], had: &[String]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_new_token_for_its_name_replaces_a_node_that_is_silent_since_a_restore() {
+        // The names are `n1` and `n2` in Base64.
+        for (reason, name, created, expected) in [
+            (UNCONFIRMED, Some("bjE="), "1970-01-01T00:00:10Z", true),
+            (UNCONFIRMED, Some("bjE="), "1970-01-01T00:00:09Z", false),
+            (UNCONFIRMED, Some("bjI="), "1970-01-01T00:00:10Z", false),
+            (UNCONFIRMED, None, "1970-01-01T00:00:10Z", false),
+            ("NodeStatusUnknown", Some("bjE="), "1970-01-01T00:00:10Z", false),
+        ] {
+            let token = json!({"metadata": {"creationTimestamp": created}, "data": {NODE_NAME: name}});
+            let node =
+                json!({"metadata": {"name": "n1"}, "status": {"conditions": [{"type": "Ready", "reason": reason}]}});
+            assert_eq!(may_replace(&token, &node, 10_500), expected, "{reason} {name:?} {created}");
+        }
+    }
 
     #[test]
     fn a_node_is_no_server_for_the_names_of_other_servers() {
