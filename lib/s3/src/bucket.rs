@@ -12,8 +12,7 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// The size of a part, which is held in memory. S3 takes 10,000 parts, so an object can have 80 GiB. It is also the
-/// largest response.
+/// The most content that one request sends, which is held in memory. It is also the largest response.
 pub(crate) const PART_BYTES: usize = 8 << 20;
 /// The longest key that S3 allows, including the prefix.
 pub(crate) const KEY_BYTES_MAX: usize = 1024;
@@ -170,10 +169,10 @@ impl Bucket {
     }
 
     async fn attempt(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
-        let method = request.method().clone();
+        let is_early = failure::has_early_status(&request);
         let sent = tokio::time::timeout(REQUEST_MAX, self.sender.send(request, PART_BYTES)).await;
         let response = sent.map_err(|_| self.failed("the request timed out"))?.map_err(|why| self.failed(why))?;
-        Ok(failure::with_true_status(&method, response))
+        Ok(failure::with_true_status(is_early, response))
     }
 
     /// Parses the XML of a response where the sender computes.

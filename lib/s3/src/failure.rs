@@ -1,8 +1,9 @@
 //! Interprets error responses: which ones are worth a retry, and what they tell the user.
 
 use crate::bucket::header;
+use crate::upload::COPY_SOURCE;
 use bytes::Bytes;
-use http::{HeaderName, Method, Response, StatusCode};
+use http::{HeaderName, Method, Request, Response, StatusCode};
 
 /// Maximum characters of a text from the server. The rest is cut off.
 const TEXT_CHARS_MAX: usize = 300;
@@ -20,10 +21,15 @@ const TEMPORARY: [&str; 9] = [
     "TooManyRequestsException",
 ];
 
-/// S3 sends the status of a POST before it does the work. A later failure shows only in the body, or as none.
-pub(crate) fn with_true_status(method: &Method, mut response: Response<Bytes>) -> Response<Bytes> {
+/// S3 sends the status of a POST or a copy before it does the work.
+pub(crate) fn has_early_status(request: &Request<Bytes>) -> bool {
+    request.method() == Method::POST || request.headers().contains_key(COPY_SOURCE)
+}
+
+/// A failure after an early status shows only in the body, or as none.
+pub(crate) fn with_true_status(is_early: bool, mut response: Response<Bytes>) -> Response<Bytes> {
     let is_failure = || response.body().trim_ascii().is_empty() || element(&response, "Code").is_some();
-    if method == Method::POST && response.status().is_success() && is_failure() {
+    if is_early && response.status().is_success() && is_failure() {
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
     }
     response
@@ -54,7 +60,7 @@ pub(crate) fn describe(response: &Response<Bytes>, region: &str) -> String {
     text
 }
 
-fn element(response: &Response<Bytes>, name: &str) -> Option<String> {
+pub(crate) fn element(response: &Response<Bytes>, name: &str) -> Option<String> {
     let (_, rest) = std::str::from_utf8(response.body()).ok()?.split_once(&format!("<{name}>"))?;
     let text = Some(printable(rest.split_once('<')?.0)).filter(|text| !text.is_empty())?;
     let entities = [("&apos;", "'"), ("&#39;", "'"), ("&quot;", "\""), ("&#34;", "\""), ("&amp;", "&")];

@@ -20,3 +20,4 @@ mod xml;
 pub use bucket::{Bucket, Error, Object};
 pub use download::Download;
 pub use sender::{Sender, Sent};
+pub use upload::staged_for;
