@@ -6,6 +6,7 @@ mod backups;
 mod blobs;
 mod clocks;
 mod damage;
+mod damaged_backups;
 #[allow(dead_code, reason = "the end-to-end tests use the rest")]
 #[path = "../e2e/harness.rs"]
 mod harness;

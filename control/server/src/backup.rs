@@ -8,21 +8,23 @@ mod late;
 mod missed;
 mod omitted;
 pub(crate) mod pieces;
+pub(crate) mod receipt;
 pub(crate) mod restore;
 mod retention;
 mod s3;
 pub(crate) mod schedule;
 pub(crate) mod stopped;
 pub(crate) mod stored;
+pub(crate) mod summary;
 mod upload;
 pub(crate) mod verify;
 mod volumes;
 
-pub use download::VOLUMES_HEADER;
 pub(crate) use download::download;
+pub use download::{BEGAN_HEADER, VOLUMES_HEADER};
+pub(crate) use receipt::confirm;
 pub(crate) use upload::upload;
 pub(crate) use volumes::VolumeAccess;
-pub use volumes::WITHHELD;
 
 use crate::clock::now;
 use crate::membership::status::BackupStatus;
@@ -31,9 +33,12 @@ use dhow_files::{Access, NewFile};
 use dhow_store::{Encryption, Snapshot};
 use dhow_types::clocks::SKEW_MAX_MS;
 use dhow_types::{ColdSort as _, Time};
+use file::DamagedFiles;
 use missed::Missed;
 use parking_lot::{Mutex, MutexGuard};
+use receipt::{Receipt, Whereabouts};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -59,8 +64,11 @@ impl Default for BackupConfig {
     }
 }
 
-/// What tells of the last backup that was fetched, so that a start knows it too.
+/// The record of the last manual backup that has left the control nodes, so that a start knows it too.
 const FETCHED: &str = "fetched.json";
+
+/// The same for the last one that is on the disk of a control node.
+const FETCHED_LOCALLY: &str = "fetched-locally.json";
 
 /// The same for the last upload.
 const UPLOADED: &str = "uploaded.json";
@@ -71,16 +79,21 @@ const WITH_VOLUMES: &str = "with-volumes.json";
 /// The volumes that the last upload has skipped.
 const MISSED: &str = "missed.json";
 
+/// Maximum damaged files of a volume that the status names. The rest are counted.
+const NAMED_MAX: usize = 3;
+
 /// The backups on this member's disk, and when the last one was fetched from it.
 pub(crate) struct Backups {
     dir: PathBuf,
     config: BackupConfig,
     /// `{time, bytes}`, or null.
     fetched: Mutex<Tree>,
+    /// `{format, time, bytes}`, or null.
+    fetched_locally: Mutex<Tree>,
     bucket: Option<dhow_s3::Bucket>,
     /// `{time, file, bytes}`, or null.
     uploaded: Mutex<Tree>,
-    /// `{format, time, lacking}`, or null.
+    /// `{format, time, lacking, damaged}`, or null.
     with_volumes: Mutex<Tree>,
     missed: Mutex<Option<Missed>>,
     /// A cache of what this process has read in the bucket.
@@ -90,7 +103,8 @@ pub(crate) struct Backups {
 impl Backups {
     pub(crate) fn new(dir: PathBuf, config: BackupConfig, bucket: Option<dhow_s3::Bucket>) -> Backups {
         // They only inform: one that cannot be read is none.
-        let [fetched, uploaded, with_volumes] = [FETCHED, UPLOADED, WITH_VOLUMES].map(|name| {
+        let records = [FETCHED, FETCHED_LOCALLY, UPLOADED, WITH_VOLUMES];
+        let [fetched, fetched_locally, uploaded, with_volumes] = records.map(|name| {
             Mutex::new(
                 std::fs::read(dir.join(name))
                     .ok()
@@ -102,7 +116,8 @@ impl Backups {
             |missed: &Missed| bucket.as_ref().map(|it| it.url()) == missed.folder.rsplit_once('/').map(|it| it.0);
         let missed = std::fs::read(dir.join(MISSED)).ok().and_then(|text| serde_json::from_slice::<Missed>(&text).ok());
         let missed = Mutex::new(missed.filter(|it| config.volumes && it.format == missed::FORMAT && is_here(it)));
-        Backups { dir, config, fetched, bucket, uploaded, with_volumes, missed, catalog: Mutex::default() }
+        let catalog = Mutex::default();
+        Backups { dir, config, fetched, fetched_locally, bucket, uploaded, with_volumes, missed, catalog }
     }
 
     fn catalog(&self) -> MutexGuard<'_, retention::Catalog> {
@@ -139,14 +154,26 @@ impl Backups {
 
     /// `{time, file, bytes}` of the youngest, or null; one that was fetched has no `file` here.
     pub(crate) fn last(&self) -> Tree {
-        let (made, fetched) = (self.last_made(), self.fetched.lock().clone());
+        let fetched = self.fetched.lock().clone();
+        let local = Some(self.fetched_locally.lock().clone()).filter(|local| local["format"] == 1).unwrap_or_default();
         let time = |backup: &Tree| meta::text(backup, "time").to_owned();
-        [fetched, made, self.last_uploaded()].into_iter().max_by_key(time).unwrap_or_default()
+        [fetched, local, self.last_made(), self.last_uploaded()].into_iter().max_by_key(time).unwrap_or_default()
     }
 
-    /// Notes that a backup has reached the one who asked for it.
-    fn note_fetched(&self, at: Time, bytes: u64) {
-        self.note(&self.fetched, FETCHED, json!({"time": at.to_rfc3339(), "bytes": bytes}));
+    /// Notes a manual backup. Only a complete one counts as the last backup. Blocks.
+    fn note_receipt(&self, receipt: Receipt, whereabouts: Whereabouts, at: Time) {
+        let Receipt { bytes, volumes_at, lacking, damaged, .. } = receipt;
+        let is_complete = lacking.is_empty() && damaged.is_empty();
+        if let Some(began) = volumes_at {
+            self.note_volumes(began.min(at), &lacking, damaged);
+        }
+        let (latest, name) = match whereabouts {
+            Whereabouts::ControlNode => (&self.fetched_locally, FETCHED_LOCALLY),
+            Whereabouts::Elsewhere => (&self.fetched, FETCHED),
+        };
+        if is_complete {
+            self.note(latest, name, json!({"format": 1, "time": at.to_rfc3339(), "bytes": bytes}));
+        }
     }
 
     fn note_uploaded(&self, at: Time, url: &str, bytes: u64) {
@@ -154,8 +181,19 @@ impl Backups {
     }
 
     /// Notes a backup of the PersistentVolumes that existed when it `began`, except those that are `lacking`.
-    fn note_volumes(&self, began: Time, lacking: &[String]) {
-        let backup = json!({"format": 1, "time": began.to_rfc3339(), "lacking": lacking});
+    fn note_volumes(&self, began: Time, lacking: &[String], mut damaged: BTreeMap<String, DamagedFiles>) {
+        damaged.values_mut().for_each(|files| files.paths.truncate(NAMED_MAX));
+        let backup = json!({"format": 1, "time": began.to_rfc3339(), "lacking": lacking, "damaged": damaged});
+        self.note(&self.with_volumes, WITH_VOLUMES, backup);
+    }
+
+    /// Adds the damaged files of a late copy to the record of the last backup with volumes.
+    fn note_late_damage(&self, volume: &str, mut files: DamagedFiles) {
+        files.paths.truncate(NAMED_MAX);
+        let mut backup = self.with_volumes.lock().clone();
+        let Some(record) = backup.as_object_mut() else { return };
+        let Some(damaged) = record.entry("damaged").or_insert_with(|| json!({})).as_object_mut() else { return };
+        damaged.insert(volume.to_owned(), json!(files));
         self.note(&self.with_volumes, WITH_VOLUMES, backup);
     }
 
@@ -250,13 +288,18 @@ mod tests {
         assert_eq!(backups.last()["file"], made[3].display().to_string());
         assert!(backups.status().targets[0].1.is_some_and(|made| now().ms_since(made) < 30_000));
         let before = backups.last();
-        backups.note_fetched(Time::parse("2026-01-04T11:00:00Z").unwrap(), 7);
+        let receipt = || Receipt { bytes: 7, ..Receipt::default() };
+        backups.note_receipt(receipt(), Whereabouts::Elsewhere, Time::parse("2026-01-04T11:00:00Z").unwrap());
         assert_eq!(backups.last(), before, "it is older");
         let later = now().to_rfc3339();
         let again = |backups: &Backups| Backups::new(backups.dir.clone(), config, None);
-        backups.note_fetched(Time::from_ms(now().as_ms() + 60_000), 7);
+        backups.note_receipt(receipt(), Whereabouts::ControlNode, Time::from_ms(now().as_ms() + 60_000));
         assert!(backups.last()["time"].as_str() > Some(&later) && backups.last()["bytes"] == 7);
         assert_eq!(again(&backups).last(), backups.last(), "also after a start");
+        assert!(!backups.status().is_elsewhere);
+        backups.note_receipt(receipt(), Whereabouts::Elsewhere, now());
+        backups.note_receipt(receipt(), Whereabouts::ControlNode, now());
+        assert!(again(&backups).status().is_elsewhere);
         replica.close().await;
         let file = std::fs::File::open(&made[3]).unwrap();
         dhow_store::restore(file, &dir.path().join("restored"), 1).unwrap();

@@ -43,7 +43,7 @@
 //! | audit log (a thread) | at stop, when its queue is written | logs each lost event; a full queue drops events and logs their number |
 //! | feeds | at stop; idle until a node of a site connects | rebuilds its catalog; the nodes resume |
 //! | expiry sweep | at stop | the next sweep retries |
-//! | members, health, peers, addresses, removal, strangers, images, backups, certificate, CA, encryption, hardening, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
+//! | members, health, peers, addresses, removal, strangers, images, backups, restore, certificate, CA, encryption, hardening, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
 //! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client retries |
 //!
 //! # Invariants
@@ -106,16 +106,20 @@ mod server;
 pub use access::issuers::{AuthenticationConfig, OidcConfig};
 pub use acme::{AcmeConfig, LETS_ENCRYPT, parse_directory, parse_email};
 pub use audit::AuditConfig;
-pub use backup::file::index::{Located, VolumeIndex};
-pub use backup::file::{VolumeName, VolumePart, VolumeReader};
+pub use backup::file::index::{IfDamaged, Located, VolumeIndex};
+pub use backup::file::{DamagedFiles, VolumeName, VolumePart, VolumeReader};
 pub use backup::pieces::{PieceReader, PieceWriter};
-pub use backup::restore::{Restored, restore, restore_from, unfinished};
+pub use backup::receipt::Receipt;
+pub use backup::restore::awaited::{Origin, VolumeCopy};
+pub use backup::restore::{Restored, Staged, damage_in, identify, restore, restore_from, unfinished};
 pub use backup::stopped::{Recovered, StoppedNode};
-pub use backup::stored::StoredBackup;
+pub use backup::stored::{StoredBackup, cluster_of};
+pub use backup::summary::BackupSummary;
 pub use backup::verify::{Contents, VolumeList, verify};
-pub use backup::{BackupConfig, VOLUMES_HEADER, WITHHELD};
+pub use backup::{BEGAN_HEADER, BackupConfig, VOLUMES_HEADER};
 pub use config::{Config, NODE_PREFIXES, parse_pool, pools_overlap};
 pub use dhow_gate::access::defaults::check as check_defaults;
+pub use dhow_health::restore::AWAITED_ANNOTATION;
 pub use dhow_net_types::{
     DEFAULTS_LABEL, HARDENED_LABEL, HARDENED_NAMESPACE, INGRESS_NODE_LABEL, NO_DEFAULTS, OuterServices,
     VOLUME_NODE_LABEL,
@@ -123,6 +127,7 @@ pub use dhow_net_types::{
 pub use dhow_s3::Bucket;
 pub use error::{Rebuild, ServerError};
 pub use images::compiled::{Compile, CompileJob, CompileRefusal};
+pub use membership::status::boot_id;
 pub use membership::admit::CONFIRMED_CONTROL;
 pub use membership::directory::{ClusterIdentity, mark_superseded};
 pub use membership::join::Join;

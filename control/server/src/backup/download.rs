@@ -2,6 +2,7 @@
 
 use crate::backup::{
     Backups, VolumeAccess, file, omitted, pieces,
+    receipt::{Receipt, Whereabouts},
     volumes::{Found, describe_unavailable},
 };
 use crate::clock::now;
@@ -10,7 +11,6 @@ use crate::protocol::response::{self, ApiResponse, BodyError};
 use bytes::Bytes;
 use dhow_api::status::{ApiError, Reason};
 use dhow_gate::Query;
-use dhow_types::Time;
 use futures_util::Stream;
 use http::HeaderValue;
 use parking_lot::Mutex;
@@ -24,9 +24,13 @@ use tracing::warn;
 /// The response header which confirms that a backup includes volumes.
 pub const VOLUMES_HEADER: &str = "dhow-backup-volumes";
 
+/// The response header with the time at which a backup began, in milliseconds. It asks for a [`Receipt`].
+pub const BEGAN_HEADER: &str = "dhow-backup-began";
+
 /// GET `/dhow/v1/backup`: the state as it is now, with the cluster's images unless the query has `images=false`.
-/// `volumes=all` adds the volumes, or fails if one cannot be read; `volumes=available` records that one as skipped.
+/// `volumes=all` adds the volumes, or fails if one is unreadable or damaged; `volumes=available` records that.
 /// `replaces=true` says that the client overwrites a backup, so a volume that has lost commits is skipped.
+/// `confirms=true` says that the client sends a [`Receipt`]. Otherwise the backup counts once it has been sent.
 pub(crate) async fn download(
     backups: &Arc<Backups>,
     images: &Images,
@@ -35,7 +39,8 @@ pub(crate) async fn download(
 ) -> Result<ApiResponse, ApiError> {
     let query = Query::parse(query);
     images.store.barrier().await?;
-    let volumes_at = query.non_empty("volumes").map(|_| now());
+    let began = now();
+    let volumes_at = query.non_empty("volumes").map(|_| began);
     let mut found = match query.non_empty("volumes") {
         None => Found::default(),
         Some("all" | "available") => access.find().await,
@@ -60,12 +65,13 @@ pub(crate) async fn download(
     } else {
         (None, Vec::new())
     };
-    let lacking = Arc::default();
+    let receipt = Arc::new(Mutex::new(Receipt { volumes_at, ..Receipt::default() }));
     let archives =
-        access.archives(found).into_iter().map(|(name, pieces)| (name.clone(), watched(name.volume, pieces, &lacking)));
+        access.archives(found).into_iter().map(|(name, pieces)| (name.clone(), watched(name.volume, pieces, &receipt)));
     let volumes = file::Volumes { archives: archives.collect(), may_skip };
     let pieces = pieces::encode(move |out| file::write(out, snapshot, images.as_ref(), volumes));
-    let download = Download { pieces, bytes: 0, volumes_at, lacking, backups: Some(backups.clone()) };
+    let confirms = query.is_true("confirms");
+    let download = Download { pieces, receipt, backups: (!confirms).then(|| backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
     warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has an intact copy")));
     response::warn(&mut answer, &warnings);
@@ -73,28 +79,31 @@ pub(crate) async fn download(
         // An earlier release ignores the parameter.
         answer.headers_mut().insert(VOLUMES_HEADER, HeaderValue::from_static("true"));
     }
+    if confirms {
+        answer.headers_mut().insert(BEGAN_HEADER, began.as_ms().into());
+    }
     Ok(answer)
 }
 
-/// Adds a volume to `lacking` if it still exists and cannot be read.
-fn watched(volume: String, pieces: file::Pieces, lacking: &Arc<Mutex<Vec<String>>>) -> file::Pieces {
-    let lacking = lacking.clone();
+/// Adds a volume to the receipt if it has damaged files, or if it still exists and cannot be read.
+fn watched(volume: String, pieces: file::Pieces, receipt: &Arc<Mutex<Receipt>>) -> file::Pieces {
+    let receipt = receipt.clone();
     Box::new(pieces.inspect(move |piece| {
-        if piece.as_ref().is_err_and(|why| why != file::DELETED) {
-            lacking.lock().push(volume.clone());
+        let Err(why) = piece else { return };
+        if let Some(files) = file::DamagedFiles::from_entry(why) {
+            receipt.lock().damaged.insert(volume.clone(), files);
+        } else if why != file::DELETED {
+            receipt.lock().lacking.push(volume.clone());
         }
     }))
 }
 
-/// A backup on its way. It counts when its last piece was asked for and there was no more: whoever breaks off has none.
+/// A backup on its way.
 struct Download {
     pieces: mpsc::Receiver<io::Result<Bytes>>,
-    bytes: u64,
-    /// When it began, if it includes volumes.
-    volumes_at: Option<Time>,
-    /// A backup that lacks a volume does not count as the last backup.
-    lacking: Arc<Mutex<Vec<String>>>,
-    /// Nothing once it is noted, or has failed.
+    /// Stands in for the receipt of a client that sends none, once that has taken the last piece.
+    receipt: Arc<Mutex<Receipt>>,
+    /// `None` if the client confirms the backup, and once it is noted or has failed.
     backups: Option<Arc<Backups>>,
 }
 
@@ -104,23 +113,17 @@ impl Stream for Download {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let piece = ready!(self.pieces.poll_recv(context));
         match &piece {
-            Some(Ok(piece)) => self.bytes += piece.len() as u64,
+            Some(Ok(piece)) => self.receipt.lock().bytes += piece.len() as u64,
             Some(Err(error)) => {
                 warn!(%error, "a backup download failed");
                 self.backups = None;
             }
             None => {
                 if let Some(backups) = self.backups.take() {
-                    let (bytes, volumes_at, lacking) = (self.bytes, self.volumes_at, self.lacking.lock().clone());
+                    let receipt = self.receipt.lock().clone();
                     // It is written to the disk: not on a thread that answers requests.
-                    drop(dhow_tasks::spawn_blocking(move || {
-                        if let Some(began) = volumes_at {
-                            backups.note_volumes(began, &lacking);
-                        }
-                        if lacking.is_empty() {
-                            backups.note_fetched(now(), bytes);
-                        }
-                    }));
+                    let note = move || backups.note_receipt(receipt, Whereabouts::Elsewhere, now());
+                    drop(dhow_tasks::spawn_blocking(note));
                 }
             }
         }

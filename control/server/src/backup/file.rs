@@ -18,14 +18,21 @@
 //! that this one has replaced; the reason then begins with `kept from TIME: `. A late copy has format 5, one volume
 //! and no state.
 //!
+//! A complete archive with damaged files is followed by a `skipped/` part that lists them ([`DamagedFiles`]). Releases
+//! up to 0.6 thus never take it for a good copy.
+//!
 //! The checksum of the names ([`Names`]) is zero in backups of 0.4 and earlier, whose readers ignore it.
 
+mod damaged;
 pub(crate) mod index;
+
+pub use damaged::DamagedFiles;
 
 use bytes::Bytes;
 use dhow_registry::Archive;
 use dhow_store::Snapshot;
 use dhow_types::Time;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Cursor, Read, Write};
@@ -54,6 +61,13 @@ const SKIPPED: &str = "skipped/";
 /// The reason of a skipped volume that its user has deleted, which is no failure. Part of the format.
 pub(super) const DELETED: &str = "it was deleted before its data was read";
 
+/// The reason of a volume that was skipped only to protect its earlier backup. Part of the format.
+pub(super) const COMMITS_WITHHELD: &str =
+    "it may have lost commits, so it replaces no earlier backup; see `dhow status`";
+
+/// The same for a volume with damaged files.
+pub(super) const DAMAGE_WITHHELD: &str = "it has damaged files, so it replaces no intact backup";
+
 /// The start of the reason of a skipped volume whose earlier archive follows. Part of the format.
 const KEPT: &str = "kept from ";
 
@@ -65,19 +79,19 @@ const PIECE_BYTES: usize = 256 << 10;
 /// A longer name is damage: names of repositories and tags are bounded far below.
 const NAME_BYTES_MAX: u32 = 4096;
 
-/// The pieces of a volume's archive.
+/// The pieces of a volume's archive. An error ends them, and is the content of the `skipped/` part that follows.
 pub(super) type Pieces = Box<dyn Iterator<Item = Result<Bytes, String>> + Send>;
 
 /// The volumes to write to a backup.
 #[derive(Default)]
 pub(crate) struct Volumes {
     pub(super) archives: Vec<(VolumeName, Pieces)>,
-    /// Whether a volume that fails is recorded as skipped. Otherwise it fails the backup.
+    /// Whether a volume that fails or has damaged files is recorded as such. Otherwise it fails the backup.
     pub(super) may_skip: bool,
 }
 
 /// Identifies a volume in a backup.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeName {
     /// The PersistentVolume.
     pub volume: String,
@@ -138,7 +152,7 @@ pub(crate) fn write(
         if !volumes.may_skip && why != DELETED {
             return Err(io::Error::other(format!("{name}: {why}")));
         }
-        warn!(volume = %name, why, "a backup skips a volume");
+        warn!(volume = %name, why, "a backup has no intact copy of a volume");
         write_part(out, &name.part(SKIPPED), &mut why.as_bytes())?;
     }
     write_end(out)
@@ -149,7 +163,12 @@ pub(super) fn write_late(out: &mut impl Write, name: &VolumeName, pieces: Pieces
     let mut names = Names::default();
     names.add(&name.part(VOLUMES));
     write_header(out, WITH_VOLUMES, names.crc)?;
-    write_volume(out, name, pieces)?.map_or_else(|| write_end(out), |why| Err(io::Error::other(why)))
+    match write_volume(out, name, pieces)? {
+        Some(why) if DamagedFiles::from_entry(&why).is_none() => return Err(io::Error::other(why)),
+        Some(damaged) => write_part(out, &name.part(SKIPPED), &mut damaged.as_bytes())?,
+        None => {}
+    }
+    write_end(out)
 }
 
 fn write_header(out: &mut impl Write, format: u32, names_crc: u32) -> io::Result<()> {
@@ -274,7 +293,7 @@ impl<R: Read> VolumeReader<R> {
         self.0.can_go_on()
     }
 
-    /// Returns the next entry. If it has the name of the one before, it replaces that one.
+    /// Returns the next entry. If it has the name of the one before, it replaces that one, unless it lists its damage.
     pub fn next_volume(&mut self) -> io::Result<Option<(VolumeName, VolumePart<impl Read>)>> {
         while let Some((name, part)) = self.0.next()? {
             if [VOLUMES, SKIPPED].iter().any(|prefix| VolumeName::of_part(&name, prefix).is_some()) {
@@ -293,6 +312,8 @@ impl<R: Read> VolumeReader<R> {
 pub enum VolumePart<R> {
     /// Its data. The last read fails if that is damaged.
     Archive(R),
+    /// The archive in the entry before is complete, but these files in it are damaged.
+    Damaged(DamagedFiles),
     /// The reason why the backup lacks its data.
     Skipped(String),
     /// It was skipped for this reason. The next entry has its data from a backup that was written at this time.
@@ -309,13 +330,14 @@ impl<R: Read> VolumePart<R> {
         }
         // A new kind of part would have a new format number.
         let name = VolumeName::of_part(name, SKIPPED).ok_or_else(|| damaged("a part has an unknown name"))?;
-        let mut why = Vec::new();
-        content.take(REASON_BYTES_MAX).read_to_end(&mut why)?;
-        let why = String::from_utf8_lossy(&why).into_owned();
+        let why = read_reason(content)?;
         if let Some((time, why)) = why.strip_prefix(KEPT).and_then(|rest| rest.split_once(": "))
             && let Ok(time) = Time::parse(time)
         {
             return Ok((name, Self::Kept(time, why.to_owned())));
+        }
+        if let Some(files) = DamagedFiles::from_entry(&why) {
+            return Ok((name, Self::Damaged(files)));
         }
         Ok((name, if why == DELETED { Self::Deleted } else { Self::Skipped(why) }))
     }
@@ -422,6 +444,12 @@ impl<R: Read> Read for Part<R> {
         self.crc = crc32c::crc32c_append(self.crc, &buffer[..read]);
         Ok(read)
     }
+}
+
+fn read_reason(content: impl Read) -> io::Result<String> {
+    let mut why = Vec::new();
+    content.take(REASON_BYTES_MAX).read_to_end(&mut why)?;
+    Ok(String::from_utf8_lossy(&why).into_owned())
 }
 
 fn read_u32(input: &mut impl Read) -> io::Result<u32> {

@@ -94,7 +94,11 @@ async fn fetch(
             Some((_, why)) => why,
             None => {
                 info!(volume = label, url = format!("{}/{key}", folder.url()), bytes, "uploaded a skipped volume");
-                s3::record(&mut backups.catalog(), &key, held);
+                s3::record(&mut backups.catalog(), &key, &held);
+                if let Some((_, files)) = held.damaged.pop() {
+                    warn!(volume = label, %files, "a late copy has damaged files");
+                    backups.note_late_damage(volume, files);
+                }
                 return Ok(Some(at));
             }
         },

@@ -4,8 +4,16 @@ use crate::backup::stored::StoredBackup;
 use dhow_types::{ColdSort as _, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The PersistentVolumes that each object was found to restore, by its key.
-pub(super) type Catalog = BTreeMap<String, BTreeSet<String>>;
+/// The volumes that each object was found to restore, by its key.
+pub(super) type Catalog = BTreeMap<String, Held>;
+
+/// The PersistentVolumes in one object.
+#[derive(Debug, Default)]
+pub(super) struct Held {
+    pub(super) intact: BTreeSet<String>,
+    /// Those with damaged files.
+    pub(super) damaged: BTreeSet<String>,
+}
 
 /// The automatic backups and late copies up to `latest`, the newest first. Later names are from a clock that was ahead.
 pub(super) fn series(keys: &[String], latest: Time) -> Vec<StoredBackup> {
@@ -15,12 +23,14 @@ pub(super) fn series(keys: &[String], latest: Time) -> Vec<StoredBackup> {
     series
 }
 
-/// Goes through a series. It keeps the first backups with their late copies, and the first object with each volume.
-/// Damage is noticed late, so it also keeps as many copies of a damaged volume from before that as it keeps backups.
+/// Goes through a series. It keeps the first backups with their late copies, the first object with each volume, and the
+/// first with an intact copy of it. Damage is noticed late, so it also keeps as many copies of a damaged volume from
+/// before that as it keeps backups.
 #[derive(Debug)]
 pub(super) struct Plan {
     /// The backups that are still to be kept.
     places: usize,
+    /// The volumes of which no intact copy has been kept yet.
     wanted: BTreeSet<String>,
     /// When the damage of each volume was noticed, and the earlier copies that are still to be kept.
     damaged: BTreeMap<String, (Time, usize)>,
@@ -44,14 +54,20 @@ impl Plan {
     }
 
     /// Decides on the next object. `held` is `None` if its volumes are unknown.
-    pub(super) fn add(&mut self, next: &StoredBackup, held: Option<&BTreeSet<String>>) {
+    pub(super) fn add(&mut self, next: &StoredBackup, held: Option<&Held>) {
         let mut is_kept = self.places > 0 || (held.is_none() && self.depends_on(next));
-        for volume in held.into_iter().flatten().filter_map(|volume| self.wanted.take(volume)) {
-            self.copies.insert(volume, next.time);
+        for volume in held.into_iter().flat_map(|held| &held.intact).filter_map(|volume| self.wanted.take(volume)) {
+            self.copies.entry(volume).or_insert(next.time);
             is_kept = true;
         }
+        for volume in held.into_iter().flat_map(|held| &held.damaged) {
+            if self.wanted.contains(volume) && !self.copies.contains_key(volume) {
+                self.copies.insert(volume.clone(), next.time);
+                is_kept = true;
+            }
+        }
         for (volume, (noticed, places)) in &mut self.damaged {
-            if next.time < *noticed && *places > 0 && held.is_some_and(|held| held.contains(volume)) {
+            if next.time < *noticed && *places > 0 && held.is_some_and(|held| held.intact.contains(volume)) {
                 (*places, is_kept) = (*places - 1, true);
             }
         }
@@ -67,6 +83,7 @@ mod tests {
 
     /// Each word has the volumes of one object, the newest first: `+` marks a late copy, and `?` one that cannot be
     /// read. The cluster has `a`, `b` and `c`. The damage of `e` was noticed at the time of the fourth object.
+    /// A capital letter is a copy with damaged files.
     #[test]
     fn the_last_backup_of_each_volume_is_kept_and_no_more() {
         let set = |letters: &str| letters.chars().map(String::from).collect::<BTreeSet<_>>();
@@ -82,12 +99,18 @@ mod tests {
             ("abc +c ab +c ab", "34", Some(0)),
             ("ab ab +d +c ab +c", "245", Some(3)),
             ("ab +c? ab +b? +c? abc", "3", Some(5)),
+            ("abC abC abC abC abc abc", "235", Some(0)),
+            ("ab ab abC abC +c abc", "35", Some(2)),
+            ("abC abC ? abC", "3", Some(0)),
+            ("abc abC abC abc", "23", Some(0)),
+            ("abc abc E E E e e e", "2347", Some(0)),
         ] {
             let mut plan = Plan::new(2, set("abc"), [("e".to_owned(), Time::from_ms(-3))].into());
             for (age, word) in (0..).zip(objects.split(' ')) {
                 let volume = word.strip_prefix('+').map(|rest| rest[..1].to_owned());
                 let next = StoredBackup { time: Time::from_ms(-age), volume, key: age.to_string() };
-                plan.add(&next, (!word.ends_with('?')).then(|| set(word)).as_ref());
+                let damaged = set(&word.replace(char::is_lowercase, "").to_lowercase());
+                plan.add(&next, (!word.ends_with('?')).then(|| Held { intact: set(word), damaged }).as_ref());
             }
             let copy = plan.copies.get("c").map(|time| -time.as_ms());
             assert_eq!((&*plan.expired.concat(), copy), (expired, copy_of_c), "{objects}");
@@ -104,7 +127,7 @@ mod tests {
             store.insert(backup_key(night));
             let mut plan = Plan::new(7, shops.clone(), BTreeMap::new());
             for next in series(&Vec::from_iter(store.clone()), night) {
-                plan.add(&next, Some(&next.volume.iter().cloned().collect()));
+                plan.add(&next, Some(&Held { intact: next.volume.iter().cloned().collect(), ..Held::default() }));
             }
             plan.expired.iter().for_each(|key| assert!(store.remove(key)));
             for shop in 0..500 {

@@ -1,13 +1,15 @@
 //! Uploads, verifies and prunes the automatic backups in an S3-compatible store.
 
 use crate::backup::pieces::PieceReader;
-use crate::backup::retention::{self, Catalog, Plan};
-use crate::backup::stored::StoredBackup;
+use crate::backup::retention::{self, Catalog, Held, Plan};
+use crate::backup::stored::{SUFFIX, StoredBackup};
+use crate::backup::summary::BackupSummary;
 use crate::backup::verify::VolumeList;
 use bytes::Bytes;
 use dhow_s3::Bucket;
 use dhow_types::{Chain, Time};
 use futures_util::StreamExt as _;
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 
 /// The reason why a stored backup does not count as good.
@@ -39,14 +41,14 @@ pub(super) async fn upload(
 }
 
 /// Downloads an object that was uploaded with the CRC-32C `sent`, and passes it to a blocking check.
-pub(super) async fn verify(
+pub(super) async fn verify<T: Send + 'static>(
     folder: &Bucket,
     name: &str,
     sent: u32,
-    check: impl FnOnce(&mut dyn Read) -> io::Result<VolumeList> + Send + 'static,
-) -> Result<VolumeList, Fault> {
+    check: impl FnOnce(&mut dyn Read) -> io::Result<T> + Send + 'static,
+) -> Result<T, Fault> {
     match read(folder, name, check).await? {
-        (volumes, received) if received == sent => Ok(volumes),
+        (checked, received) if received == sent => Ok(checked),
         _ => Err(Fault::Damaged("it differs from what was uploaded".to_owned())),
     }
 }
@@ -66,12 +68,15 @@ pub(super) async fn survey(
         let key = &next.key;
         if plan.depends_on(&next) && !catalog.contains_key(key) {
             match read(folder, key, |input| VolumeList::read(input, usize::MAX)).await {
-                Ok((held, _)) => record(catalog, key, held),
+                Ok((held, _)) => record(catalog, key, &held),
                 Err(why) => result = Err(format!("{key} may be the last with a volume, and cannot be read: {why}")),
             }
         }
         plan.add(&next, catalog.get(key));
     }
+    // This member uploads nothing now, so they are from uploads that were interrupted.
+    let is_leftover = |key: &String| dhow_s3::staged_for(key).and_then(StoredBackup::parse).is_some();
+    plan.expired.splice(..0, keys.into_iter().filter(is_leftover));
     result
 }
 
@@ -79,22 +84,27 @@ pub(super) async fn survey(
 pub(super) async fn prune(folder: &Bucket, plan: &Plan) -> Result<(), String> {
     // The oldest first, because a store may lock recent objects.
     for key in plan.expired.iter().rev() {
+        if key.ends_with(SUFFIX) {
+            folder.delete(&BackupSummary::key(key)).await.map_err(|error| error.to_string())?;
+        }
         folder.delete(key).await.map_err(|error| error.to_string())?;
     }
     Ok(())
 }
 
 /// Adds a verified backup to the catalog.
-pub(super) fn record(catalog: &mut Catalog, name: &str, volumes: VolumeList) {
-    catalog.insert(name.to_owned(), volumes.restorable.into_iter().map(|name| name.volume).collect());
+pub(super) fn record(catalog: &mut Catalog, name: &str, volumes: &VolumeList) {
+    let all: BTreeSet<_> = volumes.restorable.iter().map(|name| name.volume.clone()).collect();
+    let damaged = volumes.damaged.iter().map(|(name, _)| name.volume.clone()).collect();
+    catalog.insert(name.to_owned(), Held { intact: &all - &damaged, damaged });
 }
 
 /// Passes an object to a blocking check. Returns its result, and the CRC-32C of what was downloaded.
-async fn read(
+async fn read<T: Send + 'static>(
     folder: &Bucket,
     name: &str,
-    check: impl FnOnce(&mut dyn Read) -> io::Result<VolumeList> + Send + 'static,
-) -> Result<(VolumeList, u32), Fault> {
+    check: impl FnOnce(&mut dyn Read) -> io::Result<T> + Send + 'static,
+) -> Result<(T, u32), Fault> {
     let unread = |error: dhow_s3::Error| Fault::Unread(error.to_string());
     let download = folder.download(name, 0..u64::MAX).await.map_err(unread)?;
     let mut download = download.ok_or_else(|| Fault::Unread("the store has no such object".to_owned()))?;

@@ -4,6 +4,7 @@ use crate::backup::{
     Backups, VolumeAccess, file, late, pieces,
     retention::Plan,
     s3, stored,
+    summary::BackupSummary,
     verify::{VolumeList, verify_with},
     volumes::Found,
 };
@@ -127,12 +128,13 @@ async fn upload(
         problems.push(format!("the last uploaded backup lacks images, so push them again: {}", missing.join(", ")));
     }
     let keys = Some(images.membership.store_keys.encryption.clone());
-    match s3::verify(&folder, &name, crc, |input| Ok(verify_with(input, keys).map_err(io::Error::other)?.volumes)).await
-    {
-        Ok(volumes) => {
+    match s3::verify(&folder, &name, crc, |input| verify_with(input, keys).map_err(io::Error::other)).await {
+        Ok(contents) => {
+            let summarized = BackupSummary::of(&contents).write(&folder, &name).await;
+            problems.extend(summarized.err().map(|why| format!("uploading the summary of a backup failed: {why}")));
             info!(url, bytes, "uploaded a backup");
             let mut plan = Plan::new(backups.config.kept, access.with_data(), access.damaged(None));
-            let surveyed = take_stock(backups, &folder, began..at, volumes, &mut plan).await;
+            let surveyed = take_stock(backups, &folder, began..at, contents.volumes, &mut plan).await;
             // Only now, so that a restart repeats an upload whose skipped volumes are not on record.
             backups.note_uploaded(at, &url, bytes);
             let pruned = s3::prune(&folder, &plan).await.and(surveyed);
@@ -161,13 +163,14 @@ async fn take_stock(
 ) -> Result<(), String> {
     let lacking: Vec<_> = volumes.lacking.iter().map(|(name, _)| name.volume.clone()).collect();
     let mut catalog = std::mem::take(&mut *backups.catalog());
-    s3::record(&mut catalog, &stored::backup_key(search.end), volumes);
+    s3::record(&mut catalog, &stored::backup_key(search.end), &volumes);
     let surveyed = s3::survey(folder, search.end, plan, &mut catalog).await;
     *backups.catalog() = catalog;
     if backups.config.volumes {
         let copies = lacking.iter().map(|volume| (volume.clone(), plan.copies.get(volume).copied())).collect();
         backups.note_missed(backups.missed().unwrap_or_default().next(folder.url(), search.start, copies)).await;
-        backups.note_volumes(search.start, &lacking);
+        let damaged = volumes.damaged.into_iter().map(|(name, files)| (name.volume, files));
+        backups.note_volumes(search.start, &lacking, damaged.collect());
     }
     surveyed
 }

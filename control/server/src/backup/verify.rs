@@ -1,6 +1,8 @@
 //! Reads and checks a whole backup. Restores and verifications share this code, so a verified backup restores whole.
 
-use crate::backup::file::{Backup, REGISTRY, STATE, VolumeName, VolumePart, VolumeReader};
+use crate::backup::file::{
+    Backup, COMMITS_WITHHELD, DAMAGE_WITHHELD, DamagedFiles, REGISTRY, STATE, VolumeName, VolumePart, VolumeReader,
+};
 use crate::backup::omitted;
 use crate::error::ServerError;
 use crate::images::{self, IMAGES};
@@ -34,6 +36,8 @@ pub struct VolumeList {
     pub restorable: Vec<VolumeName>,
     /// Those of them whose data was kept from an earlier backup, each with the time of that and the reason.
     pub kept: Vec<(VolumeName, Time, String)>,
+    /// Those of them that were saved with damaged files.
+    pub damaged: Vec<(VolumeName, DamagedFiles)>,
     /// Those without usable data, each with the reason.
     pub lacking: Vec<(VolumeName, String)>,
     /// Those without data because their users had deleted them.
@@ -108,23 +112,40 @@ pub(super) fn read(
 }
 
 impl VolumeList {
-    /// Checks the volumes of a backup, which needs no key. Stops once `skipped_max` have been skipped. Blocks.
-    pub fn read(input: &mut dyn Read, skipped_max: usize) -> io::Result<Self> {
-        let (mut list, mut skipped) = (Self::default(), 0);
+    /// Checks the volumes of a backup, which needs no key. Stops after `faults_max` skipped or damaged ones. Blocks.
+    pub fn read(input: &mut dyn Read, faults_max: usize) -> io::Result<Self> {
+        let mut list = Self::default();
+        let mut faults = 0;
         let Some(mut reader) = VolumeReader::open(input)? else { return Ok(list) };
-        while skipped < skipped_max {
+        while faults < faults_max {
             let Some((name, part)) = reader.next_volume()? else { break };
-            skipped += usize::from(matches!(part, VolumePart::Skipped(_)));
+            faults += usize::from(matches!(part, VolumePart::Skipped(_) | VolumePart::Damaged(_)));
             list.add(name, part)?;
         }
         Ok(list)
     }
 
+    /// Returns true if every volume has its current data, without damaged files.
+    pub fn is_complete(&self) -> bool {
+        self.lacking.is_empty() && self.kept.is_empty() && self.damaged.is_empty()
+    }
+
+    /// Returns true if the current data of a volume was left out only to protect its earlier backup.
+    pub fn has_withheld(&self) -> bool {
+        let mut reasons = self.lacking.iter().map(|(_, why)| why).chain(self.kept.iter().map(|(_, _, why)| why));
+        reasons.any(|why| why == COMMITS_WITHHELD || why == DAMAGE_WITHHELD)
+    }
+
     pub(super) fn add(&mut self, name: VolumeName, part: VolumePart<impl Read>) -> io::Result<()> {
         // The entry of a volume that failed midway replaces its archive.
-        self.restorable.pop_if(|last| *last == name);
-        self.lacking.pop_if(|(last, _)| *last == name);
+        if !matches!(part, VolumePart::Damaged(_)) {
+            self.restorable.pop_if(|last| *last == name);
+            self.lacking.pop_if(|(last, _)| *last == name);
+        }
         match part {
+            VolumePart::Damaged(files) if self.restorable.last() == Some(&name) => self.damaged.push((name, files)),
+            // Its archive is unusable, and has been reported.
+            VolumePart::Damaged(_) => {}
             VolumePart::Skipped(why) => self.lacking.push((name, why)),
             VolumePart::Kept(time, why) => self.kept.push((name, time, why)),
             VolumePart::Deleted => self.deleted.push(name),

@@ -1,14 +1,15 @@
 //! Finds the volumes that a backup includes, and reads them from their nodes.
 
 use crate::admission::Admission;
-use crate::backup::file::{DELETED, Pieces, VolumeName};
-use crate::streams::{Streams, transfer};
+use crate::backup::file::{COMMITS_WITHHELD, DELETED, DamagedFiles, Pieces, VolumeName};
+use crate::streams::Streams;
+use crate::streams::transfer::{self, Received};
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_controllers::VolumeData;
 use dhow_gate::write::{self as plan, Name};
-use dhow_replication::transfer::Source;
+use dhow_replication::transfer::{Outcome, Source};
 use dhow_state::{Key, Object};
 use dhow_types::Time;
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -16,14 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The reason of a volume that was skipped only to protect its earlier backup. Clients compare it.
-pub const WITHHELD: &str = "it may have lost commits, so it replaces no earlier backup; see `dhow status`";
-
 /// Questions to nodes that are open at a time.
 pub(super) const CHECKS_MAX: usize = 16;
 /// Volumes that one message names.
 const LISTED_MAX: usize = 10;
-/// The time that a node has for its snapshot of a volume, enough for 1 TB at 50 MB/s. Then the volume is skipped.
+/// The time in which an agent of 0.6 or earlier copies a volume first, enough for 1 TB at 50 MB/s. Then it is skipped.
 const FIRST_PIECE_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// The same for each further piece, so that a disk that hangs does not stop all backups.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -57,10 +55,10 @@ impl Found {
         self.unavailable.iter().filter(|(_, why)| why != DELETED).cloned().collect()
     }
 
-    /// Counts these volumes as unavailable. A node refuses a corrupt volume itself, but not one that has lost commits.
+    /// Counts these volumes as unavailable. A node reports damaged files itself, but not lost commits.
     pub(super) fn withhold(&mut self, damaged: &BTreeMap<String, Time>) {
         let withheld = self.available.extract_if(.., |volume| damaged.contains_key(&volume.name.volume));
-        self.unavailable.extend(withheld.map(|volume| (volume.name, WITHHELD.to_owned())));
+        self.unavailable.extend(withheld.map(|volume| (volume.name, COMMITS_WITHHELD.to_owned())));
     }
 
     /// Describes the volumes that no backup includes.
@@ -171,7 +169,9 @@ impl VolumeAccess {
                 let next = tokio::time::timeout(std::mem::replace(&mut timeout, PIECE_TIMEOUT), pieces.next()).await;
                 match next.unwrap_or_else(|_| Some(Err(stalled.clone()))) {
                     Some(Err(why)) => Some(Err(self.explain(&name.volume, why).await)),
-                    next => next,
+                    Some(Ok(Received::Piece(piece))) => Some(Ok(piece)),
+                    Some(Ok(Received::End(Outcome::Damaged(paths)))) => Some(Err(DamagedFiles::new(paths).to_entry())),
+                    Some(Ok(Received::End(_))) | None => None,
                 }
             };
             let next = runtime.block_on(self.streams.store.stop.or(next));

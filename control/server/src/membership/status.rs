@@ -25,7 +25,7 @@ pub(crate) struct BackupStatus {
     /// `{last, missed, automatic, options}`: the latest with volumes, those that the last upload has skipped, whether
     /// uploads include them, and how to enable that.
     pub(crate) volumes: Tree,
-    /// True if one was uploaded or fetched in the last week.
+    /// True if one was uploaded, or stored on another machine, in the last week.
     pub(crate) is_elsewhere: bool,
     /// The interval of the automatic ones.
     pub(crate) every: Option<Duration>,
@@ -75,6 +75,7 @@ pub(crate) async fn about_self(membership: &Membership) -> Tree {
         "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),
         "commit": membership.member.commit, "lastBackup": last, "volumeBackups": volumes, "hardening": true,
         "revocation": true, "knownDefaults": dhow_gate::access::defaults::VERSIONS, "hasBackupElsewhere": is_elsewhere,
+        "bootId": boot_id(),
     });
     if !membership.member.witness {
         about["compilesFor"] = CodeFormat::ALL.into_iter().flat_map(CodeFormat::versions).collect();
@@ -91,6 +92,11 @@ pub(crate) async fn about_self(membership: &Membership) -> Tree {
         about["applied"] = status.applied.index.into();
     }
     about
+}
+
+/// Identifies this machine until it restarts, also from inside a container.
+pub fn boot_id() -> Option<String> {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().map(|id| id.trim().to_owned())
 }
 
 /// `{leader, term, members}`, or with `whole` what `/dhow/v1/status` tells too.

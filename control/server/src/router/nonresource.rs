@@ -129,6 +129,7 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
         (&Method::GET, "backup") => {
             backup::download(&app.backups, &app.images, &app.volumes(), head.uri.query().unwrap_or("")).await
         }
+        (&Method::POST, "backup") => backup::confirm(&app.backups, &app.membership, body).await,
         (&Method::GET, "encryption") => encryption::status(&app.membership).await,
         (&Method::POST, "encryption") => encryption::rotate(&app.membership).await,
         (&Method::POST, "feed") => feed::open(&app.feeds, user, body).await,

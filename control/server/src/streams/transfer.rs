@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dhow_controllers::NO_SNAPSHOT;
 use dhow_quic::channels::{Channel, read_frame, write_frame};
 use dhow_replication::transfer::{Outcome, PATH, Place, Request, Source, Transfer};
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use http::StatusCode;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -30,7 +30,8 @@ pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), Str
             if has(streams, &to_node, to.clone()).await? {
                 return Ok(());
             }
-            import(streams, &to_node, &Request::Import(to), export(streams, &from_node, from).await?).await.map(drop)
+            let pieces = require_intact(export(streams, &from_node, from).await?, from_node);
+            import(streams, &to_node, &Request::Import(to), pieces).await.map(drop)
         }
         Transfer::FindSnapshot(handle) => {
             let is_there = has(streams, &handle.node, Place::Snapshot(handle.name.clone())).await?;
@@ -48,19 +49,37 @@ pub(crate) async fn has(streams: &Streams, node: &str, place: Place) -> Result<b
     Ok(answer.map_err(|_| format!("node {node} does not answer"))?? == Outcome::Present)
 }
 
-/// Returns the pieces of a directory's archive. The stream ends without an error only if the archive is complete.
+/// Returns the pieces of a directory's archive, and then the outcome if the archive is complete, or else an error.
 pub(crate) async fn export(
     streams: &Streams,
     node: &str,
     from: Source,
-) -> Result<impl Stream<Item = Result<Bytes, String>> + Send + use<>, String> {
+) -> Result<impl Stream<Item = Result<Received, String>> + Send + use<>, String> {
     let session = open(streams, node, &Request::Export(from)).await?;
-    Ok(futures_util::stream::try_unfold((session, node.to_owned()), async |(mut session, node)| {
-        Ok(match receive(&mut session, &node).await? {
-            Received::Piece(piece) => Some((piece, (session, node))),
-            Received::End(_) => None,
-        })
+    Ok(futures_util::stream::try_unfold(Some((session, node.to_owned())), async |open| {
+        let Some((mut session, node)) = open else { return Ok(None) };
+        let received = receive(&mut session, &node).await?;
+        let open = matches!(received, Received::Piece(_)).then_some((session, node));
+        Ok(Some((received, open)))
     }))
+}
+
+/// Fails in place of the last piece of an export with damaged files, so that no node accepts its archive.
+fn require_intact(
+    export: impl Stream<Item = Result<Received, String>>,
+    node: String,
+) -> impl Stream<Item = Result<Bytes, String>> {
+    let mut last = None;
+    export.try_filter_map(move |received| {
+        std::future::ready(match received {
+            Received::Piece(piece) => Ok(last.replace(piece)),
+            Received::End(Outcome::Damaged(paths)) => {
+                let first = paths.first().map_or("", String::as_str);
+                Err(format!("node {node}: the source has damaged files, such as `{first}`; repair or remove them"))
+            }
+            Received::End(_) => Ok(last.take()),
+        })
+    })
 }
 
 /// Creates a directory on a node from an archive. After an error in `pieces`, the node discards what it has received.
@@ -109,7 +128,8 @@ async fn open(streams: &Streams, node: &str, request: &Request) -> Result<TokioI
     Ok(session)
 }
 
-enum Received {
+/// A message of a node.
+pub(crate) enum Received {
     Piece(Bytes),
     /// Never a failure: that is an error.
     End(Outcome),
@@ -135,4 +155,20 @@ async fn outcome(session: &mut (impl AsyncRead + Unpin), node: &str) -> Result<O
 
 fn lost(node: &str, why: &dyn std::fmt::Display) -> String {
     format!("the stream to node {node} failed: {why}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_copy_of_damaged_files_is_never_completed() {
+        for (outcome, sent, fails) in [(Outcome::Done, 2, false), (Outcome::Damaged(vec!["f".to_owned()]), 1, true)] {
+            let export = [Received::Piece("a".into()), Received::Piece("b".into()), Received::End(outcome)];
+            let export = futures_util::stream::iter(export.map(Ok));
+            let pieces: Vec<_> = require_intact(export, "n1".to_owned()).collect().await;
+            assert_eq!(pieces.iter().flatten().count(), sent);
+            assert_eq!(pieces[1].as_ref().is_err_and(|why| why.contains("`f`")), fails);
+        }
+    }
 }

@@ -4,7 +4,7 @@ use super::backup_place::{self, Object};
 use crate::output;
 use anyhow::Context as _;
 use bytes::Bytes;
-use dhow_server::{PieceReader, PieceWriter, VolumeIndex};
+use dhow_server::{IfDamaged, PieceReader, PieceWriter, VolumeIndex};
 use dhow_types::Time;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -55,7 +55,7 @@ pub(super) async fn written(place: &Path) -> anyhow::Result<Option<Time>> {
 }
 
 /// Adds the volumes that a new backup has skipped from the one at `place`.
-pub(super) fn fill_in(mut new: Content, earlier: Arc<VolumeIndex>, place: PathBuf) -> Content {
+pub(super) fn fill_in(mut new: Content, earlier: Arc<VolumeIndex>, place: PathBuf, if_damaged: IfDamaged) -> Content {
     let ((send, mut pieces), runtime) = (tokio::sync::mpsc::channel(1), tokio::runtime::Handle::current());
     // It ends when its pieces are no longer taken.
     drop(tokio::task::spawn_blocking(move || {
@@ -71,7 +71,7 @@ pub(super) fn fill_in(mut new: Content, earlier: Arc<VolumeIndex>, place: PathBu
             let opened = runtime.block_on(backup_place::open_at(&place, offset));
             opened.map(|(input, _)| input).map_err(io::Error::other)
         };
-        PieceWriter::run(send.clone(), |out| earlier.fill_in(&mut input, out, open_at));
+        PieceWriter::run(send.clone(), |out| earlier.fill_in(&mut input, out, if_damaged, open_at));
     }));
     stream::poll_fn(move |context| pieces.poll_recv(context)).boxed()
 }

@@ -1,5 +1,5 @@
 //! Claims whose data the backups omit. These are notes, because the data may be disposable or saved by other means.
-//! Only a long wait of the automatic uploads is a warning.
+//! Only a long wait of the automatic uploads, and damaged files in a backup, are warnings.
 
 use crate::findings::Findings;
 use crate::report::{Problem, Ref};
@@ -8,7 +8,7 @@ use crate::text::{count, some};
 use dhow_api::{Tree, meta};
 use dhow_replication::REPLICATED_DRIVER;
 use dhow_types::Time;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How much older than the last backup one with volumes may be. A daily timer alternates with the backups on disk.
 const RECENT_MS: u64 = 36 * 3_600_000;
@@ -21,9 +21,10 @@ type Copies = BTreeSet<(Option<Time>, Ref)>;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let Ok(status) = &cluster.control else { return };
-    let Some(latest) = meta::time(status, "lastBackup.time") else { return };
     let members = meta::list(status, "members").iter().filter(|member| member["role"] != "witness");
     let reports: Vec<&Tree> = members.map(|member| &member["volumeBackups"]).collect();
+    check_damage(cluster, &reports, found);
+    let Some(latest) = meta::time(status, "lastBackup.time") else { return };
     let (mut omitted, mut external) = (BTreeSet::new(), BTreeSet::new());
     let (mut awaited, mut overdue) = (Copies::new(), Copies::new());
     for volume in cluster.all("PersistentVolume").filter(|volume| volume["status"]["phase"] == "Bound") {
@@ -69,6 +70,27 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             .cause(format!("Only local and replicated volumes can be included, not {}.", named(&external)))
             .next("Back up that storage with its own tools.");
         found.add_to(Ref::cluster(), Problem { effects: Vec::from_iter(external), ..note });
+    }
+}
+
+/// Names the damaged files in the last backup of each claim.
+fn check_damage(cluster: &Snapshot, reports: &[&Tree], found: &mut Findings) {
+    let mut damaged = BTreeMap::new();
+    for volume in cluster.all("PersistentVolume").filter(|volume| volume["status"]["phase"] == "Bound") {
+        let [namespace, name] = ["namespace", "name"].map(|field| meta::text(&volume["spec"]["claimRef"], field));
+        let Some(last) = reports.iter().max_by_key(|report| last_copy(report, volume)) else { return };
+        let files = &last["last"]["damaged"][meta::name(volume)];
+        if let Some(number) = files["count"].as_u64().filter(|_| cluster.covers(namespace)) {
+            let paths = some(meta::strings(files, "paths").map(|path| format!("`{path}`")));
+            let line = format!("{} of {namespace}/{name} ({paths})", count(number, "damaged file"));
+            damaged.insert(Ref::core("PersistentVolumeClaim", namespace, name), line);
+        }
+    }
+    if !damaged.is_empty() {
+        let warning = Problem::warning("BackupHasDamage", "The last backup has damaged files")
+            .cause(format!("It has {}.", some(damaged.values())))
+            .next("Restore those files from an earlier backup, or delete them. Then take a new backup with volumes.");
+        found.add_to(Ref::cluster(), Problem { effects: damaged.into_keys().collect(), ..warning });
     }
 }
 

@@ -626,6 +626,16 @@ a corrupt database explains its Pod's failures, and lost commits are a warning:
   Pod: [{spec: {volumes: *claim}, status: *failing}]
   codes: [DatabaseCorrupt, CommitsLost]
   says: [In a.db., "Pod a/x: Status 500", delete the `.damaged` file]
+damaged files and images are named:
+  PersistentVolumeClaim:
+    - status: {phase: Bound, conditions: [{type: Damaged, status: "True", reason: FileDamaged, message: In a.txt.}]}
+  Node: [{spec: *range, status: {conditions: [*ready, {type: ImageDamaged, status: "True", message: /app/main.js}]}}]
+  codes: [ImageDamaged, FileDamaged]
+  says: [In a.txt., a copy of itself, /app/main.js]
+a lost snapshot can only be deleted:
+  VolumeSnapshot: [{status: {creationTime: "2026-01-01T11:00:00Z", error: {message: node n1 has no snapshot}}}]
+  codes: [SnapshotUnavailable]
+  says: [node n1 has no snapshot, kubectl delete volumesnapshot -n a x]
 a lost broker is reported beside failing work:
   Pod:
     - status:
@@ -694,6 +704,13 @@ a replaced machine lacks the data of its claim:
       message: "failed: the data of PersistentVolume `pv` is missing on this node; restore its directory"
   codes: [VolumeDataMissing]
   says: ["Node `n1`", "(claim `outbox`)", kubectl annotate pv pv]
+a restored volume waits for its node:
+  PersistentVolume:
+    - metadata: {name: pv, annotations: {dhow.dev/awaits-restore: Its copy waits for node n2.}}
+      spec: {claimRef: {namespace: a, name: outbox}}
+  PersistentVolumeClaim: [{metadata: {name: outbox}, spec: {volumeName: pv}, status: *bound}]
+  codes: [AwaitsRestore]
+  says: [PersistentVolumeClaim a/outbox, waits for node n2, dhow token create]
 a local volume stays with its node:
   Node: [{metadata: {name: n1}, spec: *range}]
   PersistentVolume: &local
@@ -912,6 +929,17 @@ a late copy at any member ends the wait:
   PersistentVolume: *backed_up
   codes: []
   omits: notes
+a backup with damaged files names them, although it does not count as the last:
+  control:
+    leader: {}
+    members: [&damaged_backup {volumeBackups: {last: {time: "2026-01-01T11:00:00Z", damaged: {old: {count: 2, paths: [shop.db, b]}}}}}]
+  PersistentVolume: *backed_up
+  codes: [BackupHasDamage]
+  says: ["2 damaged files of a/old (`shop.db`, `b`)"]
+a later backup without damage at any member ends that warning:
+  control: {leader: {}, lastBackup: *backup, members: [{volumeBackups: {last: *backup}}, *damaged_backup]}
+  PersistentVolume: *backed_up
+  codes: []
 no backup includes external storage:
   control: {leader: {}, lastBackup: *backup, members: [{volumeBackups: {last: *backup}}]}
   PersistentVolume: [{spec: {csi: {driver: dhow.dev/shared}, claimRef: {namespace: a, name: nfs}}, status: {phase: Bound}}]

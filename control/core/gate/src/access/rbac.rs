@@ -82,6 +82,10 @@ fn has(rule: &Tree, field: &str, wanted: &str) -> bool {
 /// Whether one rule of a role allows a request.
 fn covers(rule: &Tree, info: &RequestInfo) -> bool {
     match &info.target {
+        // A role that may fetch a backup may also confirm that it has stored it.
+        Target::Path(path) if path == "/dhow/v1/backup" && info.method == "post" => {
+            (has(rule, "verbs", "get") || has(rule, "verbs", "post")) && has_url(rule, path)
+        }
         Target::Path(path) => has(rule, "verbs", &info.method) && has_url(rule, path),
         Target::Resource(request) => {
             let name = if request.name.is_empty() { &request.selected } else { &request.name };
@@ -241,7 +245,7 @@ mod tests {
         let reads = json!(["get", "list"]);
         let pods = json!([{"apiGroups": [""], "resources": ["namespaces", "pods", "pods/log"], "verbs": reads}]);
         let one = json!([{"apiGroups": [""], "resources": ["configmaps"], "resourceNames": ["c"], "verbs": ["*"]}]);
-        let urls = json!([{"nonResourceURLs": ["/metrics", "/logs/*"], "verbs": ["get"]}]);
+        let urls = json!([{"nonResourceURLs": ["/metrics", "/logs/*", "/dhow/v1/backup"], "verbs": ["get"]}]);
         let mut part = role("part", json!([{"apiGroups": ["apps"], "resources": ["*"], "verbs": ["*"]}]));
         part["metadata"]["labels"] = json!({"to": "sum"});
         let mut sum = role("sum", Tree::Null);
@@ -284,6 +288,9 @@ mod tests {
             (&jane, "GET", "/api/v1/namespaces", false),
             (&jane, "GET", "/metrics", true),
             (&jane, "POST", "/metrics", false),
+            (&jane, "POST", "/dhow/v1/backup", true),
+            (&jane, "PUT", "/dhow/v1/backup", false),
+            (&joe, "POST", "/dhow/v1/backup", false),
             (&jane, "GET", "/logs/x", true),
             (&joe, "GET", "/metrics", false),
             (&joe, "PUT", "/apis/apps/v1/namespaces/b/deployments/d/scale", true),

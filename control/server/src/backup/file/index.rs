@@ -1,8 +1,8 @@
 //! Locates the intact volumes of a backup, to stand in for those that another backup has skipped.
 
 use super::{
-    Backup, DELETED, KEPT, PARTS, Parts, SKIPPED, VOLUMES, VolumeName, VolumePart, VolumeReader, WITH_VOLUMES,
-    write_end, write_header, write_part,
+    Backup, DAMAGE_WITHHELD, DELETED, DamagedFiles, KEPT, PARTS, PIECE_BYTES, PartWriter, Parts, SKIPPED, VOLUMES,
+    VolumeName, VolumePart, VolumeReader, WITH_VOLUMES, read_reason, write_end, write_header, write_part,
 };
 use crate::backup::verify::VolumeList;
 use dhow_types::Time;
@@ -19,12 +19,21 @@ pub struct VolumeIndex {
 }
 
 /// The place of a volume in a backup.
-#[derive(Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Located {
     part: String,
     pub offset: u64,
     /// When the first backup with this archive was written.
     pub time: Time,
+    /// The files that were damaged when they were saved.
+    pub damaged: Option<DamagedFiles>,
+}
+
+/// The handling of a volume with damaged files, if the earlier backup has a copy without any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfDamaged {
+    KeepEarlier,
+    Replace,
 }
 
 impl Located {
@@ -33,6 +42,14 @@ impl Located {
         let mut parts = Parts::at(input);
         let is_there = parts.next()?.is_some_and(|(part, _)| part == self.part);
         if is_there { Ok(parts.part) } else { Err(io::Error::other("the backup has changed meanwhile; try again")) }
+    }
+
+    /// Writes the entries of a volume that keeps this archive, given the earlier backup from `offset` on.
+    fn keep(&self, out: &mut impl Write, name: &VolumeName, why: &str, input: impl Read) -> io::Result<()> {
+        let skipped = name.part(SKIPPED);
+        write_part(out, &skipped, &mut format!("{KEPT}{}: {why}", self.time.to_rfc3339()).as_bytes())?;
+        write_part(out, &name.part(VOLUMES), &mut self.archive(input)?)?;
+        self.damaged.iter().try_for_each(|files| write_part(out, &skipped, &mut files.to_entry().as_bytes()))
     }
 }
 
@@ -44,13 +61,17 @@ impl VolumeIndex {
         loop {
             let next = reader.next_volume().and_then(|next| {
                 let Some((name, content)) = next else { return Ok(false) };
+                if let VolumePart::Damaged(files) = content {
+                    found.archives.entry(name.volume).and_modify(|located| located.damaged = Some(files));
+                    return Ok(true);
+                }
                 let (part, start) = (name.part(VOLUMES), offset.get());
                 found.archives.remove(&name.volume);
                 list.add(name.clone(), content)?;
                 if list.restorable.last() == Some(&name) {
                     let time = list.kept.last().filter(|kept| kept.0 == name).map_or(written, |kept| kept.1);
                     let offset = start - (size_of::<u32>() + part.len()) as u64;
-                    found.archives.insert(name.volume, Located { part, offset, time });
+                    found.archives.insert(name.volume, Located { part, offset, time, damaged: None });
                 }
                 Ok(true)
             });
@@ -74,6 +95,7 @@ impl VolumeIndex {
         &self,
         new: &mut dyn Read,
         out: &mut impl Write,
+        if_damaged: IfDamaged,
         open_at: impl Fn(u64) -> io::Result<R>,
     ) -> io::Result<()> {
         let mut parts = match Backup::open(new)? {
@@ -81,19 +103,70 @@ impl VolumeIndex {
             Backup::Parts(parts) => parts,
         };
         write_header(out, if parts.has_volumes { WITH_VOLUMES } else { PARTS }, parts.names_crc)?;
-        while let Some((part, content)) = parts.next()? {
-            let Some(earlier) = VolumeName::of_part(&part, SKIPPED).and_then(|it| self.find(&it)) else {
-                write_part(out, &part, content)?;
-                continue;
-            };
-            let (name, VolumePart::Skipped(why)) = VolumePart::of(&part, content)? else {
-                write_part(out, &part, &mut DELETED.as_bytes())?;
-                continue;
-            };
-            write_part(out, &part, &mut format!("{KEPT}{}: {why}", earlier.time.to_rfc3339()).as_bytes())?;
-            write_part(out, &name.part(VOLUMES), &mut earlier.archive(open_at(earlier.offset)?)?)?;
+        let mut next = Entry::next(&mut parts)?;
+        while let Some(entry) = next {
+            match entry {
+                Entry::Other(part) => {
+                    let mut copy = PartWriter::begin(out, &part)?;
+                    let last = copy_but_last(&mut parts.part, &mut copy)?;
+                    next = Entry::next(&mut parts)?;
+                    // A restore takes the first complete archive, so one that gives way must stay unfinished.
+                    let gives_way = matches!(&next, Some(Entry::Skipped(name, why))
+                        if name.part(VOLUMES) == part && self.stand_in(name, why, if_damaged).is_some());
+                    if !gives_way {
+                        copy.write(&last)?;
+                    }
+                    copy.end()?;
+                }
+                Entry::Skipped(name, why) => {
+                    match self.stand_in(&name, &why, if_damaged) {
+                        Some((earlier, why)) => earlier.keep(out, &name, why, open_at(earlier.offset)?)?,
+                        None => write_part(out, &name.part(SKIPPED), &mut why.as_bytes())?,
+                    }
+                    next = Entry::next(&mut parts)?;
+                }
+            }
         }
         write_end(out)
+    }
+
+    /// Returns the earlier archive that takes the place of a `skipped/` part, with the reason to record.
+    fn stand_in<'a>(&self, name: &VolumeName, why: &'a str, if_damaged: IfDamaged) -> Option<(&Located, &'a str)> {
+        let earlier = self.find(name).filter(|_| why != DELETED)?;
+        if DamagedFiles::from_entry(why).is_none() {
+            return Some((earlier, why));
+        }
+        (earlier.damaged.is_none() && if_damaged == IfDamaged::KeepEarlier).then_some((earlier, DAMAGE_WITHHELD))
+    }
+}
+
+/// A part of the backup that is being copied.
+enum Entry {
+    /// A `skipped/` part, with its content.
+    Skipped(VolumeName, String),
+    /// The name of a part whose content has not been read.
+    Other(String),
+}
+
+impl Entry {
+    fn next(parts: &mut Parts<impl Read>) -> io::Result<Option<Self>> {
+        let Some((part, content)) = parts.next()? else { return Ok(None) };
+        Ok(Some(match VolumeName::of_part(&part, SKIPPED) {
+            Some(name) => Self::Skipped(name, read_reason(content)?),
+            None => Self::Other(part),
+        }))
+    }
+}
+
+/// Copies the content of a part except for its last piece, and returns that.
+fn copy_but_last(content: &mut dyn Read, part: &mut PartWriter<'_, impl Write>) -> io::Result<Vec<u8>> {
+    let mut last = Vec::new();
+    loop {
+        let mut piece = Vec::new();
+        if Read::take(&mut *content, PIECE_BYTES as u64).read_to_end(&mut piece)? == 0 {
+            return Ok(last);
+        }
+        part.write(&std::mem::replace(&mut last, piece))?;
     }
 }
 
@@ -111,7 +184,8 @@ mod tests {
     use super::super::Names;
     use super::*;
 
-    /// Each word is a part: a volume, and whether it is whole (`+`), half (`/`), skipped (`-`) or deleted (`x`).
+    /// Each word is a part: a volume, and whether it is whole (`+`), half (`/`), skipped (`-`) or deleted (`x`). `!` is
+    /// the list of its damaged files.
     fn backup(words: &str) -> Vec<u8> {
         let (dir, mut archive) = (tempfile::tempdir().unwrap(), Vec::new());
         std::fs::write(dir.path().join("file"), [1; 1000]).unwrap();
@@ -122,6 +196,7 @@ mod tests {
                 "+" => (VOLUMES, &archive[..]),
                 "/" => (VOLUMES, &archive[..500]),
                 "-" => (SKIPPED, &b"node: down"[..]),
+                "!" => (SKIPPED, &br#"saved with damaged files (1): ["file"]"#[..]),
                 _ => (SKIPPED, DELETED.as_bytes()),
             };
             names.add(&format!("{prefix}{volume}//"));
@@ -148,13 +223,50 @@ mod tests {
             for (time, new) in (0..).map(Time::from_secs).zip(backups) {
                 let (earlier, mut out) = (VolumeIndex::read(&mut &file[..], time).unwrap(), Vec::new());
                 assert_eq!(earlier.damage.is_some(), is_damaged);
-                earlier.fill_in(&mut &new[..], &mut out, |at| Ok(&file[usize::try_from(at).unwrap()..])).unwrap();
+                let open_at = |at| Ok(&file[usize::try_from(at).unwrap()..]);
+                earlier.fill_in(&mut &new[..], &mut out, IfDamaged::KeepEarlier, open_at).unwrap();
                 file = out;
             }
             let list = VolumeList::read(&mut &file[..], usize::MAX).unwrap();
             let origins = list.kept.iter().map(|(name, time, _)| format!("{}{}", name.volume, time.as_ms() / 1000));
             assert_eq!(origins.collect::<String>(), kept);
             assert_eq!(list.restorable.iter().map(|name| &*name.volume).collect::<String>(), restorable);
+        }
+    }
+
+    #[test]
+    fn damaged_files_replace_no_intact_archive() {
+        // The backups that replace one another; then the origin of the archive if it was kept, and whether it is damaged.
+        for (backups, if_damaged, kept, is_damaged) in [
+            ("a+,a+ a! b+,a+ a!", IfDamaged::KeepEarlier, Some(0), false),
+            ("a+,a+ a!,a+", IfDamaged::KeepEarlier, None, false),
+            ("a+ a!,a+ a!", IfDamaged::KeepEarlier, None, true),
+            ("a+ a!,a-,a-", IfDamaged::KeepEarlier, Some(0), true),
+            ("a+ a!,a+ a-", IfDamaged::KeepEarlier, Some(0), true),
+            ("a+,a+ a!", IfDamaged::Replace, None, true),
+        ] {
+            let mut series = backups.split(',').map(backup);
+            let mut file = series.next().unwrap();
+            for (time, new) in (0..).map(Time::from_secs).zip(series) {
+                let earlier = VolumeIndex::read(&mut &file[..], time).unwrap();
+                let open_at = |at| Ok(&file[usize::try_from(at).unwrap()..]);
+                let mut out = Vec::new();
+                earlier.fill_in(&mut &new[..], &mut out, if_damaged, open_at).unwrap();
+                file = out;
+            }
+            let list = VolumeList::read(&mut &file[..], usize::MAX).unwrap();
+            assert_eq!(list.kept.first().map(|(_, time, _)| time.as_ms()), kept, "{backups}");
+            assert_eq!(!list.damaged.is_empty(), is_damaged, "{backups}");
+            assert_eq!(list.has_withheld(), kept.is_some() && !is_damaged, "{backups}");
+            // A restore sends each archive to a node, which takes the first that is complete.
+            let mut reader = VolumeReader::open(&file[..]).unwrap().unwrap();
+            let mut complete = 0;
+            while let Some((_, part)) = reader.next_volume().unwrap() {
+                if let VolumePart::Archive(archive) = part {
+                    complete += usize::from(dhow_volume::verify_archive(archive).is_ok());
+                }
+            }
+            assert_eq!(complete, 1, "{backups}");
         }
     }
 }
