@@ -78,7 +78,7 @@ fn the_scrub_repairs_images_and_names_the_damage_that_it_cannot_repair() {
     eventually(|| checksums.exists().then_some(()).ok_or("the snapshot has no checksums".to_owned()));
     shows(&["status"], "problems: none");
 
-    fs::read_dir(data.join("registry/blobs")).unwrap().for_each(|blob| damage(&blob.unwrap().path()));
+    fs::read_dir(data.join("server/registry/blobs")).unwrap().for_each(|blob| damage(&blob.unwrap().path()));
     let code = entry(&node.join("compiled"));
     fs::remove_file(&code).and_then(|()| fs::write(&code, "damaged")).unwrap();
     for file in [menu, entry(&node.join("snapshots")).join("day"), entry(&node.join("volumes")).join("day")] {
@@ -97,7 +97,9 @@ fn the_scrub_repairs_images_and_names_the_damage_that_it_cannot_repair() {
     shows(&["exec", "user", "--", "cat", "/i/menu.txt"], "soup");
     eventually(|| {
         let status = text(&cluster.run(DHOW, &["status", "-o", "json"]).stdout);
-        let is_left = ["ImageDamaged", "FileDamaged", "SnapshotUnavailable"].iter().any(|code| status.contains(code));
+        let is_left = ["ImageDamaged", "ImageRepairFailed", "FileDamaged", "SnapshotUnavailable"]
+            .iter()
+            .any(|code| status.contains(code));
         if is_left { Err(status) } else { Ok(()) }
     });
     assert!(cluster.stop().success());

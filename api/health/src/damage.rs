@@ -55,7 +55,7 @@ impl DamagedFiles {
             (
                 FILE_DAMAGED,
                 &self.files,
-                format!("The disk of node {node} has damaged, or a program outside Dhow has changed,"),
+                format!("Files on node {node} were damaged, or changed by a program outside Dhow:"),
             ),
             (
                 COMMITS_LOST,
@@ -91,7 +91,7 @@ mod tests {
         for (second, databases, logs, files, reason, end) in [
             (1, "", "a-wal.damaged", "", COMMITS_LOST, "`a-wal.damaged`."),
             (2, "a\n", "", "", CORRUPT, "`a\\n`."),
-            (2, "", "", "f", FILE_DAMAGED, "outside Dhow has changed, `f`."),
+            (2, "", "", "f", FILE_DAMAGED, "a program outside Dhow: `f`."),
             (2, "a", "", "f", CORRUPT, "`f`."),
             (2, "", "a-wal.damaged", "f", FILE_DAMAGED, "`a-wal.damaged`."),
             (3, "a b c d e", "", "", CORRUPT, "`c` and 2 more."),

@@ -43,7 +43,7 @@ impl Repairer {
                 let others = if failures.len() > 1 { " Other files or images are damaged too." } else { "" };
                 let message =
                     format!("{} is damaged, and the repair failed: {}.{others}", describe(image), Chain(error));
-                shown = Some((state, self.faults.raise(IMAGE_DAMAGED, "RepairFailed", message)));
+                shown = Some((state, self.faults.raise(IMAGE_DAMAGED, "ImageRepairFailed", message)));
             }
             let _due = tokio::time::timeout(retry.next_delay(), store.damage_found()).await;
         }

@@ -152,6 +152,7 @@ impl Scrubber {
 
     /// Runs a pass, or the rest of one that a restart has interrupted.
     fn pass(&mut self) -> io::Result<()> {
+        self.count();
         let first = self.progress.begin(now());
         let items = self.stores.list();
         self.progress.damaged_images.retain(|digest| items.contains(&Item::Image(digest.clone())));
@@ -201,7 +202,12 @@ impl Scrubber {
             Ok(Outcome::Done) => false,
             Ok(Outcome::Image { digest, is_damaged: true }) => self.progress.damaged_images.insert(digest),
             Ok(Outcome::Image { digest, is_damaged: false }) => self.progress.damaged_images.remove(&digest),
-            Ok(Outcome::Snapshot { name, damage }) => self.progress.set_snapshot(name, damage),
+            Ok(Outcome::Snapshot { name, damage }) => {
+                if damage.is_some() && !self.progress.damaged_snapshots.contains_key(&name) {
+                    tracing::warn!(name, damage, "a snapshot is damaged");
+                }
+                self.progress.set_snapshot(name, damage)
+            }
             Ok(Outcome::CodeInUse(message)) => {
                 self.channels.warning.send_replace(message);
                 false

@@ -79,7 +79,7 @@ fn has_rule(cluster: &Snapshot, kind: &str, reason: &str) -> bool {
         ("VolumeSnapshot", _) => return reason.contains("Snapshot"),
         ("Node", _) => {
             "NodeNotReady CIDRNotAvailable KeyInUseTwice AddressMissing ServingOnModem UDPBlocked PacketLoss \
-             FrequentReconnects NoPodForMessages"
+             FrequentReconnects NoPodForMessages ImageRepairFailed"
         }
         _ => "",
     };

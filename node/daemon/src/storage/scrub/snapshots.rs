@@ -50,7 +50,6 @@ pub(super) fn verify(layout: &Layout, name: &str, pace: Pace<'_>) -> io::Result<
     match verdict {
         Err(CopyError::Io(error)) if is_in_place() && !is_damage(&error) => Err(error),
         Err(damage) if is_in_place() => {
-            tracing::warn!(name, %damage, "a snapshot is damaged");
             let advice = if file.exists() { format!("; to use it as it is, delete {file:?}") } else { String::new() };
             Ok(Some(format!("{damage}{advice}")))
         }
