@@ -8,6 +8,11 @@ use dhow_testing::Seaweed;
 /// More than one part of an upload.
 const LARGE_IMAGE_BYTES: usize = 9 << 20;
 
+/// Returns the keys of the backups and late copies.
+pub fn backups_in(s3: &Seaweed) -> Vec<String> {
+    s3.keys().into_iter().filter(|key| !key.ends_with(".summary")).collect()
+}
+
 #[test]
 fn a_lost_cluster_is_restored_from_s3() {
     let dir = tempfile::tempdir().unwrap();
@@ -33,7 +38,7 @@ fn a_lost_cluster_is_restored_from_s3() {
     }
 
     a.env[1].1 = Seaweed::SECRET_KEY.into();
-    let (before, read_back) = (s3.keys(), "GET /backups/prod/");
+    let (before, read_back) = (backups_in(&s3), "GET /backups/prod/");
     let mut start = |faults: &[_], awaited: &str| {
         relay.spoil(faults, || {
             a.start();
@@ -41,10 +46,10 @@ fn a_lost_cluster_is_restored_from_s3() {
         })
     };
     start(&[(read_back, Fault::FlipResponse)], "was damaged and has been deleted");
-    assert_eq!(s3.keys(), before);
+    assert_eq!(backups_in(&s3), before);
     start(&[(read_back, Fault::Refuse(403, "AccessDenied"))], "it is unverified and older backups are kept");
-    s3.curl(&s3.keys()[2], &["--request", "DELETE"]).unwrap();
-    assert_eq!(s3.keys(), before);
+    s3.curl(&backups_in(&s3)[2], &["--request", "DELETE"]).unwrap();
+    assert_eq!(backups_in(&s3), before);
     let temporary = [
         ("POST", Fault::Refuse(429, "SlowDown")),
         ("partNumber=1", Fault::Refuse(400, "RequestTimeout")),
@@ -55,7 +60,8 @@ fn a_lost_cluster_is_restored_from_s3() {
         (read_back, Fault::LoseResponse),
     ];
     start(&temporary, &format!("{}/{folder}/2", relay.url()));
-    let keys = eventually(|| Some(s3.keys()).filter(|keys| !keys.contains(&oldest)).ok_or("not pruned".to_owned()));
+    let keys =
+        eventually(|| Some(backups_in(&s3)).filter(|keys| !keys.contains(&oldest)).ok_or("not pruned".to_owned()));
     let latest = keys[1].clone();
     assert_eq!(keys, [older, latest.clone(), future, manual, foreign]);
     a.is_healthy_with(&[&a]);

@@ -1,11 +1,13 @@
 //! Tests snapshots, clones, and backups with volumes.
 
+use crate::backups::backups_in;
 use crate::harness::{eventually, launcher, shared_code, text};
 use crate::machine::{Machine, runtime};
 use dhow_testing::{CommandExt as _, Seaweed, SharedCode};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use std::fs;
+use std::io::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -34,17 +36,21 @@ fn compile_toolbox(shared: &SharedCode) {
 }
 
 /// Starts an agent that has the toolbox compiled.
-fn agent(server: &Machine, name: &str) -> Machine {
+pub(crate) fn agent(server: &Machine, name: &str) -> Machine {
+    stopped_agent(server, name).started()
+}
+
+fn stopped_agent(server: &Machine, name: &str) -> Machine {
     let (agent, shared) = (server.agent(name), shared_code("toolbox"));
     let compiled = agent.data.join("compiled");
     if !shared.copy_to(&compiled).unwrap() {
         compile_toolbox(&shared);
         assert!(shared.copy_to(&compiled).unwrap());
     }
-    agent.started()
+    agent
 }
 
-fn claim(name: &str, class: &str, source: Value) -> Value {
+pub(crate) fn claim(name: &str, class: &str, source: Value) -> Value {
     let spec = json!({"storageClassName": class, "accessModes": ["ReadWriteOnce"], "dataSource": source,
         "resources": {"requests": {"storage": "16Mi"}}});
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec})
@@ -74,7 +80,7 @@ fn finish(server: &Machine, name: &str) -> String {
 }
 
 #[track_caller]
-fn run(server: &Machine, at: (&str, &str), script: &str) -> String {
+pub(crate) fn run(server: &Machine, at: (&str, &str), script: &str) -> String {
     start(server, at.0, at, script);
     finish(server, at.0)
 }
@@ -174,6 +180,15 @@ fn damaged_volumes_and_snapshots_are_refused_and_restored_in_place() {
     fs::write(data.join("day"), "copied\n").unwrap();
     fs::remove_file(n1.data.join("volumes/.replication/identities").join(volume.trim())).unwrap();
     assert_eq!(finish(&server, "waiting"), "copied\n");
+
+    // A claim that is applied again has another PersistentVolume.
+    server.dhow(&["delete", "pvc", "local"]);
+    server.apply(&claim("local", "local", Value::Null));
+    let replace = ["restore", &file, "--volumes", "--claim", "default/local", "--replace"];
+    assert!(server.try_dhow(&replace).unwrap_err().contains("the claim has no volume yet"));
+    run(&server, ("local", "n1"), "true");
+    eventually(|| server.try_dhow(&replace));
+    assert_eq!(run(&server, ("local", "n1"), "cat /v/day"), "monday\n");
 }
 
 #[test]
@@ -290,7 +305,7 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     old.start();
     let status = old.shows(&["status"], named);
     assert!(status.contains(&format!("default/one: last copy from {created}")), "{status}");
-    let keys = s3.keys();
+    let keys = backups_in(&s3);
     assert_eq!((keys.len(), earlier.map(|key| keys.contains(&key))), (4, [false, true, false]));
     let latest = format!("{}/{}", s3.url(), keys[1]);
     let restore = |server: &Machine, more: &[&str]| {
@@ -311,7 +326,7 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     restore(&old, &["--replace"]);
     assert!(data.join("late").exists());
     // Without an intact late copy, the restore goes back to the earlier backup.
-    s3.curl(&s3.keys()[2], &["--request", "PUT", "--data-binary", "x"]).unwrap();
+    s3.curl(&backups_in(&s3)[2], &["--request", "PUT", "--data-binary", "x"]).unwrap();
     assert!(restore(&old, &[]).contains(&format!("its backup is from {created}")));
     old.set_options(&[]);
 
@@ -382,6 +397,164 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     assert_eq!(run(&new, ("two", "n3"), "sha256sum /v/data"), sums[1]);
     assert_eq!(run(&new, ("both", "n1"), "sha256sum /v/data"), sums[2]);
     assert_eq!(finish(&new, "early"), sums[0]);
+}
+
+/// Returns the commands and the configuration file of the guide's recovery, with its examples replaced.
+fn recovery_guide(replacements: &[(&str, &str)]) -> (Vec<String>, String) {
+    let guide = include_str!("../../docs/operate/backup.md");
+    let section = guide.split("\n## ").find(|it| it.starts_with("Restore a cluster of several machines")).unwrap();
+    assert_eq!(section.lines().filter(|line| line.starts_with(char::is_numeric)).count(), 5);
+    let section = replacements.iter().fold(section.to_owned(), |text, (example, own)| text.replace(example, own));
+    let commands = section.lines().filter_map(|line| line.strip_prefix("   dhow ")).map(str::to_owned).collect();
+    let config = section.split("EOF").nth(1).unwrap().lines().map(|line| format!("{}\n", line.trim())).collect();
+    (commands, config)
+}
+
+#[test]
+fn the_five_steps_of_the_guide_recover_from_the_loss_of_machines() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(s3) = Seaweed::start(&dir.path().join("s3")) else { return };
+    let mut server = Machine::server(dir.path(), "a", &[]).started();
+    server.env =
+        vec![("AWS_ACCESS_KEY_ID", Seaweed::ACCESS_KEY.into()), ("AWS_SECRET_ACCESS_KEY", Seaweed::SECRET_KEY.into())];
+    let [mut n1, mut n2] = ["n1", "n2"].map(|name| agent(&server, name));
+    let volumes = [("one", "local", "n1"), ("both", "replicated", "n1"), ("closed", "local", "n2")];
+    for (name, class, node) in volumes {
+        server.apply(&claim(name, class, Value::Null));
+        run(&server, (name, node), "echo monday > /v/day");
+    }
+    server.shows(&["describe", "pvc", "both"], "InSync");
+    let _survivor = agent(&server, "n3");
+    server.apply(&claim("kept", "local", Value::Null));
+    for (name, node) in [("kept", "n3"), ("closed", "n2")] {
+        start(&server, name, (name, node), "echo monday > /v/day; sleep 3600");
+        server.shows(&["get", "pod", name], "1/1");
+    }
+
+    // The newest backup is damaged, and the shop n2 is closed during the one before.
+    let uid = server.dhow(&["get", "namespace", "kube-system", "-o", "jsonpath={.metadata.uid}"]);
+    let key = |day: u8| format!("prod/a-{}/2026010{day}T000000Z.dhow-backup", &uid[..8]);
+    let bucket = format!("{}/prod", s3.url());
+    server.dhow(&["backup", &format!("{}/{}", s3.url(), key(1)), "--volumes"]);
+    run(&server, ("one", "n1"), "echo tuesday > /v/day");
+    n2.destroy();
+    // Otherwise the backup would wait for the end of n2's connection.
+    server.start();
+    for node in ["n1", "n3"] {
+        server.logs(&format!("node connected node=\"{node}\""));
+    }
+    server.dhow(&["backup", &format!("{}/{}", s3.url(), key(2)), "--volumes", "--skip-unavailable"]);
+    s3.curl(&key(3), &["--request", "PUT", "--data-binary", "x"]).unwrap();
+    server.dhow(&["exec", "kept", "--", "sh", "-c", "echo friday > /v/day"]);
+    server.destroy();
+    n1.destroy();
+
+    let (commands, config) = recovery_guide(&[
+        ("https://s3.example.com/BUCKET/PREFIX", &bucket),
+        ("/var/lib/dhow", server.dir()),
+        ("192.168.1.40:6443", &server.address.to_string()),
+    ]);
+    let [restore, token, status] = &commands[..] else { panic!("{commands:?}") };
+    let mut command = launcher().client(server.kubeconfig());
+    let output = command.envs(server.env.iter().cloned()).args(restore.split(' ')).output_in_time().unwrap();
+    let said = text(&output.stdout) + &text(&output.stderr);
+    for expected in [
+        format!("passed over `{}/{}`", s3.url(), key(3)),
+        format!("chose: {}/{}", s3.url(), key(2)),
+        "claim default/closed: its copy is from 2026-01-01".to_owned(),
+        "volumes: 4;".to_owned(),
+    ] {
+        assert!(output.status.success() && said.contains(&expected), "{expected}: {said}");
+    }
+    fs::write(server.data.join("config.yaml"), config).unwrap();
+    server.start();
+    assert!(server.dhow(&["get", "node", "n2"]).contains("NotReady"));
+    assert!(server.dhow(&["get", "pod", "closed"]).contains("0/1"));
+    // Until its node counts as lost, the Pod may just have kept running.
+    let patch = json!({"metadata": {"labels": {"app": "shop"}}});
+    let path = "/api/v1/namespaces/default/pods/closed";
+    runtime().block_on(client_of(&server).patch(path, dhow_client::PatchType::Merge, &patch)).unwrap();
+    server.apply(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "shop"},
+        "spec": {"selector": {"app": "shop"}, "ports": [{"port": 80}]}}));
+    let ready = "jsonpath={.items[*].endpoints[*].conditions.ready}";
+    server.shows(&["get", "endpointslices", "-l", "kubernetes.io/service-name=shop", "-o", ready], "true");
+    server.shows(&["get", "pod", "kept"], "1/1");
+
+    let replace = |server: &Machine, name: &str| {
+        let mut agent = stopped_agent(server, name);
+        let token = server.dhow(&token.replace("edge-1", name).split(' ').collect::<Vec<_>>());
+        agent.env = vec![("DHOW_TOKEN", token.trim().into())];
+        agent.started()
+    };
+    let awaited = |server: &Machine, count: usize| {
+        eventually(|| {
+            let said = text(&launcher().client(server.kubeconfig()).arg(status).output_in_time().unwrap().stdout);
+            if said.matches("has not been restored yet").count() == count { Ok(said) } else { Err(said) }
+        })
+    };
+    let _n1 = replace(&server, "n1");
+    start(&server, "one", ("one", "n1"), "cat /v/day");
+    server.shows(&["get", "pod", "one", "-o", "jsonpath={.metadata.annotations}"], "dhow.dev/volume-restored");
+    assert_eq!(finish(&server, "one"), "tuesday\n");
+    assert_eq!(awaited(&server, 2).matches("waits for node n2 to return or be replaced").count(), 2);
+    server.kill();
+    server.start();
+    let _n2 = replace(&server, "n2");
+    awaited(&server, 0);
+    server.dhow(&["delete", "pod", "closed", "kept"]);
+    for (at, day) in [(("both", "n1"), "monday\n"), (("closed", "n2"), "monday\n"), (("kept", "n3"), "friday\n")] {
+        assert_eq!(run(&server, at, "cat /v/day"), day, "{at:?}");
+    }
+    server.logs("uploaded a backup");
+    eventually(|| (!server.data.join("server/restore").exists()).then_some(()).ok_or("its list stays".to_owned()));
+}
+
+#[test]
+fn a_directory_of_manual_backups_is_restored_and_no_longer_needed() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = Machine::server(dir.path(), "a", &[]).started();
+    let mut n1 = agent(&server, "n1");
+    let folder = dir.path().join("backups").display().to_string();
+    fs::create_dir(&folder).unwrap();
+    server.apply(&claim("data", "local", Value::Null));
+    for day in ["monday", "friday"] {
+        run(&server, ("data", "n1"), &format!("echo {day} > /v/day"));
+        server.dhow(&["backup", &format!("{folder}/{day}.dhow-backup"), "--volumes"]);
+    }
+    // A copy changes the time of a file.
+    fs::copy(format!("{folder}/monday.dhow-backup"), format!("{folder}/older.dhow-backup")).unwrap();
+    // The newest backup has a bad sector, which changes no modification time.
+    let volume = server.dhow(&["get", "pvc", "data", "-o", "jsonpath={.spec.volumeName}"]);
+    let day = n1.data.join("volumes").join(volume.trim()).join("day");
+    let mut day = fs::File::options().write(true).open(day).unwrap();
+    let modified = day.metadata().unwrap().modified().unwrap();
+    day.write_all(b"x").and_then(|()| day.set_modified(modified)).unwrap();
+    server.try_dhow(&["backup", &format!("{folder}/saturday.dhow-backup"), "--volumes"]).unwrap_err();
+    let passes_over_damage = |server: &Machine, args: &[&str]| {
+        let output = launcher().client(server.kubeconfig()).args(args).output_in_time().unwrap();
+        assert!(output.status.success() && text(&output.stdout).contains("saturday.dhow-backup"), "{output:?}");
+        assert!(text(&output.stderr).contains("which has 1 damaged file: `day`; to use that copy"), "{output:?}");
+    };
+    passes_over_damage(&server, &["restore", &folder, "--volumes"]);
+    server.destroy();
+    n1.kill();
+    fs::remove_dir_all(n1.data.join("volumes")).unwrap();
+
+    let foreign = format!("{folder}/foreign.dhow-backup");
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/released-d64f74a/no-images.dhow-backup");
+    fs::copy(fixture, &foreign).unwrap();
+    let restore = ["restore", &folder, "--data-dir", server.dir()];
+    assert!(server.try_dhow(&restore).unwrap_err().contains("the backups of several clusters"));
+    fs::write(&foreign, "damaged").unwrap();
+    passes_over_damage(&server, &restore);
+    for name in ["monday", "friday", "older", "saturday"] {
+        fs::remove_file(format!("{folder}/{name}.dhow-backup")).unwrap();
+    }
+    let error = server.try_dhow(&["restore", &folder, "--data-dir", &format!("{folder}/new")]).unwrap_err();
+    assert!(error.contains("passed over") && error.contains("has no complete backup"), "{error}");
+    server.start();
+    n1.start();
+    assert_eq!(run(&server, ("data", "n1"), "cat /v/day"), "friday\n");
 }
 
 #[test]

@@ -54,7 +54,8 @@ impl StoredBackup {
     }
 }
 
-fn cluster_of(folder: &str) -> Option<&str> {
+/// Returns the cluster's ID in the name of a control node's folder.
+pub fn cluster_of(folder: &str) -> Option<&str> {
     Some(folder.rsplit_once('-')?.1).filter(|id| id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 

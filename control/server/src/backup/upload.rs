@@ -5,6 +5,7 @@
 //! Invariant: unless the client asks for it, no data on a node is replaced. A volume is restored only if no connected node has data of it, and all
 //! its own nodes have said so or were removed.
 
+use crate::backup::restore::awaited;
 use crate::backup::volumes::{CHECKS_MAX, VolumeAccess, volume_kind};
 use crate::protocol::body::RequestBody;
 use crate::protocol::response::ApiResponse;
@@ -12,14 +13,15 @@ use crate::streams::kubelet::get_object;
 use crate::streams::websocket::{self, Encoding};
 use crate::streams::{Streams, transfer, upgrade};
 use bytes::Bytes;
+use dhow_api::kinds::Kinds;
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
 use dhow_controllers::VolumeData;
 use dhow_gate::Query;
-use dhow_gate::write::Name;
+use dhow_gate::write::{self as plan, Name};
 use dhow_quic::channels::Channel;
 use dhow_replication::transfer::{self as node_request, Outcome, Place, SnapshotHandle};
-use dhow_state::Key;
+use dhow_state::{Key, Object};
 use futures_util::{SinkExt as _, Stream, StreamExt as _};
 use http::Request;
 use hyper_util::rt::TokioIo;
@@ -32,9 +34,12 @@ use tokio_tungstenite::tungstenite::{self, Message};
 /// The time that a client has to read the result. Closing with unread input would reset the connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The annotation of a Pod with the time at which one of its volumes was restored.
+const RESTORED_ANNOTATION: &str = "dhow.dev/volume-restored";
+
 /// The destination of an archive.
-struct Target {
-    node: String,
+pub(super) struct Target {
+    pub(super) node: String,
     place: Place,
     /// The PersistentVolume that gets the directory; `None` for a snapshot.
     volume: Option<String>,
@@ -69,7 +74,7 @@ pub(crate) async fn upload(access: VolumeAccess, request: Request<RequestBody>) 
     Ok(answer)
 }
 
-async fn target_of_volume(
+pub(super) async fn target_of_volume(
     streams: &Streams,
     volume: &str,
     named: Option<&str>,
@@ -203,7 +208,7 @@ async fn restore(
 }
 
 /// Makes the directory on `node` the volume's data, unless another node has come back with data during the upload.
-async fn reassign(access: &VolumeAccess, volume: &str, node: &str) -> Result<(), String> {
+pub(super) async fn reassign(access: &VolumeAccess, volume: &str, node: &str) -> Result<(), String> {
     let Survey { data, links, with_data, silent, .. } =
         Survey::of(&access.streams, volume).await.map_err(|it| it.message)?;
     // The copies of a node that already leads may have been rebuilt from it.
@@ -212,12 +217,44 @@ async fn reassign(access: &VolumeAccess, volume: &str, node: &str) -> Result<(),
         other.map(|other| describe_other_data(&data, other)).or(silent).map_or(Ok(()), Err)?;
     }
     for name in std::iter::once(volume).chain(links.iter().map(String::as_str)) {
-        access
-            .update(name, |volume, now| VolumeData::reassign(volume, node, now))
-            .await
-            .map_err(|error| error.message)?;
+        let reassigned = access.update(name, |volume, now| {
+            awaited::unmark(volume);
+            VolumeData::reassign(volume, node, now)
+        });
+        reassigned.await.map_err(|error| error.message)?;
+        if let Err(error) = wake_pods(access, name).await {
+            tracing::debug!(volume = name, error = error.message, "the Pods of a restored volume were not told");
+        }
     }
     Ok(())
+}
+
+/// Annotates the Pods that use a volume, which makes their agents mount it now instead of after their back-off.
+async fn wake_pods(access: &VolumeAccess, volume: &str) -> Result<(), ApiError> {
+    let replica = &access.streams.store.replica;
+    let volume = replica.state().get(&Key::new("persistentvolumes", "", volume)).cloned();
+    let claim = volume.map(|volume| volume.part("spec.claimRef")).unwrap_or_default();
+    let namespace = meta::text(&claim, "namespace");
+    let pods: Vec<_> = replica.state().list("pods", Some(namespace)).cloned().collect();
+    let kind = Kinds::built_in().by_kind("v1", "Pod").expect("the kind is built in");
+    for pod in pods.iter().filter(|pod| uses(pod, meta::text(&claim, "name"))) {
+        let name = Name { namespace, name: &pod.key.name };
+        let written = access.admission.write(kind, false, |ctx| {
+            let mut tree = ctx.view.get(&pod.key).ok_or_else(|| ApiError::not_found("pods", name.name))?.tree();
+            meta::set_annotation(&mut tree, RESTORED_ANNOTATION, &ctx.now.to_rfc3339());
+            plan::update(&ctx.unasked(), kind, name, tree)
+        });
+        written.await?;
+    }
+    Ok(())
+}
+
+fn uses(pod: &Object, claim: &str) -> bool {
+    let names = |volume: &Tree| match volume.get("ephemeral") {
+        Some(_) => claim == format!("{}-{}", pod.key.name, meta::text(volume, "name")),
+        None => volume["persistentVolumeClaim"]["claimName"] == claim,
+    };
+    pod.part("spec.volumes").as_array().is_some_and(|volumes| volumes.iter().any(names))
 }
 
 /// Returns the client's input. It ends without an error only if the client closes that channel.

@@ -1,7 +1,9 @@
 //! `dhow restore --volumes`: sends the volumes of a backup to a running cluster.
 
+use super::backup_place;
+use super::restore_copies::{Found, Search};
+use super::restore_folder::{self, Folder, Source, pass_over};
 use super::snapshot_import::Import;
-use super::{backup_place, backup_substitutes};
 use crate::kube::Global;
 use crate::output;
 use anyhow::{Context as _, anyhow, bail};
@@ -11,7 +13,7 @@ use dhow_client::{Client, SessionEvent, SessionInput, SessionOutput, escape};
 use dhow_server::{VolumeIndex, VolumeName, VolumePart, VolumeReader};
 use dhow_types::Time;
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 use tokio::task::block_in_place;
 
@@ -49,8 +51,46 @@ pub(super) fn open<R: Read>(input: R) -> anyhow::Result<VolumeReader<R>> {
         .context("the backup has no volumes: only `dhow backup --volumes` includes them")
 }
 
+/// The backup that was chosen in a folder.
+struct Chosen {
+    backup: Source,
+    index: VolumeIndex,
+    /// The sources of the volumes that it has skipped, or saved with damaged files.
+    substitutes: Vec<Source>,
+}
+
+impl Chosen {
+    async fn among(mut folder: Folder) -> anyhow::Result<Self> {
+        loop {
+            let backup = folder.next_newest()?;
+            let (input, _) = backup_place::open(&backup.place).await?;
+            let opened = block_in_place(|| VolumeReader::open(input));
+            if matches!(opened, Ok(None)) {
+                pass_over(&backup.place, "it has no volumes");
+                continue;
+            }
+            let (mut input, _) = backup_place::open(&backup.place).await?;
+            match block_in_place(|| VolumeIndex::read(&mut input, backup.time)) {
+                Ok(VolumeIndex { damage: Some(error), .. }) => pass_over(&backup.place, error),
+                Err(error) if error.kind() == ErrorKind::InvalidData => pass_over(&backup.place, error),
+                index => return Ok(Self { index: index?, substitutes: folder.choose(&backup).await?, backup }),
+            }
+        }
+    }
+
+    fn has_damaged(&self, name: &VolumeName) -> bool {
+        self.index.find(name).is_some_and(|located| located.damaged.is_some())
+    }
+}
+
 pub(super) async fn run(args: &Args, place: &Path, global: &Global) -> anyhow::Result<()> {
-    let (input, client) = (backup_place::open(place).await?.0, &global.session()?.client);
+    let chosen = match Folder::open(place, None).await? {
+        Some(folder) => Some(Chosen::among(folder).await?),
+        None => None,
+    };
+    let place = chosen.as_ref().map_or(place, |chosen| &chosen.backup.place);
+    let (input, _) = backup_place::open(place).await?;
+    let client = &global.session()?.client;
     let mut backup = open(input)?;
     let (mut unseen, mut failures, mut failed) = (args.claims.clone(), 0, None::<(VolumeName, anyhow::Error)>);
     let (mut damage, mut kept, mut skipped) = (None, BTreeMap::new(), Skipped::new());
@@ -64,7 +104,7 @@ pub(super) async fn run(args: &Args, place: &Path, global: &Global) -> anyhow::R
         let next = block_in_place(|| backup.next_volume());
         // The entry after an unfinished archive has the real reason.
         if let Some((name, error)) = failed.take()
-            && !matches!(&next, Ok(Some((next, _))) if *next == name)
+            && !matches!(&next, Ok(Some((next, part))) if *next == name && !matches!(part, VolumePart::Damaged(_)))
         {
             failures += 1;
             output::note(format!("{name}: not restored: {error:#}"));
@@ -81,12 +121,20 @@ pub(super) async fn run(args: &Args, place: &Path, global: &Global) -> anyhow::R
         unseen.retain(|wanted| *wanted != claim);
         if args.claims.is_empty() || args.claims.contains(&claim) {
             let restored = match part {
+                _ if chosen.as_ref().is_some_and(|chosen| chosen.has_damaged(&name)) => {
+                    skipped.insert(name.volume.clone(), (name, "it has damaged files".to_owned()));
+                    continue;
+                }
                 VolumePart::Skipped(why) => {
                     skipped.insert(name.volume.clone(), (name, why));
                     continue;
                 }
                 VolumePart::Kept(time, _) => {
                     kept.insert(name.volume, time);
+                    continue;
+                }
+                VolumePart::Damaged(files) => {
+                    output::note(format!("warning: the backup of {name} has {files}"));
                     continue;
                 }
                 VolumePart::Deleted if args.claims.is_empty() => Ok("left out, because it was deleted".to_owned()),
@@ -102,7 +150,7 @@ pub(super) async fn run(args: &Args, place: &Path, global: &Global) -> anyhow::R
         }
     }
     if !skipped.is_empty() {
-        failures += restore_skipped(args, client, place, skipped).await;
+        failures += restore_skipped(args, client, (place, chosen.as_ref()), skipped).await;
     }
     if !unseen.is_empty() {
         bail!("the backup has no volume of {}; name claims as NAMESPACE/NAME", unseen.join(", "));
@@ -111,42 +159,42 @@ pub(super) async fn run(args: &Args, place: &Path, global: &Global) -> anyhow::R
     Ok(())
 }
 
-/// Restores each volume from the best intact copy beside the backup. Returns the number of failures.
-async fn restore_skipped(args: &Args, client: &Client, backup: &Path, mut skipped: Skipped) -> usize {
-    let mut failures = 0;
+/// Restores each volume from the best copy beside the backup. Returns the number of failures.
+async fn restore_skipped(
+    args: &Args,
+    client: &Client,
+    (backup, chosen): (&Path, Option<&Chosen>),
+    skipped: Skipped,
+) -> usize {
+    let mut search = Search::new(skipped.values().map(|(name, _)| name.clone()));
     let searched = async {
-        for (place, stored) in backup_substitutes::find(backup).await? {
-            if stored.volume.map_or(skipped.is_empty(), |volume| !skipped.contains_key(&volume)) {
-                continue;
-            }
-            // Only damage leads to an older copy. A failure of the store or of a node must not.
-            let (mut input, _) = backup_place::open(&place).await?;
-            let intact = block_in_place(|| VolumeIndex::read(&mut input, stored.time))?;
-            intact.damage.iter().for_each(|error| output::note(format!("warning: `{}`: {error}", place.display())));
-            let found: Vec<_> =
-                skipped.values().filter_map(|(name, _)| Some((name.clone(), intact.find(name)?))).collect();
-            for (name, located) in found {
-                let (input, _) = backup_place::open_at(&place, located.offset).await?;
-                let mut archive = block_in_place(|| located.archive(input))?;
-                skipped.remove(&name.volume);
-                match restore(args, client, &name, &mut archive, Some(located.time)).await {
-                    Ok(result) => output::line(format!("{name}: {result}")),
-                    Err(error) => {
-                        failures += 1;
-                        output::note(format!("{name}: not restored: {error:#}"));
-                    }
-                }
-            }
-        }
-        anyhow::Ok(())
+        let Some(chosen) = chosen else { return search.read(&restore_folder::substitutes(backup).await?).await };
+        search.add(backup, &chosen.index);
+        search.read(&chosen.substitutes).await
     };
     if let Err(error) = searched.await {
         output::note(format!("warning: the search for other copies failed: {error:#}"));
     }
-    for (name, why) in skipped.values() {
+    let (found, missing) = search.finish();
+    let mut failures = missing.len();
+    for Found { name, place, located } in found {
+        let restored = async {
+            let (input, _) = backup_place::open_at(&place, located.offset).await?;
+            let mut archive = block_in_place(|| located.archive(input))?;
+            restore(args, client, &name, &mut archive, Some(located.time)).await
+        };
+        match restored.await {
+            Ok(result) => output::line(format!("{name}: {result}")),
+            Err(error) => {
+                failures += 1;
+                output::note(format!("{name}: not restored: {error:#}"));
+            }
+        }
+    }
+    for (name, why) in missing.iter().filter_map(|name| skipped.get(&name.volume)) {
         output::note(format!("{name}: not restored: the backup skipped it, and no other copy was found: {why}"));
     }
-    failures + skipped.len()
+    failures
 }
 
 /// Restores one archive, and describes the result. `time` is that of its data, if it differs from the backup's.
@@ -165,7 +213,8 @@ async fn restore(
 }
 
 async fn in_place(args: &Args, client: &Client, name: &VolumeName, archive: &mut impl Read) -> anyhow::Result<String> {
-    let (input, output) = match client.session(&path(args, "volume", &name.volume)).await {
+    let volume = if args.replace { present_volume(client, name).await? } else { name.volume.clone() };
+    let (input, output) = match client.session(&path(args, "volume", &volume)).await {
         Err(error) if error.status().is_some_and(|status| status.reason == Reason::AlreadyExists.as_str()) => {
             anyhow::ensure!(
                 !args.replace,
@@ -173,7 +222,11 @@ async fn in_place(args: &Args, client: &Client, name: &VolumeName, archive: &mut
             );
             return Ok("kept, because a node still has its data".to_owned());
         }
-        Err(error) if error.is(404) => bail!("{error}; use --as-snapshots to get its data"),
+        Err(error) if error.is(404) => {
+            bail!(
+                "{error}; use --as-snapshots to get its data, or --claim and --replace if the claim was created again"
+            )
+        }
         session => session?,
     };
     let status = upload(input, output, archive).await?;
@@ -187,6 +240,21 @@ async fn in_place(args: &Args, client: &Client, name: &VolumeName, archive: &mut
         ));
     }
     Ok(format!("{result} on node {node}"))
+}
+
+/// Returns the PersistentVolume that a claim has now, which is another if the claim was deleted and created again.
+async fn present_volume(client: &Client, name: &VolumeName) -> anyhow::Result<String> {
+    let path = format!("/api/v1/namespaces/{}/persistentvolumeclaims/{}", escape(&name.namespace), escape(&name.claim));
+    let claim = match client.get(&path).await {
+        Err(error) if error.is(404) => return Ok(name.volume.clone()),
+        claim => claim?,
+    };
+    let volume = meta::text(&claim, "spec.volumeName");
+    anyhow::ensure!(
+        !volume.is_empty(),
+        "the claim has no volume yet: start and stop its Pod once, or use --as-snapshots"
+    );
+    Ok(volume.to_owned())
 }
 
 /// Checks whether the Pods of a claim's namespace can be read, and none names it.

@@ -237,6 +237,8 @@ async fn restore(client: &Client, node: &str, backup: Option<&PathBuf>, global: 
         matches!(terms, [term] if meta::list(term, "matchExpressions").iter().any(|it| meta::list(it, "values") == [node]))
     };
     let bound = items(&volumes).iter().filter(is_here).filter(|volume| volume["status"]["phase"] == "Bound");
+    // A restored control node brings these back by itself.
+    let bound = bound.filter(|volume| meta::annotation(volume, dhow_server::AWAITED_ANNOTATION).is_none());
     let claim = |it: &Tree| ["namespace", "name"].map(|field| meta::text(&it["spec"]["claimRef"], field)).join("/");
     let claims: Vec<String> = bound.map(claim).collect();
     if claims.is_empty() {

@@ -1,0 +1,104 @@
+//! Corrects the objects of a backup, whose statuses describe machines that may be gone.
+
+use super::awaited::{self, VolumeCopy};
+use crate::backup::file::VolumeName;
+use dhow_api::{Tree, meta};
+use dhow_controllers::VolumeData;
+use dhow_health::restore::{AWAITED_ANNOTATION, UNCONFIRMED};
+use dhow_replication::{RECORD_ANNOTATION, Record};
+use dhow_state::Object;
+use dhow_types::Time;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Marks nodes and their Pods as not ready, and the volumes that were `skipped` or have `copies` as having data.
+pub(super) fn correct(objects: &mut [Arc<Object>], skipped: &[VolumeName], copies: &[VolumeCopy], now: Time) {
+    let skipped: BTreeSet<&str> = skipped.iter().map(|name| &*name.volume).collect();
+    let copies: BTreeMap<&str, Time> = copies.iter().map(|copy| (&*copy.volume, copy.located.time)).collect();
+    for object in objects {
+        let name = &*object.key.name;
+        let tree = match &*object.key.resource {
+            "nodes" => unconfirmed_node(object.tree(), now),
+            "pods" => unconfirmed_pod(object.tree(), now),
+            "persistentvolumes" => volume(object, skipped.contains(name), copies.get(name).copied(), now),
+            _ => None,
+        };
+        if let Some(tree) = tree {
+            let corrected = Object::restore(object.key.clone(), object.revision, tree.to_string().into());
+            *object = Arc::new(corrected.expect("a status or an annotation keeps an object well-formed"));
+        }
+    }
+}
+
+fn unconfirmed_node(mut node: Tree, now: Time) -> Option<Tree> {
+    unconfirm(&mut node, "Unknown", "The node has not reported since the cluster was restored.", now)?;
+    Some(node)
+}
+
+/// Leaves `ContainersReady` true, so that the Pod's agent finds a difference to correct whatever the real state is.
+fn unconfirmed_pod(mut pod: Tree, now: Time) -> Option<Tree> {
+    if meta::is_ready(&pod) {
+        unconfirm(&mut pod, "False", "Its node has not reported since the cluster was restored.", now)?;
+    } else {
+        // The containers of a Pod still show as ready if its node was lost before the backup.
+        meta::condition(&pod, "ContainersReady").filter(|condition| condition["status"] == "True")?;
+    }
+    for path in ["status.containerStatuses", "status.initContainerStatuses"] {
+        let statuses = meta::at_mut(&mut pod, path).and_then(Tree::as_array_mut);
+        statuses.into_iter().flatten().for_each(|status| meta::set(status, "ready", false));
+    }
+    Some(pod)
+}
+
+fn unconfirm(object: &mut Tree, status: &str, message: &str, now: Time) -> Option<()> {
+    let conditions = meta::at_mut(object, "status.conditions")?.as_array_mut()?;
+    let ready = conditions.iter_mut().find(|condition| condition["type"] == "Ready")?;
+    if ready["status"] != status {
+        meta::set(ready, "lastTransitionTime", now.to_rfc3339());
+    }
+    meta::set(ready, "status", status);
+    meta::set(ready, "reason", UNCONFIRMED);
+    meta::set(ready, "message", message);
+    Some(())
+}
+
+/// Keeps nodes from creating an empty directory for a volume whose node may have failed before it reported the first
+/// use. A replicated volume confirms no write before its record says that it has data, so only a later copy counts.
+fn volume(object: &Arc<Object>, is_skipped: bool, copied: Option<Time>, now: Time) -> Option<Tree> {
+    let data = VolumeData::of(object)?;
+    let mut tree = object.tree();
+    // The backup may be of a cluster that was itself being restored.
+    awaited::unmark(&mut tree);
+    if !data.has_record && (is_skipped || copied.is_some()) {
+        VolumeData::mark_created(&mut tree, now);
+    }
+    if let Some(time) = copied {
+        meta::set_annotation(&mut tree, AWAITED_ANNOTATION, &awaited::describe_absence(time, &data.holders));
+        if let Some(record) = meta::annotation(&tree, RECORD_ANNOTATION).and_then(|json| Record::parse(json).ok()) {
+            meta::set_annotation(&mut tree, RECORD_ANNOTATION, &Record { created: true, ..record }.to_json());
+        }
+    }
+    Some(tree)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn no_container_shows_as_ready_and_only_a_ready_pod_keeps_its_requests() {
+        for (ready, containers, expected) in
+            [("True", "True", Some(UNCONFIRMED)), ("False", "True", Some("")), ("False", "False", None)]
+        {
+            let conditions =
+                json!([{"type": "Ready", "status": ready}, {"type": "ContainersReady", "status": containers}]);
+            let pod = json!({"status": {"conditions": conditions, "containerStatuses": [{"ready": true}]}});
+            let pod = unconfirmed_pod(pod, Time::default());
+            assert_eq!(pod.as_ref().map(|pod| meta::text(&pod["status"]["conditions"][0], "reason")), expected);
+            assert!(
+                pod.is_none_or(|pod| !meta::is_ready(&pod) && pod["status"]["containerStatuses"][0]["ready"] == false)
+            );
+        }
+    }
+}
