@@ -77,6 +77,17 @@ fn eviction_frees_the_disk_and_spares_the_other_pods() {
 }
 
 #[test]
+fn the_first_status_of_an_agent_reports_its_pressure() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Member::first(dir.path());
+    let always_short = ["--eviction-hard", "nodefs.available<100%,memory.available<100%"];
+    let _agent = start_agent(&Dhow::new(DHOW), &server, &dir.path().join("device"), &always_short);
+    let conditions = "jsonpath={range .items[0].status.conditions[*]}{.type}={.status} {end}";
+    let first = shows(&server, &["get", "nodes", "-o", conditions], "DiskPressure=");
+    assert!(first.contains("DiskPressure=True") && first.contains("MemoryPressure=True"), "{first}");
+}
+
+#[test]
 fn an_offline_device_restarts_an_evicted_pod_and_keeps_the_image_of_a_waiting_one() {
     if !has_programs(&["unshare", "mount"]) {
         return;

@@ -283,20 +283,30 @@ impl Evictor {
         Self { thresholds, short_at: BTreeMap::new(), reclaimed: false, suspended: Vec::new() }
     }
 
-    /// One round.
-    pub fn observe(&mut self, now: Time, seen: &Observation) -> Decision {
-        let mut short = Vec::new();
-        for (&signal, &least) in &self.thresholds.0 {
-            let Some(stock) = seen.stock(signal) else { continue };
-            let threshold = least.amount(stock.capacity);
-            if stock.available < threshold {
-                self.short_at.insert(signal, now);
-                short.push((signal, threshold, stock.available));
-            }
+    /// Returns the node's pressure without evicting anything. A starting agent needs it for its first status.
+    pub fn pressure(&mut self, now: Time, seen: &Observation) -> Pressure {
+        for (signal, ..) in self.shortages(seen) {
+            self.short_at.insert(signal, now);
         }
         self.short_at.retain(|_, at| now.ms_since(*at) < TRANSITION_MS);
         let says = |signal| self.short_at.contains_key(&signal);
-        let pressure = Pressure { memory: says(Signal::Memory), disk: says(Signal::Disk) || says(Signal::Inodes) };
+        Pressure { memory: says(Signal::Memory), disk: says(Signal::Disk) || says(Signal::Inodes) }
+    }
+
+    /// Returns the signals that are below their thresholds, each with its threshold and the available amount.
+    fn shortages(&self, seen: &Observation) -> Vec<(Signal, u64, u64)> {
+        let shortage = |(&signal, least): (&Signal, &Least)| {
+            let stock = seen.stock(signal)?;
+            let threshold = least.amount(stock.capacity);
+            (stock.available < threshold).then_some((signal, threshold, stock.available))
+        };
+        self.thresholds.0.iter().filter_map(shortage).collect()
+    }
+
+    /// One round.
+    pub fn observe(&mut self, now: Time, seen: &Observation) -> Decision {
+        let pressure = self.pressure(now, seen);
+        let mut short = self.shortages(seen);
         let reclaim = !self.reclaimed && short.iter().any(|(signal, ..)| *signal != Signal::Memory);
         self.reclaimed = reclaim;
         let resumed = self.resume(now, |signal| short.iter().any(|(short, ..)| *short == signal));

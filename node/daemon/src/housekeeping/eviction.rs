@@ -44,7 +44,8 @@ const GRACE_MS: u64 = 1_000;
 pub(crate) struct Monitor {
     /// The resources that the node is short of.
     pub(crate) pressure: watch::Sender<Pressure>,
-    pub(crate) thresholds: Thresholds,
+    /// The evictor after its first measurement.
+    pub(crate) evictor: Evictor,
     pub(crate) collector: Arc<Collector>,
     pub(crate) sandboxes: Arc<Sandboxes>,
     pub(crate) volume_sizes: VolumeSizes,
@@ -56,11 +57,22 @@ pub(crate) struct Monitor {
     pub(crate) switch: dhow_switch::Switch,
 }
 
+/// Measures the node before its first status is written. Otherwise that status would lift the taints of a node that
+/// was restarted while it was short of memory or disk space.
+pub(crate) fn measure_at_start(thresholds: Thresholds, layout: &Layout) -> (Evictor, Pressure) {
+    let mut evictor = Evictor::new(thresholds);
+    let pressure = evictor.pressure(now(), &observe_host(layout));
+    (evictor, pressure)
+}
+
 /// Evicts until told to stop.
 pub(crate) async fn run(monitor: Arc<Monitor>, last_known: Arc<LastKnown>, answers: mpsc::Sender<In>, stop: Stop) {
-    let mut evictor = Evictor::new(monitor.thresholds.clone());
+    let mut evictor = monitor.evictor.clone();
     let mut round = 1_u32;
-    let (mut pressed, mut volume_health) = (Pressure::default(), VolumeHealth::default());
+    // The first round logs a pressure that the node has started with.
+    let mut pressed = Pressure::default();
+    let mut volume_health = VolumeHealth::default();
+    monitor.logs.retained.set_disk_pressure(monitor.pressure.borrow().disk);
     let own = resident_bytes();
     bound_guests(&monitor, own, host::memory());
     while stop.or(tokio::time::sleep(EVERY)).await.is_some() {
@@ -167,11 +179,14 @@ async fn observe(monitor: &Monitor, last_known: &LastKnown, mut live: Vec<LivePo
     }
     let sizes = monitor.volume_sizes.read().clone();
     let pods = live.iter().map(|pod| pod_use(pod, pod.disk.as_ref(), &sizes)).collect();
-    let disk = host::file_system(monitor.layout.root());
+    Observation { pods, is_in_site: last_known.is_in_site(), ..observe_host(&monitor.layout) }
+}
+
+fn observe_host(layout: &Layout) -> Observation {
+    let disk = host::file_system(layout.root());
     // A file system that makes inodes as they are needed says that it has none.
     let inodes = disk.map(|found| found.inodes).filter(|inodes| inodes.capacity > 0);
-    let is_in_site = last_known.is_in_site();
-    Observation { memory: host::memory(), disk: disk.map(|found| found.bytes), inodes, pods, is_in_site }
+    Observation { memory: host::memory(), disk: disk.map(|found| found.bytes), inodes, ..Observation::default() }
 }
 
 /// What a pod uses; `sizes` are those of the node's volumes.
