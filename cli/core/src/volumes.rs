@@ -151,7 +151,12 @@ fn local_node(volume: &Tree) -> Option<&str> {
 /// Returns the node and the state of each copy.
 fn copies(volume: &Tree, nodes: &[Tree]) -> Vec<(String, String)> {
     let copy = |node: &str, state: String| {
-        (node.to_owned(), if is_ready(nodes, node) { state } else { format!("{state}, node not ready") })
+        let state = match nodes.iter().find(|it| meta::name(it) == node) {
+            None => "lost, node not in the cluster".to_owned(),
+            Some(it) if meta::is_ready(it) => state,
+            Some(_) => format!("{state}, node not ready"),
+        };
+        (node.to_owned(), state)
     };
     if let Some((record, reports)) = replication(volume) {
         return record.members.iter().map(|node| copy(node.as_str(), reports.describe(&record, node))).collect();
@@ -192,8 +197,9 @@ mod tests {
         let volumes = [volume(&json!({"a": {"copies": {"b": {"rebuildPercent": 40}}}, "c": {"fault": "disk full"}}))];
         let usage = json!({"dhow.dev/usage": r#"{"bytes": 12}"#});
         let claims = [json!({"metadata": {"annotations": usage}, "spec": {"volumeName": "pv"}})];
+        let nodes = [ready(&["a", "b"]), vec![json!({"metadata": {"name": "c"}})]].concat();
         let lines = |namespace| -> Vec<String> {
-            rows(&volumes, &claims, &ready(&["a", "b"]), namespace).iter().map(|row| row.join(" ")).collect()
+            rows(&volumes, &claims, &nodes, namespace).iter().map(|row| row.join(" ")).collect()
         };
         let want = [
             "CLAIM VOLUME CLASS SIZE USED NODE STATE",
@@ -204,6 +210,16 @@ mod tests {
         assert_eq!(lines(Some("shop")), want);
         assert_eq!(lines(Some("other")), want[..1]);
         assert_eq!(lines(None)[1], "shop db pv replicated 1Gi 12B a primary");
+    }
+
+    #[test]
+    fn a_volume_on_a_removed_node_is_lost() {
+        let local = json!({"spec": {"csi": {"driver": "dhow.dev/local"},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"values": ["a"]}]}]}}}});
+        for volume in [local, volume(&json!({}))] {
+            assert_eq!(copies(&volume, &ready(&["a"]))[0].1, "primary");
+            assert_eq!(copies(&volume, &ready(&["b"]))[0].1, "lost, node not in the cluster");
+        }
     }
 
     #[test]
