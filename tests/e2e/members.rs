@@ -307,12 +307,13 @@ fn a_member_that_cannot_be_trusted_names_the_command_that_rebuilds_it() {
     let names = ["one".to_owned(), "two".to_owned(), "three".to_owned()];
     writes_go_on(&members[0], &names[0]);
 
-    // A byte of what it has stored is another one now.
+    // A byte of its last record, which may have held a vote, is another one now.
     members[2].stop();
     let store = members[2].data.join("server/store");
-    let wal = std::fs::read_dir(store.join("wal")).unwrap().map(|entry| entry.unwrap().path()).min().unwrap();
+    let wal = std::fs::read_dir(store.join("wal")).unwrap().map(|entry| entry.unwrap().path()).max().unwrap();
     let mut bytes = std::fs::read(&wal).unwrap();
-    bytes[20] ^= 1;
+    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    bytes[end - 1] ^= 1;
     std::fs::write(&wal, bytes).unwrap();
     let said = members[2].fail();
     assert!(said.contains("is damaged") && said.contains("this member's data cannot be trusted"), "{said}");

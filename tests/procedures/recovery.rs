@@ -1,8 +1,9 @@
-//! Tests the recovery from one survivor, and the fencing of the cluster that was replaced.
+//! Tests the recovery from one survivor or a damaged log, and the fencing of the cluster that was replaced.
 
-use crate::harness::{TIMEOUT, eventually};
+use crate::harness::{TIMEOUT, eventually, launcher};
 use crate::machine::{Machine, form, runtime, three};
 use dhow_client::{Client, Config, Method};
+use dhow_testing::CommandExt as _;
 use http_body_util::BodyExt as _;
 
 /// Opens a watch on one control node, and checks that it ends after `fault`.
@@ -62,6 +63,36 @@ fn a_survivor_becomes_the_cluster_and_old_members_rejoin() {
     }
     a.is_healthy_with(&[&a, &b, &c]);
     a.runs_pod("after-growth", &agent);
+}
+
+#[test]
+fn a_single_control_node_is_salvaged_from_a_damaged_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = Machine::server(dir.path(), "single", &[]).started();
+    server.write("before");
+    let segment = server.data.join("server/store/wal/0000000000000001.log");
+    let written = || std::fs::read(&segment).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
+    let start = written();
+    server.write("lost");
+    server.write("after");
+    server.kill();
+    let mut bytes = std::fs::read(&segment).unwrap();
+    bytes[start + 30] ^= 1;
+    std::fs::write(&segment, &bytes).unwrap();
+
+    let said = server.start_and_fail();
+    assert!(said.contains(&format!("`dhow recover --data-dir {}`", server.dir())), "{said}");
+    let backup = dir.path().join("backup").display().to_string();
+    for args in [&["backup", &backup][..], &["recover"]] {
+        let output = launcher().command().args(args).args(["--data-dir", server.dir()]).output_in_time().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && said.contains("of the log"), "{said}");
+    }
+    let kept = server.data.join("server/before-recovery-1/store/wal/0000000000000001.log");
+    assert!(std::fs::read(kept).unwrap() == bytes);
+    server.start();
+    server.has("before");
+    server.has("after");
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub enum ServerError {
         why: String,
     },
     /// The data of a member is damaged or gone. With [`Config::join`] it joins anew instead.
-    #[error("the data of {} in `{}` is lost: {why}", of(rebuild), dir.display())]
+    #[error("the data of {} in `{}` is {}: {why}", of(rebuild), dir.display(), state(rebuild))]
     Lost {
         dir: PathBuf,
         /// What is wrong with it.
@@ -122,6 +122,10 @@ impl From<ApiError> for ServerError {
     fn from(error: ApiError) -> ServerError {
         ServerError::Refused(error.message)
     }
+}
+
+fn state(rebuild: &Rebuild) -> &'static str {
+    if rebuild.can_salvage { "damaged" } else { "lost" }
 }
 
 fn of(rebuild: &Rebuild) -> String {

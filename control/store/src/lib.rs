@@ -22,9 +22,10 @@
 //! * Heartbeats never wait for a disk: the replica's thread waits for neither a disk nor another member, so a slow disk
 //!   does not cause an election. A single member writes small entries itself if the disk is fast.
 //! * The thread of the object database has a lower priority. Writes are held back only when it is 256 MiB behind.
-//! * A write that cannot be persisted is rejected with the reason; corrupted data prevents startup. A member that can
-//!   no longer write stops sending, so that the others continue without it, and notifies its owner
-//!   ([`Replica::failed`]).
+//! * A write that cannot be persisted is rejected with the reason. A member that can no longer write stops sending, so
+//!   that the others continue without it, and notifies its owner ([`Replica::failed`]).
+//! * Damage prevents startup unless it provably cost no entry and no vote. Only [`Stopped`] reads past a gap, and its
+//!   state never continues as the same member.
 //! * This is the only crate that uses sled.
 //!
 //! Deliberately absent: the meaning of objects, authorization, HTTP, and the transport between members.
@@ -64,6 +65,6 @@ pub use lock::take as lock;
 pub use reading::Reading;
 pub use replica::{Alone, Config, DiskStatus, Peers, Replica, RoleStatus, Start, Status};
 pub use restore::{Restored, Verified, restore};
-pub use stopped::Stopped;
+pub use stopped::{Gap, Salvage, Stopped};
 pub use thread::{Thread, ThreadHandle};
 pub use watch::{AllWatch, Filter, From, Watch, WatchItem};

@@ -18,7 +18,7 @@
 
 use crate::encryption::{self, Encryption, Owner, SealError};
 use crate::error::OpenError;
-use crate::wal::{Checkpoint, damaged, failed, sealed, sync_dir};
+use crate::wal::{Checkpoint, damaged, failed, is_disk_fault, sealed, sync_dir};
 use bytes::Bytes;
 use dhow_consensus::{Members, Position};
 use dhow_files::Access;
@@ -221,6 +221,8 @@ impl Objects {
         let mut seen = 0;
         loop {
             match answer.recv_timeout(patience) {
+                // sled drops the error's number, which tells a bad sector from a lack of descriptors.
+                Ok(Err(error @ OpenError::Io { .. })) => return Err(find_unreadable(path).unwrap_or(error)),
                 Ok(loaded) => return loaded,
                 Err(RecvTimeoutError::Disconnected) => return Err(damaged(path, "the object database panicked")),
                 Err(RecvTimeoutError::Timeout) => {
@@ -399,6 +401,17 @@ fn sync_below(dir: &Path) -> io::Result<()> {
         }
     }
     sync_dir(dir)
+}
+
+/// Reads all files below `path`, and reports the first that the disk has lost as damaged.
+fn find_unreadable(path: &Path) -> Option<OpenError> {
+    let read = || -> io::Result<Option<OpenError>> {
+        if fs::metadata(path)?.is_dir() {
+            return Ok(fs::read_dir(path)?.flatten().find_map(|entry| find_unreadable(&entry.path())));
+        }
+        io::copy(&mut fs::File::open(path)?, &mut io::sink()).map(|_| None)
+    };
+    read().unwrap_or_else(|error| is_disk_fault(&error).then(|| damaged(path, &format!("reading it failed: {error}"))))
 }
 
 /// Refuses a database whose files this version of sled does not understand, and says in a new one what they are.

@@ -7,6 +7,8 @@
 //! | the database is older than the log's last checkpoint | the same, with a warning: the log covers the gap |
 //! | the database is a snapshot from another member, and the log predates it | restart the log after the snapshot |
 //! | the database is unreadable or does not match its checksum | rebuild it if the log is complete, otherwise report damage |
+//! | the log is damaged, and the database has everything that it may have lost | replace the log, with a warning |
+//! | any other damage to the log | report damage; `stopped` can salvage the rest |
 //! | a database without a log, or a gap in the log after the database's position | report damage |
 //!
 //! The first frame of every log records the initial membership, so that how a store was bootstrapped is decided only
@@ -17,7 +19,7 @@ use crate::error::OpenError;
 use crate::lock;
 use crate::objects::{Image, Objects};
 use crate::replica::{Config, Start};
-use crate::wal::{Batch, Checkpoint, Contents, Wal, damaged, failed, sync_dir};
+use crate::wal::{Batch, Checkpoint, Contents, Damage, Wal, damaged, failed, sync_dir};
 use dhow_consensus::{Members, Position, Restored};
 use dhow_files::Lock;
 use dhow_state::State;
@@ -27,7 +29,7 @@ use std::path::Path;
 
 /// Where the log of a new control plane begins: not at zero, so that a member that has nothing lacks at least this, and
 /// gets an image, which tells it who the members are.
-const FOUNDED: Position = Position { index: 1, term: 1 };
+pub(crate) const FOUNDED: Position = Position { index: 1, term: 1 };
 
 /// Everything that a replica runs on.
 pub(crate) struct Recovered {
@@ -40,13 +42,13 @@ pub(crate) struct Recovered {
 }
 
 /// The state and where it stands.
-struct Loaded {
-    objects: Option<Objects>,
-    state: State,
-    applied: Position,
+pub(crate) struct Loaded {
+    pub(crate) objects: Option<Objects>,
+    pub(crate) state: State,
+    pub(crate) applied: Position,
     /// `None`: nothing was ever flushed.
-    members: Option<Members>,
-    installed: bool,
+    pub(crate) members: Option<Members>,
+    pub(crate) installed: bool,
 }
 
 pub(crate) fn recover(config: &Config) -> Result<Recovered, OpenError> {
@@ -79,14 +81,23 @@ pub(crate) fn recover(config: &Config) -> Result<Recovered, OpenError> {
     for dir in [Some(&**dir), dir.parent().filter(|parent| !parent.as_os_str().is_empty())].into_iter().flatten() {
         sync_dir(dir).map_err(failed("syncing", dir))?;
     }
+    let is_flushed = loaded.members.is_some();
+    let damage = contents.damage.clone();
     let loaded = with_origin(config, loaded, &contents);
     let restored = join_up(&loaded, &mut wal, contents, &log)?;
+    if let Some(Damage { path, what }) = damage {
+        tracing::warn!(segment = %path.display(), what, "skipped damage in the log; nothing is lost, but check the disk");
+        // Until the first flush, the log is the only copy of its beginning.
+        if is_flushed {
+            wal.rewrite(loaded.checkpoint(), &restored.entries).map_err(failed("rewriting", &log))?;
+        }
+    }
     let Loaded { objects, state, .. } = loaded;
     Ok(Recovered { lock, wal, objects, state, restored })
 }
 
 impl Config {
-    fn owner(&self) -> Owner {
+    pub(crate) fn owner(&self) -> Owner {
         Owner { member: self.member, encryption: self.encryption.clone() }
     }
 }
@@ -103,7 +114,7 @@ pub(crate) fn mark_damaged(dir: &Path, what: String) -> String {
     }
 }
 
-fn check_condemned(dir: &Path) -> Result<(), OpenError> {
+pub(crate) fn check_condemned(dir: &Path) -> Result<(), OpenError> {
     let note = dir.join(CONDEMNED);
     match fs::read_to_string(&note) {
         Ok(what) => Err(damaged(dir, &what)),
@@ -138,17 +149,14 @@ fn is_begun(contents: &Contents) -> bool {
 
 /// What lies in the log behind the state; writes down how a log begins that has nothing yet.
 fn join_up(loaded: &Loaded, wal: &mut Wal, contents: Contents, log: &Path) -> Result<Restored, OpenError> {
-    let Loaded { state, applied, members, installed, .. } = loaded;
+    let Loaded { applied, members, installed, .. } = loaded;
     let (applied, members) = (*applied, members.clone().unwrap_or_default());
     let begun = is_begun(&contents);
-    let Contents { mut entries, hard_state, checkpoint, reset, first, last, .. } = contents;
-    let here = || {
-        let (revision, hash, members) = (state.revision().0, state.hash(), members.clone());
-        Checkpoint { applied, revision, hash, members }
-    };
+    let Contents { mut entries, hard_state, checkpoint, reset, first, last, loss, .. } = contents;
     entries.retain(|entry| entry.index > applied.index);
-    if *installed && reset != Some(applied) {
-        wal.reset(hard_state, here()).map_err(failed("writing", log))?;
+    // If the reset is among lost frames, the entries do belong behind the image.
+    if *installed && reset != Some(applied) && loss.is_none() {
+        wal.reset(hard_state, loaded.checkpoint()).map_err(failed("writing", log))?;
         return Ok(Restored { members, hard_state, applied, entries: Vec::new() });
     }
     let last = first.map_or(applied.index, |_| last);
@@ -159,7 +167,8 @@ fn join_up(loaded: &Loaded, wal: &mut Wal, contents: Contents, log: &Path) -> Re
         return Err(damaged(log, &what));
     }
     if !begun {
-        wal.write(Batch { checkpoint: Some(here()), ..Batch::default() }).map_err(failed("writing", log))?;
+        wal.write(Batch { checkpoint: Some(loaded.checkpoint()), ..Batch::default() })
+            .map_err(failed("writing", log))?;
     }
     if checkpoint.is_some_and(|checkpoint| checkpoint.applied.index > applied.index) {
         let at = applied.index;
@@ -168,7 +177,7 @@ fn join_up(loaded: &Loaded, wal: &mut Wal, contents: Contents, log: &Path) -> Re
     Ok(Restored { members, hard_state, applied, entries })
 }
 
-fn load(config: &Config, database: &Path) -> Result<Loaded, OpenError> {
+pub(crate) fn load(config: &Config, database: &Path) -> Result<Loaded, OpenError> {
     if !database.exists() {
         return Ok(Loaded::empty(None, config));
     }
@@ -188,15 +197,20 @@ fn load(config: &Config, database: &Path) -> Result<Loaded, OpenError> {
 /// Whether the database can be what the log says it was.
 fn compare(loaded: &Loaded, contents: &Contents) -> Result<(), &'static str> {
     let Loaded { state, applied, .. } = loaded;
-    if let Some(noted) = contents.checkpoint.as_ref().filter(|noted| noted.applied.index == applied.index)
-        && (noted.hash != state.hash() || noted.revision != state.revision().0)
-    {
-        return Err("the objects do not match the checksum recorded in the log");
-    }
+    check_hash(state, contents.checkpoint.as_ref())?;
     let reaches = contents.complete || contents.first.is_some_and(|first| first <= applied.index + 1);
     let expected = contents.checkpoint.as_ref().is_some_and(|noted| noted.applied.index > applied.index);
     if expected && !reaches {
         return Err("it lost flushed data that is no longer in the log");
+    }
+    Ok(())
+}
+
+/// Compares a state with the log's checkpoint, if both are at the same entry.
+pub(crate) fn check_hash(state: &State, noted: Option<&Checkpoint>) -> Result<(), &'static str> {
+    let differs = |noted: &Checkpoint| noted.hash != state.hash() || noted.revision != state.revision().0;
+    if noted.is_some_and(|noted| noted.applied.index == state.index() && differs(noted)) {
+        return Err("the objects do not match the checksum recorded in the log");
     }
     Ok(())
 }
@@ -217,9 +231,14 @@ fn rebuild(config: &Config, log: &Path, database: &Path, why: OpenError) -> Resu
 }
 
 impl Loaded {
-    fn empty(objects: Option<Objects>, config: &Config) -> Self {
+    pub(crate) fn empty(objects: Option<Objects>, config: &Config) -> Self {
         let state = State::new(config.history_max);
         Self { objects, state, applied: Position::default(), members: None, installed: false }
+    }
+
+    fn checkpoint(&self) -> Checkpoint {
+        let members = self.members.clone().unwrap_or_default();
+        Checkpoint { applied: self.applied, revision: self.state.revision().0, hash: self.state.hash(), members }
     }
 }
 

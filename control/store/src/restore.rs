@@ -21,7 +21,7 @@ const REVISIONS_AHEAD: u64 = 1_000_000_000;
 /// the cluster that it was taken from or in one that was restored from it before. None of them may come again with
 /// another content, and who resumes from one must be told to list anew. So a restored state counts on from the
 /// microseconds since 1970: no cluster writes a million times a second, so a later restore is always ahead.
-fn revision_after(snapshot: Revision, now: SystemTime) -> Revision {
+pub(crate) fn revision_after(snapshot: Revision, now: SystemTime) -> Revision {
     let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_micros();
     let now = u64::try_from(now).unwrap_or_default();
     Revision(if now > snapshot.0 { now } else { snapshot.0 + REVISIONS_AHEAD })
@@ -50,7 +50,7 @@ pub fn restore(snapshot: impl Read, dir: &Path, member: u64) -> Result<Restored,
 pub struct Verified {
     pub objects: Vec<Arc<Object>>,
     pub revision: Revision,
-    position: Position,
+    pub(crate) position: Position,
 }
 
 impl Verified {

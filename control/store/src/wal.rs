@@ -9,14 +9,15 @@
 //! body     = record…          record = type u8 | length u32 | payload          all little endian
 //!
 //! entry      = index u64 | term u64 | kind u8 | length of the tag u8 | tag | data
-//! hard state = term u64 | vote u64 | commit u64
+//! hard state = term u64 | vote u64 | commit u64 | last u64          the last entry before this frame
 //! checkpoint = index u64 | term u64 | revision u64 | hash u64 | members
 //! reset      = index u64 | term u64          the log continues after this; earlier entries are void
 //! sealed     = the other records of the frame, encrypted (`encryption`) and bound to its sequence number
 //! ```
 //!
 //! Format 1 had entries without kind and tag, and checkpoints without members; format 2 had no sealed records. Both can
-//! still be read, and new records go into a new segment.
+//! still be read, and new records go into a new segment. The word `last` is optional: releases up to 0.6 neither write
+//! nor read it.
 //!
 //! * Sequence numbers increase by one; a gap is damage.
 //! * An invalid frame that is followed by a valid later frame is damage.
@@ -24,14 +25,16 @@
 //!   closing byte, or the end of the file. It was not acknowledged, so it is wiped. If all of it was written, it has
 //!   been corrupted since, which is damage.
 //!
-//! Damage stops the member, because the damaged data may have been acknowledged.
+//! The reader skips damage, and continues with the next valid frame. Lost frames may have held acknowledged entries or a
+//! vote, so they stop the member, unless later frames repeat the hard state and prove that the object database has all
+//! lost entries (see [`Loss`]).
 
 use crate::encryption::{HEAD_BYTES, Owner, SealError};
 use crate::error::OpenError;
 use dhow_consensus::{Entry, EntryKind, HardState, Members, Position};
 use dhow_types::ColdSort as _;
 use std::collections::VecDeque;
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -39,7 +42,7 @@ use std::path::{Path, PathBuf};
 mod read;
 mod spares;
 
-use read::Reader;
+pub(crate) use read::{is_disk_fault, read};
 use spares::{Spare, Spares};
 
 /// The format that this version writes and the newest that it reads.
@@ -107,12 +110,42 @@ pub(crate) struct Contents {
     pub(crate) origin: Option<Checkpoint>,
     /// Where the log last began anew, behind an image from another member.
     pub(crate) reset: Option<Position>,
+    /// The revision at which it continued there.
+    pub(crate) reset_revision: Option<u64>,
     /// The oldest entry that the log still has; `None` if it has none.
     pub(crate) first: Option<u64>,
     /// The newest entry, if there is one.
     pub(crate) last: u64,
     /// Nothing was ever dropped from the front.
     pub(crate) complete: bool,
+    /// The first damage, whether or not it has cost any frames.
+    pub(crate) damage: Option<Damage>,
+    /// The last run of lost frames. With one, `entries` can have gaps, and `first` is an entry after it.
+    pub(crate) loss: Option<Loss>,
+}
+
+/// A part of a segment that is not as it was written.
+#[derive(Clone, Debug)]
+pub(crate) struct Damage {
+    pub(crate) path: PathBuf,
+    pub(crate) what: String,
+}
+
+/// A run of frames that cannot be read.
+#[derive(Debug)]
+pub(crate) struct Loss {
+    pub(crate) damage: Damage,
+    /// The index from which later frames determine the log. `None` if no such frame follows. Each frame that sets it
+    /// also has the hard state.
+    pub(crate) resumes_at: Option<u64>,
+}
+
+impl Loss {
+    /// Checks that a member whose object database has the entries up to `applied` needs none of the lost frames.
+    fn is_covered_by(&self, applied: u64) -> bool {
+        // Without a database, the members are recorded only in the log.
+        applied > 0 && self.resumes_at.is_some_and(|index| index <= applied + 1)
+    }
 }
 
 /// What one frame shall hold.
@@ -162,7 +195,8 @@ impl Wal {
         Ok(!segments(dir)?.is_empty())
     }
 
-    /// Opens the log, or makes an empty one, and reads the entries behind index `after`.
+    /// Opens the log, or makes an empty one, and reads the entries behind index `after`. Fails if damage may have cost
+    /// one of those.
     pub(crate) fn open(
         dir: &Path,
         owner: &Owner,
@@ -176,24 +210,12 @@ impl Wal {
                 fs::remove_file(&path).map_err(failed("removing", &path))?;
             }
         }
-        let mut reader = Reader::new(owner, after);
-        let found = segments(dir)?;
-        let mut closed = VecDeque::new();
-        let mut current = None;
-        for (position, (number, path)) in found.iter().enumerate() {
-            let is_last = position + 1 == found.len();
-            let read::Segment { file, end, capacity } = reader.segment(path, *number, is_last)?;
-            let last_index = reader.last_index;
-            if is_last {
-                // What this version writes does not belong into a segment of an older one.
-                let capacity = if reader.format == FORMAT { capacity } else { end };
-                current = Some(Current { file, path: path.clone(), number: *number, at: end, capacity, last_index });
-            } else {
-                closed.push_back(Closed { path: path.clone(), last_index, bytes: capacity });
-            }
+        let read::Found { contents, mut segments, next_sequence } = read(dir, owner, after)?;
+        if let Some(Loss { damage, .. }) = contents.loss.as_ref().filter(|loss| !loss.is_covered_by(after)) {
+            return Err(damaged(&damage.path, &damage.what));
         }
-        let current = match current {
-            Some(current) => current,
+        let current = match segments.pop() {
+            Some(last) => continue_segment(last, &contents)?,
             None => {
                 let path = segment_path(dir, 1);
                 let capacity = segment_bytes.min(FIRST_SEGMENT_BYTES).max(SEGMENT_HEADER as u64);
@@ -202,7 +224,10 @@ impl Wal {
                     .map_err(failed("creating", &path))?
             }
         };
-        let (contents, next_sequence) = reader.finish(found.first().is_none_or(|(number, _)| *number == 1));
+        let closed = segments
+            .into_iter()
+            .map(|segment| Closed { path: segment.path, last_index: segment.last_index, bytes: segment.capacity })
+            .collect();
         let wal = Self {
             dir: dir.to_owned(),
             owner: owner.clone(),
@@ -281,6 +306,18 @@ impl Wal {
         Ok(())
     }
 
+    /// Replaces all segments by a new one, with the position of the object database and the entries after it. They are
+    /// one frame, so a crash leaves either the old log or the new one.
+    pub(crate) fn rewrite(&mut self, checkpoint: Checkpoint, entries: &[Entry]) -> io::Result<()> {
+        let position = checkpoint.applied;
+        self.rotate(frame_bytes(entry_bytes(entries) + FRAME_OVERHEAD))?;
+        self.checkpoint = Some(checkpoint);
+        self.current.last_index = position.index;
+        self.write_frame(&[entries], Some(position), true, true)?;
+        self.closed.drain(..).for_each(|closed| self.spares.retire(closed));
+        self.spares.purge()
+    }
+
     /// Begins a new segment, so that nothing that is written from now on stands beside what was written before.
     pub(crate) fn cut(&mut self) -> io::Result<()> {
         self.check()?;
@@ -317,7 +354,7 @@ impl Wal {
         with_checkpoint: bool,
     ) -> io::Result<()> {
         let all = || entries.iter().copied().flatten();
-        let bytes = all().map(|entry| entry.data.len() + ENTRY_OVERHEAD).sum();
+        let bytes = entry_bytes(all());
         self.reserve(bytes)?;
         self.frame.clear();
         self.frame.reserve(FRAME_HEADER + FRAME_OVERHEAD + bytes);
@@ -330,9 +367,11 @@ impl Wal {
         if let Some(Position { index, term }) = reset {
             put_record(&mut self.frame, RESET, &[index, term], &[]);
         }
-        if with_hard_state || is_first {
+        // With the hard state, a checkpoint makes all earlier frames dispensable.
+        if with_hard_state || with_checkpoint || is_first {
             let HardState { term, vote, commit } = self.hard_state;
-            put_record(&mut self.frame, HARD_STATE, &[term, vote, commit], &[]);
+            let last = reset.map_or(self.current.last_index, |position| position.index);
+            put_record(&mut self.frame, HARD_STATE, &[term, vote, commit, last], &[]);
         }
         if let Some(checkpoint) = self.checkpoint.as_ref().filter(|_| with_checkpoint || is_first) {
             let Checkpoint { applied, revision, hash, members } = checkpoint;
@@ -398,6 +437,37 @@ impl Wal {
     }
 }
 
+/// Opens the last segment for writing.
+fn continue_segment(segment: read::Segment, contents: &Contents) -> Result<Current, OpenError> {
+    let read::Segment { path, number, format, end, capacity, is_torn, last_index } = segment;
+    let file = OpenOptions::new().read(true).write(true).open(&path).map_err(failed("opening", &path))?;
+    let is_intact = contents.damage.is_none();
+    if is_torn && is_intact {
+        tracing::warn!(segment = %path.display(), at = end, "wiped the incomplete end of the log");
+        wipe(&file, end, capacity).map_err(failed("wiping the end of", &path))?;
+    }
+    // A frame that the last process wrote may still be in memory only, and it counts from now on.
+    file.sync_data().map_err(failed("syncing", &path))?;
+    // New frames belong neither into a segment of an older version, nor into one that may have a bad sector.
+    let capacity = if format == FORMAT && is_intact { capacity } else { end };
+    Ok(Current { file, path, number, at: end, capacity, last_index })
+}
+
+fn wipe(file: &File, from: u64, to: u64) -> io::Result<()> {
+    let block = vec![0; 1 << 20];
+    let mut at = from;
+    while at < to {
+        let part = (to - at).min(block.len() as u64);
+        file.write_all_at(&block[..part as usize], at)?;
+        at += part;
+    }
+    file.sync_all()
+}
+
+fn entry_bytes<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> usize {
+    entries.into_iter().map(|entry| entry.data.len() + ENTRY_OVERHEAD).sum()
+}
+
 fn frame_bytes(body: usize) -> u64 {
     (FRAME_HEADER + body + 1) as u64
 }
@@ -431,11 +501,6 @@ fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, OpenError> {
         found.push((number, path));
     }
     found.cold_sort();
-    for pair in found.windows(2) {
-        if pair[1].0 != pair[0].0 + 1 {
-            return Err(damaged(&pair[1].1, &format!("the segments between {} and this one are missing", pair[0].0)));
-        }
-    }
     Ok(found)
 }
 

@@ -178,7 +178,7 @@ impl Op {
         }
     }
 
-    pub(crate) fn expect(&self) -> Expect {
+    pub fn expect(&self) -> Expect {
         match self {
             Op::Put { expect, .. } | Op::Delete { expect, .. } => *expect,
         }

@@ -1,7 +1,8 @@
 //! Uses the data directory of a stopped control node, without a quorum: backs it up, or makes it a cluster of its own.
+//! Both salvage a damaged store.
 
 use crate::backup::restore::unfinished;
-use crate::backup::{BackupConfig, Backups, file, omitted};
+use crate::backup::{BackupConfig, Backups, file, omitted, verify};
 use crate::clock::now;
 use crate::error::ServerError;
 use crate::images::{self, IMAGES};
@@ -9,7 +10,7 @@ use crate::membership::member::{self, FOUNDER, MemberFile};
 use crate::membership::rebuild;
 use crate::pki::StoreKeys;
 use dhow_registry::Registry;
-use dhow_store::{Stopped, Verified};
+use dhow_store::{Encryption, Gap, OpenError, Salvage, Stopped, Verified};
 use dhow_types::Revision;
 use std::fs::{self, File};
 use std::io::{BufReader, Write};
@@ -21,7 +22,7 @@ const STORE: &str = "store";
 #[derive(Clone, Debug)]
 pub struct Recovered {
     pub objects: usize,
-    /// The last revision of the old cluster that this member had.
+    /// The revision of the old cluster up to which this member had all writes.
     pub revision: Revision,
     /// The new location of the old store.
     pub set_aside: PathBuf,
@@ -34,6 +35,8 @@ pub struct StoppedNode {
     /// Missing in a directory of the first release, or one that was restored and never started.
     member: Option<MemberFile>,
     store: Stopped,
+    /// The backup that has taken the place of a damaged object database.
+    base: Option<PathBuf>,
 }
 
 impl StoppedNode {
@@ -54,11 +57,46 @@ impl StoppedNode {
         let mut config = dhow_store::Config::new(dir.join(STORE));
         config.member = member.as_ref().map_or(FOUNDER, |member| member.id);
         config.encryption = StoreKeys::existing(dir, key_file)?;
-        let store = Stopped::read(&config)?;
+        let mut base = None;
+        let read_backup = || {
+            let (path, state) = newest_backup(dir, config.encryption.as_ref())?;
+            base = Some(path);
+            Some(state)
+        };
+        let store = match Stopped::read(&config, read_backup) {
+            Err(OpenError::Damaged { path, what }) => {
+                let advice = "use another control node, or restore a backup with `dhow restore`";
+                return refuse(&format!("cannot be salvaged: `{}` is damaged: {what}; {advice}", path.display()));
+            }
+            store => store?,
+        };
+        let base = base.filter(|_| store.salvage().is_from_backup);
         if store.state().is_empty() {
             return refuse("has no objects, because it never caught up: use another control node, or a backup");
         }
-        Ok(StoppedNode { dir: dir.to_owned(), key_file: key_file.map(Path::to_owned), member, store })
+        Ok(StoppedNode { dir: dir.to_owned(), key_file: key_file.map(Path::to_owned), member, store, base })
+    }
+
+    /// Warnings that name the damage in the store, and the writes that it has cost.
+    pub fn damage(&self) -> Vec<String> {
+        let Salvage { damage, intact, gaps, .. } = self.store.salvage();
+        let mut lines: Vec<_> =
+            damage.iter().map(|(path, what)| format!("`{}` is damaged: {what}", path.display())).collect();
+        lines.extend(self.base.iter().map(|path| format!("applying the log to the backup `{}`", path.display())));
+        lines.extend(gaps.iter().map(|Gap { first, last }| match last {
+            Some(last) if last == first => format!("entry {first} of the log is lost, with at most one write"),
+            Some(last) => format!("entries {first} to {last} of the log are lost: up to {} writes", last - first + 1),
+            None => format!("the end of the log is lost, with any writes from entry {first} on"),
+        }));
+        if !gaps.is_empty() {
+            lines.push(format!(
+                "all writes up to revision {intact} are kept, and so are the intact later ones; repeat your last \
+                 changes, including deletions and revocations"
+            ));
+        } else if !lines.is_empty() {
+            lines.push("no write is lost".to_owned());
+        }
+        lines
     }
 
     /// The control node's name.
@@ -99,11 +137,7 @@ impl StoppedNode {
     /// Makes this control node the only member of its cluster, from its next start on. Deletes nothing. Blocks.
     pub fn recover(self) -> Result<Recovered, ServerError> {
         let StoppedNode { dir, key_file, store, .. } = self;
-        let backups = Backups::new(
-            dir.join("backups"),
-            BackupConfig { every: None, kept: usize::MAX, ..BackupConfig::default() },
-            None,
-        );
+        let backups = local_backups(&dir);
         let keys = StoreKeys::existing(&dir, key_file.as_deref())?;
         let backup = backups.write(store.snapshot(), now(), keys.clone()).map_err(failed(&backups.dir))?;
         let making = unfinished(&dir);
@@ -115,8 +149,21 @@ impl StoppedNode {
             Verified::read(snapshot, keys.clone()).and_then(|state| state.restore(&making.join(STORE), FOUNDER, keys));
         let restored = restored.map_err(|source| ServerError::Restore { backup, source })?;
         let set_aside = install(&dir)?;
-        Ok(Recovered { objects: restored.objects, revision: restored.snapshot, set_aside })
+        Ok(Recovered { objects: restored.objects, revision: store.salvage().intact, set_aside })
     }
+}
+
+fn local_backups(dir: &Path) -> Backups {
+    Backups::new(dir.join("backups"), BackupConfig { every: None, kept: usize::MAX, ..BackupConfig::default() }, None)
+}
+
+/// Reads the newest backup in a data directory that is intact.
+fn newest_backup(dir: &Path, keys: Option<&Encryption>) -> Option<(PathBuf, Verified)> {
+    local_backups(dir).all().into_iter().rev().find_map(|path| {
+        let mut file = BufReader::new(File::open(&path).ok()?);
+        let (state, _) = verify::read(&mut file, keys.cloned(), None).ok()?;
+        Some((path, state))
+    })
 }
 
 /// Replaces the member's store with the recovered one. No control node starts on the directory until that is done.

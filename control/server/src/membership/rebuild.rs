@@ -19,7 +19,7 @@ const ASIDE: &str = "damaged";
 impl Rebuild {
     pub(crate) fn new(name: &str, witness: bool, id: u64, members: &[Member]) -> Rebuild {
         let other = members.iter().find(|member| member.id != id && !member.witness);
-        Rebuild { name: Some(name.to_owned()), witness, other: other.map(Member::url), has_certificate: false }
+        Rebuild { other: other.map(Member::url), ..Rebuild::unknown(Some(name.to_owned()), witness) }
     }
 }
 
@@ -98,6 +98,7 @@ mod tests {
             witness: false,
             other: Some("https://192.0.2.1:6443".to_owned()),
             has_certificate: true,
+            can_salvage: false,
         };
         let hint = rebuild.hint(Path::new("/d"), bind);
         let command = "`dhow server --data-dir /d --bind 192.0.2.3:6443 --join https://192.0.2.1:6443`;";

@@ -404,6 +404,7 @@ fn spawn_background(app: &App, background: &Tasks, strangers: watch::Receiver<u6
     background.spawn("images", images::follow(app.images.clone()));
     background.spawn("image sweep", images::sweep(app.images.clone()));
     background.spawn("backups", backup::schedule::run(app.backups.clone(), app.images.clone(), app.volumes()));
+    background.spawn("restore", backup::restore::awaited::run(app.backups.clone(), app.volumes()));
 }
 
 /// Before anything is served: the first objects of a cluster of one, or, among several, what the others know. Gives the
@@ -498,7 +499,12 @@ async fn open(config: &Config, bound: SocketAddr, tasks: &Tasks) -> Result<Opene
             if !has_store(dir) {
                 membership_file::check_founding(config)?;
             }
-            found(config, address, tasks).await
+            found(config, address, tasks).await.map_err(|error| match error {
+                ServerError::Store(error @ OpenError::Damaged { .. }) => {
+                    damaged(dir, &error, Rebuild::unknown(config.name.clone(), false))
+                }
+                other => other,
+            })
         }
     }
 }
@@ -544,6 +550,10 @@ async fn open_kept(config: &Config, address: SocketAddr, tasks: &Tasks) -> Resul
 fn lost(dir: &Path, why: String, rebuild: Rebuild) -> ServerError {
     let rebuild = Rebuild { has_certificate: !rebuild.witness && former(dir).is_some(), ..rebuild };
     ServerError::Lost { dir: dir.to_owned(), why, rebuild }
+}
+
+fn damaged(dir: &Path, error: &OpenError, rebuild: Rebuild) -> ServerError {
+    lost(dir, error.to_string(), Rebuild { can_salvage: !rebuild.witness, ..rebuild })
 }
 
 /// What a member that lost its data can still show of itself.
@@ -648,7 +658,9 @@ async fn open_again(
     }
     let lacks_keys = kept.is_err();
     match open_member(config, file.clone(), kept, address, tasks).await {
-        Err(ServerError::Store(error @ OpenError::Damaged { .. })) => Err(gone(error.to_string())),
+        Err(ServerError::Store(error @ OpenError::Damaged { .. })) => {
+            Err(damaged(dir, &error, Rebuild::new(&file.name, file.witness, file.id, &file.members)))
+        }
         // The other members have all data, unless the key is in a file that the operator may just have mixed up.
         Err(ServerError::Store(error @ OpenError::NoKey { .. }))
             if lacks_keys || (file.members.len() > 1 && config.encryption_key_file.is_none()) =>

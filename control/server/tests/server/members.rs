@@ -138,14 +138,16 @@ async fn who_may_not_join_is_told_why_and_changes_nothing() {
     other.stop().await;
 }
 
-/// Changes a byte of the log of a member that is stopped.
+/// Changes a byte of the last record in the log of a member that is stopped.
 fn flip_a_byte(dir: &Path) {
     let mut segments: Vec<_> =
         std::fs::read_dir(dir.join("store/wal")).unwrap().map(|one| one.unwrap().path()).collect();
     segments.sort();
-    let mut bytes = std::fs::read(&segments[0]).unwrap();
-    bytes[20] ^= 0x10;
-    std::fs::write(&segments[0], bytes).unwrap();
+    let last = segments.last().unwrap();
+    let mut bytes = std::fs::read(last).unwrap();
+    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    bytes[end - 1] ^= 0x10;
+    std::fs::write(last, bytes).unwrap();
 }
 
 fn ids(list: &Value) -> Vec<u64> {

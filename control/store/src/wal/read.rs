@@ -1,93 +1,191 @@
-//! Reads the log, and distinguishes a torn last frame from damage.
+//! Reads the log without changing it, distinguishes a torn last frame from damage, and skips what is damaged.
 
 use super::{
-    CHECKPOINT, CHECKPOINT_1, Checkpoint, Contents, ENTRY, ENTRY_1, FORMAT, FRAME_HEADER, FRAME_MAGIC, HARD_STATE,
-    MEMBERS, NORMAL, RESET, SEALED, SECTOR, SEGMENT_HEADER, SEGMENT_MAGIC, damaged, failed, sealed,
+    CHECKPOINT, CHECKPOINT_1, Checkpoint, Contents, Damage, ENTRY, ENTRY_1, FORMAT, FRAME_HEADER, FRAME_MAGIC,
+    HARD_STATE, Loss, MEMBERS, NORMAL, RESET, SEALED, SECTOR, SEGMENT_HEADER, SEGMENT_MAGIC, damaged, failed, sealed,
+    segments,
 };
 use crate::encryption::{self, Owner};
 use crate::error::OpenError;
 use bytes::Bytes;
 use dhow_consensus::{Entry, EntryKind, HardState, Members, Position};
-use std::fs::{self, File, OpenOptions};
+use rustix::io::Errno;
+use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// A segment that has been read, open.
-pub(super) struct Segment {
-    pub(super) file: File,
-    pub(super) end: u64,
-    pub(super) capacity: u64,
+/// The unit in which the kernel reads a file, and fails to.
+const PAGE: usize = 4096;
+
+/// The stand-in for bytes that cannot be read. Zeros would pass for the end of the log.
+const UNREADABLE: u8 = 0xff;
+
+/// The result of reading all segments.
+pub(crate) struct Found {
+    pub(crate) contents: Contents,
+    pub(super) segments: Vec<Segment>,
+    pub(super) next_sequence: u64,
 }
 
-pub(super) struct Reader {
+/// A segment that has been read.
+pub(super) struct Segment {
+    pub(super) path: PathBuf,
+    pub(super) number: u64,
+    pub(super) format: u32,
+    /// The end of its last valid frame.
+    pub(super) end: u64,
+    pub(super) capacity: u64,
+    /// An incomplete frame follows `end`.
+    pub(super) is_torn: bool,
+    pub(super) last_index: u64,
+}
+
+struct Reader {
     owner: Owner,
     after: u64,
     contents: Contents,
     /// The one that must come next.
     sequence: Option<u64>,
-    pub(super) last_index: u64,
-    pub(super) format: u32,
+    last_index: u64,
+    format: u32,
     /// The frame that is being read is the log's first.
     is_origin: bool,
+    segments: Vec<Segment>,
+}
+
+/// Reads everything that is intact, and of the entries those behind index `after`.
+pub(crate) fn read(dir: &Path, owner: &Owner, after: u64) -> Result<Found, OpenError> {
+    let mut reader = Reader {
+        owner: owner.clone(),
+        after,
+        contents: Contents::default(),
+        sequence: None,
+        last_index: 0,
+        format: FORMAT,
+        is_origin: false,
+        segments: Vec::new(),
+    };
+    let found = segments(dir)?;
+    for (position, (number, path)) in found.iter().enumerate() {
+        reader.segment(path, *number, position + 1 == found.len())?;
+    }
+    let Reader { mut contents, sequence, last_index, segments, .. } = reader;
+    contents.last = last_index;
+    contents.complete = segments.first().is_none_or(|first| first.number == 1) && contents.reset.is_none();
+    Ok(Found { contents, segments, next_sequence: sequence.unwrap_or(1) })
+}
+
+/// Checks whether an error means that the disk or the file system has lost the data.
+pub(crate) fn is_disk_fault(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN | Errno::NODATA))
 }
 
 impl Reader {
-    pub(super) fn new(owner: &Owner, after: u64) -> Self {
-        Self {
-            owner: owner.clone(),
-            after,
-            contents: Contents::default(),
-            sequence: None,
-            last_index: 0,
-            format: FORMAT,
-            is_origin: false,
-        }
-    }
-
-    /// What was read, and the sequence that comes next. `from_first`: the first segment was among those read.
-    pub(super) fn finish(mut self, from_first: bool) -> (Contents, u64) {
-        self.contents.last = self.last_index;
-        self.contents.complete = from_first && self.contents.reset.is_none();
-        (self.contents, self.sequence.unwrap_or(1))
-    }
-
-    /// Takes in a segment; gives it back open.
-    pub(super) fn segment(&mut self, path: &Path, number: u64, is_last: bool) -> Result<Segment, OpenError> {
-        let bytes = Bytes::from(fs::read(path).map_err(failed("reading", path))?);
-        let first = self.header(path, &bytes, number)?;
-        let mut sequence = match self.sequence {
-            Some(expected) if expected != first => {
-                return Err(damaged(path, &format!("it begins with record {first}, not with record {expected}")));
+    fn segment(&mut self, path: &Path, number: u64, is_last: bool) -> Result<(), OpenError> {
+        let bytes = self.load(path).map_err(failed("reading", path))?;
+        let has_header = self.begin(path, &bytes, number)?;
+        let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let mut at = SEGMENT_HEADER.min(bytes.len());
+        while let Some(Frame { start, sequence, body }) = next_frame(&bytes, at..used, self.sequence.unwrap_or(0)) {
+            if start != at || self.sequence.is_some_and(|expected| expected != sequence) {
+                self.lose(path, format!("at byte {at}, a record is unreadable, and later ones follow"));
             }
-            _ => first,
-        };
-        let mut at = SEGMENT_HEADER;
-        while let Some(body) = frame(&bytes, at, sequence) {
             self.is_origin = sequence == 1;
-            self.body(path, sequence, bytes.slice(body.clone()))?;
+            match self.body(path, sequence, bytes.slice(body.clone())) {
+                Err(OpenError::Damaged { what, .. }) => self.lose(path, what),
+                other => other?,
+            }
             at = (body.end + 1).min(bytes.len());
-            sequence += 1;
+            self.sequence = Some(sequence + 1);
         }
-        let file = OpenOptions::new().read(true).write(true).open(path).map_err(failed("opening", path))?;
-        let end = judge(&bytes, at, sequence);
+        if !has_header && at <= SEGMENT_HEADER {
+            self.lose(path, "it has neither a valid header nor a valid record".to_owned());
+        }
+        let end = judge(&bytes, at..used, self.sequence.unwrap_or(0));
         match end {
             End::Clean => {}
-            End::Torn if is_last => {
-                tracing::warn!(segment = %path.display(), at, "wiped the incomplete end of the log");
-                wipe(&file, at as u64, bytes.len() as u64).map_err(failed("wiping the end of", path))?;
-            }
-            End::Torn => {
-                return Err(damaged(path, &format!("it is truncated at byte {at}, but another segment follows")));
-            }
-            End::Damaged(what) => return Err(damaged(path, &format!("at byte {at}, {what}"))),
+            // The next segment shows whether frames are missing.
+            _ if !is_last => self.note(path, format!("at byte {at}, invalid data follows its last record")),
+            End::Torn => {}
+            End::Damaged(what) => self.lose(path, format!("at byte {at}, {what}")),
         }
-        if is_last {
-            // A frame that the last process wrote may still be in memory only, and it counts from now on.
-            file.sync_data().map_err(failed("syncing", path))?;
+        self.segments.push(Segment {
+            path: path.to_owned(),
+            number,
+            format: self.format,
+            end: at as u64,
+            capacity: bytes.len() as u64,
+            is_torn: end == End::Torn,
+            last_index: self.last_index,
+        });
+        Ok(())
+    }
+
+    /// Reads a segment, page by page if the disk cannot read all of it.
+    fn load(&mut self, path: &Path) -> io::Result<Bytes> {
+        match fs::read(path) {
+            Err(error) if is_disk_fault(&error) => self.note(path, format!("reading it failed: {error}")),
+            read => return read.map(Bytes::from),
         }
-        self.sequence = Some(sequence);
-        Ok(Segment { file, end: at as u64, capacity: bytes.len() as u64 })
+        match File::open(path).and_then(|file| Ok((file.metadata()?.len(), file))) {
+            Ok((len, file)) => read_pages(len, |page, at| file.read_exact_at(page, at)),
+            Err(error) if is_disk_fault(&error) => Ok(Bytes::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Checks that a segment continues the previous one. Returns whether its header is valid.
+    fn begin(&mut self, path: &Path, bytes: &[u8], number: u64) -> Result<bool, OpenError> {
+        let previous = self.segments.last().map(|segment| (segment.number, segment.path.clone(), segment.end));
+        let first = match self.header(path, bytes, number) {
+            Err(OpenError::Damaged { what, .. }) => {
+                self.note(path, what);
+                return Ok(false);
+            }
+            first => first?,
+        };
+        match previous.zip(self.sequence.replace(first)) {
+            Some((_, expected)) if first < expected => {
+                return Err(damaged(path, &format!("it begins with record {first}, not with record {expected}")));
+            }
+            Some(((before, ..), _)) if before + 1 != number => {
+                self.lose(path, format!("the segments between {before} and this one are missing"));
+            }
+            Some(((_, before, end), expected)) if first > expected => {
+                self.lose(&before, format!("its records end at byte {end}, but another segment follows"));
+            }
+            _ => {}
+        }
+        Ok(true)
+    }
+
+    /// Records damage that need not have cost any frames.
+    fn note(&mut self, path: &Path, what: String) {
+        self.contents.damage.get_or_insert(Damage { path: path.to_owned(), what });
+    }
+
+    /// Records that frames are missing at this point.
+    fn lose(&mut self, path: &Path, what: String) {
+        self.note(path, what.clone());
+        self.contents.loss = Some(Loss { damage: Damage { path: path.to_owned(), what }, resumes_at: None });
+        self.contents.first = None;
+    }
+
+    /// Whether nothing has told where the log ends since frames were lost.
+    fn is_adrift(&self) -> bool {
+        self.contents.loss.as_ref().is_some_and(|loss| loss.resumes_at.is_none())
+    }
+
+    /// Drops the entries from `index` on: the frames from here on determine them.
+    fn truncate(&mut self, index: u64) {
+        while self.contents.entries.last().is_some_and(|last| last.index >= index) {
+            self.contents.entries.pop();
+        }
+        if let Some(Loss { resumes_at, .. }) = &mut self.contents.loss {
+            *resumes_at = Some(resumes_at.map_or(index, |known| known.min(index)));
+        }
     }
 
     fn header(&mut self, path: &Path, bytes: &[u8], number: u64) -> Result<u64, OpenError> {
@@ -130,7 +228,13 @@ impl Reader {
                     let (kind, tag, data) = entry_parts(kind, &payload).ok_or_else(broken)?;
                     self.entry(path, Entry { index: word(0)?, term: word(1)?, kind, tag, data })?;
                 }
-                HARD_STATE => self.contents.hard_state = HardState { term: word(0)?, vote: word(1)?, commit: word(2)? },
+                HARD_STATE => {
+                    self.contents.hard_state = HardState { term: word(0)?, vote: word(1)?, commit: word(2)? };
+                    if let Some(last) = u64_at(&payload, 24).filter(|_| self.is_adrift()) {
+                        self.last_index = last;
+                        self.truncate(last + 1);
+                    }
+                }
                 CHECKPOINT | CHECKPOINT_1 => {
                     let members = match kind {
                         CHECKPOINT => payload.get(32..).and_then(Members::decode).ok_or_else(broken)?,
@@ -154,27 +258,29 @@ impl Reader {
         if self.is_origin {
             self.contents.origin = Some(checkpoint.clone());
         }
+        if self.contents.reset == Some(checkpoint.applied) {
+            self.contents.reset_revision = Some(checkpoint.revision);
+        }
         self.contents.checkpoint = Some(checkpoint);
     }
 
     fn reset(&mut self, position: Position) {
         self.last_index = position.index;
+        self.truncate(position.index + 1);
         self.contents.entries.clear();
         (self.contents.reset, self.contents.first, self.contents.origin) = (Some(position), None, None);
     }
 
     fn entry(&mut self, path: &Path, entry: Entry) -> Result<(), OpenError> {
         let begun = self.contents.first.is_some() || self.contents.reset.is_some();
-        if begun && entry.index > self.last_index + 1 {
+        if begun && !self.is_adrift() && entry.index > self.last_index + 1 {
             let Entry { index, .. } = entry;
             return Err(damaged(path, &format!("entry {index} follows entry {}", self.last_index)));
         }
         self.contents.first = Some(self.contents.first.map_or(entry.index, |first| first.min(entry.index)));
         self.last_index = entry.index;
         // A new leader's entries replace those that an old one could not get committed.
-        while self.contents.entries.last().is_some_and(|last| last.index >= entry.index) {
-            self.contents.entries.pop();
-        }
+        self.truncate(entry.index);
         if entry.index > self.after {
             // Copies, for slices would keep the whole segment in memory.
             let (tag, data) = (Bytes::copy_from_slice(&entry.tag), Bytes::copy_from_slice(&entry.data));
@@ -182,6 +288,18 @@ impl Reader {
         }
         Ok(())
     }
+}
+
+/// Reads a file of `len` bytes, and fills the pages that the disk has lost with [`UNREADABLE`].
+pub(super) fn read_pages(len: u64, read: impl Fn(&mut [u8], u64) -> io::Result<()>) -> io::Result<Bytes> {
+    let mut bytes = vec![0; len as usize];
+    for (number, page) in bytes.chunks_mut(PAGE).enumerate() {
+        match read(page, (number * PAGE) as u64) {
+            Err(error) if is_disk_fault(&error) => page.fill(UNREADABLE),
+            other => other?,
+        }
+    }
+    Ok(bytes.into())
 }
 
 fn entry_parts(record: u8, payload: &Bytes) -> Option<(EntryKind, Bytes, Bytes)> {
@@ -212,13 +330,24 @@ fn frame_header(bytes: &[u8], at: usize) -> Option<(usize, u64)> {
     valid.then_some((u32_at(header, 4)? as usize, u64_at(header, 8)?))
 }
 
-/// Where the body is, if the frame of this sequence stands whole at `at`. The closing byte may be missing: it only
-/// helps to judge a frame that does not check.
-fn frame(bytes: &[u8], at: usize, sequence: u64) -> Option<std::ops::Range<usize>> {
-    let (len, found) = frame_header(bytes, at)?;
-    let start = at + FRAME_HEADER;
-    let body = bytes.get(start..start.checked_add(len)?)?;
-    (found == sequence && u32_at(bytes, at + 20)? == crc32c::crc32c(body)).then_some(start..start + len)
+struct Frame {
+    start: usize,
+    sequence: u64,
+    body: Range<usize>,
+}
+
+/// Finds the first whole frame that starts within `starts` and has at least this sequence.
+fn next_frame(bytes: &[u8], mut starts: Range<usize>, sequence_min: u64) -> Option<Frame> {
+    starts.find_map(|start| frame(bytes, start).filter(|frame| frame.sequence >= sequence_min))
+}
+
+/// Returns the frame that stands whole at `start`. The closing byte may be missing: it only helps to judge a frame that
+/// does not check.
+fn frame(bytes: &[u8], start: usize) -> Option<Frame> {
+    let (len, sequence) = frame_header(bytes, start)?;
+    let body = start + FRAME_HEADER..(start + FRAME_HEADER).checked_add(len)?;
+    let is_valid = u32_at(bytes, start + 20)? == crc32c::crc32c(bytes.get(body.clone())?);
+    is_valid.then_some(Frame { start, sequence, body })
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -228,16 +357,19 @@ enum End {
     Damaged(&'static str),
 }
 
-/// What it means that no whole frame of this sequence stands at `at`.
-fn judge(bytes: &[u8], at: usize, sequence: u64) -> End {
+/// Classifies the bytes between the last valid frame and the zeros at the end. A frame there has this sequence.
+fn judge(bytes: &[u8], tail: Range<usize>, sequence: u64) -> End {
+    if tail.is_empty() {
+        return End::Clean;
+    }
+    let at = tail.start;
     let rest = &bytes[at..];
-    let Some(used) = rest.iter().rposition(|byte| *byte != 0).map(|last| last + 1) else { return End::Clean };
-    if later_frame(bytes, at, sequence) {
+    if tail.clone().any(|start| frame_header(bytes, start).is_some_and(|(_, found)| found > sequence)) {
         return End::Damaged("a record is unreadable, and later ones follow");
     }
     let Some((len, found)) = frame_header(bytes, at) else {
         let header = &rest[..rest.len().min(FRAME_HEADER)];
-        let unwritten = used < FRAME_HEADER || header.iter().all(|byte| *byte == 0);
+        let unwritten = tail.len() < FRAME_HEADER || header.iter().all(|byte| *byte == 0);
         let torn = unwritten || has_empty_sector(bytes, at, at + header.len());
         return if torn {
             End::Torn
@@ -249,18 +381,14 @@ fn judge(bytes: &[u8], at: usize, sequence: u64) -> End {
         return End::Damaged("the log ends with an older record");
     }
     let end = (at + FRAME_HEADER).saturating_add(len);
+    if tail.end > end.saturating_add(1) {
+        return End::Damaged("a record is unreadable, and parts of later ones follow");
+    }
     let closed = bytes.get(end).is_some_and(|byte| *byte != 0);
     if closed && !has_empty_sector(bytes, at, end) {
         return End::Damaged("the last record does not match its checksum");
     }
     End::Torn
-}
-
-fn later_frame(bytes: &[u8], at: usize, sequence: u64) -> bool {
-    let magic = FRAME_MAGIC.to_le_bytes();
-    let starts =
-        bytes[at..].windows(4).enumerate().filter(|(_, window)| *window == magic).map(|(offset, _)| at + offset);
-    starts.into_iter().any(|start| frame_header(bytes, start).is_some_and(|(_, found)| found > sequence))
 }
 
 /// Whether a sector's share of `start..end` (to the sector's own end) is all zeros: it was never written.
@@ -274,15 +402,4 @@ fn has_empty_sector(bytes: &[u8], start: usize, end: usize) -> bool {
         from = to;
     }
     false
-}
-
-fn wipe(file: &File, from: u64, to: u64) -> io::Result<()> {
-    let block = vec![0; 1 << 20];
-    let mut at = from;
-    while at < to {
-        let part = (to - at).min(block.len() as u64);
-        file.write_all_at(&block[..part as usize], at)?;
-        at += part;
-    }
-    file.sync_all()
 }

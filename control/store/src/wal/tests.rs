@@ -137,6 +137,8 @@ fn a_flipped_byte_is_damage_wherever_it_is() {
             Err(OpenError::Damaged { .. }) => {}
             // Nothing depends on the closing byte of a record that checks.
             Ok((_, contents)) if closing.contains(&at) => assert_eq!(contents.entries.len(), 4),
+            // The frames do not depend on the segment's header.
+            Ok((_, contents)) if at < SEGMENT_HEADER => assert!(contents.damage.is_some() && contents.last == 4),
             other => panic!("byte {at}: {:?}", other.map(|(_, contents)| contents)),
         }
     }
@@ -161,6 +163,61 @@ fn a_lost_sector_in_the_middle_is_damage() {
 }
 
 #[test]
+fn a_zeroed_sector_over_the_last_two_records_is_not_a_torn_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, ends) = written(dir.path(), 2, 1_200);
+    let mut bytes = fs::read(&path).unwrap();
+    let start = ends[0] / SECTOR * SECTOR;
+    bytes[start..start + SECTOR].fill(0);
+    fs::write(&path, &bytes).unwrap();
+    assert!(matches!(open(dir.path()), Err(OpenError::Damaged { .. })));
+    assert_eq!(fs::read(&path).unwrap(), bytes, "a refused log is left as it is");
+}
+
+#[test]
+fn lost_records_are_skipped_only_if_no_later_entry_and_no_vote_can_be_among_them() {
+    let last_vote = HardState { term: 2, vote: 3, commit: 3 };
+    // Frames 0 to 2 have the entries 1 to 3, frame 3 has only a vote, and frame 4 only a checkpoint.
+    for (lost, applied, is_accepted) in [
+        (0, 0, false),
+        (0, 1, true),
+        (1, 1, false),
+        (1, 2, true),
+        (2, 2, false),
+        (2, 3, true),
+        (3, 3, true),
+        (4, 3, false),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, mut ends) = written(dir.path(), 3, 40);
+        let (mut wal, _) = open(dir.path()).unwrap();
+        append(&mut wal, &[], last_vote).unwrap();
+        ends.push(wal.current.at as usize);
+        wal.write(Batch { checkpoint: Some(at(applied)), ..Batch::default() }).unwrap();
+        ends.push(wal.current.at as usize);
+        drop(wal);
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[ends[lost] - 5] ^= 1;
+        fs::write(&path, bytes).unwrap();
+        let opened = Wal::open(dir.path(), &Owner::plain(1), SMALL, applied);
+        assert_eq!(opened.is_ok(), is_accepted, "frame {lost}, database at {applied}");
+        if let Ok((_, contents)) = opened {
+            assert_eq!((indexes(&contents), contents.hard_state), ((applied + 1..=3).collect(), last_vote));
+        }
+    }
+}
+
+#[test]
+fn only_a_disk_fault_makes_a_page_unreadable() {
+    let read = |errno: rustix::io::Errno| {
+        read::read_pages(9_000, move |_, at| if at == 4_096 { Err(errno.into()) } else { Ok(()) })
+    };
+    let bytes = read(rustix::io::Errno::IO).unwrap();
+    assert_eq!([4_095, 4_096, 8_191, 8_192].map(|at| bytes[at] != 0), [false, true, true, false]);
+    assert!(read(rustix::io::Errno::NOMEM).is_err());
+}
+
+#[test]
 fn segments_that_do_not_belong_together_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (mut wal, _) = open(dir.path()).unwrap();
@@ -182,7 +239,7 @@ fn segments_that_do_not_belong_together_are_refused() {
     // One is another's copy.
     let kept = fs::read(&found[1].1).unwrap();
     fs::copy(&found[0].1, &found[1].1).unwrap();
-    refused(dir.path(), "identifies it as segment 1");
+    refused(dir.path(), "another segment follows");
     // One ends early.
     let mut short = kept.clone();
     short[2_000..].fill(0);

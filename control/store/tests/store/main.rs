@@ -4,6 +4,7 @@
 
 mod backup;
 mod churn;
+mod damage;
 mod encryption;
 mod members;
 mod replica;

@@ -1,4 +1,5 @@
-//! `dhow recover`: makes a stopped control node a cluster of its own, after most of the others were lost.
+//! `dhow recover`: makes a stopped control node a cluster of its own, after most of the others were lost or its
+//! store was damaged.
 
 use crate::output;
 use anyhow::{Context as _, bail};
@@ -12,7 +13,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Arguments of `dhow recover`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The data directory of the surviving control node, which must be stopped
+    /// The data directory of the surviving or damaged control node, which must be stopped
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     /// The encryption key file, if the key is stored separately
@@ -40,28 +41,33 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         }
     }
     let name = node.name().map(|name| format!(" --name {name}")).unwrap_or_default();
+    let old_members =
+        if node.others().is_empty() { String::new() } else { format!("; {}", super::restore::OLD_MEMBERS) };
     note_missing_images(&node);
     let recovered = tokio::task::block_in_place(|| node.recover())?;
     output::line(format!("recovered: {} objects of revision {}", recovered.objects, recovered.revision.0));
     output::line(format!("previous data: {} (delete it when you no longer need it)", recovered.set_aside.display()));
     let key = encryption_key_file.map(|file| format!(" --encryption-key-file {}", file.display())).unwrap_or_default();
     output::note(format!(
-        "start it without --join, with `dhow {} --data-dir {}{name}{key} --bind IP:PORT`; {}",
+        "start it without --join, with `dhow {} --data-dir {}{name}{key} --bind IP:PORT`{old_members}",
         if data_dir.join("nodes").is_dir() { "up" } else { "server" },
         data_dir.display(),
-        super::restore::OLD_MEMBERS
     ));
     Ok(())
 }
 
-/// Reads the data directory of a control node that is not running.
+/// Reads the data directory of a control node that is not running, and warns of any damage in its store.
 pub(super) fn open(data_dir: &Path, key_file: Option<&Path>) -> anyhow::Result<StoppedNode> {
     match tokio::task::block_in_place(|| StoppedNode::open(&crate::verbs::serve::server::state_dir(data_dir), key_file))
     {
         Err(error) if error.is_in_use() => {
             bail!("a control node is running in `{}`: stop it first", data_dir.display())
         }
-        opened => opened.with_context(|| format!("reading `{}`", data_dir.display())),
+        opened => {
+            let node = opened.with_context(|| format!("reading `{}`", data_dir.display()))?;
+            node.damage().iter().for_each(|text| output::note(format!("warning: {text}")));
+            Ok(node)
+        }
     }
 }
 
