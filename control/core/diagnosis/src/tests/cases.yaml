@@ -635,7 +635,7 @@ damaged files and images are named:
 a lost snapshot can only be deleted:
   VolumeSnapshot: [{status: {creationTime: "2026-01-01T11:00:00Z", error: {message: node n1 has no snapshot}}}]
   codes: [SnapshotUnavailable]
-  says: [node n1 has no snapshot, kubectl delete volumesnapshot -n a x]
+  says: [n1 has no snapshot, kubectl delete volumesnapshot -n a x]
 a lost broker is reported beside failing work:
   Pod:
     - status:
