@@ -285,7 +285,7 @@ fn run_with_claim(cluster: &Cluster, name: &str, image: &str, args: &[&str]) {
 }
 
 #[test]
-fn a_database_that_is_copied_or_renamed_after_a_crash_has_all_its_commits() {
+fn a_database_that_is_copied_or_renamed_after_a_crash_or_archived_while_open_has_all_its_commits() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
     cluster.dhow(&["push", "tests/guests/spin_stores.wasm", "sql:1.0"]);
@@ -304,6 +304,16 @@ fn a_database_that_is_copied_or_renamed_after_a_crash_has_all_its_commits() {
         &["ATTACH '/data/copy.db' AS c", "ATTACH '/data/january.db' AS j", "SELECT * FROM c.t, j.t"],
     );
     log(&cluster, "reader", "c", |log| log.contains("[7,7]"));
+
+    // `tar` asks for the length before it opens the file, which grows only in the log.
+    let grow = "INSERT INTO t VALUES (zeroblob(100000)) RETURNING length(n)";
+    run_sql(&cluster, "grower", &["ATTACH '/data/copy.db' AS c", grow, ".hang"]);
+    log(&cluster, "grower", "c", |log| log.contains("[100000]"));
+    let archive = "cd /data && tar cf all.tar copy.db && mkdir out && cd out && tar xf ../all.tar && echo archived";
+    run_with_claim(&cluster, "archive", "dhow.dev/toolbox", &["sh", "-c", archive]);
+    log(&cluster, "archive", "c", |log| log.contains("archived"));
+    run_sql(&cluster, "checker", &["ATTACH '/data/out/copy.db' AS c", "SELECT sum(length(n)) FROM t"]);
+    log(&cluster, "checker", "c", |log| log.contains("[100001]"));
 }
 
 #[test]

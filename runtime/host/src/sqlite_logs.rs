@@ -27,6 +27,8 @@ static ABANDONED: Mutex<VecDeque<Inode>> = Mutex::new(VecDeque::new());
 
 #[derive(Clone, Copy)]
 pub enum Notice {
+    /// The program asks for the file's length. Archivers do so before they open it.
+    Measured,
     /// The program has opened the file, and has not read it yet.
     Opened,
     /// Another SQLite has found the file locked.
@@ -71,6 +73,11 @@ pub fn contend(database: &File, mut try_lock: impl FnMut() -> io::Result<bool>) 
     }
     let _stays_locked = notify(database, Notice::Wanted);
     try_lock()
+}
+
+/// Gives [`Notice::Measured`] for a file of a claim. Returns whether its length may have changed. Blocks.
+pub(crate) fn measuring(file: &Metadata) -> bool {
+    listener(file).is_some_and(|listener| listener(Notice::Measured).is_ok())
 }
 
 /// Gives [`Notice::Renamed`] for a name in a directory of a claim. Blocks.

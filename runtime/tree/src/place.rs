@@ -128,6 +128,11 @@ impl Place {
         self.node.kind()
     }
 
+    /// Returns what the node's file system said of it when the path was resolved.
+    pub fn metadata(&self) -> Option<&Metadata> {
+        self.node.pinned().map(|pinned| &pinned.meta)
+    }
+
     /// Whether it is a file, link or directory of the image of which the container has no copy.
     pub fn is_in_image(&self) -> bool {
         matches!(self.node, Node::Image { .. })

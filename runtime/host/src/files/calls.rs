@@ -89,7 +89,7 @@ impl Call {
             return of_device(device);
         }
         self.run(last(follow), Intent::Look, Need::Nothing, move |files, place| {
-            Device::at(place.path()).map_or_else(|| files.tree().status(place), of_device)
+            Device::at(place.path()).map_or_else(|| status_of(files, place), of_device)
         })
         .await
     }
@@ -337,6 +337,14 @@ impl Request {
 
 fn last(follow: bool) -> Last {
     if follow { Last::Follow } else { Last::NoFollow }
+}
+
+fn status_of(files: &Files, place: &Place) -> io::Result<Status> {
+    let is_claimed_file = files.tree().root_of(place).claim.is_some() && place.kind() == Some(FileType::RegularFile);
+    if is_claimed_file && place.metadata().is_some_and(sqlite_logs::measuring) {
+        return Ok(Status::from(&place.reopen(OFlags::RDONLY)?.metadata()?));
+    }
+    files.tree().status(place)
 }
 
 fn open_device(device: Device, open: Open) -> io::Result<NewDescriptor> {

@@ -111,7 +111,7 @@ fn guard(at: DatabaseFile) -> io::Result<Arc<Listener>> {
     let database = at.open(DATABASE, OFlags::RDONLY)?.metadata()?;
     let listener: Arc<Listener> = Arc::new(move |notice| match notice {
         Notice::Opened | Notice::Renamed => apply(&at),
-        Notice::Wanted | Notice::Removed => Ok(()),
+        Notice::Measured | Notice::Wanted | Notice::Removed => Ok(()),
     });
     sqlite_logs::listen(&database, &listener);
     Ok(listener)

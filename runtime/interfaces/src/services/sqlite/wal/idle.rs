@@ -35,6 +35,8 @@ pub(super) fn handle(shared: &SharedSlot, id: FileId, notice: Notice) -> io::Res
     let mut slot = shared.lock();
     let Some(active) = slot.active.clone().filter(|active| active.id == id) else { return Ok(()) };
     match notice {
+        Notice::Measured if u64::from(active.database_pages()?) != active.index.database_pages() => slot.checkpoint(),
+        Notice::Measured => Ok(()),
         Notice::Opened => {
             drop(slot);
             complete(shared, &active)

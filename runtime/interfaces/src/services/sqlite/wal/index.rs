@@ -68,6 +68,11 @@ impl Index {
         self.field(MX_FRAME)
     }
 
+    /// Returns the length of the database after the last commit, in pages.
+    pub(super) fn database_pages(&self) -> u64 {
+        self.field(PAGES)
+    }
+
     /// Returns the number of frames that are in the database.
     pub(super) fn copied(&self) -> u64 {
         self.field(BACKFILL)
