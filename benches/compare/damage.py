@@ -28,6 +28,7 @@ IDLE_VOLUME_MIB = 200
 FILES = 50_000
 SCRUB_MIB = 1024
 SCRUB_SECONDS_MAX = 30
+SCRUB_OFTEN = "--scrub-period=10s"
 
 
 def used_sectors(path: Path) -> list[int]:
@@ -178,13 +179,13 @@ def backup_memory(binaries: list[str], scale: float) -> None:
 
 def scrub_cost(binary: str, mib: int) -> str:
     """Measures the whole agent while it reads the volume, or for the first part of a scrub that takes long."""
-    if "--scrub-period" not in subprocess.check_output([binary, "agent", "--help"], text=True):
+    if subprocess.run([binary, "agent", SCRUB_OFTEN, "--help"], capture_output=True, check=False).returncode != 0:
         return "no scrub"
     with contextlib.ExitStack() as stack:
         ledger = start_filled(stack, binary, mib)
         agent = ledger.nodes.agents[0]
         agent.stop()
-        agent.start("--scrub-period=10s")
+        agent.start(SCRUB_OFTEN)
         ledger.wait()
         idle = agent.read_bytes()
         wait_for("a scrub", lambda: agent.read_bytes() - idle > (mib << 20) / 100)
