@@ -31,6 +31,9 @@ pub struct Measurement {
     /// Whether the node's disk refused it, and not the claim's size.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
+    /// Whether the volume has had a directory, which is gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub missing: bool,
 }
 
 impl Measurement {
@@ -62,6 +65,8 @@ pub struct Usage {
     refused_at: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub missing: bool,
 }
 
 impl Usage {
@@ -71,10 +76,12 @@ impl Usage {
     }
 
     /// Writes a node's report into a claim.
-    pub fn record(claim: &mut Tree, Measurement { bytes, limit, refused, disk_full }: Measurement, now: Time) {
+    pub fn record(claim: &mut Tree, measured: Measurement, now: Time) {
+        let Measurement { bytes, limit, refused, disk_full, missing } = measured;
         let refused_at = refused.then(|| now.to_rfc3339());
         let earlier = Self::of(claim).filter(|_| refused).and_then(|usage| usage.full_since);
-        let usage = Self { bytes, limit, full_since: earlier.or_else(|| refused_at.clone()), refused_at, disk_full };
+        let full_since = earlier.or_else(|| refused_at.clone());
+        let usage = Self { bytes, limit, full_since, refused_at, disk_full, missing };
         meta::set_annotation(claim, ANNOTATION, &serde_json::to_string(&usage).expect("all keys are strings"));
     }
 
@@ -108,7 +115,7 @@ mod tests {
     const SIZE: u64 = 100 << 20;
 
     fn measured(percent: u64, is_enforced: bool, refused: bool) -> Measurement {
-        Measurement { bytes: percent << 20, limit: is_enforced.then_some(SIZE), refused, disk_full: false }
+        Measurement { bytes: percent << 20, limit: is_enforced.then_some(SIZE), refused, ..Measurement::default() }
     }
 
     #[test]

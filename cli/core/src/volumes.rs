@@ -21,11 +21,11 @@ pub enum PromoteError {
 /// Returns a heading, and a row for each copy of each volume that has a claim in `namespace`. If that is `None`,
 /// all copies have a row, also those without a claim or a volume.
 pub fn rows(volumes: &[Tree], claims: &[Tree], nodes: &[Tree], namespace: Option<&str>) -> Vec<Vec<String>> {
-    let used: BTreeMap<&str, u64> = claims
-        .iter()
-        .filter_map(|claim| Some((meta::text(claim, "spec.volumeName"), Usage::of(claim)?.bytes)))
-        .collect();
-    let in_use = volumes.iter().flat_map(|volume| copies(volume, nodes).into_iter().map(move |copy| (volume, copy)));
+    let used: BTreeMap<&str, Usage> =
+        claims.iter().filter_map(|claim| Some((meta::text(claim, "spec.volumeName"), Usage::of(claim)?))).collect();
+    let in_use = volumes.iter().flat_map(|volume| {
+        copies(volume, nodes, used.get(meta::name(volume))).into_iter().map(move |copy| (volume, copy))
+    });
     let set_aside = nodes.iter().flat_map(|node| {
         aside::parse(meta::annotation(node, aside::ANNOTATION)).into_iter().map(move |copy| {
             let volume = volumes.iter().find(|volume| meta::text(volume, "spec.csi.volumeHandle") == copy.volume);
@@ -49,7 +49,7 @@ pub fn rows(volumes: &[Tree], claims: &[Tree], nodes: &[Tree], namespace: Option
         if namespace.is_none_or(|namespace| namespace == text(paths[0])) {
             let used = used
                 .get(meta::name(volume))
-                .map_or_else(|| "<none>".to_owned(), |it| crate::members::bytes(*it).replace(' ', ""));
+                .map_or_else(|| "<none>".to_owned(), |it| crate::members::bytes(it.bytes).replace(' ', ""));
             rows.push(paths.map(text).into_iter().chain([used, node, state]).collect());
         }
     }
@@ -149,7 +149,7 @@ fn local_node(volume: &Tree) -> Option<&str> {
 }
 
 /// Returns the node and the state of each copy.
-fn copies(volume: &Tree, nodes: &[Tree]) -> Vec<(String, String)> {
+fn copies(volume: &Tree, nodes: &[Tree], usage: Option<&Usage>) -> Vec<(String, String)> {
     let copy = |node: &str, state: String| {
         let state = match nodes.iter().find(|it| meta::name(it) == node) {
             None => "lost, node not in the cluster".to_owned(),
@@ -162,6 +162,7 @@ fn copies(volume: &Tree, nodes: &[Tree]) -> Vec<(String, String)> {
         return record.members.iter().map(|node| copy(node.as_str(), reports.describe(&record, node))).collect();
     }
     match local_node(volume) {
+        Some(node) if usage.is_some_and(|it| it.missing) => vec![copy(node, "lost, directory missing".to_owned())],
         Some(node) => vec![copy(node, "primary".to_owned())],
         None => vec![("<none>".to_owned(), "external".to_owned())],
     }
@@ -213,12 +214,15 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_on_a_removed_node_is_lost() {
+    fn a_volume_without_its_node_or_its_directory_is_lost() {
         let local = json!({"spec": {"csi": {"driver": "dhow.dev/local"},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"values": ["a"]}]}]}}}});
+        let missing =
+            Usage::of(&json!({"metadata": {"annotations": {"dhow.dev/usage": r#"{"bytes": 0, "missing": true}"#}}}));
+        assert_eq!(copies(&local, &ready(&["a"]), missing.as_ref())[0].1, "lost, directory missing");
         for volume in [local, volume(&json!({}))] {
-            assert_eq!(copies(&volume, &ready(&["a"]))[0].1, "primary");
-            assert_eq!(copies(&volume, &ready(&["b"]))[0].1, "lost, node not in the cluster");
+            assert_eq!(copies(&volume, &ready(&["a"]), None)[0].1, "primary");
+            assert_eq!(copies(&volume, &ready(&["b"]), None)[0].1, "lost, node not in the cluster");
         }
     }
 

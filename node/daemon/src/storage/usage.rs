@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dhow_agent::volumes::{PersistentVolume, size};
+use dhow_agent::volumes::{CREATED_ANNOTATION, PersistentVolume, size};
 use dhow_client::Event;
 use dhow_health::claim::{Measurement, REPEAT_MS};
 use dhow_health::damage::DamagedFiles;
@@ -38,6 +38,8 @@ struct Volume {
     dir: PathBuf,
     size: u64,
     limit: Option<u64>,
+    /// Whether its directory has ever been created.
+    is_created: bool,
 }
 
 impl Reported {
@@ -47,7 +49,9 @@ impl Reported {
             let (handle, size) =
                 size(volume, storage.node.as_str()).filter(|_| volume.is_led_by(storage.node.as_str()))?;
             let limit = volume.is_size_enforced().then_some(size);
-            Some((name(volume), Volume { dir: storage.layout.local_volume(&handle)?, size, limit }))
+            let annotations = volume.metadata.annotations.as_ref();
+            let is_created = annotations.is_some_and(|all| all.contains_key(CREATED_ANNOTATION));
+            Some((name(volume), Volume { dir: storage.layout.local_volume(&handle)?, size, limit, is_created }))
         };
         let mut all = self.0.lock();
         match event {
@@ -129,22 +133,26 @@ impl Meter {
     }
 
     /// Returns the usage if it is to be reported.
-    async fn measure(&mut self, Volume { dir, size, limit }: Volume) -> Option<Measurement> {
+    async fn measure(&mut self, Volume { dir, size, limit, is_created }: Volume) -> Option<Measurement> {
         let walk = dhow_tasks::spawn_blocking(move || {
             let begun = Instant::now();
-            (dhow_volume::Usage::of(&dir), host::file_system(&dir), begun.elapsed())
+            let usage = dir.try_exists().and_then(|exists| exists.then(|| dhow_volume::Usage::of(&dir)).transpose());
+            (usage, host::file_system(&dir), begun.elapsed())
         });
         let (usage, disk, took) = walk.await.ok()?;
         self.measured = Some((Instant::now(), took));
-        // The directory is created for the first Pod, which also reports one that is lost.
-        let bytes = usage.ok()?.size();
+        let Some(bytes) = usage.ok()?.map(|usage| usage.size()) else {
+            // The directory is created for the first Pod.
+            let usage = Measurement { limit, missing: true, ..Measurement::default() };
+            return (is_created && self.reported.is_none_or(|(_, told)| told != usage)).then_some(usage);
+        };
         self.refusal.take_if(|Refusal { at, is_by_disk, left }| {
             let room = if *is_by_disk { disk.map_or(0, |it| it.bytes.available) } else { size.saturating_sub(bytes) };
             at.elapsed() >= REFUSING || room > *left.get_or_insert(room) + size / 50
         });
         self.refusal.take_if(|_| self.reported.is_some_and(|(_, told)| told.limit < limit));
         let disk_full = self.refusal.as_ref().is_some_and(|refusal| refusal.is_by_disk);
-        let usage = Measurement { bytes, limit, refused: self.refusal.is_some(), disk_full };
+        let usage = Measurement { bytes, limit, refused: self.refusal.is_some(), disk_full, missing: false };
         let is_known = |(at, told): (Instant, Measurement)| {
             !usage.is_news(told, size) && (!usage.refused || at.elapsed() + EVERY < Duration::from_millis(REPEAT_MS))
         };
