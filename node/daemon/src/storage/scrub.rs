@@ -51,6 +51,7 @@ pub(crate) struct Scrub {
 impl Scrub {
     /// Scrubs on a thread of its own, and reports the findings, until told to stop.
     pub(crate) async fn run(self, stop: Stop) {
+        #[expect(clippy::disallowed_methods, reason = "nothing is sent on it")]
         let (running, stopped) = mpsc::sync_channel(0);
         let (warning, mut warnings) = watch::channel(String::new());
         let damaged_snapshots = watch::Sender::new(None);

@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes};
 use dhow_agent::eviction::Signal;
 use dhow_quic::channels::{Channel, read_frame, write_frame};
 use dhow_replication::aside::Action;
-use dhow_replication::transfer::{Outcome, Request};
+use dhow_replication::transfer::{Outcome, Place, Request};
 use dhow_tasks::Tasks;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
@@ -110,7 +110,13 @@ impl Transfers {
                 self.storage.replication.list_copies_again();
                 replaced
             }
-            Ok(request) => self.directories.run(&request, &room, input, output),
+            Ok(request) => self.directories.run(&request, &room, input, output).inspect_err(|_| {
+                if let Request::Copy { from, .. } | Request::Export(from) = &request
+                    && let Place::Snapshot(name) = &from.place
+                {
+                    self.storage.suspect_snapshots.lock().insert(name.clone());
+                }
+            }),
             Err(err) => Err(format!("the request is not supported; upgrade the agent: {err}")),
         };
         outcome.unwrap_or_else(Outcome::Failed)
