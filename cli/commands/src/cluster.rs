@@ -32,7 +32,7 @@ pub(crate) enum Verb {
     Backup(admin::backup::Args),
     /// Restore a control node's data directory, or the data of volumes, from a backup
     Restore(admin::restore::Args),
-    /// Make a control node a cluster of its own, after the quorum is lost or its store is damaged
+    /// Make a control node a cluster of its own, after a lost quorum or a damaged store
     Recover(admin::recover::Args),
     /// Issue, list or revoke certificates, or rotate the cluster's CA or token signing key
     Certificate(admin::certificate::Args),
