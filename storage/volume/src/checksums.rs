@@ -1,7 +1,7 @@
 //! The checksums of a volume's plain directory: one for each page of each file.
 //!
-//! A write reads nothing and syncs no data for them. It makes the checksums of its pages unknown, and then sets those
-//! that follow from its own bytes: of a whole page, or of an append. The next scrub, backup or catch-up sets the others.
+//! A write makes the checksums of its pages unknown, and afterward sets them from its own bytes. It reads only a page
+//! that it overwrites in part, which the kernel has to read anyway. It syncs no data for them.
 //!
 //! Invariants:
 //! - A known checksum is that of the bytes that were last written to its page.
@@ -14,7 +14,7 @@ mod log;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::{Range, RangeInclusive};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -22,7 +22,8 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{AtFlags, CWD, FileType, StatxFlags, statx};
 
-use crate::reading::PAGE;
+use crate::health::is_disk_fault;
+use crate::reading::{PAGE, read_page};
 use crate::{PAGE_BYTES, pages_of};
 use log::{Header, Log};
 
@@ -53,6 +54,19 @@ pub(crate) struct Regular {
     pub(crate) len: u64,
     pub(crate) links: u32,
 }
+
+/// A locked file that is about to change.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Edited<'a> {
+    pub(crate) fd: BorrowedFd<'a>,
+    pub(crate) state: Regular,
+    /// True if a change to a part of a damaged page fails with [`DamagedPage`].
+    pub(crate) stops_at_damage: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("a page of the file is damaged")]
+pub(crate) struct DamagedPage;
 
 /// A file, and the number of a chunk in it.
 type Key = (Identity, u64);
@@ -177,30 +191,75 @@ impl Checksums {
     /// Runs a write of `bytes` to a locked file. `write` returns the length that it has written.
     pub(crate) fn write(
         &self,
-        file: Regular,
+        file: Edited<'_>,
         offset: u64,
         bytes: &[u8],
         write: impl FnOnce() -> io::Result<usize>,
     ) -> io::Result<usize> {
+        let id = file.state.id;
         let pages = pages_of(offset, bytes.len());
-        let first_sum = {
-            let mut table = self.table();
-            table.forget_if_empty(file)?;
-            let first_sum = table.sums(file.id, pages.start..pages.start + 1)[0];
-            table.forget(file.id, pages.clone())?;
-            first_sum
+        let end = offset + bytes.len() as u64;
+        self.table().forget_if_empty(file.state)?;
+        let sum = |page: u64| {
+            let start = page * PAGE_BYTES;
+            let part = offset.max(start)..end.min(start + PAGE_BYTES);
+            let own = &bytes[(part.start - offset) as usize..(part.end - offset) as usize];
+            let rest = self.sum_without(file, part.clone())?;
+            Ok(rest.map_or(UNKNOWN, |rest| rest ^ checksum((part.start - start) as usize, own)))
         };
+        let sums = pages.clone().map(sum).collect::<io::Result<Vec<u32>>>()?;
+        self.table().forget(id, pages.clone())?;
         let written = write()?;
-        let sums = sums_after_write(file.len, first_sum, offset, &bytes[..written]);
-        self.table().set(file.id, pages.start, &sums);
+        if written == bytes.len() {
+            self.table().set(id, pages.start, &sums);
+        }
         Ok(written)
     }
 
-    /// Prepares a locked file for a new length.
-    pub(crate) fn before_set_len(&self, file: Regular, len: u64) -> io::Result<()> {
-        let mut table = self.table();
-        table.forget_if_empty(file)?;
-        if len < file.len { table.forget(file.id, len / PAGE_BYTES..u64::MAX) } else { Ok(()) }
+    /// Runs the call that gives a locked file the length `len`.
+    pub(crate) fn set_len(
+        &self,
+        file: Edited<'_>,
+        len: u64,
+        set_len: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.table().forget_if_empty(file.state)?;
+        if len >= file.state.len {
+            return set_len();
+        }
+        let last = len / PAGE_BYTES;
+        let sum =
+            if len.is_multiple_of(PAGE_BYTES) { None } else { self.sum_without(file, len..(last + 1) * PAGE_BYTES)? };
+        self.table().forget(file.state.id, last..u64::MAX)?;
+        set_len()?;
+        self.table().set(file.state.id, last, sum.as_slice());
+        Ok(())
+    }
+
+    /// Returns the checksum that a page would have with zeros in `part`, or `None` if it cannot be read. Damage in the
+    /// rest of the page stays a mismatch.
+    fn sum_without(&self, file: Edited<'_>, part: Range<u64>) -> io::Result<Option<u32>> {
+        let Regular { id, len, .. } = file.state;
+        let number = part.start / PAGE_BYTES;
+        let start = number * PAGE_BYTES;
+        if len <= start || (part.start == start && part.end >= len.min(start + PAGE_BYTES)) {
+            return Ok(Some(0));
+        }
+        let known = Some(self.table().sums(id, number..number + 1)[0]).filter(|sum| *sum != UNKNOWN);
+        if part.start >= len && known.is_some() {
+            return Ok(known);
+        }
+        let mut page = [0; PAGE];
+        let found = match read_page(file.fd, &mut page, start) {
+            Ok(()) => checksum(0, &page),
+            Err(error) if is_disk_fault(&error) && file.stops_at_damage => return Err(io::Error::other(DamagedPage)),
+            Err(_) => return Ok(None),
+        };
+        if file.stops_at_damage && known.is_some_and(|known| known != found) {
+            return Err(io::Error::other(DamagedPage));
+        }
+        let part = (part.start - start) as usize..(part.end - start) as usize;
+        Ok(Some(known.unwrap_or(found) ^ checksum(part.start, &page[part])))
     }
 
     /// Makes all checksums unknown, also after a power cut.
@@ -243,26 +302,6 @@ impl Checksums {
         changed.retain(|_, chunk| chunk.saves == saves);
         Ok(())
     }
-}
-
-/// Returns the checksums of the pages that a write has touched, in a file that had the length `len`.
-fn sums_after_write(len: u64, first_sum: u32, offset: u64, bytes: &[u8]) -> Vec<u32> {
-    let end = offset + bytes.len() as u64;
-    let sum = |page: u64| {
-        let whole = page * PAGE_BYTES..(page + 1) * PAGE_BYTES;
-        let part = offset.max(whole.start)..end.min(whole.end);
-        let own = checksum(
-            (part.start - whole.start) as usize,
-            &bytes[(part.start - offset) as usize..(part.end - offset) as usize],
-        );
-        let is_replaced = len <= whole.start || (part.start == whole.start && part.end >= whole.end.min(len));
-        match is_replaced {
-            true => own,
-            false if offset >= len && first_sum != UNKNOWN => first_sum ^ own,
-            false => UNKNOWN,
-        }
-    };
-    pages_of(offset, bytes.len()).map(sum).collect()
 }
 
 impl Table {

@@ -17,11 +17,10 @@ use dhow_files::{Access, Found};
 use parking_lot::{MappedMutexGuard, MutexGuard};
 use rustix::fs::OFlags;
 
-use crate::checksums::Regular;
 use crate::health::is_disk_fault;
 use crate::paths::path_of;
 use crate::registry::DAMAGE;
-use crate::scrub::BadPage;
+use crate::scrub::{BAD_PAGES_MAX, BadPage};
 use crate::{Offset, Volume};
 pub(crate) use record::DamageRecord;
 use record::{Entry, Fault, identity};
@@ -81,7 +80,7 @@ impl Volume {
         let known = record.entries.iter_mut().find(|known| known.is_like(&entry));
         match known.map(|known| &mut known.fault) {
             Some(Fault::Pages(known)) if pages.is_empty() || *known == pages => {}
-            Some(Fault::Pages(known)) if pages.iter().all(|page| known.contains(page)) => {
+            Some(Fault::Pages(known)) if covers(known, &pages) => {
                 *known = pages;
                 self.save(&record);
             }
@@ -93,11 +92,11 @@ impl Volume {
     #[cfg(feature = "copy")]
     pub(crate) fn knows_bad_pages(&self, file: &File, pages: &[BadPage]) -> bool {
         let Some(entry) = self.entry_of(file.as_fd(), Fault::Pages(Vec::new())) else { return false };
-        let covers = |known: &Vec<BadPage>| {
-            known.len() >= crate::scrub::BAD_PAGES_MAX || pages.iter().all(|it| known.contains(it))
-        };
         let record = self.damage_record();
-        record.entries.iter().any(|it| it.is_like(&entry) && matches!(&it.fault, Fault::Pages(known) if covers(known)))
+        record
+            .entries
+            .iter()
+            .any(|it| it.is_like(&entry) && matches!(&it.fault, Fault::Pages(known) if covers(known, pages)))
     }
 
     /// Takes a file's bad pages off the record, because all its pages have passed.
@@ -270,12 +269,8 @@ impl Volume {
             return logs.into_iter().find(|log| Found::open(self.dir(), log).is_ok()).map(|log| (log, Damage::Log));
         }
         let found = Found::open(self.dir(), path).ok().filter(|found| identity(found).as_ref() == Some(file))?;
-        let is_rewritten = match (fault, &self.checksums, Regular::of(&found)) {
-            (Fault::Pages(pages), Some(checksums), Some(file)) if !pages.is_empty() => {
-                let has_changed =
-                    |page: &BadPage| checksums.table().sums(file.id, page.number..page.number + 1) != [page.expected];
-                file.len == 0 || pages.iter().all(has_changed)
-            }
+        let is_rewritten = match fault {
+            Fault::Pages(pages) if !pages.is_empty() => pages.iter().all(|page| self.is_rewritten(&found, *page)),
             _ => false,
         };
         (!is_rewritten).then(|| (path.clone(), fault.damage()))
@@ -350,6 +345,11 @@ impl Volume {
             }
         }
     }
+}
+
+/// Tells whether bad pages are no news. The checksum of one changes when a program writes to a part of it.
+fn covers(known: &[BadPage], pages: &[BadPage]) -> bool {
+    known.len() >= BAD_PAGES_MAX || pages.iter().all(|page| known.iter().any(|known| known.number == page.number))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt as _;
 
 use rustix::fs::{self as sys, Advice, Mode, OFlags, SeekFrom};
@@ -70,6 +70,15 @@ pub(crate) fn read_pages(file: &File, buffer: &mut [u8], offset: u64) -> io::Res
         }
     }
     Ok(Salvage { len, unreadable })
+}
+
+/// Reads one page, also through a descriptor that is open only for writing. Leaves the part beyond the file's end.
+pub(crate) fn read_page(file: BorrowedFd<'_>, page: &mut [u8; PAGE], offset: u64) -> io::Result<()> {
+    if rustix::io::pread(file, &mut page[..], offset).is_ok() {
+        return Ok(());
+    }
+    let read = read_pages(&File::open(path_of(file))?, page, offset)?;
+    if read.unreadable.is_empty() { Ok(()) } else { Err(Errno::IO.into()) }
 }
 
 /// Reads until `buffer` is full or the file ends, and returns the part that was read.

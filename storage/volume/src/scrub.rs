@@ -43,7 +43,7 @@ pub(crate) struct Verified {
     pub(crate) bad: Vec<BadPage>,
 }
 
-/// A damaged file whose bad pages all have checksums, so that they can be taken from any source.
+/// The bad pages of a file that have checksums, and so can be taken from any source.
 #[derive(Debug)]
 pub struct Repair {
     /// The path in the volume.
@@ -52,23 +52,29 @@ pub struct Repair {
     pub was_read: bool,
     file: File,
     len: u64,
-    bad: Vec<BadPage>,
+    needed: Vec<BadPage>,
+    found: Vec<(BadPage, Vec<u8>)>,
 }
 
 impl Repair {
-    /// Returns the offsets of the pages that are needed.
-    pub fn offsets(&self) -> impl Iterator<Item = u64> {
-        self.bad.iter().map(|page| page.number * PAGE_BYTES)
+    /// Returns the offsets of the pages that are still needed.
+    pub fn offsets(&self) -> Vec<u64> {
+        self.needed.iter().map(|page| page.number * PAGE_BYTES).collect()
     }
 
-    /// Tells whether these are the right pages, in the order of [`offsets`](Self::offsets).
-    pub fn accepts(&self, pages: &[Vec<u8>]) -> bool {
-        let is_right = |(bad, page): (&BadPage, &Vec<u8>)| {
+    /// Takes those of `pages` that are right, and tells whether any was. They have the order of [`offsets`](Self::offsets).
+    pub fn offer(&mut self, pages: Vec<Vec<u8>>) -> bool {
+        let needed = self.needed.len();
+        let mut pages = pages.into_iter();
+        for bad in std::mem::take(&mut self.needed) {
             // A checksum does not tell a page from the same with more zeros at its end.
             let len = (self.len - bad.number * PAGE_BYTES).min(PAGE_BYTES);
-            page.len() as u64 == len && checksum(0, page) == bad.expected
-        };
-        pages.len() == self.bad.len() && self.bad.iter().zip(pages).all(is_right)
+            match pages.next().filter(|page| page.len() as u64 == len && checksum(0, page) == bad.expected) {
+                Some(page) => self.found.push((bad, page)),
+                None => self.needed.push(bad),
+            }
+        }
+        self.needed.len() < needed
     }
 }
 
@@ -181,6 +187,14 @@ impl Volume {
         Ok(Verified { len: read.len, bad })
     }
 
+    /// Tells whether a program has replaced a bad page. Reads it only if its checksum has changed.
+    pub(crate) fn is_rewritten(&self, found: &Found, page: BadPage) -> bool {
+        let Some((checksums, file)) = self.checksums.as_ref().zip(Regular::of(found)) else { return false };
+        let sums = checksums.table().sums(file.id, page.number..page.number + 1);
+        let read = || self.read_verified(&File::open(found.path())?, &mut [0; PAGE], page.number * PAGE_BYTES);
+        file.len == 0 || (sums != [page.expected] && read().is_ok_and(|read| read.bad.is_empty()))
+    }
+
     /// Verifies the damaged files again, and returns those that can be repaired.
     pub fn repairs(&self) -> Vec<Repair> {
         let examine = |(path, was_read): (PathBuf, bool)| {
@@ -189,23 +203,24 @@ impl Volume {
             let bad = self.verify_file(&file, &mut |_| Ok(())).ok()?;
             let len = file.metadata().ok()?.len();
             let can_repair = |page: &BadPage| page.expected != UNKNOWN && page.number * PAGE_BYTES < len;
-            let is_repairable = (1..BAD_PAGES_MAX).contains(&bad.len()) && bad.iter().all(can_repair);
-            is_repairable.then_some(Repair { path, was_read, file, len, bad })
+            let needed: Vec<BadPage> = bad.iter().copied().filter(can_repair).collect();
+            let is_repairable = !needed.is_empty() && bad.len() < BAD_PAGES_MAX;
+            is_repairable.then_some(Repair { path, was_read, file, len, needed, found: Vec::new() })
         };
         self.suspects().into_iter().filter_map(examine).collect()
     }
 
-    /// Writes the pages that `repair` [accepts](Repair::accepts), and keeps the bytes that they replace. This is no change
+    /// Writes the pages that `repair` has [taken](Repair::offer), and keeps the bytes that they replace. This is no change
     /// of the volume, and has no record. Returns whether the file is intact afterward.
-    pub fn repair(&self, repair: &Repair, pages: &[Vec<u8>]) -> io::Result<bool> {
-        let Some(checksums) = self.checksums.as_ref().filter(|_| repair.accepts(pages)) else { return Ok(false) };
+    pub fn repair(&self, repair: &Repair) -> io::Result<bool> {
+        let Some(checksums) = &self.checksums else { return Ok(false) };
         let file = File::options().read(true).write(true).open(path_of(repair.file.as_fd()))?;
         {
             // A volume that is closed may become a copy at any time.
             let _paused = self.pause();
             let Some((_guard, regular)) = checksums.lock(&file).filter(|_| !self.is_closed()) else { return Ok(false) };
             let modified = file.metadata()?.modified()?;
-            for (bad, page) in repair.bad.iter().zip(pages) {
+            for (bad, page) in &repair.found {
                 // A program may have written the page meanwhile.
                 if checksums.table().sums(regular.id, bad.number..bad.number + 1) == [bad.expected] {
                     self.keep_replaced(&repair.path, &file, bad.number * PAGE_BYTES)?;

@@ -11,12 +11,11 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use parking_lot::MutexGuard;
 use rustix::fs::{self as sys, AtFlags, FileType, Mode, OFlags, Stat, Timespec, Timestamps, UTIME_OMIT};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use crate::change::{Change, Entry, FileId, Kind, WRITE_BYTES_MAX};
-use crate::checksums::{Checksums, Regular};
+use crate::checksums::{Checksums, DamagedPage, Edited, Regular};
 use crate::paths::{LINKS_MAX, Place, has_trailing_slash, path_of, trimmed};
 use crate::shape::{Names, check_len, check_links};
 use crate::volume::{Flush, Recorder, Volume};
@@ -33,13 +32,6 @@ pub enum Offset {
 pub struct Times {
     pub accessed: Option<SystemTime>,
     pub modified: Option<SystemTime>,
-}
-
-/// A file that only one thread changes.
-struct Locked<'a> {
-    checksums: &'a Checksums,
-    file: Regular,
-    _guard: MutexGuard<'a, ()>,
 }
 
 impl Volume {
@@ -217,14 +209,31 @@ impl Volume {
         Ok(())
     }
 
-    /// Locks a file that is about to change. Returns `None` if it can have no checksums.
-    fn lock_checksums(&self, file: BorrowedFd<'_>) -> io::Result<Option<Locked<'_>>> {
-        let Some(checksums) = &self.checksums else { return Ok(None) };
-        let Some((guard, file)) = checksums.lock(file) else { return Ok(None) };
-        if self.may_change_unseen(&file) {
-            return checksums.table().forget(file.id, 0..u64::MAX).map(|()| None);
+    /// Runs a change of a file's contents, which gets the file locked if it has checksums. If the change would overwrite a
+    /// part of a damaged page, a copy can repair that first.
+    fn edit<T>(
+        &self,
+        fd: BorrowedFd<'_>,
+        apply: impl Fn(Option<(&Checksums, Edited<'_>)>, Option<Recorder<'_>>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let attempt = |stops_at_damage| {
+            self.change(|recorder| {
+                let locked = self.checksums.as_deref().and_then(|checksums| Some((checksums, checksums.lock(fd)?)));
+                let Some((checksums, (_guard, state))) = locked else { return apply(None, recorder) };
+                if self.may_change_unseen(&state) {
+                    checksums.table().forget(state.id, 0..u64::MAX)?;
+                    return apply(None, recorder);
+                }
+                apply(Some((checksums, Edited { fd, state, stops_at_damage })), recorder)
+            })
+        };
+        match attempt(true) {
+            Err(error) if error.get_ref().is_some_and(|cause| cause.is::<DamagedPage>()) => {
+                self.record_bad_pages(fd, Vec::new());
+                attempt(false)
+            }
+            done => done,
         }
-        Ok(Some(Locked { checksums, file, _guard: guard }))
     }
 
     /// Writes all bytes. If it fails, the part that was written is recorded. Only an append of up to
@@ -243,12 +252,11 @@ impl Volume {
     /// Writes the start of `bytes` with one system call, and returns its length.
     pub fn write_some(&self, file: impl AsFd, at: Offset, bytes: &[u8]) -> io::Result<usize> {
         let file = file.as_fd();
-        self.change(|recorder| {
+        self.edit(file, |locked, recorder| {
             let bytes = if recorder.is_some() { &bytes[..bytes.len().min(WRITE_BYTES_MAX)] } else { bytes };
-            let locked = self.lock_checksums(file)?;
-            let start = match (at, &locked) {
+            let start = match (at, locked) {
                 (Offset::At(offset), _) => offset,
-                (Offset::End, Some(locked)) => locked.file.len,
+                (Offset::End, Some((_, edited))) => edited.state.len,
                 (Offset::End, None) => sys::fstat(file)?.st_size.unsigned_abs(),
             };
             check_len(start.saturating_add(bytes.len() as u64))?;
@@ -259,7 +267,7 @@ impl Volume {
                 })?)
             };
             let written = match locked {
-                Some(Locked { checksums, file, _guard }) => checksums.write(file, start, bytes, write)?,
+                Some((checksums, edited)) => checksums.write(edited, start, bytes, write)?,
                 None => write()?,
             };
             if written == 0 {
@@ -276,11 +284,13 @@ impl Volume {
 
     /// Truncates or extends a file.
     pub fn set_len(&self, file: impl AsFd, len: u64) -> io::Result<()> {
-        self.change(|recorder| {
+        self.edit(file.as_fd(), |locked, recorder| {
             check_len(len)?;
-            let locked = self.lock_checksums(file.as_fd())?;
-            locked.as_ref().map(|locked| locked.checksums.before_set_len(locked.file, len)).transpose()?;
-            sys::ftruncate(&file, len)?;
+            let set_len = || Ok(sys::ftruncate(&file, len)?);
+            match locked {
+                Some((checksums, edited)) => checksums.set_len(edited, len, set_len)?,
+                None => set_len()?,
+            }
             recorder.map_or(Ok(()), |recorder| recorder.changed(file.as_fd(), |file, len| Change::SetLen { file, len }))
         })
     }

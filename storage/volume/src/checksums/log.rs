@@ -97,6 +97,7 @@ impl Log {
             self.index.retain(|key, _| !self.marks.iter().any(|mark| mark.contains(key)));
             // Another `Saved` in this file would make them count again.
             self.records = usize::MAX;
+            self.is_complete = false;
         }
         Ok(())
     }

@@ -73,8 +73,8 @@ fn a_changed_byte_is_found_wherever_its_checksum_is_known() {
         (&[], 30_000, true),
         (&[], FILE_BYTES - 1, true),
         (&["write a page"], 5, true),
-        (&["write a byte"], 5, false),
-        (&["write a byte", "scrub"], 5, true),
+        (&["write a byte"], 5, true),
+        (&["truncate"], 5, true),
         (&["save", "restart"], 5, true),
         (&["save", "write a byte", "restart"], 2 << 20, true),
         (&["save", "write a byte", "restart"], 5000, false),
@@ -87,6 +87,7 @@ fn a_changed_byte_is_found_wherever_its_checksum_is_known() {
             match *step {
                 "write a page" => node.write(0, PAGE_BYTES),
                 "write a byte" => node.write(10, 1),
+                "truncate" => node.volume.set_len(node.open(), 100).unwrap(),
                 "scrub" => assert!(!node.finds_damage()),
                 "save" => node.save(),
                 "restart" => node.restart(1),
@@ -95,6 +96,21 @@ fn a_changed_byte_is_found_wherever_its_checksum_is_known() {
         }
         node.write_outside("v/f", offset);
         assert_eq!(node.finds_damage(), is_found, "{history:?} {offset}");
+    }
+}
+
+#[test]
+fn a_write_to_a_part_of_a_damaged_page_does_not_hide_the_damage() {
+    for flags in [OFlags::RDWR, OFlags::WRONLY] {
+        let node = Node::new();
+        let file = node.volume.open(File::open(node.path("v")).unwrap(), "f", flags).unwrap();
+        node.volume.write(&file, Offset::At(PAGE_BYTES - 2), b"across").unwrap();
+        assert!(!node.finds_damage());
+        node.write_outside("v/f", 500);
+        node.volume.write(&file, Offset::At(0), b"header").unwrap();
+        assert!(node.finds_damage());
+        node.volume.write(&file, Offset::At(0), b"again").unwrap();
+        assert_eq!(node.volume.damage().len(), 1);
     }
 }
 

@@ -47,9 +47,25 @@ fn catch_up(guest: &mut Guest, replica: &mut Replica) -> Result<u64, CopyError> 
 }
 
 fn repair(guest: &Guest, replica: &mut Replica) -> bool {
-    let [repair] = guest.volume.repairs().try_into().unwrap();
-    let pages = replica.pages(&repair.path, &repair.offsets().collect::<Vec<_>>()).unwrap();
-    guest.volume.repair(&repair, &pages).unwrap()
+    let [mut repair] = guest.volume.repairs().try_into().unwrap();
+    repair.offer(replica.pages(&repair.path, &repair.offsets()).unwrap());
+    guest.volume.repair(&repair).unwrap()
+}
+
+fn stored_file(root: &Path) -> PathBuf {
+    fs::read_dir(root.join("copy/files")).unwrap().next().unwrap().unwrap().path()
+}
+
+#[test]
+fn a_page_that_is_bad_in_both_does_not_stop_the_repair_of_others() {
+    let (root, mut guest, mut replica) = pair();
+    let file = root.path().join("v/db");
+    flip(&file, 5);
+    flip(&stored_file(root.path()), 9);
+    let expected = fs::read(&file).unwrap();
+    flip(&file, 2 * BLOCK_BYTES);
+    catch_up(&mut guest, &mut replica).unwrap_err();
+    assert!(!repair(&guest, &mut replica) && fs::read(&file).unwrap() == expected);
 }
 
 #[test]
@@ -68,7 +84,7 @@ fn a_copy_that_is_behind_repairs_the_primary_unless_it_lacks_that_very_page() {
         guest.write("db", missed * PAGE_BYTES, PAGE_BYTES);
         let intact = State::read(guest.volume.dir());
         flip(&file, flipped);
-        let stored = fs::read_dir(root.path().join("copy/files")).unwrap().next().unwrap().unwrap().path();
+        let stored = stored_file(root.path());
         if let Some(offset) = on_copy {
             flip(&stored, offset);
             replica.scrub(u64::MAX).unwrap_err();

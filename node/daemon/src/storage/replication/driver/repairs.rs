@@ -44,27 +44,32 @@ impl Sender {
         // The copy counts as being compared, and so stays in sync.
         self.status.rebuild_bytes.store(1, Relaxed);
         let volume = self.volume.clone();
-        for repair in blocking(move || io::Result::Ok(volume.repairs())).await? {
+        for mut repair in blocking(move || io::Result::Ok(volume.repairs())).await? {
+            let mut source = None;
             for node in std::iter::once(to).chain(&self.others) {
-                let answer = timeout(TIMEOUT, ask(&self.context, node, &repair)).await;
-                if let Some(pages) = answer.ok().and_then(Result::ok).filter(|pages| repair.accepts(pages)) {
-                    self.write_pages(repair, pages, node).await;
-                    break;
+                if !repair.offsets().is_empty()
+                    && let Ok(Ok(pages)) = timeout(TIMEOUT, ask(&self.context, node, &repair)).await
+                    && repair.offer(pages)
+                {
+                    source = Some(node);
                 }
+            }
+            if let Some(node) = source {
+                self.write_pages(repair, node).await;
             }
         }
         let volume = self.volume.clone();
         dhow_tasks::spawn_blocking(move || volume.end_repair()).await.map_err(io::Error::other)
     }
 
-    async fn write_pages(&self, repair: Repair, pages: Vec<Vec<u8>>, from: &NodeName) {
+    async fn write_pages(&self, repair: Repair, from: &NodeName) {
         let name = &self.context.settings.volume;
         let path = repair.path.clone();
         if repair.was_read {
             self.context.restart_containers();
         }
         let volume = self.volume.clone();
-        match blocking(move || volume.repair(&repair, &pages)).await {
+        match blocking(move || volume.repair(&repair)).await {
             Ok(true) => {
                 tracing::warn!(volume = name, ?path, copy = %from, "repaired a damaged file from a copy");
                 let message = format!(
@@ -87,9 +92,9 @@ async fn ask(context: &Context, node: &NodeName, repair: &Repair) -> io::Result<
     let (mut stream, _) =
         context.fabric.open_volume(node, &context.handle, QUESTION).await.map_err(io::Error::other)?;
     write(&mut stream, repair.path.as_os_str().as_bytes()).await?;
-    write(&mut stream, &repair.offsets().flat_map(u64::to_be_bytes).collect::<Vec<u8>>()).await?;
+    write(&mut stream, &repair.offsets().into_iter().flat_map(u64::to_be_bytes).collect::<Vec<u8>>()).await?;
     let mut pages = Vec::new();
-    for _ in 0..repair.offsets().count() {
+    for _ in repair.offsets() {
         pages.push(read(&mut stream).await?);
     }
     Ok(pages)
