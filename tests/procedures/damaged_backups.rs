@@ -1,10 +1,12 @@
 //! Tests which backups count, and the backups of a volume with a damaged file.
 
 use crate::harness::eventually;
-use crate::machine::Machine;
+use crate::machine::{Machine, runtime};
 use crate::relay::{Fault, Relay};
-use crate::volumes::{agent, claim, run};
+use crate::volumes::{agent, claim, client_of, run};
+use dhow_client::Method;
 use dhow_testing::Seaweed;
+use http_body_util::BodyExt as _;
 use serde_json::Value;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -27,6 +29,7 @@ fn a_backup_counts_once_it_is_stored_and_damage_replaces_no_intact_copy() {
 
     let refused = [("PUT", Fault::Refuse(403, "AccessDenied"))];
     relay.spoil(&refused, || server.try_dhow(&["backup", &url, "--volumes"]).unwrap_err());
+    server.dhow(&["backup", "/dev/null"]);
     server.shows(&["status"], "last backup: never");
     server.dhow(&["backup", &file, "--volumes"]);
     assert!(server.shows(&["status"], "by `dhow backup`").contains(NOT_ELSEWHERE));
@@ -57,6 +60,14 @@ fn a_backup_counts_once_it_is_stored_and_damage_replaces_no_intact_copy() {
             assert!(server.dhow(&["backup", "verify", &beside, "--skip-unavailable"]).contains("1 volumes"));
         }
     }
+    // A client of 0.6 would put its earlier archive behind the damaged one, which a restore must not accept.
+    let backup = runtime().block_on(async {
+        let client = client_of(&server);
+        let path = "/dhow/v1/backup?volumes=available&replaces=true";
+        let response = client.stream(Method::GET, path, "application/octet-stream", None).await.unwrap();
+        response.into_body().collect().await.unwrap().to_bytes()
+    });
+    assert!(dhow_server::VolumeList::read(&mut &backup[..], 1).unwrap().has_withheld());
     let reported = "1 damaged file of default/shop (`bad`)";
     server.shows(&["status"], reported);
 

@@ -83,11 +83,14 @@ fn a_single_control_node_is_salvaged_from_a_damaged_log() {
     let said = server.start_and_fail();
     assert!(said.contains(&format!("`dhow recover --data-dir {}`", server.dir())), "{said}");
     let backup = dir.path().join("backup").display().to_string();
-    for args in [&["backup", &backup][..], &["recover"]] {
+    std::fs::write(&backup, "earlier").unwrap();
+    for (args, code) in [(&["backup", &backup][..], 1), (&["recover"], 0)] {
         let output = launcher().command().args(args).args(["--data-dir", server.dir()]).output_in_time().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && said.contains("of the log"), "{said}");
+        assert!(output.status.code() == Some(code) && said.contains("of the log"), "{said}");
     }
+    assert_eq!(std::fs::read(&backup).unwrap(), b"earlier");
+    assert!(std::fs::exists(format!("{backup}.incomplete")).unwrap());
     let kept = server.data.join("server/before-recovery-1/store/wal/0000000000000001.log");
     assert!(std::fs::read(kept).unwrap() == bytes);
     server.start();

@@ -93,7 +93,7 @@ fn is_of_one_instant(log: &str) {
     assert!(sum == stored_sum && last > 0 && [last, last + 2].contains(&first), "{log}");
 }
 
-fn client_of(server: &Machine) -> dhow_client::Client {
+pub(crate) fn client_of(server: &Machine) -> dhow_client::Client {
     dhow_client::Client::new(dhow_client::Config::from_kubeconfig(&server.kubeconfig()).unwrap()).unwrap()
 }
 

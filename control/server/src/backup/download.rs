@@ -66,11 +66,14 @@ pub(crate) async fn download(
         (None, Vec::new())
     };
     let receipt = Arc::new(Mutex::new(Receipt { volumes_at, ..Receipt::default() }));
-    let archives =
-        access.archives(found).into_iter().map(|(name, pieces)| (name.clone(), watched(name.volume, pieces, &receipt)));
+    let confirms = query.is_true("confirms");
+    let withholds = query.is_true("replaces") && !confirms;
+    let archives = access.archives(found).into_iter().map(|(name, pieces)| {
+        let pieces = watched(name.volume.clone(), pieces, &receipt);
+        (name, if withholds { withhold_damaged(pieces) } else { pieces })
+    });
     let volumes = file::Volumes { archives: archives.collect(), may_skip };
     let pieces = pieces::encode(move |out| file::write(out, snapshot, images.as_ref(), volumes));
-    let confirms = query.is_true("confirms");
     let download = Download { pieces, receipt, backups: (!confirms).then(|| backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
     warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has an intact copy")));
@@ -95,6 +98,20 @@ fn watched(volume: String, pieces: file::Pieces, receipt: &Arc<Mutex<Receipt>>) 
         } else if why != file::DELETED {
             receipt.lock().lacking.push(volume.clone());
         }
+    }))
+}
+
+/// Leaves an archive with damaged files unfinished, and gives the reason for which `dhow backup` of 0.6 saves it apart.
+/// That client would put the earlier archive behind it, and a restore takes the first that is complete.
+fn withhold_damaged(pieces: file::Pieces) -> file::Pieces {
+    let mut pieces = pieces.peekable();
+    Box::new(std::iter::from_fn(move || {
+        let piece = pieces.next()?;
+        let is_damage = |next: &Result<Bytes, String>| {
+            next.as_ref().is_err_and(|why| file::DamagedFiles::from_entry(why).is_some())
+        };
+        let is_withheld = piece.is_ok() && pieces.next_if(is_damage).is_some();
+        Some(if is_withheld { Err(file::COMMITS_WITHHELD.to_owned()) } else { piece })
     }))
 }
 

@@ -99,6 +99,11 @@ impl StoppedNode {
         lines
     }
 
+    /// Returns true if damage may have cost writes.
+    pub fn has_gaps(&self) -> bool {
+        !self.store.salvage().gaps.is_empty()
+    }
+
     /// The control node's name.
     pub fn name(&self) -> Option<&str> {
         self.member.as_ref().map(|member| member.name.as_str())

@@ -55,7 +55,7 @@ pub(crate) async fn upload(access: VolumeAccess, request: Request<RequestBody>) 
     let (streams, node) = (access.streams.clone(), query.non_empty("node"));
     let target = match (query.non_empty("volume"), query.non_empty("snapshot")) {
         (Some(volume), None) => {
-            target_of_volume(&streams, volume, node, query.non_empty("replace") == Some("true")).await?
+            target_of_volume(&access, volume, node, query.non_empty("replace") == Some("true")).await?
         }
         (None, Some(name)) => Target {
             node: other_node(&streams, node)?,
@@ -74,18 +74,27 @@ pub(crate) async fn upload(access: VolumeAccess, request: Request<RequestBody>) 
     Ok(answer)
 }
 
+/// Chooses the node for a volume's archive. If a copy in sync has survived, fails with [`Reason::AlreadyExists`], and ends
+/// that copy's wait for the nodes that have lost theirs.
 pub(super) async fn target_of_volume(
-    streams: &Streams,
+    access: &VolumeAccess,
     volume: &str,
     named: Option<&str>,
     replaces: bool,
 ) -> Result<Target, ApiError> {
+    let streams = &*access.streams;
     get_object(streams, volume_kind(), Name { namespace: "", name: volume }).await?;
-    let Survey { data, taken, with_data, silent, .. } = Survey::of(streams, volume).await?;
+    let Survey { data, taken, with_data, lost, silent, .. } = Survey::of(streams, volume).await?;
     if let Some(node) = with_data.iter().find(|node| replaces && data.node() == Ok(node.as_str())) {
         return Ok(Target { node: node.clone(), place: data.source.place, volume: Some(volume.to_owned()), replaces });
     }
     if let Some(node) = with_data.iter().find(|node| data.in_sync.contains(node)) {
+        if silent.is_none() && !lost.is_empty() {
+            match access.update(volume, |tree, _| VolumeData::drop_lost(tree, &lost, &with_data)).await {
+                Ok(()) => tracing::info!(volume, node, ?lost, "a volume goes on with its surviving copy"),
+                Err(error) => tracing::debug!(volume, error = error.message, "a surviving copy keeps waiting"),
+            }
+        }
         return Err(ApiError::new(409, Reason::AlreadyExists, format!("node {node} has its data")));
     }
     let conflict = |why| ApiError::new(409, Reason::Conflict, why);
@@ -111,6 +120,8 @@ struct Survey {
     /// The other volumes that name the same directory, as those of Compose projects that share one.
     links: Vec<String>,
     with_data: Vec<String>,
+    /// The nodes that the search after a restore waits for, and that have no data or were removed.
+    lost: Vec<String>,
     /// The error of a node that may have data, but has not answered.
     silent: Option<String>,
 }
@@ -136,16 +147,18 @@ impl Survey {
         let checks: Vec<_> = nodes.iter().map(|node| transfer::has(streams, node, data.source.place.clone())).collect();
         let answers: Vec<_> = futures_util::stream::iter(checks).buffered(CHECKS_MAX).collect().await;
         let (mut with_data, mut silent) = (Vec::new(), None);
+        let mut lost: Vec<_> = data.awaited.iter().filter(|node| !is_node(streams, node)).cloned().collect();
         for (node, answer) in nodes.into_iter().zip(answers) {
             match answer {
                 Ok(true) => with_data.push(node),
+                Ok(false) if data.awaited.contains(&node) => lost.push(node),
                 Err(why) if data.holders.contains(&node) || !why.ends_with(transfer::UNSUPPORTED) => {
                     silent = Some(format!("{why}; if that node is lost, run `dhow node remove {node}`"));
                 }
                 Ok(false) | Err(_) => {}
             }
         }
-        Ok(Self { data, taken, links, with_data, silent })
+        Ok(Self { data, taken, links, with_data, lost, silent })
     }
 }
 

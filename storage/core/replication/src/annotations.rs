@@ -125,6 +125,8 @@ impl Reports {
         let progress = of_primary.and_then(|report| report.copies.get(node)).copied().unwrap_or_default();
         if let Some(fault) = self.fault(node).filter(|_| record.in_sync.contains(node)) {
             format!("{}, but has failed ({fault})", if *node == record.primary { "primary" } else { "in sync" })
+        } else if record.awaits(node) {
+            "unconfirmed since the restore".to_owned()
         } else if record.leader() == Some(node) {
             "primary".to_owned()
         } else if record.in_sync.contains(node) && of_primary.is_some_and(|report| report.silent.contains(node)) {

@@ -240,6 +240,25 @@ impl Record {
         next.check().map(|()| next)
     }
 
+    /// Ends the search after a restore without the `lost` nodes, which are known to have no data. They leave the nodes in
+    /// sync, so that a failover replaces a lost primary.
+    ///
+    /// They may have known a later record. So this refuses unless a copy in sync has survived, and all nodes `with_data`
+    /// have offered their records. A node that returns later with a newer record keeps its data.
+    pub fn without_lost(&self, lost: &BTreeSet<NodeName>, with_data: &BTreeSet<NodeName>) -> Result<Self, Refusal> {
+        let Restore { awaited, heard, .. } = self.restore.as_ref().ok_or(Refusal::Conflict)?;
+        if !awaited.is_subset(lost) || !with_data.is_subset(heard) || self.in_sync.is_disjoint(with_data) {
+            return Err(Refusal::Restoring);
+        }
+        let in_sync = &self.in_sync - awaited;
+        Self { in_sync, restored_from: Some((self.generation, self.version)), ..self.clone() }.settled().next()
+    }
+
+    /// Tells whether the search after a restore still waits for a node.
+    pub fn awaits(&self, node: &NodeName) -> bool {
+        self.restore.as_ref().is_some_and(|restore| restore.awaited.contains(node))
+    }
+
     /// Applies the request of `caller`, whose name the control plane has authenticated.
     pub fn apply(&self, caller: &NodeName, request: &Request) -> Result<Self, Refusal> {
         if let Request::Recall { record, asked } = request {

@@ -194,6 +194,33 @@ fn a_restore_finds_the_newest_record_or_leaves_newer_data_alone() {
 }
 
 #[test]
+fn a_restore_goes_on_with_the_surviving_copy_only_if_no_other_node_can_have_newer_data() {
+    // The members, those in sync, those that have offered their records, the lost ones, and those with data.
+    for (case, expected) in [
+        (["ab", "ab", "b", "a", "b"], Some("b")),
+        (["ab", "ab", "a", "b", "a"], Some("a")),
+        (["abc", "abc", "bc", "a", "bc"], Some("bc")),
+        (["ab", "ab", "b", "", "b"], None),
+        (["ab", "ab", "", "a", "b"], None),
+        (["ab", "ab", "", "ab", ""], None),
+        (["abc", "abc", "b", "a", "b"], None),
+        (["abc", "ab", "b", "a", "bc"], None),
+    ] {
+        let [members, in_sync, heard, lost, with_data] = case;
+        let backup = record(members, in_sync);
+        let recall = Request::Recall { record: Some(Box::new(backup.clone())), asked: nodes("") };
+        let search =
+            heard.chars().fold(backup.clone().in_generation(1), |it, by| it.apply(&node(by), &recall).unwrap());
+        assert_eq!(Reports::default().describe(&search, &node('a')) == "primary", heard == "a", "{case:?}");
+        let ended = search.without_lost(&nodes(lost), &nodes(with_data)).ok();
+        assert_eq!(ended.as_ref().map(|it| it.in_sync.clone()), expected.map(nodes), "{case:?}");
+        let Some(ended) = ended else { continue };
+        assert!(!ended.has_missed(&backup) && ended.has_missed(&Record { version: 2, ..backup }), "{case:?}");
+        assert!(ended.leader().is_some() || ended.fail_over(&node('b')).is_ok_and(|it| !it.forced), "{case:?}");
+    }
+}
+
+#[test]
 fn a_node_whose_disk_is_older_than_the_record_knows_does_not_lead() {
     let old = record("ab", "a");
     let later = Record { epoch: 3, ..old.clone() };

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 /// The word that selects a verification. It is no subcommand, because alone it is the name of an output file.
 const VERIFY: &str = "verify";
 
-/// The extension of a backup that lacks volumes or has damaged files, and would have replaced another.
+/// The extension of a backup that lacks volumes or writes, or has damaged files, and would have replaced another.
 const INCOMPLETE: &str = "incomplete";
 
 /// The extension of the backup with the current data of damaged claims. They may replace this one.
@@ -135,7 +135,7 @@ async fn store(args: &Args, global: &Global) -> anyhow::Result<Stored> {
     if began.is_some() {
         let volumes_at = began.filter(|_| args.volumes == Some(true));
         if let Err(error) = backup_receipt::send(&global.session()?.client, place, *size, volumes_at, volumes).await {
-            output::note(format!("warning: the backup is stored, but `dhow status` does not count it: {error:#}"));
+            output::note(format!("warning: the backup is written, but `dhow status` does not count it: {error:#}"));
         }
     }
     Ok(stored)
@@ -324,7 +324,9 @@ async fn write(path: &Path, content: impl Stream<Item = io::Result<Bytes>>) -> a
 }
 
 fn back_up_stopped(args: &Args, data_dir: &Path) -> anyhow::Result<()> {
-    let (node, path) = (super::recover::open(data_dir, args.encryption_key_file.as_deref())?, &args.file);
+    let node = super::recover::open(data_dir, args.encryption_key_file.as_deref())?;
+    let keeps_earlier = node.has_gaps() && args.file.is_file();
+    let path = &if keeps_earlier { args.file.with_added_extension(INCOMPLETE) } else { args.file.clone() };
     let write = || {
         let mut file = crate::owner::as_caller(path, || output::Target::open(path))?;
         for image in node.back_up(&mut file, !args.no_images)? {
@@ -338,6 +340,10 @@ fn back_up_stopped(args: &Args, data_dir: &Path) -> anyhow::Result<()> {
     node.omissions().iter().for_each(|text| output::note(format!("warning: {text}")));
     if !args.no_images {
         super::recover::note_missing_images(&node);
+    }
+    if node.has_gaps() {
+        let kept = if keeps_earlier { format!("`{}` was not replaced: ", args.file.display()) } else { String::new() };
+        bail!("{kept}the damaged log may have lost writes; `{}` has all that is intact", path.display());
     }
     Ok(())
 }

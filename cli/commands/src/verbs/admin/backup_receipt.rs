@@ -3,6 +3,7 @@
 use dhow_client::Client;
 use dhow_server::{Receipt, VolumeList};
 use dhow_types::Time;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 /// 9P, AFS, Ceph, CIFS, FUSE, NFS and SMB 2. A file on one of them has probably left this machine.
@@ -17,6 +18,8 @@ pub(super) async fn send(
     volumes_at: Option<Time>,
     volumes: &VolumeList,
 ) -> anyhow::Result<()> {
+    let is_discarded = place.metadata().is_ok_and(|it| it.file_type().is_char_device());
+    anyhow::ensure!(!is_discarded, "`{}` is a character device", place.display());
     let lacking = volumes.lacking.iter().map(|(name, _)| name).chain(volumes.kept.iter().map(|(name, ..)| name));
     let receipt = Receipt {
         bytes,
@@ -31,5 +34,6 @@ pub(super) async fn send(
 
 /// Returns false for a URL, and for a pipe, whose other end is unknown.
 fn is_on_this_machine(place: &Path) -> bool {
-    place.is_file() && rustix::fs::statfs(place).is_ok_and(|it| !NETWORK_FILE_SYSTEMS.contains(&(it.f_type as u32)))
+    place.metadata().is_ok_and(|it| it.is_file() || it.file_type().is_block_device())
+        && rustix::fs::statfs(place).is_ok_and(|it| !NETWORK_FILE_SYSTEMS.contains(&(it.f_type as u32)))
 }

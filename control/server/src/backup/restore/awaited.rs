@@ -175,19 +175,19 @@ struct Restore<'a> {
 impl Restore<'_> {
     async fn run(mut self) {
         let copied = self.entry.located.time.to_rfc3339();
-        // The ready nodes that were last asked for their data.
-        let mut asked = Vec::new();
+        // The ready nodes that were last asked for their data, and the nodes whose records were then awaited.
+        let mut asked = (Vec::new(), Vec::new());
         let mut due = Instant::now();
         let mut backoff = RETRY;
         while let Some(data) = self.awaited() {
             let Holders { ready, absent } = Holders::of(&data.holders, |node| self.is_ready(node));
-            if ready != asked && self.imported_on.is_none() {
+            if (&ready, &data.awaited) != (&asked.0, &asked.1) && self.imported_on.is_none() {
                 due = Instant::now() + SETTLE;
                 backoff.reset();
                 match self.keep(&data, &ready).await {
                     Err(why) if !absent.is_empty() => debug!(volume = self.name, why, "asking a node failed"),
                     // An attempt asks again, and reports the failure.
-                    Ok(()) | Err(_) => asked = ready,
+                    Ok(()) | Err(_) => asked = (ready, data.awaited.clone()),
                 }
             }
             if !absent.is_empty() {
@@ -224,9 +224,10 @@ impl Restore<'_> {
         Some(meta::is_ready(&node.only("status")))
     }
 
-    /// Ends the wait if a node has current data, so that a later loss is not papered over with an old copy.
+    /// Ends the wait if a node has current data, so that a later loss is not papered over with an old copy. No
+    /// data is known to be current while the volume's record is unconfirmed.
     async fn keep(&self, data: &VolumeData, ready: &[String]) -> Result<(), String> {
-        for node in ready.iter().filter(|node| data.in_sync.contains(node)) {
+        for node in ready.iter().filter(|node| data.awaited.is_empty() && data.in_sync.contains(node)) {
             if transfer::has(&self.access.streams, node, data.source.place.clone()).await? {
                 return self.end().await;
             }
@@ -249,10 +250,15 @@ impl Restore<'_> {
         self.imported_on.take_if(|node| data.node().is_ok_and(|primary| primary != node));
         let node = match self.imported_on.take() {
             Some(node) => node,
-            None => match upload::target_of_volume(&self.access.streams, self.name, None, false).await {
+            None => match upload::target_of_volume(self.access, self.name, None, false).await {
                 Ok(target) if data.holders.contains(&target.node) => self.import(target.node, data).await?,
                 Ok(_) => return Err("its nodes have changed".to_owned()),
-                Err(error) if error.reason == Reason::AlreadyExists => return self.end().await,
+                Err(error) if error.reason == Reason::AlreadyExists => {
+                    if self.awaited().is_some_and(|data| !data.awaited.is_empty()) {
+                        return Err(format!("{}, but another node may have newer data; see the claim", error.message));
+                    }
+                    return self.end().await;
+                }
                 Err(error) => return Err(error.message),
             },
         };

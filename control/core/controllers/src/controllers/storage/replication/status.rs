@@ -68,7 +68,7 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
     // A copy stays in sync without responding if `minCopies` forbids dropping it.
     let silent = volume.reports.of(&record.primary).filter(|_| record.leader().filter(is_up).is_some());
     let responds = |node: &&NodeName| silent.is_none_or(|report| !report.silent.contains(*node));
-    let current = record.in_sync.iter().filter(is_up).filter(responds).count();
+    let current = record.in_sync.iter().filter(is_up).filter(responds).filter(|node| !record.awaits(node)).count();
     let is_sound = |node: &&NodeName| responds(node) && survey.fault(node).is_none();
     let sound = record.in_sync.iter().filter(is_up).filter(is_sound).count();
     let is_stale = |node: &&NodeName| !record.in_sync.contains(*node) && volume.reports.fault(node).is_none();
@@ -139,8 +139,13 @@ fn offline_site<'a>(ctx: &Ctx<'a>, survey: &Survey<'_>) -> Option<&'a str> {
 fn doubt(survey: &Survey<'_>) -> Option<(&'static str, String)> {
     if let Some(restore) = &survey.record.restore {
         let nodes = list(&restore.awaited);
-        let advice = format!("The cluster was restored, and waits for these nodes: {nodes}. Start them, {PROMOTE}.");
-        return Some(("Restoring", advice));
+        let survivors = list(restore.heard.intersection(&survey.record.in_sync));
+        let advice = if survivors.is_empty() {
+            format!("Start them, {PROMOTE}")
+        } else {
+            format!("Start them. If they have lost their data, use `dhow volume promote` on one of: {survivors}")
+        };
+        return Some(("Restoring", format!("The cluster was restored, and waits for these nodes: {nodes}. {advice}.")));
     }
     let advice = "The copies differ since a restore. Choose one with `dhow volume promote`.";
     (!survey.situation.diverged.is_empty()).then(|| ("Diverged", advice.to_owned()))

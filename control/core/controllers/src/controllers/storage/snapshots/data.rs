@@ -22,6 +22,8 @@ pub struct VolumeData {
     pub in_sync: Vec<String>,
     /// True if it is replicated or was ever moved.
     pub has_record: bool,
+    /// The nodes whose records the search after a restore still waits for.
+    pub awaited: Vec<String>,
     /// False while the primary's directory may be out of date.
     is_current: bool,
 }
@@ -47,6 +49,12 @@ impl VolumeData {
                 None => vec![primary.to_owned()],
             },
             has_record: record.is_some(),
+            awaited: record
+                .iter()
+                .flat_map(|it| &it.restore)
+                .flat_map(|it| &it.awaited)
+                .map(ToString::to_string)
+                .collect(),
             is_current: record.is_none_or(|record| record.leader().is_some() && record.restore.is_none()),
         })
     }
@@ -62,6 +70,16 @@ impl VolumeData {
         if meta::annotation(volume, CREATED).is_none() {
             meta::set_annotation(volume, CREATED, &now.to_rfc3339());
         }
+    }
+
+    /// Lets a PersistentVolume go on with its surviving copies, under the rules of [`Record::without_lost`].
+    pub fn drop_lost(volume: &mut Tree, lost: &[String], with_data: &[String]) -> Result<(), String> {
+        let [lost, with_data] =
+            [lost, with_data].map(|nodes| nodes.iter().map(|it| NodeName::new(it.as_str())).collect());
+        let record = record(volume).ok_or("it has no record")?;
+        let next = record.without_lost(&lost, &with_data).map_err(|refusal| refusal.to_string())?;
+        meta::set_annotation(volume, RECORD_ANNOTATION, &next.to_json());
+        Ok(())
     }
 
     /// Declares the directory on `node` to be the data of a PersistentVolume whose other nodes have none.
