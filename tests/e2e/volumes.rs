@@ -295,7 +295,7 @@ fn a_database_that_is_copied_or_renamed_after_a_crash_or_archived_while_open_has
     cluster.kill();
 
     let cluster = Cluster::start(dir.path(), &[]);
-    let rotate = "cd /data && cp shop.db copy.db && mv shop.db january.db && echo rotated";
+    let rotate = "cd /data && cp shop.db copy.db && mv shop.db january.db && cp copy.db x.db && echo notes > x.db-wal && echo rotated";
     run_with_claim(&cluster, "rotate", "dhow.dev/toolbox", &["sh", "-c", rotate]);
     log(&cluster, "rotate", "c", |log| log.contains("rotated"));
     run_sql(
@@ -309,7 +309,7 @@ fn a_database_that_is_copied_or_renamed_after_a_crash_or_archived_while_open_has
     let grow = "INSERT INTO t VALUES (zeroblob(100000)) RETURNING length(n)";
     run_sql(&cluster, "grower", &["ATTACH '/data/copy.db' AS c", grow, ".hang"]);
     log(&cluster, "grower", "c", |log| log.contains("[100000]"));
-    let archive = "cd /data && tar cf all.tar copy.db && mkdir out && cd out && tar xf ../all.tar && echo archived";
+    let archive = "cd /data && grep notes x.db-wal && tar cf all.tar copy.db && mkdir out && cd out && tar xf ../all.tar && echo archived";
     run_with_claim(&cluster, "archive", "dhow.dev/toolbox", &["sh", "-c", archive]);
     log(&cluster, "archive", "c", |log| log.contains("archived"));
     run_sql(&cluster, "checker", &["ATTACH '/data/out/copy.db' AS c", "SELECT sum(length(n)) FROM t"]);

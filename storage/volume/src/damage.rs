@@ -29,6 +29,8 @@ use record::{Entry, Fault, identity};
 const ENTRIES_MAX: usize = 16;
 /// The list in the volume. It has the format of the record, but no identities, and programs can change it.
 const LIST: &str = ".dhow/damaged";
+/// The path under which unreadable directories and inodes are recorded.
+const ROOT: &str = ".";
 /// The part of the list that is read: enough for all entries with the longest paths.
 const LIST_BYTES_MAX: u64 = 80 << 10;
 /// The endings that a database's name gets for a damaged log.
@@ -124,10 +126,20 @@ impl Volume {
         suspects
     }
 
-    /// Tells whether a read of a file has failed, and no scrub has followed.
+    /// Tells whether a read of a file has failed or a damaged file has moved, and no scrub has followed.
     pub(crate) fn has_unverified_damage(&self) -> bool {
-        let is_unverified = |entry: &Entry| entry.fault == Fault::Pages(Vec::new()) && entry.path != Path::new(".");
-        self.damage_record().entries.iter().any(|entry| is_unverified(entry) && self.evidence(entry).is_some())
+        let is_unverified = |entry: &Entry| match &entry.fault {
+            Fault::Pages(pages) => {
+                (pages.is_empty() && entry.path != Path::new(ROOT)) || self.evidence(entry).is_none()
+            }
+            _ => false,
+        };
+        self.damage_record().entries.iter().any(is_unverified)
+    }
+
+    /// Takes the bad pages off the record that are no longer at their paths. A scrub finds those that have moved.
+    pub(crate) fn forget_moved_damage(&self) {
+        self.remove_entries(|entry| matches!(entry.fault, Fault::Pages(_)) && self.evidence(entry).is_none());
     }
 
     /// Lets changes go on if nothing is left that a copy could repair. Blocks.
@@ -171,6 +183,7 @@ impl Volume {
         if record.entries.iter().any(&has_ended) {
             record.entries.retain(|entry| !has_ended(entry));
             self.save(&record);
+            self.update_list(&record);
         }
     }
 
@@ -260,7 +273,7 @@ impl Volume {
 
     fn entry_of(&self, file: BorrowedFd<'_>, fault: Fault) -> Option<Entry> {
         let path = self.path_in(file)?;
-        Entry::new(self.dir(), if path == Path::new("") { ".".into() } else { path }, fault)
+        Entry::new(self.dir(), if path == Path::new("") { ROOT.into() } else { path }, fault)
     }
 
     fn evidence(&self, Entry { path, file, fault }: &Entry) -> Option<(PathBuf, Damage)> {
@@ -313,7 +326,9 @@ impl Volume {
         if self.damage_file().is_none() || !self.has_room() {
             return;
         }
-        let entries = record.entries.iter().filter(|entry| self.evidence(entry).is_some()).map(Entry::for_list);
+        // Elsewhere, the names that cannot be read here do not exist.
+        let travels = |entry: &&Entry| entry.path != Path::new(ROOT) && self.evidence(entry).is_some();
+        let entries = record.entries.iter().filter(travels).map(Entry::for_list);
         let list = DamageRecord { entries: entries.collect(), is_uncompared: false };
         let bytes = (!list.entries.is_empty()).then(|| list.encode());
         let write = || -> io::Result<()> {

@@ -14,6 +14,7 @@ use rustix::fs::FileType;
 
 use crate::checksums::Checksums;
 use crate::damage::Damage;
+use crate::health::is_disk_fault;
 use crate::scrub::Pace;
 use crate::shape::Names;
 use crate::sqlite_locks::remove_if_lock;
@@ -197,7 +198,12 @@ fn take_over(dir: &Path) -> io::Result<Names> {
     // A walk takes a missing directory for an empty one.
     dir.metadata()?;
     let (mut entries, mut names) = (Entries::new(dir), Names::NONE);
-    while let Some(entry) = entries.next_entry().transpose()? {
+    while let Some(entry) = entries.next_entry() {
+        // The rest of a volume with a bad sector stays usable, and the scrub reports it.
+        let entry = match entry {
+            Err(error) if is_disk_fault(&error) => continue,
+            entry => entry?,
+        };
         if !remove_if_lock(&entry) {
             let name = OsStr::from_bytes(entry.name().to_bytes());
             let link = if entry.kind == FileType::Symlink { entry.stat()? } else { None };

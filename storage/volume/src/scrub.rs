@@ -83,6 +83,7 @@ impl Volume {
     pub(crate) fn scrub(&self, pace: Pace<'_>) -> io::Result<()> {
         let root = File::open(self.dir())?;
         self.forget_closed();
+        self.forget_moved_damage();
         let mut unseen = BTreeSet::new();
         if let Some(checksums) = &self.checksums {
             checksums.is_current();

@@ -108,7 +108,7 @@ pub(crate) async fn report_usage(storage: Arc<Storage>, stop: Stop) {
 impl Meter {
     fn is_due(&self, volume: &Volume) -> bool {
         let is_news =
-            |(_, told): (Instant, Measurement)| told.limit != volume.limit || (self.refusal.is_some() && !told.refused);
+            |(_, told): (Instant, Measurement)| told.missing || told.limit != volume.limit || (self.refusal.is_some() && !told.refused);
         let interval = if self.reported.is_some_and(is_news) { Duration::ZERO } else { EVERY };
         self.measured.is_none_or(|(at, took)| at.elapsed() >= interval.max(took * REST_FACTOR))
     }
@@ -116,9 +116,10 @@ impl Meter {
     async fn update(&mut self, storage: &Storage, name: &str, volume: Volume) {
         let Some(damage) = find_damage(storage, volume.dir.clone()).await else { return };
         let news = if self.is_due(&volume) { self.measure(volume).await } else { None };
-        // Damage is repeated, because a restored control plane has forgotten it.
-        let is_due = |(at, _): &(Instant, Measurement)| {
-            damage != self.damage || (!damage.is_empty() && at.elapsed() >= Duration::from_millis(REPEAT_MS))
+        // Damage and loss are repeated, because a restored control plane has forgotten them.
+        let is_due = |(at, told): &(Instant, Measurement)| {
+            let is_faulty = told.missing || !damage.is_empty();
+            damage != self.damage || (is_faulty && at.elapsed() >= Duration::from_millis(REPEAT_MS))
         };
         let Some(usage) = news.or(self.reported.filter(is_due).map(|(_, usage)| usage)) else { return };
         let report = json!({"name": name, "usage": usage, "damage": damage});
@@ -141,7 +142,9 @@ impl Meter {
         });
         let (usage, disk, took) = walk.await.ok()?;
         self.measured = Some((Instant::now(), took));
-        let Some(bytes) = usage.ok()?.map(|usage| usage.size()) else {
+        // A directory that cannot be read keeps its last size, because the report also carries its damage.
+        let last_bytes = self.reported.map_or(0, |(_, told)| told.bytes);
+        let Some(bytes) = usage.map_or(Some(last_bytes), |usage| usage.map(|usage| usage.size())) else {
             // The directory is created for the first Pod.
             let usage = Measurement { limit, missing: true, ..Measurement::default() };
             return (is_created && self.reported.is_none_or(|(_, told)| told != usage)).then_some(usage);

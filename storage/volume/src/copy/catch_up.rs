@@ -95,7 +95,7 @@ pub(super) fn send_with_deferred(
 ) -> Result<Seq> {
     let root = open_root(source.dir())?;
     let mut feed = Feed { changes, last: from.seq };
-    let tree = survey(&root, limits, || feed.take(), &mut |name, error| source.lose(name, error))?;
+    let tree = survey(&root, limits, || feed.take(), &mut |dir, name, error| source.lose(dir, name, error))?;
     let mut sender = Sender {
         unsent: tree.nodes().map(|(file, _)| file).collect(),
         deferred: BTreeMap::new(),

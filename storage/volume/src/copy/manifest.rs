@@ -15,7 +15,7 @@ use crate::Pace;
 /// that function if a file cannot be read.
 pub fn manifest_of(dir: &Path, pace: Pace<'_>) -> Result<Vec<u8>> {
     let root = open_root(dir)?;
-    let tree = survey(&root, Limits::NONE, || Ok(pace(0).map(|()| Vec::new())?), &mut |_, error| Err(error))?;
+    let tree = survey(&root, Limits::NONE, || Ok(pace(0).map(|()| Vec::new())?), &mut |_, _, error| Err(error))?;
     let mut source = Source::Scrubbed(dir, pace);
     let mut walk = Walk::new(&root, tree.root);
     let mut contents = Contents::new();

@@ -11,7 +11,7 @@ use super::codec::split_time;
 use super::files::Files;
 use super::survey::{Walk, open_root, survey, unstable};
 use super::tree::{Node, Tree};
-use super::{Limits, Result, disk};
+use super::{CopyError, Limits, Result, disk};
 use crate::Kind;
 use crate::reading::open_beneath;
 
@@ -82,7 +82,13 @@ pub(super) fn build(tree: &Tree, files: &Files, scratch: &Path) -> io::Result<Pa
 pub(super) fn adopt(plain: &Path, files: &mut Files) -> Result<Tree> {
     let root = open_root(plain)?;
     // The data is on this disk already.
-    let mut tree = survey(&root, Limits::NONE, || Ok(Vec::new()), &mut |_, error| Err(error))?;
+    let mut is_unreadable = false;
+    let lost = &mut |_: &File, _: &OsStr, error| {
+        is_unreadable = true;
+        Err(error)
+    };
+    let surveyed = survey(&root, Limits::NONE, || Ok(Vec::new()), lost);
+    let mut tree = if is_unreadable { Err(CopyError::Damaged("a directory of the volume")) } else { surveyed }?;
     let mut walk = Walk::new(&root, tree.root);
     while let Some(step) = walk.next() {
         let (_, metadata) = walk.open(&step, OFlags::PATH)?.ok_or_else(unstable)?;

@@ -88,9 +88,12 @@ impl Source<'_> {
     }
 
     /// Handles a name whose inode or directory the disk cannot read.
-    pub(super) fn lose(&mut self, name: &OsStr, error: io::Error) -> io::Result<()> {
+    pub(super) fn lose(&mut self, dir: &File, name: &OsStr, error: io::Error) -> io::Result<()> {
         match self {
-            Self::Backup(..) => self.name(name.into()),
+            Self::Backup(volume, _) => {
+                let path = volume.path_in(dir.as_fd()).unwrap_or_default().join(name);
+                self.name(if path == Path::new("") { ".".into() } else { path });
+            }
             // A copy in sync takes over.
             Self::Primary(volume) => {
                 let has_copies = volume.state.lock().has_copies;

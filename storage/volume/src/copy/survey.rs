@@ -140,8 +140,9 @@ struct Found {
     entries: BTreeMap<OsString, FileId>,
 }
 
-/// Gets a name that the disk cannot read, with its error. Unless it fails, the survey leaves that name out.
-pub(super) type Lost<'a> = &'a mut dyn FnMut(&OsStr, io::Error) -> io::Result<()>;
+/// Gets a directory, a name in it that the disk cannot read, and the error. The name is empty for a part of the listing.
+/// Unless it fails, the survey leaves that name out.
+pub(super) type Lost<'a> = &'a mut dyn FnMut(&File, &OsStr, io::Error) -> io::Result<()>;
 
 /// Returns the names as they are after the last record that `changes` has returned. All files are empty in it.
 pub(super) fn survey(
@@ -184,7 +185,7 @@ fn read(walk: &mut Walk<'_>, step: &Step, limits: Limits, lost: Lost<'_>) -> Res
         found.kind = Some(Kind::Directory);
         match list(&file, limits.names, &mut found.entries, lost) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) if is_disk_fault(&error) => lost(&step.name, error)?,
+            Err(error) if is_disk_fault(&error) => lost(&file, "".as_ref(), error)?,
             listed => listed?,
         }
     }
@@ -202,7 +203,7 @@ fn list(dir: &File, names_max: u64, entries: &mut BTreeMap<OsString, FileId>, lo
         // The entry's own number differs from `st_ino` on some file systems.
         match sys::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => continue,
-            Err(errno) if is_disk_fault(&errno.into()) => lost(name, errno.into())?,
+            Err(errno) if is_disk_fault(&errno.into()) => lost(dir, name, errno.into())?,
             stat => _ = entries.insert(name.to_owned(), FileId(stat?.st_ino)),
         }
         if entries.len() as u64 > names_max {

@@ -119,7 +119,8 @@ fn a_file_that_has_lost_its_end_is_damaged() {
     for len in [100, 64 * PAGE_BYTES] {
         let node = Node::new();
         node.open().set_len(len).unwrap();
-        assert!(node.finds_damage() && node.volume.repairs().is_empty(), "{len}");
+        assert!(node.finds_damage(), "{len}");
+        assert!(!node.volume.repairs().iter_mut().any(|repair| repair.offer(vec![vec![7; PAGE]])), "{len}");
     }
 }
 
@@ -140,6 +141,17 @@ fn damage_is_reported_until_the_page_is_written_or_the_file_is_gone() {
         end(&mut node);
         assert_eq!(node.volume.damage(), []);
     }
+}
+
+#[test]
+fn a_damaged_file_that_is_renamed_is_soon_found_again() {
+    let node = Node::new();
+    node.write_outside("v/f", 5);
+    assert!(node.finds_damage() && !node.volumes.needs_checksums(node.volume.dir()));
+    let dir = File::open(node.path("v")).unwrap();
+    node.volume.rename(&dir, "f", &dir, "g").unwrap();
+    assert!(node.volumes.needs_checksums(node.volume.dir()) && !node.finds_damage());
+    assert!(node.volume.damage() == [("g".into(), Damage::File)] && !node.volumes.needs_checksums(node.volume.dir()));
 }
 
 #[test]

@@ -192,7 +192,11 @@ impl Disk {
         if plain.try_exists()? {
             self.replica = None;
             let Point { run, seq } = position::read(&self.paths)?;
-            self.replica = Some(Replica::demote(plain, copy, Position { epoch: run, seq }, NO_GROWTH)?);
+            match Replica::demote(plain, copy, Position { epoch: run, seq }, NO_GROWTH) {
+                // A rename needs none of the names that cannot be read.
+                Err(CopyError::Damaged(_)) => _ = self.move_aside(dhow_tasks::now().as_ms() / 1000)?,
+                demoted => self.replica = Some(demoted?),
+            }
             self.forget_position()?;
         }
         if content <= Content::Damaged && matches!(self.replica(), Err(CopyError::Damaged(_))) {

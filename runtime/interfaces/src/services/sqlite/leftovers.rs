@@ -97,7 +97,7 @@ fn database_of(
     };
     let at = DatabaseFile::in_claim(account, volume.clone(), entry.dir, name)?;
     let is_file = at.stat(DATABASE)?.is_some_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
-    Ok((is_file && wal::head(&at, DATABASE)?.starts_with(MAGIC)).then_some(at))
+    Ok((is_file && wal::head(&at, DATABASE)?.starts_with(MAGIC) && wal::may_be_log(&at)).then_some(at))
 }
 
 fn apply(at: &DatabaseFile) -> io::Result<()> {

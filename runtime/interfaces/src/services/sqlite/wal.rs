@@ -118,6 +118,14 @@ pub(super) fn head(at: &DatabaseFile, suffix: &str) -> io::Result<Vec<u8>> {
     if_found(at.open(suffix, OFlags::RDONLY))?.map_or(Ok(Vec::new()), |file| at.read(&file, 100, 0))
 }
 
+/// Tells whether the `-wal` file can be a log, intact or damaged, and not a user's file of that name.
+pub(super) fn may_be_log(at: &DatabaseFile) -> bool {
+    let is_log = |head: Vec<u8>| {
+        head.iter().all(|byte| *byte == 0) || (head.len() >= 4 && u32_at(&head, 0) & !1 == frames::MAGIC)
+    };
+    head(at, WAL).map_or(true, is_log) || at.open(DATABASE, OFlags::RDONLY).is_ok_and(|file| recovery::is_marked(&file))
+}
+
 /// Tells whether SQLite may have to roll a transaction back.
 pub(super) fn has_journal(at: &DatabaseFile) -> io::Result<bool> {
     Ok(head(at, JOURNAL)?.first().is_some_and(|byte| *byte != 0))

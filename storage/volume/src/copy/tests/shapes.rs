@@ -236,7 +236,7 @@ fn a_walk_returns_to_a_directory_from_below() {
     fs::create_dir_all(memory.path().join("z/z/z/z")).unwrap();
     ["z/a", "z/z/a", "z/z/z/a", "z/z/z/z/a"].iter().for_each(|file| fs::write(memory.path().join(file), "").unwrap());
     let root = File::open(memory.path()).unwrap();
-    let tree = survey(&root, LIMITS, || Ok(Vec::new()), &mut |_, error| Err(error)).unwrap();
+    let tree = survey(&root, LIMITS, || Ok(Vec::new()), &mut |_, _, error| Err(error)).unwrap();
     let (mut walk, mut opened) = (Walk::new(&root, tree.root), BTreeMap::new());
     while let Some(step) = walk.next() {
         opened.insert(step.file, walk.open(&step, OFlags::PATH).unwrap().is_some());

@@ -5,6 +5,7 @@
 //! It opens a stream with the epoch [`QUESTION`], which an earlier release refuses, and sends a path and the offsets. The
 //! copy answers with one message for each page. Each of these messages follows its length in four bytes.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
@@ -17,7 +18,7 @@ use dhow_agent::EventKind;
 use dhow_quic::BiStream;
 use dhow_tasks::boxed;
 use dhow_types::NodeName;
-use dhow_volume::Repair;
+use dhow_volume::{Comparison, Repair};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -35,31 +36,53 @@ const MESSAGE_BYTES_MAX: u32 = 8 << 10;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Sender {
-    /// Repairs the damaged files that this or another copy has the pages for.
-    pub(super) async fn repair(&self, to: &NodeName) -> io::Result<()> {
-        let volume = self.volume.clone();
-        if !blocking(move || io::Result::Ok(volume.has_uncompared_damage())).await? {
-            return Ok(());
-        }
-        // The copy counts as being compared, and so stays in sync.
-        self.status.rebuild_bytes.store(1, Relaxed);
-        let volume = self.volume.clone();
-        for mut repair in blocking(move || io::Result::Ok(volume.repairs())).await? {
-            let mut source = None;
-            for node in std::iter::once(to).chain(&self.others) {
-                if !repair.offsets().is_empty()
-                    && let Ok(Ok(pages)) = timeout(TIMEOUT, ask(&self.context, node, &repair)).await
-                    && repair.offer(pages)
-                {
-                    source = Some(node);
+    /// Repairs the damaged files that this or another copy has the pages for. Returns the state of the comparison, in
+    /// whose round all known damage has been tried.
+    pub(super) async fn repair(&self, to: &NodeName) -> io::Result<Comparison> {
+        let mut tried = BTreeSet::new();
+        loop {
+            let round = self.volume.comparison().round;
+            let volume = self.volume.clone();
+            let status = self.status.clone();
+            let list = move || {
+                if !volume.has_uncompared_damage() {
+                    return Vec::new();
                 }
+                // The copy counts as being compared, and so stays in sync.
+                status.rebuild_bytes.store(1, Relaxed);
+                volume.repairs()
+            };
+            let mut repairs = dhow_tasks::spawn_blocking(list).await.map_err(io::Error::other)?;
+            repairs.retain(|repair| tried.insert((repair.path.clone(), repair.offsets())));
+            let is_done = repairs.is_empty();
+            for repair in repairs {
+                self.repair_file(repair, to).await;
             }
-            if let Some(node) = source {
-                self.write_pages(repair, node).await;
+            if is_done {
+                let volume = self.volume.clone();
+                dhow_tasks::spawn_blocking(move || volume.end_repair()).await.map_err(io::Error::other)?;
+            }
+            // A scrub can find more damage meanwhile.
+            let comparison = self.volume.comparison();
+            if is_done && comparison.round == round {
+                return Ok(comparison);
             }
         }
-        let volume = self.volume.clone();
-        dhow_tasks::spawn_blocking(move || volume.end_repair()).await.map_err(io::Error::other)
+    }
+
+    async fn repair_file(&self, mut repair: Repair, to: &NodeName) {
+        let mut source = None;
+        for node in std::iter::once(to).chain(&self.others) {
+            if !repair.offsets().is_empty()
+                && let Ok(Ok(pages)) = timeout(TIMEOUT, ask(&self.context, node, &repair)).await
+                && repair.offer(pages)
+            {
+                source = Some(node);
+            }
+        }
+        if let Some(node) = source {
+            self.write_pages(repair, node).await;
+        }
     }
 
     async fn write_pages(&self, repair: Repair, from: &NodeName) {

@@ -70,8 +70,7 @@ impl Sender {
         }
         let mut reader = BufReader::new(reader);
         let manifest = read_manifest(&mut reader).await?;
-        self.repair(to).await?;
-        let comparison = self.volume.comparison();
+        let comparison = self.repair(to).await?;
         let send = async {
             let subscription = self.catch_up(manifest, comparison, &mut writer).await?;
             Ok(self.send_changes(&subscription, &mut writer).await?)

@@ -17,7 +17,7 @@ use crate::stores::databases::DatabaseFile;
 pub(super) const HEADER_BYTES: usize = 32;
 pub(super) const FRAME_HEADER_BYTES: usize = 24;
 /// Its lowest bit is set if checksums read big-endian words.
-const MAGIC: u32 = 0x377f_0682;
+pub(super) const MAGIC: u32 = 0x377f_0682;
 /// The frames after the end of a log that are searched for later commits.
 const SEARCHED_MAX: u64 = 4096;
 
