@@ -106,7 +106,10 @@ impl Volume {
         if self.damage_record().entries.iter().any(|entry| matches!(entry.fault, Fault::Pages(_)))
             && let Some(entry) = self.entry_of(file.as_fd(), Fault::Pages(Vec::new()))
         {
-            self.remove_entries(|known| known.is_like(&entry));
+            // A page also passes if it has lost its checksum.
+            let is_left =
+                |fault: &Fault| matches!(fault, Fault::Pages(pages) if pages.iter().any(|it| it.is_unchanged_in(file)));
+            self.remove_entries(|known| known.is_like(&entry) && !is_left(&known.fault));
         }
     }
 
@@ -282,8 +285,11 @@ impl Volume {
             return logs.into_iter().find(|log| Found::open(self.dir(), log).is_ok()).map(|log| (log, Damage::Log));
         }
         let found = Found::open(self.dir(), path).ok().filter(|found| identity(found).as_ref() == Some(file))?;
+        // Each page is looked at, so that all get their checksums back.
         let is_rewritten = match fault {
-            Fault::Pages(pages) if !pages.is_empty() => pages.iter().all(|page| self.is_rewritten(&found, *page)),
+            Fault::Pages(pages) if !pages.is_empty() => {
+                pages.iter().filter(|page| !self.is_rewritten(&found, **page)).count() == 0
+            }
             _ => false,
         };
         (!is_rewritten).then(|| (path.clone(), fault.damage()))
@@ -444,9 +450,10 @@ mod tests {
 
     #[test]
     fn the_stored_format_stays_readable() {
-        let stored = ["1", "1", "a.db", "7 8 9", "b.db", "", "c", "inherited:1 2 3", "d", "pages:1 2 3:4=5,6=7", ""]
-            .join("\0")
-            .into_bytes();
+        let stored =
+            ["1", "1", "a.db", "7 8 9", "b.db", "", "c", "inherited:1 2 3", "d", "pages:1 2 3:4/5/6,7/8/9", ""]
+                .join("\0")
+                .into_bytes();
         assert_eq!(DamageRecord::decode(&stored).unwrap().encode(), stored);
         assert!(DamageRecord::decode(&[b"2", &stored[1..]].concat()).is_none());
     }

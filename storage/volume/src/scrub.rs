@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use crate::checksums::{Regular, UNKNOWN, checksum};
 use crate::health::is_disk_fault;
 use crate::paths::path_of;
-use crate::reading::{PAGE, next_data, open_beneath, read_pages, uncache};
+use crate::reading::{PAGE, next_data, open_beneath, read_page, read_pages, uncache};
 use crate::{PAGE_BYTES, Volume};
 
 /// The part of a file that is verified at a time. Writes to the file wait meanwhile.
@@ -33,6 +33,18 @@ pub type Pace<'a> = &'a mut dyn FnMut(u64) -> io::Result<()>;
 pub(crate) struct BadPage {
     pub(crate) number: u64,
     pub(crate) expected: u32,
+    /// The checksum of its wrong bytes. Unknown if it had none to read.
+    pub(crate) found: u32,
+}
+
+impl BadPage {
+    /// Tells whether the page still has the same wrong bytes.
+    pub(crate) fn is_unchanged_in(self, file: &File) -> bool {
+        let mut page = [0; PAGE];
+        self.found != UNKNOWN
+            && read_page(file.as_fd(), &mut page, self.number * PAGE_BYTES).is_ok()
+            && checksum(0, &page) == self.found
+    }
 }
 
 /// The result of [`Volume::read_verified`].
@@ -156,7 +168,7 @@ impl Volume {
         let Some((checksums, (_guard, regular))) =
             locked.filter(|(_, (_, it))| it.len > 0 && !self.may_change_unseen(it))
         else {
-            let bad = read.unreadable.into_iter().map(|number| BadPage { number, expected: UNKNOWN });
+            let bad = read.unreadable.into_iter().map(|number| BadPage { number, expected: UNKNOWN, found: UNKNOWN });
             return Ok(Verified { len: read.len, bad: bad.collect() });
         };
         let first = offset / PAGE_BYTES;
@@ -172,8 +184,10 @@ impl Volume {
         let mut has_new = false;
         for (index, (number, found)) in pages.zip(found).enumerate() {
             let expected = sums[index];
-            if read.unreadable.contains(&number) || (expected != UNKNOWN && expected != found) {
-                bad.push(BadPage { number, expected });
+            let is_unreadable = read.unreadable.contains(&number);
+            if is_unreadable || (expected != UNKNOWN && expected != found) {
+                let found = if is_unreadable || index == read_count { UNKNOWN } else { found };
+                bad.push(BadPage { number, expected, found });
             } else if expected == UNKNOWN && index < read_count {
                 sums[index] = found;
                 has_new = true;
@@ -188,12 +202,25 @@ impl Volume {
         Ok(Verified { len: read.len, bad })
     }
 
-    /// Tells whether a program has replaced a bad page. Reads it only if its checksum has changed.
+    /// Tells whether a program has replaced a bad page. Reads it only if its checksum has changed, and restores one that
+    /// was merely lost, as in a crash.
     pub(crate) fn is_rewritten(&self, found: &Found, page: BadPage) -> bool {
-        let Some((checksums, file)) = self.checksums.as_ref().zip(Regular::of(found)) else { return false };
-        let sums = checksums.table().sums(file.id, page.number..page.number + 1);
-        let read = || self.read_verified(&File::open(found.path())?, &mut [0; PAGE], page.number * PAGE_BYTES);
-        file.len == 0 || (sums != [page.expected] && read().is_ok_and(|read| read.bad.is_empty()))
+        let Some((checksums, Regular { id, len, .. })) = self.checksums.as_ref().zip(Regular::of(found)) else {
+            return false;
+        };
+        let pages = page.number..page.number + 1;
+        if len == 0 || checksums.table().sums(id, pages.clone()) == [page.expected] {
+            return len == 0;
+        }
+        let Ok(file) = File::open(found.path()) else { return false };
+        if let Some(_locked) = checksums.lock(&file).filter(|_| page.is_unchanged_in(&file)) {
+            let mut table = checksums.table();
+            if table.forget(id, pages).is_ok() {
+                table.set(id, page.number, &[page.expected]);
+            }
+            return false;
+        }
+        self.read_verified(&file, &mut [0; PAGE], page.number * PAGE_BYTES).is_ok_and(|read| read.bad.is_empty())
     }
 
     /// Verifies the damaged files again, and returns those that can be repaired.

@@ -79,7 +79,7 @@ impl Entry {
             Fault::Inherited => format!("inherited:{}", self.file),
             Fault::Pages(pages) => {
                 let pages: Vec<String> =
-                    pages.iter().map(|page| format!("{}={}", page.number, page.expected)).collect();
+                    pages.iter().map(|page| format!("{}/{}/{}", page.number, page.expected, page.found)).collect();
                 format!("pages:{}:{}", self.file, pages.join(","))
             }
         }
@@ -87,8 +87,8 @@ impl Entry {
 
     fn decode(path: &[u8], fault: &str) -> Self {
         let page = |text: &str| {
-            let (number, expected) = text.split_once('=')?;
-            Some(BadPage { number: number.parse::<u32>().ok()?.into(), expected: expected.parse().ok()? })
+            let mut fields = text.split('/').map(|field| field.parse::<u32>().ok());
+            Some(BadPage { number: fields.next()??.into(), expected: fields.next()??, found: fields.next()?? })
         };
         let (file, fault) = match fault.split(':').collect::<Vec<_>>()[..] {
             [""] => ("", Fault::Log),

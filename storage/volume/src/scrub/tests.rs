@@ -144,6 +144,18 @@ fn damage_is_reported_until_the_page_is_written_or_the_file_is_gone() {
 }
 
 #[test]
+fn known_damage_outlasts_the_loss_of_its_checksum_unless_the_page_was_written() {
+    for (written, generation, remains) in [(5, 1, true), (5, 2, true), (0, 1, false)] {
+        let mut node = Node::new();
+        node.write_outside("v/f", 5);
+        assert!(node.finds_damage());
+        node.write(written * PAGE_BYTES, PAGE_BYTES);
+        node.restart(generation);
+        assert_eq!((node.finds_damage(), node.volume.repairs().len()), (remains, remains.into()), "{written}");
+    }
+}
+
+#[test]
 fn a_damaged_file_that_is_renamed_is_soon_found_again() {
     let node = Node::new();
     node.write_outside("v/f", 5);
