@@ -47,7 +47,7 @@ pub use copy::{
 pub use crossing::{Crossing, Mounted};
 pub use damage::{Comparison, Damage};
 pub use registry::{Volumes, remove_records};
-pub use scrub::{Pace, Repair};
+pub use scrub::{Pace, Repair, pages_of_file};
 pub use size::{NAME_BYTES, PAGE_BYTES, Usage, pages_of};
 pub use sqlite_locks::remove_sqlite_locks;
 pub use subscription::{Ended, QUEUE_BYTES_MAX, Subscription};

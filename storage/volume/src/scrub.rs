@@ -280,6 +280,19 @@ impl Volume {
     }
 }
 
+/// Returns pages of the file `path` in a plain directory, unchecked, for the [`Repair`] of another node.
+pub fn pages_of_file(dir: &Path, path: &Path, offsets: &[u64]) -> io::Result<Vec<Vec<u8>>> {
+    let found = Found::open(dir, path)?;
+    let file = if found.is_file()? { File::open(found.path())? } else { return Ok(Vec::new()) };
+    let read = |offset: &u64| {
+        let mut page = vec![0; PAGE];
+        let read = read_pages(&file, &mut page, offset - offset % PAGE_BYTES)?;
+        page.truncate(read.len);
+        Ok(page)
+    };
+    offsets.iter().map(read).collect()
+}
+
 /// Replaces a page of a file of length `len`.
 fn write_page(file: &File, len: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
     let mut page = bytes.to_vec();

@@ -50,7 +50,8 @@ pub(super) enum Effect {
 pub(super) struct Tree {
     pub(super) root: FileId,
     pub(super) next_stored: Stored,
-    nodes: BTreeMap<FileId, Node>,
+    /// Boxed, because a map that is filled in order leaves half of its space unused.
+    nodes: BTreeMap<FileId, Box<Node>>,
     bytes: u64,
     names: u64,
     text_bytes: u64,
@@ -72,7 +73,7 @@ impl Node {
 
 impl Tree {
     pub(super) fn new(root: FileId, mode: u32, next_stored: Stored) -> Self {
-        let nodes = BTreeMap::from([(root, Node::new(Kind::Directory, mode, UNIX_EPOCH, Stored(0), root))]);
+        let nodes = BTreeMap::from([(root, Box::new(Node::new(Kind::Directory, mode, UNIX_EPOCH, Stored(0), root)))]);
         Self { root, next_stored, nodes, bytes: 0, names: 0, text_bytes: 0 }
     }
 
@@ -85,7 +86,7 @@ impl Tree {
     }
 
     pub(super) fn get(&self, file: FileId) -> Option<&Node> {
-        self.nodes.get(&file)
+        self.nodes.get(&file).map(Box::as_ref)
     }
 
     /// Returns a node that an entry of this tree names.
@@ -94,7 +95,7 @@ impl Tree {
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = (FileId, &Node)> {
-        self.nodes.iter().map(|(file, node)| (*file, node))
+        self.nodes.iter().map(|(file, node)| (*file, &**node))
     }
 
     pub(super) fn lookup(&self, dir: FileId, name: &OsStr) -> Option<FileId> {
@@ -187,7 +188,7 @@ impl Tree {
         self.check_new(entry, target_bytes, limits)?;
         self.text_bytes += target_bytes;
         self.next_stored.0 += 1;
-        self.nodes.insert(file, node);
+        self.nodes.insert(file, Box::new(node));
         self.attach(entry, file, modified);
         Ok(())
     }

@@ -263,9 +263,12 @@ impl Disk {
         })
     }
 
-    /// Returns pages of a file of the copy, or none if the node has no copy with that file.
+    /// Returns pages of a file, or none if the node lacks that file.
     pub(super) fn pages(&mut self, path: &Path, offsets: &[u64]) -> Result<Vec<Vec<u8>>, CopyError> {
-        if self.paths.plain.try_exists()? || !self.paths.copy.try_exists()? {
+        if self.paths.plain.try_exists()? {
+            // It is about to be set aside, and may have the only good pages.
+            return Ok(dhow_volume::pages_of_file(&self.paths.plain, path, offsets).unwrap_or_default());
+        } else if !self.paths.copy.try_exists()? {
             return Ok(Vec::new());
         }
         self.with_replica(|replica| replica.pages(path, offsets))
@@ -558,6 +561,8 @@ mod tests {
             dhow_volume::catch_up(lender.path(), &manifest, at, limits, || Ok(Vec::new()), send).unwrap();
             disk.append(&frames[..frames.len() - usize::from(!is_complete)], true).unwrap();
             assert_eq!(disk.position().unwrap() == Some(point), !is_complete);
+            assert_eq!(disk.pages("file".as_ref(), &[0]).unwrap(), [expected.as_bytes()]);
+            assert!(disk.pages("../.replication/states/pvc-1".as_ref(), &[0]).unwrap().is_empty());
             disk.promote(false).unwrap();
             assert_eq!(fs::read_to_string(plain.join("file")).unwrap(), expected);
         }
