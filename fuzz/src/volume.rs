@@ -50,7 +50,8 @@ pub fn run(mut input: &[u8]) -> Outcome {
         Err(CopyError::Io(error)) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
         cloned => {
             let manifest = cloned.expect("the directory is within the limits");
-            dhow_volume::verify_dir(&root.path().join("clone"), &manifest, &mut |_| Ok(())).expect("the clone matches its checksums");
+            dhow_volume::verify_dir(&root.path().join("clone"), &manifest, &mut |_| Ok(()))
+                .expect("the clone matches its checksums");
             let [original, clone] = [plain, root.path().join("clone")].map(|dir| {
                 dhow_files::walk(&dir).flatten().filter(|meta| meta.is_file()).map(|meta| meta.len()).sum::<u64>()
             });

@@ -537,13 +537,13 @@ fn a_directory_of_manual_backups_is_restored_and_no_longer_needed() {
     };
     passes_over_damage(&server, &["restore", &folder, "--volumes"]);
     server.destroy();
-    n1.kill();
-    fs::remove_dir_all(n1.data.join("volumes")).unwrap();
+    n1.destroy();
 
     let foreign = format!("{folder}/foreign.dhow-backup");
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/released-d64f74a/no-images.dhow-backup");
     fs::copy(fixture, &foreign).unwrap();
-    let restore = ["restore", &folder, "--data-dir", server.dir()];
+    let data_dir = server.dir().to_owned();
+    let restore = ["restore", &folder, "--data-dir", &data_dir];
     assert!(server.try_dhow(&restore).unwrap_err().contains("the backups of several clusters"));
     fs::write(&foreign, "damaged").unwrap();
     passes_over_damage(&server, &restore);
@@ -553,8 +553,24 @@ fn a_directory_of_manual_backups_is_restored_and_no_longer_needed() {
     let error = server.try_dhow(&["restore", &folder, "--data-dir", &format!("{folder}/new")]).unwrap_err();
     assert!(error.contains("passed over") && error.contains("has no complete backup"), "{error}");
     server.start();
+    let mut n1 = stopped_agent(&server, "n1");
+    n1.env = vec![("DHOW_TOKEN", server.dhow(&["token", "create", "--name", "n1", "--once"]).trim().into())];
     n1.start();
     assert_eq!(run(&server, ("data", "n1"), "cat /v/day"), "friday\n");
+
+    // A machine that returns without its data may only be late to mount it.
+    server.dhow(&["backup", &format!("{folder}/sunday.dhow-backup"), "--volumes"]);
+    server.destroy();
+    n1.kill();
+    fs::remove_dir_all(n1.data.join("volumes")).unwrap();
+    server.dhow(&restore);
+    server.start();
+    n1.start();
+    eventually(|| {
+        let said = text(&launcher().client(server.kubeconfig()).arg("status").output_in_time().unwrap().stdout);
+        if said.contains("Node n1 is the same machine") { Ok(()) } else { Err(said) }
+    });
+    assert!(!n1.data.join("volumes").join(volume.trim()).exists());
 }
 
 #[test]

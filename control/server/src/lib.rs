@@ -127,9 +127,9 @@ pub use dhow_net_types::{
 pub use dhow_s3::Bucket;
 pub use error::{Rebuild, ServerError};
 pub use images::compiled::{Compile, CompileJob, CompileRefusal};
-pub use membership::status::boot_id;
 pub use membership::admit::CONFIRMED_CONTROL;
 pub use membership::directory::{ClusterIdentity, mark_superseded};
 pub use membership::join::Join;
 pub use membership::member::OPTIONS_PREFIX;
+pub use membership::status::boot_id;
 pub use server::Server;

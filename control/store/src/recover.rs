@@ -154,8 +154,9 @@ fn join_up(loaded: &Loaded, wal: &mut Wal, contents: Contents, log: &Path) -> Re
     let begun = is_begun(&contents);
     let Contents { mut entries, hard_state, checkpoint, reset, first, last, loss, .. } = contents;
     entries.retain(|entry| entry.index > applied.index);
-    // If the reset is among lost frames, the entries do belong behind the image.
-    if *installed && reset != Some(applied) && loss.is_none() {
+    // If the reset is among lost frames, the entries do belong behind the image, unless they are of an older term.
+    let is_void = loss.is_none() || entries.first().is_some_and(|entry| entry.term < applied.term);
+    if *installed && reset != Some(applied) && is_void {
         wal.reset(hard_state, loaded.checkpoint()).map_err(failed("writing", log))?;
         return Ok(Restored { members, hard_state, applied, entries: Vec::new() });
     }

@@ -502,6 +502,11 @@ impl Store {
             if state.names.get(&name) == Some(&record) {
                 return Ok(());
             }
+            // Containers may still use the image that a tag has left. Only a named one is scrubbed, repaired and collected.
+            let left = state.names.get(&name).filter(|old| old.manifest != record.manifest).cloned();
+            if let Some(left) = left {
+                state.names.entry(format!("{}@{}", inventory::without_tag(&name), left.manifest)).or_insert(left);
+            }
             state.names.insert(name, record);
             mirrored::write(&target, &serde_json::to_vec_pretty(&state.names)?, Access::Public)?;
             store.changed();

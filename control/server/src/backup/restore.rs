@@ -175,7 +175,7 @@ impl Staged {
         }
         let skipped: Vec<_> = volumes.lacking.into_iter().map(|(name, _)| name).chain(volumes.deleted).collect();
         objects::correct(&mut state.objects, &skipped, &copies, now());
-        awaited::save(&scaffold.dir, copies).map_err(|error| {
+        awaited::save(&scaffold.dir, copies, &state.objects).map_err(|error| {
             let why = format!("copying the volumes to `{}`: {error}", scaffold.dir.display());
             SnapshotError::Read(io::Error::other(why))
         })?;

@@ -10,10 +10,13 @@ use super::{Images, image_names, keyring, secret_names};
 use crate::objects::ObjectReader;
 
 impl Images {
-    /// Repairs the image with this full name. Tries the pull secrets of each of these Pods that names it.
+    /// Repairs the image with this full name. Tries the pull secrets of each of these Pods that names its repository,
+    /// because the tag that a Pod names may have moved.
     pub(crate) async fn repair(&self, objects: &ObjectReader, name: &str, pods: &[Arc<Pod>]) -> Result<(), PullError> {
+        let damaged = Reference::parse(name)?;
         let is_it = |image: &str| {
-            Reference::parse(self.registries.short_name(image, &self.client)).is_ok_and(|full| full.to_string() == name)
+            let named = Reference::parse(self.registries.short_name(image, &self.client));
+            named.is_ok_and(|it| it.registry == damaged.registry && it.repository == damaged.repository)
         };
         let users = pods.iter().filter(|pod| image_names(pod).any(is_it));
         let secrets: BTreeSet<_> =

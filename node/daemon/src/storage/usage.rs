@@ -107,8 +107,9 @@ pub(crate) async fn report_usage(storage: Arc<Storage>, stop: Stop) {
 
 impl Meter {
     fn is_due(&self, volume: &Volume) -> bool {
-        let is_news =
-            |(_, told): (Instant, Measurement)| told.missing || told.limit != volume.limit || (self.refusal.is_some() && !told.refused);
+        let is_news = |(_, told): (Instant, Measurement)| {
+            told.missing || told.limit != volume.limit || (self.refusal.is_some() && !told.refused)
+        };
         let interval = if self.reported.is_some_and(is_news) { Duration::ZERO } else { EVERY };
         self.measured.is_none_or(|(at, took)| at.elapsed() >= interval.max(took * REST_FACTOR))
     }

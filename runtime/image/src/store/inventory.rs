@@ -163,7 +163,7 @@ pub(super) fn remove_unreferenced(dir: &Path, names: &BTreeMap<String, Record>) 
 }
 
 /// The name without its tag and its digest.
-fn without_tag(name: &str) -> &str {
+pub(super) fn without_tag(name: &str) -> &str {
     let name = name.split('@').next().unwrap_or_default();
     let tag_at = name.rfind(':').filter(|at| *at > name.rfind('/').unwrap_or(0));
     &name[..tag_at.unwrap_or(name.len())]

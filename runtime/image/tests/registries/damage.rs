@@ -23,7 +23,8 @@ async fn repair(store: &Store, client: Option<&Client>) -> Result<(), PullError>
     let registries = &Registries::default();
     let sources =
         Sources { client, registries, secrets: &Keyring::default(), allow_files: false, had: &BTreeSet::new() };
-    store.repair("web:1", sources).await
+    let name = store.damaged().pop().map_or_else(|| "web:1".to_owned(), |image| image.name);
+    store.repair(&name, sources).await
 }
 
 fn flip(path: &Path) {
@@ -105,4 +106,17 @@ async fn missing_and_damaged_checksums_are_no_damage_and_are_computed_again() {
         flip(&file);
         assert!(scrub(&store).is_empty());
     }
+}
+
+#[tokio::test]
+async fn an_image_is_scrubbed_and_repaired_after_its_tag_has_left_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (client, _serving) = registry(&dir.path().join("registry")).await;
+    let store = Store::open(dir.path().join("images")).unwrap();
+    let (_, file) = pulled(dir.path(), &store, &client, false).await;
+    get(&store, "web:1", PullPolicy::Always, &client, false).await.unwrap();
+    flip(&file);
+    assert_eq!(scrub(&store), BTreeSet::from([PathBuf::from("/app/main.js")]));
+    repair(&store, Some(&client)).await.unwrap();
+    assert_eq!(fs::read(&file).unwrap(), b"first");
 }

@@ -114,14 +114,20 @@ pub(super) fn missing_data(cluster: &Snapshot, pod: &Tree, event: &Tree) -> Opti
     let claim =
         cluster.within("PersistentVolumeClaim", meta::namespace(pod)).find(|it| it["spec"]["volumeName"] == volume);
     let claim = claim.map(|claim| format!(" (claim `{}`)", meta::name(claim))).unwrap_or_default();
-    let problem = Problem::error("VolumeDataMissing", format!("A volume's data is missing on node {node}"))
-        .stated_in(event)
-        .cause(format!("Node `{node}` does not have the data of PersistentVolume `{volume}`{claim}, as after a replacement of the machine or its disk."))
-        .next(format!(
+    let is_awaited = |it: &Tree| meta::annotation(it, dhow_health::restore::AWAITED_ANNOTATION).is_some();
+    let next = if cluster.get("PersistentVolume", "", volume).is_some_and(is_awaited) {
+        "The control node restores it from a backup; see the claim's warning.".to_owned()
+    } else {
+        format!(
             "Copy the old machine's directory `volumes/{volume}` into the agent's data directory, or use `dhow restore --volumes`. \
              To start with an empty volume instead, run `kubectl annotate pv {} dhow.dev/volume-created-`.",
             quoted(volume)
-        ));
+        )
+    };
+    let problem = Problem::error("VolumeDataMissing", format!("A volume's data is missing on node {node}"))
+        .stated_in(event)
+        .cause(format!("Node `{node}` does not have the data of PersistentVolume `{volume}`{claim}, as after a replacement of the machine or its disk."))
+        .next(next);
     Some(problem.view(View::Events))
 }
 

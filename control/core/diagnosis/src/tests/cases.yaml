@@ -711,6 +711,13 @@ a restored volume waits for its node:
   PersistentVolumeClaim: [{metadata: {name: outbox}, spec: {volumeName: pv}, status: *bound}]
   codes: [AwaitsRestore]
   says: [PersistentVolumeClaim a/outbox, waits for node n2, dhow token create]
+a volume was restored on a machine that has survived:
+  PersistentVolume:
+    - metadata: {name: pv, annotations: {dhow.dev/restored-in-doubt: Node n2 is the same machine.}}
+      spec: {claimRef: {namespace: a, name: outbox}}
+  PersistentVolumeClaim: [{metadata: {name: outbox}, spec: {volumeName: pv}, status: *bound}]
+  codes: [RestoredInDoubt]
+  says: [PersistentVolumeClaim a/outbox, same machine, kubectl annotate pv pv dhow.dev/restored-in-doubt-]
 a local volume stays with its node:
   Node: [{metadata: {name: n1}, spec: *range}]
   PersistentVolume: &local

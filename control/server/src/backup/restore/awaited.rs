@@ -1,7 +1,7 @@
 //! Restores the volumes of a restored cluster as their nodes return or are replaced.
 //!
 //! ```text
-//! restore/volumes.json       the place of each volume's copy
+//! restore/volumes.json       the place of each volume's copy, and the ID of each node's key
 //! restore/archives/VOLUME    a copy from a local backup, which the service might not be able to read later
 //! ```
 //!
@@ -18,10 +18,11 @@ use dhow_api::status::Reason;
 use dhow_api::{Tree, meta};
 use dhow_controllers::VolumeData;
 use dhow_files::Access;
-use dhow_health::restore::AWAITED_ANNOTATION;
+use dhow_health::restore::{AWAITED_ANNOTATION, DOUBTED_ANNOTATION};
+use dhow_pki::{KEY_ANNOTATION, NO_KEY};
 use dhow_replication::transfer::Request;
 use dhow_s3::Bucket;
-use dhow_state::Key;
+use dhow_state::{Key, Object};
 use dhow_tasks::{Shares, Stop};
 use dhow_types::{Backoff, Time};
 use futures_util::StreamExt as _;
@@ -48,6 +49,8 @@ const RESTORES_MAX: usize = 8;
 const POLL: Duration = Duration::from_secs(2);
 /// The time that a returning node has to report that a volume has moved since the backup.
 const SETTLE: Duration = Duration::from_secs(10);
+/// The time in which a surviving machine may still mount the disk with a volume, whose data is newer than any copy.
+const MOUNT_GRACE: Duration = Duration::from_secs(600);
 const RETRY: Backoff = Backoff::from_ms(5_000, 300_000);
 
 /// The copy from which a volume is to be restored.
@@ -74,6 +77,9 @@ pub enum Origin {
 struct List {
     format: u32,
     volumes: BTreeMap<String, Entry>,
+    /// The ID of each node's key in the backup. A replacement has another.
+    #[serde(default)]
+    keys: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -84,7 +90,7 @@ struct Entry {
 }
 
 /// Writes the list and the local archives to a new data directory, which the caller syncs. Blocks.
-pub(super) fn save(data_dir: &Path, copies: Vec<VolumeCopy>) -> io::Result<()> {
+pub(super) fn save(data_dir: &Path, copies: Vec<VolumeCopy>, objects: &[Arc<Object>]) -> io::Result<()> {
     if copies.is_empty() {
         return Ok(());
     }
@@ -105,7 +111,13 @@ pub(super) fn save(data_dir: &Path, copies: Vec<VolumeCopy>) -> io::Result<()> {
         };
         volumes.insert(volume, Entry { located, object });
     }
-    dhow_files::write(&dir.join(LIST), &serde_json::to_vec(&List { format: FORMAT, volumes })?, Access::Private)
+    let nodes = objects.iter().filter(|object| &*object.key.resource == "nodes");
+    let keys = nodes.filter_map(|node| Some((node.key.name.to_string(), key_id(node)?))).collect();
+    dhow_files::write(&dir.join(LIST), &serde_json::to_vec(&List { format: FORMAT, volumes, keys })?, Access::Private)
+}
+
+fn key_id(node: &Object) -> Option<String> {
+    meta::annotation(&node.metadata(), KEY_ANNOTATION).filter(|id| *id != NO_KEY).map(str::to_owned)
 }
 
 fn load(dir: &Path) -> io::Result<List> {
@@ -132,7 +144,17 @@ pub(crate) async fn run(backups: Arc<Backups>, access: VolumeAccess) {
     let turns = Shares::new(RESTORES_MAX);
     let restores = list.volumes.iter().map(|(name, entry)| {
         let archive = dir.join(ARCHIVES).join(name);
-        Restore { access: &access, turns: &turns, name, entry, archive, imported_on: None }.run()
+        Restore {
+            access: &access,
+            turns: &turns,
+            keys: &list.keys,
+            name,
+            entry,
+            archive,
+            imported_on: None,
+            missing_since: None,
+        }
+        .run()
     });
     let all = async {
         // After a start, the objects may be out of date.
@@ -165,11 +187,14 @@ pub(super) fn describe_absence(copied: Time, nodes: &[String]) -> String {
 struct Restore<'a> {
     access: &'a VolumeAccess,
     turns: &'a Shares,
+    keys: &'a BTreeMap<String, String>,
     name: &'a str,
     entry: &'a Entry,
     archive: PathBuf,
     /// The node that has got the copy, while the volume does not use it yet.
     imported_on: Option<String>,
+    /// The time since which a surviving machine has been without the volume.
+    missing_since: Option<Instant>,
 }
 
 impl Restore<'_> {
@@ -184,6 +209,7 @@ impl Restore<'_> {
             if (&ready, &data.awaited) != (&asked.0, &asked.1) && self.imported_on.is_none() {
                 due = Instant::now() + SETTLE;
                 backoff.reset();
+                self.missing_since = None;
                 match self.keep(&data, &ready).await {
                     Err(why) if !absent.is_empty() => debug!(volume = self.name, why, "asking a node failed"),
                     // An attempt asks again, and reports the failure.
@@ -193,12 +219,13 @@ impl Restore<'_> {
             if !absent.is_empty() {
                 self.report(describe_absence(self.entry.located.time, &absent)).await;
             } else if Instant::now() >= due {
+                due = Instant::now() + SETTLE;
                 if let Err(why) = self.attempt(&data).await {
                     warn!(volume = self.name, why, "restoring a volume failed");
                     due = Instant::now() + backoff.next_delay();
                     self.report(format!("Restoring its copy of {copied} has failed, and is retried: {why}")).await;
                 }
-            } else if backoff.last_delay_ms() == 0 {
+            } else if backoff.last_delay_ms() == 0 && self.missing_since.is_none() {
                 self.report(format!("Its copy of {copied} is being restored.")).await;
             }
             tokio::time::sleep(POLL).await;
@@ -251,7 +278,12 @@ impl Restore<'_> {
         let node = match self.imported_on.take() {
             Some(node) => node,
             None => match upload::target_of_volume(self.access, self.name, None, false).await {
-                Ok(target) if data.holders.contains(&target.node) => self.import(target.node, data).await?,
+                Ok(target) if data.holders.contains(&target.node) => {
+                    if self.waits_for_disk(data).await? {
+                        return Ok(());
+                    }
+                    self.import(target.node, data).await?
+                }
                 Ok(_) => return Err("its nodes have changed".to_owned()),
                 Err(error) if error.reason == Reason::AlreadyExists => {
                     if self.awaited().is_some_and(|data| !data.awaited.is_empty()) {
@@ -266,6 +298,32 @@ impl Restore<'_> {
         upload::reassign(self.access, self.name, &node).await?;
         info!(volume = self.name, node, from = self.entry.located.time.to_rfc3339(), "restored a volume");
         Ok(())
+    }
+
+    /// Delays the restore for [`MOUNT_GRACE`] if one of the volume's machines has survived, and then leaves a warning.
+    /// Nothing tells a disk that is lost from one that is not mounted yet.
+    async fn waits_for_disk(&mut self, data: &VolumeData) -> Result<bool, String> {
+        let has_survived = |node: &&String| {
+            let present = self.access.streams.store.replica.state().get(&Key::new("nodes", "", node.as_str())).cloned();
+            present.and_then(|it| key_id(&it)).is_some_and(|id| self.keys.get(*node) == Some(&id))
+        };
+        let Some(node) = data.holders.iter().find(has_survived) else { return Ok(false) };
+        let copied = self.entry.located.time.to_rfc3339();
+        let cause = format!("Node {node} is the same machine as before, but has returned without the data.");
+        if self.missing_since.get_or_insert_with(Instant::now).elapsed() < MOUNT_GRACE {
+            let minutes = MOUNT_GRACE.as_secs() / 60;
+            self.report(format!(
+                "{cause} If its disk is not mounted, mount it and restart the agent. Otherwise the copy of {copied} is \
+                 restored after {minutes} minutes."
+            ))
+            .await;
+            return Ok(true);
+        }
+        let marked = self.access.update(self.name, |volume, _| {
+            meta::set_annotation(volume, DOUBTED_ANNOTATION, &format!("{cause} The volume got the copy of {copied}."));
+            Ok(())
+        });
+        marked.await.map(|()| false).map_err(|error| error.message)
     }
 
     async fn import(&self, node: String, data: &VolumeData) -> Result<String, String> {

@@ -4,6 +4,7 @@ use super::awaited::{self, VolumeCopy};
 use crate::backup::file::VolumeName;
 use dhow_api::{Tree, meta};
 use dhow_controllers::VolumeData;
+use dhow_health::claim::{self, Usage};
 use dhow_health::restore::{AWAITED_ANNOTATION, UNCONFIRMED};
 use dhow_replication::{RECORD_ANNOTATION, Record};
 use dhow_state::Object;
@@ -20,6 +21,7 @@ pub(super) fn correct(objects: &mut [Arc<Object>], skipped: &[VolumeName], copie
         let tree = match &*object.key.resource {
             "nodes" => unconfirmed_node(object.tree(), now),
             "pods" => unconfirmed_pod(object.tree(), now),
+            "persistentvolumeclaims" => without_missing(object.tree()),
             "persistentvolumes" => volume(object, skipped.contains(name), copies.get(name).copied(), now),
             _ => None,
         };
@@ -60,6 +62,13 @@ fn unconfirm(object: &mut Tree, status: &str, message: &str, now: Time) -> Optio
     meta::set(ready, "reason", UNCONFIRMED);
     meta::set(ready, "message", message);
     Some(())
+}
+
+/// Drops a report that a claim's directory is missing. Its node repeats that only while it is true.
+fn without_missing(mut tree: Tree) -> Option<Tree> {
+    Usage::of(&tree).filter(|usage| usage.missing)?;
+    meta::at_mut(&mut tree, "metadata.annotations")?.as_object_mut()?.remove(claim::ANNOTATION);
+    Some(tree)
 }
 
 /// Keeps nodes from creating an empty directory for a volume whose node may have failed before it reported the first
