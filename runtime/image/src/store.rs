@@ -4,9 +4,9 @@ mod checksums;
 mod commands;
 mod damage;
 mod inventory;
-mod mend;
 mod mounted;
 mod parts;
+mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -314,7 +314,7 @@ impl Store {
         Image { others: record.parts.others.iter().map(image).collect(), ..image(&record.parts) }
     }
 
-    /// What an image with this digest comes to, if all of it is here and intact under any name.
+    /// Returns the parts of the image with this digest, if all of them are stored and intact under any name.
     pub(crate) async fn parts_of(&self, manifest: &str) -> Result<Option<Parts>, PullError> {
         let is_it = |record: &&Record| record.manifest == manifest && record.parts.is_current();
         let found = self.inner.state.lock().names.values().find(is_it).cloned();
@@ -465,7 +465,7 @@ impl Store {
                 Err(error)
                     if matches!(error.kind(), io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::AlreadyExists) =>
                 {
-                    mend::mend(&root, &unpacked.dir, &unpacked.sums)
+                    repair::replace_damaged(&root, &unpacked.dir, &unpacked.sums)
                 }
                 renamed => renamed.and_then(|()| root.parent().map_or(Ok(()), dhow_files::sync_directory)),
             }

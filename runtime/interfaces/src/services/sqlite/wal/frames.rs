@@ -194,7 +194,8 @@ impl Frames<'_> {
     /// Tells whether a commit from the frame `invalid` on was confirmed, which a valid frame after it proves. A last commit
     /// alone proves nothing: a power cut can tear the transaction that is being synced.
     pub(super) fn has_lost_commits(self, invalid: u64) -> io::Result<bool> {
-        let (header, mut commit) = (self.header()?, None::<Link>);
+        let header = self.header()?;
+        let mut commit: Option<Link> = None;
         let is_big_endian = header.as_ref().map_or(cfg!(target_endian = "big"), |header| header.is_big_endian);
         for frame in invalid..invalid + SEARCHED_MAX {
             let Some(Part { bytes, .. }) = self.frame(frame)? else { break };

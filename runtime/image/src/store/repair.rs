@@ -12,7 +12,7 @@ use dhow_files::{if_found, sync_directory};
 use super::checksums::{Checksums, Fault, Kind};
 
 /// Replaces the entries of `root` that differ from those of `fresh`, which has these checksums. Blocks.
-pub(super) fn mend(root: &Path, fresh: &Path, sums: &Checksums) -> io::Result<()> {
+pub(super) fn replace_damaged(root: &Path, fresh: &Path, sums: &Checksums) -> io::Result<()> {
     for (path, sum) in &sums.0 {
         let is_intact = || match sum.verify(root, path, &mut |_| Ok(())) {
             Ok(()) => Ok(true),
