@@ -9,6 +9,8 @@
 // DATA is the database's folder, and TILL the device's name. A higher SCHEMA rebuilds a table. If DEFECT, SETTING or
 // TILL_SETTING is "crash", the program exits. With "errors", everything but the last two paths fails.
 // The files printer.jammed and drawer.jammed in DATA stand for broken hardware, without which no sale succeeds.
+// With reading.jammed, it accepts connections and does not read them. With answer.jammed, it answers no sale, and with
+// body.jammed it cuts each answer to a sale short. The probe has a port of its own, and notices none of these three.
 package main
 
 import (
@@ -17,6 +19,7 @@ import (
 	"hash/crc32"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -50,7 +53,12 @@ func main() {
 		handle("/catalog", func(string) (string, error) { return checksum("catalog.bin") })
 		handle("/append", func(line string) (string, error) { return "", sell(sales, line) })
 	}
-	log.Fatal(http.ListenAndServe(":8080", nil))
+	customers, err := net.Listen("tcp", ":8080")
+	if err != nil {
+		log.Fatal(err)
+	}
+	go func() { log.Fatal(http.ListenAndServe(":8090", nil)) }()
+	log.Fatal(http.Serve(jammingListener{customers}, http.HandlerFunc(serveCustomer)))
 }
 
 func sell(sales *salesDB, line string) error {

@@ -23,7 +23,7 @@ pub(super) const NODES: &str = "/api/v1/nodes";
 /// Time limit of a request to the API. It is short so that a request lost in an election is soon retried.
 const REQUEST_TIMEOUT_S: &str = "5";
 /// Time limit of each step of a request to an application.
-const CALL_TIMEOUT: Duration = Duration::from_secs(8);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time limit of a command, which may push a release.
 const COMMAND_TIMEOUT_S: &str = "90";
 
@@ -143,11 +143,21 @@ pub(super) fn helm() -> String {
 /// Posts to an application on a new connection, and returns the body of a successful response. `url` has the form
 /// `ADDRESS:PORT/PATH`, and `host` is the name for an Ingress.
 pub(super) fn call(from: &Namespace, url: &str, host: &str, body: &str) -> anyhow::Result<String> {
+    call_within(CALL_TIMEOUT, from, url, host, body)
+}
+
+pub(super) fn call_within(
+    timeout: Duration,
+    from: &Namespace,
+    url: &str,
+    host: &str,
+    body: &str,
+) -> anyhow::Result<String> {
     let (address, path) = url.split_once('/').context("the URL has no path")?;
     let address = address.parse()?;
     let exchange = || {
-        let mut stream = TcpStream::connect_timeout(&address, CALL_TIMEOUT)?;
-        stream.set_read_timeout(Some(CALL_TIMEOUT))?;
+        let mut stream = TcpStream::connect_timeout(&address, timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
         // In HTTP/1.0, the body ends with the connection.
         let request = format!("POST /{path} HTTP/1.0\r\nhost: {host}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
         stream.write_all(request.as_bytes())?;
@@ -158,6 +168,10 @@ pub(super) fn call(from: &Namespace, url: &str, host: &str, body: &str) -> anyho
     let (head, body) = response.split_once("\r\n\r\n").with_context(|| format!("{url} closed the connection"))?;
     let status = head.split(' ').nth(1).unwrap_or_default();
     ensure!(status == "200", "{url}: status {status}: {:.300}", body.trim());
+    let mut fields = head.lines().filter_map(|line| line.split_once(':'));
+    if let Some((_, length)) = fields.find(|(name, _)| name.eq_ignore_ascii_case("content-length")) {
+        ensure!(length.trim().parse() == Ok(body.len()), "{url}: the body has {} of{length} bytes", body.len());
+    }
     Ok(body.to_owned())
 }
 

@@ -4,11 +4,11 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-use super::api::{Api, CONFIG_MAPS, NODES, call, list};
-use super::event::Action;
+use super::api::{Api, CALL_TIMEOUT, CONFIG_MAPS, NODES, call, list};
+use super::event::{Action, App};
 use super::expectation::{Client, Period};
 use super::host::{HUB, Host, ROUTER, SERVERS, Shop, WORKERS};
-use super::judge::STATUS_INTERVAL;
+use super::judge::{STATUS_INTERVAL, Status};
 use super::run::Trial;
 use super::setup::poll;
 use super::writes::Store;
@@ -17,10 +17,17 @@ use super::writes::Store;
 const READINGS: &str = "SELECT concat_ws(' ', payload::json->>'id', device, \
     'copy ' || nullif(row_number() OVER (PARTITION BY payload), 1)) FROM readings";
 
+/// The codes with which the status says that a server's clients are not served.
+const FAILED_WORK: [&str; 4] = ["RequestsFailing", "ConnectionsRefused", "ClientsGiveUp", "Stuck"];
+
 /// The time that a client waits for a forwarded message or a scheduled run, and the interval at which it looks.
 const PATIENCE: Duration = Duration::from_secs(45);
 /// The cloud's CronJob runs once a minute.
 const CLOUD_PATIENCE: Duration = Duration::from_secs(100);
+/// A customer leaves a till that hangs sooner, which stands for the many customers of a real one.
+const HUNG_TIMEOUT: Duration = Duration::from_secs(3);
+/// A node holds requests this long after a restart. The benchmarks measure how long they really wait.
+const HELD_TIMEOUT: Duration = Duration::from_secs(60);
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 const MESSAGE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -77,9 +84,9 @@ impl Trial<'_> {
             if self.judge.lock().wants_status(self.journal.now()) {
                 let printed = self.testbed.api.run("dhow status -o json");
                 let status = printed.and_then(|printed| Ok(serde_json::from_str::<Value>(&printed.output)?));
-                let errors = status.as_ref().ok().map(errors);
-                self.journal.record(&format!("  errors of the status: {errors:?}"));
-                self.judge.lock().status(self.journal.now(), errors.as_deref());
+                let status = status.as_ref().ok().map(summarize);
+                self.journal.record(&format!("  status: {status:?}"));
+                self.judge.lock().status(self.journal.now(), status.as_ref());
             }
         }
     }
@@ -133,12 +140,14 @@ impl Trial<'_> {
 
     fn attempt(&self, client: Client, serial: u32) -> anyhow::Result<()> {
         let (testbed, line) = (&self.testbed, format!("{client} {serial}"));
+        let call_device = |device, path| testbed.call_device_within(self.timeout_of(client), device, path, &line);
         match client {
             Client::Sales(device) => {
-                self.writes[&Store::Sales(device)].attempt(&line, || testbed.call_device(device, "8084/append", &line))
+                self.writes[&Store::Sales(device)].attempt(&line, || call_device(device, "8084/append"))
             }
-            Client::Tickets(device) => self.writes[&Store::Tickets(device)]
-                .attempt(&line, || testbed.call_device(device, "8081/via/ledger/append", &line)),
+            Client::Tickets(device) => {
+                self.writes[&Store::Tickets(device)].attempt(&line, || call_device(device, "8081/via/ledger/append"))
+            }
             Client::ReplicatedSales(shop) => {
                 self.writes[&Store::ReplicatedSales(shop)].attempt(&line, || testbed.call_book(shop, "append", &line))
             }
@@ -173,6 +182,17 @@ impl Trial<'_> {
                         .or_else(|_| self.call_ledger(WORKERS[(serial as usize + 1) % WORKERS.len()], "ticks", "")),
                 })
             }
+        }
+    }
+
+    fn timeout_of(&self, client: Client) -> Duration {
+        let judge = self.judge.lock();
+        if judge.is_during(|action| matches!(action, Action::Hang { host, .. } if client == Client::Sales(*host))) {
+            HUNG_TIMEOUT
+        } else if judge.is_during(Action::keeps_sockets) {
+            HELD_TIMEOUT
+        } else {
+            CALL_TIMEOUT
         }
     }
 
@@ -226,13 +246,22 @@ fn written_objects(api: &Api) -> anyhow::Result<String> {
     intact_objects(&api.get(&format!("{CONFIG_MAPS}?labelSelector=written"))?)
 }
 
-/// Returns what each error says about its object, its cause and its effects.
-fn errors(status: &Value) -> Vec<String> {
+/// Returns what each problem says about its object, its cause and its effects.
+fn summarize(status: &Value) -> Status {
     let describe = |problem: &Value| {
         let name = |object: &Value| format!("{} {}", object["kind"], object["name"]);
         let affected: Vec<String> = list(&problem["affects"]).map(name).collect();
         format!("{}: {}: {} {}", name(&problem["object"]), problem["title"], problem["cause"], affected.join(" "))
             .replace('"', "")
     };
-    list(&status["problems"]).filter(|problem| problem["severity"] == "error").map(describe).collect()
+    let with = |severity| list(&status["problems"]).filter(move |problem| problem["severity"] == severity);
+    let blames_checkout = |problem: &&Value| {
+        problem["object"]["name"] == App::Checkout.name() && FAILED_WORK.iter().any(|code| problem["code"] == *code)
+    };
+    let nodes = list(&status["problems"]).filter(blames_checkout).flat_map(|problem| list(&problem["nodes"]));
+    Status {
+        errors: with("error").map(describe).collect(),
+        warnings: with("warning").map(describe).collect(),
+        blamed: nodes.filter_map(|node| node.as_str()?.parse().ok()).collect(),
+    }
 }

@@ -99,6 +99,10 @@ pub enum Action {
         #[arg(value_parser = ["printer", "drawer"])]
         part: String,
     },
+    /// DEVICE unread|unanswered: its checkout passes its probe, but does not read requests, or answers no sale
+    Hang { host: Host, kind: HangKind },
+    /// DEVICE: its checkout answers each sale with status 200, and cuts the body short
+    Cut { host: Host },
     /// SHOP: its broker is stopped
     Broker { shop: Shop },
     /// PostgreSQL crashes
@@ -111,8 +115,10 @@ pub enum Action {
     Release { release: Release },
     /// checkout[-crash]|tills-crash|kiosk[-crash]|web[-password]: a change of settings; a bad one is rolled back at the end
     Configure { change: Change },
-    /// good|exits|hangs|late: a new version of the devices' agents; a bad one is undone at the end
+    /// good|seamless|exits|hangs|late: a new version of the devices' agents; a bad one is undone at the end
     UpdateAgents { version: AgentVersion },
+    /// HOST: `systemctl restart` of its service, which may fail no sale and no ticket
+    Restart { host: Host },
     /// All machines go from the binary of --from to the tested one
     Upgrade,
     /// A backup with volumes to S3, and a rehearsal of its restore
@@ -169,6 +175,13 @@ pub enum UplinkFault {
     NoUdp,
     /// The router's uplink and its routes disappear, and the modem remains.
     Modem,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum HangKind {
+    Unread,
+    /// To a node, this looks like a long poll that its client cancels.
+    Unanswered,
 }
 
 /// Reads are not affected.
@@ -238,6 +251,8 @@ pub enum Change {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum AgentVersion {
     Good,
+    /// A good one that may fail no sale and no ticket.
+    Seamless,
     Exits,
     Hangs,
     /// Loses its link some time after each start.
@@ -382,6 +397,12 @@ impl App {
     }
 }
 
+impl AgentVersion {
+    pub(super) fn is_good(self) -> bool {
+        matches!(self, AgentVersion::Good | AgentVersion::Seamless)
+    }
+}
+
 impl Length {
     pub(super) fn fixed(self) -> Option<Duration> {
         if let Length::Fixed(time) = self { Some(time) } else { None }
@@ -394,11 +415,28 @@ impl Action {
         use Action::*;
         matches!(self, Release { .. } | Configure { .. } | UpdateAgents { .. } | Upgrade | Backup | Restore)
             || matches!(self, Replace { .. } | Rotate { .. } | Previews { .. } | Scenario { .. } | Damage { .. })
+            || matches!(self, Restart { .. })
     }
 
     /// Returns true for a version that goes out in waves.
     pub(super) fn is_rollout(&self) -> bool {
         self.app().is_some() || matches!(self, Action::UpdateAgents { .. })
+    }
+
+    /// Returns true for a planned restart in which requests wait at the machine's ports.
+    pub(super) fn keeps_sockets(&self) -> bool {
+        matches!(self, Action::Restart { .. } | Action::UpdateAgents { version: AgentVersion::Seamless })
+    }
+
+    /// Returns the device whose checkout it breaks, and the name of the fault for that program.
+    pub(super) fn checkout_fault(&self) -> Option<(Host, &str)> {
+        match self {
+            Action::Jam { host, part } => Some((*host, part)),
+            Action::Hang { host, kind: HangKind::Unread } => Some((*host, "reading")),
+            Action::Hang { host, kind: HangKind::Unanswered } => Some((*host, "answer")),
+            Action::Cut { host } => Some((*host, "body")),
+            _ => None,
+        }
     }
 
     /// Returns the program of which it releases a version.
@@ -429,15 +467,18 @@ impl Action {
     pub(super) fn is_routine(&self) -> bool {
         match self {
             Action::Release { .. } | Action::Configure { .. } => self.defect().is_none(),
-            Action::UpdateAgents { version } => *version == AgentVersion::Good,
+            Action::UpdateAgents { version } => version.is_good(),
             Action::Night { target } => matches!(target, Target::Shop(_) | Target::Shops),
-            _ => matches!(self, Action::Backup | Action::Lull { .. } | Action::Previews { .. }),
+            _ => {
+                matches!(self, Action::Backup | Action::Lull { .. } | Action::Previews { .. } | Action::Restart { .. })
+            }
         }
     }
 
     pub(super) fn needs_checkout(&self) -> bool {
         self.app() == Some(App::Checkout)
-            || matches!(self, Action::Jam { .. } | Action::Damage { target: Target::Host(Host::Device(..)), .. })
+            || self.checkout_fault().is_some()
+            || matches!(self, Action::Damage { target: Target::Host(Host::Device(..)), .. })
     }
 
     /// Returns the machines on which it can make a sector unreadable.
@@ -462,7 +503,7 @@ impl Action {
         match self {
             Action::Check | Action::Quiet | Action::PlantLoss => false,
             Action::Replace { .. } | Action::Scenario { .. } => true,
-            Action::UpdateAgents { version } => *version != AgentVersion::Good,
+            Action::UpdateAgents { version } => !version.is_good(),
             _ => !self.is_operation() || self.defect().is_some(),
         }
     }
@@ -491,7 +532,10 @@ impl Action {
                 _ => bail!("name one device or one shop, or a control node with `log`"),
             },
             Jam { host, .. } if host.shop().is_none() => bail!("only a device has these parts"),
-            Replace { host } | Jam { host, .. } => Target::Host(*host),
+            Hang { host, .. } | Cut { host } if host.shop().is_none() => bail!("only a device has a checkout"),
+            Replace { host } | Jam { host, .. } | Hang { host, .. } | Cut { host } | Restart { host } => {
+                Target::Host(*host)
+            }
             Release { .. } | UpdateAgents { .. } => Target::Shops,
             Configure { .. } if self.app().is_some() => Target::Shops,
             _ => Target::All,
@@ -564,6 +608,9 @@ mod tests {
             ("+1s damage shop-a image 1", "name one device"),
             ("+1s damage shop-a log 1 wet", "`flipped` or `unreadable`"),
             ("+1s jam control-1 printer for 1s", "only a device"),
+            ("+1s cut worker-1 for 1s", "only a device"),
+            ("+1s hang till-a1 for 1s", "<KIND>"),
+            ("+1s restart till-a1 for 1s", "it takes no length"),
             ("+1s release kiosk-crash until check", "only `jam`, and `night`"),
             ("+1s night shop-a until check\n+1s backup", "only rollouts in waves"),
             ("shops 4", "the number of shops is 0 to 3"),

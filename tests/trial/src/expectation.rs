@@ -116,6 +116,11 @@ impl Client {
         }
     }
 
+    /// Returns the device at whose port its requests wait during a planned restart, if they need no other machine.
+    pub(super) fn waits_at(self) -> Option<Host> {
+        if let Client::Sales(device) | Client::Tickets(device) = self { Some(device) } else { None }
+    }
+
     /// Returns how many attempts in half a minute may fail without an excuse. The other clients are patient already.
     pub(super) fn failures_tolerated(self) -> usize {
         if matches!(self, Client::Orders | Client::Ledger(_) | Client::Api | Client::Management(_)) { 2 } else { 0 }
@@ -156,7 +161,8 @@ impl Client {
                 _ => RECOVERY,
             };
             let over = span.end.map(|end| (end + recovery).min(span.cleared.unwrap_or(Duration::MAX)));
-            span.begin <= period.end && over.is_none_or(|over| period.begin <= over)
+            let is_held = self.waits_at().is_some() && span.action.keeps_sockets();
+            !is_held && span.begin <= period.end && over.is_none_or(|over| period.begin <= over)
         });
         let excuse = self.needs().into_iter().map(|part| part.excuse(recent.clone(), period)).max();
         match excuse.expect("every client needs something") {
@@ -270,7 +276,10 @@ impl Action {
             (Action::Uplink { shop, .. }, Part::Uplink(device)) => device.shop() == Some(*shop),
             (Action::Broker { shop } | Action::Lull { shop }, _) => part == Part::Broker(*shop),
             (Action::FullClaim { shop }, _) => part == Part::Claim(*shop),
-            (Action::Jam { host, .. }, _) => part == Part::Hardware(*host),
+            (Action::Jam { host, .. } | Action::Hang { host, .. } | Action::Cut { host }, _) => {
+                part == Part::Hardware(*host)
+            }
+            (Action::Restart { host }, _) => part == Part::Machine(*host),
             (Action::Damage { target, .. }, Part::Machine(host)) => target.includes(host),
             (Action::Database, _) => part == Part::Database,
             (Action::Release { release: Release::Gateway | Release::GatewayNewTrigger }, _) => part == Part::Gateway,

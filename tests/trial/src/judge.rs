@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use super::event::{Action, AgentVersion, App, DamagedPart, DatabaseFile};
+use super::event::{Action, AgentVersion, App, DamagedPart, DatabaseFile, HangKind};
 use super::expectation::{Client, Excuse, Period, RECOVERY, Span};
 use super::host::{Host, Shop};
 use super::writes::Store;
@@ -53,6 +53,15 @@ pub(super) enum Rule {
     Unattended,
     Honest,
     Steady,
+}
+
+/// The problems in an answer of `dhow status`.
+#[derive(Debug, Default)]
+pub(super) struct Status {
+    pub(super) errors: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    /// The devices on which the checkout is said to fail its clients.
+    pub(super) blamed: BTreeSet<Host>,
 }
 
 /// The state of a database after a damaged sector.
@@ -275,21 +284,31 @@ impl Judge {
     }
 
     pub(super) fn wants_status(&self, now: Duration) -> bool {
-        self.is_quiet(now) || self.overdue(now, REPORT_WITHIN).next().is_some()
+        let is_newly_proven = |(_, since): (Host, Duration)| now <= since + WINDOW;
+        self.is_quiet(now) || self.overdue(now, REPORT_WITHIN).next().is_some() || self.proven(now).any(is_newly_proven)
     }
 
-    /// Applies the rule "honest" to the texts of the status's errors, or to a status that could not be read. One wrong
-    /// answer is forgiven, because the situation can change while it is read.
-    pub(super) fn status(&mut self, now: Duration, errors: Option<&[String]>) {
+    /// Applies the rule "honest" to a status, or to one that could not be read. One wrong answer is forgiven,
+    /// because the situation can change while it is read.
+    pub(super) fn status(&mut self, now: Duration, status: Option<&Status>) {
+        let errors = status.map(|status| &status.errors[..]);
         let mut wrong = BTreeMap::new();
         let may_fail = Client::Api.excuse(self.spans.iter(), Period { begin: now, end: now }) != Excuse::None;
         for (client, record) in self.overdue(now, REPORT_WITHIN) {
-            if errors.map_or(!may_fail, |errors| !self.is_named(now, client, errors)) {
+            let is_named = |status: &Status| {
+                self.is_named(now, client, &status.errors)
+                    || (self.gives_up(client, record) && self.is_named(now, client, &status.warnings))
+            };
+            if !status.map_or(may_fail, is_named) {
                 let answer = errors
                     .map_or("`dhow status` fails".to_owned(), |all| format!("none of {} errors names it", all.len()));
                 let detail = format!("it has failed for two minutes, and {answer}: {}", record.last_error);
                 wrong.insert(client.to_string(), detail);
             }
+        }
+        for (device, _) in self.proven(now).filter(|(device, _)| status.is_some_and(|it| it.blamed.contains(device))) {
+            let detail = "it has been served for two minutes, but the status says that its checkout fails";
+            wrong.insert(format!("alarm {}", Client::Sales(device)), detail.to_owned());
         }
         if self.is_quiet(now) && errors.is_none_or(|errors| !errors.is_empty()) {
             let error = errors.map_or("`dhow status` fails", |errors| &errors[0]);
@@ -306,7 +325,7 @@ impl Judge {
         // Without a control plane, no alert can be specific.
         let is_blind = Client::Api.excuse(self.spans.iter(), Period { begin: now, end: now }) == Excuse::Broken;
         let is_paged = |client| if is_blind { !firing.is_empty() } else { self.is_named(now, client, firing) };
-        let due = self.overdue(now, ALERT_WITHIN).filter(|(_, record)| !record.was_paged);
+        let due = self.overdue(now, ALERT_WITHIN).filter(|(client, it)| !it.was_paged && !self.gives_up(*client, it));
         for (client, is_paged) in due.map(|(client, _)| (client, is_paged(client))).collect::<Vec<_>>() {
             self.clients.entry(client).or_default().was_paged = is_paged;
             if !is_paged {
@@ -356,6 +375,27 @@ impl Judge {
 
     fn is_quiet(&self, now: Duration) -> bool {
         !self.is_during(|_| true) && self.last_trouble + QUIET_AFTER <= now
+    }
+
+    /// Returns true if its current failures include requests that the server has read and never answered. A node cannot
+    /// tell those from cancelled long polls, so a warning is enough, and nobody is paged.
+    fn gives_up(&self, client: Client, record: &Record) -> bool {
+        let Client::Sales(host) = client else { return false };
+        let mut hangs =
+            self.spans.iter().filter(|span| span.action == Action::Hang { host, kind: HangKind::Unanswered });
+        hangs.any(|span| span.end.is_none_or(|end| record.failing_since.is_some_and(|since| since <= end)))
+    }
+
+    /// Returns the devices whose checkout the cluster must know to work, each with the time from which that holds.
+    fn proven(&self, now: Duration) -> impl Iterator<Item = (Host, Duration)> {
+        self.clients.iter().filter_map(move |(client, record)| {
+            let Client::Sales(device) = *client else { return None };
+            let (first, last) = record.served?;
+            let since = first + REPORT_WITHIN;
+            let period = Period { begin: now, end: now };
+            let is_seen = || Client::Management(device).excuse(self.spans.iter(), period) == Excuse::None;
+            (since <= last && is_seen()).then_some((device, since))
+        })
     }
 
     fn is_named(&self, now: Duration, client: Client, texts: &[String]) -> bool {

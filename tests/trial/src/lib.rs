@@ -55,7 +55,7 @@ use run::Trial;
 pub use setup::poll;
 pub use testbed::{Config, Testbed};
 
-/// A run of this length ends with five quiet minutes.
+/// A run of this length ends with its closing round and five quiet minutes.
 const QUIET_MINUTES_MIN: u64 = 10;
 
 type Say<'a> = &'a (dyn Fn(&str) + Sync);
@@ -68,6 +68,8 @@ struct Program {
     script: Script,
     /// No round begins after this time, except the first few.
     limit: Option<(Duration, usize)>,
+    /// The script's last round is played even after that time.
+    has_closing: bool,
 }
 
 /// Runs `cargo xtask trial`.
@@ -139,19 +141,22 @@ fn replay_known(names: &[String], known: &[KnownFailure], conditions: &Condition
 
 impl Program {
     fn replay(title: String, text: &str) -> anyhow::Result<Self> {
-        Ok(Self { title, script: Script::parse(text)?, limit: None })
+        Ok(Self { title, script: Script::parse(text)?, limit: None, has_closing: false })
     }
 
     fn of(preset: &Preset, seed: u64, minutes: u64) -> anyhow::Result<Self> {
-        let Plan { shops, rounds, required } = preset.plan(seed);
+        let Plan { shops, mut rounds, required, closing } = preset.plan(seed);
+        let has_closing = !closing.is_empty() && minutes >= QUIET_MINUTES_MIN;
+        rounds.extend(has_closing.then_some(closing));
         let events = rounds.concat().iter().map(|line| Event::parse(line)).collect::<anyhow::Result<_>>()?;
         let limit = Some((Duration::from_secs(minutes * 60), required));
-        Ok(Self { title: format!("seed {seed}"), script: Script { shops, has_systemd: false, events }, limit })
+        let script = Script { shops, has_systemd: false, events };
+        Ok(Self { title: format!("seed {seed}"), script, limit, has_closing })
     }
 
     /// Returns the events one by one. A run from a seed ends with a power cut of everything, which exposes damage that
     /// open connections hide.
-    fn events(self) -> impl Iterator<Item = Event> {
+    fn events(mut self) -> impl Iterator<Item = Event> {
         let ending: &[&str] = match self.limit {
             Some((time, _)) if time.as_secs() >= QUIET_MINUTES_MIN * 60 => &["+0s power-cut all for 3s", "+0s quiet"],
             Some(_) => &["+0s power-cut all for 3s", "+0s check"],
@@ -160,6 +165,9 @@ impl Program {
             }
             None => &["+0s check"],
         };
+        let last_round = self.script.events.split_inclusive(|event| event.action == Action::Check).next_back();
+        let closing_len = last_round.filter(|_| self.has_closing).map_or(0, <[Event]>::len);
+        let closing = self.script.events.split_off(self.script.events.len() - closing_len);
         let (mut started, mut rounds, mut is_in_round) = (None, 0, false);
         let in_time = self.script.events.into_iter().take_while(move |event| {
             let elapsed = started.get_or_insert_with(Instant::now).elapsed();
@@ -168,7 +176,7 @@ impl Program {
             rounds += usize::from(!is_in_round);
             goes_on
         });
-        in_time.chain(ending.iter().map(|line| Event::parse(line).expect("the line is valid")))
+        in_time.chain(closing).chain(ending.iter().map(|line| Event::parse(line).expect("the line is valid")))
     }
 
     /// Names what is missing or contradicts the events, before anything starts.
@@ -196,6 +204,10 @@ impl Program {
                 "the events `disk` and `scenario` do not work with systemd"
             );
         }
+        ensure!(
+            script.has_systemd || !script.has(|action| matches!(action, Action::Restart { .. })),
+            "`restart` needs `--systemd`, or the line `systemd`"
+        );
         let upgrades = script.events.iter().filter(|event| event.action == Action::Upgrade).count();
         ensure!(
             upgrades <= usize::from(conditions.from.is_some()),
@@ -207,6 +219,10 @@ impl Program {
 
 fn play(mut program: Program, conditions: &Conditions, say: Say) -> anyhow::Result<Report> {
     program.script.has_systemd |= conditions.systemd;
+    // After an upgrade, the devices still have the starter of the earlier release, which closes their ports.
+    if program.limit.is_some() && (!program.script.has_systemd || conditions.from.is_some()) {
+        program.script.events.retain(|event| !event.action.keeps_sockets());
+    }
     program.check(conditions)?;
     let find = |path: &PathBuf| path.canonicalize().with_context(|| format!("finding `{}`", path.display()));
     let from = conditions.from.as_ref().map(find).transpose()?;
@@ -267,4 +283,21 @@ fn play(mut program: Program, conditions: &Conditions, say: Say) -> anyhow::Resu
 fn has_movable_clock(binary: &Path) -> anyhow::Result<bool> {
     let printed = std::process::Command::new(binary).arg("--version").env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
     Ok(String::from_utf8_lossy(&printed.stdout).contains("libc.so"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_run_plays_its_closing_round_after_the_time_is_up() {
+        let play = |minutes| {
+            let mut program = Program::of(&Preset::Whole { upgrades: true }, 1, minutes).unwrap();
+            program.limit = Some((Duration::ZERO, 1));
+            let names = program.events().map(|event| event.text.split(' ').next().unwrap().to_owned());
+            names.collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(play(QUIET_MINUTES_MIN), "upgrade check restart hang cut check power-cut check");
+        assert_eq!(play(1), "upgrade check power-cut check");
+    }
 }

@@ -145,6 +145,16 @@ impl Machine {
         self.start_service(&mut state)
     }
 
+    /// Restarts the service as an operator does, and waits until systemd has started the new process.
+    pub(super) fn restart(&self) -> anyhow::Result<()> {
+        let mut state = self.state.lock();
+        ensure!(state.stopped == 0, "the service of {} is stopped", self.host);
+        state.main = None;
+        let systemd = state.systemd.as_ref().with_context(|| format!("{} is switched off", self.host))?;
+        systemd.run(&["systemctl", "restart", self.unit()])?;
+        Ok(())
+    }
+
     /// Sends a signal to the processes of the service, if it runs.
     pub(super) fn signal(&self, signal: i32) {
         self.state.lock().tree().inspect(|tree| tree.signal(signal, is_service));

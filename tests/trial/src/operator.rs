@@ -126,6 +126,10 @@ impl Trial<'_> {
             Action::Release { release } => self.release_gateway(operator, release),
             Action::Configure { .. } => self.configure_web(operator, event),
             Action::UpdateAgents { version } => self.update_agents(operator, version, event.length),
+            Action::Restart { host } => {
+                self.insist(|| self.testbed.machine(host).restart())?;
+                self.wait_for_service(self.journal.now(), Some(RECOVERY)).map(drop)
+            }
             Action::Upgrade => self.upgrade(operator),
             Action::Backup => self.insist(|| self.back_up(operator)).map(drop),
             Action::Restore => self.insist_on_backup(operator).and_then(|backup| self.restore(&backup)),

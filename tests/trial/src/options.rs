@@ -13,7 +13,7 @@ pub struct Options {
     /// Selects the events; the same seed gives the same list.
     #[arg(long, value_name = "N", requires = "minutes")]
     pub seed: Option<u64>,
-    /// The time in which rounds of events begin. From 10 minutes on, five quiet minutes follow.
+    /// The time in which rounds of events begin. From 10 minutes on, a closing round and five quiet minutes follow.
     #[arg(long, value_name = "M", requires = "seed", value_parser = clap::value_parser!(u64).range(1..=MINUTES_MAX))]
     pub minutes: Option<u64>,
     /// Plays a list of events, such as the `played.events` of an earlier run.

@@ -102,6 +102,13 @@ const LONE_OPERATIONS: [(usize, &str); 13] = [
     (1, "0s previews 20"),
 ];
 
+/// The round with which the whole trial closes, whatever time is left. In the tables above, its events would change the
+/// rounds of every seed.
+const CLOSING: [&str; 2] = [
+    "0s restart {device}; 30s hang {device} unread for 150s; 0s cut {other-device} for 150s",
+    "0s restart {device}; 30s hang {device} unanswered for 150s; 0s cut {other-device} for 150s",
+];
+
 /// The faults of `cargo xtask chaos --site`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum SiteFault {
@@ -139,6 +146,8 @@ pub(super) struct Plan {
     pub(super) rounds: Vec<Vec<String>>,
     /// The number of rounds that are played even if the time is up.
     pub(super) required: usize,
+    /// The lines of a round that follows when the time is up.
+    pub(super) closing: Vec<String>,
 }
 
 impl Preset {
@@ -166,7 +175,10 @@ impl Preset {
             }
         };
         let shops = &SHOPS[..shops];
-        Plan { shops, required, rounds: templates.iter().map(|round| random.fill(round, shops)).collect() }
+        let rounds = templates.iter().map(|round| random.fill(round, shops)).collect();
+        let closing = matches!(self, Preset::Whole { .. }).then(|| random.pick(&CLOSING));
+        let closing = closing.map(|round| random.fill(round, shops)).unwrap_or_default();
+        Plan { shops, required, rounds, closing }
     }
 }
 
@@ -259,6 +271,7 @@ impl Random {
             let names = [
                 ("{shop}", shop.to_string()),
                 ("{other-shop}", SHOPS[usize::from(shop == SHOPS[0])].to_string()),
+                ("{other-device}", SHOPS[usize::from(shop == SHOPS[0])].devices()[0].to_string()),
                 ("{modem-shop}", if shop.has_proxy() { SHOPS[0] } else { shop }.to_string()),
                 ("{device}", self.pick(&shop.devices()).to_string()),
                 ("{server}", server.to_string()),
@@ -292,7 +305,8 @@ mod tests {
             assert_ne!(plan.rounds, preset.plan(2).rounds);
             let text = format!("shops {}\n{}\n", plan.shops.len(), plan.rounds[..100].concat().join("\n"));
             Script::parse(&text).unwrap();
-            all += &plan.rounds.concat().join("\n");
+            Script::parse(&plan.closing.join("\n")).unwrap();
+            all += &[plan.rounds.concat(), plan.closing].concat().join("\n");
         }
         // Scenarios inject the first two, a long run ends with the third, and the last one tests the judge.
         for event in Action::command().get_subcommands().map(clap::Command::get_name) {

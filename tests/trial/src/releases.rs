@@ -62,7 +62,7 @@ impl Releases {
     pub(super) fn pack_successor(&self, latest: &Build, kind: AgentVersion) -> anyhow::Result<Build> {
         let next = latest.successor(&self.dir)?;
         let defect = match kind {
-            AgentVersion::Good => return self.pack(&next).map(|()| next),
+            AgentVersion::Good | AgentVersion::Seamless => return self.pack(&next).map(|()| next),
             AgentVersion::Exits => EXITS.to_owned(),
             AgentVersion::Hangs => HANGS.to_owned(),
             AgentVersion::Late => format!("export {LATE_MARK}"),

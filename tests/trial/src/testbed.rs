@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use super::api::{Api, CONFIG_MAPS, call};
+use super::api::{Api, CALL_TIMEOUT, CONFIG_MAPS, call_within};
 use super::event::{Action, ClockStep, Direction, Peers, Protocol, UplinkFault};
 use super::expectation::{Client, RECOVERY};
 use super::gateway::Certificates;
@@ -143,8 +143,18 @@ impl Testbed {
 
     /// Calls a program of a shop, as a customer does.
     pub(super) fn call_device(&self, device: Host, path: &str, body: &str) -> anyhow::Result<String> {
+        self.call_device_within(CALL_TIMEOUT, device, path, body)
+    }
+
+    pub(super) fn call_device_within(
+        &self,
+        timeout: Duration,
+        device: Host,
+        path: &str,
+        body: &str,
+    ) -> anyhow::Result<String> {
         let router = self.network.router(device.shop().context("a device is in a shop")?);
-        call(router, &format!("{}:{path}", device.ip()), "till", body)
+        call_within(timeout, router, &format!("{}:{path}", device.ip()), "till", body)
     }
 
     /// Calls a shop's replicated ledger through the first till that reaches it.
@@ -211,7 +221,7 @@ impl Testbed {
                 route("delete");
                 Box::new(move || rules.delete().map(|()| route("add")))
             }
-            Action::Jam { host, ref part } => {
+            _ if let Some((host, part)) = action.checkout_fault() => {
                 let file = poll(RECOVERY, || self.volume_of(Store::Sales(host), ""))?.join(format!("{part}.jammed"));
                 self.machine(host).create_file(&file)?;
                 Box::new(move || self.machine(host).remove_file(&file))

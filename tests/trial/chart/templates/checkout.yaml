@@ -39,8 +39,8 @@ spec:
             - {name: VERSION, value: {{ quote .Values.version }}}
             - {name: SCHEMA, value: {{ quote .Values.schema }}}
             - {name: DEFECT, value: {{ .Values.defect }}}
-          ports: [{containerPort: 8080, hostPort: 8084}]
-          readinessProbe: {httpGet: {path: /ready, port: 8080}, periodSeconds: 1, timeoutSeconds: 5}
+          ports: [{containerPort: 8080, hostPort: 8084}, {containerPort: 8090}]
+          readinessProbe: {httpGet: {path: /ready, port: 8090}, periodSeconds: 1, timeoutSeconds: 5}
           volumeMounts: [{name: data, mountPath: /data}]
       volumes:
         - name: data

@@ -7,10 +7,10 @@ type Failure = (&'static str, std::ops::Range<u64>);
 
 /// Plays events for 15 minutes, with an attempt of each client in each second, and returns the violations.
 fn judge(events: &str, failures: &[Failure], errors: &[&str]) -> String {
-    let errors: Vec<String> = errors.iter().map(|error| (*error).to_owned()).collect();
+    let status = Status { errors: errors.iter().map(|error| (*error).to_owned()).collect(), ..Status::default() };
     play(events, failures, |judge, now| {
         if judge.wants_status(now) {
-            judge.status(now, (errors != ["fails"]).then_some(&errors));
+            judge.status(now, (errors != ["fails"]).then_some(&status));
         }
     })
 }
@@ -74,6 +74,19 @@ fn service_must_last_or_return_in_time() {
         ("+0s release kiosk", "tickets till-a1", 5..6, true),
         ("+0s jam till-a1 printer for 100s", "sales till-a1", 0..100, true),
         ("+0s jam till-a1 printer for 100s", "sales till-a2", 5..6, false),
+        ("+0s hang till-a1 unread for 100s", "sales till-a1", 0..100, true),
+        ("+0s hang till-a1 unread for 100s", "tickets till-a1", 5..6, false),
+        ("+0s cut till-a1 for 100s", "sales till-a1", 0..100, true),
+        ("+0s cut till-a1 for 100s", "sales till-a2", 5..6, false),
+        ("+0s restart till-a1", "sales till-a1", 5..6, false),
+        ("+0s restart till-a1", "tickets till-a1", 5..6, false),
+        ("+0s restart till-a1", "replicated-sales shop-a", 0..20, true),
+        ("+0s restart till-a1", "management till-a1", 0..20, true),
+        ("+0s restart till-a1", "management till-a2", 0..20, false),
+        ("+0s restart till-a1; +1s power-cut till-a1 for 3s", "sales till-a1", 5..6, true),
+        ("+0s update-agents good", "sales till-a1", 5..6, true),
+        ("+0s update-agents seamless", "sales till-a1", 5..6, false),
+        ("+0s update-agents seamless", "gateway shop-a", 5..6, true),
         ("+0s clock till-a1 +2h for 10s", "sales till-a1", 5..6, false),
         ("+0s full-disk worker-1 for 10s", "new-pods worker-1", 300..390, true),
     ] {
@@ -141,6 +154,39 @@ fn the_status_names_a_long_failure_and_is_quiet_afterward() {
 }
 
 #[test]
+fn the_clients_of_a_checkout_judge_what_the_status_says_about_it() {
+    let named = || vec!["DaemonSet checkout".to_owned()];
+    let blamed = |device: usize| BTreeSet::from([SHOPS[0].devices()[device]]);
+    let silent = Status::default();
+    let error = Status { errors: named(), warnings: Vec::new(), blamed: blamed(0) };
+    let warning = Status { errors: Vec::new(), warnings: named(), blamed: blamed(0) };
+    let wrong_till = Status { errors: named(), warnings: Vec::new(), blamed: blamed(1) };
+    let cut = "+0s cut till-a1 for 200s";
+    let unread = "+0s hang till-a1 unread for 200s";
+    let unanswered = "+0s hang till-a1 unanswered for 200s";
+    let offline = "+0s cut till-a1 for 200s; +190s uplink shop-a down for 300s";
+    for (events, status, shown, expected) in [
+        (cut, &error, 20..260, ""),
+        (cut, &silent, 0..900, "honest sales till-a1"),
+        (cut, &error, 20..400, "honest alarm sales till-a1"),
+        (cut, &wrong_till, 20..200, "honest alarm sales till-a2"),
+        (offline, &error, 20..500, ""),
+        (unread, &error, 20..260, ""),
+        (unread, &warning, 20..260, "honest sales till-a1"),
+        (unanswered, &warning, 20..260, ""),
+        (unanswered, &warning, 20..400, "honest alarm sales till-a1"),
+        (unanswered, &silent, 0..900, "honest sales till-a1"),
+    ] {
+        let found = play(events, &[("sales till-a1", 0..200)], |judge, now| {
+            if judge.wants_status(now) {
+                judge.status(now, Some(if shown.contains(&now.as_secs()) { status } else { &silent }));
+            }
+        });
+        assert_eq!(found, expected, "{events}: {status:?} {shown:?}");
+    }
+}
+
+#[test]
 fn an_outage_fires_an_alert_and_a_healthy_day_does_not() {
     let majority = "+0s kill control-1 for 800s; +0s kill control-2 for 800s";
     let (outage, web) = ("+0s database for 400s", "DhowProblem Deployment web");
@@ -155,6 +201,9 @@ fn an_outage_fires_an_alert_and_a_healthy_day_does_not() {
         (majority, ("api", 0..800), "DhowAPIDown", 200..800, ""),
         ("+0s night shop-a for 800s", ("sales till-a1", 0..800), web, 0..0, ""),
         ("+0s night shop-a for 800s", ("sales till-a1", 0..800), web, 200..201, "honest false-alert"),
+        ("+0s hang till-a1 unread for 400s", ("sales till-a1", 0..400), web, 0..0, "honest no-alert sales till-a1"),
+        ("+0s hang till-a1 unanswered for 400s", ("sales till-a1", 0..400), web, 0..0, ""),
+        ("+0s restart till-a1", ("management till-a1", 0..5), web, 200..201, "honest false-alert"),
         ("+0s release checkout", ("sales till-a1", 0..5), web, 200..201, "honest false-alert"),
         ("+0s release checkout-crash for 100s", ("sales till-a1", 0..100), web, 200..201, ""),
     ] {

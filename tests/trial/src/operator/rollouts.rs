@@ -179,7 +179,7 @@ impl Trial<'_> {
         }
         operator.latest = self.testbed.releases.pack_successor(&operator.latest, kind)?;
         let version = operator.latest.version.clone();
-        if kind == AgentVersion::Good {
+        if kind.is_good() {
             return self.roll_out_agents(operator, &version);
         }
         self.start_update(&version, if kind == AgentVersion::Late { LATE_PAUSE } else { AGENTS_PAUSE })?;
