@@ -1,6 +1,6 @@
-//! Tests that the Pods of a killed agent serve from another node within seconds, and resume when the agent returns.
+//! Tests that the Pods of a killed agent or a stopped leader serve from another node within seconds.
 
-use crate::harness::{eventually, own_address, reserve_processors};
+use crate::harness::{Cluster, eventually, own_address, reserve_processors};
 use crate::members::Member;
 use dhow_testing::Node;
 use std::io::{Read as _, Write as _};
@@ -25,6 +25,18 @@ apiVersion: v1
 kind: Service
 metadata: {name: web}
 spec: {type: NodePort, selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
+";
+
+/// Makes every machine fetch the image.
+const EVERYWHERE: &str = "
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: everywhere}
+spec:
+  selector: {matchLabels: {app: everywhere}}
+  template:
+    metadata: {labels: {app: everywhere}}
+    spec: {containers: [{name: web, image: 'hello-http:1.0'}]}
 ";
 
 fn ask(service: SocketAddr) -> std::io::Result<String> {
@@ -79,4 +91,37 @@ fn the_pods_of_a_killed_node_serve_elsewhere_until_it_is_back() {
     let _back = start(lost);
     eventually(|| if pods() == first { Ok(()) } else { Err(pods()) });
     eventually(|| answers(service));
+}
+
+#[test]
+fn the_pods_of_a_leader_that_stops_in_order_serve_elsewhere() {
+    let _processors = reserve_processors();
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let first = Cluster::start(dirs[0].path(), &["--name", "a"]);
+    first.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"]);
+    first.dhow(&["apply", "-f", &first.manifest("web.yaml", WEB)]);
+    first.dhow(&["rollout", "status", "deployment/web"]);
+    let [other, _third] = [("b", &dirs[1]), ("c", &dirs[2])].map(|(name, dir)| {
+        let token = first.dhow(&["token", "create", "--control"]);
+        Cluster::start(dir.path(), &["--name", name, "--join", first.url(), "--token", token.trim()])
+    });
+    eventually(|| {
+        let members = first.dhow(&["member", "list"]);
+        if members.matches("voter").count() == 2 { Ok(()) } else { Err(members) }
+    });
+    let node = first.dhow(&["get", "pods", "-o", "jsonpath={.items[0].spec.nodeName}"]);
+    first.dhow(&["apply", "-f", &first.manifest("everywhere.yaml", EVERYWHERE)]);
+    first.dhow(&["rollout", "status", "daemonset/everywhere"]);
+    let service = other.node_port("web");
+    eventually(|| answers(service));
+
+    assert!(first.stop().success());
+    let begun = Instant::now();
+    eventually(|| answers(service));
+    let took = begun.elapsed();
+    eprintln!("the Service answered again {took:?} after the leader had stopped");
+    assert!(took < LATEST, "{took:?}");
+    let ready = r#"jsonpath={.status.conditions[?(@.type=="Ready")].reason}"#;
+    assert_eq!(other.dhow(&["get", "node", node.trim(), "-o", ready]).trim(), "AgentStopped");
+    assert!(other.dhow(&["get", "node", node.trim()]).contains("NotReady"));
 }

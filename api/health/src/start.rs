@@ -4,8 +4,8 @@ use crate::code;
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
 
-/// The time for a step of the start for which the Pod states none, such as pulling its images.
-const STEP_MS: u64 = 60_000;
+/// The time for a step of the start for which the Pod states none, such as pulling its images or opening its port.
+pub const STEP_MS: u64 = 60_000;
 /// The time for each init container.
 const INIT_MS: u64 = 300_000;
 /// The time that a stop can take beyond the Pod's grace period.
@@ -14,6 +14,8 @@ const STOP_SLACK_MS: u64 = 10_000;
 const ENDED_WITH_AGENT: &str = "node agent was stopped";
 /// The reason of a container that ended with an agent that did not stop in order.
 pub const LOST: &str = "ContainerStatusUnknown";
+/// The reason of a Node's condition `Ready` after its agent has stopped in order. The next status replaces it.
+pub const AGENT_STOPPED: &str = "AgentStopped";
 
 /// Checks whether the Pod is starting for the first time, and has not used up its time for the present step.
 pub fn is_in_time(pod: &Tree, now: Time) -> bool {
@@ -38,6 +40,24 @@ pub fn is_in_time(pod: &Tree, now: Time) -> bool {
     if runs { is_in_time } else { is_within(steps.max().or(meta::creation_timestamp(pod)), STEP_MS) }
 }
 
+/// Returns the time that the slowest container of a Pod or a template has to become ready.
+pub fn allowed_ms(pod: &Tree) -> u64 {
+    let specs = ["spec.initContainers", "spec.containers"].into_iter().flat_map(|path| meta::list(pod, path));
+    specs.map(probes_ms).fold(STEP_MS, u64::max)
+}
+
+/// Checks whether a Pod was already overdue before the last of several restarts, and has not been ready since.
+///
+/// This is no part of [`is_in_time`], because the time between the runs may be that of a node that was switched off.
+pub fn has_outlasted_restarts(pod: &Tree) -> bool {
+    let is_overdue = |status: &Tree| {
+        let started = meta::time(status, "lastState.terminated.startedAt");
+        let unready_ms = started.zip(readiness_changed(pod)).map_or(0, |(started, since)| started.ms_since(since));
+        status["ready"] != true && meta::int(status, "restartCount") >= Some(2) && unready_ms > allowed_ms(pod)
+    };
+    meta::list(pod, "status.containerStatuses").iter().any(is_overdue)
+}
+
 /// Returns whether the `terminated` state of a container is due to the end of its agent.
 pub fn ended_with_agent(end: &Tree) -> bool {
     end["reason"] == LOST || meta::text(end, "message").contains(ENDED_WITH_AGENT)
@@ -55,8 +75,7 @@ fn was_overdue(pod: &Tree, run: &Tree, allowed_ms: u64) -> bool {
     let (Some(started), Some(finished), Some(unready)) = times else { return false };
     let grace_s = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
     // The condition covers all containers, so the slowest one may have been the cause.
-    let specs = ["spec.initContainers", "spec.containers"].into_iter().flat_map(|path| meta::list(pod, path));
-    let allowed_ms = specs.map(probes_ms).fold(allowed_ms, u64::max);
+    let allowed_ms = allowed_ms.max(self::allowed_ms(pod));
     let overdue_ms = finished.ms_since(started).saturating_sub(allowed_ms).min(finished.ms_since(unready));
     // Nobody knows when a run ended that was lost with its node.
     run["reason"] != LOST && overdue_ms.saturating_sub(STOP_SLACK_MS) > grace_s.saturating_mul(1000)

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
-use tracing::{debug, error, warn};
+use tracing::{debug, warn};
 
 /// Writes under way at a time: enough to fill the store's group commits, few enough that clients get their turn. One
 /// namespace gets 192. Under a quota they run one after another, so it must not get all.
@@ -76,6 +76,7 @@ pub(crate) struct Executor {
 pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
     let mut machine = Controllers::new(config);
     let mut pulse = Liveness::default();
+    let Some(first_term) = executor.store.wait_for_term().await else { return };
     while executor.store.wait_until_leading().await {
         // The state of a new leader may lack what the old one has acknowledged last.
         if executor.store.replica.barrier().await.is_err() || executor.store.clock.fault().is_some() {
@@ -93,6 +94,7 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             measure_places: Shares::new(MEASURES_MAX),
             measures: JoinSet::new(),
             pulse,
+            has_taken_over: executor.store.role.borrow().term > first_term,
             wishes: Vec::new(),
         };
         let has_panicked = tokio::select! {
@@ -101,7 +103,7 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             Ok(()) = ca.changed() => false,
         };
         if has_panicked {
-            error!("the controllers panicked; restarting them");
+            executor.store.health.duties.note_failure("running the controllers", "they panicked, and are restarted");
             executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
         }
         machine = run.machine.restart();
@@ -120,6 +122,9 @@ struct Run {
     measures: JoinSet<(Question, Answer)>,
     /// Which nodes answer on their links.
     pulse: Liveness,
+    /// False for the first leader after a start of the control plane. Stopped agents may then be starting as well, so
+    /// they get their whole grace period.
+    has_taken_over: bool,
     wishes: Vec<Out>,
 }
 
@@ -204,6 +209,9 @@ impl Run {
     fn look_for_silent_nodes(&mut self, executor: &Executor) {
         for (node, since) in self.pulse.look(now(), &executor.streams.nodes.ping()) {
             self.handle(In::Silent { node: NodeName::new(node), since });
+        }
+        if self.has_taken_over {
+            self.machine.stopped_nodes().for_each(|node| self.pulse.note_stopped(node));
         }
     }
 

@@ -95,7 +95,7 @@ impl Store {
             policies: Cache::default(),
             remotes: Cache::default(),
             clock,
-            health: health::Health::default(),
+            health: health::Health::new(background.duties().clone()),
             watches: Shares::capped(WATCHES_MAX, CALLER_WATCHES_MAX),
             stop: requests.stop_token(),
             background_stop: background.stop_token(),
@@ -128,6 +128,13 @@ impl Store {
         let mut role = self.role.clone();
         // Either way, who asks looks for itself.
         let _led = tokio::time::timeout(patience, role.wait_for(|now| now.leader.is_some())).await;
+    }
+
+    /// Waits until any member leads, and returns its term; `None` when the server stops instead.
+    pub(crate) async fn wait_for_term(&self) -> Option<u64> {
+        let mut role = self.role.clone();
+        let led = self.background_stop.or(role.wait_for(|now| now.leader.is_some())).await?;
+        led.ok().map(|now| now.term)
     }
 
     /// Waits until this member leads; `false` when the server stops instead.

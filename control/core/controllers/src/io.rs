@@ -41,8 +41,9 @@ pub enum In {
         /// The values, or why there are none.
         answer: Answer,
     },
-    /// A node that had a link to this control node has fallen silent, while others are heard. Unless its lease or its
-    /// status says otherwise, it counts as lost at once. Repeat the report, with the same `since`, while the silence lasts.
+    /// A node that had a link to this control node, or whose agent has stopped, is silent while others are heard. Unless
+    /// its lease or its status says otherwise, it counts as lost at once. Repeat the report, with the same `since`, while
+    /// the silence lasts.
     Silent {
         /// The node.
         node: NodeName,

@@ -10,6 +10,7 @@ use crate::metrics::{Answer, Metrics, Question};
 use crate::plan::{Controller, Ctx, Plan, Planned, target};
 use crate::queue::{ControllerId, Job, Queue};
 use crate::scheduler::{self, Attempt, Scheduler};
+use crate::views::{ConditionStatus, Node};
 use dhow_state::{Change, Key};
 use dhow_types::{Machine, Revision, Time};
 use std::collections::BTreeMap;
@@ -110,6 +111,14 @@ impl Controllers {
     /// Sets the CA bundle that is published in namespaces. Call it before the first input.
     pub fn set_ca_pem(&mut self, ca_pem: String) {
         self.config.ca_pem = Some(ca_pem);
+    }
+
+    /// Lists the nodes that still count as ready, although their agents have stopped in order. Report them with
+    /// [`In::Silent`] if they do not return. The nodes of a Site keep their grace period, and are not listed.
+    pub fn stopped_nodes(&self) -> impl Iterator<Item = &str> {
+        let stopped = self.cache.all::<Node>("").filter(|node| node.has_stopped);
+        let ready = stopped.filter(|node| node.ready == Some(ConditionStatus::True));
+        ready.filter(|node| self.cache.profile_of(node).is_none()).map(|node| &*node.object.key.name)
     }
 
     /// Returns the number of panics that were confined to one object. Tests check that there are none.

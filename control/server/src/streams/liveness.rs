@@ -3,6 +3,9 @@
 //! Only the leader probes, with a packet that the node's QUIC stack acknowledges automatically. Links survive half a
 //! minute of silence, so a short network outage ends neither an `exec` nor a connection relayed by a control node.
 //! Links with heartbeats are not probed: their nodes are judged by their Leases alone.
+//!
+//! A new leader has not seen the links that ended before its term, as the agent's in the former leader's process does.
+//! It learns of them from the Nodes, on which agents record their stop.
 
 use dhow_types::Time;
 use std::collections::BTreeMap;
@@ -38,7 +41,7 @@ pub(crate) struct LinkActivity {
     pub(crate) is_quiet: bool,
 }
 
-/// The nodes that have had a link since this control node began to ask.
+/// The nodes that have had a link since this control node began to ask, and those whose agents have stopped.
 #[derive(Debug, Default)]
 pub(crate) struct Liveness(BTreeMap<String, Life>);
 
@@ -107,6 +110,11 @@ impl Liveness {
         self.0.iter().filter_map(|(node, life)| Some((node.clone(), life.silent_since?))).collect()
     }
 
+    /// Treats a node whose agent has stopped as if its link had ended in this turn, unless the node is known already.
+    pub(crate) fn note_stopped(&mut self, node: &str) {
+        self.0.entry(node.to_owned()).or_default();
+    }
+
     /// Restarts the count for every node, because restarted controllers take all Leases for fresh. Nodes without a link
     /// are kept: they could not be found again.
     pub(crate) fn restart(mut self) -> Self {
@@ -133,7 +141,8 @@ mod tests {
         Time::default() + turn as u64 * PING_EVERY_MS
     }
 
-    /// Like [`watch`], but includes repeated reports. An `r` in `b` also restarts the controllers before that turn.
+    /// Like [`watch`], but includes repeated reports. An `r` in `b` also restarts the controllers before that turn. An `s`
+    /// in `a` means no link, and a Node that says that its agent has stopped.
     fn reports(a: &str, b: &str, has_local: bool) -> Vec<(usize, String, Time)> {
         let (mut pulse, mut found) = (Liveness::default(), Vec::new());
         let mut signs: BTreeMap<String, LinkActivity> = BTreeMap::new();
@@ -141,7 +150,7 @@ mod tests {
             for (node, heard) in [("a", a), ("b", b), ("local", if has_local { '1' } else { '-' })] {
                 let (packets, is_local) = (at as u64, node == "local");
                 match heard {
-                    '-' => drop(signs.remove(node)),
+                    '-' | 's' => drop(signs.remove(node)),
                     '.' => {}
                     link => {
                         let (link, is_quiet) = (u64::from(link), link == 'q');
@@ -153,6 +162,9 @@ mod tests {
                 pulse = pulse.restart();
             }
             found.extend(pulse.look(time(at), &signs).into_iter().map(|(node, since)| (at, node, since)));
+            if a == 's' {
+                pulse.note_stopped("a");
+            }
         }
         found
     }
@@ -187,6 +199,21 @@ mod tests {
             let found = watch(a, b, false);
             let found: Vec<(usize, &str)> = found.iter().map(|(at, node)| (*at, node.as_str())).collect();
             assert_eq!(found, wanted, "{a} {b}");
+        }
+    }
+
+    #[test]
+    fn a_new_leader_gives_a_stopped_agent_as_long_as_the_former_one_would_have() {
+        for (case, a, b, wanted) in [
+            ("the leader sees the link end", "1ssssss", "1111111", Some(4)),
+            ("the link ended before its term", "sssssss", "1111111", Some(3)),
+            ("the stop is recorded late", "--sssss", "1111111", Some(5)),
+            ("an earlier release records nothing", "-------", "1111111", None),
+            ("the agent restarts", "sss1111", "1111111", None),
+            ("it returns with heartbeats", "sssq...", "1111111", None),
+            ("no other node is heard", "sssssss", "-------", None),
+        ] {
+            assert_eq!(watch(a, b, false).first().map(|(turn, _)| *turn), wanted, "{case}");
         }
     }
 

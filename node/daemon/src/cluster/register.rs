@@ -14,6 +14,7 @@ use dhow_agent::eviction::{Pressure, memory_reserve};
 use dhow_api::Tree;
 use dhow_api::quantity::Quantity;
 use dhow_client::{Client, ClientError, Event, Method, PatchType, jitter, refusal, resource_path};
+use dhow_health::start::AGENT_STOPPED;
 use dhow_image::Store;
 use dhow_net_types::{EXTRA_POD_RANGES, extra_ranges};
 use dhow_pki::{KEY_ANNOTATION, KeyId};
@@ -46,6 +47,8 @@ const UNLINKED_MAX: Duration = Duration::from_secs(20);
 const AMEND_MIN: Duration = Duration::from_secs(1);
 /// A heartbeat that takes longer has the API server checked. A lease write may wait 3 s for another write's sync.
 const HEARTBEAT_SLOW: Duration = Duration::from_secs(5);
+/// Timeout for recording the agent's stop, which it delays.
+const STOP_REPORT_MAX: Duration = Duration::from_secs(1);
 /// Asks for a response without the status that was just sent.
 pub(crate) const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 /// Maximum images in the status. The largest are listed.
@@ -277,9 +280,30 @@ impl Registration {
         }
     }
 
-    /// Keeps lease and status up to date until told to stop. A deleted Node is not created again: it would lack its
-    /// cordon and taints.
+    /// Keeps lease and status up to date until told to stop, and then records the stop. A deleted Node is not created
+    /// again: it would lack its cordon and taints.
     pub(crate) async fn keep(mut self, stop: Stop) {
+        self.send_heartbeats(stop).await;
+        if *self.ready.borrow() && *self.heard.borrow() {
+            self.report_stop().await;
+        }
+    }
+
+    /// Changes only the reason of `Ready`. Another status would taint the node and withdraw its addresses, even for a
+    /// restart of one second.
+    async fn report_stop(&self) {
+        let ready = json!({
+            "type": "Ready", "reason": AGENT_STOPPED, "message": "dhow agent was stopped",
+            "lastHeartbeatTime": now().to_rfc3339(),
+        });
+        match tokio::time::timeout(STOP_REPORT_MAX, self.patch_status(json!({"conditions": [ready]}))).await {
+            Ok(Ok(())) => {}
+            Ok(Err(err)) => tracing::info!(err = %Chain(&err), "stopping without recording it on the Node"),
+            Err(_) => tracing::info!("stopping without recording it on the Node: no control node has answered"),
+        }
+    }
+
+    async fn send_heartbeats(&mut self, stop: Stop) {
         let Some(mut reach) = stop.or(Reach::begin(self.links.clone())).await else { return };
         let mut since = Since::all(now());
         let mut status_at: Option<tokio::time::Instant> = None;
@@ -458,12 +482,16 @@ impl Registration {
     }
 
     async fn write_status(&self, since: Since, pods: u64, faults: &[Fault]) -> Result<(), ClientError> {
-        let path = format!("{}/status", self.path());
         let mut status = self.status(since, pods, now());
         if let Some(conditions) = status["conditions"].as_array_mut() {
             // Tools expect `Ready` to be the last.
             conditions.splice(..0, faults::patch(faults, now()));
         }
+        self.patch_status(status).await
+    }
+
+    async fn patch_status(&self, status: Tree) -> Result<(), ClientError> {
+        let path = format!("{}/status", self.path());
         let body = Some(("application/strategic-merge-patch+json", json!({"status": status}).to_string().into()));
         let response = self.client.request(Method::PATCH, &path, ONLY_METADATA, body).await?;
         if response.status.is_success() { Ok(()) } else { Err(refusal(response.status.as_u16(), &response.body)) }

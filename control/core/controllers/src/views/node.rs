@@ -5,6 +5,7 @@ use super::taints::blocking_taints;
 use crate::conditions::condition;
 use dhow_api::{Tree, meta};
 use dhow_fleet::{REQUEST_ANNOTATION, Report, Request, waves};
+use dhow_health::start::AGENT_STOPPED;
 use dhow_net_types::{Cidr, INGRESS_NODE_LABEL, is_ingress_node};
 use dhow_replication::{aside, damaged_snapshots};
 use dhow_routes::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
@@ -65,6 +66,8 @@ pub(crate) struct Node {
     pub(crate) ready: Option<ConditionStatus>,
     /// Since when that condition has its status.
     pub(crate) ready_changed: Time,
+    /// Whether its agent has stopped in order, and none has reported since.
+    pub(crate) has_stopped: bool,
     /// Whether it says that it is short of memory, and of disk.
     pub(crate) memory_pressure: bool,
     pub(crate) disk_pressure: bool,
@@ -216,6 +219,7 @@ impl Node {
             ready_changed: condition(&tree, "Ready")
                 .and_then(|ready| meta::time(ready, "lastTransitionTime"))
                 .unwrap_or_default(),
+            has_stopped: condition(&tree, "Ready").is_some_and(|ready| ready["reason"] == AGENT_STOPPED),
             memory_pressure: says("MemoryPressure") == Some(ConditionStatus::True),
             disk_pressure: says("DiskPressure") == Some(ConditionStatus::True),
             second_address: addresses.iter().find(|ip| ip.contains(':') != addresses[0].contains(':')).cloned(),

@@ -1,5 +1,6 @@
 //! Nodes that are lost, return or never existed.
 
+use crate::sites::add_site;
 use crate::world::{World, condition, deployment, numbers, pod, reason, replica_set, serves, template};
 use dhow_api::{Tree, meta};
 use dhow_controllers::{Config, In, Propagation};
@@ -190,6 +191,46 @@ fn a_pod_that_is_back_goes_on_instead_of_the_one_that_replaced_it() {
         world.pass(20_000);
         let left: Vec<String> = world.pods().iter().map(|pod| meta::name(pod).to_owned()).collect();
         assert_eq!(left, [meta::name(&first)], "seed {seed}");
+    }
+}
+
+/// Ends a node's agent, which records that on its Node.
+fn stop_in_order(world: &mut World, node: &str) {
+    world.lose(&[node], false);
+    let mut tree = world.get("nodes", "", node).unwrap();
+    meta::set(
+        &mut tree,
+        "status.conditions",
+        vec![json!({"type": "Ready", "status": "True", "reason": "AgentStopped"})],
+    );
+    world.update_status(tree).unwrap();
+}
+
+#[test]
+fn a_new_leader_learns_of_stopped_agents_and_replaces_pods_only_if_they_stay_away() {
+    for returns in [true, false] {
+        let mut world = World::new(1, &["device", "n1", "n2"]);
+        add_site(&mut world, &["device"], json!({}));
+        world.create(deployment("web", 3, "web:1", json!({})));
+        world.settle();
+        assert_eq!(on(&world, "n2").len(), 1);
+        stop_in_order(&mut world, "device");
+        stop_in_order(&mut world, "n2");
+        world.change_leader();
+        world.pass(1_000);
+        assert_eq!(world.controllers.stopped_nodes().collect::<Vec<_>>(), ["n2"]);
+        assert_eq!((taints(&world.get("nodes", "", "n2").unwrap()), world.made.len()), (Vec::new(), 3));
+
+        if returns {
+            world.bring_back("n2");
+        } else {
+            world.lose(&["n2"], true);
+        }
+        world.pass(1_500);
+        assert_eq!(world.controllers.stopped_nodes().count(), 0);
+        let node = world.get("nodes", "", "n2").unwrap();
+        let expected = if returns { ("True", "", 3) } else { ("Unknown", "AgentStopped", 4) };
+        assert_eq!((&*condition(&node, "Ready"), &*reason(&node, "Ready"), world.made.len()), expected);
     }
 }
 

@@ -121,6 +121,7 @@ fn outage(cluster: &Snapshot, node: &Tree, closed_sites: &BTreeMap<&str, u64>) -
         None => ("not ready", Problem::error("NodeNotReady", "The node is not ready")),
     };
     let problem = match (lost, condition(node, "Ready", "False")) {
+        (Some(lost), _) if lost["reason"] == dhow_health::start::AGENT_STOPPED => problem.stated_in(lost),
         (Some(lost), _) => problem.stated_in(lost).cause("Its agent has stopped reporting."),
         (None, Some(state)) => problem.stated_in(state),
         (None, None) => problem.cause("Its agent has not reported yet."),
@@ -172,6 +173,12 @@ fn abnormal(condition: &Tree) -> Option<Fault> {
             Problem::error("ImageDamaged", "An image on the node is damaged, and cannot be pulled again")
                 .stated_in(condition)
                 .next("Check the node's disk. Let it reach the registry, or push the image again; the node keeps retrying."),
+        ),
+        "DutyFailing" => (
+            "with a failing duty".into(),
+            Problem::warning("DutyFailing", "A duty of the node keeps failing")
+                .stated_in(condition)
+                .next("Remove that cause on the node. Its agent retries, and its log has the details."),
         ),
         _ => (
             format!("with {kind}={status}"),

@@ -26,6 +26,11 @@ nodes are grouped by fault:
   Pod: [{spec: {nodeName: n1}}]
   codes: [NodeNotReady, ClockSkew]
   says: ["2 nodes not ready (n1, n2)", 1 node with a wrong clock (n3)]
+a stopped agent is not reported as silent:
+  Node: [{spec: *range, status: {conditions: [{type: Ready, status: Unknown, reason: AgentStopped, message: The agent was stopped}]}}]
+  codes: [NodeNotReady]
+  says: [The agent was stopped]
+  omits: stopped reporting
 any abnormal condition of a node is shown:
   Node:
     - spec: *range
@@ -234,6 +239,19 @@ a Site's node has stopped a Pod:
   Pod: [{status: {containerStatuses: [{state: {waiting: {reason: WaitingForRoom, message: low on memory}}}]}}]
   codes: [Evicted]
   says: [Low on memory, starts it again]
+a stuck server explains its failed requests:
+  Pod:
+    - status:
+        conditions:
+          - *ready
+          - {type: dhow.dev/Stuck, status: "True", reason: NotServing, message: Container c has computed in `park`}
+          - {type: dhow.dev/WorkFailing, status: "True", reason: RequestsFailing}
+  codes: [Stuck]
+  says: [in `park`, backtrace in the log]
+a worker that computes is only a note:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/Stuck, status: "True", reason: LongComputation, message: in `solve`}]}}]
+  codes: []
+  says: [Computes without a pause, in `solve`]
 a subscriber has lost its broker:
   Pod: [{status: {conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True", message: MQTT topic}]}}]
   codes: [SubscriptionLost]
@@ -263,6 +281,103 @@ a store outside volumes needs a volume's name:
   Pod: [{status: {conditions: [*ready, {type: dhow.dev/FilesOutsideVolumes, status: "True", reason: NoStoreVolume, message: the bucket}]}}]
   codes: []
   says: [a store that ends with the container, the volume name `default`]
+a store outside volumes is a warning beside a claim:
+  Pod:
+    - spec: {volumes: [{name: d, persistentVolumeClaim: {claimName: x}}]}
+      status: {conditions: [*ready, {type: dhow.dev/FilesOutsideVolumes, status: "True", reason: NoStoreVolume, message: the bucket}]}
+    - metadata: {name: files}
+      spec: {volumes: [{name: d, persistentVolumeClaim: {claimName: x}}]}
+      status: {conditions: [*ready, {type: dhow.dev/FilesOutsideVolumes, status: "True", reason: NoVolume}]}
+  codes: [FilesOutsideVolumes]
+  says: ["warning: Pod a/x", rename the volume `d` to `default`]
+a failing duty is one problem, which ends with its condition:
+  Node:
+    - {spec: *range, status: {conditions: [*ready, {type: DutyFailing, status: "True", message: opening Ingress port 80 failed}]}}
+    - {metadata: {name: repaired}, spec: *range, status: {conditions: [*ready]}}
+  Event: [{involvedObject: {kind: Node, name: repaired}, reason: DutyFailed, lastTimestamp: "2026-01-01T11:59:00Z"}]
+  codes: [DutyFailing]
+  says: [Ingress port 80]
+a failover that has succeeded is no problem:
+  PersistentVolumeClaim: [{status: {phase: Bound}}]
+  Event: [{involvedObject: {kind: PersistentVolumeClaim, namespace: a, name: x}, reason: FailedOver, lastTimestamp: "2026-01-01T11:59:00Z"}]
+  codes: []
+a worker that exits with 0 is a note:
+  Deployment: &short [{metadata: {uid: d}}]
+  ReplicaSet: &of_short [{metadata: {name: x-1, uid: r, ownerReferences: [{uid: d, controller: true}]}}]
+  HorizontalPodAutoscaler: &without_metrics
+    - spec: {scaleTargetRef: {kind: Deployment, name: x}}
+      status: {conditions: [{type: ScalingActive, status: "False", reason: FailedGetResourceMetric, message: no metrics}]}
+  Pod:
+    - metadata: &successor {name: x-1-new, labels: {app: x}, creationTimestamp: "2026-01-01T11:59:50Z", ownerReferences: [{uid: r, controller: true}]}
+      status:
+        containerStatuses: [&finishes {name: c, restartCount: 4, state: {waiting: {reason: CrashLoopBackOff}}, lastState: {terminated: {exitCode: 0}}}]
+  codes: []
+  says: [exits with code 0]
+  omits: Crash loop
+a program that exits with 0 is an error behind a Service, or with a port:
+  Service: [{spec: {selector: {app: x}}}]
+  Pod:
+    - {metadata: {labels: {app: x}}, status: {containerStatuses: [*finishes]}}
+    - {metadata: {name: port}, spec: &server {containers: [{name: c, ports: [{containerPort: 80}]}]}, status: {containerStatuses: [*finishes]}}
+  codes: [ExitsAndRestarts, ExitsAndRestarts]
+  omits: Crash loop
+a crash loop explains its autoscaler, and outranks a container that exits with 0:
+  Deployment: *short
+  ReplicaSet: *of_short
+  HorizontalPodAutoscaler: *without_metrics
+  Pod:
+    - metadata: *successor
+      status: {containerStatuses: [*finishes, {name: d, state: {waiting: {reason: CrashLoopBackOff}}, lastState: {terminated: {exitCode: 1}}}]}
+  codes: [ContainerFailed]
+  says: ["affects: HorizontalPodAutoscaler a/x"]
+an autoscaler of working Pods has its own problem:
+  Deployment: &whole [{metadata: {uid: d}, status: {readyReplicas: 1}}]
+  HorizontalPodAutoscaler: *without_metrics
+  codes: [AutoscalerFailed]
+without waves, a failing Pod's error lasts until its replacement is ready:
+  Deployment: *short
+  ReplicaSet: *of_short
+  Pod: &replacement [{metadata: *successor, spec: *server, status: *in_start}]
+  Event: &backed_off
+    - {involvedObject: &gone {kind: Pod, namespace: a, name: x-1-old, uid: old}, reason: BackOff, firstTimestamp: "2026-01-01T11:50:00Z", lastTimestamp: "2026-01-01T11:57:00Z"}
+  codes: [NotReady]
+  says: ["error: Deployment a/x: Not ready again after a failure", "Pod `x-1-old`"]
+so does the error of a Pod that was not ready:
+  Deployment: *short
+  ReplicaSet: *of_short
+  Pod: *replacement
+  Event: [{involvedObject: *gone, reason: Unhealthy, firstTimestamp: "2026-01-01T11:50:00Z", lastTimestamp: "2026-01-01T11:57:00Z"}]
+  codes: [NotReady]
+a replacement has its time after a normal start or an old failure:
+  Deployment: *short
+  ReplicaSet: *of_short
+  Pod: *replacement
+  Event:
+    - {involvedObject: *gone, reason: Unhealthy, firstTimestamp: "2026-01-01T11:58:30Z", lastTimestamp: "2026-01-01T11:59:00Z"}
+    - {metadata: {name: old}, involvedObject: *gone, reason: BackOff, lastTimestamp: "2026-01-01T11:53:00Z"}
+  codes: []
+a replacement has its time while the workload has all its replicas:
+  Deployment: *whole
+  ReplicaSet: *of_short
+  Pod: *replacement
+  Event: *backed_off
+  codes: []
+a second restart gives no new time to a Pod that was overdue:
+  Pod:
+    - metadata: {name: overdue}
+      status:
+        phase: Running
+        conditions: [{type: ContainersReady, status: "False", lastTransitionTime: "2026-01-01T11:50:00Z"}]
+        containerStatuses: &restarted_twice
+          - restartCount: 2
+            state: {running: {startedAt: "2026-01-01T11:59:55Z"}}
+            lastState: {terminated: {reason: AgentStopped, startedAt: "2026-01-01T11:59:40Z", finishedAt: "2026-01-01T11:59:50Z"}}
+    - status:
+        phase: Running
+        conditions: [{type: ContainersReady, status: "False", lastTransitionTime: "2026-01-01T11:59:35Z"}]
+        containerStatuses: *restarted_twice
+  codes: [NotReady]
+  says: [Pod a/overdue]
 only the latest run of a CronJob counts:
   CronJob: [{metadata: {uid: cron}}]
   Job:
@@ -577,6 +692,18 @@ failing work is an error, and names the rollout before it:
           - {type: dhow.dev/WorkFailing, status: "True", reason: RequestsFailing, message: status 500, lastTransitionTime: "2026-01-01T11:51:00Z"}
   codes: [RequestsFailing]
   says: ["error: Deployment a/x", Status 500, "since: 2026-01-01T11:51:00Z", rollout of revision 2, "affects: Service a/x"]
+clients that give up are a warning:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/ServingUnconfirmed, status: "True", reason: ClientsGiveUp, message: about 90%}]}}]
+  codes: [ClientsGiveUp]
+  says: ["warning: Pod a/x: Clients give up waiting", About 90%]
+abandoned requests are a note:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/ServingUnconfirmed, status: "True", reason: RequestsAbandoned, message: about 90%}]}}]
+  codes: []
+  says: [Clients leave before the response ends, About 90%]
+a server of another protocol is not known to work:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/ServingUnconfirmed, status: "True", reason: Unmeasured}]}}]
+  codes: []
+  says: [Its errors are not measured]
 a recent crash outranks its effects:
   Service: *service
   Pod:
@@ -964,3 +1091,44 @@ a server whose optimization failed:
   Pod: [{status: {phase: Running, conditions: [{type: Ready, status: "True"}, {type: dhow.dev/QuickCode, status: "True", reason: OptimizationFailed, message: too large}]}}]
   codes: []
   says: [unoptimized, large, replace the Pod]
+running workloads could not start again:
+  Deployment: [{metadata: {uid: d}, status: &serving {readyReplicas: 1}}]
+  ReplicaSet: [{metadata: {uid: r, ownerReferences: [{uid: d, controller: true}]}, status: *serving}]
+  CronJob: [{metadata: {uid: c}}]
+  startable:
+    workloads:
+      r: {missingImages: ["web:1"]}
+      c: &refused {refusal: violates PodSecurity}
+  codes: [NewPodsRefused, MissingImage]
+  says: ["warning: Deployment a/x", "lacks `web:1`", "warning: CronJob a/x", Pod security level]
+a workload without Pods must be able to start only if an autoscaler can wake it:
+  StatefulSet:
+    - {metadata: {name: asleep, uid: a}, spec: {replicas: 0}}
+    - {metadata: {name: parked, uid: p}, spec: {replicas: 0}}
+    - {metadata: {name: parked-and-starting, uid: s}, spec: {replicas: 1}}
+  CronJob: [{metadata: {name: parked, uid: c}, spec: {suspend: true}}]
+  HorizontalPodAutoscaler: [{spec: {minReplicas: 0, scaleTargetRef: {kind: StatefulSet, name: asleep}}}]
+  startable: {workloads: {a: *refused, p: *refused, s: *refused, c: *refused}}
+  codes: [NewPodsRefused]
+  says: [StatefulSet a/asleep]
+  omits: parked
+a refusal that has happened is reported once:
+  ReplicaSet:
+    - metadata: {uid: r}
+      spec: {replicas: 2}
+      status: {readyReplicas: 1, conditions: [{type: ReplicaFailure, status: "True", message: violates PodSecurity}]}
+  startable: {workloads: {r: *refused}}
+  codes: [PodsRefused]
+workloads that were not examined in time are not taken as healthy:
+  startable: {unchecked: [big]}
+  codes: []
+  says: ["whether workloads could start again: the control node ran out of time in these namespaces: big"]
+images nearly fill their limit:
+  startable:
+    spaces:
+      large: {bytes: 850, bytesMax: 1000, files: 1, filesMax: 100}
+      many: {bytes: 1, bytesMax: 1000, files: 99, filesMax: 100}
+      roomy: {bytes: 849, bytesMax: 1000, files: 84, filesMax: 100}
+  codes: [ImageLimitNear, ImageLimitNear]
+  says: [850 of 1000 bytes, 99 of 100 blobs, "`dhow image remove --unused -n large`"]
+  omits: roomy

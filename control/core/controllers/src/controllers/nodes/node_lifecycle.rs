@@ -9,6 +9,7 @@ use crate::views::{
     ConditionStatus, Node, Pod, evicts_by_condition, is_condition_taint, resource, taints_of_condition,
 };
 use dhow_api::{Tree, meta};
+use dhow_health::start::AGENT_STOPPED;
 use dhow_state::Key;
 use dhow_types::Time;
 use serde_json::json;
@@ -59,6 +60,7 @@ pub(in crate::controllers) fn mark_unknown(ctx: &Ctx<'_>, node: &Node, plan: &mu
     for kind in ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"] {
         let old = condition(&tree, kind).cloned();
         let (reason, message) = match old {
+            Some(_) if node.has_stopped => (AGENT_STOPPED, "The agent was stopped, and has not started again."),
             Some(_) => ("NodeStatusUnknown", "Kubelet stopped posting node status."),
             None => ("NodeStatusNeverUpdated", "Kubelet never posted node status."),
         };
