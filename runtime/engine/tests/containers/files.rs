@@ -33,7 +33,14 @@ async fn a_container_has_so_many_files_open_and_no_more() {
         tools().await.iter().zip(["OutOfMemory", "OutOfMemory", "ErrorCode::InsufficientMemory"])
     {
         let (exit, said) = run(tool, with(dir.path(), &["tool", "open", file]), Net::new().pod(2)).await;
-        assert_eq!((exit.code, said), (0, format!("1024 files, then {error}; again: true\n")));
+        let expected = (0, format!("1024 files, then {error}; again: true\n"));
+        assert_eq!((exit.code, said), expected);
+        for device in ["null", "zero", "stdin", "stdout"] {
+            let path = file.replace("/data/", "/dev/").replace('f', device);
+            let spec = with_scratch(dir.path(), "/dev", spec(&["tool", "open", &path]));
+            let (exit, said) = run(tool, spec, Net::new().pod(2)).await;
+            assert_eq!((exit.code, said), expected, "{path}");
+        }
     }
 }
 

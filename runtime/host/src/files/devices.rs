@@ -118,6 +118,55 @@ impl Device {
     }
 }
 
+/// A stream of a device. It counts as an open file even after its descriptor is closed, as the stream of a file does.
+pub(crate) struct DeviceStream<S> {
+    stream: S,
+    _file: Arc<File>,
+}
+
+impl<S> DeviceStream<S> {
+    pub(crate) fn new(stream: S, file: Arc<File>) -> Box<Self> {
+        Box::new(Self { stream, _file: file })
+    }
+}
+
+#[async_trait::async_trait]
+impl<S: Pollable> Pollable for DeviceStream<S> {
+    async fn ready(&mut self) {
+        self.stream.ready().await;
+    }
+}
+
+#[async_trait::async_trait]
+impl InputStream for DeviceStream<DynInputStream> {
+    fn read(&mut self, size: usize) -> StreamResult<Bytes> {
+        self.stream.read(size)
+    }
+
+    async fn cancel(&mut self) {
+        self.stream.cancel().await;
+    }
+}
+
+#[async_trait::async_trait]
+impl OutputStream for DeviceStream<DynOutputStream> {
+    fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
+        self.stream.write(bytes)
+    }
+
+    fn flush(&mut self) -> StreamResult<()> {
+        self.stream.flush()
+    }
+
+    fn check_write(&mut self) -> StreamResult<usize> {
+        self.stream.check_write()
+    }
+
+    async fn cancel(&mut self) {
+        self.stream.cancel().await;
+    }
+}
+
 struct UntilStop(Arc<StopNotice>);
 
 #[async_trait::async_trait]

@@ -28,6 +28,7 @@ use crate::accounts::file_account::{FileAccount, file_of};
 use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
 use crate::files::Files;
 use crate::files::claims::{Claimed, Claims, flag_of, open_of, times_of};
+use crate::files::devices::DeviceStream;
 use crate::files::handles::Handles;
 use crate::files::reader::FileReader;
 use crate::files::writer::FileWriter;
@@ -357,7 +358,10 @@ impl FilesystemView<'_> {
     /// Returns the stream of a device. It has no timeout, and does not count as use of the disk.
     pub(crate) fn device_input(&mut self, fd: &Resource<Descriptor>) -> FsResult<Option<DynInputStream>> {
         let Some(device) = self.handles.device(fd) else { return Ok(None) };
-        device.input(WasiCliCtxView { ctx: self.cli, table: self.inner.table }, self.stop).map_err(FsError::trap)
+        let file = file_of(self.inner.table.get(fd)?).clone();
+        let cli = WasiCliCtxView { ctx: self.cli, table: self.inner.table };
+        let Some(stream) = device.input(cli, self.stop).map_err(FsError::trap)? else { return Ok(None) };
+        Ok(Some(DeviceStream::new(stream, file)))
     }
 
     /// The same for writing.
@@ -366,7 +370,10 @@ impl FilesystemView<'_> {
             return Ok(None);
         };
         let mode = file.open_mode;
-        device.output(WasiCliCtxView { ctx: self.cli, table: self.inner.table }, mode).map(Some).map_err(FsError::trap)
+        let file = file.file.clone();
+        let cli = WasiCliCtxView { ctx: self.cli, table: self.inner.table };
+        let stream = device.output(cli, mode).map_err(FsError::trap)?;
+        Ok(Some(DeviceStream::new(stream, file)))
     }
 
     fn output(&mut self, fd: Resource<Descriptor>, at: Offset) -> FsResult<Resource<DynOutputStream>> {
