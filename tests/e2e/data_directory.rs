@@ -120,9 +120,9 @@ fn a_device_joins_late_and_starts_offline_with_any_file_damaged() {
             }
             let (device, case) = (boot(&[]), format!("{group:?} with {halves:?} halves left"));
             for file in files.keys() {
-                // Each start rewrites these. Code is not read without its program.
-                let is_unread =
-                    ["lock", "logs", "pods", "compiled"].iter().any(|name| file.starts_with(data.join(name)));
+                // Each start rewrites the first four, and the scrub starts over. Code is not read without its program.
+                let unread = ["lock", "checksums-generation", "logs", "pods", "scrub", "compiled"];
+                let is_unread = unread.iter().any(|name| file.starts_with(data.join(name)));
                 let is_unfinished = file.file_name().unwrap().to_str().unwrap().starts_with('.');
                 let name = file.to_str().unwrap();
                 wait(&format!("the name {name} ({case})"), &|log| is_unread || is_unfinished || log.contains(name));

@@ -79,8 +79,11 @@ fn the_scrub_repairs_images_and_names_the_damage_that_it_cannot_repair() {
     shows(&["status"], "problems: none");
 
     fs::read_dir(data.join("server/registry/blobs")).unwrap().for_each(|blob| damage(&blob.unwrap().path()));
-    let code = entry(&node.join("compiled"));
-    fs::remove_file(&code).and_then(|()| fs::write(&code, "damaged")).unwrap();
+    // Only one of the files is the running program's.
+    let compiled: Vec<_> = fs::read_dir(node.join("compiled")).unwrap().map(|entry| entry.unwrap().path()).collect();
+    for code in compiled.iter().filter(|path| path.extension().is_some_and(|extension| extension == "cwasm")) {
+        fs::remove_file(code).and_then(|()| fs::write(code, "damaged")).unwrap();
+    }
     for file in [menu, entry(&node.join("snapshots")).join("day"), entry(&node.join("volumes")).join("day")] {
         damage(&file);
     }
