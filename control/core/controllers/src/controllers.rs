@@ -21,6 +21,7 @@ pub(crate) use scaling::autoscaler::{Memories, Memory, called_service};
 pub(crate) use scaling::node_groups::NodeGroupMemory;
 pub use storage::snapshots::content::NO_SNAPSHOT;
 pub use storage::snapshots::data::VolumeData;
+pub use workloads::next_object::{NextObject, next_object};
 pub use workloads::spin_app::spin_app_definition;
 
 use crate::plan::Controller;
@@ -65,6 +66,7 @@ pub(crate) static CONTROLLERS: &[Controller] = &[
     storage::replication::CONTROLLER,
     storage::set_aside::CONTROLLER,
     network::ingress::CONTROLLER,
+    network::ingress_class::CONTROLLER,
     network::load_balancer::CONTROLLER,
     network::gateway::CONTROLLER,
     network::acme::CONTROLLER,

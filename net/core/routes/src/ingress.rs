@@ -2,6 +2,7 @@
 
 use crate::annotations::{Annotations, PREFIX};
 use crate::budget::ENTRY_BYTES;
+use crate::global_guards::{GlobalGuard, Override};
 use crate::guards::Closes;
 use crate::host_wide::HostSettings;
 use crate::owners::{CHALLENGES, Claimant, HOSTS_SINCE, Usage, User};
@@ -29,27 +30,43 @@ const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 /// The classes whose Ingresses are served here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IngressClasses {
-    own: Vec<String>,
-    takes_unnamed: bool,
+    own: Vec<Class>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Class {
+    name: String,
+    is_default: bool,
+    guards: Vec<GlobalGuard>,
 }
 
 impl IngressClasses {
     /// From all IngressClasses.
     pub fn read<'a>(classes: impl IntoIterator<Item = &'a Tree>) -> Self {
-        let mut found = Self::default();
-        for class in classes.into_iter().filter(|class| meta::text(class, "spec.controller") == CONTROLLER) {
-            found.takes_unnamed |= meta::annotation(class, IS_DEFAULT) == Some("true");
-            found.own.push(meta::name(class).to_owned());
-        }
-        found
+        let own = classes.into_iter().filter(|class| meta::text(class, "spec.controller") == CONTROLLER);
+        let read = |class: &Tree| Class {
+            name: meta::name(class).to_owned(),
+            is_default: meta::annotation(class, IS_DEFAULT) == Some("true"),
+            guards: GlobalGuard::recorded(class),
+        };
+        Self { own: own.map(read).collect() }
     }
 
     /// Whether an Ingress is served here.
     pub fn have(&self, ingress: &Ingress) -> bool {
-        match &ingress.class {
-            Some(class) => self.own.contains(class),
-            None => self.takes_unnamed,
-        }
+        self.of(ingress).next().is_some()
+    }
+
+    /// Lists the guards of its class that close an Ingress.
+    pub fn guards<'a>(&'a self, ingress: &'a Ingress) -> impl Iterator<Item = &'a GlobalGuard> {
+        let is_overridden =
+            |guard: &GlobalGuard| guard.overridden_by().is_some_and(|it| ingress.overrides.contains(&it));
+        let all = self.of(ingress).flat_map(|class| &class.guards);
+        all.filter(move |guard| !is_overridden(guard) && ingress.needs_guards())
+    }
+
+    fn of<'a>(&'a self, ingress: &'a Ingress) -> impl Iterator<Item = &'a Class> {
+        self.own.iter().filter(|class| ingress.class.as_ref().map_or(class.is_default, |name| *name == class.name))
     }
 }
 
@@ -101,6 +118,7 @@ pub struct Ingress {
     /// The resources that it needs.
     pub cost: Cost,
     closes: Closes,
+    overrides: Vec<Override>,
     /// The verification of clients, for all paths that its namespace has on its hosts.
     pub(crate) client_check: Option<Arc<ClientCheck>>,
     pub(crate) host_settings: HostSettings,
@@ -145,6 +163,7 @@ impl Ingress {
             host_claims: Vec::new(),
             cost: Cost { patterns: 0, bytes },
             closes: annotations.closes,
+            overrides: Override::read(tree, &annotations.policy),
             client_check: annotations.policy.client_check.clone().filter(|_| annotations.canary.is_none()),
             host_settings: HostSettings::default(),
             routed: BTreeSet::new(),
@@ -334,6 +353,15 @@ impl Ingress {
     pub fn has_same_claims(&self, other: &Ingress) -> bool {
         (&self.class, &self.host_claims, &self.claims, self.closes)
             == (&other.class, &other.host_claims, &other.claims, other.closes)
+    }
+
+    /// A canary has the guards of its main Ingress, and ACME challenges must reach cert-manager's solver.
+    fn needs_guards(&self) -> bool {
+        let is_challenge = |path: &Path| {
+            let below = path.text().strip_prefix(CHALLENGES);
+            !matches!(path, Path::Pattern { .. }) && below.is_some_and(|rest| rest.starts_with('/'))
+        };
+        self.drafts.iter().any(|draft| draft.rule.canaries.is_empty() && !is_challenge(&draft.rule.path))
     }
 
     /// Whether it closes the other Ingresses of its namespace and hosts.

@@ -254,13 +254,16 @@ impl Objects {
             checks.extend(ingress.drafts.iter().map(|draft| ((&*ingress.name.namespace, &draft.host), check)));
         }
         let host_wide = HostWide::new(&served, owners);
+        let classes = IngressClasses::read(self.classes.values());
         let mut budgets = Budgets::default();
         for ingress in &served {
             builder.listen(Frontend::tcp(HTTP), false);
             builder.listen(Frontend::tcp(HTTPS), true);
             let namespace = &*ingress.name.namespace;
+            let has_global_guard = classes.guards(ingress).next().is_some();
             if budgets.charge(namespace, ingress.cost).is_err() {
-                add_over_budget(builder, &host_wide, ingress);
+                let guarded = ingress.drafts.iter().filter(|draft| has_global_guard || draft.rule.policy.is_guarded());
+                add_over_budget(builder, &host_wide, ingress, guarded);
                 continue;
             }
             for certificate in &ingress.certificates {
@@ -299,7 +302,8 @@ impl Objects {
                 if let Some(auth) = draft.rule.policy.auth.as_ref().filter(|auth| !auth.secret.name.is_empty()) {
                     built.passwords.entry(auth.secret.clone()).or_insert_with(|| owner(ingress));
                 }
-                match draft.rule.canaries.is_empty() && closed.contains(&(namespace, &draft.host)) {
+                let is_closed = has_global_guard || closed.contains(&(namespace, &draft.host));
+                match draft.rule.canaries.is_empty() && is_closed {
                     true => host_wide.add(builder, ingress, &draft.closed()),
                     false => host_wide.add(builder, ingress, &draft),
                 }
@@ -338,9 +342,13 @@ impl Objects {
 }
 
 /// Closes the guarded paths of an Ingress that is not served, so that their requests reach no open route.
-fn add_over_budget(builder: &mut Builder, host_wide: &HostWide<'_>, ingress: &Ingress) {
-    for draft in ingress.drafts.iter().filter(|draft| draft.rule.policy.is_guarded() && draft.rule.canaries.is_empty())
-    {
+fn add_over_budget<'a>(
+    builder: &mut Builder,
+    host_wide: &HostWide<'_>,
+    ingress: &Ingress,
+    guarded: impl Iterator<Item = &'a Draft>,
+) {
+    for draft in guarded.filter(|draft| draft.rule.canaries.is_empty()) {
         let mut closed = draft.closed();
         if let Path::Pattern { text, .. } = &draft.rule.path {
             closed.rule.path = Path::superset(text);

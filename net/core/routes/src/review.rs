@@ -2,7 +2,7 @@
 
 use crate::gateway::{AssumeResolved, Gateway, ParentKind, Route};
 use crate::owners::{Claimant, HOSTS_SINCE};
-use crate::{Cost, Host, HostSet, Ingress, IngressClasses, Kind, ObjectName, Objects, Problem};
+use crate::{Cost, GlobalGuard, Host, HostSet, Ingress, IngressClasses, Kind, ObjectName, Objects, Problem};
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
 use std::collections::BTreeMap;
@@ -66,7 +66,9 @@ impl Objects {
                 .collect();
         };
         let mut problems = ingress.problems.clone();
-        if IngressClasses::read(self.classes.values()).have(ingress) {
+        let classes = IngressClasses::read(self.classes.values());
+        if classes.have(ingress) {
+            problems.splice(..0, classes.guards(ingress).map(GlobalGuard::problem));
             problems.extend(ingress.conflicts(&self.served_ingresses(), &owners));
         } else {
             problems.retain(|problem| problem.is_refusal);

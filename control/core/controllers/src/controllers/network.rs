@@ -9,6 +9,7 @@ pub(super) mod gateway;
 mod gateway_addresses;
 mod hosts;
 pub(super) mod ingress;
+pub(super) mod ingress_class;
 mod ingress_nodes;
 pub(super) mod load_balancer;
 mod ports;

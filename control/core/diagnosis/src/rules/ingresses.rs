@@ -72,6 +72,9 @@ fn explain(cluster: &Snapshot, reason: &'static str) -> Option<Problem> {
         "MissingService" if cluster.gap("Service").is_some() => return None,
         "MissingService" => Problem::error(reason, "A backend does not exist")
             .next("Correct the backend's name and port, or create the Service in the Ingress's namespace."),
+        "GlobalGuard" => Problem::error(reason, "All requests are denied").next(
+            "Give each Ingress of the class its own access restrictions. Then remove the key from the ConfigMap.",
+        ),
         "HostTaken" | "PathTaken" => Problem::error("RouteConflict", "Another object has its host or path")
             .next("Use another host or path, or remove it from the older object."),
         _ => Problem::error("InvalidRoute", "A part of the Ingress is not in effect")

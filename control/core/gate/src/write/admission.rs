@@ -30,7 +30,7 @@ use dhow_api::kinds::{self, DEFINITIONS, Kind};
 use dhow_api::status::ApiError;
 use dhow_state::Op;
 use dhow_types::Rng;
-use network::{external_ips, passwords, pod_ranges, ports, ranges, routes, service};
+use network::{external_ips, ingress_class, passwords, pod_ranges, ports, ranges, routes, service};
 use pods::{images, pod, pod_security};
 use volumes::{last_copy, placement, replication, storage};
 
@@ -109,6 +109,12 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &[replication::VOLUMES], admit: replication::admit_volume, ..NOTHING },
     Plugin { resources: &[replication::VOLUMES], admit: storage::keep_protection, ..NOTHING },
     Plugin { resources: &["ingresses.networking.k8s.io"], default: classes::set_ingress_class, ..NOTHING },
+    Plugin {
+        resources: &["ingressclasses.networking.k8s.io"],
+        default: ingress_class::record_guards,
+        admit: ingress_class::admit,
+        ..NOTHING
+    },
     Plugin { resources: &[ports::RESOURCES[2]], default: ports::attach, ..NOTHING },
     Plugin {
         resources: routes::RESOURCES,

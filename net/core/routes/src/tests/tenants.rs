@@ -348,3 +348,40 @@ fn the_wildcard_of_a_listener_has_its_certificate_for_several_labels() {
         [1, 0]
     );
 }
+
+#[test]
+fn a_guard_in_the_config_map_of_ingress_nginx_closes_the_ingresses_that_do_not_override_it() {
+    let (auth, allow) = (("global-auth-url", "http://sso/check"), ("whitelist-source-range", "10.0.0.0/8"));
+    for (data, annotations, expected) in [
+        (&[auth][..], &[][..], "Closed"),
+        (&[auth], &[("auth-url", "http://sso/check")], "a"),
+        (&[auth], &[("auth-url", "")], "Closed"),
+        (&[auth], &[("enable-global-auth", "false")], "a"),
+        (&[auth], &[("enable-global-auth", "no")], "Closed"),
+        (&[auth, allow], &[allow], "Closed"),
+        (&[allow], &[("allowlist-source-range", "192.0.2.0/24")], "a"),
+        (&[allow], &[("whitelist-source-range", ",")], "Closed"),
+        (&[("denylist-source-range", "10.0.0.1")], &[allow], "Closed"),
+        (&[("denylist-source-range", "10.0.0.1")], &[("denylist-source-range", "10.0.0.1")], "a"),
+        (&[("block-cidrs", "10.0.0.1")], &[("denylist-source-range", "10.0.0.1")], "Closed"),
+        (&[("location-snippet", "deny all;")], &[], "Closed"),
+        (&[("enable-modsecurity", "true")], &[], "Closed"),
+        (&[("enable-modsecurity", "true")], &[("enable-modsecurity", "false")], "a"),
+        (&[("enable-modsecurity", "false"), ("global-auth-url", " "), ("allow-snippet-annotations", "true")], &[], "a"),
+    ] {
+        let data: Tree = data.iter().copied().collect();
+        let mut class = json!({"metadata": {"name": "nginx"}, "spec": {"controller": crate::CONTROLLER}});
+        crate::GlobalGuard::record(&mut class, &[json!({"metadata": {"namespace": "n", "name": "c"}, "data": data})]);
+        let adopted =
+            |url, annotations| with(ingress("a", url, annotations), "/spec", "ingressClassName", json!("nginx"));
+        let challenge = "x.y/.well-known/acme-challenge/t";
+        let table = table(&[
+            (Kind::IngressClass, class),
+            adopted("x.y/admin", annotations),
+            ingress("b", "x.y/", &[]),
+            adopted(challenge, &[]),
+        ]);
+        let answers = ["x.y/admin", "x.y/", challenge].map(|url| answer(&table, url));
+        assert_eq!(answers, [expected, "b", "a"], "{data} {annotations:?}");
+    }
+}

@@ -8,7 +8,7 @@ use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Ingress, Issuer, Node, Service, resource};
 use dhow_api::{Tree, meta};
 use dhow_net_types::Proto;
-use dhow_routes::{Budgets, IngressClasses, PortRef, Problem, REPORTED_MAX, Upstream};
+use dhow_routes::{Budgets, GlobalGuard, IngressClasses, PortRef, Problem, REPORTED_MAX, Upstream};
 use dhow_state::Key;
 use dhow_types::ColdSort;
 use serde_json::json;
@@ -61,7 +61,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         return plan;
     }
     let mut tree = ingress.object.tree();
-    let wanted = Tree::from(addresses(ctx.cache));
+    let wanted = Tree::from(addresses(ctx.cache, ingress));
     let known = meta::at(&tree, "status.loadBalancer.ingress").cloned().unwrap_or_else(|| json!([]));
     if known != wanted {
         meta::set(&mut tree, "status.loadBalancer.ingress", wanted);
@@ -79,7 +79,9 @@ pub(crate) fn warnings(cache: &Cache, classes: &IngressClasses, ingress: &Ingres
     let (related, owners) = hosts::related(cache, &ingress.routes.hosts);
     let conflicts = ingress.routes.conflicts(&related, &owners);
     let over_budget = charge(cache, classes, ingress).err();
-    for problem in over_budget.iter().chain(&ingress.routes.problems).chain(&conflicts).take(REPORTED_MAX) {
+    let guards: Vec<Problem> = classes.guards(&ingress.routes).map(GlobalGuard::problem).collect();
+    let problems = over_budget.iter().chain(&guards).chain(&ingress.routes.problems).chain(&conflicts);
+    for problem in problems.take(REPORTED_MAX) {
         notes.push(Note::warning(&ingress.object, problem.reason, problem.message.clone()));
     }
     if acme::is_built_in(ingress.issuer, cache) {
@@ -115,10 +117,12 @@ fn charge(cache: &Cache, classes: &IngressClasses, ingress: &Ingress) -> Result<
     budgets.charge(namespace, own.cost)
 }
 
-/// Where the nodes listen, in the form of `status.loadBalancer.ingress`.
-fn addresses(cache: &Cache) -> Vec<Tree> {
+/// Returns `status.loadBalancer.ingress`. It omits a node that cannot open the port on which the Ingress answers.
+fn addresses(cache: &Cache, ingress: &Ingress) -> Vec<Tree> {
+    let [http, https] = PORTS;
+    let needed = if ingress.routes.certificates.is_empty() { http } else { https };
     let mut entries: Vec<Tree> = Vec::new();
-    for node in ingress_nodes::serving(cache) {
+    for node in ingress_nodes::serving(cache).filter(|node| node.ingress_ports.get(needed, Proto::Tcp) != Some(0)) {
         let open = PORTS.iter().filter_map(|port| node.ingress_ports.get(*port, Proto::Tcp)).filter(|port| *port != 0);
         let open: Vec<Tree> = open.map(|port| json!({"port": port, "protocol": "TCP"})).collect();
         for address in node.addresses().filter(|_| !open.is_empty()) {

@@ -194,3 +194,35 @@ fn an_ingress_and_an_expensive_hash_are_not_brought_together() {
     cluster.create("secrets", secret("users", 14)).unwrap();
     assert!(refusal(cluster.update("secrets", "users", secret("users", 15))).contains("cost above 14"));
 }
+
+#[test]
+fn a_class_records_the_guards_of_ingress_nginx_and_not_those_of_a_team() {
+    const CLASSES: &str = "ingressclasses.networking.k8s.io";
+    let named = json!({"kind": "ConfigMap", "scope": "Namespace", "namespace": "shop", "name": "settings"});
+    for (class, parameters, place, counts) in [
+        ("nginx", Tree::Null, "ingress-nginx/settings", true),
+        ("nginx-internal", Tree::Null, "kube-system/rke2-ingress-nginx-controller", true),
+        ("public", named.clone(), "shop/settings", true),
+        ("nginx", named, "shop/other", false),
+        ("nginx", Tree::Null, "shop/ingress-nginx-controller", false),
+        ("nginx", Tree::Null, "kube-system/settings", false),
+        ("traefik", Tree::Null, "ingress-nginx/settings", false),
+    ] {
+        let mut cluster = cluster();
+        let (namespace, name) = place.split_once('/').unwrap();
+        if cluster.state.get(&Key::new("namespaces", "", namespace)).is_none() {
+            cluster.create("namespaces", json!({"metadata": {"name": namespace}})).unwrap();
+        }
+        let metadata =
+            json!({"namespace": namespace, "name": name, "labels": {"app.kubernetes.io/name": "ingress-nginx"}});
+        cluster.create("configmaps", json!({"metadata": metadata, "data": {"global-auth-url": "http://sso"}})).unwrap();
+        let spec = json!({"controller": dhow_routes::CONTROLLER, "parameters": parameters});
+        cluster.create(CLASSES, json!({"metadata": {"name": class}, "spec": spec})).unwrap();
+        let forged = json!({"metadata": {"annotations": {dhow_routes::GLOBAL_GUARDS: "plugins=a/b"}}});
+        let stored = cluster.merge(CLASSES, class, forged).unwrap();
+        let expected = counts.then(|| format!("global-auth-url={place}"));
+        assert_eq!(meta::annotation(&stored, dhow_routes::GLOBAL_GUARDS), expected.as_deref(), "{class} {place}");
+        let said = verdict(&mut cluster, with(ingress("new", "new.test/", &[]), "spec.ingressClassName", json!(class)));
+        assert_eq!(said.contains("all requests are denied"), counts, "{class} {place}: {said}");
+    }
+}
