@@ -485,6 +485,7 @@ fn each_build_names_the_same_ignored_files() {
     for (script, omitted, noted) in [
         ("site .; ignore a/; add k.pem", "k.pem", ""),
         ("site .; ignore 'a/**'; add k.pem", "k.pem", ""),
+        ("site .; ignore a/; echo k.key >../.git/info/exclude; add k.key", "k.key", ""),
         ("site . 'echo >k.pem'", "k.pem", ""),
         ("site .; ignore web/; add web/a.wasm", "web/a.wasm", ""),
         // Only a folder that is published has its ignored files named.

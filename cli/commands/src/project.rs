@@ -2,6 +2,7 @@
 
 pub(crate) mod application;
 pub(crate) mod build;
+mod git;
 pub(crate) mod host_ports;
 mod ignored;
 pub(crate) mod image;
@@ -85,7 +86,7 @@ impl Project {
         }
         for Component { name, directory, .. } in &project.components {
             let is_plain = ![SETTINGS, LOCK].iter().any(|file| directory.join(file).exists());
-            if is_plain && matches!(application::examine(directory, |found| found.framework), Ok(Ok(Some(_)))) {
+            if is_plain && matches!(application::examine(directory, |found| found.needs_adapter()), Ok(Ok(true))) {
                 output::note(format!(
                     "warning: `{name}` looks like a server, which gets no requests before `dhow init`"
                 ));

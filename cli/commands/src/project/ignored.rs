@@ -1,6 +1,6 @@
 //! Finds the files that Git ignores, and keeps them out of an image. [`Packing`] has the rule.
 
-use super::{DEPTH_MAX, with_gitignore};
+use super::{DEPTH_MAX, git, with_gitignore};
 use crate::output;
 use dhow_cli_core::project::ignore::Rules;
 use dhow_languages::packing::{Packer, Packing, WITHHELD};
@@ -8,11 +8,8 @@ use dhow_languages::recipe::BUILD_DIRECTORY;
 use dhow_languages::templates::File;
 use dhow_languages::tools::Toolchain;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// A cache in the build directory, in the format of [`WITHHELD`]: the products that the last build packed. They remain
 /// products until they change, because a tool such as `make` does not write them again.
@@ -33,11 +30,8 @@ pub(super) struct Ignored<'a> {
 
 impl<'a> Ignored<'a> {
     pub(super) fn find(directory: &'a Path, packing: Packing) -> Self {
-        let mut listing = Listing { packing, ..Listing::default() };
-        if !listing.packing.is_empty() {
-            listing.add_repository(directory, Path::new(""));
-        }
-        let Listing { packing, sources, ignored, mut links } = listing;
+        let listing = if packing.is_empty() { Listing::default() } else { Listing::of(directory, &packing) };
+        let Listing { sources, ignored, mut links } = listing;
         let mut withheld = BTreeSet::from_iter(packing.withheld(&sources, ignored.clone()));
         links.retain(|link| resolve(directory, link).is_some_and(|it| withheld.contains(&it)) && !packing.names(link));
         withheld.extend(links.iter().cloned());
@@ -111,82 +105,93 @@ fn is_of_tool(folder: &Path) -> bool {
 
 #[derive(Default)]
 struct Listing {
-    packing: Packing,
     sources: BTreeSet<PathBuf>,
     ignored: Vec<PathBuf>,
     links: Vec<PathBuf>,
 }
 
-/// Decides which entries of a folder are ignored.
-enum Filter<'a> {
-    /// All that Git has not listed. Only Git knows tracked files and the user's own rules.
-    Git(&'a BTreeSet<PathBuf>),
-    Rules(Rules),
-    All,
+/// The settings that stay the same throughout one repository.
+#[derive(Clone, Copy)]
+struct Walk<'a> {
+    directory: &'a Path,
+    packing: &'a Packing,
+    tracked: &'a BTreeSet<PathBuf>,
+    /// Whether a repository manages the component. If none does, its rules also apply in the repositories within it.
+    is_managed: bool,
 }
 
 impl Listing {
-    /// Adds the component, or a repository within it.
-    fn add_repository(&mut self, folder: &Path, relative: &Path) {
-        match ask_git(folder) {
-            // The whole folder is ignored, so Git says nothing about its files.
-            Some(listed) if listed.is_empty() => {
-                self.add(folder, relative, Filter::Rules(inherited_rules(folder).sparing(folder)))
-            }
-            Some(listed) => self.add(folder, relative, Filter::Git(&listed)),
-            None => self.add(folder, relative, Filter::Rules(inherited_rules(folder))),
+    /// Applies all of Git's sources of rules, also outside a repository. If they ignore the whole component, the rules
+    /// that do so say nothing about its files, and are dropped.
+    fn of(directory: &Path, packing: &Packing) -> Self {
+        let top = directory.ancestors().find(|folder| git::is_top(folder));
+        let tracked = git::tracked(directory);
+        let walk = Walk { directory, packing, tracked: &tracked, is_managed: top.is_some() };
+        let mut rules = git::with_excludes(Rules::NONE, top.unwrap_or(directory));
+        let mut is_ignored = false;
+        let mut above = folders_above(directory, directory).into_iter().peekable();
+        while let Some(parent) = above.next() {
+            rules = git::with_folder(rules, parent);
+            is_ignored |= rules.ignores(above.peek().unwrap_or(&directory), true);
         }
+        let mut listing = Self::default();
+        listing.add(walk, Path::new(""), (!is_ignored).then(|| rules.clone()));
+        if listing.sources.is_empty() && tracked.is_empty() {
+            listing = Self::default();
+            listing.add(Walk { is_managed: false, ..walk }, Path::new(""), Some(rules.sparing(directory)));
+        }
+        listing
     }
 
-    fn add(&mut self, folder: &Path, relative: &Path, mut filter: Filter<'_>) {
-        if let Filter::Rules(rules) = filter {
-            filter = Filter::Rules(with_gitignore(rules, folder));
-        }
+    /// Adds a folder. `rules` is `None` if it is ignored, because no rule can take that back for its files.
+    fn add(&mut self, walk: Walk<'_>, relative: &Path, rules: Option<Rules>) {
+        let folder = walk.directory.join(relative);
+        let rules = rules.map(|rules| git::with_folder(rules, &folder));
         // No build can pack a folder that cannot be read.
         for entry in folder.read_dir().into_iter().flatten().flatten() {
-            let (path, relative) = (entry.path(), relative.join(entry.file_name()));
+            let path = entry.path();
+            let relative = relative.join(entry.file_name());
             let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
             self.links.extend(entry.file_type().is_ok_and(|kind| kind.is_symlink()).then(|| relative.clone()));
-            let is_ignored = match &filter {
-                Filter::Git(listed) => !listed.contains(&path),
-                Filter::Rules(rules) => rules.ignores(&path, is_folder),
-                Filter::All => true,
-            };
-            match &filter {
-                _ if !is_folder && is_ignored => self.ignored.push(relative),
-                _ if !is_folder => self.sources.extend([relative]),
-                _ if path.ends_with(".git") || path.ends_with(BUILD_DIRECTORY) => {}
-                _ if is_of_tool(&path) && !self.packing.covers(&relative) => {}
-                // The only folders that Git lists are other repositories.
-                Filter::Git(_) if !is_ignored => self.add_repository(&path, &relative),
-                Filter::Git(listed) => self.add(&path, &relative, Filter::Git(listed)),
-                Filter::Rules(rules) if !is_ignored => self.add(&path, &relative, Filter::Rules(rules.clone())),
-                Filter::Rules(_) | Filter::All => self.add(&path, &relative, Filter::All),
+            let inner = rules.as_ref().filter(|rules| !rules.ignores(&path, is_folder) && !path.ends_with(".git"));
+            let is_source = inner.is_some() || walk.tracked.contains(&path);
+            match is_folder {
+                false if is_source => self.sources.extend([relative]),
+                false => self.ignored.push(relative),
+                true if path.ends_with(".git") || path.ends_with(BUILD_DIRECTORY) => {}
+                true if is_of_tool(&path) && !walk.packing.covers(&relative) => {}
+                true if is_source && git::is_top(&path) && !walk.tracks_files_in(&path) => {
+                    let outer = inner.filter(|_| !walk.is_managed).cloned().unwrap_or(Rules::NONE);
+                    let tracked = &git::tracked(&path);
+                    self.add(Walk { tracked, ..walk }, &relative, Some(git::with_excludes(outer, &path)));
+                }
+                true => self.add(walk, &relative, inner.cloned()),
             }
         }
     }
 }
 
-/// Lists the files that are not ignored. Returns `None` without Git or a repository.
-fn ask_git(folder: &Path) -> Option<BTreeSet<PathBuf>> {
-    let mut git = Command::new("git");
-    git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).current_dir(folder);
-    // In a hook, these would make Git take the folder for the top of the repository.
-    git.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
-    let listed = git.output().ok().filter(|output| output.status.success())?.stdout;
-    let names = listed.split(|byte| *byte == 0).filter(|name| !matches!(*name, b"" | b"./"));
-    Some(names.map(|name| folder.join(OsStr::from_bytes(name))).collect())
+impl Walk<'_> {
+    /// Git treats such a folder as an ordinary one, even if it has a repository of its own.
+    fn tracks_files_in(&self, folder: &Path) -> bool {
+        let mut later = self.tracked.range(folder.to_owned()..).filter(|file| *file != folder);
+        later.next().is_some_and(|file| file.starts_with(folder))
+    }
 }
 
-/// Adds the `.gitignore` files above a path in `folder`, up to the top of the repository or else of a project.
+/// Adds the `.gitignore` files above a path in `folder`.
 pub(super) fn rules_at(rules: Rules, folder: &Path, path: &Path) -> Rules {
-    let depth = folder.ancestors().position(|it| it.join(".git").exists()).unwrap_or(DEPTH_MAX);
-    let top = folder.ancestors().take(depth + 1).last().unwrap_or(folder);
-    let parents: Vec<&Path> = path.ancestors().skip(1).take_while(|it| it.starts_with(top)).collect();
-    parents.into_iter().rev().fold(rules, with_gitignore)
+    folders_above(folder, path).into_iter().fold(rules, with_gitignore)
 }
 
-fn inherited_rules(folder: &Path) -> Rules {
-    let rules = rules_at(Rules::NONE, folder, folder);
-    if rules.ignores(folder, true) { rules.sparing(folder) } else { rules }
+/// Lists the folders above a path in `folder`, from the top of the repository or else of a project.
+fn folders_above<'a>(folder: &Path, path: &'a Path) -> Vec<&'a Path> {
+    let depth = folder.ancestors().position(git::is_top).unwrap_or(DEPTH_MAX);
+    let top = folder.ancestors().take(depth + 1).last().unwrap_or(folder);
+    let mut parents: Vec<&Path> = path.ancestors().skip(1).take_while(|it| it.starts_with(top)).collect();
+    parents.reverse();
+    parents
 }
+
+#[cfg(test)]
+mod tests;
