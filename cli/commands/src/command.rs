@@ -92,7 +92,14 @@ pub(crate) fn complete(command: Command) -> Command {
     #[cfg(feature = "control")]
     let command = tasks::group(command.mut_subcommands(common_options).mut_subcommands(with_synonyms))
         .mut_args(|arg| arg.help_heading("Cluster options"));
-    command.mut_subcommand("agent", |agent| agent.after_help(ENVIRONMENT))
+    hide_env_values(command.mut_subcommand("agent", |agent| agent.after_help(ENVIRONMENT)))
+}
+
+/// Makes the help name each option's environment variable without its value, which may be a secret.
+fn hide_env_values(command: Command) -> Command {
+    command
+        .mut_args(|arg| if arg.get_env().is_some() { arg.hide_env_values(true) } else { arg })
+        .mut_subcommands(hide_env_values)
 }
 
 /// The command line for parsing, whose help omits the rarer options of servers. The reference and the manual have all.

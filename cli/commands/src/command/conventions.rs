@@ -45,6 +45,20 @@ fn every_command_is_in_one_group_of_the_help() {
 }
 
 #[test]
+fn no_help_prints_the_value_of_an_environment_variable() {
+    let mut pending = vec![super::complete(Cli::command()), super::with_short_help()];
+    let mut variables = Vec::new();
+    while let Some(command) = pending.pop() {
+        pending.extend(command.get_subcommands().cloned());
+        for arg in command.get_arguments().filter(|arg| arg.get_env().is_some()) {
+            assert!(arg.is_hide_env_values_set(), "{} {}", command.get_name(), arg.get_id());
+            variables.extend(arg.get_env().map(ToOwned::to_owned));
+        }
+    }
+    assert!(variables.iter().any(|name| name == "DHOW_TOKEN"), "{variables:?}");
+}
+
+#[test]
 fn long_lists_of_options_have_headings() {
     for (name, command) in commands() {
         let mut counts = BTreeMap::<_, usize>::new();
