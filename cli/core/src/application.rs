@@ -120,7 +120,10 @@ impl<'a> Application<'a> {
         let mut found: Vec<_> = used.into_iter().map(|(language, it)| Self::new(folder, language, it, entry)).collect();
         let others = ALL.iter().filter(|it| it.applications.is_none()).filter_map(|it| Some(it.project?.0));
         let is_marked = OWN_BUILDS.into_iter().chain(others).any(|file| has(&file));
-        let has_own_build = |it: &Self| it.first(&it.rules.own_build).is_some();
+        let has_own_build = |it: &Self| {
+            it.first(&it.rules.own_build).is_some()
+                || (it.first(&it.rules.plain_entry).is_some() && !it.is_plain_server())
+        };
         if entry.is_none() && (settings.is_some() || is_marked || found.iter().any(has_own_build)) {
             return Err(Unrecognized::OwnBuild);
         }
@@ -185,6 +188,16 @@ impl<'a> Application<'a> {
         this
     }
 
+    /// Checks for a server that gets no requests without `[app]`.
+    pub fn needs_adapter(&self) -> bool {
+        self.framework.is_some() && !self.is_plain_server()
+    }
+
+    /// Checks for a server that builds without `[app]`, so that it needs only manifests.
+    fn is_plain_server(&self) -> bool {
+        self.framework.is_some() && self.first(&self.rules.plain_entry).is_some_and(|hit| Some(hit.value) == self.entry)
+    }
+
     /// The advice for an application whose entry was not found.
     pub fn entry_advice(&self) -> String {
         format!(
@@ -227,7 +240,10 @@ impl<'a> Application<'a> {
             migration: migration.as_ref().map(|hit| hit.value.as_str()),
         };
         // JSON's strings and lists are valid in TOML.
-        let mut text = format!("name = {}\n\n[app]\nentry = {}\n", json!(self.name), json!(entry));
+        let mut text = format!("name = {}\n", json!(self.name));
+        if !self.is_plain_server() || !include.is_empty() {
+            text.push_str(&format!("\n[app]\nentry = {}\n", json!(entry)));
+        }
         let script = needs.migration.and_then(|command| command.strip_prefix(self.support.command_prefix?));
         text.extend(script.map(|script| format!("commands = {}\n", json!([script]))));
         text.extend((!include.is_empty()).then(|| format!("include = {}\n", json!(include))));

@@ -14,6 +14,8 @@ pub(super) struct Rules {
     pub(super) entry_is: String,
     /// Signs of a toolchain for WebAssembly, or of a copied adapter.
     pub(super) own_build: Vec<Rule>,
+    /// Signs that the program needs no adapter. The value is the entry that a build without `[app]` compiles.
+    pub(super) plain_entry: Vec<Rule>,
     pub(super) name: Vec<Rule>,
     pub(super) entry: Vec<Rule>,
     pub(super) framework: Vec<Rule>,

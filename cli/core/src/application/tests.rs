@@ -380,6 +380,21 @@ fn other_projects_are_left_alone() {
 }
 
 #[test]
+fn a_rust_server_without_tokio_gets_manifests_and_no_adapter() {
+    let (cargo, server) = (("Cargo.toml", "name = \"shop\""), "let listener = TcpListener::bind(\"0.0.0.0:81\");");
+    let files = [cargo, ("src/main.rs", server)];
+    let adoption = adopt(&files);
+    assert_eq!(adoption.settings.text, "name = \"shop\"\n");
+    assert!(adoption.manifests[0].text.contains("readinessProbe") && adoption.manifests[0].text.contains("81"));
+    assert_eq!(examine(&files, |found| found.needs_adapter()), Ok(false));
+    // Only `[app]` packs files.
+    let reading = format!("{server}\nfs::read(\"page.html\")");
+    let settings = adopt(&[cargo, ("src/main.rs", &reading), ("page.html", "")]).settings.text;
+    assert!(settings.contains("[app]\nentry = \"src/main.rs\"\ninclude = [\"page.html\"]"), "{settings}");
+    assert_eq!(examine(&[cargo, ("src/bin/b.rs", server)], |_| ()), Err(Unrecognized::OwnBuild));
+}
+
+#[test]
 fn only_the_files_of_the_program_count() {
     let main = "package main\nimport (\n\tx \"example.com/shop/v2/x\"\n)\nfunc main() {}";
     let go = [GO_MOD, ("main.go", main)];

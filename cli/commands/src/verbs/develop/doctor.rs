@@ -150,7 +150,7 @@ fn adopt(directory: PathBuf, adoption: &Adoption, manifests: &mut Vec<Tree>) -> 
 /// Finds the servers that need `dhow init`. If there is nothing else, the given folder need not hold a server.
 fn search(project: &Project, at: &Path, rules: Rules, depth: usize, found: &mut Vec<Candidate>) -> anyhow::Result<()> {
     let adoption = |it: &Application<'_>| it.adoption().ok_or_else(|| (Level::Change, it.entry_advice()));
-    let of_server = |it: Application<'_>| (!it.is_adopted && it.framework.is_some()).then(|| adoption(&it));
+    let of_server = |it: Application<'_>| (!it.is_adopted && it.needs_adapter()).then(|| adoption(&it));
     let is_component = project.components.iter().any(|component| component.directory == at);
     // Beside a component that is set up for Dhow, other folders hold tools or the sources of another platform.
     let is_set_up = |it: &Component| {
@@ -206,7 +206,7 @@ fn report_adapters(directory: &Path) {
 
 /// A start may not reach the code that uses a library, so one that fails leaves an application's verdict open.
 fn report_libraries(directory: &Path, report: &mut Report) -> anyhow::Result<()> {
-    let own = application::examine(directory, |it| (it.is_adopted || it.framework.is_some()).then(|| it.libraries()))?;
+    let own = application::examine(directory, |it| (it.is_adopted || it.needs_adapter()).then(|| it.libraries()))?;
     let (rows, level) = match own {
         Ok(Some(rows)) => (rows, Level::Unchecked),
         _ => (libraries::check(&|file| project::read(directory, file)), Level::Note),
