@@ -72,11 +72,13 @@ pub fn directions(object: &Tree) -> Vec<String> {
     let point = &object["status"]["loadBalancer"]["ingress"][0];
     let ip = point["ip"].as_str().map(|ip| if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() });
     if object["kind"] == "Ingress" {
-        let host = spec["rules"][0]["host"].as_str().map(|host| format!("-H 'Host: {host}' ")).unwrap_or_default();
+        let port = point["ports"][0]["port"].as_u64().unwrap_or(80);
+        // Without the port, the node takes the request for a forwarded one, and redirects it to port 443.
+        let suffix = if port == 80 { String::new() } else { format!(":{port}") };
+        let host =
+            spec["rules"][0]["host"].as_str().map(|host| format!("-H 'Host: {host}{suffix}' ")).unwrap_or_default();
         return vec![match ip {
-            Some(ip) => {
-                format!("ingress/{name}: curl {host}http://{ip}:{}/", point["ports"][0]["port"].as_u64().unwrap_or(80))
-            }
+            Some(ip) => format!("ingress/{name}: curl {host}http://{ip}:{port}/"),
             None => format!("ingress/{name}: no address yet; see `dhow get ingress {name} -n {namespace}`"),
         }];
     }
@@ -113,7 +115,7 @@ mod tests {
             ("Service", None, None, "`dhow port-forward -n ns service/web 8080:80`"),
             ("Service", Some(30001), None, "port 30001 of every node"),
             ("Service", Some(30001), Some(&point), "[::1]:80"),
-            ("Ingress", None, Some(&point), "curl -H 'Host: a.test' http://[::1]:81/"),
+            ("Ingress", None, Some(&point), "curl -H 'Host: a.test:81' http://[::1]:81/"),
             ("Ingress", None, None, "`dhow get ingress web -n ns`"),
         ] {
             let lines = directions(&json!({
