@@ -54,7 +54,7 @@ fn every_alert_passes_its_cases() {
 
 #[test]
 fn prometheus_scrapes_a_cluster_and_notices_dead_control_nodes() {
-    if !has_prometheus() {
+    if !has_prometheus_with_discovery() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -113,7 +113,7 @@ fn prometheus_scrapes_a_cluster_and_notices_dead_control_nodes() {
 
 #[test]
 fn failing_applications_page_someone_and_a_healthy_rollout_does_not() {
-    if !has_prometheus() {
+    if !has_prometheus_with_discovery() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -199,6 +199,22 @@ fn has_prometheus() -> bool {
         skip("Prometheus is not installed: run `.ci/install prometheus promtool`");
     }
     is_installed && has_programs(&["curl"])
+}
+
+/// Also reports the test as skipped if Prometheus was built without Kubernetes service discovery, as Debian 12's is.
+#[track_caller]
+fn has_prometheus_with_discovery() -> bool {
+    if !has_prometheus() {
+        return false;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let job = "{job_name: a, kubernetes_sd_configs: [{role: node}]}";
+    let config = write(dir.path(), "probe.yaml", &format!("scrape_configs: [{job}]"));
+    let checked = Command::new(tool("promtool")).args(["check", "config", &config]).output_in_time().unwrap();
+    if !checked.status.success() {
+        skip("this Prometheus lacks Kubernetes service discovery: run `.ci/install prometheus promtool`");
+    }
+    checked.status.success()
 }
 
 #[track_caller]
