@@ -81,6 +81,13 @@ impl Groups {
         v1.chain(v2).min_by_key(|cpu| cpu.millicores)
     }
 
+    /// Returns the lowest limit on processes and threads, or `None` if no group has one.
+    pub fn tasks_max(&self) -> Option<u64> {
+        let v1 = self.paths("pids").map(|path| self.root.join("pids").join(path));
+        let v2 = self.paths("").map(|path| self.root.join(path));
+        v1.chain(v2).filter_map(|dir| number(&dir, "pids.max")).min()
+    }
+
     /// Returns the path of the group and of its ancestors, for a v1 controller or, with an empty name, for v2.
     ///
     /// A container without a cgroup namespace sees the host's path but has its own group mounted at the root. Only the

@@ -42,6 +42,13 @@ pub(crate) fn memory() -> Option<Availability> {
     Some(memory_in_groups(host, &Groups::of_this_process()))
 }
 
+/// The limit on this process's threads, by its control groups and its user.
+pub(crate) fn threads_max() -> Option<usize> {
+    let of_user = rustix::process::getrlimit(rustix::process::Resource::Nproc).current;
+    let limit = Groups::of_this_process().tasks_max().into_iter().chain(of_user).min()?;
+    usize::try_from(limit).ok()
+}
+
 fn memory_in_groups(host: Availability, groups: &Groups) -> Availability {
     groups.memory().map_or(host, |group| Availability {
         capacity: host.capacity.min(group.limit),
@@ -170,6 +177,9 @@ mod tests {
             ("pod/cpu.stat", "usage_usec 9"),
             ("pod/loose/cpu.max", "400000 100000"),
             ("open/cpu.max", "max 100000"),
+            ("pids/open/pids.max", "400"),
+            ("pod/pids.max", "300"),
+            ("pod/loose/pids.max", "max"),
         ] {
             let path = root.path().join(path);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -184,6 +194,9 @@ mod tests {
             let groups = Groups::new(root.path(), membership.to_owned());
             assert_eq!(groups.memory().map(|found| (found.limit, found.available)), memory, "{membership}");
             assert_eq!(groups.cpu().map(|found| (found.millicores, found.used_ns)), cpu, "{membership}");
+        }
+        for (membership, tasks) in [("3:pids:/open", Some(400)), ("0::/pod/loose", Some(300)), ("0::/open", None)] {
+            assert_eq!(Groups::new(root.path(), membership.to_owned()).tasks_max(), tasks, "{membership}");
         }
         assert_eq!(allowed_processors("Cpus_allowed:\t1,000000f0\nCpus_allowed_list:\t4-7,32\n"), Some(5));
     }

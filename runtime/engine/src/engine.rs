@@ -57,6 +57,8 @@ pub struct Config {
     pub cache_dir: PathBuf,
     /// Threads that guests run on; as many as cores when `None`.
     pub workers: Option<usize>,
+    /// The process's limit on threads. It bounds the containers that need threads of their own.
+    pub threads_max: Option<usize>,
     /// Where programs are compiled.
     pub compiler: Compiler,
     /// What they are compiled to. Code of Pulley is taken in any case from somebody else who can make no other.
@@ -93,6 +95,7 @@ impl Config {
         Self {
             cache_dir: cache_dir.into(),
             workers: None,
+            threads_max: None,
             compiler: Compiler::default(),
             code: Code::default(),
             keep_other_code: false,
@@ -177,6 +180,7 @@ impl Engine {
         let Config {
             cache_dir,
             workers,
+            threads_max,
             compiler,
             code,
             keep_other_code,
@@ -219,7 +223,7 @@ impl Engine {
                 containers: Mutex::default(),
                 next_id: AtomicU64::new(0),
                 instance_slots,
-                file_threads: FileThreadsByDirectory::default(),
+                file_threads: FileThreadsByDirectory::new(threads_max),
                 memory: Arc::default(),
                 pods: Pods::default(),
                 quotas: Quotas::default(),
@@ -470,6 +474,11 @@ impl Engine {
 
     pub(crate) fn stall_grace(&self) -> Duration {
         self.inner.stall_grace
+    }
+
+    /// Returns the engine's failing duties.
+    pub fn duties(&self) -> &dhow_tasks::Duties {
+        &self.inner.logs.duties
     }
 
     pub(crate) fn logs(&self) -> &LogWriter {

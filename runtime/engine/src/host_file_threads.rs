@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use dhow_switch::descriptors;
-use dhow_tasks::Share;
+use dhow_tasks::{Share, Shares};
 use dhow_types::ColdSort as _;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
@@ -26,10 +26,13 @@ const THREADS_MAX: usize = 8;
 const STUCK_MAX: usize = 64;
 /// The descriptors of a runtime: two for its epoll instance, one to wake it, and one for signals.
 const DESCRIPTORS: usize = 4;
+/// The most threads that Linux can have.
+const KERNEL_THREADS_MAX: usize = 1 << 22;
 
 /// The threads of a process that are set aside, by the directories that they are for.
-#[derive(Default)]
 pub(crate) struct FileThreadsByDirectory {
+    /// One place for each container, which keeps one thread even while it is idle.
+    places: Shares,
     all: Mutex<Vec<(Vec<PathBuf>, Weak<Threads>)>>,
 }
 
@@ -39,6 +42,7 @@ struct Threads {
     /// Whether the container has ended.
     are_left: AtomicBool,
     _descriptors: Share,
+    _place: Share,
 }
 
 /// The threads of one start of a container. Dropped, they end as soon as they can.
@@ -48,8 +52,14 @@ pub(crate) struct FileThreads {
 }
 
 impl FileThreadsByDirectory {
+    /// Leaves half of the process's limit on threads to the node, and to file operations in progress.
+    pub(crate) fn new(threads_max: Option<usize>) -> Self {
+        let threads_max = threads_max.unwrap_or(KERNEL_THREADS_MAX).min(KERNEL_THREADS_MAX);
+        Self { places: Shares::new(threads_max / 2), all: Mutex::default() }
+    }
+
     /// Threads for a container that sees these directories. Fails, in words for the Pod's owner, if former ones are
-    /// stuck there, or if its namespace gets no descriptors.
+    /// stuck there, or if its namespace gets no thread or descriptors.
     pub(crate) fn open(&self, namespace: &str, mut dirs: Vec<PathBuf>) -> Result<FileThreads, String> {
         dirs.cold_sort();
         let mut all = self.all.lock();
@@ -64,7 +74,12 @@ impl FileThreadsByDirectory {
             ));
         }
         let _descriptors = descriptors::take(namespace, DESCRIPTORS).ok_or_else(|| descriptors::refusal(namespace))?;
-        let threads = Arc::new(Threads { count: AtomicUsize::new(0), are_left: AtomicBool::new(false), _descriptors });
+        let _place = self.places.take(namespace).ok_or_else(|| {
+            let why = self.places.refusal(namespace, "containers with host paths or replicated volumes");
+            format!("{why}; raise the agent's limit of threads (`TasksMax` or `ulimit -u`)")
+        })?;
+        let threads =
+            Arc::new(Threads { count: AtomicUsize::new(0), are_left: AtomicBool::new(false), _descriptors, _place });
         let (begun, ended, threads) = (threads.clone(), threads.clone(), Arc::downgrade(&threads));
         // A worker beside them drives what the guest waits for.
         let runtime = Builder::new_multi_thread()
@@ -110,9 +125,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn containers_leave_threads_to_the_node_and_to_other_namespaces() {
+        let file_threads = FileThreadsByDirectory::new(Some(16));
+        let open = |namespace| file_threads.open(namespace, Vec::new());
+        let held: Vec<_> = std::iter::from_fn(|| open("a").ok()).take(16).collect();
+        assert_eq!(held.len(), 6);
+        let refused = open("a").err().unwrap();
+        assert!(refused.contains("raise the agent's limit of threads"), "{refused}");
+        assert!(open("b").is_ok());
+        drop(held);
+        let deadline = Deadline::new("the threads to end");
+        while open("a").is_err() {
+            deadline.check();
+            std::thread::yield_now();
+        }
+    }
+
+    #[test]
     fn threads_that_do_not_come_back_count_against_their_directories_only() {
-        let (file_threads, dirs) =
-            (FileThreadsByDirectory::default(), || vec![PathBuf::from("/b"), PathBuf::from("/a")]);
+        let file_threads = FileThreadsByDirectory::new(None);
+        let dirs = || vec![PathBuf::from("/b"), PathBuf::from("/a")];
         let (release, held) = mpsc::channel::<()>();
         let held = Arc::new(Mutex::new(held));
         let (stuck, told) = mpsc::channel();

@@ -165,6 +165,7 @@ pub(super) fn start_engine(
         cluster_api: Some(Arc::new(ApiCalls::new(late.clone()))),
         spans: config.spans.clone(),
         workers: usize::try_from(crate::host::millicores().div_ceil(1000)).ok(),
+        threads_max: crate::host::threads_max(),
         ..dhow_engine::Config::new(layout.compiled())
     })?)
 }

@@ -341,6 +341,12 @@ pub(crate) fn is_turn_over() -> bool {
     over
 }
 
+/// Returns the CPU time of the guest that this thread polls, since the start of the poll or the previous call in it.
+pub(crate) fn take_polled_ns() -> u64 {
+    let reading = Reading { at_ns: clock_ns(), cpu_ns: thread_cpu_ns() };
+    reading.cpu_ns.saturating_sub(READING.replace(reading).cpu_ns)
+}
+
 /// What came of one poll of a guest.
 pub(crate) struct Slice<T> {
     pub(crate) result: Poll<T>,
@@ -371,6 +377,7 @@ pub(crate) fn slice<F: Future>(
     let began_ns = clock_ns();
     TURN.set((began_ns + turn_ns, false));
     let reading = READING.get().renewed(began_ns, thread_cpu_ns);
+    READING.set(reading);
     let computing = ticker.computing();
     // SAFETY: this task runs the guest, and is not called from one.
     let result = unsafe { with_sponsor(&|| cpu.clone() as Arc<dyn Sponsor>, || coalesce_writes(|| guest.poll(cx))) };
@@ -627,7 +634,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_guest_is_polled_only_while_its_runtime_is_alive() {
-        let threads = Arc::new(FileThreadsByDirectory::default().open("default", Vec::new()).unwrap());
+        let threads = Arc::new(FileThreadsByDirectory::new(None).open("default", Vec::new()).unwrap());
         let (cpu, ticker) = (Cpu::new((None, None), None, Some(Arc::downgrade(&threads))), Ticker::start().unwrap());
         let mut guest = std::pin::pin!(async {
             // The container exits during the first poll.
