@@ -29,7 +29,7 @@ pub fn run(input: &[u8]) -> Outcome {
     };
     let outcome = match unpack(root.path(), &layers) {
         Ok(()) => Outcome::Parsed,
-        Err(ArchiveError::Image(_)) => Outcome::Rejected,
+        Err(ArchiveError::Image(_) | ArchiveError::NoProgram(_)) => Outcome::Rejected,
         Err(ArchiveError::Io(error)) => panic!("a fault of the image is blamed on the node: {error}"),
     };
     let outside = walk(root.path(), &root.path().join("image/files")).expect("listing the directory");

@@ -303,7 +303,10 @@ fn reason_of(err: &PullError) -> PullReason {
     match err {
         PullError::Unauthorized { .. } => PullReason::Unauthorized,
         PullError::Unreachable { .. } => PullReason::Unreachable,
-        PullError::Corrupt { .. } | PullError::NotWasm { .. } | PullError::TooLarge { .. } => PullReason::Unusable,
+        PullError::Corrupt { .. }
+        | PullError::NotWasm { .. }
+        | PullError::Unusable { .. }
+        | PullError::TooLarge { .. } => PullReason::Unusable,
         PullError::Io { .. } => PullReason::Disk,
         _ => PullReason::NotFound,
     }

@@ -58,6 +58,8 @@ const OPAQUE: &str = ".wh..wh..opq";
 pub(crate) enum ArchiveError {
     /// The image is not as it should be; the text says how.
     Image(String),
+    /// It is sound, but has no program; the text says what it has instead.
+    NoProgram(String),
     /// The node's own files failed.
     Io(io::Error),
 }
@@ -259,28 +261,43 @@ impl Seen {
     }
 }
 
+/// The entries of an image so far. A push and a pull apply the same limits through it.
+#[derive(Default)]
+pub(crate) struct Totals {
+    files: usize,
+    name_bytes: usize,
+}
+
+impl Totals {
+    /// Counts an entry, or returns the limit that it exceeds.
+    pub(crate) fn add(&mut self, entry: &tar::Entry<'_, impl Read>) -> Result<(), String> {
+        let path = entry.path_bytes();
+        self.files += 1;
+        if self.files > FILES_MAX {
+            return Err(format!("it has more than {FILES_MAX} files and folders"));
+        }
+        self.name_bytes += path.len() + entry.link_name_bytes().map_or(0, |target| target.len());
+        if self.name_bytes > NAMES_BYTES_MAX {
+            return Err(format!("its file names total more than {NAMES_BYTES_MAX} bytes"));
+        }
+        if clean(&String::from_utf8_lossy(&path)).matches('/').count() > DEPTH_MAX {
+            return Err(format!("it has a file nested more than {DEPTH_MAX} directories deep"));
+        }
+        Ok(())
+    }
+}
+
 fn visible(layers: &[PathBuf], limits: Limits) -> Result<BTreeMap<String, Node>, ArchiveError> {
     let mut seen = Seen::default();
-    let (mut count, mut names, budget) = (0, 0, Budget::new(limits));
+    let mut totals = Totals::default();
+    let budget = Budget::new(limits);
     for (at, layer) in layers.iter().enumerate().rev() {
         let (mut hides, mut covers) = (Vec::new(), Vec::new());
         check_headers(layer, &budget)?;
         for entry in open(layer, &budget)?.entries().map_err(broken)? {
             let entry = entry.map_err(broken)?;
-            count += 1;
-            if count > FILES_MAX {
-                return Err(ArchiveError::Image(format!("it has more than {FILES_MAX} files")));
-            }
-            names += entry.path_bytes().len() + entry.link_name_bytes().map_or(0, |target| target.len());
-            if names > NAMES_BYTES_MAX {
-                return Err(ArchiveError::Image(format!("its file names total more than {NAMES_BYTES_MAX} bytes")));
-            }
+            totals.add(&entry).map_err(ArchiveError::Image)?;
             let path = name_of(&entry)?;
-            if path.matches('/').count() > DEPTH_MAX {
-                return Err(ArchiveError::Image(format!(
-                    "it has a file nested more than {DEPTH_MAX} directories deep"
-                )));
-            }
             let (parent, name) = path.rsplit_once('/').unwrap_or(("", &path));
             if name == OPAQUE {
                 covers.push(parent.to_owned());
@@ -342,7 +359,7 @@ fn only_program<'a>(nodes: &'a BTreeMap<String, Node>, wanted: Option<&str>) -> 
         .map_or("no entry point".to_owned(), |path| format!("the entry point `/{path}`, which it does not contain"));
     match (programs.as_slice(), wanted) {
         ([(_, one)], None) => Ok(one),
-        ([], _) => Err(ArchiveError::Image(format!(
+        ([], _) => Err(ArchiveError::NoProgram(format!(
             "it specifies {named}, and has no `.wasm` file; Linux container images are not supported"
         ))),
         (some, _) => {

@@ -10,6 +10,7 @@ use dhow_types::ColdSort as _;
 use tar::{Builder, Header, HeaderMode};
 
 use crate::IMAGE_BYTES_MAX;
+use crate::archive::Totals;
 use crate::push::{Layers, Upload};
 
 /// Why a directory is no image.
@@ -39,6 +40,14 @@ pub enum PackError {
         /// The directory of the largest layer.
         largest: String,
     },
+    /// Nodes would refuse the number or the names of its files.
+    #[error("no node would accept an image of `{}`: {why}", dir.display())]
+    Unusable {
+        /// The directory.
+        dir: PathBuf,
+        /// The limit.
+        why: String,
+    },
     /// The disk said no.
     #[error("reading `{}` failed", path.display())]
     Io {
@@ -64,7 +73,7 @@ pub fn pack(dir: &Path) -> Result<Upload, PackError> {
     };
     let mut archive = new_archive();
     add(&mut archive, dir, dir, &|name| Some(name.to_owned()))?;
-    let archive = archive.into_inner().map_err(|source| PackError::Io { path: dir.to_owned(), source })?;
+    let archive = finish(archive, dir)?;
     let entrypoint = format!("/{}", program.file_name().unwrap_or_default().to_string_lossy());
     let program = fs::read(program).map_err(|source| PackError::Io { path: program.clone(), source })?;
     Ok(Upload { program: program.into(), files: Some(Layers::single(archive, &entrypoint)) })
@@ -89,7 +98,7 @@ pub fn pack_site(dir: &Path, server: Vec<u8>) -> Result<Upload, PackError> {
         (!is_hidden || name == Path::new(".well-known")).then(|| Path::new("www").join(name))
     };
     add(&mut archive, dir, dir, &place)?;
-    let layer = Layers::single(archive.into_inner().map_err(failed)?, &format!("/{SERVER}"));
+    let layer = Layers::single(finish(archive, dir)?, &format!("/{SERVER}"));
     Ok(Upload { program: server.into(), files: Some(layer) })
 }
 
@@ -100,6 +109,17 @@ fn new_archive() -> Builder<Vec<u8>> {
     // Nodes refuse sparse entries.
     archive.sparse(false);
     archive
+}
+
+/// Returns the bytes of an archive of `dir`, unless nodes would refuse its entries.
+fn finish(archive: Builder<Vec<u8>>, dir: &Path) -> Result<Vec<u8>, PackError> {
+    let failed = |source| PackError::Io { path: dir.to_owned(), source };
+    let bytes = archive.into_inner().map_err(failed)?;
+    let mut totals = Totals::default();
+    for entry in tar::Archive::new(&bytes[..]).entries().map_err(failed)? {
+        totals.add(&entry.map_err(failed)?).map_err(|why| PackError::Unusable { dir: dir.to_owned(), why })?;
+    }
+    Ok(bytes)
 }
 
 /// The paths of what is in a directory, in the order of their names.
@@ -150,6 +170,23 @@ mod tests {
             archive.entries().unwrap().map(Result::unwrap).filter(|entry| entry.header().entry_type().is_file());
         let names: Vec<String> = files.map(|entry| entry.path().unwrap().display().to_string()).collect();
         assert_eq!(names, ["static.wasm", "www/.well-known/id", "www/index.html"]);
+    }
+
+    #[test]
+    fn files_that_nodes_would_refuse_are_not_packed() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("web.wasm"), "x").unwrap();
+        fs::create_dir_all(dir.path().join("d/".repeat(130))).unwrap();
+        for packed in [pack(dir.path()), pack_site(dir.path(), Vec::new())] {
+            assert!(packed.err().unwrap().to_string().contains("nested more than 128 directories"));
+        }
+        let mut header = Header::new_gnu();
+        header.set_size(0);
+        let mut many = new_archive();
+        for number in 0..=crate::archive::FILES_MAX {
+            many.append_data(&mut header, number.to_string(), io::empty()).unwrap();
+        }
+        assert!(finish(many, dir.path()).unwrap_err().to_string().contains("more than 100000 files"));
     }
 
     #[test]

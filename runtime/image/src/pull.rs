@@ -115,6 +115,14 @@ pub enum PullError {
         /// What it holds instead.
         found: String,
     },
+    /// The image's content is malformed, or exceeds a limit.
+    #[error("image `{name}` cannot be used: {why}")]
+    Unusable {
+        /// The image.
+        name: String,
+        /// The fault or the limit.
+        why: String,
+    },
     /// The image is larger than a node takes.
     #[error("image `{name}` is {size} bytes; the limit is {}", IMAGE_BYTES_MAX)]
     TooLarge {
@@ -218,7 +226,12 @@ pub(crate) async fn fetch(
         match pull(Source::Remote(Box::new(remote))).run().await {
             Ok(image) => return Ok(image),
             // Nothing that another place says could help.
-            Err(error @ (PullError::NotWasm { .. } | PullError::TooLarge { .. } | PullError::Io { .. })) => {
+            Err(
+                error @ (PullError::NotWasm { .. }
+                | PullError::Unusable { .. }
+                | PullError::TooLarge { .. }
+                | PullError::Io { .. }),
+            ) => {
                 return Err(error);
             }
             Err(error) => {

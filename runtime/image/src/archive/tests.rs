@@ -36,7 +36,7 @@ fn program(layers: &[&[(&str, &[u8])]], wanted: Option<&str>) -> Result<Vec<u8>,
             assert_eq!((crate::manifest::digest_of(&bytes), bytes.len() as u64), (digest, size));
             Ok(bytes)
         }
-        Err(ArchiveError::Image(why)) => Err(why),
+        Err(ArchiveError::Image(why) | ArchiveError::NoProgram(why)) => Err(why),
         Err(ArchiveError::Io(error)) => Err(format!("I/O: {error}")),
     }
 }
@@ -76,7 +76,7 @@ fn bombs_and_other_archives_are_refused() {
     let why = |path: &PathBuf, limits: Limits| {
         let archive = Archive::open(vec![path.clone()], limits);
         match archive.and_then(|mut archive| archive.extract(None, dir.path())) {
-            Err(ArchiveError::Image(why)) => why,
+            Err(ArchiveError::Image(why) | ArchiveError::NoProgram(why)) => why,
             _ => panic!("accepted"),
         }
     };

@@ -17,7 +17,7 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tar::{EntryType, Header};
 
-use super::{PackError, entries, new_archive};
+use super::{PackError, entries, finish, new_archive};
 use crate::IMAGE_BYTES_MAX;
 use crate::archive::{FILES_MAX, LIMITS};
 use crate::manifest::{DIRECTORY, Descriptor, GZIP_LAYER, MOUNTED_LAYERS_MAX, clean, digest_of};
@@ -213,7 +213,7 @@ impl Listing {
         for Entry { name, source, .. } in &self.entries {
             archive.append_path_with_name(source, name).map_err(reading(source))?;
         }
-        let plain = archive.into_inner().map_err(&failed)?;
+        let plain = finish(archive, Path::new(&self.directory))?;
         let mut encoder = GzEncoder::new(Vec::new(), Compression::new(3));
         let archive = encoder.write_all(&plain).and_then(|()| encoder.finish()).map_err(&failed)?;
         let mut descriptor = Descriptor::of(GZIP_LAYER, &archive);

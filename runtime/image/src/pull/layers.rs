@@ -102,7 +102,8 @@ impl Pull<'_> {
     ) -> Result<(T, Scratch), PullError> {
         let path = scratch.path().to_owned();
         work_in(scratch, work).await.map_err(io_at(&path))?.map_err(|error| match error {
-            ArchiveError::Image(found) => PullError::NotWasm { name: self.name.to_owned(), found },
+            ArchiveError::Image(why) => PullError::Unusable { name: self.name.to_owned(), why },
+            ArchiveError::NoProgram(found) => PullError::NotWasm { name: self.name.to_owned(), found },
             ArchiveError::Io(source) => PullError::Io { path, source },
         })
     }

@@ -28,7 +28,7 @@ impl Pull<'_> {
     ) -> Result<Parts, PullError> {
         let locked: LockedApp = self.configuration(&application).await?;
         let name = self.name.to_owned();
-        let refused = |found| PullError::NotWasm { name: name.clone(), found };
+        let refused = |why| PullError::Unusable { name: name.clone(), why };
         let bytes = programs.iter().fold(0_u64, |bytes, program| bytes.saturating_add(program.size));
         if bytes > LIMITS.unpacked_bytes {
             let max = LIMITS.unpacked_bytes;

@@ -9,6 +9,8 @@ use dhow_health::start;
 
 const UNSIGNED: &str = "SignatureValidationFailed";
 pub(super) const RAISE_MEMORY: &str = "Raise `resources.limits.memory`, or reduce the program's memory use.";
+/// The code of a program that exits successfully, and is restarted.
+pub(super) const EXITS: &str = "ExitsAndRestarts";
 /// How long a crash is reported after its container runs again.
 const RESTART_SHOWN_MS: u64 = 5 * 60_000;
 /// The exit codes of a container that its node has stopped. An HTTP handler then exits with 0.
@@ -44,7 +46,7 @@ pub fn container_failure(pod: &Tree) -> Option<Problem> {
 }
 
 pub(super) fn failure(pod: &Tree, events: &[&Tree]) -> Option<Problem> {
-    containers(pod, events).find_map(|container| container.failure())
+    containers(pod, events).filter_map(|container| container.failure()).min_by_key(|problem| problem.code == EXITS)
 }
 
 /// Explains a container that runs again after a recent crash.
@@ -82,6 +84,11 @@ pub(super) fn node_down() -> Problem {
 /// Returns the init containers and the containers of a Pod or a template.
 pub(super) fn specs(pod: &Tree) -> impl Iterator<Item = &Tree> {
     meta::list(pod, "spec.initContainers").iter().chain(meta::list(pod, "spec.containers"))
+}
+
+/// Checks whether a Pod declares a port or a readiness probe, so that clients are likely to wait for it.
+pub(super) fn is_server(pod: &Tree) -> bool {
+    specs(pod).any(|spec| !meta::list(spec, "ports").is_empty() || spec["readinessProbe"].is_object())
 }
 
 fn containers<'a>(pod: &'a Tree, events: &'a [&'a Tree]) -> impl Iterator<Item = Container<'a>> {
@@ -133,7 +140,7 @@ impl Container<'_> {
             (_, Some(PullReason::Unreachable)) => {
                 "Check the registry's name and the node's DNS, that the node can reach the registry and trusts its certificate, and the registry's rate limit."
             }
-            (_, Some(PullReason::Unusable)) => &format!("Build the program for WebAssembly, and push it with {push}."),
+            (_, Some(PullReason::Unusable)) => &format!("Build a valid WebAssembly image, and push it with {push}."),
             (_, Some(PullReason::Disk)) => "Check the disk of the node.",
             (_, None) => {
                 &format!("Check the image's name and the node's access to its registry, or push it with {push}.")
@@ -148,6 +155,9 @@ impl Container<'_> {
         let exit = format!("{name} exited with code {code}");
         let problem = |code, view| Problem::error(code, self.title()).view(view);
         let has_probe = ["livenessProbe", "startupProbe"].iter().any(|probe| self.spec[probe].is_object());
+        let back_off = self.events.iter().find(|event| event["reason"] == "BackOff");
+        // Only the Pod's events tell whether a probe has stopped the container.
+        let is_in_doubt = has_probe && back_off.is_none();
         let problem = if end["reason"] == "ContainerCannotRun" {
             cannot_start(detail)
         } else if end["reason"] == "Evicted" {
@@ -168,9 +178,12 @@ impl Container<'_> {
                 .cause(format!("{name} trapped{trap}"))
                 .evidence([exit])
                 .next("Find the fault in the stack trace, then deploy a corrected program.")
-        } else if code == 0 && !has_probe {
-            problem("ExitsAndRestarts", View::Logs)
-                .cause(format!("{name} exits successfully, and is restarted each time."))
+        } else if code == 0 && !is_in_doubt {
+            Problem::error(EXITS, "The program finishes, and is restarted")
+                .view(View::Logs)
+                .cause(format!(
+                    "{name} exits with code 0. Its restart policy starts it again, after a delay that grows to 5 minutes."
+                ))
                 .next("Run a program that finishes as a Job, or keep it running.")
         } else {
             let (view, next) = match was_stopped(end) {
@@ -183,7 +196,6 @@ impl Container<'_> {
                 .next(next)
         };
         let previous = self.status["state"]["terminated"].is_null();
-        let back_off = self.events.iter().find(|event| event["reason"] == "BackOff");
         let problem =
             problem.since(back_off.and_then(|it| meta::time(it, "firstTimestamp")).or(meta::time(end, "finishedAt")));
         Problem { output: Some(Output { container: self.name.to_owned(), previous }), ..problem }
