@@ -539,3 +539,47 @@ fn a_pod_uses_the_full_name_under_which_tools_push() {
     });
     cluster.dhow(&["images", "remove", &image]);
 }
+
+#[test]
+fn the_status_warns_about_a_removed_image_and_a_nearly_full_namespace() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    let program = "samples/hello-http/hello-http.wasm";
+    let shows = |words: &str, is_shown: bool| {
+        eventually(|| {
+            let status = cluster.dhow(&["status"]);
+            if status.contains(words) == is_shown { Ok(()) } else { Err(status) }
+        });
+    };
+    cluster.dhow(&["push", program, "default/web:1"]);
+    let pod = json!({"containers": [{"name": "web", "image": "default/web:1"}]});
+    let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {
+        "selector": {"matchLabels": {"app": "web"}}, "template": {"metadata": {"labels": {"app": "web"}}, "spec": pod}}});
+    cluster.dhow(&["apply", "-f", &cluster.manifest("web", &web.to_string())]);
+    cluster.dhow(&["rollout", "status", "deployment/web"]);
+
+    let removal = cluster.run(DHOW, &["image", "remove", "default/web:1"]);
+    assert!(removal.status.success() && text(&removal.stderr).contains("Deployment default/web"), "{removal:?}");
+    let missing = "warning: Deployment default/web: New Pods may not get their image";
+    shows(missing, true);
+    let pushed = cluster.dhow(&["push", program, "default/web:1"]);
+    shows(missing, false);
+
+    let limit = json!({"apiVersion": "v1", "kind": "Namespace",
+        "metadata": {"name": "default", "annotations": {"dhow.dev/image-storage": "1Ki"}}});
+    cluster.dhow(&["push", program, "default/web:2"]);
+    cluster.dhow(&["apply", "-f", &cluster.manifest("limit", &limit.to_string())]);
+    let command = "dhow image remove --unused -n default";
+    shows(command, true);
+    assert!(cluster.refused(DHOW, &["push", program, "default/web:3"]).contains(command));
+    let kept = cluster.run(DHOW, &["image", "remove", "--unused"]);
+    assert!(kept.stdout.is_empty() && text(&kept.stderr).contains("in the last hour: 1"), "{kept:?}");
+    for tag in ["1", "2"] {
+        let file = std::fs::File::open(dir.path().join("server/registry/repositories/default/web/_tags").join(tag));
+        file.unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+    let removed = cluster.dhow(&["image", "remove", "--unused", "-n", "default"]);
+    assert_eq!(removed.trim(), "image \"default/web:2\" removed");
+    cluster.dhow(&["image", "remove", &format!("default/web@{}", pushed.split_whitespace().last().unwrap())]);
+    shows(missing, true);
+}

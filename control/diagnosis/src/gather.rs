@@ -91,21 +91,25 @@ impl<'a> Reader<'a> {
         let now = self.get("/version", JSON).await?.date().unwrap_or(empty.now);
         let mut snapshot = Snapshot::new(now, self.namespace, empty.control.clone());
         let mut traffic = "/dhow/v1/traffic?only=failures".to_owned();
+        let mut startable = "/dhow/v1/startable".to_owned();
         if let Some(namespace) = self.namespace {
             if self.document(&resource_path("", "v1", "namespaces", None, Some(namespace))).await == Err(Gap::NotFound)
             {
                 return Err(failed(format!("namespace `{namespace}` does not exist")));
             }
             traffic = format!("{traffic}&namespace={}", escape(namespace));
+            startable = format!("{startable}?namespace={}", escape(namespace));
         }
         let kinds: Vec<&Kind> = KINDS.iter().filter(|kind| kind.is_read_for(self.namespace)).collect();
         let lists: Vec<_> = kinds.iter().map(|kind| self.list(kind).boxed()).collect();
-        let (lists, traffic, authority, images) = tokio::join!(
+        let (lists, traffic, authority, images, startable) = tokio::join!(
             join_all(lists),
             self.document(&traffic),
             self.document("/dhow/v1/certificates"),
-            self.document("/dhow/v1/images?orphaned=true")
+            self.document("/dhow/v1/images?orphaned=true"),
+            self.document(&startable)
         );
+        snapshot.startable = startable;
         snapshot.images = images.unwrap_or_default();
         (snapshot.traffic, snapshot.cluster_certificates) = (traffic, authority);
         let added = spawn_blocking(move || {

@@ -161,8 +161,8 @@ impl Disk {
         }
         self.sweep_wanted.notify_one();
         let message = format!(
-            "the control node's disk is nearly full, and {} MiB are reserved for the cluster's log: remove \
-             images or free up space, then push again",
+            "the control node's disk is nearly full, and {} MiB are reserved for the cluster's log: run \
+             `dhow image remove --unused` or free up space, then push again",
             self.reserve_bytes >> 20
         );
         Err(Refusal::new(StatusCode::INSUFFICIENT_STORAGE, Code::Denied, message))

@@ -24,7 +24,7 @@ pub use archive::{Archive, BrokenImage, unpack, verify};
 pub use referrers::OCI_SUBJECT;
 pub use route::namespace_in;
 pub use sweep::{Keep, Swept};
-pub use usage::Owner;
+pub use usage::{Owner, Space};
 
 use bytes::{Bytes, BytesMut};
 use dhow_tasks::BoxFuture;
@@ -39,6 +39,7 @@ use serde_json::json;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
 use uploads::OpenUpload;
 use usage::Budget;
@@ -91,6 +92,25 @@ impl Registry {
             return false;
         };
         self.disk.manifests_dir(&name).join(digest.hex()).exists() && self.disk.blob_path(&digest).exists()
+    }
+
+    /// Returns the time since a tag was last pushed, if it is on this disk. Blocks.
+    pub fn tag_age(&self, repository: &str, tag: &str) -> Option<Duration> {
+        let pushed = self.tag_file(repository, tag)?.metadata().ok()?.modified().ok()?;
+        Some(pushed.elapsed().unwrap_or_default())
+    }
+
+    /// Notes that a tag was pushed again to another control node. Does nothing if it is not on this disk. Blocks.
+    pub fn renew_tag(&self, repository: &str, tag: &str) -> io::Result<()> {
+        let Some(path) = self.tag_file(repository, tag) else { return Ok(()) };
+        dhow_files::if_found(std::fs::File::open(path))?.map_or(Ok(()), |file| file.set_modified(SystemTime::now()))
+    }
+
+    fn tag_file(&self, repository: &str, tag: &str) -> Option<PathBuf> {
+        match Route::parse(&format!("/v2/{repository}/manifests/{tag}")) {
+            Ok(Route::Manifest { name, reference: Reference::Tag(tag) }) => Some(self.disk.tags_dir(&name).join(tag)),
+            _ => None,
+        }
     }
 
     /// Returns the file that a blob of any repository has, if the digest is well-formed. The file may not exist.

@@ -4,6 +4,7 @@
 //! written, and released by the sweep after its removal. A blob counts once for each namespace that has it. Accounts are
 //! not stored: each is read from the disk at its namespace's first push.
 
+use crate::Registry;
 use crate::disk::Disk;
 use crate::error::{Code, Refusal};
 use crate::route::namespace_of;
@@ -32,6 +33,37 @@ pub enum Owner {
     },
     /// The caller, if the repository belongs to no namespace. It has a share of the uploads, and no limit on space.
     Caller(String),
+}
+
+/// The use of a namespace's repositories, and their limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Space {
+    pub bytes: u64,
+    pub bytes_max: u64,
+    pub files: usize,
+    pub files_max: usize,
+}
+
+impl Registry {
+    /// Returns the account against which the next push to a namespace is checked, if it has repositories. `bytes_max`
+    /// is that of [`Owner::Namespace`]. Blocks.
+    pub fn space(&self, namespace: &str, bytes_max: Option<u64>) -> io::Result<Option<Space>> {
+        if !self.disk.root.join("repositories").join(namespace).is_dir() {
+            return Ok(None);
+        }
+        let bytes_max = match self.disk.budget(&format!("{namespace}/"), bytes_max)? {
+            Budget::Configured(max) | Budget::ShareOfDisk(max) => max,
+            Budget::Unlimited => u64::MAX,
+        };
+        let space = |account: &mut Account| Space {
+            bytes: account.bytes,
+            bytes_max,
+            files: account.files.len(),
+            files_max: FILES_MAX,
+        };
+        Ok(self.disk.usage.edit(namespace, space))
+    }
 }
 
 /// The limits of an account during one request.
@@ -86,8 +118,8 @@ impl Usage {
             }
         };
         let message = format!(
-            "the images of namespace `{namespace}` would exceed the limit of {limit}: remove images, and push again \
-             after their garbage collection"
+            "the images of namespace `{namespace}` would exceed the limit of {limit}: run `dhow image remove --unused \
+             -n {namespace}`, and push again after the garbage collection"
         );
         Err(Refusal::new(StatusCode::FORBIDDEN, Code::Denied, message))
     }

@@ -8,10 +8,15 @@
 pub(crate) mod compiled;
 mod list;
 mod owner;
+pub(crate) mod presence;
 mod sweep;
+mod unused;
+mod uses;
 
 pub(crate) use list::{list, orphaned};
+pub(crate) use owner::space_of;
 pub(crate) use sweep::run as sweep;
+pub(crate) use unused::remove_unused;
 
 use crate::membership::Membership;
 use crate::membership::members::client_of;
@@ -89,6 +94,11 @@ impl Record {
             subject: text("subject"),
             owner: text("namespaceUID"),
         }
+    }
+
+    /// Checks that the repository is one of `NAMESPACE/…`. `None` stands for all repositories.
+    fn is_in(&self, namespace: Option<&str>) -> bool {
+        namespace.is_none() || self.repository.split_once('/').map(|(first, _)| first) == namespace
     }
 
     fn put(&self) -> Op {
@@ -190,6 +200,7 @@ pub(crate) async fn handle(
             Ok(pass(answer))
         }
         What::Manifest { repository, reference } if method == Method::DELETE => {
+            let warning = uses::warning(images, user, repository, reference).await?;
             let ops = forget(images, repository, reference);
             let is_known = !ops.is_empty();
             if is_known {
@@ -199,6 +210,9 @@ pub(crate) async fn handle(
             if is_known && answer.status() == StatusCode::NOT_FOUND {
                 // It had not come to this member's disk yet, and now it never will.
                 answer = response::new(202, "text/plain", response::empty());
+            }
+            if answer.status().is_success() {
+                response::warn(&mut answer, warning.as_slice());
             }
             Ok(answer)
         }
@@ -433,6 +447,12 @@ async fn follow_until_lagged(images: &Images) {
                 rest = backoff.next_delay();
                 for change in changes {
                     let record = Record::read(&change.last.tree());
+                    // Pushing the same content again changes nothing else on this disk.
+                    if change.new.is_some()
+                        && let Err(error) = images.registry.renew_tag(&record.repository, &record.reference)
+                    {
+                        debug!(repository = record.repository, %error, "noting the time of a push failed");
+                    }
                     todo.insert(change.key.clone(), (record, change.new.is_some()));
                 }
             }
@@ -563,7 +583,7 @@ pub(crate) async fn adopt(images: &Images) {
         return;
     }
     if let Err(error) = images.store.replica.write(Txn { ops }).await {
-        warn!(error = %Chain(&error), "publishing the local images to other control nodes failed");
+        images.store.health.duties.note_loss("publishing the local images to other control nodes", Chain(&error));
     }
 }
 

@@ -26,6 +26,7 @@
 //! | 7 | `backup` | `Backups` | backup, restore and recovery |
 //! | 7 | `controllers` | `Executor` | runs the controllers; their writes take the same path as a client's |
 //! | 7 | `leader` | `Leader` | the leader's other duties: default objects, promotion of learners |
+//! | 7 | `startable` | `Examinations` | whether admission and the registry would let workloads start again |
 //! | 8 | `config` | `Config` | the settings |
 //! | 8 | `router` | `App` | TLS, HTTP, authorization and dispatch |
 //! | 9 | `server` | `Server` | start-up and shutdown |
@@ -40,7 +41,7 @@
 //! | forwarding, forwarding connection | at stop or when the member leaves | dials again |
 //! | sender, link, snapshot (`links`) | at stop | see `membership/links.rs` |
 //! | controllers, lead | at stop; idle while another member leads | restart from the current state |
-//! | audit log (a thread) | at stop, when its queue is written | logs each lost event; a full queue drops events and logs their number |
+//! | audit log (a thread) | at stop, when its queue is written | reports lost events as a failing duty; a full queue drops events |
 //! | feeds | at stop; idle until a node of a site connects | rebuilds its catalog; the nodes resume |
 //! | expiry sweep | at stop | the next sweep retries |
 //! | members, health, peers, addresses, removal, strangers, images, backups, restore, certificate, CA, encryption, hardening, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
@@ -97,6 +98,7 @@ mod metrics;
 mod backup;
 mod controllers;
 mod leader;
+mod startable;
 
 mod config;
 mod router;

@@ -27,6 +27,7 @@ use crate::pki::holders::Holders;
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::{Call, header, is_pretty};
 use crate::protocol::response::{self, ApiResponse, Style};
+use crate::startable::Examinations;
 use crate::store::Store;
 use crate::streams::{Streams, logs, node_proxy, pod_proxy, port_forward, sessions};
 use connections::Connection;
@@ -67,6 +68,7 @@ pub(crate) struct App {
     pub(crate) compiled: Arc<Compiled>,
     pub(crate) backups: Arc<Backups>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) examinations: Examinations,
     pub(crate) unsent: Unsent,
     /// Receives the packets of tunnels.
     pub(crate) endpoint: dhow_quic::Endpoint,
@@ -202,7 +204,7 @@ async fn route(
             app.store.barrier().await?;
             // Nor the keys of whoever else has made it.
             if let Some(token) = auth::token(request.headers()) {
-                app.access.issuers.refresh_keys(token).await;
+                app.access.issuers.refresh_keys(token, &app.store.health.duties).await;
             }
             auth::authenticate(&app.access, certificate, request.headers()).or_else(|error| {
                 let token = auth::token(request.headers()).filter(|_| path == dhow_gate::authorize::JOIN_PATH);

@@ -40,7 +40,7 @@ const SERVER: Layers = &[
     &["admission"],
     &["acme", "aggregation", "api", "membership"],
     &["images", "metrics"],
-    &["backup", "controllers", "leader"],
+    &["backup", "controllers", "leader", "startable"],
     &["config", "router"],
     &["server"],
 ];

@@ -4,6 +4,7 @@ mod admission;
 mod backups;
 mod calls;
 mod certificates;
+mod clients;
 mod code;
 mod containers;
 mod control;
@@ -20,11 +21,14 @@ mod pods;
 mod quick_code;
 mod redundancy;
 mod references;
+mod replacements;
 mod restores;
 mod scaling;
 mod services;
+mod startable;
 mod starts;
 mod storage;
+mod stuck;
 mod traffic;
 mod upgrade;
 mod warnings;
@@ -44,7 +48,7 @@ use dhow_api::Tree;
 const GRACE_MS: u64 = 15_000;
 
 /// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
-const RULES: [fn(&Snapshot, &mut Findings); 25] = [
+const RULES: [fn(&Snapshot, &mut Findings); 26] = [
     control::check,
     nodes::check,
     storage::check,
@@ -62,6 +66,7 @@ const RULES: [fn(&Snapshot, &mut Findings); 25] = [
     calls::check,
     traffic::check,
     deletions::check,
+    startable::check,
     images::check,
     backups::check,
     restores::check,

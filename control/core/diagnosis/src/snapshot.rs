@@ -33,6 +33,8 @@ pub struct Snapshot {
     pub traffic: Result<Tree, Gap>,
     /// The response of `/dhow/v1/images?orphaned=true`, or null.
     pub images: Tree,
+    /// The response of `/dhow/v1/startable`.
+    pub startable: Result<Tree, Gap>,
     /// The Secrets that [`Snapshot::wanted_certificates`] names.
     pub certificates: BTreeMap<Ref, Result<Tree, Gap>>,
     pub(crate) namespace: Option<String>,
@@ -51,6 +53,7 @@ impl Snapshot {
             cluster_certificates: Err(Gap::NotFound),
             traffic: Err(Gap::NotFound),
             images: Tree::Null,
+            startable: Err(Gap::NotFound),
             certificates: BTreeMap::new(),
             namespace: namespace.map(str::to_owned),
             observed: Observed::default(),

@@ -13,6 +13,7 @@ fn report(case: &Tree) -> Report {
     let mut cluster = Snapshot::new(Time::parse("2026-01-01T12:00:00Z").unwrap(), case["namespace"].as_str(), control);
     (cluster.traffic, cluster.cluster_certificates) = (or("traffic", json!({})), or("authority", json!({})));
     cluster.images = case["images"].clone();
+    cluster.startable = or("startable", json!({}));
     for kind in KINDS.iter().filter(|kind| kind.is_read_for(case["namespace"].as_str())) {
         let mut items: Vec<Tree> = meta::list(case, kind.name).to_vec();
         for item in &mut items {

@@ -13,7 +13,7 @@ pub mod node;
 pub mod oidc;
 mod pods;
 pub mod rbac;
-pub(crate) mod registry;
+pub mod registry;
 pub mod review;
 pub mod shares;
 pub mod token;

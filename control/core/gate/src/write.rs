@@ -17,6 +17,7 @@ mod delete;
 mod draft;
 mod eviction;
 mod managers;
+mod rehearsal;
 mod rules;
 mod scale;
 mod update;
@@ -32,6 +33,7 @@ pub use create::{create, create_like, draft as draft_create};
 pub use delete::{delete, remove};
 pub use draft::{Draft, Old};
 pub use eviction::evict;
+pub use rehearsal::{Rehearsal, rehearse};
 pub use scale::{SCALE_SCHEMA, patch_scale, scale_of, update_scale};
 pub use update::{Part, Patch, draft as draft_update, draft_patch, patch, update, update_part};
 

@@ -49,6 +49,10 @@ async fn images_uploads_and_loose_blobs_count_until_they_are_removed() {
     let manifest = json!({"annotations": {"k": "x".repeat(400 << 10)}}).to_string();
     let refused = ask_limited(&registry, "PUT", "/v2/a/x/manifests/2", manifest.as_bytes()).await;
     assert!(String::from_utf8_lossy(&refused.body).contains("`a` would exceed the limit of 1048576 bytes"));
+    assert!(String::from_utf8_lossy(&refused.body).contains("`dhow image remove --unused -n a`"));
+    let space = registry.space("a", Some(1 << 20)).unwrap().unwrap();
+    assert!((800 << 10..1 << 20).contains(&space.bytes) && space.bytes_max == 1 << 20, "{space:?}");
+    assert_eq!(registry.space("none", None).unwrap(), None);
     // A copy from another control node is never refused.
     push_blob(&registry, "a/x", &vec![4; 400 << 10]).await;
     for name in ["a/x", "a/copy"] {

@@ -29,6 +29,11 @@ pub(crate) async fn as_controller<T>(controller: &'static str, work: impl Future
     CONTROLLER.scope(controller, work).await
 }
 
+/// Returns the policies and webhooks of a controller's write, if any are registered.
+pub(crate) fn consultation_of(store: &Store, controller: &'static str) -> Option<Consultation> {
+    Some(CONTROLLER.sync_scope(controller, || AdmissionCalls::begin(store))?.consultation)
+}
+
 /// Who writes if no user does.
 fn part() -> User {
     match CONTROLLER.try_with(|name| *name) {

@@ -22,9 +22,7 @@ pub(super) fn tagged(images: &Images) -> Vec<Record> {
 pub(crate) async fn list(images: &Images, namespace: Option<&str>) -> Result<ApiResponse, ApiError> {
     images.store.barrier().await?;
     let mut listed = Vec::new();
-    let is_listed =
-        |it: &Record| namespace.is_none() || it.repository.split_once('/').map(|(first, _)| first) == namespace;
-    for Record { repository, reference, digest, .. } in tagged(images).into_iter().filter(is_listed) {
+    for Record { repository, reference, digest, .. } in tagged(images).into_iter().filter(|it| it.is_in(namespace)) {
         // An image that has not come to this member's disk yet has no size here.
         let bytes = size_of(images, &repository, &digest, DEPTH_MAX).await;
         listed.push(json!({"name": repository, "tag": reference, "digest": digest, "bytes": bytes}));

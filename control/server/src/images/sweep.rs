@@ -45,11 +45,9 @@ async fn sweep(images: &Arc<Images>) {
         let untagged = if registry.is_low_on_space() { Duration::ZERO } else { UNTAGGED_AGE_MAX };
         registry.sweep(Keep { used: &digests_in(&objects), untagged })
     });
-    let swept = match swept.await {
-        Ok(Ok(swept)) => swept,
-        Ok(Err(error)) => return warn!(error = %Chain(&error), "removing unused images failed; retrying later"),
-        Err(_) => return,
-    };
+    let Ok(swept) = swept.await else { return };
+    let swept = swept.map_err(|error| Chain(&error).to_string());
+    let Some(swept) = images.store.health.duties.report("removing unused images", swept) else { return };
     if swept.blobs > 0 {
         info!(manifests = swept.manifests.len(), blobs = swept.blobs, bytes = swept.bytes, "removed unused images");
     }
@@ -80,7 +78,12 @@ pub(super) fn objects(images: &Images) -> Vec<Arc<Object>> {
 /// Every digest that stands anywhere in the objects: in a pod's `image`, its status, a template, an annotation.
 pub(super) fn digests_in(objects: &[Arc<Object>]) -> BTreeSet<String> {
     const PREFIX: &str = "sha256:";
-    let texts = objects.iter().filter_map(|object| std::str::from_utf8(object.json()).ok());
+    // The status of a Node lists the images that it has cached, also those that nothing needs.
+    let texts = objects.iter().filter_map(|object| match &*object.key.resource {
+        "nodes" => object.text("metadata"),
+        _ => Some(&object.json()[..]),
+    });
+    let texts = texts.filter_map(|text| std::str::from_utf8(text).ok());
     let found =
         texts.flat_map(|text| text.match_indices(PREFIX).map(move |(at, _)| text.get(at..at + PREFIX.len() + 64)));
     found.flatten().map(str::to_owned).collect()
@@ -106,5 +109,8 @@ mod tests {
         ];
         let digests = digests_in(&objects);
         assert!(digests.contains(&format!("sha256:{hex}")) && digests.len() <= 2, "{digests:?}");
+        let node = format!(r#"{{"metadata":{{"name":"n"}},"status":{{"images":[{{"names":["a@sha256:{hex}"]}}]}}}}"#);
+        let node = Object::restore(Key::new("nodes", "", "n"), Revision(1), node.into()).unwrap();
+        assert_eq!(digests_in(&[Arc::new(node)]), BTreeSet::new());
     }
 }

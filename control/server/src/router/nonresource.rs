@@ -13,13 +13,16 @@ use crate::protocol::body::RequestBody;
 use crate::protocol::request::{header, style};
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
+use crate::startable;
 use crate::store::Store;
 use crate::streams::log_search;
 use bytes::Bytes;
 use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, discovery, openapi};
-use dhow_gate::authorize::{FAULT_PATH, ISSUER_PATH, JWKS_PATH, LOGS_PATH, RENEW_PATH, TRAFFIC_PATH, USAGE_PATH};
+use dhow_gate::authorize::{
+    FAULT_PATH, ISSUER_PATH, JWKS_PATH, LOGS_PATH, RENEW_PATH, STARTABLE_PATH, TRAFFIC_PATH, USAGE_PATH,
+};
 use dhow_gate::media::{self, Accepted, Encoding, Endpoint, Shape};
 use dhow_gate::{Query, User};
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
@@ -52,6 +55,9 @@ pub(crate) async fn handle(
     }
     if [FAULT_PATH, TRAFFIC_PATH, USAGE_PATH].contains(&path) && request.method() == Method::GET {
         return namespaced::handle(&app.metrics, user, path, query, request.headers()).await;
+    }
+    if path == STARTABLE_PATH && request.method() == Method::GET {
+        return startable::report(&app.examinations, &app.images, user, query.non_empty("namespace")).await;
     }
     if let Some(step) = path.strip_prefix("/dhow/v1/rotation/") {
         return rotate(app, certificate, request.method(), step).await;
@@ -115,6 +121,7 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
     if let (&Method::DELETE, Some(name)) = (&head.method, rest.strip_prefix("nodes/")) {
         return revocation::revoke_node(&app.membership, name).await;
     }
+    let is_for_unused = head.uri.query() == Some("unused=true");
     match (&head.method, rest) {
         (&Method::POST, "join") => agents::join(&app.membership, user, body).await,
         (&Method::POST, "volumes") => volumes::mark_created(&app.admission, user, body).await,
@@ -138,6 +145,9 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
         (&Method::GET, "images") => images::list(&app.images, None).await,
         (&Method::GET, _) if rest.starts_with("images/") => {
             images::list(&app.images, rest.strip_prefix("images/")).await
+        }
+        (&Method::DELETE, _) if is_for_unused && (rest == "images" || rest.starts_with("images/")) => {
+            images::remove_unused(&app.images, user, rest.strip_prefix("images/")).await
         }
         (&Method::GET, "status") => members::handle(&app.membership, user, &head.method, head.uri.path(), body).await,
         _ if rest == "members" || rest.starts_with("members/") => {

@@ -119,7 +119,7 @@ async fn serve(
     link_tasks: &Tasks,
 ) -> Result<Server, ServerError> {
     let valid_ms = u64::try_from(config.certificate_life.as_millis()).unwrap_or(pki::VALID_MS);
-    let (tasks, background) = (Tasks::new("api"), Tasks::new("controllers"));
+    let [tasks, background] = ["api", "controllers"].map(|name| Tasks::with_duties(name, link_tasks.duties().clone()));
     let Opened { replica, links, store_keys, kept, file, member, is_founding, set_aside, joined_defaults } = opened;
     let StoredKeys { ca: founding_ca, record, given } = kept;
     let ranges = Ranges::resolve(Ranges::stored(&replica.state()).as_ref(), wanted_ranges(&config))?;
@@ -221,6 +221,7 @@ async fn serve(
     let compiled = Arc::new(compiled);
     let app = Arc::new(App {
         feeds: Arc::new(Feeds::new(store.clone())),
+        examinations: Default::default(),
         unsent: Default::default(),
         endpoint: endpoint.clone(),
         store,

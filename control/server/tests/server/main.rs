@@ -31,6 +31,7 @@ mod rig;
 mod rotation;
 mod sites;
 mod snapshot_api;
+mod startable;
 mod store_shares;
 mod streams;
 mod trio;

@@ -6,7 +6,8 @@ use crate::output;
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use dhow_cli_core::members::bytes;
-use dhow_client::{ClientError, Method, escape, refusal};
+use dhow_cli_core::words::Scope;
+use dhow_client::{ClientError, Method, refusal};
 use dhow_image::Reference;
 use http::StatusCode;
 
@@ -23,11 +24,15 @@ pub(crate) struct Args {
 enum Action {
     /// List the images with their digests and sizes
     List(Format),
-    /// Remove images; running Pods are not affected, but new Pods cannot use them
+    /// Remove images, and warn about the workloads that use them; running Pods are not affected
     Remove {
         /// NAME:TAG, as listed by `dhow image list`
-        #[arg(required = true, value_name = "IMAGE")]
+        #[arg(required_unless_present = "unused", value_name = "IMAGE")]
         images: Vec<Reference>,
+        /// Remove all images that are older than an hour and that no workload or revision uses; with `-n`, only those
+        /// named NAMESPACE/…
+        #[arg(long, conflicts_with = "images")]
+        unused: bool,
     },
 }
 
@@ -52,12 +57,13 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             }
             output::table(&rows);
         }
-        Action::Remove { images } => {
+        Action::Remove { unused: true, .. } => remove_unused(&session).await?,
+        Action::Remove { images, .. } => {
             for image in images {
                 if image.registry.as_ref().is_some_and(|host| !session.client.has_server(host)) {
                     bail!("`{image}` belongs to another registry: remove it there");
                 }
-                let path = format!("/v2/{}/manifests/{}", image.repository, escape(image.wanted()));
+                let path = format!("/v2/{}/manifests/{}", image.repository, image.wanted());
                 let answer = session.client.request(Method::DELETE, &path, "*/*", None).await;
                 removed(&image, answer).with_context(|| format!("removing `{image}`"))?;
                 output::line(format!("image \"{image}\" removed"));
@@ -75,6 +81,34 @@ pub(crate) async fn list(session: &Session) -> Result<serde_json::Value, ClientE
         }
         answer => answer,
     }
+}
+
+/// Removes the unused images of the namespace on the command line, or else all that the user may remove.
+async fn remove_unused(session: &Session) -> anyhow::Result<()> {
+    let own = format!("/dhow/v1/images/{}?unused=true", session.namespace);
+    let answer = match session.scope {
+        Scope::Given(_) => session.client.delete(&own, None).await,
+        Scope::Default(_) => match session.client.delete("/dhow/v1/images?unused=true", None).await {
+            Err(err) if err.is(403) => session.client.delete(&own, None).await,
+            answer => answer,
+        },
+    };
+    let answer = match answer {
+        Err(err) if err.is(404) || err.is(405) => {
+            bail!("this control node cannot find unused images\nhint: upgrade it, or remove the images by name")
+        }
+        answer => answer.context("removing unused images")?,
+    };
+    let removed = answer["removed"].as_array().map(Vec::as_slice).unwrap_or_default();
+    for image in removed.iter().filter_map(serde_json::Value::as_str) {
+        output::line(format!("image \"{image}\" removed"));
+    }
+    match answer["recent"].as_u64().unwrap_or_default() {
+        0 if removed.is_empty() => output::note("No unused images that you may remove"),
+        0 => {}
+        recent => output::note(format!("Unused images that stay because they were pushed in the last hour: {recent}")),
+    }
+    Ok(())
 }
 
 fn removed(image: &Reference, answer: Result<dhow_client::Response, ClientError>) -> anyhow::Result<()> {

@@ -9,6 +9,7 @@ pub(super) mod deployment;
 pub(super) mod disruption;
 mod history;
 pub(super) mod job;
+pub(super) mod next_object;
 pub(super) mod pod_gc;
 pub(super) mod pods;
 pub(super) mod replicaset;

@@ -137,7 +137,7 @@ pub(super) fn desired(workload: &Tree) -> i64 {
     meta::int(workload, "spec.replicas").or(meta::int(workload, "status.desiredNumberScheduled")).unwrap_or(1)
 }
 
-fn ready(workload: &Tree) -> i64 {
+pub(super) fn ready(workload: &Tree) -> i64 {
     meta::int(workload, "status.readyReplicas").or(meta::int(workload, "status.numberReady")).unwrap_or(0)
 }
 
@@ -178,7 +178,7 @@ fn latest_refusals(cluster: &Snapshot) -> BTreeMap<&str, Problem> {
     refused.collect()
 }
 
-fn refusal(cause: &str) -> Problem {
+pub(super) fn refusal(cause: &str) -> Problem {
     Problem::error("PodsRefused", "Pods cannot be created")
         .cause(cause)
         .next(advice(cause, &REFUSAL_STEPS).unwrap_or("Change the template so that admission accepts it."))

@@ -247,11 +247,11 @@ a stuck server explains its failed requests:
           - {type: dhow.dev/Stuck, status: "True", reason: NotServing, message: Container c has computed in `park`}
           - {type: dhow.dev/WorkFailing, status: "True", reason: RequestsFailing}
   codes: [Stuck]
-  says: [in `park`, backtrace in the log]
+  says: ["`park`", backtrace in the log]
 a worker that computes is only a note:
   Pod: [{status: {conditions: [*ready, {type: dhow.dev/Stuck, status: "True", reason: LongComputation, message: in `solve`}]}}]
   codes: []
-  says: [Computes without a pause, in `solve`]
+  says: [Computes without a pause, "`solve`"]
 a subscriber has lost its broker:
   Pod: [{status: {conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True", message: MQTT topic}]}}]
   codes: [SubscriptionLost]

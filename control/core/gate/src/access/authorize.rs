@@ -129,12 +129,21 @@ pub const FAULT_PATH: &str = "/dhow/v1/fault";
 pub const TRAFFIC_PATH: &str = "/dhow/v1/traffic";
 /// The path of the usage of the Pods of a namespace, or of all.
 pub const USAGE_PATH: &str = "/dhow/v1/usage";
+/// The path of the obstacles to starting the workloads of a namespace, or of all, again.
+pub const STARTABLE_PATH: &str = "/dhow/v1/startable";
 
-/// Any authenticated user may ask. The handlers return only what [`authorize_log`] or [`authorize_metrics`] allows.
+/// Any authenticated user may ask. The handlers return only what [`authorize_log`], [`authorize_metrics`] or
+/// [`authorize_list`] allows.
 fn self_authorizing(user: &User, info: &RequestInfo, _: &dyn View) -> bool {
     user.is_in(AUTHENTICATED)
         && info.verb == Verb::Get
-        && matches!(&info.target, Target::Path(path) if [LOGS_PATH, FAULT_PATH, TRAFFIC_PATH, USAGE_PATH].contains(&path.as_str()))
+        && matches!(&info.target, Target::Path(path) if [LOGS_PATH, FAULT_PATH, TRAFFIC_PATH, USAGE_PATH, STARTABLE_PATH].contains(&path.as_str()))
+}
+
+/// Authorizes `list` on a resource, such as `deployments.apps`. An empty namespace stands for all namespaces.
+pub fn authorize_list(user: &User, resource: &str, namespace: &str, view: &dyn View) -> Result<(), ApiError> {
+    let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
+    authorize(user, &super::rbac::ask("list", group, plural, (namespace, "")), view)
 }
 
 /// Authorizes `list` on `pods.metrics.k8s.io`. An empty namespace stands for all namespaces.

@@ -11,7 +11,7 @@ use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
 use dhow_state::Key;
 
 /// The repository from which agents update themselves. `kube-system` owns it, with or without strict isolation.
-const RELEASES: &str = "kube-system/dhow-release";
+pub const RELEASES: &str = "kube-system/dhow-release";
 
 /// With the name of a namespace, the list of the images that it owns.
 const IMAGES_OF: &str = "/dhow/v1/images/";
@@ -53,7 +53,7 @@ pub(crate) fn owner_of_image<'a>(image: &'a str, view: &dyn View) -> Option<&'a 
 }
 
 /// The images of a Pod's containers and volumes.
-pub(crate) fn images(pod: &Tree) -> impl Iterator<Item = &str> {
+pub fn images(pod: &Tree) -> impl Iterator<Item = &str> {
     let lists = ["spec.initContainers", "spec.containers", "spec.ephemeralContainers"];
     let containers = lists.into_iter().flat_map(|list| meta::list(pod, list)).map(|one| meta::text(one, "image"));
     containers.chain(meta::list(pod, "spec.volumes").iter().map(|volume| meta::text(volume, "image.reference")))
@@ -70,13 +70,30 @@ fn owner<'a>(repository: &'a str, view: &dyn View) -> Option<&'a str> {
 
 /// The repository of an image of the cluster's registry; `None` if the name starts with another host.
 fn repository_of<'a>(image: &'a str, view: &dyn View) -> Option<&'a str> {
+    Some(cluster_image(image, view)?.repository)
+}
+
+/// The parts of the name of an image in the cluster's registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClusterImage<'a> {
+    pub repository: &'a str,
+    /// `latest` if the name has neither a tag nor a digest.
+    pub tag: Option<&'a str>,
+    /// If it is present, nodes pull it instead of the tag.
+    pub digest: Option<&'a str>,
+}
+
+/// Splits an image's name. Returns `None` if it starts with the host of another registry.
+pub fn cluster_image<'a>(image: &'a str, view: &dyn View) -> Option<ClusterImage<'a>> {
     let name = match image.split_once('/') {
         Some((host, rest)) if host.contains(['.', ':']) || host == "localhost" => {
             is_api_server(host, view).then_some(rest)?
         }
         _ => image,
     };
-    name.split([':', '@']).next()
+    let (name, digest) = name.split_once('@').map_or((name, None), |(name, digest)| (name, Some(digest)));
+    let (repository, tag) = name.split_once(':').map_or((name, None), |(repository, tag)| (repository, Some(tag)));
+    Some(ClusterImage { repository, tag: tag.or(digest.is_none().then_some("latest")), digest })
 }
 
 /// Returns whether `host` or `host:port` names a control node at the port of its API. A name from `--tls-san` also

@@ -191,7 +191,7 @@ fn run(ctx: &Ctx<'_>, cron: &CronJob, jobs: &[&Arc<Job>], plan: &mut Plan) {
 }
 
 /// The job of one run.
-fn job_for(cron: &CronJob, name: &str, scheduled: &str) -> Tree {
+pub(super) fn job_for(cron: &CronJob, name: &str, scheduled: &str) -> Tree {
     let tree = cron.object.tree();
     let template = meta::at(&tree, "spec.jobTemplate").unwrap_or(&Tree::Null);
     let mut metadata = json!({"name": name, "namespace": &*cron.object.key.namespace,

@@ -10,7 +10,7 @@ mod manage;
 mod per_device;
 mod prefetch;
 mod status;
-mod template;
+pub(super) mod template;
 mod update;
 mod waves;
 

@@ -4,7 +4,7 @@
 //! creates its claims and sets their owners, and `status` reports progress.
 
 mod claims;
-mod pod;
+pub(super) mod pod;
 mod scale;
 mod status;
 mod update;

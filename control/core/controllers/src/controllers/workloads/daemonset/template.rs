@@ -21,7 +21,7 @@ pub(super) const GENERATION: (&str, &str) = ("pod-template-generation", "depreca
 const TERMS: &str = "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";
 
 /// The pod template of a set, labelled with the hash of its revision.
-pub(super) fn of(set: &Tree, hash: &str) -> Tree {
+pub(crate) fn of(set: &Tree, hash: &str) -> Tree {
     let mut template = labelled(meta::at(set, "spec.template").cloned().unwrap_or(Tree::Null), hash);
     if let Some(generation) = meta::annotation(set, GENERATION.1) {
         meta::set_label(&mut template, GENERATION.0, generation);

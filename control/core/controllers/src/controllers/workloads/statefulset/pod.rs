@@ -13,11 +13,16 @@ const INDEX_LABEL: &str = "apps.kubernetes.io/pod-index";
 
 /// The pod of an ordinal, by the template of a revision.
 pub(super) fn of(set: &StatefulSet, revision: &Revision, ordinal: i64) -> Tree {
+    of_template(set, &revision.template_tree(), revision.name(), ordinal)
+}
+
+/// Builds the Pod of an ordinal from a template and the name of its revision.
+pub(crate) fn of_template(set: &StatefulSet, template: &Tree, revision: &str, ordinal: i64) -> Tree {
     let name = format!("{}-{ordinal}", set.name());
-    let mut pod = from_template(&set.object, &revision.template_tree());
+    let mut pod = from_template(&set.object, template);
     meta::set_name(&mut pod, &name);
     set_identity_labels(&mut pod, ordinal);
-    meta::set_label(&mut pod, REVISION_HASH, revision.name());
+    meta::set_label(&mut pod, REVISION_HASH, revision);
     let spec = set.object.part("spec");
     meta::set(&mut pod, "spec.hostname", name);
     let service = meta::text(&spec, "serviceName");
