@@ -50,7 +50,12 @@ fn a_cluster_previews_the_defaults_adopts_them_and_keeps_them() {
     let preview = text(&cluster.run(DHOW, &["apply", "--dry-run=server", "-f", &label("0.6")]).stderr);
     assert!(preview.contains("old: hostPort") && preview.contains("no memory limit"), "{preview}");
     assert!(!cluster.dhow(&["status"]).contains("defaults") && !dir.path().join("audit.log").exists());
+    let address = dir.path().join("address.json");
+    assert!(!address.exists());
     cluster.dhow(&["apply", "-f", &label("0.6")]);
+    // The first restart needs it already.
+    let remembered = eventually(|| std::fs::read_to_string(&address).map_err(|error| error.to_string()));
+    assert!(remembered.contains(&cluster.address().to_string()), "{remembered}");
     eventually(|| {
         let trusted = cluster.dhow(&["get", "nodes", "-l", "node-restriction.kubernetes.io/ingress=true"]);
         if trusted.contains("dhow-1") { Ok(()) } else { Err(trusted) }

@@ -19,7 +19,12 @@ pub(crate) async fn is_on(client: &Client) -> Result<bool, ClientError> {
 /// Returns the version of the safe defaults that the cluster has adopted.
 pub(crate) async fn defaults(client: &Client) -> Result<Option<String>, ClientError> {
     let system = client.get(&format!("/api/v1/namespaces/{HARDENED_NAMESPACE}")).await?;
-    Ok(meta::label(&system, DEFAULTS_LABEL).filter(|version| *version != NO_DEFAULTS).map(str::to_owned))
+    Ok(defaults_of(&system).map(str::to_owned))
+}
+
+/// Returns that version from the Namespace `kube-system`.
+pub(crate) fn defaults_of(system: &Tree) -> Option<&str> {
+    meta::label(system, DEFAULTS_LABEL).filter(|version| *version != NO_DEFAULTS)
 }
 
 /// Returns whether a Node runs in the process of a control node.

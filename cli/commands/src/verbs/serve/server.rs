@@ -174,18 +174,27 @@ impl ControlArgs {
     /// Starts a control node outside the chart.
     pub(crate) async fn start(&self, config: Config, data_dir: &Path, kubeconfig: &Path) -> anyhow::Result<Server> {
         self.tokens.check_labels()?;
-        let (bind, tls_sans) = (config.bind, config.tls_sans.clone());
+        let address = Address::of(&config);
         let server = start(config, kubeconfig)
             .await
-            .map_err(|err| Permanent::mark_if(ends_every_start(&err), with_hint(err, data_dir, bind)))?;
-        let address = server.has_defaults().then(|| Address::new(bind, tls_sans));
-        Address::save(address, data_dir).unwrap_or_else(|err| output::error(&err));
+            .map_err(|err| Permanent::mark_if(ends_every_start(&err), with_hint(err, data_dir, address.bind)))?;
+        Address::save(server.has_defaults().then_some(address), data_dir).unwrap_or_else(|err| output::error(&err));
         Ok(server)
     }
 
     /// Does what a running control node needs its options for. Never ends.
-    pub(crate) async fn attend(&self, server: &Server, global: &Global) {
-        tokio::join!(duties::run(server, &self.tokens, None), duties::store_options(server, global.options.as_deref()));
+    pub(crate) async fn attend(&self, server: &Server, global: &Global, address: Address) {
+        let remember = async {
+            if !server.has_defaults() {
+                let saved = async { address.save_when_adopted(server, &self.data_dir()?).await };
+                saved.await.unwrap_or_else(|err| output::error(&err));
+            }
+        };
+        tokio::join!(
+            remember,
+            duties::run(server, &self.tokens, None),
+            duties::store_options(server, global.options.as_deref())
+        );
     }
 }
 
@@ -195,6 +204,7 @@ pub(crate) async fn run(Args { control, witness, chart }: Args, global: &Global)
     let mut config = control.config(&data_dir, &spans.tracer)?;
     let (bind, chart) = (config.bind, chart::Chart::new(chart, &data_dir)?);
     config.witness = witness;
+    let address = Address::of(&config);
     let server = match &chart {
         Some(chart) => {
             config.backups.volume_options = Some("the chart's values `backups.s3.url` and `backups.s3.volumes`");
@@ -206,7 +216,7 @@ pub(crate) async fn run(Args { control, witness, chart }: Args, global: &Global)
     };
     let attend = async {
         match chart {
-            None if !witness => control.attend(&server, global).await,
+            None if !witness => control.attend(&server, global, address).await,
             chart => duties::run(&server, &control.tokens, chart).await,
         }
     };
@@ -271,9 +281,8 @@ pub(crate) async fn keep_kubeconfig(server: &Server, path: &Path) {
     let mut kubeconfigs = server.kubeconfigs();
     while kubeconfigs.changed().await.is_ok() {
         let text = kubeconfigs.borrow_and_update().clone();
-        if let Err(err) = tokio::task::block_in_place(|| kubeconfig::write(path, &text, Current::Keep)) {
-            tracing::warn!(err = format!("{err:#}"), "updating the kubeconfig failed");
-        }
+        let written = tokio::task::block_in_place(|| kubeconfig::write(path, &text, Current::Keep));
+        server.duties().report("updating the kubeconfig", written.map_err(|err| format!("{err:#}")));
     }
     // The server ends first only when it is stopped, and whoever stops it has dropped this.
     std::future::pending().await

@@ -2,7 +2,9 @@
 
 use crate::flags::node::NodeArgs;
 use crate::kube::{Global, items};
+use crate::signals::StopSignal;
 use crate::verbs::objects::apply;
+use crate::verbs::serve::restart::Restarts;
 use crate::verbs::serve::server::ControlArgs;
 use crate::verbs::serve::{Permanent, agent, background, server};
 use crate::{hardening, kubeconfig, output, paths, signals};
@@ -43,32 +45,39 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     if args.detach && std::env::var_os(paths::FOREGROUND_ENV).is_none() {
         return background::start(&data_dir).await;
     }
+    let restarts = Restarts::new(dhow_node::update::systemd::take_sockets(), None);
     let spans = args.control.spans.start()?;
     args.node.options()?;
     let config = args.control.config(&data_dir, &spans.tracer)?;
     dhow_switch::descriptors::split_with_server();
     let (bind, mut nodes) = (config.bind, Vec::new());
+    let address = server::address::Address::of(&config);
     let server = args.control.start(config, &data_dir, &kubeconfig).await?;
-    let places = Places { data_dir, kubeconfig, spans: spans.tracer.clone(), ip: bind.ip() };
+    let places =
+        Places { data_dir, kubeconfig, spans: spans.tracer.clone(), ip: bind.ip(), inherited: restarts.inherited() };
     let served = tokio::select! {
         served = serve(&args, global, &places, &server, &mut nodes) => served,
-        () = args.control.attend(&server, global) => Ok(()),
-        () = server::keep_kubeconfig(&server, &places.kubeconfig) => Ok(()),
+        () = args.control.attend(&server, global, address) => Ok(StopSignal::Terminate),
+        () = server::keep_kubeconfig(&server, &places.kubeconfig) => Ok(StopSignal::Terminate),
         why = server.ended() => Err(Permanent::mark_if(why.is_permanent(), why.into())),
     };
+    if let Ok(signal) = served {
+        restarts.handle_signal(signal, &nodes, args.node.shutdown_grace()).await;
+    }
     // The agents go first, so that they can still tell the API server what became of their pods.
     agent::stop(nodes, args.node.shutdown_grace()).await;
     server.stop().await;
     spans.stop().await;
-    served.map_err(|err| server::with_hint(err, &places.data_dir, bind))
+    served.map(drop).map_err(|err| server::with_hint(err, &places.data_dir, bind))
 }
 
-/// The cluster's files, the destination of its spans, and the address of its API.
+/// The cluster's files, the destination of its spans, the address of its API, and its earlier sockets.
 struct Places {
     data_dir: PathBuf,
     kubeconfig: PathBuf,
     spans: Tracer,
     ip: IpAddr,
+    inherited: Option<dhow_node::update::InheritedSockets>,
 }
 
 async fn serve(
@@ -77,9 +86,9 @@ async fn serve(
     places: &Places,
     server: &Server,
     nodes: &mut Vec<Node>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<StopSignal> {
     let Places { kubeconfig, .. } = places;
-    let stop = signals::stop_requested();
+    let stop = signals::stop_signal();
     tokio::pin!(stop);
     server::announce(server, kubeconfig)?;
     let session =
@@ -125,7 +134,7 @@ async fn serve(
     }
     tokio::select! {
         stopped = stop => stopped.context("waiting for signals"),
-        () = trust_when_hardened(&session.client, &names) => Ok(()),
+        () = trust_when_hardened(&session.client, &names) => Ok(StopSignal::Terminate),
     }
 }
 
@@ -171,6 +180,7 @@ async fn start_node(args: &Args, server: &Server, places: &Places, name: &str, f
     if first {
         args.node.give_machine(&mut config, &mut options)?;
     }
+    options.inherited.clone_from(&places.inherited);
     options.updates = dhow_node::update::Updates::Off(dhow_fleet::Unable::ControlNode);
     let node = args.node.start(config, options).await?;
     let routes = crate::project::host_ports::routes(&places.data_dir, &args.node.allow_loopback_ports)?;

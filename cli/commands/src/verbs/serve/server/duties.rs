@@ -28,7 +28,7 @@ pub(super) struct Admin {
 
 impl Admin {
     /// Does not read the kubeconfig file, whose current context may be another cluster.
-    fn of(server: &Server) -> anyhow::Result<Self> {
+    pub(super) fn of(server: &Server) -> anyhow::Result<Self> {
         let kubeconfig = dhow_cli_core::yaml::read(&server.admin_kubeconfig())?.pop().context("no kubeconfig")?;
         let ca_data = kubeconfig["clusters"][0]["cluster"]["certificate-authority-data"].clone();
         let user = kubeconfig["users"][0]["user"].clone();
@@ -68,7 +68,7 @@ pub(super) async fn store_options(server: &Server, options: Option<&str>) {
     };
     while let Err(error) = store().await {
         if options.is_some() && server.outage().is_none() {
-            tracing::warn!(why = format!("{error:#}"), "storing the configuration file for backups failed; retrying");
+            server.duties().note_failure("storing the configuration file for backups", format_args!("{error:#}"));
         }
         sleep(ROUND).await;
     }
@@ -79,7 +79,8 @@ pub(super) async fn run(server: &Server, tokens: &tokens::TokenArgs, mut chart: 
     if chart.is_none() && !tokens.has_files() {
         return std::future::pending().await;
     }
-    let (mut changes, mut reported) = (server.kubeconfigs(), String::new());
+    let mut changes = server.kubeconfigs();
+    let duty = "updating join tokens or Secrets";
     loop {
         while !server.replica().status().await.is_ok_and(|status| status.leader == Some(status.member)) {
             sleep(RETRY).await;
@@ -92,14 +93,10 @@ pub(super) async fn run(server: &Server, tokens: &tokens::TokenArgs, mut chart: 
             }
         };
         if let Err(error) = timeout(ROUND, round).await.unwrap_or_else(|late| Err(late.into())) {
-            let why = format!("{error:#}");
-            if why != reported {
-                tracing::warn!(why, "updating join tokens or Secrets failed; retrying");
-                reported = why;
-            }
+            server.duties().note_failure(duty, format_args!("{error:#}"));
             sleep(RETRY).await;
         } else {
-            reported.clear();
+            server.duties().clear(duty);
             tokio::select! {
                 Ok(()) = changes.changed() => {}
                 () = sleep(ROUND) => {}
