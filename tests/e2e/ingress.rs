@@ -1,8 +1,8 @@
 //! Tests an Ingress with TLS and a LoadBalancer Service, and the guards of Ingresses, with `kubectl` and `curl`.
 
-use crate::harness::{Cluster, eventually, find_kubectl, get_once, has_programs, http_get, text};
+use crate::harness::{Cluster, DHOW, eventually, find_kubectl, get_once, has_programs, http_get, own_address, text};
 use serde_json::{Value as Tree, json};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
 const NGINX: &str = "nginx.ingress.kubernetes.io";
 
@@ -25,6 +25,43 @@ fn addresses(cluster: &Cluster, kind: &str, name: &str, count: usize) -> Vec<Soc
         let all: Vec<SocketAddr> = all.collect();
         if all.len() == count { Ok(all) } else { Err(tree["status"].to_string()) }
     })
+}
+
+#[test]
+fn ports_that_another_program_holds_are_a_problem_until_they_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let ip = own_address(dir.path());
+    let held = [0, 30_118].map(|port| TcpListener::bind((ip, port)).unwrap());
+    let http = held[0].local_addr().unwrap();
+    let flags = ["--ingress-http-port", &http.port().to_string(), "--ingress-https-port", "0"];
+    let cluster = Cluster::start_without_code(dir.path(), &flags);
+    let objects = "
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {type: NodePort, selector: {app: web}, ports: [{port: 80, nodePort: 30118}]}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: web}
+spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}
+";
+    cluster.dhow(&["apply", "-f", &cluster.manifest("web", objects)]);
+    let shows = |causes: &[&str]| {
+        eventually(|| {
+            let report: Tree = serde_json::from_str(&cluster.dhow(&["status", "-o", "json"])).unwrap();
+            let problems = report["problems"].as_array().unwrap().iter();
+            let of_nodes = problems.filter(|problem| problem["object"]["kind"] == "Node");
+            let shown = of_nodes.map(Tree::to_string).find(|problem| problem.contains("Duty")).unwrap_or_default();
+            let is_expected = shown.is_empty() == causes.is_empty() && causes.iter().all(|it| shown.contains(it));
+            if is_expected { Ok(()) } else { Err(report["problems"].to_string()) }
+        });
+    };
+    shows(&["DutyFailing", "Ingress port 80", "node port 30118"]);
+    addresses(&cluster, "ingress", "web", 0);
+    drop(held);
+    shows(&[]);
+    assert!(addresses(&cluster, "ingress", "web", 2).contains(&http));
 }
 
 #[test]
@@ -141,4 +178,50 @@ fn guards_and_the_owners_of_hosts_hold_on_a_node() {
         let events = cluster.ok(&kubectl, &["-n", "aaa", "get", "events"]);
         if events.contains("HostTaken") { Ok(()) } else { Err(events) }
     });
+}
+
+#[test]
+fn a_guard_in_the_config_map_of_ingress_nginx_closes_the_adopted_class() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &["--ingress-http-port", "0", "--ingress-https-port", "0"]);
+    let apply = |object: Tree| {
+        let output = cluster.run(DHOW, &["apply", "-f", &cluster.manifest("object.json", &object.to_string())]);
+        assert!(output.status.success(), "{}", text(&output.stderr));
+        text(&output.stderr)
+    };
+    let settings = |namespace: &str| {
+        let metadata = json!({"namespace": namespace, "name": "ingress-nginx-controller"});
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"global-auth-url": "http://sso"}})
+    };
+    let class = |name: &str| {
+        let spec = json!({"controller": "dhow.dev/ingress"});
+        json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": name}, "spec": spec})
+    };
+    apply(settings("default"));
+    let warning = apply(class("nginx"));
+    assert!(warning.contains("no access restrictions were found"), "{warning}");
+    let metadata = json!({"name": "web", "annotations": {format!("{NGINX}/permanent-redirect"): "http://open.test/"}});
+    let backend = json!({"service": {"name": "kubernetes", "port": {"number": 443}}});
+    let spec = json!({"ingressClassName": "nginx", "defaultBackend": backend});
+    apply(json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec}));
+    let at = eventually(|| {
+        let port = &object(&cluster, "ingress", "web")["status"]["loadBalancer"]["ingress"][0]["ports"][0]["port"];
+        let port = port.as_u64().ok_or_else(|| "no port yet".to_owned())?;
+        Ok(SocketAddr::new(cluster.address(), u16::try_from(port).unwrap()))
+    });
+    let has = |text: String, part: &str| if text.contains(part) { Ok(()) } else { Err(text) };
+    let status = || text(&cluster.run(DHOW, &["status"]).stdout);
+    eventually(|| has(get_once(at, "/")?, "open.test"));
+
+    apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ingress-nginx"}}));
+    apply(settings("ingress-nginx"));
+    let why = "`global-auth-url` in ConfigMap `ingress-nginx/ingress-nginx-controller`";
+    eventually(|| has(get_once(at, "/")?, "this route is closed"));
+    eventually(|| has(cluster.dhow(&["get", "events"]), why));
+    has(status(), why).unwrap();
+    has(apply(class("nginx-internal")), why).unwrap();
+
+    cluster.dhow(&["delete", "configmap", "ingress-nginx-controller", "-n", "ingress-nginx"]);
+    eventually(|| has(get_once(at, "/")?, "open.test"));
+    assert!(has(status(), "global-auth-url").is_err());
 }

@@ -55,6 +55,7 @@ fn has_rule(cluster: &Snapshot, kind: &str, reason: &str) -> bool {
         ("Ingress", "MissingCertificate" | "InvalidCertificate" | "MissingPasswords") => {
             return cluster.gap("Secret").is_none();
         }
+        ("Ingress", "GlobalGuard") => return cluster.gap("IngressClass").is_none(),
         // The other party can be in another namespace.
         ("Ingress", "HostTaken" | "PathTaken" | "HostClosed" | "ForeignCanary") => return cluster.namespace.is_none(),
         ("Ingress", _) => {
@@ -63,7 +64,7 @@ fn has_rule(cluster: &Snapshot, kind: &str, reason: &str) -> bool {
         ("Pod", _) => {
             "FailedScheduling Failed BackOff InspectFailed ErrImageNeverPull FailedMount Unhealthy OOMKilled \
              FailedPostStartHook NodeNotReady RequestsFailing SubscriptionLost CPUThrottled ResizeDeferred \
-             MessagesSetAside ResizeInfeasible Evicted VolumeConditionAbnormal"
+             MessagesSetAside ResizeInfeasible Stuck Evicted VolumeConditionAbnormal VolumeFailover"
         }
         ("AgentUpdate" | "DaemonSet", "RolloutHalted" | "RolloutBlocked") => return true,
         ("Deployment", _) => "RolloutAborted",
@@ -74,12 +75,12 @@ fn has_rule(cluster: &Snapshot, kind: &str, reason: &str) -> bool {
         ("PersistentVolumeClaim", _) => {
             "ProvisioningFailed FailedBinding VolumeMismatch ClaimLost ClaimMisbound CopiesSetAside MoveBlocked Degraded \
              TooFewNodes Misplaced CopyBlocked BelowMinimum NoCurrentCopy PrimaryLost PrimaryFailed Restoring Diverged \
-             SiteOffline"
+             SiteOffline FailedOver"
         }
         ("VolumeSnapshot", _) => return reason.contains("Snapshot"),
         ("Node", _) => {
             "NodeNotReady CIDRNotAvailable KeyInUseTwice AddressMissing ServingOnModem UDPBlocked PacketLoss \
-             FrequentReconnects NoPodForMessages ImageRepairFailed"
+             FrequentReconnects NoPodForMessages ImageRepairFailed DutyFailed"
         }
         _ => "",
     };
