@@ -102,7 +102,8 @@ impl Audit {
             return Err(refused(faults.join("; ")));
         }
         let mut file = LogFile::open(config, now()).map_err(failed(&config.path))?;
-        let writer = Writer::spawn(QUEUE_BYTES_MAX, move |line| file.write_line(line, now()));
+        let writer =
+            Writer::spawn(QUEUE_BYTES_MAX, store.health.duties.clone(), move |line| file.write_line(line, now()));
         Ok(Audit { store, policy, writer: writer.map_err(failed(&config.path))? })
     }
 

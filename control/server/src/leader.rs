@@ -19,7 +19,7 @@ use dhow_store::{MemberChange, Status};
 use dhow_types::Chain;
 use std::sync::Arc;
 use std::time::Duration;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 /// How often learners are looked at while there are any.
 const LEARNERS_EVERY: Duration = Duration::from_millis(250);
@@ -62,7 +62,7 @@ async fn lead(leader: &Arc<Leader>, prepared: Option<u64>) {
     while prepared != Some(term)
         && let Err(error) = prepare(leader).await
     {
-        warn!(%error, "creating the cluster's default objects failed; retrying");
+        leader.store.health.note_failure("creating the cluster's default objects", error);
         tokio::time::sleep(LEARNERS_EVERY).await;
     }
     tokio::select! {
@@ -105,7 +105,7 @@ async fn keep_authentication(leader: &Leader) {
     }
     while ca.changed().await.is_ok() {
         while let Err(error) = bootstrap::publish_authentication(leader).await {
-            warn!(error = error.message, "publishing the CA for aggregated API servers failed; retrying");
+            leader.store.health.note_failure("publishing the CA for aggregated API servers", &error.message);
             tokio::time::sleep(SERVICE_AGAIN).await;
         }
     }
@@ -114,14 +114,15 @@ async fn keep_authentication(leader: &Leader) {
 /// Sees to it that there is a Service that leads to the API: somebody may remove it, as `kubectl delete all --all`
 /// does, and give its address to another one.
 async fn keep_service(leader: &Leader) {
-    let mut told = None;
     // The watch begins first, so that no removal is missed.
     while let Ok(mut services) =
         leader.store.replica.watch(dhow_store::Filter::new("services", None), dhow_store::From::Now)
     {
         let fault = bootstrap::ensure_service(leader).await.err();
-        if let Some(why) = fault.as_ref().filter(|why| told.as_ref() != Some(*why)) {
-            warn!(why, "the Service `kubernetes` cannot be created, so Pods cannot reach the API");
+        let duty = "creating the Service `kubernetes`, by which Pods reach the API,";
+        match &fault {
+            Some(why) => leader.store.health.note_failure(duty, why),
+            None => leader.store.health.duties.clear(duty),
         }
         let removal = async {
             while let Some(dhow_store::WatchItem::Changes(changes)) = services.next().await {
@@ -134,7 +135,6 @@ async fn keep_service(leader: &Leader) {
             () = removal => {}
             () = tokio::time::sleep(SERVICE_AGAIN), if fault.is_some() => {}
         }
-        told = fault;
     }
 }
 

@@ -92,6 +92,11 @@ impl Server {
         self.app.store.health.outage.borrow().clone()
     }
 
+    /// Returns the record of failing duties that this control node's status shows.
+    pub fn duties(&self) -> &dhow_tasks::Duties {
+        &self.app.store.health.duties
+    }
+
     /// Where the data is that was here before, if this start found it damaged and joined anew. Nothing of it is used.
     pub fn set_aside(&self) -> Option<&Path> {
         self.set_aside.as_deref()

@@ -3,6 +3,7 @@
 use crate::settings::Settings;
 use bytes::Bytes;
 use dhow_http::Transport;
+use dhow_tasks::Duties;
 use dhow_types::{Backoff, Chain};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -61,18 +62,18 @@ impl Retry {
 pub struct Collector {
     settings: Settings,
     transport: Transport,
-    /// Set after a failed attempt, so that an outage is logged once.
-    has_failed: bool,
-    /// Set after a partial success, so that a series of them is logged once.
-    has_rejected: bool,
+    duties: Duties,
+    /// The name under which its failures are recorded.
+    duty: String,
 }
 
 impl Collector {
-    /// Creates a client, and logs the warnings of its settings.
-    pub fn new(settings: Settings) -> Self {
+    /// Creates a client that records its failures in `duties`, and logs the warnings of its settings.
+    pub fn new(settings: Settings, duties: Duties) -> Self {
         settings.warnings.iter().for_each(|setting| tracing::warn!(setting, "a setting for OTLP export has no effect"));
         let transport = if settings.endpoint.is_secure { Transport::with_system_roots() } else { Transport::Plain };
-        Self { settings, transport, has_failed: false, has_rejected: false }
+        let duty = format!("OTLP export to {}", settings.endpoint);
+        Self { settings, transport, duties, duty }
     }
 
     /// The client's settings.
@@ -88,18 +89,10 @@ impl Collector {
                 let posted =
                     timeout(self.settings.answer_max, post(&self.settings, &self.transport, body.clone())).await;
                 let error = match posted.unwrap_or(Err(ExportError::Late)) {
-                    Ok(answer) => {
-                        if std::mem::replace(&mut self.has_failed, false) {
-                            tracing::info!(endpoint = %self.settings.endpoint, "OTLP export recovered");
-                        }
-                        return items.saturating_sub(self.note_rejected(&answer));
-                    }
+                    Ok(answer) => return items.saturating_sub(self.note_rejected(&answer)),
                     Err(error) => error,
                 };
-                if !std::mem::replace(&mut self.has_failed, true) {
-                    let error = Chain(&error);
-                    tracing::warn!(%error, endpoint = %self.settings.endpoint, "OTLP export failed; data may be dropped until it recovers");
-                }
+                self.duties.note_failure(&self.duty, Chain(&error));
                 if !retry.allows(&error, attempt) {
                     break;
                 }
@@ -110,11 +103,12 @@ impl Collector {
         })
     }
 
-    /// Returns the number of items that a successful response rejects, and logs the reason.
-    fn note_rejected(&mut self, answer: &[u8]) -> u64 {
+    /// Returns the number of items that a successful response rejects, and records the outcome.
+    fn note_rejected(&self, answer: &[u8]) -> u64 {
         let (rejected, reason) = partial_success(answer);
-        if !std::mem::replace(&mut self.has_rejected, rejected > 0) && rejected > 0 {
-            tracing::warn!(rejected, ?reason, endpoint = %self.settings.endpoint, "the OTLP collector rejected data");
+        match rejected {
+            0 => self.duties.clear(&self.duty),
+            _ => self.duties.note_failure(&self.duty, format_args!("the collector rejected data: {reason:?}")),
         }
         rejected
     }

@@ -33,7 +33,8 @@ impl Exporter {
         let (queue, ended) = mpsc::channel(QUEUE_MAX);
         let tracer = Tracer::new(queue, settings.ratio);
         let (stop, stopped) = oneshot::channel();
-        let sender = Sender { collector: Collector::new(settings), counts: tracer.inner() };
+        let collector = Collector::new(settings, tracer.duties().cloned().unwrap_or_default());
+        let sender = Sender { collector, counts: tracer.inner() };
         (tracer, Self { stop: Some(stop), task: tokio::spawn(sender.run(ended, stopped)) })
     }
 

@@ -2,6 +2,7 @@
 
 use crate::context::Context;
 use crate::program::ProgramSpan;
+use dhow_tasks::Duties;
 use dhow_types::Rng;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, header};
@@ -30,6 +31,7 @@ pub(crate) struct Inner {
     chance: AtomicU64,
     pub(crate) exported: AtomicU64,
     pub(crate) dropped: AtomicU64,
+    duties: Duties,
 }
 
 /// What became of the spans so far.
@@ -89,7 +91,12 @@ impl Tracer {
         // As the other samplers by ratio, so that all agree about a trace: by the lower seven bytes of its name.
         let kept_below = (ratio * (1u64 << 56) as f64) as u128;
         let (exported, dropped) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self(Some(Arc::new(Inner { queue, kept_below, chance, exported, dropped })))
+        Self(Some(Arc::new(Inner { queue, kept_below, chance, exported, dropped, duties: Duties::default() })))
+    }
+
+    /// Returns the record of the export's failures, if there is a collector.
+    pub fn duties(&self) -> Option<&Duties> {
+        self.0.as_ref().map(|inner| &inner.duties)
     }
 
     /// A request has come. Its headers name the new span from now on, so that what it causes belongs to that. `None` if there is

@@ -1,17 +1,20 @@
-//! Owned tasks, ordered shutdown, pools that tenants share ([`Shares`]), and the wall clock ([`now`]).
+//! Owned tasks, ordered shutdown, failing duties ([`Duties`]), pools that tenants share ([`Shares`]), and the wall
+//! clock ([`now`]).
 //!
 //! Every task that an I/O crate spawns belongs to a [`Tasks`] group; none is detached. To stop, a group signals its
 //! tasks ([`Stop`]), waits until a deadline, then aborts and logs those still running. The owner stops its groups one
 //! at a time, in the order that it chooses.
 //!
-//! Invariants: a panic in a task is logged with the task's name and ends only that task.
+//! Invariants: a panic ends only its task, and is a failing duty until the group starts another task of that kind.
 
 mod clock;
+mod duties;
 mod erased;
 mod fair_queue;
 mod shares;
 
 pub use clock::now;
+pub use duties::Duties;
 pub use erased::{Blocking, BoxFuture, boxed, spawn_blocking};
 pub use fair_queue::FairQueue;
 pub use shares::{Share, Shares};
@@ -31,6 +34,7 @@ pub struct Tasks {
 
 struct Inner {
     name: &'static str,
+    duties: Duties,
     stop: watch::Sender<bool>,
     running: Mutex<Vec<(&'static str, JoinHandle<()>)>>,
 }
@@ -68,7 +72,17 @@ impl Stop {
 impl Tasks {
     /// A new group; `name` appears in warnings.
     pub fn new(name: &'static str) -> Self {
-        Self { inner: Arc::new(Inner { name, stop: watch::Sender::new(false), running: Mutex::default() }) }
+        Self::with_duties(name, Duties::default())
+    }
+
+    /// Creates a group that records the panics of its tasks in `duties`.
+    pub fn with_duties(name: &'static str, duties: Duties) -> Self {
+        Self { inner: Arc::new(Inner { name, duties, stop: watch::Sender::new(false), running: Mutex::default() }) }
+    }
+
+    /// Returns the record in which the group's tasks report their failures.
+    pub fn duties(&self) -> &Duties {
+        &self.inner.duties
     }
 
     /// What the group's tasks watch to know when to end.
@@ -86,7 +100,8 @@ impl Tasks {
 
     /// All kinds of work are of one type for tokio, which makes 5 KB of code for each type that it is given.
     fn start(&self, kind: &'static str, work: BoxFuture<'static, ()>) {
-        let group = self.inner.name;
+        let duties = self.inner.duties.clone();
+        duties.clear(kind);
         let inner = tokio::spawn(work);
         let abort = AbortOnDrop(inner.abort_handle());
         let handle = tokio::spawn(async move {
@@ -94,7 +109,7 @@ impl Tasks {
             if let Err(err) = inner.await
                 && err.is_panic()
             {
-                tracing::error!(group, kind, "a task panicked");
+                duties.report(kind, Err::<(), _>("its task panicked; restart the process, and report this bug"));
             }
         });
         let mut running = self.inner.running.lock();
@@ -137,6 +152,18 @@ impl Drop for AbortOnDrop {
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicBool, Ordering};
+
+    #[tokio::test]
+    async fn a_panic_is_a_failure_until_a_task_of_its_kind_starts() {
+        let tasks = Tasks::new("test");
+        let is_failing = || tasks.duties().failing_at(tokio::time::Instant::now() + Duration::from_secs(60)).len() == 1;
+        tasks.spawn("duty", async { panic!("on purpose") });
+        tasks.stop(Duration::from_secs(60)).await;
+        tasks.spawn("other", async {});
+        assert!(is_failing());
+        tasks.spawn("duty", async {});
+        assert!(!is_failing());
+    }
 
     #[tokio::test]
     async fn stop_waits_for_the_willing_and_aborts_the_late() {

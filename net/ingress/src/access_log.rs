@@ -3,7 +3,7 @@
 use crate::downstream::client::Client;
 use crate::request::exchange::REQUEST_ID;
 use dhow_routes::Rule;
-use dhow_tasks::{Share, Shares};
+use dhow_tasks::{Duties, Share, Shares};
 use http::{HeaderName, Request, header};
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -30,6 +30,7 @@ pub struct AccessLog {
     lines: SyncSender<(Value, Share)>,
     places: Shares,
     dropped: Arc<AtomicU64>,
+    duties: Duties,
 }
 
 /// A line that is written when it is dropped.
@@ -54,8 +55,17 @@ impl AccessLog {
         let (dropped, writer) =
             (Arc::<AtomicU64>::default(), Writer { path: path.to_owned(), file, bytes_max: FILE_BYTES_MAX });
         let counter = dropped.clone();
-        std::thread::Builder::new().name("access-log".to_owned()).spawn(move || writer.run(&queued, &counter))?;
-        Ok(Self { lines, places: Shares::new(QUEUED_MAX), dropped })
+        let duties = Duties::default();
+        let failures = duties.clone();
+        let write = move || writer.run(&queued, &counter, &failures);
+        std::thread::Builder::new().name("access-log".to_owned()).spawn(write)?;
+        Ok(Self { lines, places: Shares::new(QUEUED_MAX), dropped, duties })
+    }
+
+    /// Returns the record of the writer's failures.
+    #[doc(hidden)]
+    pub fn duties(&self) -> &Duties {
+        &self.duties
     }
 
     pub(crate) fn begin<B>(&self, client: &Client, request: &Request<B>) -> Box<Entry> {
@@ -118,20 +128,15 @@ struct Writer {
 }
 
 impl Writer {
-    fn run(mut self, queued: &Receiver<(Value, Share)>, dropped: &AtomicU64) {
-        let mut is_failing = false;
+    fn run(mut self, queued: &Receiver<(Value, Share)>, dropped: &AtomicU64, duties: &Duties) {
+        let duty = format!("writing the access log `{}`", self.path.display());
         while let Ok(first) = queued.recv() {
             let lines = [first].into_iter().chain(queued.try_iter().take(QUEUED_MAX));
             let written =
                 self.write(lines.map(|(line, _share)| line.to_string() + "\n").collect::<String>().as_bytes());
-            if let Err(error) = &written
-                && !is_failing
-            {
-                tracing::warn!(%error, path = %self.path.display(), "writing the access log failed");
-            }
-            is_failing = written.is_err();
+            duties.report(&duty, written);
             if let lines @ 1.. = dropped.swap(0, Ordering::Relaxed) {
-                tracing::warn!(lines, "access log is too slow, dropped lines");
+                duties.note_failure("logging every request", format_args!("the access log dropped {lines} lines"));
             }
         }
     }
@@ -164,7 +169,7 @@ mod tests {
     #[allow(clippy::disallowed_methods, reason = "each line holds a share")]
     fn a_flood_drops_only_the_lines_of_its_namespace() {
         let (lines, queued) = sync_channel(4);
-        let log = AccessLog { lines, places: Shares::new(4), dropped: Arc::default() };
+        let log = AccessLog { lines, places: Shares::new(4), dropped: Arc::default(), duties: Duties::default() };
         for namespace in ["a", "a", "a", "a", "a", "b"].map(str::to_owned) {
             drop(Entry { log: log.clone(), line: json!({}), namespace, began: Instant::now(), status: 200, bytes: 0 });
         }

@@ -3,6 +3,7 @@
 mod handover;
 mod leases;
 mod pod_ports;
+mod restart;
 mod service_sockets;
 mod tcp;
 mod udp;
@@ -26,6 +27,7 @@ pub use handover::VacantPort;
 pub use leases::{PortHold, PortLease};
 pub(crate) use pod_ports::OpenPorts;
 pub use pod_ports::{HostPort, HostPortEvent, HostPorts};
+pub use restart::{HostListener, InheritedSockets, LATE_REQUESTS_GRACE};
 pub use tcp::{close_on_drop, reset_on_drop};
 pub(crate) use udp::UdpGate;
 
@@ -243,7 +245,9 @@ impl Keeper {
             // What services have already stays theirs.
             wanted.retain(|port| !WEB_PORTS.contains(&port.number) || self.open.contains_key(port));
         }
-        self.failed.retain(|port, _| wanted.binary_search(port).is_ok());
+        for (port, _) in self.failed.extract_if(.., |port, _| wanted.binary_search(port).is_err()) {
+            self.switch.duties().clear(&opening(port));
+        }
         for port in wanted {
             if !self.open.contains_key(&port) {
                 self.open_port(port);
@@ -309,6 +313,7 @@ impl Keeper {
             Ok(opened) => {
                 self.open.insert(port, opened);
                 self.failed.remove(&port);
+                self.switch.duties().clear(&opening(port));
                 self.tell(NodePortEvent::Open { port });
             }
             // The machine has lost its address, which says nothing about the port.
@@ -319,6 +324,8 @@ impl Keeper {
                 let error = error.to_string();
                 if self.failed.get(&port) != Some(&error) {
                     self.failed.insert(port, error.clone());
+                    let why = format!("{error}; free it, or give the Service another port");
+                    self.switch.duties().report(&opening(port), Err::<(), _>(why));
                     self.tell(NodePortEvent::Failed { port, error });
                 }
             }
@@ -364,6 +371,11 @@ impl Keeper {
             tracing::debug!(%error, "dropped a node port event");
         }
     }
+}
+
+/// Names the duty of opening a port.
+fn opening(port: NodePort) -> String {
+    format!("opening node port {port}")
 }
 
 /// Ends the tasks of sockets, and waits until the sockets are closed.

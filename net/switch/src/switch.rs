@@ -27,6 +27,7 @@ use dhow_mesh::{
     Records, Route, ServiceId, ServicePort, Tables, Update, Workload,
 };
 use dhow_outbound::Resolver;
+use dhow_tasks::Duties;
 use dhow_types::{ColdSort as _, NodeName, Rng, Time, Uid};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,6 +128,7 @@ struct Inner {
     /// Locked after `tables` where both are held.
     denied: RwLock<DeniedRanges>,
     loopback: Loopback,
+    duties: Duties,
     runtime: Handle,
     /// Held for a look-up or for taking one update in: microseconds both.
     tables: RwLock<Tables>,
@@ -173,6 +175,7 @@ impl Switch {
             control_nodes: RwLock::default(),
             denied: RwLock::default(),
             loopback: Loopback::default(),
+            duties: Duties::default(),
             runtime: Handle::current(),
             tables: RwLock::new(Tables::new(mesh)),
             pods: RwLock::default(),
@@ -192,6 +195,11 @@ impl Switch {
             known: PolicyCache::default(),
             census: Arc::default(),
         }))
+    }
+
+    /// Returns the failing duties of the node's network, such as opening a port.
+    pub fn duties(&self) -> &Duties {
+        &self.0.duties
     }
 
     /// Lets a pod in. A pod that is there already under this UID is given back as it is; one that held the address
@@ -271,6 +279,11 @@ impl Switch {
     /// Sets the networks that the machine is attached to, which win over cluster addresses that nothing uses.
     pub fn set_attached_networks(&self, networks: Vec<Cidr>) {
         self.0.tables.write().set_attached_networks(networks);
+        self.announce_change();
+    }
+
+    pub(crate) fn set_resuming(&self, is_resuming: bool) {
+        self.0.tables.write().set_resuming(is_resuming);
         self.announce_change();
     }
 

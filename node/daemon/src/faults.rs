@@ -1,5 +1,7 @@
 //! Collects the node's faults, which its Node shows as conditions while they last.
 
+pub(crate) mod duties;
+
 use std::collections::BTreeMap;
 
 use dhow_api::Tree;
@@ -13,7 +15,9 @@ pub(crate) const DUPLICATE_IDENTITY: &str = "DuplicateIdentity";
 pub(crate) const LINK_DEGRADED: &str = "LinkDegraded";
 pub(crate) const MESSAGES_STRANDED: &str = "MessagesStranded";
 pub(crate) const IMAGE_DAMAGED: &str = "ImageDamaged";
-const CONDITIONS: [&str; 5] = [ADDRESS_PROBLEM, DUPLICATE_IDENTITY, LINK_DEGRADED, MESSAGES_STRANDED, IMAGE_DAMAGED];
+const DUTY_FAILING: &str = "DutyFailing";
+const CONDITIONS: [&str; 6] =
+    [ADDRESS_PROBLEM, DUPLICATE_IDENTITY, LINK_DEGRADED, MESSAGES_STRANDED, IMAGE_DAMAGED, DUTY_FAILING];
 
 /// The current faults, the oldest first. Cheap to clone.
 #[derive(Clone, Default)]

@@ -31,7 +31,7 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::readiness::View;
 use dhow_api::Tree;
 use dhow_pki::SealKey;
-use dhow_tasks::Stop;
+use dhow_tasks::{Duties, Stop};
 use dhow_types::{Chain, Uid};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -351,6 +351,7 @@ pub(crate) fn content(object: Option<&Tree>) -> Tree {
 pub(crate) async fn keep(
     saved: Arc<LastKnown>,
     pods: impl Fn() -> Vec<(Uid, Arc<Pod>)> + Clone + Send + 'static,
+    duties: Duties,
     stop: Stop,
 ) {
     let mut rest = WRITE_EVERY;
@@ -364,13 +365,9 @@ pub(crate) async fn keep(
             saved.remove_unused(pods);
             saved.write().map(|()| thread_time().saturating_sub(began))
         };
-        rest = match dhow_tasks::spawn_blocking(write).await.map_err(io::Error::other).and_then(|written| written) {
-            Ok(took) => (took * REST_TIMES).clamp(WRITE_EVERY, REST_MAX),
-            Err(err) => {
-                tracing::warn!(err = %Chain(&err), "saving the state for an offline start failed");
-                REST_MAX
-            }
-        };
+        let written = dhow_tasks::spawn_blocking(write).await.map_err(io::Error::other).and_then(|written| written);
+        let took = duties.report("saving the state for an offline start", written.as_ref().map_err(|err| Chain(err)));
+        rest = took.map_or(REST_MAX, |took| (*took * REST_TIMES).clamp(WRITE_EVERY, REST_MAX));
     }
 }
 

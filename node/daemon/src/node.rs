@@ -2,6 +2,7 @@
 
 mod own_ports;
 mod resources;
+mod restart;
 mod revocation;
 mod start_up;
 mod wiring;
@@ -22,7 +23,7 @@ use crate::error::NodeError;
 use crate::layout::Layout;
 use crate::logs::LogConfig;
 use crate::pods::Pods;
-use crate::pods::runner::Drain;
+use crate::pods::runner::{Drain, StopStep};
 use crate::state::NodeWatch;
 use crate::update::contact::reaches;
 use crate::volumes::shares::Shares;
@@ -68,7 +69,9 @@ struct TaskGroups {
 
 impl TaskGroups {
     fn new() -> Self {
-        let [ingress, pods, serving, background] = ["ingress", "pods", "serving", "background"].map(Tasks::new);
+        let duties = dhow_tasks::Duties::default();
+        let group = |name| Tasks::with_duties(name, duties.clone());
+        let [ingress, pods, serving, background] = ["ingress", "pods", "serving", "background"].map(group);
         Self { ingress, pods, serving, background }
     }
 }
@@ -182,13 +185,18 @@ impl Node {
     /// Stops all containers gracefully, with their `preStop` hooks. Each gets its Pod's grace period, limited to
     /// `grace`. The node starts no containers afterwards; call [`stop_now`](Self::stop_now) to finish.
     pub async fn stop_containers(&self, grace: Duration) {
-        self.pods.containers.shutdown.send_replace(Some(grace));
+        self.begin_stop_step(StopStep::All, grace);
         let mut drain = self.pods.drain.subscribe();
         for (stage, limit) in [(Drain::ContainersEnded, grace.saturating_add(KILL_WAIT)), (Drain::Done, STATUS_WAIT)] {
             if tokio::time::timeout(limit, drain.wait_for(|reached| *reached >= stage)).await.is_err() {
                 tracing::info!(?stage, "stopping without waiting any longer");
             }
         }
+    }
+
+    fn begin_stop_step(&self, step: StopStep, grace: Duration) {
+        *self.pods.stop_step.lock() = step;
+        self.pods.containers.shutdown.send_replace(Some(grace));
     }
 
     /// Stops the node, and kills the containers that still run.

@@ -26,7 +26,7 @@ use crate::layout::Layout;
 use crate::location::Location;
 use crate::logs::Logs;
 use crate::pod_census::PodCensus;
-use crate::pods::runner::Drain;
+use crate::pods::runner::{Drain, StopStep};
 use crate::pods::set_up::SandboxSetUp;
 use crate::sandbox::Sandboxes;
 use crate::sandbox::usage::UsageMeters;
@@ -37,8 +37,11 @@ pub(crate) struct Pods {
     /// The Node's `allocatable.pods`; `None` until the Pods of an earlier agent have started.
     pub(crate) allocatable_pods: watch::Sender<Option<u64>>,
     pub(crate) drain: watch::Sender<Drain>,
+    /// Read whenever `containers.shutdown` changes.
+    pub(crate) stop_step: parking_lot::Mutex<StopStep>,
     pub(crate) census: Arc<PodCensus>,
     pub(crate) states: PodStates,
+    pub(crate) duties: dhow_tasks::Duties,
     /// The Node's Pod ranges, joined by commas.
     pub(crate) pod_cidrs: watch::Receiver<Option<String>>,
     pub(crate) set_up: SandboxSetUp,

@@ -23,6 +23,7 @@ use crate::volumes::shares::Shares;
 
 /// The state of the node's PersistentVolumes.
 pub(crate) struct Storage {
+    pub(crate) duties: dhow_tasks::Duties,
     #[cfg(feature = "replication")]
     pub(crate) replication: Arc<replication::Statuses>,
     #[cfg(feature = "replication")]

@@ -104,7 +104,7 @@ async fn token_status(access: &Access, review: &Tree) -> Result<Tree, ApiError> 
         audiences.push(ISSUER.to_owned());
     }
     access.store.barrier().await?;
-    access.issuers.refresh_keys(token).await;
+    access.issuers.refresh_keys(token, &access.store.health.duties).await;
     Ok(match auth::bearer(access, token, &audiences) {
         Ok(holder) => {
             json!({"authenticated": true, "user": holder.user.info(), "audiences": holder.audiences})

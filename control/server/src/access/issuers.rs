@@ -13,6 +13,7 @@ use dhow_gate::oidc::{Anonymous, Configuration, Issuer, Jwt, Mapping, Mappings, 
 use dhow_gate::user::RESERVED_PREFIX;
 use dhow_http::Transport;
 use dhow_pki::{KeySet, TOKEN_ALGORITHMS};
+use dhow_tasks::Duties;
 use dhow_types::Chain;
 use http::Request;
 use http::header::ACCEPT;
@@ -24,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 /// Whose credentials count beside the cluster's own.
 #[derive(Clone, Debug, Default)]
@@ -130,10 +131,10 @@ impl Issuers {
     }
 
     /// Fetches the keys of a token's issuer, unless one of those that are known has signed it.
-    pub(crate) async fn refresh_keys(&self, token: &str) {
+    pub(crate) async fn refresh_keys(&self, token: &str, duties: &Duties) {
         let Some(issuer) = self.of(token) else { return };
         if issuer.keys().verify::<Tree>(token, &issuer.jwt.algorithms).is_none() {
-            issuer.fetch().await;
+            issuer.fetch(duties).await;
         }
     }
 }
@@ -143,19 +144,21 @@ impl KnownIssuer {
         self.keys.read().clone()
     }
 
-    async fn fetch(&self) {
+    async fn fetch(&self, duties: &Duties) {
         let mut fetched = self.fetched.lock().await;
         if fetched.is_some_and(|at| at.elapsed() < FETCH_REST) {
             return;
         }
         let issuer = &self.jwt.issuer;
+        let duty = format!("fetching the signing keys of the token issuer {}", issuer.url);
         match tokio::time::timeout(FETCH_MAX, fetch_keys(issuer)).await {
             Ok(Ok(keys)) => {
                 info!(issuer = issuer.url, "fetched the signing keys of a token issuer");
                 *self.keys.write() = Arc::new(keys);
+                duties.clear(&duty);
             }
-            Ok(Err(why)) => warn!(issuer = issuer.url, why, "fetching the signing keys of a token issuer failed"),
-            Err(_) => warn!(issuer = issuer.url, "fetching the signing keys of a token issuer timed out"),
+            Ok(Err(why)) => duties.note_failure(&duty, why),
+            Err(_) => duties.note_failure(&duty, "it timed out"),
         }
         *fetched = Some(Instant::now());
     }

@@ -164,7 +164,7 @@ pub(crate) async fn follow(feeds: Arc<Feeds>) {
         feeds.wanted.notified().await;
         loop {
             if let Err(error) = feeds.index(feeds.store.replica.watch_all()).await {
-                tracing::error!(message = error.message, "indexing the objects for the feeds of nodes failed");
+                feeds.store.health.note_failure("indexing the objects for the feeds of nodes", &error.message);
             }
             feeds.applied.send_replace(None);
             tokio::time::sleep(REBUILD_REST).await;

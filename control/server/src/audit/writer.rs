@@ -1,6 +1,6 @@
 //! Writes audit events on a dedicated thread, so that a slow disk does not stall requests.
 
-use dhow_tasks::{Share, Shares};
+use dhow_tasks::{Duties, Share, Shares};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -14,6 +14,8 @@ use tracing::error;
 /// dropped event at once, and their number when the disk has caught up.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 << 20;
 
+const DUTY: &str = "writing events to the audit log";
+
 /// The sending side of the queue. Dropping it lets the thread finish the queue and exit.
 pub(super) struct Writer {
     /// `None` once the writer is closed.
@@ -22,6 +24,7 @@ pub(super) struct Writer {
     bytes_max: usize,
     /// In bytes, because events differ in size by four orders of magnitude.
     room: Shares,
+    duties: Duties,
 }
 
 struct Open {
@@ -41,6 +44,7 @@ impl Writer {
     /// Starts the thread, which passes each line to `write` in order.
     pub(super) fn spawn(
         bytes_max: usize,
+        duties: Duties,
         mut write: impl FnMut(&str) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Writer> {
         #[expect(clippy::disallowed_methods, reason = "each line holds a part of its caller's share")]
@@ -48,10 +52,11 @@ impl Writer {
         let (finish, finished) = oneshot::channel();
         let counts = Arc::new(Counts::default());
         let shared = counts.clone();
+        let losses = duties.clone();
         std::thread::Builder::new().name("audit-log".to_owned()).spawn(move || {
             for (line, _share) in queue {
                 if let Err(error) = write(&line) {
-                    error!(%error, "writing to the audit log failed; the event is lost");
+                    losses.note_loss(DUTY, format_args!("{error}; events are lost"));
                 }
                 if shared.queued_bytes.fetch_sub(line.len(), Ordering::Relaxed) == line.len() {
                     shared.report_dropped();
@@ -65,6 +70,7 @@ impl Writer {
             counts,
             bytes_max,
             room: Shares::new(bytes_max * 4 / 3),
+            duties,
         })
     }
 
@@ -74,7 +80,7 @@ impl Writer {
         // An empty queue accepts an event of any size.
         let Some(share) = self.room.take_many(tenant, bytes.min(self.bytes_max)) else {
             if self.counts.dropped.fetch_add(1, Ordering::Relaxed) == 0 {
-                error!(tenant, bytes_max = self.bytes_max, "the audit log's queue is full; dropping events");
+                self.duties.note_loss(DUTY, format_args!("its queue is full, so events of {tenant} are lost"));
             }
             return;
         };
@@ -117,7 +123,7 @@ mod tests {
     /// Returns a writer whose disk is stalled until the sender is dropped, and the lines that it has written.
     fn stalled(bytes_max: usize) -> (Writer, mpsc::Sender<()>, mpsc::Receiver<String>) {
         let ((resume, stall), (written, lines)) = (mpsc::channel(), mpsc::channel());
-        let writer = Writer::spawn(bytes_max, move |line| {
+        let writer = Writer::spawn(bytes_max, Duties::default(), move |line| {
             let _resumed = stall.recv();
             if line == "fail" {
                 return Err(io::ErrorKind::StorageFull.into());
@@ -143,6 +149,7 @@ mod tests {
             writer.close(TIMEOUT).await;
             assert_eq!(lines.try_iter().collect::<Vec<_>>(), expected);
             assert_eq!(writer.counts.queued_bytes.load(Ordering::Relaxed), 0, "written events free their space");
+            assert_eq!(writer.duties.failing().contains_key(DUTY), pushed != expected, "{pushed:?}");
         }
     }
 

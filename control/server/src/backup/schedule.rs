@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::info;
 
 /// The time in which a member that starts stores its options, which the upload is to have.
 const OPTIONS_WAIT: Duration = Duration::from_secs(2);
@@ -88,7 +88,6 @@ async fn repeat<F: Future<Output = Result<(), String>>, G: Future<Output = ()>>(
         };
         pause = if made.is_ok() { every } else { RETRY_AFTER.min(every) };
         let failure = made.err().map(|why| format!("{task} failed: {why}; fix that, or restart to retry at once"));
-        failure.iter().for_each(|why| warn!("{why}"));
         store.health.report(task, failure);
     }
 }
@@ -148,7 +147,6 @@ async fn upload(
                 .push(format!("reading {url} back failed, so it is unverified and older backups are kept: {fault}"));
         }
     }
-    problems.iter().for_each(|problem| warn!("{problem}"));
     images.store.health.report("verifying and pruning uploads", (!problems.is_empty()).then(|| problems.join("; ")));
     Ok(())
 }

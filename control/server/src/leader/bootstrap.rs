@@ -58,8 +58,11 @@ pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
     let renewed = try_join_all(classes.chain(roles).chain(flows).map(|(tree, refresh)| renew(leader, tree, refresh)));
     let kinds = async {
         // A cluster is of use without them.
-        if let Some(Ok(Err(error))) = definitions.join_next().await {
-            tracing::warn!(error = error.message, "creating the default CustomResourceDefinitions failed");
+        if let Some(Ok(Err(error))) = definitions.join_next().await
+            // Otherwise the next leader creates them.
+            && leader.store.is_leader()
+        {
+            leader.store.health.duties.note_loss("creating the default CustomResourceDefinitions", &error.message);
         }
         Ok(())
     };

@@ -43,7 +43,7 @@ pub(super) async fn keep(leader: &Leader) {
             }
             Err(error) if error.code == 409 => {}
             Err(error) => {
-                tracing::warn!(error = error.message, "publishing the cluster's address ranges failed; retrying");
+                leader.store.health.note_failure("publishing the cluster's address ranges", &error.message);
                 tokio::time::sleep(SERVICE_AGAIN).await;
             }
         }

@@ -7,7 +7,7 @@ use dhow_store::{Role, WriteError};
 use dhow_types::Chain;
 use std::sync::Arc;
 use std::time::Duration;
-use tracing::{debug, error, warn};
+use tracing::{debug, error};
 
 /// Interval at which this member compares its own record with the state when nothing changes.
 const RECHECK_EVERY: Duration = Duration::from_secs(3600);
@@ -84,10 +84,10 @@ async fn ask_members(membership: &Membership) {
         if let Ok(members) = serde_json::from_value(answer["members"].clone()) {
             membership.links.add_removed(serde_json::from_value(answer["removed"].clone()).unwrap_or_default());
             take_members(membership, members);
-            if let Ok(record) = serde_json::from_value(answer["ca"].clone())
-                && let Err(error) = crate::membership::rotation::adopt(membership, record)
-            {
-                warn!(error = %Chain(&error), "switching to the cluster's new CA failed; retrying");
+            if let Ok(record) = serde_json::from_value(answer["ca"].clone()) {
+                let adopted = crate::membership::rotation::adopt(membership, record);
+                let adopted = adopted.map_err(|error| Chain(&error).to_string());
+                membership.store.health.duties.report(crate::membership::rotation::ADOPTING, adopted);
             }
             // Elapsed or changed: either way it is time to ask again.
             let _changed = tokio::time::timeout(WITNESS_ASKS_EVERY, until_members_differ(membership)).await;
@@ -115,8 +115,9 @@ fn take_members(membership: &Membership, members: Vec<Member>) {
         known.clone_from(&members);
         changed
     });
-    if changed && let Err(error) = membership.save_members(members) {
-        warn!(error = %Chain(&error), "saving the list of control nodes failed");
+    if changed {
+        let saved = membership.save_members(members).map_err(|error| Chain(&error).to_string());
+        membership.store.health.duties.report("saving the list of control nodes", saved);
     }
 }
 

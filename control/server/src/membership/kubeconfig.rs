@@ -17,10 +17,12 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tracing::{info, warn};
+use tracing::info;
 
 /// How often the administrator's certificate is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(3600);
+
+const DUTY: &str = "renewing the administrator's certificate";
 
 /// Delays before attempts to replace a revoked key, or to have that of a witness recorded or signed by a new CA.
 const RECORD_RETRY: Backoff = Backoff::from_ms(500, 600_000);
@@ -94,18 +96,21 @@ async fn follow(
         };
         let woken = membership.store.stop.or(tokio::time::timeout(look, changed)).await;
         let (None | Some(Ok(Err(_)))) = woken else {
-            let is_needed = !is_recorded || is_revoked() || is_due(&admin) || !membership.certs.ca().has_issued(&admin);
-            if is_needed && membership.store.clock.fault().is_none() {
-                match renewed(&membership, &admin).await {
-                    Ok(witness::Renewed { identity: fresh, is_recorded: was_recorded }) => {
-                        info!("renewed the administrator's certificate");
-                        certs::record(&membership.store, &fresh.cert_pem, &membership.member.name).await;
-                        (admin, is_recorded) = (fresh, was_recorded);
-                    }
-                    Err(error) => warn!(
-                        error = %Chain(&error), "renewing the administrator's certificate failed; retrying"
-                    ),
+            let is_needed = is_revoked() || is_due(&admin) || !membership.certs.ca().has_issued(&admin);
+            let duties = &membership.store.health.duties;
+            if (is_needed || !is_recorded) && membership.store.clock.fault().is_none() {
+                let result = renewed(&membership, &admin).await.map_err(|error| Chain(&error).to_string());
+                if let Some(witness::Renewed { identity: fresh, is_recorded: was_recorded }) =
+                    duties.report(DUTY, result)
+                {
+                    info!("renewed the administrator's certificate");
+                    certs::record(&membership.store, &fresh.cert_pem, &membership.member.name).await;
+                    (admin, is_recorded) = (fresh, was_recorded);
                 }
+            }
+            // A certificate that only lacks its record works, and the next attempt may come long after an outage.
+            if !is_needed {
+                duties.clear(DUTY);
             }
             continue;
         };

@@ -162,7 +162,7 @@ impl Peers for Links {
             let ok = match sent {
                 Some(Ok(())) => true,
                 Some(Err(error)) => {
-                    warn!(to, %error, "sending a snapshot failed");
+                    links.0.tasks.duties().note_failure(&format!("sending a snapshot to member {to}"), error);
                     false
                 }
                 None => false,

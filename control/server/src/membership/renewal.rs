@@ -20,7 +20,7 @@ use dhow_state::Key;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
-use tracing::{info, warn};
+use tracing::info;
 
 /// How often this member looks whether its certificate is still right: a machine may have slept, or got another address.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
@@ -30,6 +30,8 @@ const REST: Duration = Duration::from_secs(60);
 
 /// Certificates are backdated by an hour, so a caller that is further behind could not use one.
 const AHEAD_MAX_MS: i64 = 3_600_000;
+
+const DUTY: &str = "renewing this control node's certificate";
 
 /// Renews this member's certificate for as long as it runs.
 pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
@@ -61,17 +63,16 @@ pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
         rotation::renew_if_due(&membership, now()).await;
         let is_due = (woken.is_err() && look == rest) || !pki::certs::is_valid(&membership.certs.identity());
         if !is_due && !membership.certs.lacks_names() && membership.certs.is_from_current_ca() {
+            if !due.is_zero() {
+                membership.store.health.duties.clear(DUTY);
+            }
             continue;
         }
-        match renew_own(&membership).await {
-            Ok(()) => {
-                chance = seed().unwrap_or_default();
-                info!("renewed this control node's certificate");
-                record(&membership.store, &membership.certs.identity().cert_pem, &membership.member.name).await;
-            }
-            Err(error) => {
-                warn!(error = %dhow_types::Chain(&error), "renewing this control node's certificate failed; retrying")
-            }
+        let renewed = renew_own(&membership).await.map_err(|error| dhow_types::Chain(&error).to_string());
+        if membership.store.health.duties.report(DUTY, renewed).is_some() {
+            chance = seed().unwrap_or_default();
+            info!("renewed this control node's certificate");
+            record(&membership.store, &membership.certs.identity().cert_pem, &membership.member.name).await;
         }
     }
 }

@@ -16,10 +16,13 @@ use dhow_types::{Chain, Time};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
-use tracing::{info, warn};
+use tracing::info;
 
 /// The delay after a failure, such as a full disk.
 const RETRY: Duration = Duration::from_secs(10);
+
+pub(super) const ADOPTING: &str = "switching to the cluster's new CA";
+const RENEWING: &str = "renewing the CA's certificate";
 
 /// Puts a record into use on this control node, if it is newer than the one in use.
 pub(crate) fn adopt(membership: &Membership, record: CaRecord) -> Result<(), ServerError> {
@@ -56,14 +59,10 @@ pub(crate) async fn follow(membership: Arc<Membership>) {
         loop {
             // The watch begins first, so that no change is missed.
             let watch = membership.store.replica.watch(Filter::new(CLUSTERS, None), From::Now);
-            match (watch, adopt_stored(&membership)) {
-                (Ok(mut watch), Ok(())) => while let Some(WatchItem::Progress(_)) = watch.next().await {},
-                (_, adopted) => {
-                    if let Err(error) = adopted {
-                        warn!(error = error.message, "switching to the cluster's new CA failed; retrying");
-                    }
-                    tokio::time::sleep(RETRY).await;
-                }
+            let adopted = adopt_stored(&membership).map_err(|error| error.message.clone());
+            match (watch, membership.store.health.duties.report(ADOPTING, adopted)) {
+                (Ok(mut watch), Some(())) => while let Some(WatchItem::Progress(_)) = watch.next().await {},
+                _ => tokio::time::sleep(RETRY).await,
             }
         }
     };
@@ -78,15 +77,15 @@ pub(crate) async fn renew_if_due(membership: &Membership, now: Time) {
         || membership.member.witness
         || membership.store.clock.doubt().is_some()
     {
-        return;
+        return membership.store.health.duties.clear(RENEWING);
     }
     let renewal = async {
         let renewed = record.renewed(&membership.certs.founding_ca, now).map_err(|error| failed(&error))?;
         write(membership, renewed, expect).await
     };
-    match renewal.await {
-        Ok(()) => info!("renewed the CA's certificate"),
-        Err(error) => warn!(error = error.message, "renewing the CA's certificate failed; retrying"),
+    let renewed = renewal.await.map_err(|error| error.message.clone());
+    if membership.store.health.duties.report(RENEWING, renewed).is_some() {
+        info!("renewed the CA's certificate");
     }
 }
 

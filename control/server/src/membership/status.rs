@@ -55,7 +55,7 @@ pub(crate) fn problems(membership: &Membership, status: Option<&Status>) -> Vec<
         least_skew.map(|offset| format!("its clock is {} another control node's: check NTP", clocks::describe(offset)));
     let fault = store.clock.fault();
     let outage = store.health.outage.borrow().clone().filter(|_| fault.is_none() && disk.is_none());
-    problems.extend(fault.or(skew).into_iter().chain(outage).chain(store.health.failures().into_values()));
+    problems.extend(fault.or(skew).into_iter().chain(outage).chain(store.health.duties.failing().into_values()));
     let state = store.replica.state();
     // One namespace is refused at three quarters.
     if let Some((owner, held)) = (state.bytes() > store.bytes_max / 10 * 7).then(|| state.largest_owner()).flatten() {

@@ -70,7 +70,7 @@ pub(crate) async fn accept(listener: TcpListener, app: Arc<App>, tasks: Tasks, s
                 }
             }
             Err(error) => {
-                warn!(%error, "accepting a connection failed");
+                tasks.duties().note_failure("accepting connections to the API", error);
                 tokio::time::sleep(ACCEPT_REST).await;
             }
         }

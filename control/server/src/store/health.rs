@@ -1,34 +1,45 @@
 //! Records this control node's problems, for its handlers and its status.
 
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use dhow_tasks::Duties;
+use std::fmt::Display;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-#[derive(Default)]
 pub(crate) struct Health {
     /// The reason, if this member cannot serve current data. Its watches end meanwhile.
     pub(crate) outage: watch::Sender<Option<String>>,
     /// Signals that the clock has stepped, or that its verdict has changed.
     pub(crate) clock_changed: watch::Sender<()>,
-    /// The last error of each background task that is failing.
-    failures: Mutex<BTreeMap<&'static str, String>>,
+    pub(crate) duties: Duties,
     /// Each open watch holds a clone.
     watches: Arc<()>,
 }
 
 impl Health {
-    /// Records how the latest attempt of a task ended.
-    pub(crate) fn report(&self, task: &'static str, failure: Option<String>) {
-        let mut failures = self.failures.lock();
-        match failure {
-            Some(why) => failures.insert(task, why),
-            None => failures.remove(task),
-        };
+    pub(crate) fn new(duties: Duties) -> Self {
+        Self {
+            outage: watch::Sender::default(),
+            clock_changed: watch::Sender::default(),
+            duties,
+            watches: Arc::default(),
+        }
     }
 
-    pub(crate) fn failures(&self) -> BTreeMap<&'static str, String> {
-        self.failures.lock().clone()
+    /// Shows the message of a task's failure at once, or ends it.
+    pub(crate) fn report(&self, task: &'static str, failure: Option<String>) {
+        match failure {
+            Some(message) => self.duties.raise(task, message),
+            None => self.duties.clear(task),
+        }
+    }
+
+    /// Like [`Duties::note_failure`], for a duty that needs the store. An outage explains its failure, and is shown itself.
+    pub(crate) fn note_failure(&self, duty: &str, why: impl Display) {
+        if self.outage.borrow().is_some() {
+            tracing::debug!(%why, "{duty} failed during an outage");
+        } else {
+            self.duties.note_failure(duty, why);
+        }
     }
 
     /// Counts a watch until the result is dropped.

@@ -10,13 +10,14 @@ use crate::settings::is_within;
 use crate::tls::handshake::{HTTP_ALPN, Handshakes, Session};
 use dhow_routes::Frontend;
 use dhow_spans::Tracer;
-use dhow_switch::Switch;
+use dhow_switch::{HostListener, Switch};
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -26,12 +27,17 @@ use tokio_rustls::server::TlsStream;
 const ACCEPT_REST: Duration = Duration::from_millis(50);
 /// How long a client may take to agree on keys.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// The time in which an open connection may begin one more request when the node restarts. A client that is in its
+/// handshake, or is just sending a request, would not repeat it.
+const LAST_REQUEST_MAX: Duration = Duration::from_millis(250);
 
 /// A socket, and what its connections need.
 pub(crate) struct Acceptor {
-    pub(crate) listener: TcpListener,
+    pub(crate) listener: HostListener,
     pub(crate) switch: Switch,
     pub(crate) routing: watch::Receiver<Arc<Routing>>,
+    /// Changes once `routing` has the routes of this socket, on which connections may already wait.
+    pub(crate) routed: watch::Receiver<()>,
     /// The port that the routes speak of.
     pub(crate) port: Frontend,
     /// The port that it is.
@@ -50,28 +56,31 @@ impl Acceptor {
     /// Accepts until clients are to go, and waits until they have gone.
     pub(crate) async fn keep(mut self) {
         let mut clients = JoinSet::new();
-        let mut failing = false;
+        let leave = watch::Sender::new(false);
+        let mut ended = pin!(ended(self.switch.clone(), self.leaves.clone()));
+        let mut is_routed = false;
         loop {
             while clients.try_join_next().is_some() {}
             let accepted = tokio::select! {
-                accepted = self.listener.accept() => accepted,
-                _ = self.leaves.wait_for(|leaves| *leaves) => break,
+                accepted = self.listener.accept(), if is_routed => accepted,
+                _ = self.routed.changed(), if !is_routed => {
+                    is_routed = true;
+                    continue;
+                }
+                () = &mut ended => break,
             };
             match accepted {
                 Ok((socket, addr)) => {
-                    failing = false;
                     let Some(arrival) = self.arrival(&socket, addr) else { continue };
-                    let (tls, leaves) = (self.tls.clone(), self.leaves.clone());
-                    clients.spawn(welcome(arrival, socket, tls, leaves));
+                    clients.spawn(welcome(arrival, socket, self.tls.clone(), leave.subscribe()));
                 }
                 Err(error) => {
-                    if !std::mem::replace(&mut failing, true) {
-                        tracing::warn!(%error, port = self.real_port, "accepting an ingress connection failed");
-                    }
+                    self.switch.duties().note_failure("accepting connections on an Ingress port", error);
                     sleep(ACCEPT_REST).await;
                 }
             }
         }
+        leave.send_replace(true);
         drop(self.listener);
         drop(self.closed);
         while clients.join_next().await.is_some() {}
@@ -104,6 +113,18 @@ impl Acceptor {
             copies: self.copies.clone(),
             spans: self.spans.clone(),
         })
+    }
+}
+
+/// Waits until the socket's clients are to go.
+async fn ended(switch: Switch, mut leaves: watch::Receiver<bool>) {
+    let handed_over = async {
+        switch.handing_over().await;
+        sleep(LAST_REQUEST_MAX).await;
+    };
+    tokio::select! {
+        _ = leaves.wait_for(|leaves| *leaves) => {}
+        () = handed_over => {}
     }
 }
 

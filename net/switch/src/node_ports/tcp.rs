@@ -1,6 +1,7 @@
 //! TCP through node ports. The accepted socket is passed to the selected Pod, which reads and writes it directly. A
 //! task copies the bytes only if the Pod is on another node.
 
+use super::HostListener;
 use crate::descriptors::PortPermit;
 use crate::dial::{Dial, Hop, Reached, Target};
 use crate::error::NetError;
@@ -36,22 +37,18 @@ pub(super) fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Accepts for one port until it is aborted; its relays end with it.
-pub(super) async fn accept(switch: Switch, listener: TcpListener, port: u16) {
+pub(super) async fn accept(switch: Switch, listener: HostListener, port: u16) {
     let mut relays = JoinSet::new();
-    let mut failing = false;
     loop {
         while relays.try_join_next().is_some() {}
         match listener.accept().await {
             Ok((socket, client)) => {
-                failing = false;
                 if let Some(onward) = route(&switch, port, socket, client) {
                     relays.spawn(onward.run());
                 }
             }
             Err(error) => {
-                if !std::mem::replace(&mut failing, true) {
-                    tracing::warn!(%error, port, "accepting on a node port failed");
-                }
+                switch.duties().note_failure("accepting connections on a node port", error);
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }

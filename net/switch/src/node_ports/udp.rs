@@ -161,7 +161,6 @@ impl Switch {
 /// Takes a port's datagrams in until it is aborted.
 pub(super) async fn receive(switch: Switch, open: Open, port: u16) {
     let mut buffer = vec![0; PAYLOAD_MAX];
-    let mut failing = false;
     loop {
         let received = open.socket.recv_from(&mut buffer);
         let received = if switch.udp_gate().used.load(Ordering::Relaxed) {
@@ -177,13 +176,10 @@ pub(super) async fn receive(switch: Switch, open: Open, port: u16) {
         };
         match received {
             Ok((len, addr)) => {
-                failing = false;
                 forward(&switch, Caller { port, socket: open.door.2, addr }, Bytes::copy_from_slice(&buffer[..len]));
             }
             Err(error) => {
-                if !std::mem::replace(&mut failing, true) {
-                    tracing::warn!(%error, port, "receiving on a node port failed");
-                }
+                switch.duties().note_failure("receiving datagrams on a node port", error);
                 tokio::time::sleep(RECEIVE_REST).await;
             }
         }

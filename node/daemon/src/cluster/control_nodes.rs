@@ -17,7 +17,7 @@ use dhow_api::Tree;
 use dhow_client::Client;
 use dhow_files::Access;
 use dhow_switch::Switch;
-use dhow_tasks::{Stop, boxed};
+use dhow_tasks::{Duties, Stop, boxed};
 use dhow_types::{Chain, NodeName};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
@@ -183,19 +183,17 @@ impl ControlNodes {
     }
 
     /// Tells the client of every change, and the disk.
-    pub(crate) async fn publish(self, client: Client, file: PathBuf, stop: Stop) {
+    pub(crate) async fn publish(self, client: Client, file: PathBuf, duties: Duties, stop: Stop) {
         let mut known = self.known.subscribe();
         while let Some(Ok(())) = stop.or(known.changed()).await {
             let now = known.borrow_and_update().clone();
-            if let Err(err) = client.set_servers(&now.urls(&self.node)) {
-                tracing::warn!(err = %Chain(&err), "cannot use the control node addresses");
-            }
+            let applied = client.set_servers(&now.urls(&self.node));
+            duties.report("using the control nodes' addresses", applied.map_err(|err| Chain(&err).to_string()));
             let members = now.members();
             let text: String = members.iter().map(|addr| format!("{addr}\n")).collect();
             tracing::info!(?members, "control nodes changed");
-            if let Err(err) = dhow_files::mirrored::write(&file, text.as_bytes(), Access::Private) {
-                tracing::warn!(path = %file.display(), %err, "saving the list of control nodes failed");
-            }
+            let saved = dhow_files::mirrored::write(&file, text.as_bytes(), Access::Private);
+            duties.report(&format!("saving the list of control nodes in `{}`", file.display()), saved);
         }
     }
 

@@ -14,7 +14,7 @@ use dhow_client::{Client, ClientError};
 use dhow_files::Access;
 use dhow_pki::{CertificateInfo, Identity, PkiError, bundle_id, certificate_info_pem, csr_for};
 use dhow_quic::{Endpoint, QuicError};
-use dhow_tasks::Stop;
+use dhow_tasks::{Duties, Stop};
 use dhow_types::{Chain, Time};
 use http::Method;
 use serde::Deserialize;
@@ -25,6 +25,8 @@ use crate::cluster::tls;
 use crate::counters::Counters;
 
 const PATH: &str = "/dhow/v1/renew";
+const DUTY: &str = "renewing this node's certificate";
+
 /// Why a certificate was not renewed.
 #[derive(Debug, thiserror::Error)]
 enum RenewError {
@@ -61,6 +63,7 @@ pub(crate) struct Renewal {
     pub(crate) kept: Option<PathBuf>,
     /// Whether the API refuses to know this node.
     pub(crate) refused: watch::Receiver<bool>,
+    pub(crate) duties: Duties,
 }
 
 impl Renewal {
@@ -73,8 +76,9 @@ impl Renewal {
             let facts = match certificate_info_pem(&self.identity.cert_pem) {
                 Ok(facts) => facts,
                 Err(err) => {
-                    tracing::error!(err = %Chain(&err), "cannot read this node's certificate; it will not be renewed");
-                    return;
+                    let why =
+                        format!("this node's certificate is unreadable, and will not be renewed: {}", Chain(&err));
+                    return self.duties.raise(DUTY, why);
                 }
             };
             counters.set_certificate_end(facts.not_after);
@@ -83,15 +87,18 @@ impl Renewal {
                 plan.newly_refused(dhow_tasks::now());
             }
             let is_outdated = self.is_outdated();
+            if !refused && !is_outdated && dhow_tasks::now() < lifetime(&facts).renew_after {
+                self.duties.clear(DUTY);
+            }
             let bundle_wait_ms =
                 if is_outdated { bundle_plan.wait_ms(dhow_tasks::now(), &lifetime(&facts), true) } else { u64::MAX };
             match plan.wait_ms(dhow_tasks::now(), &lifetime(&facts), refused).min(bundle_wait_ms) {
                 0 => {
                     let Some(result) = stop.or(self.renew(&facts)).await else { return };
+                    self.report(&result);
                     match result {
                         Ok(fresh) => plan.renewed(dhow_tasks::now(), &lifetime(&fresh)),
-                        Err(err) => {
-                            tracing::warn!(err = %Chain(&err), "renewing this node's certificate failed, retrying");
+                        Err(_) => {
                             counters.count_renewal_failure();
                             plan.failed(dhow_tasks::now());
                         }
@@ -117,6 +124,16 @@ impl Renewal {
                     }
                 }
             }
+        }
+    }
+
+    /// An offline node has no fault, and its next attempt may come long after its return.
+    fn report(&self, result: &Result<CertificateInfo, RenewError>) {
+        match result {
+            Err(err @ RenewError::Client(cause)) if cause.status().is_none() => {
+                tracing::warn!(err = %Chain(err), "{DUTY} failed, retrying");
+            }
+            _ => _ = self.duties.report(DUTY, result.as_ref().map_err(|err| Chain(err))),
         }
     }
 
@@ -153,12 +170,9 @@ impl Renewal {
     fn keep(&self, dir: &Path) {
         let ca_pem = self.trusted.borrow().clone();
         // The certificate is first: with an outdated bundle, the node renews again after a restart.
-        for (file, text) in [("node.crt", &self.identity.cert_pem), ("ca.crt", &ca_pem)] {
-            let path = dir.join(file);
-            if let Err(err) = dhow_files::mirrored::write(&path, text.as_bytes(), Access::Private) {
-                return tracing::warn!(path = %path.display(), %err, "saving the renewed certificate failed");
-            }
-        }
+        let write = |file, text: &str| dhow_files::mirrored::write(&dir.join(file), text.as_bytes(), Access::Private);
+        let saved = write("node.crt", &self.identity.cert_pem).and_then(|()| write("ca.crt", &ca_pem));
+        self.duties.report(&format!("saving the renewed certificate in `{}`", dir.display()), saved);
     }
 }
 

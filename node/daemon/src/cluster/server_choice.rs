@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dhow_client::Client;
 use dhow_files::Access;
-use dhow_tasks::Stop;
+use dhow_tasks::{Duties, Stop};
 use dhow_types::NodeName;
 
 use crate::cluster::control_nodes::ControlNodes;
@@ -47,14 +47,13 @@ pub(crate) fn saved_generation(file: &Path) -> u64 {
 }
 
 /// Saves every newer generation, so that the node refuses the replaced cluster after a restart too.
-pub(crate) async fn save_generation(client: Client, file: PathBuf, stop: Stop) {
+pub(crate) async fn save_generation(client: Client, file: PathBuf, duties: Duties, stop: Stop) {
     let mut generations = client.generation();
     loop {
         let generation = *generations.borrow_and_update();
-        if generation > saved_generation(&file)
-            && let Err(err) = dhow_files::mirrored::write(&file, format!("{generation}\n").as_bytes(), Access::Public)
-        {
-            tracing::warn!(path = %file.display(), %err, "saving the cluster's generation failed");
+        if generation > saved_generation(&file) {
+            let saved = dhow_files::mirrored::write(&file, format!("{generation}\n").as_bytes(), Access::Public);
+            duties.report(&format!("saving the cluster's generation in `{}`", file.display()), saved);
         }
         if !matches!(stop.or(generations.changed()).await, Some(Ok(()))) {
             return;

@@ -11,7 +11,7 @@ use dhow_agent::k8s::Pod;
 use dhow_client::Client;
 use dhow_engine::Engine;
 use dhow_image::{Kept, Thresholds};
-use dhow_tasks::{Stop, now};
+use dhow_tasks::{Duties, Stop, now};
 use dhow_types::{Chain, NodeName, Time};
 
 use crate::events::record_node_event;
@@ -30,6 +30,7 @@ const FILE_PROGRAMS_EVERY: Duration = Duration::from_secs(10);
 
 /// Removes unused images, their compiled code, and old logs.
 pub(crate) struct Collector {
+    pub(crate) duties: Duties,
     pub(crate) images: Arc<Images>,
     pub(crate) engine: Engine,
     pub(crate) logs: Arc<Logs>,
@@ -154,13 +155,9 @@ async fn free(collector: &Collector, thresholds: Thresholds) -> Option<(Disk, u6
         let disk = disk_of(listing.dir());
         Ok::<_, std::io::Error>((disk, listing.list()?, engine.compiled()?))
     });
-    let (disk, kept, compiled) = match found.await.unwrap_or_else(|err| Err(std::io::Error::other(err))) {
-        Ok((disk, kept, compiled)) => (disk?, kept, compiled),
-        Err(err) => {
-            tracing::warn!(%err, "listing images failed");
-            return None;
-        }
-    };
+    let found = found.await.unwrap_or_else(|err| Err(std::io::Error::other(err)));
+    let (disk, kept, compiled) = collector.duties.report("listing images for their removal", found)?;
+    let disk = disk?;
     let Thresholds { high_percent, low_percent, min_age_seconds } = thresholds;
     let policy = Policy { high_percent, low_percent, min_age_ms: u64::from(min_age_seconds) * 1000 };
     let images = stored(&kept, &compiled, &in_use);

@@ -73,13 +73,14 @@ impl Exporter {
         tasks: &Tasks,
     ) -> Arc<Self> {
         let LogExport { collector, buffer_bytes } = config;
-        let (store, saved) = Store::open(&layout.log_export());
+        let (store, saved) = Store::open(&layout.log_export(), tasks.duties().clone());
         let backlog = Backlog::open(layout.clone(), buffer_bytes, saved, find_pod);
         let (counters, backlog) = (backlog.counters.clone(), Mutex::new(backlog));
         store.save(&backlog);
         let exporter =
             Arc::new(Self { followed: Mutex::default(), backlog, store, counters, has_records: Notify::new() });
-        tasks.spawn("log export", exporter.clone().run(Collector::new(collector), node.clone(), tasks.stop_token()));
+        let collector = Collector::new(collector, tasks.duties().clone());
+        tasks.spawn("log export", exporter.clone().run(collector, node.clone(), tasks.stop_token()));
         exporter
     }
 

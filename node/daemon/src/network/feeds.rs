@@ -277,9 +277,9 @@ fn apply(feeder: &Feeder, feed: &Feed, origin: Origin, text: &Text) {
         if let Some(ranges) = Update::ranges(&tree) {
             feeder.switch.apply(ranges);
         }
-        match Update::outer_services(&tree) {
-            Ok(outer) => feeder.switch.apply(outer),
-            Err(err) => tracing::warn!(%err, "ignoring an invalid list of outer Services on kube-system"),
+        let duty = "reading the list of outer Services on kube-system";
+        if let Some(outer) = feeder.switch.duties().report(duty, Update::outer_services(&tree)) {
+            feeder.switch.apply(outer);
         }
     }
     // The nodes of a site can reach each other offline. Any other node is alone then.

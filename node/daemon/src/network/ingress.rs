@@ -15,7 +15,7 @@ use dhow_ingress::{Config, Event as PortEvent, Proxy, Routes};
 use dhow_routes::gateway::{AssumeResolved, GROUP, RouteKind};
 use dhow_routes::{Frontend, HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
 use dhow_switch::{NodePort, PortHold, Switch};
-use dhow_tasks::{Stop, boxed};
+use dhow_tasks::{Duties, Stop, boxed};
 use dhow_types::{Chain, NodeName};
 use futures_util::future::{Fuse, FutureExt as _};
 use serde_json::json;
@@ -37,6 +37,8 @@ const GATHER: Duration = Duration::from_millis(20);
 const LOOK_AGAIN: Duration = Duration::from_secs(30);
 /// When the API is asked again to note the ports.
 const RETRY: Duration = Duration::from_secs(5);
+/// The longest wait for the Secrets of the first routes after a restart, while connections wait on the ports.
+const FIRST_SECRETS_MAX: Duration = Duration::from_secs(2);
 /// The kinds that the routes between Pods are made of.
 const MESH_KINDS: [Kind; 3] = [Kind::Route(RouteKind::Http), Kind::Route(RouteKind::Grpc), Kind::ReferenceGrant];
 
@@ -78,6 +80,7 @@ pub(crate) async fn serve(
     }
     saved::keep_only(&ingress.last_known, kinds);
     let mut has_waited = false;
+    let mut first_built = None;
     let mut hold = is_reachable.then_some(hold);
     let mut objects = Objects::default();
     let mut secrets = Secrets::new(ingress.client.clone(), ingress.node.clone(), ingress.last_known.clone());
@@ -137,6 +140,11 @@ pub(crate) async fn serve(
                 };
                 let built = if serves && is_reachable { objects.build(&AssumeResolved) } else { objects.build_mesh(&AssumeResolved) };
                 secrets.want(&built);
+                let first_serve_by = *first_built.get_or_insert_with(Instant::now) + FIRST_SECRETS_MAX;
+                if ingress.switch.is_resuming() && !secrets.are_known() && Instant::now() < first_serve_by {
+                    due = Some(Instant::now() + GATHER);
+                    continue;
+                }
                 if WebPorts::PORTS.iter().all(|port| !built.table.listeners.contains_key(port)) {
                     web_ports.release(&ingress.switch);
                 }
@@ -144,7 +152,7 @@ pub(crate) async fn serve(
             }
             Ok(()) = opened.changed() => {
                 let ports = opened.borrow_and_update().clone();
-                tell(&ports, &told);
+                tell(&ports, &told, ingress.switch.duties());
                 told = ports;
                 web_ports.release(&ingress.switch);
                 note_due = Some(Instant::now());
@@ -220,8 +228,12 @@ fn take(objects: &mut Objects, kind: Kind, event: Event) {
     }
 }
 
-/// Says what is new about the ports.
-fn tell(ports: &BTreeMap<Frontend, PortEvent>, told: &BTreeMap<Frontend, PortEvent>) {
+/// Reports the changes of the ports.
+fn tell(ports: &BTreeMap<Frontend, PortEvent>, told: &BTreeMap<Frontend, PortEvent>, duties: &Duties) {
+    let duty = |port: &Frontend| format!("opening Ingress port {port}");
+    for port in told.keys().filter(|port| !matches!(ports.get(*port), Some(PortEvent::Failed(_)))) {
+        duties.clear(&duty(port));
+    }
     for (port, event) in ports.iter().filter(|(port, event)| told.get(*port) != Some(*event)) {
         match event {
             PortEvent::Open { ips, port: real } if *real == port.port => {
@@ -230,7 +242,9 @@ fn tell(ports: &BTreeMap<Frontend, PortEvent>, told: &BTreeMap<Frontend, PortEve
             PortEvent::Open { ips, port: real } => {
                 tracing::warn!(%ips, port = real, instead_of = %port, "Ingress is listening on a different port than clients expect");
             }
-            PortEvent::Failed(error) => tracing::warn!(%port, error, "opening an Ingress port failed"),
+            // A Gateway's own address belongs to only some of the nodes.
+            PortEvent::Failed(error) if port.address.is_some() => tracing::warn!(error, "{} failed", duty(port)),
+            PortEvent::Failed(error) => _ = duties.report(&duty(port), Err::<(), _>(error)),
         }
     }
 }

@@ -28,6 +28,7 @@ use crate::config::options::StartOptions;
 use crate::containers::mqtt_home::stranded::Reporter;
 use crate::error::NodeError;
 use crate::events::Recorder;
+use crate::faults::duties;
 use crate::guests::credentials::LateCredentials;
 use crate::hardware::Hardware;
 use crate::housekeeping::gc;
@@ -53,8 +54,17 @@ use crate::storage::usage::report_usage;
 
 /// Opens the node's resources, builds its parts and starts their tasks.
 pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node, NodeError> {
-    let StartOptions { logs, shares, keep_secrets, move_ports, deny_egress, updates, ready_address, scrub_period } =
-        options;
+    let StartOptions {
+        logs,
+        shares,
+        keep_secrets,
+        move_ports,
+        deny_egress,
+        updates,
+        inherited,
+        ready_address,
+        scrub_period,
+    } = options;
     BUILT.check(&config, &logs)?;
 
     // Resources. Only these steps can fail.
@@ -82,6 +92,9 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     engine.volumes().keep_records_in(data.layout.local_volumes(), data.checksums_generation);
     let (network, kubelet_streams) = Network::open(&config, ip, &control.client).await?;
     let capacity = Capacity { extended: hardware.advertise(&config.data_dir), ..Capacity::of_host(&config.data_dir) };
+    if let Some(inherited) = inherited {
+        network.switch.resume(inherited);
+    }
     network.switch.deny_egress(deny_egress);
     network.switch.limit_buffers(capacity.allocatable_memory());
     let (counters, tasks) = (Arc::default(), TaskGroups::new());
@@ -104,6 +117,7 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let hold = node.network.switch.hold_ports();
     let node_ports = node.open_node_ports();
     node.keep_links();
+    node.show_duties();
     node.follow_control_nodes();
     node.serve_kubelet(node.kubelet(&containers, &storage), reports.clone(), kubelet_streams);
     let metrics = metrics_listener.and_then(|listener| node.serve_metrics(reports, listener));
@@ -156,8 +170,7 @@ impl StartUp {
         switch.hold_web_ports(self.config.node_port_ip.is_some());
         let ips = both_addresses(self.config.node_port_ip?);
         let (node_ports, events) = NodePorts::start(switch, ips);
-        let (client, node) = (self.control.client.clone(), self.config.name.clone());
-        tasks.spawn("node port events", report_node_ports(events, client, node, tasks.stop_token()));
+        tasks.spawn("node port events", report_node_ports(events, tasks.stop_token()));
         tasks.spawn("health checks", health_checks::serve(switch.clone(), ips, tasks.stop_token()));
         Some(node_ports)
     }
@@ -191,15 +204,30 @@ impl StartUp {
         background.spawn("caution", caution::run(fabric.clone(), nodes.links(), site.profile(), stop()));
     }
 
+    /// Shows the failing duties of the node's tasks, and of the parts that run their own.
+    fn show_duties(&self) {
+        let tasks = &self.tasks.background;
+        let access_log = self.config.ingress.access_log.as_ref().map(dhow_ingress::AccessLog::duties);
+        let always = [tasks.duties(), self.network.switch.duties(), self.engine.duties()];
+        let records = always.into_iter().chain(self.config.spans.duties()).chain(access_log).cloned().collect();
+        let show = duties::show(records, self.control.faults.clone(), self.control.nodes.links());
+        let stop = tasks.stop_token();
+        tasks.spawn("duties", async move {
+            stop.or(show).await;
+        });
+    }
+
     /// Keeps the API client on a working control node, and saves what the next start needs to find one.
     fn follow_control_nodes(&self) {
         let ControlPlane { client, nodes, site, .. } = &self.control;
         let (layout, tasks) = (&self.data.layout, &self.tasks.background);
         let stop = || tasks.stop_token();
-        tasks.spawn("control nodes", nodes.clone().publish(client.clone(), layout.servers(), stop()));
+        let duties = || tasks.duties().clone();
+        tasks.spawn("control nodes", nodes.clone().publish(client.clone(), layout.servers(), duties(), stop()));
         let choice = server_choice::run(client.clone(), nodes.clone(), site.clone(), self.config.name.clone(), stop());
         tasks.spawn("server choice", choice);
-        tasks.spawn("generation", server_choice::save_generation(client.clone(), layout.generation(), stop()));
+        tasks
+            .spawn("generation", server_choice::save_generation(client.clone(), layout.generation(), duties(), stop()));
     }
 
     fn serve_kubelet(&self, kubelet: Kubelet, reports: Arc<Reports>, streams: mpsc::Receiver<KubeletStream>) {
@@ -234,6 +262,7 @@ impl StartUp {
             trusted: self.control.trusted.clone(),
             announced: self.control.nodes.ca_bundle(),
             kept: join::kept(&self.config.data_dir),
+            duties: self.tasks.background.duties().clone(),
             refused,
         };
         let tasks = &self.tasks.background;
@@ -341,7 +370,8 @@ impl Launch {
         let stranded = Reporter { containers: pods.containers.clone(), client, node, faults };
         pod_tasks.spawn("stranded messages", stranded.run(stop.clone()));
         let (saved, sandboxes) = (pods.last_known.clone(), pods.sandboxes.clone());
-        background.spawn("last known", last_known::keep(saved, move || sandboxes.known(), background.stop_token()));
+        let saving = last_known::keep(saved, move || sandboxes.known(), pods.duties.clone(), background.stop_token());
+        background.spawn("last known", saving);
         let is_offline = pods.last_known.is_offline();
         pods.logs.namespaces.begin_pods();
         pod_tasks.spawn("runner", keep_running(pods, ipam, stop));

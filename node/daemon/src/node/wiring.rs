@@ -73,6 +73,7 @@ impl StartUp {
         let access = ImageAccess::new(config.allow_file_images, config.file_image_dirs.clone());
         let images = Images::new(store, client.clone(), self.engine.clone(), config.registries.clone(), access);
         Arc::new(Mounter {
+            duties: self.tasks.background.duties().clone(),
             disk: dhow_tasks::Shares::new(DISK_WORK_MAX),
             computations: dhow_tasks::Shares::new(COMPUTATIONS_MAX),
             memory: SetUpMemory::new(self.capacity.allocatable_memory()),
@@ -153,6 +154,7 @@ impl StartUp {
             shares: containers.mounter.shares.clone(),
             volume_sizes: containers.volume_sizes.clone(),
             reported: Reported::default(),
+            duties: self.tasks.background.duties().clone(),
             node: self.config.name.clone(),
             client: self.control.client.clone(),
             feed: self.control.feed.clone(),
@@ -220,8 +222,10 @@ impl StartUp {
         Arc::new(Pods {
             allocatable_pods: watch::Sender::default(),
             drain: watch::Sender::new(Drain::Done),
+            stop_step: parking_lot::Mutex::default(),
             census: Arc::default(),
             states: PodStates::default(),
+            duties: self.tasks.background.duties().clone(),
             pod_cidrs: derived.pod_cidrs.subscribe(),
             set_up,
             containers: containers.clone(),
@@ -241,6 +245,7 @@ impl StartUp {
 
     fn eviction(&self, containers: &Containers) -> Arc<Monitor> {
         let collector = Collector {
+            duties: self.tasks.background.duties().clone(),
             images: containers.images.clone(),
             engine: self.engine.clone(),
             logs: containers.logs.clone(),

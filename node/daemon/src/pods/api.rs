@@ -4,6 +4,7 @@ use bytes::Bytes;
 use dhow_agent::{PodRef, Written};
 use dhow_api::Tree;
 use dhow_client::{Client, ClientError, Response, resource_path};
+use dhow_tasks::Duties;
 use dhow_types::Chain;
 use http::Method;
 use serde_json::json;
@@ -12,9 +13,14 @@ const JSON: &str = "application/json";
 const STATUSES_PATH: &str = "/dhow/v1/statuses";
 /// A body of statuses ends after so much: the control node takes three times that.
 const STATUSES_BYTES: usize = 1 << 20;
+const WRITING: &str = "updating a Pod's status";
 
 /// Writes the statuses of pods, which are JSON, and tells how it went for each.
-pub(crate) async fn write_statuses(client: &Client, news: Vec<(PodRef, String)>) -> Vec<(PodRef, Written)> {
+pub(crate) async fn write_statuses(
+    client: &Client,
+    duties: &Duties,
+    news: Vec<(PodRef, String)>,
+) -> Vec<(PodRef, Written)> {
     let (mut news, mut told) = (news.into_iter().peekable(), Vec::new());
     while news.peek().is_some() {
         let (mut pods, mut body) = (Vec::new(), String::new());
@@ -29,21 +35,17 @@ pub(crate) async fn write_statuses(client: &Client, news: Vec<(PodRef, String)>)
         body.push(']');
         let body = Bytes::from(body);
         let answer = client.request(Method::POST, STATUSES_PATH, JSON, Some((JSON, body))).await;
-        told.extend(outcomes(pods, answer));
+        told.extend(outcomes(duties, pods, answer));
     }
     told
 }
 
 /// The answer is a list in the order of the pods: nothing for what is written, else the `Status` that says why not.
-fn outcomes(pods: Vec<PodRef>, answer: Result<Response, ClientError>) -> Vec<(PodRef, Written)> {
+fn outcomes(duties: &Duties, pods: Vec<PodRef>, answer: Result<Response, ClientError>) -> Vec<(PodRef, Written)> {
     let refusals: Vec<Tree> = match answer {
         Ok(answer) if answer.status.is_success() => serde_json::from_slice(&answer.body).unwrap_or_default(),
         Ok(answer) => {
-            tracing::warn!(
-                status = answer.status.as_u16(),
-                body = shown(&answer.body),
-                "Pod status updates were rejected"
-            );
+            note_refusal(duties, WRITING, answer.status.as_u16().into(), &shown(&answer.body));
             Vec::new()
         }
         Err(err) => {
@@ -57,7 +59,8 @@ fn outcomes(pods: Vec<PodRef>, answer: Result<Response, ClientError>) -> Vec<(Po
             Some(Tree::Null) => Written::Ok,
             Some(refusal) if refusal["code"] == 404 => Written::Gone,
             Some(refusal) => {
-                tracing::warn!(namespace = %pod.namespace, name = %pod.name, %refusal, "Pod status update was rejected");
+                let why = format!("{}/{}: {}", pod.namespace, pod.name, dhow_api::meta::text(&refusal, "message"));
+                note_refusal(duties, WRITING, refusal["code"].as_u64().unwrap_or(0), &why);
                 Written::Retry
             }
             None => Written::Retry,
@@ -67,8 +70,16 @@ fn outcomes(pods: Vec<PodRef>, answer: Result<Response, ClientError>) -> Vec<(Po
     told.collect()
 }
 
+/// A conflict, or a control plane that is busy or has no leader, is no fault of this duty.
+fn note_refusal(duties: &Duties, duty: &str, code: u64, why: &str) {
+    match code {
+        409 | 429 | 503 | 504 => tracing::warn!(code, why, "{duty} failed, retrying"),
+        _ => duties.note_failure(duty, format_args!("status {code}, {why}")),
+    }
+}
+
 /// Deletes a pod for good, if it still has this uid.
-pub(crate) async fn delete_pod(client: &Client, pod: &PodRef) -> Written {
+pub(crate) async fn delete_pod(client: &Client, duties: &Duties, pod: &PodRef) -> Written {
     let options = json!({
         "apiVersion": "v1",
         "kind": "DeleteOptions",
@@ -82,9 +93,8 @@ pub(crate) async fn delete_pod(client: &Client, pod: &PodRef) -> Written {
         // At 409 another pod has the name.
         Ok(answer) if matches!(answer.status.as_u16(), 404 | 409) => Written::Gone,
         Ok(answer) => {
-            let body = shown(&answer.body);
-            let (namespace, name) = (&pod.namespace, &pod.name);
-            tracing::warn!(namespace, name, status = answer.status.as_u16(), body, "Pod deletion was rejected");
+            let why = format!("{}/{}: {}", pod.namespace, pod.name, shown(&answer.body));
+            note_refusal(duties, "deleting a stopped Pod", answer.status.as_u16().into(), &why);
             Written::Retry
         }
         Err(err) => {

@@ -20,7 +20,8 @@ use dhow_agent::ipam::Ipam;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, ContainerRef, In, InitResults, Out, PodRef};
 use dhow_client::Event;
-use dhow_runtime_contract::Exit;
+use dhow_runtime_contract::{EntryPoint, Exit};
+use dhow_switch::LATE_REQUESTS_GRACE;
 use dhow_tasks::{Shares, Stop, boxed};
 use dhow_types::{Machine, NodeName, Time, Uid};
 use futures_util::FutureExt;
@@ -78,9 +79,20 @@ struct Limits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Drain {
     Running,
+    /// Only Pods that serve until the end of a restart are left.
+    SlowPodsEnded,
     ContainersEnded,
     /// The statuses are written too. This is also the state before the loop runs.
     Done,
+}
+
+/// The part of the shutdown that the loop is to execute. Only a restart has the first two.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum StopStep {
+    SlowPods,
+    Withdraw,
+    #[default]
+    All,
 }
 
 /// The loop.
@@ -150,7 +162,7 @@ pub(crate) async fn keep_running(pods: Arc<Pods>, mut ipam: Ipam, stop: Stop) {
                     while work.join_next().await.is_some() {}
                     return;
                 }
-                tracing::error!("the Pod loop panicked; restarting all Pods on this node");
+                pods.duties.note_loss("running the Pods", "the agent panicked, and has restarted them all");
                 AFTER_PANIC
             }
             () = follow_ranges(&pods, &mut ipam) => {
@@ -300,8 +312,7 @@ impl Runner {
                 Woken::Watched => self.pods.states.publish(&self.agent),
                 Woken::Shutdown => {
                     if let Some(grace) = *shutdown.borrow() {
-                        let now = self.now();
-                        self.agent.shut_down(now, u64::try_from(grace.as_millis()).unwrap_or(u64::MAX), &mut out);
+                        self.stop_pods(grace, &mut out);
                         is_stopping = true;
                     }
                 }
@@ -317,12 +328,27 @@ impl Runner {
                 let rounds = u32::try_from(1 + self.agent.len() / READINESS_PODS).unwrap_or(u32::MAX);
                 ready_at = Some(tokio::time::Instant::now() + READINESS_DELAY * rounds);
             }
-            if is_stopping && self.inbox.is_empty() && !self.agent.is_busy() {
-                let drain = if self.agent.has_unwritten_status() { Drain::ContainersEnded } else { Drain::Done };
-                self.pods.drain.send_replace(drain);
+            if is_stopping && self.inbox.is_empty() && !self.agent.is_stopping_pods() {
+                self.pods.drain.send_replace(match self.agent.has_unwritten_status() {
+                    _ if self.agent.is_busy() => Drain::SlowPodsEnded,
+                    true => Drain::ContainersEnded,
+                    false => Drain::Done,
+                });
             }
         }
         self.work.shutdown().await;
+    }
+
+    fn stop_pods(&mut self, grace: Duration, out: &mut Vec<Out>) {
+        let now = self.now();
+        let grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
+        let step = *self.pods.stop_step.lock();
+        let listens = |uid: &Uid| self.pods.sandboxes.with(uid, |it| !it.net.listeners().is_empty()) == Some(true);
+        match step {
+            StopStep::SlowPods => self.agent.stop_slow_pods(now, grace_ms, &listens, out),
+            StopStep::Withdraw => self.agent.withdraw_pods(now, grace_ms, out),
+            StopStep::All => self.agent.shut_down(now, grace_ms, out),
+        }
     }
 
     fn now(&mut self) -> Time {
@@ -529,7 +555,11 @@ impl Runner {
                 self.begun.remove(&at);
                 let running = pods.sandboxes.running(&at.uid, &at.container);
                 if let Some(running) = running.filter(|r| r.attempt == attempt) {
-                    running.container.stop(Duration::from_millis(grace_ms));
+                    let is_late = pods.containers.switch.is_handing_over()
+                        && running.container.entry() == EntryPoint::Http
+                        && running.container.clients().is_serving();
+                    let grace = Duration::from_millis(grace_ms);
+                    running.container.stop(if is_late { grace.min(LATE_REQUESTS_GRACE) } else { grace });
                 }
             }
             Out::Resize { at, attempt, bounds, pod_limits } => {
@@ -570,7 +600,7 @@ impl Runner {
             Out::DeletePod(pod) => {
                 self.leave(async move {
                     let _permit = limits.writes.wait(&pod.namespace).await;
-                    let outcome = api::delete_pod(&pods.client, &pod).await;
+                    let outcome = api::delete_pod(&pods.client, &pods.duties, &pod).await;
                     Some(In::Deleted { uid: pod.uid, outcome })
                 });
             }
@@ -586,7 +616,7 @@ impl Runner {
             let news = self.news.drain(..self.news.len().min(STATUSES_MAX)).collect();
             let (pods, answers) = (self.pods.clone(), self.answers.clone());
             self.leave(async move {
-                for (pod, outcome) in api::write_statuses(&pods.client, news).await {
+                for (pod, outcome) in api::write_statuses(&pods.client, &pods.duties, news).await {
                     // Without a loop nobody waits for the answer.
                     let _ = answers.send(In::StatusWritten { uid: pod.uid, outcome }).await;
                 }

@@ -99,7 +99,7 @@ pub(crate) async fn run(storage: Arc<Storage>, fabric: Fabric, stop: Stop) {
     let (accepted, mut streams) = mpsc::channel(STREAMS_QUEUED_MAX);
     let layout = storage.layout.clone();
     let saved = blocking(move || StateFile::all(&layout)).await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "listing the replicated volumes on disk failed");
+        storage.duties.note_loss("listing the replicated volumes on the disk", error);
         Vec::new()
     });
     fabric.accept_volumes(accepted);
@@ -148,7 +148,7 @@ impl Drivers {
         let name = volume.metadata.name.clone().unwrap_or_default();
         let record = match Record::parse(source.record) {
             Ok(record) => record,
-            Err(error) => return tracing::warn!(volume = name, %error, "ignoring the record of a replicated volume"),
+            Err(error) => return self.storage.duties.note_loss(&format!("reading the record of volume {name}"), error),
         };
         let node = &self.storage.node;
         let is_awaited = record.restore.as_ref().is_some_and(|restore| restore.awaited.contains(node));
@@ -168,7 +168,8 @@ impl Drivers {
 
     fn start(&mut self, handle: String, settings: Settings, view: View) {
         let Some(paths) = Paths::new(&self.storage.layout, &handle) else {
-            return tracing::warn!(volume = settings.volume, handle, "ignoring a volume with an invalid handle");
+            let duty = format!("replicating volume {}", settings.volume);
+            return self.storage.duties.note_loss(&duty, format_args!("its handle `{handle}` is invalid"));
         };
         #[expect(clippy::disallowed_methods, reason = "one for each volume")]
         let ((view, views), (streams, queue)) = (watch::channel(view), mpsc::channel(STREAMS_QUEUED_MAX));

@@ -29,6 +29,7 @@ use items::{Item, Outcome, Stores};
 use pace::Pacer;
 use progress::Progress;
 
+const DUTY: &str = "scrubbing";
 const PERIOD_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 const PERIOD_MIN: Duration = Duration::from_secs(1);
 /// No pass runs until the agent has run this long, which spares starting Pods and an agent that keeps restarting.
@@ -63,7 +64,8 @@ impl Scrub {
         let period = self.period.unwrap_or(PERIOD_DEFAULT).max(PERIOD_MIN);
         let scrub = move || Scrubber::new(stores, period, Channels { stopped, warning, damaged_snapshots }).run();
         if let Err(error) = std::thread::Builder::new().name("scrub".to_owned()).spawn(scrub) {
-            return tracing::error!(%error, "starting the scrub failed; damage on the disk will go unnoticed");
+            let why = format!("starting the scrub failed, so damage on the disk goes unnoticed: {error}");
+            return self.storage.duties.raise(DUTY, why);
         }
         let warn = async {
             while warnings.changed().await.is_ok() {
@@ -214,7 +216,7 @@ impl Scrubber {
                 false
             }
             Err(error) => {
-                tracing::warn!(?item, %error, "scrubbing failed");
+                self.stores.storage.duties.note_failure(DUTY, format_args!("{item:?}: {error}"));
                 false
             }
         };

@@ -75,7 +75,8 @@ pub(super) async fn report_created(mounter: &Mounter, volume: &str) -> Result<()
         Ok(_) => Ok(()),
         // A control node of an earlier release, or a webhook that forbids the annotation.
         Err(err) if err.is(400) || err.is(403) => {
-            tracing::warn!(volume, err = %Chain(&err), "a volume's creation was not recorded; its loss would go unnoticed");
+            let why = format!("{}; its loss would go unnoticed", Chain(&err));
+            mounter.duties.note_loss(&format!("recording the creation of volume {volume}"), why);
             Ok(())
         }
         Err(err) => Err(format!("recording the creation of volume \"{volume}\": {}", Chain(&err))),

@@ -23,6 +23,7 @@ pub(crate) const COMPUTATIONS_MAX: usize = 2;
 
 /// The sources of the volumes of Pods, and the places where they may be.
 pub(crate) struct Mounter {
+    pub(crate) duties: dhow_tasks::Duties,
     /// Has [`DISK_WORK_MAX`] places.
     pub(crate) disk: dhow_tasks::Shares,
     /// Has [`COMPUTATIONS_MAX`] places.

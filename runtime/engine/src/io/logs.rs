@@ -20,6 +20,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use dhow_runtime_contract::LogConfig;
+use dhow_tasks::Duties;
 use dhow_types::Time;
 use parking_lot::Mutex;
 
@@ -42,6 +43,7 @@ pub(crate) struct LogWriter {
     /// Unbounded in form, bounded in fact: each pipe is in it at most once for its lines, and once each time its
     /// container goes dormant or ends.
     queue: Sender<Task>,
+    pub(crate) duties: Duties,
 }
 
 enum Task {
@@ -54,8 +56,10 @@ impl LogWriter {
     pub(crate) fn start() -> io::Result<Self> {
         #[expect(clippy::disallowed_methods, reason = "each log is queued once, and has a rate limit")]
         let (queue, tasks) = channel();
-        thread::Builder::new().name("dhow-logs".to_owned()).spawn(move || write_all(&tasks))?;
-        Ok(Self { queue })
+        let duties = Duties::default();
+        let failures = duties.clone();
+        thread::Builder::new().name("dhow-logs".to_owned()).spawn(move || write_all(&tasks, &failures))?;
+        Ok(Self { queue, duties })
     }
 
     /// The pipe of one container. Its file is made with its first line.
@@ -224,7 +228,7 @@ impl Ord for Resting {
     }
 }
 
-fn write_all(tasks: &Receiver<Task>) {
+fn write_all(tasks: &Receiver<Task>, duties: &Duties) {
     let mut files = OpenFiles::default();
     let mut text = Vec::new();
     let mut resting: BinaryHeap<Reverse<Resting>> = BinaryHeap::new();
@@ -242,7 +246,7 @@ fn write_all(tasks: &Receiver<Task>) {
         match next {
             Ok(Task::Close(id)) => files.close(id),
             Ok(Task::Write(pipe)) => {
-                if let Some(rest) = write(pipe, &mut files, &mut text) {
+                if let Some(rest) = write(pipe, &mut files, &mut text, duties) {
                     resting.push(Reverse(rest));
                 }
             }
@@ -253,7 +257,7 @@ fn write_all(tasks: &Receiver<Task>) {
 }
 
 /// Writes what waits in one pipe; gives the pipe's rest if its container has written too much.
-fn write(pipe: Arc<LogPipe>, files: &mut OpenFiles, text: &mut Vec<u8>) -> Option<Resting> {
+fn write(pipe: Arc<LogPipe>, files: &mut OpenFiles, text: &mut Vec<u8>, duties: &Duties) -> Option<Resting> {
     let chunks = {
         let mut state = pipe.state.lock();
         state.queued = false;
@@ -263,10 +267,11 @@ fn write(pipe: Arc<LogPipe>, files: &mut OpenFiles, text: &mut Vec<u8>) -> Optio
     chunks.iter().for_each(|chunk| format(chunk, text));
     let written = files.append(pipe.id, &pipe.config, text);
     pipe.written.fetch_add(text.len() as u64, Ordering::Relaxed);
-    if let Err(error) = written
-        && !std::mem::replace(&mut pipe.state.lock().failed, true)
-    {
-        tracing::warn!(path = %pipe.config.path.display(), %error, "container log lines were lost");
+    if let Err(error) = written {
+        if !std::mem::replace(&mut pipe.state.lock().failed, true) {
+            tracing::warn!(path = %pipe.config.path.display(), %error, "container log lines were lost");
+        }
+        duties.note_failure("writing the logs of containers", error);
     }
     let held = chunks.iter().map(|chunk| chunk.bytes.len()).sum();
     let now = Instant::now();
@@ -499,7 +504,7 @@ mod tests {
     fn the_buffer_is_bounded() {
         let (queue, _tasks) = channel();
         let dir = tempfile::tempdir().unwrap();
-        let pipe = LogWriter { queue }.pipe(config(dir.path(), 0, 1));
+        let pipe = LogWriter { queue, duties: Duties::default() }.pipe(config(dir.path(), 0, 1));
         let mut out = sink_of(pipe.clone()).open(Channel::Stdout);
         let mut written = 0;
         while let permit @ 1.. = out.check_write().unwrap() {

@@ -68,6 +68,18 @@ fn an_ingress_publishes_only_the_selected_nodes() {
 }
 
 #[test]
+fn an_ingress_with_tls_omits_a_node_without_the_https_port() {
+    let mut world = World::new(1, &["n1", "n2"]);
+    world.create(class("dhow", "dhow.dev/ingress"));
+    let mut secure = ingress("web", "dhow", "web");
+    secure["spec"]["tls"] = json!([{"hosts": ["x.test"], "secretName": "tls"}]);
+    world.create(secure);
+    open(&mut world, "n1", &["192.0.2.1"], "80=80,443=0", "");
+    open(&mut world, "n2", &["192.0.2.2"], "80=0,443=443", "");
+    assert_eq!(points(&world, "ingresses.networking.k8s.io", "web"), ["192.0.2.2 443"]);
+}
+
+#[test]
 fn an_ingress_says_where_it_is_and_what_is_wrong() {
     let mut world = World::new(1, &["n1", "n2"]);
     world.create(class("dhow", "dhow.dev/ingress"));
@@ -79,11 +91,11 @@ fn an_ingress_says_where_it_is_and_what_is_wrong() {
     assert_eq!(world.events("MissingService").len(), 1, "{:?}", world.events("MissingService"));
     open(&mut world, "n1", &["192.0.2.1"], "80=8080,443=8443", "");
     open(&mut world, "n2", &["192.0.2.2"], "80=0,443=443", "");
-    assert_eq!(points(&world, "ingresses.networking.k8s.io", "web"), ["192.0.2.1 8080,8443", "192.0.2.2 443"]);
-    open(&mut world, "n2", &["192.0.2.2", "2001:db8::2"], "80=0,443=443", "");
+    assert_eq!(points(&world, "ingresses.networking.k8s.io", "web"), ["192.0.2.1 8080,8443"]);
+    open(&mut world, "n2", &["192.0.2.2", "2001:db8::2"], "80=80,443=0", "");
     assert_eq!(
         points(&world, "ingresses.networking.k8s.io", "web"),
-        ["192.0.2.1 8080,8443", "192.0.2.2 443", "2001:db8::2 443"]
+        ["192.0.2.1 8080,8443", "192.0.2.2 80", "2001:db8::2 80"]
     );
     assert_eq!(points(&world, "ingresses.networking.k8s.io", "theirs"), Vec::<String>::new());
     world.pass(60_000);

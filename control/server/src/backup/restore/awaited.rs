@@ -137,7 +137,6 @@ pub(crate) async fn run(backups: Arc<Backups>, access: VolumeAccess) {
                 "reading `{}` failed: {error}; run `dhow restore BACKUP --volumes`, and delete that directory",
                 dir.display()
             );
-            warn!("{why}");
             return store.health.report("restoring volumes", Some(why));
         }
     };

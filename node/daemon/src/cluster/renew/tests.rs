@@ -95,6 +95,7 @@ async fn a_certificate_that_is_over_is_renewed_and_shown_everywhere_at_once() {
         announced: watch::channel(None).1,
         kept: Some(dir.path().to_owned()),
         refused,
+        duties: Duties::default(),
     };
     let tasks = dhow_tasks::Tasks::new("test");
     tasks.spawn("renewal", renewal.run(Arc::default(), tasks.stop_token()));

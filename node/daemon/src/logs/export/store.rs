@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 
+use dhow_tasks::Duties;
 use parking_lot::Mutex;
 
 use super::backlog::Backlog;
@@ -30,12 +30,12 @@ pub(super) struct Store {
     journal: Journal,
     /// The changes that the next save includes.
     unsaved: Mutex<Batch>,
-    has_failed: AtomicBool,
+    duties: Duties,
 }
 
 impl Store {
     /// Opens the store, and returns the saved logs by name. Returns none if the node has never saved positions.
-    pub(super) fn open(dir: &Path) -> (Self, Option<BTreeMap<String, Log>>) {
+    pub(super) fn open(dir: &Path, duties: Duties) -> (Self, Option<BTreeMap<String, Log>>) {
         let (journal, exists) = (Journal::open(&dir.join("positions")), dir.exists());
         let is_usable = journal.get(VERSION_KEY).as_deref() == Some(VERSION);
         if exists && !is_usable {
@@ -55,7 +55,7 @@ impl Store {
         if exists && let Err(err) = dhow_files::remove_unfinished(dir) {
             tracing::debug!(%err, "removing unfinished files of the log export failed");
         }
-        (Self { dir: dir.to_owned(), journal, unsaved: Mutex::new(unsaved), has_failed: AtomicBool::new(false) }, logs)
+        (Self { dir: dir.to_owned(), journal, unsaved: Mutex::new(unsaved), duties }, logs)
     }
 
     /// Saves the logs that have changed. The backlog is not locked during the write.
@@ -70,14 +70,9 @@ impl Store {
         unsaved.retain(|key, value| value.is_some() || self.journal.contains(key));
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.dir);
         let written = created.and_then(|()| self.journal.write(unsaved.clone(), |_| false));
-        let had_failed = self.has_failed.swap(written.is_err(), Ordering::Relaxed);
-        match written {
-            Ok(()) => unsaved.clear(),
-            Err(_) if had_failed => {}
-            Err(err) => {
-                let dir = self.dir.display();
-                tracing::warn!(%dir, %err, "saving the export's positions failed; a restart may repeat log records");
-            }
+        let duty = format!("saving the log export's positions in `{}`", self.dir.display());
+        if self.duties.report(&duty, written).is_some() {
+            unsaved.clear();
         }
     }
 }

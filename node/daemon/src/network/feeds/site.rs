@@ -57,6 +57,9 @@ pub(super) async fn open(feeder: &Feeder, mirror: &Mirror) -> Option<Frames> {
                 feeder.derived.standing.send_replace(StoredNodeState::Unknown);
                 return None;
             }
+            Err(err) if err.is(400) || err.is(500) => {
+                feeder.switch.duties().note_failure("opening the node's feed", Chain(&err));
+            }
             Err(err) if std::mem::replace(&mut has_failed, true) => {
                 tracing::debug!(err = %Chain(&err), "opening the node's feed failed again");
             }
@@ -105,7 +108,7 @@ pub(super) async fn follow(feeder: &Feeder, tables: &[Table], mut frames: Frames
                 Ok(Some(Err(err))) => {
                     // The mirror is incomplete until the next frame.
                     applied.is_holding = false;
-                    break tracing::warn!(%err, "reading the node's feed failed, resuming");
+                    break feeder.switch.duties().note_failure("reading the node's feed", err);
                 }
                 Ok(None) => break,
                 Err(err) => break tracing::debug!(err = %Chain(&err), "the node's feed was interrupted"),

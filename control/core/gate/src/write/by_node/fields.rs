@@ -78,7 +78,7 @@ pub(super) const NODE_STATUS: Shape = Fields(&[
     (&["daemonEndpoints"], Fields(&[(&["kubeletEndpoint"], Fields(&[(&["Port"], Scalar)]))])),
 ]);
 
-const NODE_CONDITIONS: [&str; 10] = [
+const NODE_CONDITIONS: [&str; 11] = [
     "Ready",
     "MemoryPressure",
     "DiskPressure",
@@ -89,6 +89,7 @@ const NODE_CONDITIONS: [&str; 10] = [
     "LinkDegraded",
     "MessagesStranded",
     "ImageDamaged",
+    "DutyFailing",
 ];
 
 const CONDITION: Shape = Fields(&[
@@ -122,7 +123,7 @@ pub(super) const POD_STATUS: Shape = Fields(&[
     (&["resources"], RESOURCES),
 ]);
 
-const POD_CONDITIONS: [&str; 16] = [
+const POD_CONDITIONS: [&str; 18] = [
     "Ready",
     "Initialized",
     "PodScheduled",
@@ -138,7 +139,9 @@ const POD_CONDITIONS: [&str; 16] = [
     "dhow.dev/MessagesSetAside",
     "dhow.dev/FilesOutsideVolumes",
     "dhow.dev/WorkFailing",
+    "dhow.dev/ServingUnconfirmed",
     "dhow.dev/QuickCode",
+    "dhow.dev/Stuck",
 ];
 
 const CONTAINER: Shape = Fields(&[

@@ -36,7 +36,7 @@ impl Node {
 
     fn start(dir: tempfile::TempDir, clock: Cell<i64>) -> Self {
         let layout = Layout::new(dir.path());
-        let (store, saved) = Store::open(&layout.log_export());
+        let (store, saved) = Store::open(&layout.log_export(), dhow_tasks::Duties::default());
         let backlog = Mutex::new(Backlog::open(layout.clone(), BUFFER_BYTES, saved, &|_| None));
         store.save(&backlog);
         Self { dir, layout, store, backlog, clock }
