@@ -1,8 +1,9 @@
-//! Notes the workloads that write files or built-in stores outside their volumes.
+//! Reports the workloads that write files or built-in stores outside their volumes.
 
 use crate::findings::Findings;
 use crate::report::Problem;
 use crate::snapshot::{Snapshot, condition};
+use dhow_api::meta;
 
 const CONDITION: &str = "dhow.dev/FilesOutsideVolumes";
 const CODE: &str = "FilesOutsideVolumes";
@@ -15,8 +16,16 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         }
         let pod = object.only("status");
         let Some(state) = condition(&pod, CONDITION, "True") else { continue };
-        let note = match state["reason"].as_str() {
-            Some("NoStoreVolume") => Problem::expected(CODE, "Writes to a store that ends with the container").next(
+        let volumes = object.part("spec.volumes");
+        let claim = volumes.as_array().into_iter().flatten().find(|volume| volume["persistentVolumeClaim"].is_object());
+        let note = match (state["reason"].as_str(), claim) {
+            // Its owner expects the claim to keep the data.
+            (Some("NoStoreVolume"), Some(claim)) => Problem::warning(CODE, "Writes to a store that is not in its claim")
+                .next(format!(
+                    "The data ends with the container. To keep it, rename the volume `{}` to `default`, and mount it in that container. If it is temporary, mount an `emptyDir` named `default`.",
+                    meta::text(claim, "name")
+                )),
+            (Some("NoStoreVolume"), None) => Problem::expected(CODE, "Writes to a store that ends with the container").next(
                 "To keep the data, mount a claim under the volume name `default`. If it is temporary, mount an `emptyDir` under that name.",
             ),
             _ => Problem::expected(CODE, "Writes files that end with the container")

@@ -1,6 +1,8 @@
 //! Finds the most important problem of each Pod, and reports it on the Pod's workload.
 
-use super::{calls, containers, deletions, nodes, per_device, placement, starts, workloads};
+use super::{
+    calls, clients, containers, deletions, nodes, per_device, placement, replacements, starts, stuck, workloads,
+};
 use crate::findings::Findings;
 use crate::report::{Output, Problem, Ref, Severity, View};
 use crate::snapshot::{Snapshot, condition, message};
@@ -22,7 +24,8 @@ const RETRIED: [&str; 6] =
 const RETRIES_MAX: u64 = 6;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
-    let (past, failing) = (workloads::past_jobs(cluster), starts::FailingNodes::of(cluster));
+    let past = workloads::past_jobs(cluster);
+    let failures = replacements::Failures::of(cluster);
     // A failed Pod no longer matters once its workload has succeeded or replaced it.
     let has_moved_on = |workload: &Tree| match meta::kind(workload) {
         "Job" => past.contains(meta::uid(workload)),
@@ -38,7 +41,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         let pod = object.tree();
         let problem =
             if object.index.deleting { deletions::overdue(cluster, &pod) } else { explain(cluster, view, &pod) };
-        let Some(problem) = problem.or_else(|| failing.problem(view, &pod)) else { continue };
+        let Some(problem) = problem.or_else(|| failures.problem(cluster, view, &pod)) else { continue };
         // A lost broker needs its own repair, whatever else fails.
         let lost = unsubscribed(&pod)
             .filter(|lost| view.is_active() && lost.code != problem.code && problem.code != "NodeDown");
@@ -76,7 +79,8 @@ fn report(cluster: &Snapshot, found: &mut Findings, view: ObservedPod<'_>, pod: 
     let unready = condition(pod, "Ready", "False").and_then(|it| meta::time(it, "lastTransitionTime"));
     let problem = blocked_update(cluster, view, pod, problem).since(unready.or(meta::deletion_timestamp(pod)));
     let state = work::of_pod(pod).filter(|_| matches!(problem.code, "RequestsFailing" | "CallsFailing"));
-    let callee = state.and_then(|(.., state)| calls::service(work::callee(message(state))?, &subject.namespace));
+    let callee =
+        state.and_then(|(.., state)| calls::service(cluster, work::callee(message(state))?, &subject.namespace));
     let step = callee.as_ref().and_then(|service| calls::separation(cluster, pod, service));
     let problem = weigh(cluster, view, pod, Problem { next: step.unwrap_or(problem.next), ..problem });
     found.failed_calls.extend(callee.map(|service| (subject.clone(), problem.code, service)));
@@ -86,8 +90,12 @@ fn report(cluster: &Snapshot, found: &mut Findings, view: ObservedPod<'_>, pod: 
     found.add_to(subject, Problem { pods, sites, nodes, effects, ..problem });
 }
 
-/// Sets the severity by whether another Pod, or another attempt, does the work instead.
+/// Sets the severity by whether anybody needs the Pod now, and whether another Pod or attempt does its work.
 fn weigh(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, problem: Problem) -> Problem {
+    if problem.code == containers::EXITS && !containers::is_server(pod) && !is_behind_service(cluster, pod) {
+        let next = "If that is intended, nothing is wrong. A Job or a CronJob runs such a program without the delays.";
+        return Problem { severity: Severity::Note, ..problem.next(next) };
+    }
     let workload = cluster.workload_of(view).unwrap_or(&Tree::Null);
     if meta::kind(workload) == "Job" {
         return retried(workload, pod, problem);
@@ -101,6 +109,14 @@ fn weigh(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, problem: Problem
     }
     let node = meta::text(pod, "spec.nodeName");
     problem.error_if(true).evidence([format!("No other Pod does its work on node `{node}`.")])
+}
+
+fn is_behind_service(cluster: &Snapshot, pod: &Tree) -> bool {
+    let selects = |service: &Tree| {
+        let mut selector = meta::texts(service, "spec.selector").peekable();
+        selector.peek().is_some() && selector.all(|(key, value)| meta::label(pod, key) == Some(value))
+    };
+    cluster.within("Service", meta::namespace(pod)).any(selects)
 }
 
 fn retried(job: &Tree, pod: &Tree, problem: Problem) -> Problem {
@@ -177,11 +193,15 @@ fn explain(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree) -> Option<Prob
     let events = cluster.warnings_of(pod);
     without_node(cluster, view, pod, &events)
         .or_else(|| containers::failure(pod, &events))
+        .or_else(|| stuck::server(pod))
         .or_else(|| crash_or_failing_work(cluster, pod, &events))
         .or_else(|| set_aside(pod))
+        .or_else(|| clients::giving_up(pod))
         .or_else(|| degraded(pod))
         .or_else(|| starts::not_ready(cluster, view, pod, &events))
         .or_else(|| unanswered(pod))
+        .or_else(|| stuck::long_computation(pod))
+        .or_else(|| clients::unconfirmed(cluster, pod))
 }
 
 fn without_node(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, events: &[&Tree]) -> Option<Problem> {
@@ -222,7 +242,7 @@ fn failing_work(pod: &Tree) -> Option<Problem> {
     let (code, title, next) = match work {
         Work::Requests => ("RequestsFailing", "Requests are failing", read),
         Work::Messages => ("RequestsFailing", "Messages are failing", read),
-        Work::Calls => (
+        Work::Calls | Work::Dials => (
             "CallsFailing",
             "Its outgoing requests fail",
             "Repair what the last error names: the address, the server or a grant. For 401 or 403, check the credentials, or the role of the ServiceAccount.",

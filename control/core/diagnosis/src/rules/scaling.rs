@@ -1,7 +1,8 @@
 //! Autoscalers that cannot scale, and disruption budgets that block every drain.
 
+use super::workloads;
 use crate::findings::Findings;
-use crate::report::{Problem, View};
+use crate::report::{Problem, Ref, View};
 use crate::snapshot::{Snapshot, condition, message};
 use crate::text::{advice, count};
 use dhow_api::{Tree, meta};
@@ -19,7 +20,7 @@ const STEPS: [(&str, &str); 3] = [
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for scaler in cluster.all("HorizontalPodAutoscaler") {
-        if let Some(problem) = autoscaler(cluster, scaler) {
+        if let Some(problem) = autoscaler(cluster, scaler).filter(|_| !fold_into_target(cluster, found, scaler)) {
             found.add(scaler, problem.view(View::Events));
         }
     }
@@ -33,6 +34,17 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             found.add(budget, problem.view(View::Yaml));
         }
     }
+}
+
+/// Lists an autoscaler without metrics under the problem of its workload, if that keeps the Pods from running.
+fn fold_into_target(cluster: &Snapshot, found: &mut Findings, scaler: &Tree) -> bool {
+    let [kind, name] = ["kind", "name"].map(|field| meta::text(&scaler["spec"]["scaleTargetRef"], field));
+    let Some(target) = cluster.get(kind, meta::namespace(scaler), name) else { return false };
+    let lacks_metrics =
+        condition(scaler, "ScalingActive", "False").is_some_and(|state| advice(message(state), &STEPS).is_none());
+    let is_down = |cause: &mut Problem| cause.is_crash() || !workloads::is_ready(target);
+    let is_effect = lacks_metrics && found.explaining(&Ref::of(target)).is_some_and(is_down);
+    is_effect && found.fold(Ref::of(scaler), &Ref::of(target)).is_some()
 }
 
 fn autoscaler(cluster: &Snapshot, scaler: &Tree) -> Option<Problem> {

@@ -5,9 +5,7 @@ use crate::report::{Output, Problem, View};
 use crate::snapshot::{Snapshot, condition, message};
 use dhow_api::{Tree, meta, site};
 use dhow_controllers::ObservedPod;
-use dhow_fleet::waves::Status;
 use dhow_health::start;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Failures of a misdirected readiness probe that are reported even while the Pod may still start.
 const PROBE_FAILURES_MIN: i64 = 3;
@@ -48,7 +46,8 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
             && (message(event).ends_with("statuscode: 404") || containers::specs(pod).any(probes_undeclared_port))
     });
     let is_foreign = pod["spec"]["nodeName"].is_null() && !view.is_ours_to_schedule();
-    if !is_misdirected && if is_foreign { super::is_new(cluster, pod) } else { start::is_in_time(pod, cluster.now) } {
+    let is_in_time = if is_foreign { super::is_new(cluster, pod) } else { start::is_in_time(pod, cluster.now) };
+    if is_in_time && !is_misdirected && !start::has_outlasted_restarts(pod) {
         return None;
     }
     // A Pod that the scheduler still refuses does not get here.
@@ -86,27 +85,6 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
         Problem::warning("SlowStart", "Still starting").cause(cause).next("Read the Pod's events.")
     };
     Some(problem.view(View::Events))
-}
-
-/// The [failing nodes](Status::failing) of each DaemonSet with waves, by its UID.
-pub(super) struct FailingNodes<'a>(BTreeMap<&'a str, BTreeSet<String>>);
-
-impl<'a> FailingNodes<'a> {
-    pub(super) fn of(cluster: &'a Snapshot) -> Self {
-        Self(cluster.all("DaemonSet").filter_map(|set| Some((meta::uid(set), Status::of(set)?.failing))).collect())
-    }
-
-    /// Keeps the error of a failing Pod while it stops and starts again. Nothing is known to be repaired yet.
-    pub(super) fn problem(&self, view: ObservedPod<'_>, pod: &Tree) -> Option<Problem> {
-        let node = self.0.get(view.controller()?)?.get(meta::text(pod, "spec.nodeName"))?;
-        let is_serving = view.is_active() && view.is_ready();
-        (!is_serving && meta::label(pod, site::PREFETCH).is_none()).then(|| {
-            Problem::error("NotReady", "Not ready again after a failure")
-                .cause(format!("The Pod on node `{node}` was failing, and is being replaced or restarted."))
-                .next("Wait until it is ready. If it fails again, its own problem is shown instead.")
-                .view(View::Events)
-        })
-    }
 }
 
 /// Returns a container that runs after another has completed for good.
