@@ -22,11 +22,11 @@ pub(crate) enum Subject {
     Pod { namespace: String, name: String },
 }
 
-/// Millicores, bytes, requests per second, failed requests per second, and containers whose traffic has unknown outcomes.
-/// NaN stands for an unknown value.
-pub(crate) type Point = [f32; 5];
+/// Millicores, bytes, requests per second, failed requests per second, containers whose traffic has unknown outcomes, and
+/// abandoned requests per second. NaN stands for an unknown value.
+pub(crate) type Point = [f32; 6];
 
-const GAP: Point = [f32::NAN; 5];
+const GAP: Point = [f32::NAN; 6];
 
 #[derive(Default)]
 pub(crate) struct History {
@@ -47,6 +47,7 @@ pub(crate) struct Chart {
     requests: Vec<f32>,
     errors: Vec<f32>,
     unmeasured: Vec<f32>,
+    abandoned: Vec<f32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) notice: Option<String>,
 }
@@ -88,8 +89,8 @@ impl History {
         let points = self.series.get(subject).cloned().unwrap_or_default();
         let column = |at: usize| points.iter().map(|point| point[at]).collect();
         let times = self.times.iter().skip(self.times.len() - points.len()).copied().collect();
-        let [cpu, memory, requests, errors, unmeasured] = std::array::from_fn(column);
-        Chart { step_ms: STEP_MS, times, cpu, memory, requests, errors, unmeasured, notice: None }
+        let [cpu, memory, requests, errors, unmeasured, abandoned] = std::array::from_fn(column);
+        Chart { step_ms: STEP_MS, times, cpu, memory, requests, errors, unmeasured, abandoned, notice: None }
     }
 
     /// Makes sure that a subject is recorded from now on.
@@ -125,13 +126,13 @@ mod tests {
     fn a_chart_has_gaps_and_ends_after_an_hour() {
         let mut history = History::default();
         history.record(1, BTreeMap::new());
-        history.record(2, BTreeMap::from([(pod(0), [1.0, 2.0, f32::NAN, 0.0, 0.0])]));
+        history.record(2, BTreeMap::from([(pod(0), [1.0, 2.0, f32::NAN, 0.0, 0.0, 0.0])]));
         history.record(3, BTreeMap::new());
         let chart = json!(history.chart(&pod(0)));
         assert_eq!([&chart["times"], &chart["memory"]], [&json!([2, 3]), &json!([2.0, null])]);
         assert_eq!(chart["requests"], json!([null, null]));
         for time in 4..1000 {
-            history.record(time, BTreeMap::from([(Subject::Cluster, [1.0; 5])]));
+            history.record(time, BTreeMap::from([(Subject::Cluster, [1.0; 6])]));
         }
         assert_eq!(history.chart(&Subject::Cluster).times, (640..1000).collect::<Vec<_>>());
         assert_eq!(history.series.len(), 1);
@@ -140,12 +141,12 @@ mod tests {
     #[test]
     fn beyond_the_limit_workloads_and_opened_pods_are_recorded() {
         let mut history = History::default();
-        let mut points: BTreeMap<_, _> = (0..2 * SERIES_MAX).map(|number| (pod(number), [1.0; 5])).collect();
+        let mut points: BTreeMap<_, _> = (0..2 * SERIES_MAX).map(|number| (pod(number), [1.0; 6])).collect();
         history.record(1, points.clone());
         let left_out = points.keys().find(|subject| !history.series.contains_key(subject)).unwrap().clone();
         assert!(history.chart(&left_out).times.is_empty());
         let workload = Subject::Workload { namespace: "shop".to_owned(), name: "web".to_owned() };
-        points.insert(workload.clone(), [1.0; 5]);
+        points.insert(workload.clone(), [1.0; 6]);
         history.record(2, points);
         assert_eq!([history.chart(&left_out).times, history.chart(&workload).times], [[2], [2]]);
         assert_eq!(history.series.len(), SERIES_MAX);

@@ -25,7 +25,7 @@ const STEP: Duration = Duration::from_millis(STEP_MS);
 const FIRST_DELAY: Duration = Duration::from_millis(500);
 const LIMITED: &str = "The usage of nodes needs the rights to list nodes and all Pods, and to get nodes/proxy.";
 /// The sum of no containers. Requests are unknown until one has measured them.
-const NOTHING: Point = [0.0, 0.0, f32::NAN, f32::NAN, 0.0];
+const NOTHING: Point = [0.0, 0.0, f32::NAN, f32::NAN, 0.0, 0.0];
 
 /// Millicores and bytes, by namespace and Pod.
 type PodUsage = BTreeMap<String, BTreeMap<String, [f32; 2]>>;
@@ -132,7 +132,7 @@ async fn from_nodes(client: &Client, pods: &BTreeMap<Arc<str>, Arc<CachedPod>>) 
             let Some(pod) = pods.get(stats.pod_ref.uid.as_str()) else { continue };
             let point = stats.containers.iter().map(Stats::point).fold(NOTHING, sum);
             sample.add(&pod.namespace, &stats.pod_ref.name, &pod.workload, point);
-            of_node = sum(of_node, [0.0, 0.0, point[2], point[3], point[4]]);
+            of_node = sum(of_node, [0.0, 0.0, point[2], point[3], point[4], point[5]]);
         }
         sample.points.insert(Subject::Node(node), of_node);
     }
@@ -221,6 +221,7 @@ struct Figures {
     peak_bytes: u64,
     milli_requests_per_second: u64,
     milli_errors_per_second: u64,
+    milli_abandoned_per_second: u64,
     milli_connections_per_second: u64,
     milli_connections_open: u64,
 }
@@ -233,6 +234,7 @@ impl Stats {
             self.http.as_ref().map_or(f32::NAN, |http| http.milli_requests_per_second as f32 / 1e3),
             self.http.as_ref().map_or(f32::NAN, |http| http.milli_errors_per_second as f32 / 1e3),
             f32::from(self.tcp.milli_connections_per_second > 0 || self.tcp.milli_connections_open > 1),
+            self.http.as_ref().map_or(0.0, |http| http.milli_abandoned_per_second as f32 / 1e3),
         ]
     }
 }
@@ -244,12 +246,14 @@ mod tests {
 
     #[test]
     fn requests_that_were_not_measured_are_not_zero() {
-        let (http, tls) =
-            (json!({"http": {"milliRequestsPerSecond": 2000}}), json!({"tcp": {"milliConnectionsOpen": 1000}}));
+        let (http, tls) = (
+            json!({"http": {"milliRequestsPerSecond": 2000, "milliAbandonedPerSecond": 500}}),
+            json!({"tcp": {"milliConnectionsOpen": 1000}}),
+        );
         for (containers, expected) in [
-            (json!([{}]), json!([null, null, 0.0])),
-            (json!([tls]), json!([null, null, 1.0])),
-            (json!([http, tls, http]), json!([4.0, 0.0, 1.0])),
+            (json!([{}]), json!([null, null, 0.0, 0.0])),
+            (json!([tls]), json!([null, null, 1.0, 0.0])),
+            (json!([http, tls, http]), json!([4.0, 0.0, 1.0, 1.0])),
         ] {
             let containers: Vec<Stats> = serde_json::from_value(containers).unwrap();
             assert_eq!(json!(containers.iter().map(Stats::point).fold(NOTHING, sum)[2..]), expected);

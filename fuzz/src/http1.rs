@@ -17,6 +17,7 @@ pub fn run(input: &[u8]) -> Outcome {
         match event {
             Event::Request => unanswered += 1,
             Event::Response(_) => unanswered = unanswered.checked_sub(1).expect("a response has a request"),
+            Event::Complete => assert_ne!(unanswered, 0),
             Event::Idle => assert_eq!(unanswered, 0),
             Event::Opaque => assert_eq!(index + 1, events.len()),
         }

@@ -5,12 +5,14 @@ use dhow_api::meta;
 use serde_json::{Value as Tree, json};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 type Feature = fn(&App<'_>);
 
-const FEATURES: [(&str, Feature); 5] = [
+const FEATURES: [(&str, Feature); 6] = [
     ("paths", requests_count_on_every_path_and_probes_do_not),
     ("drops", unanswered_requests_fail),
+    ("cuts", cut_responses_fail),
     ("steps", a_rollout_in_steps_stops_at_failures),
     ("up", requests_add_pods),
     ("zero", a_stream_keeps_the_last_pod),
@@ -29,8 +31,14 @@ fn handlers_and_socket_servers_are_measured_and_scaled_alike() {
         http_get(App { cluster, name: kind.to_owned(), image: format!("{kind}:1") }.deploy(1, &json!({})), "/");
     }
     let pairs = FEATURES.into_iter().flat_map(|feature| [("handler", feature), ("server", feature)]);
-    let others: [(_, (_, Feature)); 2] = [
+    let others: [(_, (_, Feature)); 8] = [
         ("server", ("tcp", other_protocols_scale_by_connections)),
+        ("server", ("unread", unread_requests_fail)),
+        ("server", ("polls", cancelled_long_polls_are_only_a_note)),
+        ("server", ("slow", a_rollout_in_steps_stops_when_clients_give_up)),
+        ("server", ("dials", refused_outgoing_connections_are_reported)),
+        ("server", ("opaque", other_protocols_are_noted_as_unmeasured)),
+        ("server", ("deaf", a_declared_port_that_stays_closed_is_noted)),
         ("server", ("port", a_refused_probe_names_the_real_port)),
     ];
     // They mostly wait for samples, so they share the time.
@@ -46,14 +54,8 @@ fn requests_count_on_every_path_and_probes_do_not(app: &App<'_>) {
     let (name, host_port) = (&app.name, SocketAddr::from((app.cluster.address(), app.cluster.free_port())));
     let ports = json!([{"containerPort": 8080, "hostPort": host_port.port()}]);
     let node_port = app.deploy(1, &json!({"ports": ports, "readinessProbe": probe(8080)}));
-    let backend = json!({"service": {"name": name, "port": {"number": 80}}});
-    let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
-    app.apply("networking.k8s.io/v1", "Ingress", &json!({"rules": [{"host": name, "http": {"paths": paths}}]}));
+    let ingress = app.expose();
     let caller = App { name: format!("{name}-caller"), image: "handler:1".to_owned(), ..*app }.deploy(1, &json!({}));
-    let ingress = eventually(|| {
-        let port = app.get("ingress", "{.status.loadBalancer.ingress[*].ports[0].port}");
-        Ok(SocketAddr::new(app.cluster.address(), port.parse().map_err(|_| port)?))
-    });
     for at in [node_port, host_port, ingress] {
         let request = format!("GET /panic HTTP/1.1\r\nhost: {name}\r\nconnection: close\r\n\r\n");
         eventually(|| open(at, &request, "HTTP/1.1 500"));
@@ -67,6 +69,46 @@ fn requests_count_on_every_path_and_probes_do_not(app: &App<'_>) {
 fn unanswered_requests_fail(app: &App<'_>) {
     let at = app.deploy(1, &json!({}));
     app.wait_for_problem("Requests are failing", || drop(get_once(at, "/silent")));
+}
+
+fn cut_responses_fail(app: &App<'_>) {
+    let at = app.deploy(1, &json!({}));
+    app.wait_for_problem("Requests are failing", || drop(get_once(at, "/cut")));
+}
+
+fn unread_requests_fail(app: &App<'_>) {
+    let at = app.deploy(1, &json!({}));
+    http_get(at, "/unread");
+    app.wait_for_problem("did not read the request", || app.ask_briefly(at, "/", 300));
+}
+
+fn cancelled_long_polls_are_only_a_note(app: &App<'_>) {
+    app.deploy(1, &json!({}));
+    let ingress = app.expose();
+    eventually(|| open(ingress, &format!("GET / HTTP/1.1\r\nhost: {}\r\n\r\n", app.name), "HTTP/1.1 200"));
+    app.wait_for_problem("Clients leave before the response ends", || app.ask_briefly(ingress, "/wait", 1500));
+    assert_eq!([app.counter("requests"), app.counter("failures")], [Some(1.0), Some(0.0)]);
+    assert!(app.counter("abandoned") >= Some(9.0));
+}
+
+fn a_rollout_in_steps_stops_when_clients_give_up(app: &App<'_>) {
+    let at = app.deploy(2, &json!({"image": "hello:1"}));
+    (0..20).for_each(|_| drop(http_get(at, "/")));
+    app.deploy(2, &json!({}));
+    eventually(|| {
+        (0..8).for_each(|_| app.ask_briefly(at, "/wait", 300));
+        contains(app.get("deployment", "{.status.conditions}"), "clients give up waiting for the new pods")
+    });
+}
+
+fn refused_outgoing_connections_are_reported(app: &App<'_>) {
+    let at = app.deploy(1, &json!({}));
+    app.wait_for_problem("tcp://127.0.0.1:5432 failed: connection refused", || drop(get_once(at, "/dial")));
+}
+
+fn a_declared_port_that_stays_closed_is_noted(app: &App<'_>) {
+    app.deploy(1, &json!({"ports": [{"containerPort": 9090}]}));
+    app.wait_for_problem("does not listen on port 9090", || ());
 }
 
 fn a_rollout_in_steps_stops_at_failures(app: &App<'_>) {
@@ -97,6 +139,12 @@ fn other_protocols_scale_by_connections(app: &App<'_>) {
     assert_eq!([app.counter("requests"), app.counter("failures")], [None, None], "unknown is not zero");
 }
 
+fn other_protocols_are_noted_as_unmeasured(app: &App<'_>) {
+    let at = app.deploy(1, &json!({"ports": [{"containerPort": 8080}]}));
+    eventually(|| open(at, "\x16\x03\x01", "HTTP/1.1 200"));
+    app.wait_for_problem("Its errors are not measured", || ());
+}
+
 fn a_refused_probe_names_the_real_port(app: &App<'_>) {
     app.deploy(1, &json!({"readinessProbe": probe(9090)}));
     let events = || app.cluster.dhow(&["get", "events", "-o", "jsonpath={.items[*].message}"]);
@@ -121,6 +169,26 @@ impl App<'_> {
         let ports = json!([{"port": 80, "targetPort": 8080}]);
         self.apply("v1", "Service", &json!({"type": "NodePort", "selector": labels, "ports": ports}));
         self.cluster.node_port(&self.name)
+    }
+
+    /// Applies an Ingress for the host with its name, and returns the proxy's address.
+    fn expose(&self) -> SocketAddr {
+        let backend = json!({"service": {"name": self.name, "port": {"number": 80}}});
+        let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
+        let rules = json!([{"host": self.name, "http": {"paths": paths}}]);
+        self.apply("networking.k8s.io/v1", "Ingress", &json!({"rules": rules}));
+        eventually(|| {
+            let port = self.get("ingress", "{.status.loadBalancer.ingress[*].ports[0].port}");
+            Ok(SocketAddr::new(self.cluster.address(), port.parse().map_err(|_| port)?))
+        })
+    }
+
+    /// Sends a request as a client that soon gives up.
+    fn ask_briefly(&self, at: SocketAddr, path: &str, patience_ms: u64) {
+        let Ok(mut stream) = TcpStream::connect(at) else { return };
+        stream.set_read_timeout(Some(Duration::from_millis(patience_ms))).unwrap();
+        let request = format!("GET {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\r\n", self.name);
+        drop(stream.write_all(request.as_bytes()).and_then(|()| stream.read_to_end(&mut Vec::new())));
     }
 
     fn autoscale(&self, min: u32, per_second: &str) {

@@ -2,20 +2,24 @@
 //!
 //! * [`work`]: whether the recent requests, messages and connections of a Pod succeeded.
 //! * [`claim`]: how full a claim is, and whether it refuses writes.
+//! * [`clients`]: whether a Pod listens, is measured, and answers before its clients leave.
 //! * [`code`]: whether a server waits for optimized code, or runs without it.
 //! * [`damage`]: whether a claim has a damaged file.
 //! * [`pull`]: why an image cannot be pulled.
 //! * [`restore`]: what a restored cluster has yet to confirm or to get back.
 //! * [`start`]: how long a Pod may take to become ready.
+//! * [`stuck`]: whether a program that computes without calling the host is stuck.
 //!
 //! Invariants: no clock or I/O. A node reports a verdict when it changes, never the counts behind it.
 
 pub mod claim;
+pub mod clients;
 pub mod code;
 pub mod damage;
 pub mod pull;
 pub mod restore;
 pub mod start;
+pub mod stuck;
 pub mod work;
 
 /// The verdict on some work. A worse one is greater.

@@ -25,10 +25,12 @@ pub enum Work {
     Connections,
     /// Outgoing HTTP requests. Their failure may be what the program is meant to find out, so it is at most a warning.
     Calls,
+    /// Outgoing TCP connections of sockets and of the node's database clients. They are judged as calls are.
+    Dials,
 }
 
 /// The reasons of [`CONDITION`].
-const REASONS: [(&str, Work, Health); 7] = [
+const REASONS: [(&str, Work, Health); 8] = [
     ("RequestsFailing", Work::Requests, Health::Failing),
     ("RequestsDegraded", Work::Requests, Health::Degraded),
     ("MessagesFailing", Work::Messages, Health::Failing),
@@ -36,6 +38,7 @@ const REASONS: [(&str, Work, Health); 7] = [
     ("ConnectionsFailing", Work::Connections, Health::Failing),
     ("ConnectionsDegraded", Work::Connections, Health::Degraded),
     ("CallsFailing", Work::Calls, Health::Degraded),
+    ("CallsFailing", Work::Dials, Health::Degraded),
 ];
 
 impl Work {
@@ -50,7 +53,12 @@ impl Work {
             Self::Messages => "messages",
             Self::Connections => "connections",
             Self::Calls => "outgoing requests",
+            Self::Dials => "outgoing connections",
         }
+    }
+
+    pub fn is_outgoing(self) -> bool {
+        matches!(self, Self::Calls | Self::Dials)
     }
 }
 
@@ -98,8 +106,13 @@ impl Outcomes {
         self.succeeded + self.failed
     }
 
-    fn plus(self, other: Self) -> Self {
+    pub fn plus(self, other: Self) -> Self {
         Self { succeeded: self.succeeded + other.succeeded, failed: self.failed + other.failed }
+    }
+
+    pub fn minus(self, other: Self) -> Self {
+        let succeeded = self.succeeded.saturating_sub(other.succeeded);
+        Self { succeeded, failed: self.failed.saturating_sub(other.failed) }
     }
 }
 

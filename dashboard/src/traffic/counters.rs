@@ -22,6 +22,7 @@ pub(super) enum Counter {
     Sent,
     Requests,
     Failures,
+    Abandoned,
     /// Responses that began within this many microseconds.
     Within(u64),
     /// Errors that the proxy produced itself, with their status and reason. The pair is a route and a Service.
@@ -126,6 +127,7 @@ fn key_of(Series { name, labels, .. }: &Series) -> Option<(Pair, Counter)> {
         "sent_bytes_total" => Counter::Sent,
         "requests_total" => Counter::Requests,
         "failures_total" => Counter::Failures,
+        "abandoned_total" => Counter::Abandoned,
         "answer_seconds_bucket" => Counter::Within((label("le")?.parse::<f64>().ok()? * 1e6).round() as u64),
         "denied_total" => {
             Counter::Denied { direction: label("direction")?, port: label("port")?.parse().ok().zip(label("protocol")) }
@@ -141,10 +143,12 @@ fn key_of(Series { name, labels, .. }: &Series) -> Option<(Pair, Counter)> {
 pub(super) fn rates(counts: &BTreeMap<Counter, Count>, window_ms: u64) -> Tree {
     let rate = |counter| counts.get(&counter).map_or(0.0, |count| count.recent * 1e3 / window_ms.max(1) as f64);
     // Agents before 0.6 export a count of 0 for traffic that they cannot read.
-    let is_measured = counts.is_empty() || counts.get(&Counter::Requests).is_some_and(|count| count.total > 0.0);
+    let has = |counter| counts.get(&counter).is_some_and(|count| count.total > 0.0);
+    let is_measured = counts.is_empty() || has(Counter::Requests) || has(Counter::Abandoned);
     json!({
         "requests": is_measured.then(|| rate(Counter::Requests)),
         "errors": is_measured.then(|| rate(Counter::Failures)),
+        "abandoned": is_measured.then(|| rate(Counter::Abandoned)),
         "connections": rate(Counter::Connections),
         "bytes": rate(Counter::Received) + rate(Counter::Sent),
         "p50": quantile_ms(counts, 0.5),

@@ -302,6 +302,8 @@ export interface History {
   errors: (number | null)[];
   /** Containers with traffic that is missing from these two, because it is not plain HTTP. */
   unmeasured: (number | null)[];
+  /** The requests per second whose clients left before the response ended. They are part of `requests`. */
+  abandoned: (number | null)[];
   /** Explains missing data, such as a permission that the caller lacks. */
   notice?: string;
 }
@@ -335,9 +337,11 @@ export interface TrafficEdge {
   /** Node IDs. */
   source: string;
   destination: string;
-  /** Per second. The first two are absent if the node has seen no HTTP on this edge. */
+  /** Per second. The first three are absent if the node has seen no HTTP on this edge. */
   requests?: number;
   errors?: number;
+  /** Requests whose clients left before the response ended. They are not part of `requests`. */
+  abandoned?: number;
   connections: number;
   bytes: number;
   /** Milliseconds until the response starts; absent without requests in the window. */

@@ -5,5 +5,6 @@ pub(crate) mod balancer;
 pub(crate) mod client;
 pub(crate) mod connections;
 pub(crate) mod datagrams;
+mod departure;
 pub(crate) mod mesh;
 pub(crate) mod stream;

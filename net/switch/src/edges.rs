@@ -1,5 +1,6 @@
 //! Traffic counters for each pair of workloads, kept on the destination's node.
 
+use dhow_health::work::Outcomes;
 use dhow_mesh::Workload;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ pub struct Edge {
     sent: AtomicU64,
     requests: AtomicU64,
     failures: AtomicU64,
+    abandoned: AtomicU64,
     time_us: AtomicU64,
     times: [AtomicU64; TIMES_MS.len() + 1],
     /// Set by a sweep that finds no use for it, and cleared by the next connection.
@@ -52,10 +54,12 @@ pub struct EdgeReading {
     pub received_bytes: u64,
     /// Bytes that it has sent.
     pub sent_bytes: u64,
-    /// HTTP requests.
+    /// HTTP requests that were completed or failed.
     pub requests: u64,
     /// Those that failed.
     pub failures: u64,
+    /// Further requests, whose clients left.
+    pub abandoned: u64,
     /// The time until all answers had begun, in seconds.
     pub seconds: f64,
     /// Answers by the time that they took: each class with its upper bound in seconds.
@@ -88,6 +92,17 @@ impl Edges {
         });
     }
 
+    /// Counts the requests to a workload. Exactly the abandoned ones count as failed.
+    pub(crate) fn abandonment(&self, workload: &Workload) -> Outcomes {
+        let is_own =
+            |edge: &&Arc<Edge>| edge.destination.0 == workload.namespace && edge.destination.1 == workload.name;
+        let counts = |edge: &Arc<Edge>| Outcomes {
+            succeeded: edge.requests.load(Ordering::Relaxed),
+            failed: edge.abandoned.load(Ordering::Relaxed),
+        };
+        self.0.lock().values().filter(is_own).map(counts).fold(Outcomes::default(), Outcomes::plus)
+    }
+
     pub(crate) fn read(&self) -> Vec<EdgeReading> {
         let edges = self.0.lock();
         edges.values().map(|edge| edge.read()).collect()
@@ -118,6 +133,10 @@ impl Edge {
         self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
+    pub(crate) fn count_abandoned(&self) {
+        self.abandoned.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Notes an HTTP request whose answer began after `time`.
     pub(crate) fn count_request(&self, has_failed: bool, time: Duration) {
         self.requests.fetch_add(1, Ordering::Relaxed);
@@ -140,6 +159,7 @@ impl Edge {
             sent_bytes: value(&self.sent),
             requests: value(&self.requests),
             failures: value(&self.failures),
+            abandoned: value(&self.abandoned),
             seconds: value(&self.time_us) as f64 / 1e6,
             times: bounds.zip(&self.times).map(|(bound, count)| (bound, value(count))).collect(),
         }

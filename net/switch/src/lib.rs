@@ -42,8 +42,8 @@ pub use dial::intercept::{Handler, Interceptor};
 pub use edges::{Edge, EdgeReading, WORKLOAD_NAME_BYTES_MAX, WorkloadName};
 pub use error::{NetError, ReadError, Reset};
 pub use node_ports::{
-    HostPort, HostPortEvent, HostPorts, NodePort, NodePortEvent, NodePorts, PortHold, PortLease, VacantPort,
-    close_on_drop, reset_on_drop,
+    HostListener, HostPort, HostPortEvent, HostPorts, InheritedSockets, LATE_REQUESTS_GRACE, NodePort, NodePortEvent,
+    NodePorts, PortHold, PortLease, VacantPort, close_on_drop, reset_on_drop,
 };
 pub use pod::listener::Listener;
 pub use pod::pod_dns::{DnsPolicy, PodDns};
@@ -53,8 +53,9 @@ pub use policy::Verifier;
 pub use policy::denials::Denial;
 pub use policy::egress::Egress;
 pub use policy::loopback::LoopbackRoutes;
-pub use record::{ClientReading, ClientRecord, Demand, Ending, OpenRequest};
+pub use record::{ClientReading, ClientRecord, Demand, Failure, OpenRequest, Outcome, PATIENCE_MIN};
 pub use stream::coalescing::coalesce_writes;
+pub use stream::peer::Peer;
 pub use stream::remote_stream::{Accepted, LINK_WINDOW_BYTES};
 pub use stream::splice::splice;
 pub use stream::{KeepAlive, Stream};

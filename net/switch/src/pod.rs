@@ -561,9 +561,14 @@ impl PodNet {
         Ok(self.bind(addr)?.listen_with(backlog, None))
     }
 
-    /// Connects to a pod, a service, or an address outside of the cluster.
+    /// Connects to a pod, a service, or an address outside of the cluster. The container's record counts the result.
     pub fn connect(&self, to: SocketAddr) -> Connecting {
-        self.switch.connect_from(Some(&self.pod), None, to, &[])
+        self.connect_avoiding(to, &[]).counted(self.record.clone(), to)
+    }
+
+    /// Counts the result of [`Self::connect_host`] in the container's record. HTTP clients count requests instead.
+    pub fn count_dial(&self, host: &str, port: u16, error: Option<&dyn std::fmt::Display>) {
+        self.record.iter().for_each(|record| record.count_dial(&format_args!("{host}:{port}"), error));
     }
 
     /// Connects to a service, by other endpoints than these if there are any.
@@ -604,7 +609,7 @@ impl PodNet {
             Ok(ip) => vec![ip],
             Err(_) => self.resolve(host).await?,
         };
-        connect_any(ips, port, |to| self.connect(to)).await
+        connect_any(ips, port, |to| self.connect_avoiding(to, &[])).await
     }
 
     /// Takes a UDP address.
@@ -668,7 +673,7 @@ impl Bound {
 
     /// Connects from this address. The address is free again once the connection is made.
     pub fn connect(self, to: SocketAddr) -> Connecting {
-        self.net.switch.connect_from(Some(&self.net.pod), Some(self.addr), to, &[])
+        self.net.switch.connect_from(Some(&self.net.pod), Some(self.addr), to, &[]).counted(self.net.record.clone(), to)
     }
 
     pub(crate) fn net(&self) -> &PodNet {
@@ -678,7 +683,7 @@ impl Bound {
     /// Counts a connection that was accepted here.
     pub(crate) fn count(&self, stream: Stream, tapped: Option<&Arc<TappedPort>>) -> Stream {
         let edge = self.net.is_from_client(&stream).then(|| self.net.switch.edge(&self.net.pod, &stream));
-        let tap = tapped.and_then(|port| port.tap(edge.clone(), self.net.is_from_ingress(&stream)));
+        let tap = tapped.and_then(|port| port.tap(&stream, edge.clone(), self.net.is_from_ingress(&stream)));
         stream.with_counters(edge, tap)
     }
 }

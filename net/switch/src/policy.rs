@@ -238,6 +238,11 @@ impl Switch {
         self.known().edges.read()
     }
 
+    /// Counts the requests to a workload's Pods on this node. Exactly the abandoned ones count as failed.
+    pub fn abandonment(&self, workload: &Workload) -> dhow_health::work::Outcomes {
+        self.known().edges.abandonment(workload)
+    }
+
     /// The counters for a connection that came to a pod.
     pub(crate) fn edge(&self, pod: &Pod, stream: &Stream) -> Arc<Edge> {
         let [_, ingress, ..] = &self.known().nobodies;

@@ -7,6 +7,7 @@
 
 pub(crate) mod coalescing;
 pub(crate) mod host_stream;
+pub(crate) mod peer;
 pub(crate) mod pipe;
 pub(crate) mod remote_stream;
 pub(crate) mod splice;
@@ -70,7 +71,7 @@ pub struct Stream {
     /// Covers the state of a connection that a guest has accepted.
     allowance: Option<Allowance>,
     /// Observes the byte-level calls on a connection that a guest has accepted.
-    tap: Option<Box<Tap>>,
+    tap: Option<Arc<Tap>>,
     /// Set from a ready [`Stream::poll_writable`] to the next write, for the window may shrink in between.
     is_room_promised: AtomicBool,
 }
@@ -175,7 +176,7 @@ impl Stream {
     }
 
     /// Counts the connection among those that came to its pod.
-    pub(crate) fn with_counters(mut self, edge: Option<Arc<Edge>>, tap: Option<Box<Tap>>) -> Stream {
+    pub(crate) fn with_counters(mut self, edge: Option<Arc<Edge>>, tap: Option<Arc<Tap>>) -> Stream {
         self.tap = tap;
         if let Some(registration) = &mut self.registration {
             registration.edge = edge;
@@ -353,6 +354,7 @@ impl Stream {
 
     /// Nothing more will be read; what comes is dropped.
     pub fn shutdown_read(&self) {
+        self.tap.iter().for_each(|tap| tap.input_closed());
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[*side].discard(),
             End::Host(host) => host.shutdown_read(),
@@ -382,7 +384,7 @@ impl Stream {
             if self.is_left() {
                 tap.client_ended(ReadError::Reset);
             }
-            tap.server_ended();
+            tap.server_ended(self);
         }
     }
 

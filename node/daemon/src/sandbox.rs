@@ -2,10 +2,12 @@
 //!
 //! Statistics and eviction visit only the Pods that were awake lately: the usage of a dormant Pod does not change.
 
+mod clients;
 pub(crate) mod listeners;
 pub(crate) mod load;
 mod outcomes;
 pub(crate) mod probe_successes;
+mod stuck;
 pub(crate) mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};

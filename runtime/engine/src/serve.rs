@@ -17,6 +17,7 @@ mod http2;
 pub(crate) mod instance_slots;
 mod instances;
 mod local_calls;
+mod outcomes;
 pub(crate) mod ports;
 mod probe_reserve;
 mod request_body;
@@ -59,6 +60,7 @@ use concurrent_instances::ConcurrentInstances;
 use connection_timeouts::{Protocol, TimedStream};
 use instance_slots::Requester;
 use instances::{Answer, Failure, IdlePool, Instances, Reply};
+use outcomes::{CountedBody, CountedClient, Exchange};
 use ports::{Ports, listen};
 use probe_reserve::ProbeReserve;
 use request_body::RequestBody;
@@ -284,8 +286,9 @@ async fn serve_connection(server: Arc<Server>, stream: Stream, mut desired_state
     let wants_identity = server.instances.serving().client_identity;
     let identity = if wants_identity { identity_of(server.instances.net(), &stream).await } else { None };
     let is_ingress = server.instances.net().is_from_ingress(&stream);
-    let caller =
-        Arc::new(Caller { is_ingress, identity, edge: stream.edge(), ..Caller::new(stream.peer_addr(), requester) });
+    let record = &server.shared.requests().clients;
+    let counted = stream.edge().map(|edge| CountedClient { record: record.clone(), edge, peer: stream.peer() });
+    let caller = Arc::new(Caller { is_ingress, identity, counted, ..Caller::new(stream.peer_addr(), requester) });
     let gauge = stream.buffer_gauge();
     let late = async {
         stop_requested(&mut desired_state).await;
@@ -322,14 +325,14 @@ struct Caller {
     is_ingress: bool,
     /// What [`CLIENT_IDENTITY`] says of it.
     identity: Option<HeaderValue>,
-    /// Its counters, if its requests belong in the record of clients.
-    edge: Option<Arc<Edge>>,
+    /// Set if its requests belong in the record of clients.
+    counted: Option<CountedClient>,
 }
 
 impl Caller {
     fn new(addr: SocketAddr, requester: Requester) -> Self {
         let addr_header = HeaderValue::try_from(addr.to_string()).expect("an address is visible ASCII");
-        Self { addr, addr_header, requester, is_ingress: false, identity: None, edge: None }
+        Self { addr, addr_header, requester, is_ingress: false, identity: None, counted: None }
     }
 }
 
@@ -390,9 +393,9 @@ impl Server {
     async fn answer(
         self: &Arc<Self>,
         mut request: Request<RequestBody>,
-        caller: &Caller,
+        caller: &Arc<Caller>,
         guests: &Mutex<Guests>,
-    ) -> Response<WasiBody> {
+    ) -> Response<CountedBody> {
         if self.instances.serving().client_identity {
             // What the client says of itself counts for nothing.
             request.headers_mut().remove(&CLIENT_IDENTITY);
@@ -402,7 +405,9 @@ impl Server {
         if caller.is_ingress {
             scheme::trust_proxy(&mut request);
         }
-        let (begun, edge) = (Instant::now(), caller.edge.as_deref());
+        let begun = Instant::now();
+        let edge = caller.counted.as_ref().map(|client| &*client.edge);
+        let exchange = Exchange::begin(caller, &request, begun);
         // Probes would be most of all.
         let mut span = if caller.requester == Requester::Client { self.spans.begin(&mut request) } else { None };
         if let Some(span) = &mut span {
@@ -414,10 +419,7 @@ impl Server {
         if let Some(span) = span {
             self.end(span, address, edge, response.status());
         }
-        if let Some(edge) = edge {
-            record.respond(response.status().as_u16(), edge, begun.elapsed());
-        }
-        response
+        exchange.respond(response)
     }
 
     /// Says who has asked whom.
@@ -597,9 +599,7 @@ impl Server {
     /// Lets the handlers of a client that has left run to their end, for a limited time.
     async fn see_off(&self, guests: &Mutex<Guests>) {
         let guests = std::mem::take(&mut *guests.lock());
-        if !guests.finish(self.linger_max).await {
-            self.instances.note_linger_timeout(self.linger_max);
-        }
+        guests.finish(self.linger_max, || self.instances.note_linger_timeout(self.linger_max)).await;
     }
 
     /// Waits for the shared instances of all programs, which outlive the connections of their clients.

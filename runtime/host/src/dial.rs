@@ -74,7 +74,8 @@ impl Dialer {
     /// Connects to an address that has passed [`Self::check`], or that the Pod's configuration names.
     pub async fn connect(&self, host: &str, port: u16) -> Result<(Stream, Route), DialError> {
         let age_max = self.age_max.ok_or(DialError::InvalidAge)?;
-        let stream = reach(host, port, self.net.connect_host(host, port), Instant::now() + CONNECT_TIMEOUT).await?;
+        let reached = reach(host, port, self.net.connect_host(host, port), Instant::now() + CONNECT_TIMEOUT).await;
+        let stream = self.count(host, port, reached)?;
         let route = Route::new(self.net.clone(), host, &stream, age_max);
         Ok((stream, route))
     }
@@ -84,9 +85,19 @@ impl Dialer {
         let age_max = self.age_max.ok_or(DialError::InvalidAge)?;
         let config = self.tls_config().await.map_err(|reason| DialError::Tls(host.to_owned(), reason))?;
         let (direct, deadline) = (Box::pin(self.net.connect_host(host, port)), Instant::now() + 2 * CONNECT_TIMEOUT);
-        let stream = self.secure((host, port), direct, Arc::new(config), deadline).await?;
+        let secured = self.secure((host, port), direct, Arc::new(config), deadline).await;
+        let stream = self.count(host, port, secured)?;
         let route = Route::new(self.net.clone(), host, stream.get_ref().0, age_max);
         Ok((stream, route))
+    }
+
+    /// Notes the result of a connection in the container's record.
+    fn count<T>(&self, host: &str, port: u16, result: Result<T, DialError>) -> Result<T, DialError> {
+        let error = result.as_ref().err().map(|error| -> &dyn std::fmt::Display {
+            if let DialError::Net(_, cause) = error { cause } else { error }
+        });
+        self.net.count_dial(host, port, error);
+        result
     }
 
     /// Opens a TLS connection as the agent does: by `direct`, or through `HTTPS_PROXY` if that fails or is slow. `config`

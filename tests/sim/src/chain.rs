@@ -152,7 +152,7 @@ impl Chain {
 
     fn plan_pods(&self, seen: &[Seen]) -> (Status, Vec<bool>, Option<Time>) {
         let (stored, devices) = (&self.status.record, || self.devices.iter().zip(seen));
-        let old = |device: &Device, seen: &Seen| (!device.has_release()).then_some(seen.health);
+        let old = |device: &Device, seen: &Seen| (!device.has_release()).then_some((seen.health, None));
         let ailments: Vec<Vec<String>> =
             devices().map(|(device, seen)| pods::ailments(stored, &device.name, old(device, seen))).collect();
         let members = devices().zip(&ailments).map(|((device, seen), ailments)| Member {

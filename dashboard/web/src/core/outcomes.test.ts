@@ -9,6 +9,9 @@ test("an edge is green only if its requests are known to succeed", () => {
     [{ requests: 0, errors: 0, bytes: 90 }, "busy Errors unknown"],
     [{ requests: 10, errors: 0 }, "ok Active"],
     [{ requests: 10, errors: 2 }, "warn 20% errors"],
+    [{ requests: 99, errors: 0, abandoned: 1 }, "ok Active"],
+    [{ requests: 0, errors: 0, abandoned: 5 }, "busy 100% abandoned"],
+    [{ requests: 10, errors: 2, abandoned: 10 }, "warn 20% errors, 50% abandoned"],
     [{ requests: 10, errors: 10 }, "bad 100% errors"],
     [{ requests: 1, errors: 1, proxyErrors: ["502"] as string[] }, "warn Proxy errors"],
   ] as const) {

@@ -108,14 +108,17 @@ function FailedRequests({ namespace }: { namespace: string }): JSX.Element {
   const { value, error } = usePoll<History>(withQuery(ROUTES.history, { namespace }), 3000);
   const total = error ? undefined : value && knownRequests(value).at(-1);
   const failed = total ? Math.min(total, value?.errors.at(-1) ?? 0) : 0;
+  const abandoned = total ? Math.min(total - failed, value?.abandoned.at(-1) ?? 0) : 0;
   const title = total && value?.unmeasured.at(-1) ? "Failed requests, where known" : "Failed requests";
-  const of = total ? `of ${perSecond(total)}` : total === 0 ? "no requests" : total === null ? "unknown" : "";
+  const left = total && abandoned > 0 ? `, ${percent(abandoned / total)} abandoned` : "";
+  const of = total ? `of ${perSecond(total)}${left}` : total === 0 ? "no requests" : total === null ? "unknown" : "";
   return (
     <Link to="/traffic" look="card tile">
       <Figure title={title} value={total ? percent(failed / total) : "–"} of={of}>
         <Bar
           parts={[
-            ["ok", (total ?? 0) - failed],
+            ["ok", (total ?? 0) - failed - abandoned],
+            ["busy", abandoned],
             ["bad", failed],
           ]}
           total={total ?? 0}

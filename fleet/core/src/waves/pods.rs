@@ -21,11 +21,29 @@ pub enum Health {
 /// The names of the faults in a record.
 const FAULTS: [(Health, &str); 2] = [(Health::Failing, "work"), (Health::Down, "readiness")];
 
-/// Returns the [ailments](super::Member::ailments) of a node. `health` is that of its old Pod, if that has a completed
+/// A state of a ready Pod that holds a rollout back, unless the Pod before it had the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Excuse {
+    NotListening,
+    ClientsGiveUp,
+}
+
+/// Their names in a record.
+const EXCUSES: [(Excuse, &str); 2] = [(Excuse::NotListening, "listening"), (Excuse::ClientsGiveUp, "patience")];
+
+/// Returns the [ailments](super::Member::ailments) of a node. `old` is the state of its old Pod, if that has a completed
 /// revision. Any other Pod may owe its faults to its revision, so what the record knows remains.
-pub fn ailments(stored: &Record, node: &str, health: Option<Health>) -> Vec<String> {
-    let health = health.unwrap_or_else(|| before(stored, node));
-    FAULTS.iter().filter(|(level, _)| *level <= health).map(|(_, name)| (*name).to_owned()).collect()
+pub fn ailments(stored: &Record, node: &str, old: Option<(Health, Option<Excuse>)>) -> Vec<String> {
+    let health = old.map_or_else(|| before(stored, node), |(health, _)| health);
+    let faults = FAULTS.iter().filter(|(level, _)| *level <= health).map(|(_, name)| name);
+    let applies = |excuse| old.map_or_else(|| is_excused(stored, node, excuse), |(_, own)| own == Some(excuse));
+    let excuses = EXCUSES.iter().filter(|(excuse, _)| applies(*excuse)).map(|(_, name)| name);
+    faults.chain(excuses).map(|name| (*name).to_owned()).collect()
+}
+
+/// Checks whether a node's Pod was in this state when its update began.
+pub fn is_excused(stored: &Record, node: &str, excuse: Excuse) -> bool {
+    EXCUSES.iter().any(|(known, name)| *known == excuse && stored.had(node, name))
 }
 
 /// Returns the progress of a node with a new Pod. One that fails no worse than before says nothing about the revision.

@@ -19,6 +19,8 @@ pub enum Event {
     Request,
     /// It has written the head of a final response with this status. A response with 101 never ends.
     Response(u16),
+    /// It has completed a response, and owes another.
+    Complete,
     /// It has completed the responses to all requests.
     Idle,
     /// The connection cannot be read as HTTP/1. No event follows.
@@ -38,6 +40,8 @@ pub struct Observer {
     status: u16,
     /// Whether the last request was read before the end of the previous response.
     is_pipelined: bool,
+    /// Whether the current response declares no end.
+    ends_with_close: bool,
     has_stopped: bool,
 }
 
@@ -61,6 +65,11 @@ impl Observer {
     /// Whether closing now would drop a request. A server may close on one that is pipelined or lacks its head.
     pub fn owes_response(&self) -> bool {
         !self.has_stopped && self.unanswered > 0 && !self.is_pipelined && !self.requests.is_in_head()
+    }
+
+    /// Whether closing now would complete the current response. Any other that has begun would be cut short.
+    pub fn ends_with_close(&self) -> bool {
+        self.ends_with_close
     }
 
     /// Whether the server has read the last request to its end.
@@ -105,16 +114,15 @@ impl Observer {
                 Part::Head(_) if self.status < 200 => self.responses.begin_body(Body::Length(0)),
                 Part::Head(body) => {
                     let is_empty = self.heads & 1 == 1 || matches!(self.status, 204 | 304);
-                    self.responses.begin_body(if is_empty {
-                        Body::Length(0)
-                    } else {
-                        body.unwrap_or(Body::UntilClose)
-                    });
+                    let body = if is_empty { Body::Length(0) } else { body.unwrap_or(Body::UntilClose) };
+                    self.ends_with_close = body == Body::UntilClose;
+                    self.responses.begin_body(body);
                     self.heads >>= 1;
                     self.unanswered -= 1;
                     emit(Event::Response(self.status));
                 }
                 Part::End if self.unanswered == 0 => emit(Event::Idle),
+                Part::End if self.status >= 200 => emit(Event::Complete),
                 Part::End => {}
             }
         }

@@ -2,6 +2,7 @@
 
 use crate::downstream::balancer::Relayed;
 use crate::downstream::connections::Place;
+use crate::downstream::departure::Watched;
 use crate::downstream::mesh::Caller;
 use crate::proxy::Routing;
 use crate::request::answer::answer;
@@ -255,8 +256,14 @@ impl Client {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let (tunnel, exchange) = (client.tunnel.lock().take(), std::mem::take(&mut exchange));
             *self.tunnel.lock() = tunnel.map(|tunnel| tunnel.map(move |()| drop(exchange)).boxed());
+        } else if !self.is_http2 && self.switch.is_handing_over() {
+            response.headers_mut().insert(http::header::CONNECTION, HeaderValue::from_static("close"));
         }
         Ok(response.map(|body| Counted { body, exchange, _open: open }))
+    }
+
+    fn has_open_request(&self) -> bool {
+        self.come.load(Ordering::Relaxed) != self.gone.load(Ordering::Relaxed)
     }
 
     /// Ends when there has been no request for a while.
@@ -326,9 +333,13 @@ pub(crate) async fn serve_connection<S: AsyncRead + AsyncWrite + Unpin + Send + 
 ) {
     let (stream, speaks) = match speaks {
         Some(speaks) => (Opened { stream, head: [0; 24], from: 0, to: 0 }, speaks),
-        None => match timeout(IDLE_MAX, Opened::listen(stream)).await {
-            Ok(Ok(opened)) => opened,
-            Ok(Err(_)) | Err(_) => return,
+        None => tokio::select! {
+            biased;
+            opened = timeout(IDLE_MAX, Opened::listen(stream)) => match opened {
+                Ok(Ok(opened)) => opened,
+                Ok(Err(_)) | Err(_) => return,
+            },
+            _ = leaves.wait_for(|leaves| *leaves) => return,
         },
     };
     let client = Arc::new(Client { is_http2: speaks == ClientProtocol::Http2, ..Client::new(arrival) });
@@ -361,6 +372,8 @@ pub(crate) async fn serve_connection<S: AsyncRead + AsyncWrite + Unpin + Send + 
         ClientProtocol::Http1 => {
             let mut builder = http1::Builder::new();
             builder.max_buf_size(KEPT_BYTES_MAX).half_close(true);
+            let watched = client.clone();
+            let stream = Watched::new(stream, move || watched.has_open_request());
             drive!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades())
         }
         ClientProtocol::Http2 => {

@@ -6,16 +6,18 @@ use crate::error::NetError;
 use crate::node_ports::reset_on_drop;
 use crate::pod::{Bound, PodNet};
 use crate::policy::{Contact, Verdict};
-use crate::record::HUNG_AFTER;
+use crate::record::UNREAD_MAX;
 use crate::record::tap::TappedPort;
 use crate::stream::Stream;
 use crate::stream::host_stream::HostStream;
+use crate::stream::peer::Input;
 use dhow_mesh::{LoadGuard, Proto};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -25,6 +27,9 @@ pub(crate) const BACKLOG_MAX: usize = 4096;
 /// Tasks that wait on one listener. A task that has given up leaves its waker behind; when there are too many, the
 /// oldest is woken, which does no harm, and forgotten.
 const WAKERS_MAX: usize = 16;
+
+/// The time for which a listener may accept nothing once a waiting client has given up.
+const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// A connection before it is accepted.
 pub(crate) enum Incoming {
@@ -36,6 +41,15 @@ pub(crate) enum Incoming {
 }
 
 impl Incoming {
+    /// Checks whether its client has sent a request and left.
+    fn is_given_up(&self) -> bool {
+        let input = match self {
+            Incoming::Ready(stream) => stream.peer().input(),
+            Incoming::Host(host) => Input::of_socket(&host.socket),
+        };
+        input.has_unread && input.has_ended
+    }
+
     /// Ends a connection that nobody accepts. Its caller took it for made: an orderly end would look like an answer.
     fn reset(self) {
         match self {
@@ -82,7 +96,15 @@ impl Queue {
     /// count: the connections that have woken a workload fill it, and are tried again.
     pub(crate) fn is_stuck(&self) -> bool {
         let mut state = self.state.lock();
-        !state.waiting.is_empty() && state.stalled_at.get_or_insert_with(Instant::now).elapsed() >= HUNG_AFTER
+        let State { waiting, stalled_at, .. } = &mut *state;
+        let Some(oldest) = waiting.front() else { return false };
+        let stalled = stalled_at.get_or_insert_with(Instant::now).elapsed();
+        stalled >= UNREAD_MAX || (stalled >= STALL_MAX && oldest.is_given_up())
+    }
+
+    /// Checks whether the next connection's client has already given up.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.state.lock().waiting.front().is_some_and(Incoming::is_given_up)
     }
 
     /// Puts a connection at the end, or gives it back if there is no room.

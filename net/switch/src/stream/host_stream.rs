@@ -5,6 +5,7 @@
 
 use crate::error::{ReadError, Reset};
 use crate::stream::coalescing::{self, HELD_BYTES_MAX};
+use crate::stream::peer::Input;
 use crate::stream::pipe::PIPE_BYTES_MAX;
 use crate::stream::{Breaker, KeepAlive};
 use bytes::{Buf, Bytes};
@@ -310,6 +311,10 @@ impl Socket {
 
     pub(crate) fn fd(&self) -> RawFd {
         self.write.as_ref().as_raw_fd()
+    }
+
+    pub(crate) fn input(&self) -> Input {
+        Input::of_socket(self.write.as_ref())
     }
 
     /// Returns the bytes that the kernel has not taken yet.

@@ -4,6 +4,7 @@
 //! the writer. Locks are held for a few instructions and never while a waker runs.
 
 use crate::error::{ReadError, Reset};
+use crate::stream::peer::Input;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -159,6 +160,11 @@ impl State {
 impl Half {
     pub(crate) fn queued_bytes(&self) -> usize {
         self.0.lock().len
+    }
+
+    pub(crate) fn input(&self) -> Input {
+        let state = self.0.lock();
+        Input { has_unread: state.len > 0, has_ended: state.end != End::Open }
     }
 
     /// The next bytes, at most `max`; `None` if there are none yet.

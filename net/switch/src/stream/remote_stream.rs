@@ -4,6 +4,7 @@
 //! never poll: writes that the link has not taken yet, and input to discard.
 
 use crate::error::{ReadError, Reset};
+use crate::stream::peer::Input;
 use crate::stream::pipe::PIPE_BYTES_MAX;
 use crate::switch::Duplex;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -258,6 +259,13 @@ impl RemoteStream {
         while state.ahead.len() < PIPE_BYTES_MAX && self.read_ahead(&mut state) == Ok(Poll::Ready(())) {}
         let in_link = if state.ahead.len() < PIPE_BYTES_MAX { 0 } else { LINK_WINDOW_BYTES as usize };
         state.ahead.capacity() + state.queue.capacity() + in_link
+    }
+
+    /// Reads ahead, because the link reports its end only behind the bytes.
+    pub(crate) fn input(&self) -> Input {
+        let mut state = self.state.lock();
+        while state.ahead.len() < PIPE_BYTES_MAX && self.read_ahead(&mut state) == Ok(Poll::Ready(())) {}
+        Input { has_unread: !state.ahead.is_empty(), has_ended: state.end.is_some() }
     }
 
     /// Appends what has arrived to `ahead`.

@@ -6,6 +6,7 @@ use crate::dial::{Dial, Started, intercept};
 use crate::error::NetError;
 use crate::pod::Pod;
 use crate::policy::Contact;
+use crate::record::ClientRecord;
 use crate::stream::remote_stream::{Accepted, RemoteStream};
 use crate::stream::{Ends, Stream};
 use bytes::Bytes;
@@ -96,10 +97,10 @@ impl Switch {
         // Connecting also allocates for the callee and for the node's tables.
         let payer = Payer::current();
         if payer.is_exhausted() {
-            return Connecting(State::Done(Some(Err(NetError::NoBuffers))));
+            return Connecting::new(State::Done(Some(Err(NetError::NoBuffers))));
         }
         let connecting = payer.pay(|| self.start_connect(source, bound, to, avoided));
-        if matches!(connecting.0, State::Done(Some(Err(_)))) {
+        if matches!(connecting.state, State::Done(Some(Err(_)))) {
             self.note_unreached(source.map(Arc::as_ref), canonical(to));
         }
         connecting
@@ -115,7 +116,7 @@ impl Switch {
         let to = canonical(to);
         let dial = match Dial::to(self, source, to) {
             Ok(dial) => dial.avoiding(avoided),
-            Err(error) => return Connecting(State::Done(Some(Err(error)))),
+            Err(error) => return Connecting::new(State::Done(Some(Err(error)))),
         };
         let ip = match source {
             Some(_) if to.ip().is_loopback() && dial.stays_in_pod() => to.ip(),
@@ -129,15 +130,15 @@ impl Switch {
             (None, None) => self.node_source(NODE_PORTS),
         };
         if let Some((pod, handler)) = source.and_then(|pod| Some((pod, self.handler(pod, to)?))) {
-            return Connecting(State::Done(Some(intercept::connect(pod, from, to, handler))));
+            return Connecting::new(State::Done(Some(intercept::connect(pod, from, to, handler))));
         }
         match dial.start(from) {
-            Started::Done(result) => Connecting(State::Done(Some(result))),
+            Started::Done(result) => Connecting::new(State::Done(Some(result))),
             Started::Waits(waiting) => {
                 let (done, result) = oneshot::channel();
                 let runtime = waiting.runtime();
                 self.spawn_on(dhow_heap::inherit(waiting.run(done)), &runtime);
-                Connecting(State::Waits(result))
+                Connecting::new(State::Waits(result))
             }
         }
     }
@@ -156,7 +157,11 @@ pub(crate) async fn connect_any(
 }
 
 /// A connect on its way. Ready at once when the other end is on this node; dropped, it is given up.
-pub struct Connecting(State);
+pub struct Connecting {
+    state: State,
+    /// The record that counts the result, and the destination.
+    counted: Option<(Arc<ClientRecord>, SocketAddr)>,
+}
 
 #[expect(clippy::large_enum_variant, reason = "a connection on one node is not boxed, to save an allocation")]
 enum State {
@@ -164,13 +169,27 @@ enum State {
     Waits(oneshot::Receiver<Result<Stream, NetError>>),
 }
 
+impl Connecting {
+    fn new(state: State) -> Self {
+        Self { state, counted: None }
+    }
+
+    pub(crate) fn counted(self, record: Option<Arc<ClientRecord>>, to: SocketAddr) -> Self {
+        Self { counted: record.map(|record| (record, to)), ..self }
+    }
+}
+
 impl Future for Connecting {
     type Output = Result<Stream, NetError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        match &mut self.0 {
-            State::Done(result) => Poll::Ready(result.take().unwrap_or(Err(NetError::InvalidState))),
-            State::Waits(result) => Pin::new(result).poll(cx).map(|done| done.unwrap_or(Err(NetError::Reset))),
+        let result = match &mut self.state {
+            State::Done(result) => result.take().unwrap_or(Err(NetError::InvalidState)),
+            State::Waits(result) => std::task::ready!(Pin::new(result).poll(cx)).unwrap_or(Err(NetError::Reset)),
+        };
+        if let Some((record, to)) = self.counted.take() {
+            record.count_dial(&to, result.as_ref().err().map(|error| error as _));
         }
+        Poll::Ready(result)
     }
 }

@@ -27,14 +27,35 @@ async fn outcomes_and_load_follow_the_bytes() {
         ("client GET close", "failed=1 Dropped"),
         ("client TLS close client GET close", ""),
         ("client PUT close", "failed=1 Dropped"),
-        ("client PUT wait close", ""),
+        ("client PUT wait close", "abandoned=1"),
         ("ingress GET GET 200 close", "succeeded=1"),
-        // A client may give up, as on a long poll.
-        ("ingress GET wait leave close wait", ""),
-        ("ingress GET leave 502 wait", ""),
+        // A response has its outcome at its end.
+        ("client GET begin", "requests=1"),
+        ("client GET begin wait rest", "succeeded=1"),
+        ("client GET begin close", "failed=1 Cut"),
+        ("client GET GET 200 begin shutdown close", "succeeded=1 failed=1 Cut"),
+        ("client GET stream wait close", "succeeded=1"),
+        ("client GET begin vanish close", "abandoned=1"),
+        ("client GET begin end wait close", "abandoned=1"),
+        // A client may give up, as on a long poll. One that only ends its side gets a prompt response.
+        ("ingress GET wait leave close wait", "abandoned=1"),
+        ("ingress GET leave 502 wait", "abandoned=1"),
         ("ingress GET leave 200 wait", "succeeded=1"),
-        ("ingress GET leave wait", "failed=1 silent=1 Hung"),
-        ("ingress GET leave wait 200 close wait", "failed=1 Hung"),
+        ("ingress GET end tick 200", "abandoned=1"),
+        ("ingress GET leave wait wait", "abandoned=1 silent=1"),
+        ("ingress GET end review wait 200 close wait", "abandoned=1"),
+        // A request is unread if the server still has not taken it after its client has left, or after a long time.
+        ("client send review review", "silent=1"),
+        ("client send review wait", "failed=1 silent=1 Unread"),
+        ("client send vanish review review close", "failed=1 Unread"),
+        ("client GET 200 send end review review review read 200", "succeeded=1 failed=1 Unread"),
+        ("client send close", "failed=1 Unread"),
+        ("client send vanish close", ""),
+        ("client send vanish tick close", "failed=1 Unread"),
+        ("client send review read review 200", "succeeded=1"),
+        ("client send end review read 200", "abandoned=1"),
+        ("client PUT 413 send end review review", "succeeded=1"),
+        ("client TLS close client send end review review", "silent=1 unread=1 Unread"),
     ] {
         assert_eq!(play(script).await, expected, "{script}");
     }
@@ -55,6 +76,32 @@ async fn connections_fail_while_a_listener_accepts_none() {
     drop(listener.accept().await);
     call().await;
     assert_eq!(server.take_connections().refused, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listener_has_less_time_once_a_waiting_client_has_given_up() {
+    let switch = switch();
+    let server = pod(&switch, 2);
+    let _listener = server.listen(at("0.0.0.0:80"), 8).unwrap();
+    for (seconds, expected) in [(0, 0), (0, 0), (9, 0), (1, 1)] {
+        advance(Duration::from_secs(seconds)).await;
+        switch.dial_for_client(at("10.64.0.2:80")).await.unwrap().try_write(Bytes::from("GET")).unwrap();
+        assert_eq!(server.take_connections().refused, expected);
+    }
+}
+
+#[tokio::test]
+async fn outgoing_connections_count_unless_they_are_for_an_http_request() {
+    let switch = switch();
+    let record = Arc::<ClientRecord>::default();
+    let worker = pod(&switch, 2).with_record(record.clone());
+    let _database = pod(&switch, 3).listen(at("0.0.0.0:5432"), 8).unwrap();
+    worker.connect(at("10.64.0.3:5432")).await.unwrap();
+    worker.connect(at("10.64.0.3:5433")).await.unwrap_err();
+    worker.connect_host("10.64.0.3", 80).await.unwrap_err();
+    let dials = record.read().dials;
+    assert_eq!((dials.succeeded, dials.failed), (1, 1));
+    assert_eq!(record.last_failed_dial(), "an outgoing request to tcp://10.64.0.3:5433 failed: connection refused");
 }
 
 async fn play(script: &str) -> String {
@@ -88,8 +135,20 @@ async fn play(script: &str) -> String {
             }
             ("wait", _) => {
                 advance(Duration::from_secs(120)).await;
-                record.read();
+                record.review();
             }
+            ("review", _) => {
+                advance(Duration::from_secs(5)).await;
+                record.review();
+            }
+            ("tick", _) => advance(Duration::from_secs(1)).await,
+            ("send", _) => clients[0].try_write(Bytes::from("GET / HTTP/1.1\r\n\r\n")).unwrap(),
+            ("read", _) => drop(servers[0].try_read(1024).unwrap()),
+            ("end", _) => clients[0].shutdown_write(),
+            ("vanish", _) => clients.clear(),
+            ("begin", _) => pass(&servers[0], &clients[0], "HTTP/1.1 200\r\ncontent-length: 2\r\n\r\na"),
+            ("rest", _) => pass(&servers[0], &clients[0], "b"),
+            ("stream", _) => pass(&servers[0], &clients[0], "HTTP/1.1 200\r\n\r\na"),
             (status, _) => pass(&servers[0], &clients[0], &format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n")),
         }
     }
@@ -98,12 +157,15 @@ async fn play(script: &str) -> String {
     let now = record.read();
     let on_edges = switch.edges().iter().fold((0, 0), |sum, edge| (sum.0 + edge.requests, sum.1 + edge.failures));
     assert_eq!(on_edges, (now.outcomes.total(), now.outcomes.failed), "{script}");
+    assert_eq!(switch.edges().iter().map(|edge| edge.abandoned).sum::<u64>(), now.abandoned, "{script}");
     let counts = [
         ("succeeded", now.outcomes.succeeded),
         ("failed", now.outcomes.failed),
+        ("abandoned", now.abandoned),
         ("requests", (now.requests.busy_us - before.requests.busy_us) / 1_000_000),
         ("connections", (now.opaque.unwrap().busy_us - before.opaque.unwrap().busy_us) / 1_000_000),
         ("silent", now.silent.into()),
+        ("unread", now.unread_opaque),
     ];
     let counts = counts.iter().filter(|(_, count)| *count > 0).map(|(name, count)| format!("{name}={count}"));
     counts.chain(now.last_failure.map(|it| format!("{it:?}"))).collect::<Vec<_>>().join(" ")

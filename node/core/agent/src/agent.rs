@@ -44,6 +44,8 @@ pub(crate) struct Totals {
     pub(crate) requests: PodRequests,
     /// The number of Pods with a container that is running or starting.
     busy: usize,
+    /// The number of Pods whose hooks or containers a stopping agent waits for.
+    stopping: usize,
     /// The number of Pods that count toward the node's capacity.
     active: usize,
 }
@@ -53,6 +55,7 @@ impl Totals {
         self.waiting += usize::from(pod.waiting());
         self.requests += pod.requests();
         self.busy += usize::from(pod.busy());
+        self.stopping += usize::from(pod.is_stopping());
         self.active += usize::from(pod.holds_resources());
     }
 
@@ -60,6 +63,7 @@ impl Totals {
         self.waiting -= usize::from(pod.waiting());
         self.requests -= pod.requests();
         self.busy -= usize::from(pod.busy());
+        self.stopping -= usize::from(pod.is_stopping());
         self.active -= usize::from(pod.holds_resources());
     }
 }
@@ -126,12 +130,39 @@ impl Agent {
 
     /// Stops all containers with their hooks, each within its Pod's grace period or `grace_ms`, and starts no more.
     pub fn shut_down(&mut self, now: Time, grace_ms: u64, out: &mut Vec<Out>) {
+        self.stop_each(now, grace_ms, &|pod| pod.shut_down(now, grace_ms), out);
+    }
+
+    /// Begins a restart with the work that may take long: stops the Pods that listen on no port, and runs the `preStop`
+    /// hooks of the others. Those keep serving until [`Self::shut_down`].
+    pub fn stop_slow_pods(&mut self, now: Time, grace_ms: u64, listens: &dyn Fn(&Uid) -> bool, out: &mut Vec<Out>) {
+        let stop = |pod: &mut PodRun| {
+            if !listens(&pod.uid) {
+                pod.shut_down(now, grace_ms);
+            } else if pod.stops_slowly() {
+                pod.hold(now, grace_ms);
+            }
+        };
+        self.stop_each(now, grace_ms, &stop, out);
+    }
+
+    /// Reports all Pods as not ready, so that other nodes send no more requests. They serve until [`Self::shut_down`].
+    pub fn withdraw_pods(&mut self, now: Time, grace_ms: u64, out: &mut Vec<Out>) {
+        self.stop_each(now, grace_ms, &|pod| pod.hold(now, grace_ms), out);
+    }
+
+    /// Whether a hook or a container that was told to stop has not ended yet.
+    pub fn is_stopping_pods(&self) -> bool {
+        self.totals.stopping > 0
+    }
+
+    fn stop_each(&mut self, now: Time, grace_ms: u64, stop: &dyn Fn(&mut PodRun), out: &mut Vec<Out>) {
         self.shutdown_grace_ms = Some(grace_ms);
         self.has_readiness_change = true;
         for uid in self.pods.keys().cloned().collect::<Vec<_>>() {
             if let Some(pod) = self.pods.get_mut(&uid) {
                 self.totals.subtract(pod);
-                pod.shut_down(now, grace_ms);
+                stop(pod);
                 self.totals.add(pod);
             }
             self.step(now, &uid, None, out);
@@ -297,7 +328,7 @@ impl Machine for Agent {
 
 fn readiness_of(pod: &PodRun) -> Option<(IpPair, bool)> {
     let ips = pod.ips.filter(|_| pod.sandboxed())?;
-    let is_ending = pod.over() || pod.deleting() || pod.shutdown_grace_ms.is_some();
+    let is_ending = pod.over() || pod.deleting() || (pod.shutdown_grace_ms.is_some() && !pod.is_held);
     Some((ips, !is_ending && pod.serving().all(ContainerRun::ready) && pod.closed_gate().is_none()))
 }
 
@@ -316,6 +347,7 @@ fn uid_of(input: &In) -> Option<Uid> {
         | In::CompileBegan { at }
         | In::Compiled { at, .. }
         | In::QuickCode { at, .. }
+        | In::Listening { at, .. }
         | In::Started { at, .. }
         | In::StartFailed { at, .. }
         | In::Exited { at, .. }

@@ -11,8 +11,10 @@ use crate::code::QuickCode;
 use crate::ephemeral::is_ephemeral;
 use crate::k8s::{Container, ContainerRestartRule, ContainerStateTerminated, ContainerStatus, Pod};
 use crate::message::ProbeKind;
+use crate::pod::clients::ClientDoubt;
 use crate::pod::health::ContainerProblem;
 use crate::pod::resize::UnappliedResize;
+use crate::pod::stuck::StuckAttempt;
 use crate::probe::ProbeRun;
 use crate::status::RESTARTING;
 use crate::status::form::whole_seconds;
@@ -113,6 +115,8 @@ pub(crate) struct ContainerRun {
     pub(crate) troubles: Vec<ContainerProblem>,
     /// The last attempt that lacked optimized code.
     pub(crate) quick_code: Option<Box<(u32, QuickCode)>>,
+    /// The last attempt that was stuck, unless it has gone on.
+    pub(crate) stuck: Option<Box<StuckAttempt>>,
     /// The folders outside volumes in which this or an earlier attempt has written files.
     pub(crate) unsaved_folders: Option<Box<str>>,
     /// Likewise, the built-in stores.
@@ -125,6 +129,9 @@ pub(crate) struct ContainerRun {
     pub(crate) passed: bool,
     /// The time since which it has been ready and is not being stopped.
     pub(crate) serving_since: Option<Time>,
+    /// The last attempt that has listened on a declared port, and the time at which that became known.
+    pub(crate) listened: Option<(u32, Time)>,
+    pub(crate) doubt: Option<Box<ClientDoubt>>,
 }
 
 impl ContainerRun {
@@ -137,6 +144,8 @@ impl ContainerRun {
             waiting: WaitingReason { reason: waiting, message: String::new() },
             pull_turns: None,
             serving_since: None,
+            listened: None,
+            doubt: None,
             attempt: None,
             last: None,
             image: String::new(),
@@ -146,6 +155,7 @@ impl ContainerRun {
             probes: Vec::new(),
             troubles: Vec::new(),
             quick_code: None,
+            stuck: None,
             unsaved_folders: None,
             unsaved_stores: None,
             renewed: false,

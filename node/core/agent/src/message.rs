@@ -143,6 +143,11 @@ pub enum Degradation {
         /// The reason of the last refusal.
         error: String,
     },
+    /// The verdict on its clients has changed, or new requests confirm it.
+    Unconfirmed {
+        /// With the share of abandoned requests in percent. `None` if there is no doubt any more.
+        verdict: Option<(dhow_health::clients::Doubt, u64)>,
+    },
     /// It has lost a subscription at a broker.
     Unsubscribed {
         /// The subscription and its last error.
@@ -164,6 +169,13 @@ pub enum Degradation {
         message: String,
         /// Whether the program has probably got the wrong file.
         is_warning: bool,
+    },
+    /// The verdict on whether its program is stuck has changed.
+    Stuck {
+        /// `None` if it has gone on.
+        verdict: Option<dhow_health::stuck::Verdict>,
+        /// The innermost function of its backtrace.
+        function: Option<String>,
     },
     /// It keeps messages that its handlers failed on.
     SetAside {
@@ -224,6 +236,8 @@ pub enum In {
     },
     /// A server lacks optimized code or, with `None`, has switched to it.
     QuickCode { at: ContainerRef, attempt: u32, state: Option<QuickCode> },
+    /// The Pod listens on these TCP ports, not only at its loopback address.
+    Listening { at: ContainerRef, attempt: u32, ports: Vec<u16> },
     /// A container runs.
     Started { at: ContainerRef, attempt: u32 },
     /// A container could not be started.

@@ -27,6 +27,7 @@ use crate::probe::{ProbeFinding, ProbeRun};
 use crate::status::{Conditions, StatusReport};
 
 pub(crate) mod admission;
+pub(crate) mod clients;
 mod halt;
 pub(crate) mod health;
 mod ignored;
@@ -37,6 +38,7 @@ pub(crate) mod resize;
 mod restart_all;
 mod shift;
 mod shutdown;
+pub(crate) mod stuck;
 mod suspension;
 mod timetable;
 
@@ -131,6 +133,8 @@ pub(crate) struct PodRun {
     active_since: Time,
     /// The longest grace period, once the agent is stopping.
     pub(crate) shutdown_grace_ms: Option<u64>,
+    /// Set while a restarting agent runs only its `preStop` hooks, and lets it serve.
+    pub(crate) is_held: bool,
     pub(crate) conditions: Conditions,
     report: StatusReport,
     /// Someone else changed conditions that are this agent's to write.
@@ -178,6 +182,7 @@ impl PodRun {
             start_time,
             active_since: start_time,
             shutdown_grace_ms: None,
+            is_held: false,
             conditions: Conditions::of(status),
             report: StatusReport::new(),
             overruled: false,
@@ -329,6 +334,7 @@ impl PodRun {
             In::CompileBegan { at } => self.compile_began(now, &at, out),
             In::Compiled { at, took_ms, is_optimized } => self.compiled(now, &at, (took_ms, is_optimized), out),
             In::QuickCode { at, attempt, state } => self.note_code(now, &at, (attempt, state), out),
+            In::Listening { at, attempt, ports } => self.note_listeners(now, &at, attempt, &ports),
             In::Started { at, attempt } => self.started(now, &at, attempt, out),
             In::StartFailed { at, attempt, fault } => self.start_failed(now, &at, attempt, fault, out),
             In::Exited { at, attempt, exit } => self.exited(now, &at, attempt, exit, out),
@@ -352,6 +358,7 @@ impl PodRun {
         self.check_deadline(now, out);
         match self.ending() {
             Some(ending) => self.wind_down(ending, now, out),
+            None if self.is_held => self.run_pre_stop_hooks(now, out),
             None if self.shutdown_grace_ms.is_some() => self.halt_all(self.grace_ms(Ending::Over), now, out),
             None => {
                 self.grant(now, config, others, out);
@@ -359,6 +366,7 @@ impl PodRun {
             }
         }
         self.track_serving(now);
+        self.expire_doubts(now);
         self.write_status(now, config, others.waiting, out);
     }
 

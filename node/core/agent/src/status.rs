@@ -333,6 +333,8 @@ impl PodRun {
             .map(|(name, why)| self.passing_condition(now, name, why));
         let unsaved = self.passing_condition(now, health::OUTSIDE_VOLUMES, self.unsaved_files());
         let quick_code = self.passing_condition(now, dhow_health::code::CONDITION, self.quick_code());
+        let stuck = self.passing_condition(now, dhow_health::stuck::CONDITION, self.stuck());
+        let doubt = self.passing_condition(now, dhow_health::clients::CONDITION, self.doubt());
         let sandbox = (!self.sandboxed()).then(|| ConditionReason { reason: "", message: String::new() });
         [
             (READY_TO_START, sandbox),
@@ -349,7 +351,9 @@ impl PodRun {
         .map(Entry::Is)
         .chain(resizes.into_iter().flatten())
         .chain(unsaved)
+        .chain(doubt)
         .chain(quick_code)
+        .chain(stuck)
         .collect()
     }
 

@@ -22,6 +22,7 @@ use crate::images::PullRequest;
 use crate::interner::Interner;
 use crate::panics::catch_panic;
 use crate::sandbox::RunningContainer;
+use crate::sandbox::listeners::open_ports;
 use crate::sandbox::usage::take_unsaved;
 
 /// How long a start counts against the limit of starts once the engine has it: an instance is made in less than a
@@ -100,6 +101,11 @@ pub(crate) async fn run_container(
             });
         }
     };
+    // A handler listens by now, so its first status need not say otherwise.
+    let ports = containers.sandboxes.with(&at.uid, |sandbox| open_ports(&sandbox.net)).unwrap_or_default();
+    if !ports.is_empty() {
+        answers.send(In::Listening { at: at.clone(), attempt, ports }).await.ok()?;
+    }
     // By the channel that keeps the order: the end must not overtake the beginning.
     answers.send(In::Started { at: at.clone(), attempt }).await.ok()?;
     if is_debug_container {

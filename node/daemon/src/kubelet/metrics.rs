@@ -165,6 +165,11 @@ pub(crate) fn containers(reading: &Reading, data_dir: &Path) -> Result<String, f
         of_containers(reading, |_, container| Some(container.outcomes?.failed as f64)),
     );
     page.counter(
+        "dhow_container_http_abandoned",
+        "HTTP requests whose clients left before the end of the response",
+        of_containers(reading, |_, container| container.outcomes.map(|_| container.abandoned as f64)),
+    );
+    page.counter(
         "dhow_container_log_bytes",
         "Bytes that the container wrote to its log",
         of_containers(reading, |_, container| Some(container.usage.log_bytes as f64)),
@@ -280,10 +285,11 @@ fn traffic(page: &mut Page, edges: &[EdgeReading]) {
     counter("dhow_traffic_received_bytes", "Bytes that the destination received", |edge| edge.received_bytes);
     counter("dhow_traffic_sent_bytes", "Bytes that the destination sent", |edge| edge.sent_bytes);
     // The requests of other edges are unknown, not zero.
-    let asked = edges.iter().filter(|edge| edge.requests > 0);
+    let asked = edges.iter().filter(|edge| edge.requests + edge.abandoned > 0);
     let of_asked = |value: fn(&EdgeReading) -> u64| asked.clone().map(|it| (labels(it), value(it) as f64)).collect();
     page.counter("dhow_traffic_requests", "HTTP requests", of_asked(|edge| edge.requests));
     page.counter("dhow_traffic_failures", "HTTP requests that failed", of_asked(|edge| edge.failures));
+    page.counter("dhow_traffic_abandoned", "HTTP requests whose clients left", of_asked(|edge| edge.abandoned));
     let times = asked
         .map(|edge| (labels(edge), Histogram { sum: edge.seconds, count: edge.requests, buckets: edge.times.clone() }));
     page.histogram("dhow_traffic_answer_seconds", "Time until the start of the HTTP response", times.collect());
@@ -506,6 +512,7 @@ mod tests {
             rate: None,
             load: Default::default(),
             outcomes: Some(dhow_health::work::Outcomes { succeeded: 6, failed: 1 }),
+            abandoned: 2,
         };
         let bytes = Availability { capacity: 1000, available: 600 };
         let file_system = Some(FileSystem { bytes, inodes: Availability { capacity: 50, available: 20 } });
@@ -542,6 +549,7 @@ mod tests {
             sent_bytes: 6,
             requests: 3,
             failures: 1,
+            abandoned: 4,
             seconds: 0.5,
             times: vec![(0.1, 1), (f64::INFINITY, 2)],
         };
@@ -597,6 +605,8 @@ mod tests {
             (2, r#"kubelet_running_containers{container_state="running"} 1.0"#),
             (2, r#"dhow_node_links{node="n2",path="relayed"} 1.0"#),
             (2, &of_edge("failures_total", "", "1.0")),
+            (2, &of_edge("abandoned_total", "", "4.0")),
+            (1, &of_container("dhow_container_http_abandoned_total", "2.0")),
             (2, r#"dhow_service_retries_total{namespace="shop",service="db",port="80"} 4.0"#),
             (2, &of_edge("answer_seconds_count", "", "3")),
             (2, &of_edge("answer_seconds_bucket", "le=\"+Inf\",", "3")),

@@ -77,6 +77,8 @@ struct Tcp {
 struct Http {
     milli_requests_per_second: u64,
     milli_errors_per_second: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    milli_abandoned_per_second: Option<std::num::NonZero<u64>>,
     milli_requests_in_flight: u64,
     window_milliseconds: u64,
 }
@@ -192,6 +194,7 @@ fn container_stats<'a>(
     let http = load.requests.map(|requests| Http {
         milli_requests_per_second: requests.per_s_milli,
         milli_errors_per_second: load.failed_per_s_milli,
+        milli_abandoned_per_second: std::num::NonZero::new(load.abandoned_per_s_milli),
         milli_requests_in_flight: requests.at_a_time_milli,
         window_milliseconds: load.window_ms,
     });
@@ -272,6 +275,7 @@ mod tests {
                 ..ClientLoad::default()
             },
             outcomes: None,
+            abandoned: 0,
         };
         let taken = |bytes| FileTotals { bytes, files: 1 };
         let disk = DiskUse {

@@ -1,11 +1,18 @@
-//! Names the ports on which a Pod listens, for messages about a refused connection.
+//! Finds the ports on which a Pod listens, for its agent and for messages about a refused connection.
 
 use std::net::SocketAddr;
 
 use dhow_mesh::Proto;
+use dhow_switch::PodNet;
 
 /// Ports that a message names. An ellipsis stands for the rest.
 const SHOWN_MAX: usize = 8;
+
+/// Returns the TCP ports that clients can reach.
+pub(crate) fn open_ports(net: &PodNet) -> Vec<u16> {
+    let open = net.listeners().into_iter().filter(|(proto, addr)| *proto == Proto::Tcp && !addr.ip().is_loopback());
+    open.map(|(_, addr)| addr.port()).collect()
+}
 
 /// Returns the clause to append, which is empty if no TCP listener explains the refusal on this port.
 pub(crate) fn elsewhere(listeners: &[(Proto, SocketAddr)], refused: u16) -> String {

@@ -10,6 +10,7 @@ use dhow_types::Time;
 pub(crate) struct ClientLoad {
     pub(crate) requests: Option<Load>,
     pub(crate) failed_per_s_milli: u64,
+    pub(crate) abandoned_per_s_milli: u64,
     /// Connections that cannot be read as HTTP/1.
     pub(crate) opaque: Option<Load>,
     pub(crate) window_ms: u64,
@@ -24,7 +25,7 @@ pub(crate) struct Load {
 
 /// The last samples of each of the [`counters`].
 #[derive(Clone)]
-pub(super) struct ClientSamples([Samples; 5]);
+pub(super) struct ClientSamples([Samples; 6]);
 
 impl ClientSamples {
     /// No client had come by then.
@@ -42,16 +43,18 @@ impl ClientSamples {
 
     pub(super) fn load(&self, at: Time, entry: EntryPoint, now: &ClientReading) -> ClientLoad {
         let counts = counters(now);
-        let [asked, failed, busy, connected, open] =
+        let [asked, failed, abandoned, busy, connected, open] =
             std::array::from_fn(|index| self.0[index].recent_rate(Sample { at, count: counts[index] }));
-        let is_http =
-            entry == EntryPoint::Http || now.outcomes.total() > 0 || now.opaque.is_some_and(|it| it.begun == 0);
+        let is_http = entry == EntryPoint::Http
+            || now.outcomes.total() + now.abandoned > 0
+            || now.opaque.is_some_and(|it| it.begun == 0);
         // A connection that has not spoken or been answered yet keeps its Pod, but asks for no further one.
         let is_held = now.silent > 0 || (!is_http && busy.per_s > 0);
         let at_a_time_milli = open.per_s.max(is_held.into());
         ClientLoad {
             requests: is_http.then_some(Load { per_s_milli: asked.per_s, at_a_time_milli: busy.per_s }),
             failed_per_s_milli: failed.per_s,
+            abandoned_per_s_milli: abandoned.per_s,
             opaque: now.opaque.map(|_| Load { per_s_milli: connected.per_s, at_a_time_milli }),
             window_ms: asked.window_ms,
         }
@@ -59,15 +62,22 @@ impl ClientSamples {
 }
 
 pub(super) fn has_had_clients(reading: &ClientReading) -> bool {
-    counters(reading) != [0; 5]
+    counters(reading) != [0; 6]
 }
 
 /// Returns the counters in thousandths of an item or of a second.
-fn counters(reading: &ClientReading) -> [u64; 5] {
+fn counters(reading: &ClientReading) -> [u64; 6] {
     let (requests, opaque) = (reading.requests, reading.opaque.unwrap_or_default());
     let milli = |count: u64| count.saturating_mul(1000);
     let failed = reading.outcomes.failed;
-    [milli(requests.begun), milli(failed), requests.busy_us / 1000, milli(opaque.begun), opaque.busy_us / 1000]
+    [
+        milli(requests.begun),
+        milli(failed),
+        milli(reading.abandoned),
+        requests.busy_us / 1000,
+        milli(opaque.begun),
+        opaque.busy_us / 1000,
+    ]
 }
 
 #[cfg(test)]
@@ -90,7 +100,7 @@ mod tests {
             let demand = |begun| Demand { begun, busy_us: begun * 1_000_000 };
             let (requests, opaque, outcomes) =
                 (demand(succeeded), opaque.map(demand), Outcomes { succeeded, failed: 0 });
-            let now = ClientReading { requests, outcomes, last_failure: None, opaque, silent };
+            let now = ClientReading { requests, outcomes, opaque, silent, ..ClientReading::default() };
             let load = ClientSamples::beginning(Time::from_secs(0)).load(Time::from_secs(1), entry, &now);
             let found = (load.requests.map(|it| it.per_s_milli), load.opaque.map(|it| it.at_a_time_milli));
             assert_eq!(found, expected, "{now:?}");

@@ -4,7 +4,7 @@ use dhow_agent::Degradation;
 use dhow_engine::Container;
 use dhow_health::work::{EXPIRY_MS, Outcomes, Work};
 use dhow_runtime_contract::{Finished, Usage};
-use dhow_switch::{ClientReading, Connections, Ending, PodNet, Refusal};
+use dhow_switch::{ClientReading, Connections, Failure, PodNet, Refusal};
 use dhow_types::Time;
 
 use crate::sandbox::listeners;
@@ -15,6 +15,9 @@ pub(super) struct OutcomeMeter {
     requests: Finished,
     messages: Finished,
     calls: Finished,
+    dials: Outcomes,
+    /// Connections of other protocols. The unread ones count as failed.
+    opaque: Outcomes,
     unanswered: u64,
     failed_at: Option<Time>,
 }
@@ -34,35 +37,57 @@ impl OutcomeMeter {
             let before = std::mem::replace(known, now);
             Outcomes { succeeded: now.succeeded - before.succeeded, failed: now.failed - before.failed }
         };
-        let (requests, messages) = (since(&mut self.requests, responses), since(&mut self.messages, usage.events));
+        let requests = since(&mut self.requests, responses).plus(self.unread_connections(clients));
+        let messages = since(&mut self.messages, usage.events);
         let calls = since(&mut self.calls, usage.calls);
+        let mut dials = clients.dials.minus(std::mem::replace(&mut self.dials, clients.dials));
+        // A lost broker has a condition of its own.
+        if dials.failed > 0 && container.lost_subscription().is_some() {
+            dials.failed = 0;
+        }
         let has_fault = std::mem::replace(&mut self.unanswered, usage.http_failures) != usage.http_failures;
-        if requests.failed + messages.failed + calls.failed + u64::from(connections.refused) > 0 {
+        if requests.failed + messages.failed + calls.failed + dials.failed + u64::from(connections.refused) > 0 {
             self.failed_at = Some(at);
         }
         if self.failed_at.is_none_or(|failed| at.ms_since(failed) >= EXPIRY_MS) {
             return Vec::new();
         }
         let error = container.last_fault().filter(|_| has_fault).map(|fault| fault.message);
-        let error = error.unwrap_or_else(|| match clients.last_failure {
-            Some(Ending::Dropped) => "the program closed the connection without a response".to_owned(),
-            Some(Ending::Hung) | None => "the handler hung until after its client had left".to_owned(),
-            Some(Ending::Status(status)) => format!("the program responded with status {status}"),
-        });
-        let call = container.last_failed_call().filter(|_| calls.failed > 0);
+        let error = error.unwrap_or_else(|| describe(clients.last_failure));
+        let call = container.last_failed_call().filter(|_| calls.failed > 0).unwrap_or_default();
+        let dial = container.clients().last_failed_dial();
         // A failed call explains the failed work only if there is one for each item.
-        let explains = calls.failed >= requests.failed + messages.failed;
-        let error =
-            call.as_ref().filter(|_| explains).map_or_else(|| error.clone(), |call| format!("{error}, after {call}"));
+        let items = (requests.failed + messages.failed).max(1);
+        let cause = [(calls, &call), (dials, &dial)].into_iter().find(|(outcomes, _)| outcomes.failed >= items);
+        let error = cause.map_or_else(|| error.clone(), |(_, cause)| format!("{error}, after {cause}"));
         let work = [
             (Work::Requests, requests, container.clients().take_first_failure(), error.clone()),
             (Work::Messages, messages, None, error),
-            (Work::Calls, calls, None, call.unwrap_or_default()),
+            (Work::Calls, calls, None, call),
+            (Work::Dials, dials, None, dial),
         ];
         let work = work.into_iter().filter(|(_, outcomes, ..)| outcomes.total() > 0);
         work.map(|(work, outcomes, first_failure, error)| Degradation::Worked { work, outcomes, first_failure, error })
             .chain(net.and_then(|net| connected(connections, net)))
             .collect()
+    }
+
+    /// Returns the new connections of other protocols, once the program has left one unread. Each counts as a request.
+    fn unread_connections(&mut self, clients: &ClientReading) -> Outcomes {
+        let now = Outcomes { succeeded: clients.opaque.map_or(0, |it| it.begun), failed: clients.unread_opaque };
+        let new = now.minus(std::mem::replace(&mut self.opaque, now));
+        if now.failed > 0 { new } else { Outcomes::default() }
+    }
+}
+
+fn describe(failure: Option<Failure>) -> String {
+    match failure {
+        Some(Failure::Status(status)) => format!("the program responded with status {status}"),
+        Some(Failure::Dropped) => "the program closed the connection without a response".to_owned(),
+        Some(Failure::Cut) => "the response ended before its body was complete".to_owned(),
+        Some(Failure::Unread) => "the program accepted the connection, but did not read the request".to_owned(),
+        Some(Failure::Spun) => "the handler still computed long after its client had left".to_owned(),
+        None => "the handler failed".to_owned(),
     }
 }
 

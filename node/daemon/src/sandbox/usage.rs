@@ -22,8 +22,10 @@ use tokio::sync::mpsc;
 use crate::disk_use::{DiskUse, Medium};
 use crate::host;
 use crate::layout::Layout;
+use crate::sandbox::clients::ClientMeter;
 use crate::sandbox::load::{ClientLoad, ClientSamples, has_had_clients};
 use crate::sandbox::outcomes::OutcomeMeter;
+use crate::sandbox::stuck::StuckMeter;
 use crate::sandbox::{LivePod, RunningContainer, Sandboxes};
 
 /// The samples that a peak of memory covers: 15 s, and the interval that has begun.
@@ -58,6 +60,8 @@ pub(crate) struct Meter {
     /// How many requests it had not answered then.
     failures: u64,
     outcomes: OutcomeMeter,
+    serving: ClientMeter,
+    stuck: StuckMeter,
     /// The peaks of memory in the last intervals, each with its end.
     peaks: [(Time, u64); PEAKS],
 }
@@ -70,6 +74,8 @@ impl Meter {
             throttled_ns: 0,
             failures: 0,
             outcomes: OutcomeMeter::default(),
+            serving: ClientMeter::default(),
+            stuck: StuckMeter::default(),
             peaks: Default::default(),
         }
     }
@@ -92,6 +98,7 @@ impl Meter {
         self.peaks.rotate_right(1);
         self.peaks[0] = (at, container.take_peak_memory().max(usage.memory_bytes));
         self.samples.push(Sample { at, count: usage.cpu_ns });
+        container.clients().review();
         let clients = container.clients().read();
         if has_had_clients(&clients) {
             let begun = || Box::new(ClientSamples::beginning(before.max(container.started_at())));
@@ -172,6 +179,8 @@ pub(crate) struct ContainerReading {
     pub(crate) load: ClientLoad,
     /// Of its clients' requests, if those are measured.
     pub(crate) outcomes: Option<Outcomes>,
+    /// The further requests whose clients left.
+    pub(crate) abandoned: u64,
 }
 
 impl PodReading {
@@ -219,7 +228,9 @@ fn pod_reading(inner: &Inner, live: LivePod, at: Time) -> PodReading {
         };
         let outcomes = load.requests.map(|_| clients.outcomes);
         let peak_bytes = meter.peak_memory(at).max(running.container.peak_memory()).max(usage.memory_bytes);
-        ContainerReading { name, attempt: running.attempt, started_at, usage, peak_bytes, rate, load, outcomes }
+        let attempt = running.attempt;
+        let abandoned = clients.abandoned;
+        ContainerReading { name, attempt, started_at, usage, peak_bytes, rate, load, outcomes, abandoned }
     });
     let containers = containers.collect();
     PodReading { uid, pod, traffic, containers, disk: disk.unwrap_or_default() }
@@ -252,14 +263,21 @@ fn take_samples(meters: &UsageMeters) -> Vec<In> {
     }
     let last = std::mem::replace(&mut inner.sampled, at);
     let mut degraded = Vec::new();
-    for LivePod { uid, running, .. } in awake {
+    for LivePod { uid, pod, running, .. } in awake {
         // Connections are the Pod's, and go with the sample of its first container.
-        let mut net = meters.sandboxes.with(&uid, |sandbox| sandbox.net.clone());
-        for (name, RunningContainer { container, meter, .. }) in running {
+        let net = meters.sandboxes.with(&uid, |sandbox| sandbox.net.clone());
+        let mut connections = net.as_ref();
+        for (name, RunningContainer { container, meter, attempt, .. }) in running {
             let mut meter = meter.lock();
             let meter = meter.get_or_insert_with(|| Box::new(Meter::new(&container)));
-            let strains = meter.sample(at, last, &container, net.take().as_ref());
+            let mut strains = meter.sample(at, last, &container, connections.take());
+            strains.extend(meter.stuck.sample(&pod, &name, &container));
             let at = || ContainerRef { uid: uid.clone(), container: name.clone() };
+            if let Some(net) = &net {
+                strains.extend(meter.serving.sample(inner.sampled, &container.clients().read(), net));
+                let ports = meter.serving.take_ports(net);
+                degraded.extend(ports.map(|ports| In::Listening { at: at(), attempt, ports }));
+            }
             degraded.extend(strains.into_iter().map(|strain| In::Degraded { at: at(), strain }));
         }
     }

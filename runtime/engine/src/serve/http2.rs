@@ -23,9 +23,10 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use wasmtime_wasi_http::{Error, WasiBody};
+use wasmtime_wasi_http::Error;
 
 use super::buffer_sizes::StreamSize;
+use super::outcomes::CountedBody;
 use super::request_body::RequestBody;
 use super::stalls::StallLimit;
 use super::{Caller, Guests, KEPT_BYTES_MAX, Server, all, note_end, page, report_panic};
@@ -123,11 +124,11 @@ async fn answer(
     let response = match place {
         Some(_) => server.answer(request.map(RequestBody::new), &caller, &exchange.guests).await,
         // Without a word, which its client could leave lying here.
-        None => page(StatusCode::SERVICE_UNAVAILABLE, ""),
+        None => page(StatusCode::SERVICE_UNAVAILABLE, "").map(CountedBody::uncounted),
     };
     // Unlike for HTTP/1, hyper would send the body, which is an error to the client.
-    let response =
-        if is_head { response.map(|_| Empty::new().map_err(|never| match never {}).boxed_unsync()) } else { response };
+    let nothing = |_| CountedBody::uncounted(Empty::new().map_err(|never| match never {}).boxed_unsync());
+    let response = if is_head { response.map(nothing) } else { response };
     Ok(response.map(|body| Parts::new(body, exchange, place)))
 }
 
@@ -244,7 +245,7 @@ impl Exchange {
 
 /// The body of a response, in parts that the client takes one after the other.
 struct Parts {
-    body: WasiBody,
+    body: CountedBody,
     /// What is left of one that was too large.
     rest: Bytes,
     offered: u64,
@@ -254,7 +255,7 @@ struct Parts {
 
 impl Parts {
     /// Until the client has room for it, it has the head of the response to take.
-    fn new(body: WasiBody, exchange: Arc<Exchange>, place: Option<Arc<InstanceSlot>>) -> Self {
+    fn new(body: CountedBody, exchange: Arc<Exchange>, place: Option<Arc<InstanceSlot>>) -> Self {
         exchange.offered.store(u64::MAX, Ordering::Relaxed);
         Self { body, rest: Bytes::new(), offered: 0, exchange, place }
     }
@@ -326,7 +327,7 @@ mod tests {
         let limit = StallLimit::default();
         let exchange = Arc::<Exchange>::default();
         let body = Full::new(Bytes::from(vec![7; 2 * PART_BYTES_MAX + 1])).map_err(|never| match never {});
-        let mut parts = Parts::new(body.boxed_unsync(), exchange.clone(), None);
+        let mut parts = Parts::new(CountedBody::uncounted(body.boxed_unsync()), exchange.clone(), None);
         timeout(STALL_MAX * 3, exchange.stalled(&limit))
             .await
             .expect("who takes not even the first part is not waited for");
@@ -354,7 +355,7 @@ mod tests {
         let exchange = Arc::<Exchange>::default();
         let place = places.clone().try_acquire_owned().ok().map(|permit| exchange.take(permit));
         let body = Full::new(Bytes::from("hello")).map_err(|never| match never {});
-        let mut parts = Parts::new(body.boxed_unsync(), exchange.clone(), place);
+        let mut parts = Parts::new(CountedBody::uncounted(body.boxed_unsync()), exchange.clone(), place);
         let part = parts.frame().await.unwrap().unwrap().into_data().unwrap();
         drop(parts);
         assert_eq!((part.chunk(), places.available_permits()), (&b"hello"[..], 0));

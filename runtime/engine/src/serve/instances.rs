@@ -348,8 +348,14 @@ impl Instances {
     }
 
     pub(crate) fn note_linger_timeout(&self, max: Duration) {
-        self.sink.note(&format!("terminated a handler that was still running {max:?} after its client had left"));
-        self.shared.requests().clients.abandon();
+        let computation = self.shared.computation().read();
+        let cause = computation.as_ref().map(|it| format!("; an instance {it}")).unwrap_or_default();
+        self.sink
+            .note(&format!("terminated a handler that was still running {max:?} after its client had left{cause}"));
+        // A handler that only waits may be a long poll.
+        if computation.is_some() {
+            self.shared.requests().clients.count_spinning();
+        }
     }
 
     /// Gives back an instance that failed, after keeping what a debugger may want of it.
@@ -451,7 +457,7 @@ impl Instances {
         let (stdout, stderr) = self.sink.outputs();
         let owner = memory.owner();
         let guest = self.template.guest(memory, Input::empty(), stdout, stderr);
-        let mut store = new_store(pre.engine(), guest);
+        let mut store = new_store(pre.engine(), guest, &self.shared);
         let proxy = owner.scope(pre.instantiate_async(&mut store)).await?;
         self.largest.fetch_max(store.data().memory.held(), Ordering::Relaxed);
         Ok(Instance { store, proxy, served: 0, used_at: None, _place: place, dedicated, warm: None, reserve })

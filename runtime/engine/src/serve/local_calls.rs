@@ -28,7 +28,7 @@ pub(super) async fn serve(server: Arc<Server>, mut calls: mpsc::Receiver<LocalCa
 async fn answer(server: Arc<Server>, LocalCall { request, mut reply, permit }: LocalCall) {
     let guests = Mutex::default();
     let addr = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-    let caller = Caller::new(addr, Requester::Component);
+    let caller = Arc::new(Caller::new(addr, Requester::Component));
     let response = tokio::select! {
         response = server.answer(request.map(RequestBody::local), &caller, &guests) => Some(response),
         () = reply.closed() => None,

@@ -130,13 +130,41 @@ async fn a_handler_that_outlives_its_client_for_too_long_is_terminated_and_logge
         until(|| output(&container) == line).await;
         idle(&container).await;
         let clients = container.clients().read();
-        assert_eq!(
-            (clients.outcomes.failed, clients.last_failure),
-            (1, Some(dhow_switch::Ending::Hung)),
-            "{program} {reuse}"
-        );
+        assert_eq!((clients.outcomes.total(), clients.abandoned), (0, 1), "{program} {reuse}");
         end(container).await;
     }
+}
+
+#[tokio::test]
+async fn a_request_gets_its_outcome_when_its_response_ends() {
+    let net = Net::new();
+    let container = start(&load("http").await, spec(&[]), net.pod(2));
+    container.running().await.unwrap();
+    let counts = || {
+        let clients = container.clients().read();
+        [clients.outcomes.succeeded, clients.outcomes.failed, clients.abandoned]
+    };
+    let upload = "POST /echo HTTP/1.1\r\nhost: test\r\ncontent-length: 2\r\n\r\na";
+    for (request, rest, expected) in [
+        ("GET / HTTP/1.1\r\nhost: test\r\n\r\n", Some(""), [1, 0, 0]),
+        ("HEAD / HTTP/1.1\r\nhost: test\r\n\r\n", Some(""), [2, 0, 0]),
+        ("GET /cut HTTP/1.1\r\nhost: test\r\n\r\n", Some(""), [2, 1, 0]),
+        (upload, Some("b"), [3, 1, 0]),
+        (upload, None, [3, 1, 1]),
+    ] {
+        let before = counts();
+        let mut stream = net.switch.dial_for_client(address()).await.unwrap();
+        stream.write_all(request.as_bytes()).await.unwrap();
+        soon(stream.read(&mut [0; 1024])).await.unwrap();
+        assert!(request != upload || counts() == before, "the response has only begun");
+        match rest {
+            Some(rest) => stream.write_all(rest.as_bytes()).await.unwrap(),
+            None => stream.reset(),
+        }
+        until(|| counts() != before).await;
+        assert_eq!(counts(), expected, "{request} {rest:?}");
+    }
+    end(container).await;
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use super::read;
 use super::resources::{HostPort, Resources};
 use dhow_api::Tree;
 use dhow_api::kinds::pod_requests::{Amounts, effective};
+use dhow_health::clients::{self, Doubt};
 use dhow_health::{Health, code, restore, work};
 use dhow_state::Object;
 use dhow_types::{NodeName, Time};
@@ -63,6 +64,8 @@ pub(crate) struct Pod {
     is_unconfirmed: bool,
     /// Whether its node reports that most of its recent work fails.
     pub(crate) is_failing: bool,
+    /// The reason for which its node cannot confirm that clients are served.
+    pub(crate) doubt: Option<Doubt>,
     /// Whether its node delays its start until it has optimized code.
     pub(crate) awaits_code: bool,
     /// Whether the condition `PodScheduled` is false with reason `Unschedulable`, and the message it has.
@@ -171,6 +174,8 @@ impl Pod {
                 && is(&it.status, "True")
                 && it.reason.as_ref().is_some_and(|reason| work::of_reason(&reason.0).1 == Health::Failing)
         });
+        let doubt = conditions.iter().find(|it| is(&it.kind, clients::CONDITION) && is(&it.status, "True"));
+        let doubt = doubt.and_then(|it| Doubt::of_reason(&it.reason.as_ref()?.0));
         let not_ready = conditions.iter().find(|it| is(&it.kind, "Ready") && is(&it.status, "False"));
         let is_unconfirmed = not_ready.is_some_and(|condition| has_reason(condition, restore::UNCONFIRMED));
         let stopped = not_ready.and_then(|condition| time(&condition.last_transition_time));
@@ -230,6 +235,7 @@ impl Pod {
             ready_since,
             is_unconfirmed,
             is_failing,
+            doubt,
             awaits_code,
             has_stale_verdict: unschedulable
                 .as_ref()

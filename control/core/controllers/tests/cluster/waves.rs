@@ -124,6 +124,15 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
             pod["status"]["conditions"].as_array_mut().unwrap().push(failing);
             world.update_status(pod).unwrap();
         }
+        "deaf" | "slow" | "polls" | "listens" => {
+            let mut pod = pod.unwrap();
+            let conditions = pod["status"]["conditions"].as_array_mut().unwrap();
+            conditions.retain(|it| it["type"] != dhow_health::clients::CONDITION);
+            let reasons = [("deaf", "NotListening"), ("slow", "ClientsGiveUp"), ("polls", "RequestsAbandoned")];
+            let doubt = |reason| json!({"type": dhow_health::clients::CONDITION, "status": "True", "reason": reason});
+            conditions.extend(reasons.iter().filter(|it| it.0 == verb).map(|it| doubt(it.1)));
+            world.update_status(pod).unwrap();
+        }
         "config" | "password" => {
             let (resource, text) =
                 if verb == "config" { ("configmaps", value) } else { ("secrets", &*format!("{value:A<4}")) };
@@ -284,6 +293,31 @@ fn a_daemon_set_updates_site_by_site() {
         for strategy in [json!({"maxUnavailable": 1}), json!({"maxUnavailable": 0, "maxSurge": 1})] {
             check(&mut tills(seed, &strategy), SET, script, images);
         }
+    }
+}
+
+#[test]
+fn the_pause_begins_when_the_pod_listens_and_its_clients_wait() {
+    let scripts: [Script<'_>; 6] = [
+        &[
+            ("waves-timeout=5m image=v2", "Observing v2 v2 v1 v1"),
+            ("deaf=a1 seconds=100", "Progressing v2 v2 v1 v1"),
+            ("listens=a1 seconds=10", "Observing v2 v2 v1 v1"),
+            ("seconds=60", "Complete v2 v2 v2 v2"),
+        ],
+        &[("image=v2", "Observing v2 v2 v1 v1"), ("deaf=a1 seconds=100", "Halted v2 v2 v1 v1")],
+        // The port has never been in use.
+        &[("deaf=a2 seconds=60 image=v2", "Observing v2 v2 v1 v1"), ("deaf=a2 seconds=90", "Complete v2 v2 v2 v2")],
+        &[("image=v2", "Observing v2 v2 v1 v1"), ("slow=a1", "Halted v2 v2 v1 v1")],
+        &[("slow=a2 image=v2", "Observing v2 v2 v1 v1"), ("slow=a2 seconds=90", "Complete v2 v2 v2 v2")],
+        &[
+            ("image=v2", "Observing v2 v2 v1 v1"),
+            ("polls=a1 seconds=90", "Complete v2 v2 v2 v2"),
+            ("slow=a1 deaf=a2 seconds=90", "Complete v2 v2 v2 v2"),
+        ],
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        check(&mut tills(seed, &json!({"maxUnavailable": 1})), SET, script, images);
     }
 }
 

@@ -44,8 +44,11 @@ pub(super) fn separation(cluster: &Snapshot, pod: &Tree, service: &Ref) -> Optio
     })
 }
 
-/// Returns the Service that a host name stands for, if it is in this namespace. Each team keeps its own problems.
-pub(super) fn service(host: &str, namespace: &str) -> Option<Ref> {
+/// Returns the Service that a host name or address stands for, if it is in this namespace. Each team keeps its own problems.
+pub(super) fn service(cluster: &Snapshot, host: &str, namespace: &str) -> Option<Ref> {
+    if let Some(service) = cluster.within("Service", namespace).find(|it| it["spec"]["clusterIP"] == host) {
+        return Some(Ref::of(service));
+    }
     let mut labels = host.trim_end_matches('.').split('.');
     let name = labels.next()?;
     let is_own = labels.zip([namespace, "svc"]).all(|(label, expected)| label == expected);

@@ -26,12 +26,15 @@ fn exchanges_are_followed_however_their_bytes_are_split() {
     for (script, expected) in [
         ("$GET|$OK|~$GET|HTTP/1.1 503~$LEN 0~~", "Request 200 Idle Request 503 Idle"),
         ("GET /$LONG HTTP/1.0\nCookie: $LONG\n\n|HTTP/1.0 200 $LONG\n$LEN 0\n\n", "Request 200 Idle"),
-        ("$GETHEAD / HTTP/1.1~~$GET|$OKHTTP/1.1 404 ~$LEN 9~~$OK", "Request Request Request 200 404 200 Idle"),
+        (
+            "$GETHEAD / HTTP/1.1~~$GET|$OKHTTP/1.1 404 ~$LEN 9~~$OK",
+            "Request Request Request 200 Complete 404 Complete 200 Idle",
+        ),
         ("$GET|HTTP/1.1 304 ~$LEN 9~~|$GET|HTTP/1.1 204 ~~", "Request 304 Idle Request 204 Idle"),
         ("PUT / HTTP/1.1~$LEN 2~~|HTTP/1.1 100 Continue~~|hi|HTTP/1.1 103 ~~$OK", "Request 200 Idle"),
         ("PUT / HTTP/1.1~$LEN 2~~|HTTP/1.1 413 ~$LEN 0~~|hi$GET|$OK", "Request 413 Idle Request 200 Idle"),
         // Bodies that look like messages.
-        ("$GET$GET|HTTP/1.1 200 ~$LEN 16~~HTTP/1.1 500~~$OK", "Request Request 200 200 Idle"),
+        ("$GET$GET|HTTP/1.1 200 ~$LEN 16~~HTTP/1.1 500~~$OK", "Request Request 200 Complete 200 Idle"),
         ("$GET|HTTP/1.1 200 ~$CHUNKED10;a=$LONG~HTTP/1.1 500~~~0~A: b~~", "Request 200 Idle"),
         ("$GET$GET|HTTP/1.0 200 ~~HTTP/1.1 500~~", "Request Request 200"),
         ("PUT / HTTP/1.1~$CHUNKED1B~$GET~0~~|$OK", "Request 200 Idle"),
@@ -39,7 +42,7 @@ fn exchanges_are_followed_however_their_bytes_are_split() {
         // What a server that closes now would drop.
         ("$GET", "Request owes"),
         ("$GET|$OK|$GET|HTTP/1.1 100 ~~", "Request 200 Idle Request owes"),
-        ("$GET$GET|$OK", "Request Request 200"),
+        ("$GET$GET|$OK", "Request Request 200 Complete"),
         ("GET / HTTP/1.1~Ho", "Request"),
         ("PUT / HTTP/1.1~$LEN 2~~h", "Request owes"),
         // Other protocols.

@@ -62,9 +62,11 @@ impl ContainerProblem {
                 (count > 0).then_some(ConditionReason { reason: "HandlerFailed", message })
             }
             Degradation::Worked { .. }
+            | Degradation::Unconfirmed { .. }
             | Degradation::WroteOutsideVolumes { .. }
             | Degradation::WroteUnsavedStores { .. }
             | Degradation::MissedWorkingDir { .. }
+            | Degradation::Stuck { .. }
             | Degradation::Connected { .. } => None,
             Degradation::Unanswered { fault, .. } => {
                 let requests = if count == 1 { "request" } else { "requests" };
@@ -110,6 +112,7 @@ impl PodRun {
                 let refusals = Refusals { first: first_refusal, port, has_listener, error: error.clone() };
                 return self.connected(now, at, outcomes, refusals);
             }
+            Degradation::Unconfirmed { verdict } => return self.note_doubt(now, at, *verdict),
             Degradation::WroteOutsideVolumes { folders } => {
                 self.containers[at].unsaved_folders = Some(folders.as_str().into());
                 return self.report.touch(now);
@@ -122,6 +125,9 @@ impl PodRun {
                 let kind = if *is_warning { EventKind::Warning } else { EventKind::Normal };
                 let message = format!("In container {}, {message}", self.containers[at].name);
                 return self.event(now, Some(at), kind, "AmbiguousWorkingDir", message, out);
+            }
+            Degradation::Stuck { verdict, function } => {
+                return self.note_stuck(now, at, *verdict, function.clone(), out);
             }
             Degradation::Throttled { ms } => (THROTTLED, *ms),
             Degradation::Unanswered { requests, .. } => (FAILING, *requests),
@@ -161,7 +167,9 @@ impl PodRun {
             container.troubles.retain_mut(|trouble| trouble.end_minute(&container.name));
         }
         self.expire_verdicts(now);
-        let go_on = !self.watched.is_empty() || self.containers.iter().any(|container| !container.troubles.is_empty());
+        let go_on = !self.watched.is_empty()
+            || self.has_expiring_doubt()
+            || self.containers.iter().any(|container| !container.troubles.is_empty());
         self.judged_at = go_on.then_some(now + MINUTE_MS);
         self.due(self.judged_at, now);
     }

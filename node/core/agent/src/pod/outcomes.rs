@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use dhow_health::Health;
 use dhow_health::work::{Judge, Outcomes, Work, callee};
+use dhow_health::{Health, start};
 use dhow_types::Time;
 
 use super::PodRun;
-use crate::container::{ContainerStep, Halt};
+use crate::container::{ContainerRun, ContainerStep, Halt};
 use crate::k8s::Container;
 use crate::status::ConditionReason;
 
@@ -34,14 +34,12 @@ pub(super) struct Refusals {
     pub(super) error: String,
 }
 
-/// The time that a container has to begin listening if no probe tells when it is ready: what a default probe allows.
-const LISTEN_MS: u64 = 30_000;
 /// The shortest time between two writes that only name another callee.
 const RETELL_MS: u64 = 30_000;
 
 impl WatchedWork {
     fn health(&self) -> Health {
-        self.judge.health().min(if self.work == Work::Calls { Health::Degraded } else { Health::Failing })
+        self.judge.health().min(if self.work.is_outgoing() { Health::Degraded } else { Health::Failing })
     }
 }
 
@@ -50,9 +48,9 @@ impl PodRun {
     pub(super) fn worked(&mut self, now: Time, at: usize, work: Work, outcomes: Outcomes, error: String) {
         // A program that starts may wait for others.
         let outcomes = match work {
-            Work::Calls if outcomes.succeeded > 0 || self.serving_since.is_none() => return self.forget_calls(now, at),
-            Work::Calls => Outcomes { succeeded: 0, failed: 1 },
-            _ => outcomes,
+            _ if !work.is_outgoing() => outcomes,
+            _ if outcomes.succeeded > 0 || self.serving_since.is_none() => return self.forget_calls(now, at, work),
+            _ => Outcomes { succeeded: 0, failed: 1 },
         };
         let container = &self.containers[at].name;
         let known = self.watched.iter().position(|it| it.work == work && it.container == *container);
@@ -76,20 +74,21 @@ impl PodRun {
         if watched.judge.health() != before || is_outdated {
             watched.told_at = now;
             let (recent, error) = (watched.judge.recent(), &watched.last_error);
-            let (share, noun) = (format!("{} of {}", recent.failed, recent.total()), work.noun());
+            let share = format!("{} of {} when this was reported", recent.failed, recent.total());
+            let noun = work.noun();
             watched.message = match work {
-                Work::Calls => format!("All {noun} of container {container} failed, last error: {error}"),
-                Work::Connections => format!("{share} {noun} to the Pod failed, last error: {error}"),
-                _ => format!("{share} {noun} to container {container} failed, last error: {error}"),
+                Work::Calls | Work::Dials => format!("All {noun} of container {container} failed, last error: {error}"),
+                Work::Connections => format!("The Pod keeps failing {noun} ({share}), last error: {error}"),
+                _ => format!("The container {container} keeps failing {noun} ({share}), last error: {error}"),
             };
             self.report.touch(now);
         }
     }
 
-    /// Outgoing requests count as failing only while none succeeds.
-    fn forget_calls(&mut self, now: Time, at: usize) {
+    /// Outgoing work counts as failing only while none succeeds.
+    fn forget_calls(&mut self, now: Time, at: usize, work: Work) {
         let name = &self.containers[at].name;
-        let known = self.watched.iter().position(|it| it.work == Work::Calls && it.container == *name);
+        let known = self.watched.iter().position(|it| it.work == work && it.container == *name);
         if known.is_some_and(|known| self.watched.remove(known).health() != Health::Good) {
             self.report.touch(now);
         }
@@ -103,7 +102,10 @@ impl PodRun {
         let declares_none = containers().all(|it| it.ports.iter().flatten().next().is_none());
         let is_offered = owner.is_some() || (declares_none && has_listener);
         let is_probed = |it: &Container| it.readiness_probe.is_some() || it.startup_probe.is_some();
-        let grace_ms = if has_listener || owner.is_some_and(is_probed) { 0 } else { LISTEN_MS };
+        // Without a probe, a container is starting until it listens, for as long as any step of a start may take.
+        let run = owner.and_then(|owner| self.containers.iter().find(|it| *it.name == *owner.name));
+        let had_listened = run.and_then(ContainerRun::listening_since).is_some_and(|since| first > Some(since));
+        let grace_ms = if has_listener || had_listened || owner.is_some_and(is_probed) { 0 } else { start::STEP_MS };
         if outcomes.failed == 0 || (is_offered && self.had_served(grace_ms, first)) {
             self.worked(now, at, Work::Connections, outcomes, error);
         }
@@ -141,7 +143,7 @@ impl PodRun {
 
     /// Returns the worst verdict, unless all are good.
     pub(crate) fn failing_work(&self) -> Option<ConditionReason> {
-        let worst = self.watched.iter().max_by_key(|it| (it.health(), it.work != Work::Calls))?;
+        let worst = self.watched.iter().max_by_key(|it| (it.health(), !it.work.is_outgoing()))?;
         Some(ConditionReason { reason: worst.work.reason(worst.health())?, message: worst.message.clone() })
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of degraded running Pods.
 
+use dhow_health::clients::{self, Doubt};
 use dhow_health::work::{CONDITION, Outcomes, Work};
 use dhow_runtime_contract::{FaultReason, RequestFault};
 
@@ -95,6 +96,41 @@ fn a_trouble_is_over_after_five_good_minutes() {
 }
 
 #[test]
+fn a_stuck_container_is_reported_until_it_goes_on_or_ends() {
+    use dhow_health::stuck::{CONDITION, Verdict};
+    let stuck = |verdict| Degradation::Stuck { verdict, function: Some("park".into()) };
+    let message = "Container c has computed for over 10 s without calling the host, in `park`";
+    let mut sim = running();
+    sim.strain(stuck(Some(Verdict::NotServing)));
+    sim.pass(600_000);
+    assert_eq!(sim.told(CONDITION).unwrap(), format!("True NotServing {message}"));
+    assert_eq!(sim.events.last().unwrap(), &format!("Stuck: {message}"));
+    sim.strain(stuck(None));
+    sim.pass(LOOK_MS);
+    assert_eq!(sim.told(CONDITION), None);
+
+    sim.strain(stuck(Some(Verdict::LongComputation)));
+    sim.pass(LOOK_MS);
+    assert!(sim.told(CONDITION).unwrap().starts_with("True LongComputation"));
+    sim.exit("c", 0, 1);
+    sim.pass(LOOK_MS);
+    assert_eq!((sim.line().as_str(), sim.told(CONDITION)), ("Running true running - 1", None));
+}
+
+#[test]
+fn a_container_is_not_stuck_before_its_startup_probe_has_passed() {
+    use dhow_health::stuck::{CONDITION, Verdict};
+    let probe = json!({"tcpSocket": {"port": 80}, "failureThreshold": 100});
+    let mut sim = Sim::new(pod(json!({"containers": [{"name": "c", "image": "hello:1.0", "startupProbe": probe}]})));
+    sim.answer_probes = None;
+    sim.apply();
+    sim.strain(Degradation::Stuck { verdict: Some(Verdict::NotServing), function: None });
+    sim.pass(LOOK_MS);
+    assert_eq!(sim.told(CONDITION), None);
+    assert!(!sim.events.iter().any(|event| event.starts_with("Stuck")), "{:?}", sim.events);
+}
+
+#[test]
 fn a_lost_subscription_is_reported_once_and_cleared() {
     let mut sim = running();
     let message = "Container c could not receive messages from topic: refused";
@@ -167,7 +203,7 @@ fn failing_work_is_written_only_when_its_verdict_changes() {
         }
         sim.told(CONDITION).unwrap()
     };
-    let failing = "True RequestsFailing 7 of 7 requests to container c failed, last error: status 500";
+    let failing = "True RequestsFailing The container c keeps failing requests (7 of 7 when this was reported), last error: status 500";
     assert_eq!((work(&mut sim, 0, 7).as_str(), sim.statuses.len()), (failing, written + 1));
     assert_eq!((work(&mut sim, 7, 0).as_str(), sim.statuses.len()), ("False - -", written + 3));
     assert!(work(&mut sim, 0, 7).starts_with("True RequestsFailing"));
@@ -200,6 +236,46 @@ fn outgoing_requests_fail_only_while_none_succeeds() {
 }
 
 #[test]
+fn a_ready_container_is_unconfirmed_until_it_listens_on_a_declared_port() {
+    let (tcp, udp) = (json!([{"containerPort": 80}]), json!([{"containerPort": 80, "protocol": "UDP"}]));
+    let (connecting, command) = (json!({"tcpSocket": {"port": 80}}), json!({"exec": {"command": ["true"]}}));
+    for (ports, probe, open, expected) in [
+        (&tcp, &json!(null), vec![], true),
+        (&tcp, &json!(null), vec![81], true),
+        (&tcp, &json!(null), vec![80, 81], false),
+        (&tcp, &command, vec![], true),
+        (&tcp, &connecting, vec![], false),
+        (&udp, &json!(null), vec![], false),
+    ] {
+        let mut pod = pod(json!({}));
+        pod["spec"]["containers"][0]["ports"] = ports.clone();
+        pod["spec"]["containers"][0]["readinessProbe"] = probe.clone();
+        let mut sim = Sim::new(pod);
+        sim.answer_probes = Some(ProbeOutcome::Success);
+        sim.apply();
+        sim.pass(12_000);
+        sim.feed(In::Listening { at: sim.at("c"), attempt: 0, ports: open });
+        sim.pass(2_000);
+        let waits = "True NotListening Container c does not listen on port 80 yet";
+        assert_eq!(sim.told(clients::CONDITION).is_some_and(|it| it == waits), expected, "{ports} {probe}");
+    }
+}
+
+#[test]
+fn a_share_of_abandoned_requests_is_written_when_it_changes_much_and_expires() {
+    let mut sim = running();
+    let written = sim.statuses.len();
+    for percent in [58, 70, 52, 96] {
+        sim.strain(Degradation::Unconfirmed { verdict: Some((Doubt::RequestsAbandoned, percent)) });
+        sim.pass(LOOK_MS);
+    }
+    let is_told = |sim: &Sim| sim.told(clients::CONDITION).is_some_and(|it| it.contains("abandon about 100%"));
+    assert_eq!((is_told(&sim), sim.statuses.len()), (true, written + 2));
+    sim.pass(17 * 60_000);
+    assert_eq!((is_told(&sim), sim.agent.next_wake()), (false, None));
+}
+
+#[test]
 fn only_refusals_on_a_port_that_the_pod_offers_count() {
     let (declared, none) = (json!([{"containerPort": 80}]), json!([]));
     for (ports, port, has_listener, expected) in
@@ -209,7 +285,7 @@ fn only_refusals_on_a_port_that_the_pod_offers_count() {
         pod["spec"]["containers"][0]["ports"] = ports.clone();
         let mut sim = Sim::new(pod);
         sim.apply();
-        sim.pass(if has_listener { 2_000 } else { 31_000 });
+        sim.pass(if has_listener { 2_000 } else { 61_000 });
         let (outcomes, first_refusal) = (Outcomes { succeeded: 0, failed: 5 }, Some(sim.now));
         sim.strain(Degradation::Connected { outcomes, first_refusal, port, has_listener, error: String::new() });
         assert_eq!(sim.told(CONDITION).is_some_and(|it| it.starts_with("True ConnectionsFailing")), expected);
@@ -233,8 +309,11 @@ fn failures_count_only_if_the_pod_was_serving_when_they_happened() {
         ("livenessProbe", "up 2 fail 3 sample", [false, true]),
         ("livenessProbe", "up 60 down 4 fail sample", [false, false]),
         ("", "2 fail 3 sample", [false, true]),
-        ("", "29 fail 4 sample", [false, true]),
-        ("", "31 fail sample", [true, true]),
+        ("", "59 fail 4 sample", [false, true]),
+        ("", "61 fail sample", [true, true]),
+        ("", "2 fail 1 listen sample", [false, true]),
+        ("", "2 listen 1 fail sample", [true, true]),
+        ("", "2 listen 60 crash 12 fail sample", [false, true]),
         ("", "60 crash 12 fail sample", [false, true]),
         ("", "60 sibling-crash 1 fail sample", [false, true]),
         ("", "60 fail initialized 1 sample", [false, false]),
@@ -270,6 +349,7 @@ fn fails_after(mut sim: Sim, work: Work, script: &str) -> bool {
             "crash" => sim.exit("c", 0, 137),
             "sibling-crash" => sim.exit("sibling", 0, 137),
             "delete" => sim.delete(30),
+            "listen" => sim.feed(In::Listening { at: sim.at("c"), attempt: 0, ports: vec![80] }),
             "fail" => first = Some(sim.now),
             "sample" if work == Work::Connections => {
                 sim.strain(Degradation::Connected {

@@ -9,11 +9,12 @@ use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH, Site};
 use crate::waves::{POLL_MS, activity, ails, is_held, is_waiting, report_faults, site_of, windows};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
-use dhow_fleet::waves::pods::{self, Health};
+use dhow_fleet::waves::pods::{self, Excuse, Health};
 use dhow_fleet::waves::{
     self, Activity, Controls, Decision, Member, Order, Progress, Record, Rollout, Settings, Status,
 };
-use dhow_health::start::{ended_with_agent, is_in_time};
+use dhow_health::clients::{self, Doubt};
+use dhow_health::start::{STEP_MS, ended_with_agent, is_in_time};
 use dhow_types::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -185,7 +186,16 @@ impl Round<'_> {
         };
         let old = spot.pods.last().filter(|pod| !pod.deleting() && !self.is_present(pod));
         let old = old.filter(|pod| is_completed(self.revision_of(pod)));
-        pods::ailments(stored, spot.name, old.map(|pod| self.health(pod)))
+        let before = |pod: &Pod| {
+            let has_started = pod.ready_since.is_some_and(|since| self.ctx.now.ms_since(since) >= STEP_MS);
+            let excuse = match pod.doubt {
+                Some(Doubt::NotListening) if has_started => Some(Excuse::NotListening),
+                Some(Doubt::ClientsGiveUp) => Some(Excuse::ClientsGiveUp),
+                _ => None,
+            };
+            (self.health(pod), excuse)
+        };
+        pods::ailments(stored, spot.name, old.map(|pod| before(pod)))
     }
 
     /// Decides whether a node belongs in [`Status::failing`].
@@ -232,9 +242,13 @@ impl Round<'_> {
                 Activity::Stopped => Health::Good,
                 _ => self.health(new),
             };
-            let progress = match crash.filter(|_| !is_past).or_else(|| failing_work(new)) {
+            // A doubt counts against a revision that is on trial, unless the old Pod had it too.
+            let is_new =
+                |doubt, excuse| new.doubt == Some(doubt) && !is_stable && !pods::is_excused(stored, spot.name, excuse);
+            let slowness = || is_new(Doubt::ClientsGiveUp, Excuse::ClientsGiveUp).then(|| giving_up(new)).flatten();
+            let progress = match crash.filter(|_| !is_past).or_else(|| failing_work(new)).or_else(slowness) {
                 Some(cause) => Progress::Failed(cause),
-                None if serves => Progress::Updated,
+                None if serves && !is_new(Doubt::NotListening, Excuse::NotListening) => Progress::Updated,
                 None if spot.is_offline && new.created > node.ready_changed => Progress::Preparing,
                 None => Progress::Starting,
             };
@@ -257,6 +271,15 @@ impl Round<'_> {
 fn failing_work(pod: &Pod) -> Option<String> {
     let tree = (pod.is_failing && !pod.deleting()).then(|| pod.object.only("status"))?;
     Some(format!("in Pod {}, {}", pod.object.key.name, meta::text(dhow_health::work::of_pod(&tree)?.2, "message")))
+}
+
+fn giving_up(pod: &Pod) -> Option<String> {
+    let tree = (!pod.deleting()).then(|| pod.object.only("status"))?;
+    Some(format!(
+        "in Pod {}, {}",
+        pod.object.key.name,
+        meta::text(meta::condition(&tree, clients::CONDITION)?, "message")
+    ))
 }
 
 /// Describes why a Pod ended or one of its containers was restarted. A restart of the node does not count.

@@ -7,6 +7,7 @@ use crate::events::Note;
 use crate::metrics::Question;
 use crate::views::{Phase, ReplicaSet, annotation, round_up};
 use dhow_api::kinds::{HTTP_ERRORS, HTTP_METRICS};
+use dhow_health::clients::Doubt;
 use dhow_types::Time;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -162,6 +163,10 @@ impl Rollout<'_> {
         let (old_failed, old_all) = self.failed(old.iter().map(String::as_str));
         if new_failed * old_all.max(1) > old_failed * new_all {
             return Some(format!("{new_failed} of {new_all} new pods failed, and {old_failed} of {old_all} old ones"));
+        }
+        let has = |set: &str, doubt| self.ctx.cache.pods_of(set).any(|pod| !pod.deleting() && pod.doubt == Some(doubt));
+        if has(new.uid(), Doubt::ClientsGiveUp) && !old.iter().any(|set| has(set, Doubt::ClientsGiveUp)) {
+            return Some("clients give up waiting for the new pods, but not for the old ones".to_owned());
         }
         let (requests, errors) = (self.measure(HTTP_METRICS[0]), self.measure(HTTP_ERRORS));
         let (requests, errors) = (requests?, errors?);

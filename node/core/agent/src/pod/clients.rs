@@ -1,0 +1,121 @@
+//! Keeps the reasons for which a Pod's node cannot confirm that clients are served.
+
+use dhow_health::clients::Doubt;
+use dhow_health::work::EXPIRY_MS;
+use dhow_types::Time;
+
+use super::PodRun;
+use crate::container::ContainerRun;
+use crate::k8s::{Container, Probe};
+use crate::message::ContainerRef;
+use crate::status::ConditionReason;
+
+/// The change of the share of abandoned requests, in percentage points, that is worth a write.
+const SHARE_CHANGE_MIN: u64 = 25;
+
+/// The verdict on the requests of a running container.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientDoubt {
+    doubt: Doubt,
+    abandoned_percent: u64,
+    confirmed_at: Time,
+}
+
+impl ClientDoubt {
+    fn has_expired(&self, now: Time) -> bool {
+        self.doubt != Doubt::Unmeasured && now.ms_since(self.confirmed_at) >= EXPIRY_MS
+    }
+}
+
+impl ContainerRun {
+    /// Returns the time from which its present attempt is known to have listened on a declared port.
+    pub(super) fn listening_since(&self) -> Option<Time> {
+        self.listened.filter(|(attempt, _)| self.attempt == Some(*attempt)).map(|(_, since)| since)
+    }
+}
+
+impl PodRun {
+    /// Notes the ports on which the Pod listens. This may come before the container's start is reported.
+    pub(super) fn note_listeners(&mut self, now: Time, at: &ContainerRef, attempt: u32, ports: &[u16]) {
+        let Some(at) = self.find(at, |_| true) else { return };
+        let container = &self.containers[at];
+        let is_declared = |spec: &Container| tcp_ports(spec).any(|port| ports.contains(&port));
+        if container.listened.is_some_and(|(known, _)| known >= attempt)
+            || !container.spec(&self.pod).is_some_and(is_declared)
+        {
+            return;
+        }
+        if self.awaits_listener(container) {
+            self.report.touch(now);
+        }
+        self.containers[at].listened = Some((attempt, now));
+    }
+
+    pub(super) fn note_doubt(&mut self, now: Time, at: usize, verdict: Option<(Doubt, u64)>) {
+        let known = &mut self.containers[at].doubt;
+        if let (Some(known), Some((doubt, percent))) = (known.as_mut(), verdict)
+            && known.doubt == doubt
+            && known.abandoned_percent.abs_diff(percent) < SHARE_CHANGE_MIN
+        {
+            known.confirmed_at = now;
+        } else if known.is_some() || verdict.is_some() {
+            let new =
+                |(doubt, abandoned_percent)| Box::new(ClientDoubt { doubt, abandoned_percent, confirmed_at: now });
+            *known = verdict.map(new);
+            self.report.touch(now);
+        }
+    }
+
+    /// Ends the verdicts on runs that are over, and those that no recent request has confirmed.
+    pub(super) fn expire_doubts(&mut self, now: Time) {
+        for container in &mut self.containers {
+            let exists = container.exists();
+            if container.doubt.take_if(|doubt| !exists || doubt.has_expired(now)).is_some() {
+                self.report.touch(now);
+            }
+        }
+    }
+
+    /// Checks whether a verdict will expire unless it is confirmed.
+    pub(super) fn has_expiring_doubt(&self) -> bool {
+        self.containers.iter().flat_map(|it| &it.doubt).any(|it| it.doubt != Doubt::Unmeasured)
+    }
+
+    /// Returns the greatest doubt about any container.
+    pub(crate) fn doubt(&self) -> Option<ConditionReason> {
+        let of = |container: &ContainerRun| match self.awaits_listener(container) {
+            true => Some((Doubt::NotListening, 0)),
+            false => container.doubt.as_ref().map(|it| (it.doubt, it.abandoned_percent)),
+        };
+        let ((doubt, percent), container) =
+            self.serving().filter_map(|it| Some((of(it)?, it))).max_by_key(|it| it.0)?;
+        let name = &container.name;
+        let abandoned =
+            || format!("Clients of container {name} abandon about {}% of their requests", (percent + 5) / 10 * 10);
+        let message = match doubt {
+            Doubt::Unmeasured => format!("No connection to container {name} has been plain HTTP/1"),
+            Doubt::RequestsAbandoned => abandoned(),
+            Doubt::ClientsGiveUp => format!("{}, although the workload used to answer in time", abandoned()),
+            Doubt::NotListening => {
+                let ports: Vec<_> = tcp_ports(container.spec(&self.pod)?).map(|port| port.to_string()).collect();
+                format!("Container {name} does not listen on port {} yet", ports.join(" or "))
+            }
+        };
+        Some(ConditionReason { reason: doubt.reason(), message })
+    }
+
+    /// Checks whether a container is ready although neither its node nor a probe has found a declared port open.
+    fn awaits_listener(&self, container: &ContainerRun) -> bool {
+        let connects = |probe: &Probe| probe.exec.is_none();
+        let is_probed =
+            |spec: &Container| spec.readiness_probe.iter().chain(&spec.startup_probe).any(|it| connects(it));
+        container.ready()
+            && container.listening_since().is_none()
+            && container.spec(&self.pod).is_some_and(|spec| tcp_ports(spec).next().is_some() && !is_probed(spec))
+    }
+}
+
+fn tcp_ports(container: &Container) -> impl Iterator<Item = u16> {
+    let tcp = container.ports.iter().flatten().filter(|port| port.protocol.as_deref().is_none_or(|it| it == "TCP"));
+    tcp.filter_map(|port| u16::try_from(port.container_port).ok())
+}
