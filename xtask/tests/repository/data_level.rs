@@ -8,14 +8,20 @@ use std::path::Path;
 const FOLDERS: [&str; 5] =
     ["lib/files/src", "node/daemon/src", "runtime/image/src", "runtime/interfaces/src/stores", "storage/volume/src"];
 
-/// Within those folders, the code that writes only to a project.
-const PACKING: &str = "runtime/image/src/pack";
+/// Within those folders, the code whose files cannot keep an update from being taken back.
+const WITHOUT_LEVEL: [&str; 3] = [
+    // It writes only to a project.
+    "runtime/image/src/pack",
+    // An agent that does not know their version computes these files again.
+    "node/daemon/src/storage/scrub",
+    "storage/volume/src/checksums",
+];
 
 /// The formats of each level, from 1. A released level never changes.
 const LEVELS: &[&[&str]] = &[
     &["copy.rs 1", "journal.rs 2", "mirrored.rs 1", "retained.rs 1", "state_file.rs 1", "store.rs 1"],
     // Also SQLite's own log, and databases at their paths.
-    &["copy.rs 1", "damage.rs 1", "journal.rs 2", "mirrored.rs 1", "retained.rs 1", "state_file.rs 1", "store.rs 1"],
+    &["copy.rs 1", "journal.rs 2", "mirrored.rs 1", "record.rs 1", "retained.rs 1", "state_file.rs 1", "store.rs 1"],
 ];
 
 /// Returns the number of the constant `name`.
@@ -25,7 +31,7 @@ fn constant(source: &str, name: &str) -> Option<usize> {
 }
 
 fn collect_formats(folder: &Path, formats: &mut BTreeSet<String>) -> std::io::Result<()> {
-    if folder.ends_with(PACKING) {
+    if WITHOUT_LEVEL.iter().any(|exempt| folder.ends_with(exempt)) {
         return Ok(());
     }
     for entry in fs::read_dir(folder)? {
