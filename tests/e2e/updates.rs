@@ -70,7 +70,7 @@ fn a_bad_release_is_taken_back_and_stays_in_the_first_wave() {
     assert!(failure.message.contains("another architecture"));
 
     for (defect, trial_seconds, reason) in [(EXITS, TRIAL_S, Reason::Exited), (HANGS, SHORT_TRIAL_S, Reason::Hung)] {
-        let failure = try_release(&fleet.signer, &launcher(defect), trial_seconds);
+        let failure = device.assert_serves_during(|| try_release(&fleet.signer, &launcher(defect), trial_seconds));
         assert_eq!((failure.reason, failure.retrying), (reason, false));
         assert_eq!(failure.log, ["a planted defect"]);
     }
@@ -193,8 +193,10 @@ fn a_release_replaces_the_key_and_lets_pods_stop_in_their_own_time() {
     let release = fleet.signer.release(&fleet.new, 0).unwrap();
     fleet.signer.introduce(&next, &release).unwrap();
     fleet.control().dhow(&["fleet", "push", &release.folder]);
-    fleet.update_to(&fleet.new, TRIAL_S);
-    fleet.wait_for_rollout(&fleet.new, Phase::Complete);
+    device.assert_serves_during(|| {
+        fleet.update_to(&fleet.new, TRIAL_S);
+        fleet.wait_for_rollout(&fleet.new, Phase::Complete);
+    });
     assert_eq!(fleet.dhow("exec slow -- cat /data/hook"), "ended\n");
 
     device.cut_power(|| ());

@@ -131,6 +131,10 @@ fn run(commit: Option<&'static str>) -> ExitCode {
     if let Some(commit) = commit {
         dhow_metrics::process::set_commit(commit);
     }
+    // A node holds a log file per container: the usual soft limit of 1,024 files would be its capacity.
+    if let Err(err) = rlimit::increase_nofile_limit(u64::MAX) {
+        tracing::warn!(%err, "raising the open file limit failed");
+    }
     // Before the runtime exists, because a starter needs only one thread.
     let other_role = match &cli.verb {
         #[cfg(feature = "control")]
@@ -139,10 +143,6 @@ fn run(commit: Option<&'static str>) -> ExitCode {
     };
     if let Some(ended) = other_role {
         return ended.map_or_else(|err| failed(&err), ExitCode::from);
-    }
-    // A node holds a log file per container: the usual soft limit of 1,024 files would be its capacity.
-    if let Err(err) = rlimit::increase_nofile_limit(u64::MAX) {
-        tracing::warn!(%err, "raising the open file limit failed");
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

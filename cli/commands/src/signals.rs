@@ -2,13 +2,25 @@
 
 use tokio::signal::unix::{SignalKind, signal};
 
+/// A signal that stops the process.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StopSignal {
+    Terminate,
+    Interrupt,
+}
+
 /// Resolves at SIGINT or SIGTERM.
 pub(crate) async fn stop_requested() -> std::io::Result<()> {
+    stop_signal().await.map(drop)
+}
+
+/// Waits for SIGINT or SIGTERM, and returns which one has come.
+pub(crate) async fn stop_signal() -> std::io::Result<StopSignal> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     tokio::select! {
-        _ = terminate.recv() => Ok(()),
-        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(StopSignal::Terminate),
+        _ = interrupt.recv() => Ok(StopSignal::Interrupt),
     }
 }
 

@@ -14,7 +14,9 @@ pub mod starter;
 mod tests;
 pub mod updater;
 
-pub use protocol::{Binary, Description, Message, PROTOCOL, Problem, RECORD_FORMAT, Record, Status, Trial};
+pub use protocol::{
+    Binary, Description, KEEPS_SOCKETS_SINCE, Message, PROTOCOL, Problem, RECORD_FORMAT, Record, Status, Trial,
+};
 
 /// The exit status of an agent or control node that no restart can help: `EX_CONFIG` of `sysexits.h`.
 pub const EXIT_REFUSED: u8 = 78;

@@ -17,7 +17,7 @@ use dhow_mesh::claims::{Reserved, Server, SocketRequest};
 use dhow_mesh::{Backends, Proto};
 use dhow_routes::{Frontend, ObjectName, PortRef, Protocol, Source, Table};
 use dhow_spans::Tracer;
-use dhow_switch::{PortLease, ServiceWatch, Switch, VacantPort};
+use dhow_switch::{HostListener, PortLease, ServiceWatch, Switch, VacantPort};
 use dhow_tasks::boxed;
 use dhow_types::IpPair;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -179,6 +178,7 @@ impl Proxy {
             wanted,
             opened,
             routing: watch::Sender::new(Arc::new(Routing { shared, ..Routing::default() })),
+            routed: watch::Sender::new(()),
             peers: BTreeMap::new(),
             doors: BTreeMap::new(),
             nobody: Arc::new(Backends::nobody()),
@@ -228,6 +228,8 @@ struct Keeper {
     wanted: watch::Receiver<Arc<Routes>>,
     opened: watch::Sender<BTreeMap<Frontend, Event>>,
     routing: watch::Sender<Arc<Routing>>,
+    /// Changes whenever `routing` has been compared with the tables.
+    routed: watch::Sender<()>,
     /// The endpoints that some upstream has.
     peers: BTreeMap<PeerKey, Weak<Peer>>,
     /// What tells the clients of an open port to go; dropping it does, too.
@@ -254,7 +256,7 @@ impl Drop for Keeper {
     }
 }
 
-type Leased = (TcpListener, PortLease);
+type Leased = (HostListener, PortLease);
 
 /// An open port.
 struct Opened {
@@ -293,6 +295,7 @@ impl Keeper {
             let has_listeners = !routes.table.listeners.is_empty();
             let has_mesh = routes.table.has_mesh();
             self.route(routes);
+            self.routed.send_replace(());
             self.switch.set_interceptor(has_mesh.then(|| Arc::new(self.mesh(&stopped)) as _));
             // Not before: whoever hears of a port may come at once.
             let is_whole = self.tell(events);
@@ -454,7 +457,7 @@ impl Keeper {
     async fn open(&mut self, port: Frontend) -> io::Result<Opened> {
         let ips = self.config.ips_of(port).first.into();
         let (listener, vacant) = self.listen(port, &self.config.candidates(port)).await?;
-        let real = listener.0.local_addr()?.port();
+        let real = listener.0.local_addr().port();
         let tls = match &self.handshakes {
             Some(known) => known.clone(),
             None => self.handshakes.insert(Arc::new(Handshakes::new()?)).clone(),
@@ -522,6 +525,7 @@ impl Keeper {
             listener,
             switch: self.switch.clone(),
             routing: self.routing.subscribe(),
+            routed: self.routed.subscribe(),
             port,
             real_port: opened.real,
             tls: opened.tls.clone(),

@@ -1,22 +1,30 @@
 //! Drives the machines of `dhow_fleet::update`, for `dhow agent --update-key`. This is not a stable API.
 //!
 //! `starter` is the parent process. In the agent, `link` talks to it, `driver` follows the Node, and `prepare` gets a
-//! release ready.
+//! release ready. `sockets` passes listening sockets between processes, `systemd` stores them across a restart of the
+//! service, and `installed` finds the binary that runs then.
 
 mod channel;
 mod child;
 pub(crate) mod contact;
 pub(crate) mod driver;
+mod installed;
 mod link;
 pub(crate) mod prepare;
+mod sockets;
 mod starter;
+pub mod systemd;
 pub(crate) mod versions;
+
+use std::time::Duration;
 
 use dhow_fleet::update::{Binary, Description};
 use dhow_fleet::{Report, Unable, Version};
 use dhow_image::release::{ReleaseKey, Variant};
 
 pub use child::Invocation;
+pub use dhow_switch::InheritedSockets;
+pub use installed::{Installed, Successor};
 pub use link::{StarterLink, describe};
 pub use starter::run_starter;
 
@@ -26,6 +34,9 @@ const STARTER_ENV: &str = "DHOW_STARTER";
 const DESCRIBE_ENV: &str = "DHOW_DESCRIBE";
 /// Asks it to exit with 0 if it reaches a control node.
 const PROBE_ENV: &str = "DHOW_PROBE";
+
+/// The longest wait of a restart for running requests, while new connections already wait for the next process.
+pub(crate) const LAST_REQUESTS_MAX: Duration = Duration::from_secs(5);
 
 /// The newest level of the data directory that this release reads. A new format of any file there raises it;
 /// `xtask/tests/repository/data_level.rs` checks that.

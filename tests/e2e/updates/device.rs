@@ -3,8 +3,10 @@
 use std::cell::Cell;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
-use dhow_testing::{CommandExt as _, Dhow, Launch, Node, ON_FULL_DISKS};
+use dhow_testing::{CommandExt as _, Dhow, Launch, Namespace, Node, ON_FULL_DISKS};
 use dhow_trial::signed_release::Build;
 
 use super::fleet::Fleet;
@@ -153,10 +155,37 @@ impl Device {
         assert_eq!(eventually(|| self.get(LEDGER, "check")), "ok");
     }
 
-    fn get(&self, address: &str, path: &str) -> Result<String, String> {
-        let mut curl = self.site.node.command("curl");
-        curl.args(["-q", "-fsS", "--max-time", "10", "--noproxy", "*", &format!("http://{address}/{path}")]);
-        let output = curl.output_in_time().unwrap();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    /// Reads the ledger again and again during `work`, and checks that no request fails.
+    #[track_caller]
+    pub(super) fn assert_serves_during<T>(&self, work: impl FnOnce() -> T) -> T {
+        // The starter of an earlier release keeps no sockets.
+        if std::env::var_os("DHOW_TEST_OLD_AGENT").is_some() {
+            return work();
+        }
+        let network = &self.site.node;
+        std::thread::scope(|scope| {
+            let (working, ended) = mpsc::channel::<()>();
+            let client = scope.spawn(move || {
+                while ended.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+                    get(network, &format!("{LEDGER}/rows"), "55")?;
+                }
+                Ok::<(), String>(())
+            });
+            let result = work();
+            drop(working);
+            assert_eq!(client.join().unwrap(), Ok(()));
+            result
+        })
     }
+
+    fn get(&self, address: &str, path: &str) -> Result<String, String> {
+        get(&self.site.node, &format!("{address}/{path}"), "10")
+    }
+}
+
+fn get(network: &Namespace, target: &str, seconds_max: &str) -> Result<String, String> {
+    let mut curl = network.command("curl");
+    curl.args(["-q", "-fsS", "--max-time", seconds_max, "--noproxy", "*", &format!("http://{target}")]);
+    let output = curl.output_in_time().unwrap();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }

@@ -7,4 +7,5 @@ mod guides;
 mod installers;
 mod machine;
 mod manual;
+mod restart;
 mod up;

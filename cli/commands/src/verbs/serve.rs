@@ -5,6 +5,7 @@ pub(crate) mod agent;
 pub(crate) mod background;
 #[cfg(feature = "compiler")]
 pub(crate) mod compile_worker;
+mod restart;
 #[cfg(feature = "control")]
 pub(crate) mod server;
 #[cfg(feature = "control")]

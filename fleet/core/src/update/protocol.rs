@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::{Failure, Reason, Version};
 
 /// The level of the protocol that this starter speaks. Level 2 adds [`Message::Contact`] and [`Message::Finalize`].
-pub const PROTOCOL: u32 = 2;
+pub const PROTOCOL: u32 = 3;
+/// The level from which a starter passes listening sockets from one agent to the next, and allows a longer stop.
+pub const KEEPS_SOCKETS_SINCE: u32 = 3;
 /// The format of the stored [`Record`].
 pub const RECORD_FORMAT: u32 = 1;
 

@@ -336,7 +336,7 @@ fn a_binary_that_leaves_no_way_back_is_not_tried() {
         |text: &str| serde_json::from_str::<Description>(text).unwrap().check(&binary(5).version, "x", &status());
     assert_eq!(check(text), Ok(()));
     for (from, to) in
-        [("0.5", "0.6"), ("x", "y"), ("col_min\":1", "col_min\":3"), ("vel_min\":1", "vel_min\":2"), (":2", ":0")]
+        [("0.5", "0.6"), ("x", "y"), ("col_min\":1", "col_min\":9"), ("vel_min\":1", "vel_min\":2"), (":2", ":0")]
     {
         assert!(check(&text.replace(from, to)).is_err(), "{to}");
     }

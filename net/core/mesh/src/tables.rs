@@ -90,6 +90,8 @@ pub struct Tables {
     attached: Vec<Cidr>,
     policies: Policies,
     pub(crate) outer: OuterServices,
+    /// Set after a restart of the node, to the Services that have had an endpoint on it since. Their connections may wait.
+    resuming: Option<BTreeSet<ServiceId>>,
 }
 
 /// Who answers on a port of a service, for clients of IPv4 and for those of IPv6: the endpoints with addresses of the same family,
@@ -164,6 +166,7 @@ impl Tables {
             pod_ranges: BTreeMap::new(),
             node_addresses: BTreeMap::new(),
             attached: Vec::new(),
+            resuming: None,
             policies: Policies::default(),
             outer: OuterServices::default(),
         }
@@ -325,6 +328,17 @@ impl Tables {
     /// What decides about the connections of a pod in a direction; `None`: all are allowed.
     pub fn guard(&self, pod: &Arc<Workload>, direction: Direction) -> Option<Arc<Guard>> {
         self.policies.guard(pod, direction)
+    }
+
+    /// Begins or ends the time in which connections may wait for this node's Pods. It begins before the first slice.
+    pub fn set_resuming(&mut self, is_resuming: bool) {
+        let before = std::mem::replace(&mut self.resuming, is_resuming.then(BTreeSet::new));
+        before.iter().flatten().for_each(|service| self.refresh(service));
+    }
+
+    /// Returns whether connections may wait for this node's Pods.
+    pub fn is_resuming(&self) -> bool {
+        self.resuming.is_some()
     }
 
     /// Whether `ip` can only be a pod's.
@@ -490,10 +504,11 @@ impl Tables {
         let reach = here.reach(&found.values().copied().collect::<Vec<_>>());
         let stays = spec.internal_local || spec.external_local;
         let usable = found.iter().zip(reach).filter(|(_, reach)| reach.cluster || (stays && reach.local));
+        let is_resuming = self.resuming.as_ref().is_some_and(|services| services.contains(&spec.id));
         Backends {
             service: spec.id.clone(),
             port: place,
-            wakes: self.slices_of(&spec.id).any(|slice| slice.wakes),
+            wakes: is_resuming || self.slices_of(&spec.id).any(|slice| slice.wakes),
             endpoints: usable
                 .map(|((addr, _), reach)| {
                     let load = kept.loads.get(addr).cloned().unwrap_or_default();
@@ -519,6 +534,11 @@ impl Tables {
             self.remove_slice(&key);
         }
         let service = slice.service.clone();
+        if let Some(resuming) = &mut self.resuming
+            && slice.endpoints.iter().any(|endpoint| endpoint.node.is_some())
+        {
+            resuming.insert(service.clone());
+        }
         self.slice_owners.insert(key, service.clone());
         let slices = self.slices.entry(service.clone()).or_default();
         match slices.binary_search_by(|known| known.name.cmp(&slice.name)) {

@@ -1,6 +1,7 @@
 //! The one way to open a socket of the host for a Service, an Ingress, a Gateway or a Pod: the table of claims must
 //! grant it, and its namespace pays for the descriptor.
 
+use super::HostListener;
 use crate::descriptors::{self, open_files_max};
 use crate::switch::Switch;
 use dhow_mesh::claims::SocketRequest;
@@ -87,8 +88,8 @@ impl Switch {
     }
 
     /// Opens a TCP port of the host, like [`Self::open_port`].
-    pub fn listen(&self, request: SocketRequest) -> io::Result<(tokio::net::TcpListener, PortLease)> {
-        self.open_port(request, super::tcp::listen)
+    pub fn listen(&self, request: SocketRequest) -> io::Result<(HostListener, PortLease)> {
+        self.open_port(request, |address| HostListener::open(self, address))
     }
 
     /// Delays the opening of claimed ports.

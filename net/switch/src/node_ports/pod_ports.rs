@@ -1,6 +1,7 @@
 //! Host ports of individual Pods (`hostPort`). Each forwards to one Pod and is open for that Pod's lifetime.
 
 use super::leases::{Leases, PortLease};
+use super::restart::{HostListener, Listeners};
 use super::{CONNECTIONS_MAX, RETRY, is_address_lost, tcp, udp};
 use crate::descriptors::{self, PortPermit};
 use crate::node_ports::service_sockets::ServiceSockets;
@@ -19,11 +20,13 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 /// The shortest time between two looks at the table of claims, which every host port takes for itself.
 const RENEW_GAP: Duration = Duration::from_millis(200);
+/// The interval at which a host port checks whether its Pod listens again after a restart of the node.
+const RESUME_CHECK: Duration = Duration::from_millis(50);
 
 /// A port of the host for a port of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +80,7 @@ pub(crate) struct OpenPorts {
     /// The connections from outside that the node may have through node ports and these.
     pub(super) limit: Shares,
     pub(super) leases: Leases,
+    pub(super) listeners: Listeners,
 }
 
 impl Default for OpenPorts {
@@ -86,6 +90,7 @@ impl Default for OpenPorts {
             of_services: ServiceSockets::default(),
             limit: Shares::new(CONNECTIONS_MAX),
             leases: Leases::default(),
+            listeners: Listeners::default(),
         }
     }
 }
@@ -228,7 +233,10 @@ async fn until_lost(switch: &Switch, mut lease: PortLease) {
 }
 
 /// Gives each connection to whoever listens in the pod. One that nobody takes, or that a policy denies, is reset.
-async fn accept(net: &PodNet, listener: TcpListener, target: u16) -> Infallible {
+async fn accept(net: &PodNet, listener: HostListener, target: u16) -> Infallible {
+    while net.switch.is_resuming() && net.pod.listening_on(target).is_none() {
+        tokio::time::sleep(RESUME_CHECK).await;
+    }
     loop {
         match listener.accept().await {
             Ok((socket, client)) => hand_over(net, socket, client, target),
@@ -274,6 +282,7 @@ mod tests {
     use dhow_types::{NodeName, Uid};
     use serde_json::json;
     use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
 
     /// Adds a Pod in a namespace of its own name.
     fn add_pod(switch: &Switch, name: &str, last: u8) -> PodNet {

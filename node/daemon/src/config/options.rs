@@ -24,6 +24,9 @@ pub struct StartOptions {
     /// For the `dhow` binary. An embedded node only reports its version.
     #[doc(hidden)]
     pub updates: Updates,
+    /// For the `dhow` binary: the listening sockets of the process that this one replaces.
+    #[doc(hidden)]
+    pub inherited: Option<dhow_switch::InheritedSockets>,
     /// Address ranges outside the cluster that Pods cannot reach, except for the API and listed outer Services.
     pub deny_egress: Vec<dhow_mesh::Cidr>,
     /// The interval at which the node verifies its volumes, snapshots and images: 24 hours by default, and at least a

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dhow_mesh::claims::{Server, SocketRequest};
 use dhow_mesh::{Frontend, HealthCheck, ServiceId};
-use dhow_switch::{PortLease, Switch};
+use dhow_switch::{HostListener, PortLease, Switch};
 use dhow_tasks::{Stop, boxed};
 use dhow_types::IpPair;
 use http::{Request, Response, StatusCode, header};
@@ -19,7 +19,6 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::json;
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -75,7 +74,7 @@ pub(crate) async fn serve(switch: Switch, host: IpPair, stop: Stop) {
     }
 }
 
-async fn accept(switch: Switch, listener: TcpListener, port: (ServiceId, u16)) {
+async fn accept(switch: Switch, listener: HostListener, port: (ServiceId, u16)) {
     #[expect(clippy::disallowed_methods, reason = "one for each Service")]
     let (slots, port) = (Arc::new(Semaphore::new(ASKERS_MAX)), Arc::new(port));
     let mut askers = JoinSet::new();

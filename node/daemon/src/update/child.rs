@@ -12,12 +12,10 @@ use rustix::process::{self, Pid, Signal};
 use tokio::net::UnixStream;
 use tokio::signal::unix::{self, SignalKind};
 
-use super::channel::{self, Channel};
+use super::channel::{self, Channel, LAST_READS_MAX};
 
 /// The end of standard error that is kept, for the log lines of a failure.
 const LOG_BYTES_MAX: usize = 8 << 10;
-/// Reads of standard error after an exit: 1 MiB, more than a socket holds.
-const LAST_READS_MAX: usize = 256;
 
 /// The command line of an agent, and what it adds to this process's environment.
 pub struct Invocation {

@@ -1,19 +1,19 @@
 //! A child's end of the socket to its parent.
 
 use std::io::{self, Write as _};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_fleet::Reason;
 use dhow_fleet::update::starter::ALIVE_EVERY_MS;
-use dhow_fleet::update::{Message, Problem, Status};
+use dhow_fleet::update::{KEEPS_SOCKETS_SINCE, Message, Problem, Status};
 use dhow_tasks::Tasks;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::channel::Channel;
+use super::channel::{self, Channel};
 use super::{DATA_LEVEL, own_description, to_json};
 
 /// An agent's link to its starter. Cheap to clone.
@@ -32,22 +32,23 @@ struct Outbox {
 }
 
 impl StarterLink {
-    /// Receives the first status, and starts to send signs of life.
+    /// Receives the first status and the previous agent's listening sockets, and starts to send signs of life.
     ///
     /// # Errors
     ///
     /// Fails if standard input is not a starter's socket.
-    pub async fn connect() -> io::Result<Self> {
+    pub async fn connect() -> io::Result<(Self, Vec<OwnedFd>)> {
         // Otherwise `top` shows the installed version as `exe`.
         let _renamed = std::fs::write("/proc/self/comm", "dhow");
         let mut channel = Channel::new(socket()?)?;
         let (sender, status) = watch::channel(next(&mut channel).await.ok_or(io::ErrorKind::UnexpectedEof)?);
+        let inherited = channel.take_sockets();
         // Start-up may wait for a network interface, which must not count as a hang.
         let starting = Problem::new(Reason::NoContact, "the agent did not finish starting");
         channel.send(&to_json(&Message::Waiting(starting)));
         let (outbox, tasks) = (Arc::<Outbox>::default(), Tasks::new("starter"));
         tasks.spawn("link", keep(channel, sender, outbox.clone()));
-        Ok(Self { status, outbox, _tasks: tasks })
+        Ok((Self { status, outbox, _tasks: tasks }, inherited))
     }
 
     /// Waits until the agent must make way for another one, or the starter is gone.
@@ -59,6 +60,16 @@ impl StarterLink {
     /// Returns the level of the starter's protocol.
     pub fn protocol(&self) -> u32 {
         self.status.borrow().protocol
+    }
+
+    /// Returns whether the starter passes listening sockets from one agent to the next.
+    pub fn keeps_sockets(&self) -> bool {
+        self.protocol() >= KEEPS_SOCKETS_SINCE
+    }
+
+    /// Gives the starter sockets for the next agent.
+    pub fn store_sockets(&self, listening: &[OwnedFd]) {
+        channel::send_sockets(io::stdin(), listening);
     }
 
     /// Tells whether the starter has given up the way back to versions that cannot read [`DATA_LEVEL`].

@@ -1,6 +1,10 @@
 //! The starter's process. It has one thread and one task, so it may block on the disk.
+//!
+//! It keeps an agent's listening sockets from that agent's exit until the next one sends its first message. So if a new
+//! version does not start, the old one gets them back.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -14,7 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::child::{Child, Event, Invocation};
 use super::versions::Versions;
-use super::{PROBE_ENV, STARTER_ENV, own_binary, to_json};
+use super::{LAST_REQUESTS_MAX, PROBE_ENV, STARTER_ENV, own_binary, systemd, to_json};
 
 /// The longest step of the starter's clock. Time in which the starter itself was frozen or blocked must not count
 /// against its agent.
@@ -35,7 +39,9 @@ const PREDECESSOR: Duration = Duration::from_secs(2);
 pub fn run_starter(data_dir: &Path, grace: Duration, agent: &Invocation) -> io::Result<Option<u8>> {
     let versions = Versions::new(data_dir);
     let _lock = lock(&versions)?;
-    let grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
+    // Slow Pods and those that serve get the grace period one after the other.
+    let stop_max = 2 * grace + LAST_REQUESTS_MAX;
+    let grace_ms = u64::try_from(stop_max.as_millis()).unwrap_or(u64::MAX);
     let starter = Starter::new(Time::default(), own_binary(), versions.load(), grace_ms);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(supervise(starter, &versions, agent))
@@ -59,6 +65,8 @@ async fn supervise(mut starter: Starter, versions: &Versions, agent: &Invocation
     let (mut child, mut probe, mut signals) = (None::<Child>, None::<Child>, None);
     let (mut now, mut uptime, mut read_at) = (Time::default(), Duration::ZERO, Instant::now());
     let mut out = Vec::new();
+    let mut sockets = systemd::take_sockets();
+    let mut is_restarting = false;
     loop {
         if out.is_empty() {
             starter.wake(now, &mut out);
@@ -75,7 +83,7 @@ async fn supervise(mut starter: Starter, versions: &Versions, agent: &Invocation
                 {
                     starter.handle(now, In::Corrupt, &mut out);
                 }
-                Out::Start(binary, status) => match start(versions, binary.as_ref(), &status, agent) {
+                Out::Start(binary, status) => match start(versions, binary.as_ref(), &status, agent, &sockets) {
                     Ok(started) => child = Some(started),
                     Err(err) if binary.is_none() && Errno::from_io_error(&err) == Some(Errno::NOEXEC) => {
                         return Ok(None);
@@ -95,7 +103,12 @@ async fn supervise(mut starter: Starter, versions: &Versions, agent: &Invocation
                 Out::Log(failure) => {
                     tracing::warn!(version = %failure.version, why = %failure.message, "a version failed")
                 }
-                Out::Exit(code) => return Ok(Some(code)),
+                Out::Exit(code) => {
+                    if is_restarting {
+                        systemd::store_sockets(&sockets);
+                    }
+                    return Ok(Some(code));
+                }
             }
         }
         // Not before the first start: a handler cannot be removed if this process must become the agent.
@@ -107,15 +120,28 @@ async fn supervise(mut starter: Starter, versions: &Versions, agent: &Invocation
         let input = tokio::select! {
             biased;
             _ = terminate.recv() => Some(forward(child.as_ref(), Signal::TERM)),
-            _ = interrupt.recv() => Some(forward(child.as_ref(), Signal::INT)),
+            _ = interrupt.recv() => {
+                is_restarting = systemd::has_store();
+                Some(forward(child.as_ref(), Signal::INT))
+            }
             () = tokio::time::sleep(wait) => None,
             Some(input) = next(&mut child) => Some(input),
-            Some(input) = next(&mut probe) => matches!(input, In::Exited { code: 0, .. }).then_some(In::Reached),
+            Some(input) = next(&mut probe) => {
+                probe.take_if(|_| matches!(input, In::Exited { .. }));
+                matches!(input, In::Exited { code: 0, .. }).then_some(In::Reached)
+            }
         };
         uptime += std::mem::replace(&mut read_at, Instant::now()).elapsed().min(TICK);
         now = Time::from_ms(i64::try_from(uptime.as_millis()).unwrap_or(i64::MAX));
         if let Some(input) = input {
+            if matches!(input, In::Message(_)) {
+                sockets.clear();
+            }
             if matches!(input, In::Exited { .. }) {
+                let returned = child.take().map(|mut exited| exited.channel.take_sockets()).unwrap_or_default();
+                if !returned.is_empty() {
+                    sockets = returned;
+                }
                 probe = None;
                 // As process 1 of a container, the starter inherits its agents' children.
                 while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {}
@@ -130,8 +156,15 @@ fn program(versions: &Versions, binary: Option<&Binary>) -> PathBuf {
     binary.map_or_else(|| PathBuf::from("/proc/self/exe"), |binary| versions.binary(&binary.version))
 }
 
-fn start(versions: &Versions, binary: Option<&Binary>, status: &Status, agent: &Invocation) -> io::Result<Child> {
+fn start(
+    versions: &Versions,
+    binary: Option<&Binary>,
+    status: &Status,
+    agent: &Invocation,
+    sockets: &[OwnedFd],
+) -> io::Result<Child> {
     let mut child = Child::spawn(&program(versions, binary), STARTER_ENV, agent)?;
+    child.channel.send_sockets(sockets);
     child.channel.send(&to_json(status));
     Ok(child)
 }
@@ -154,7 +187,7 @@ async fn next(child: &mut Option<Child>) -> Option<In> {
                 }
             }
             Event::Exited(code) => {
-                let log = child.take()?.log();
+                let log = child.as_ref()?.log();
                 return Some(In::Exited { code, log });
             }
         }

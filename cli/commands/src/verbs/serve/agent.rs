@@ -66,7 +66,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     if Role::of_process() == Role::Probe {
         std::process::exit(i32::from(!probe(&args).await?));
     }
-    let (updates, link) = args.updates.connect().await?;
+    let (updates, restarts) = args.updates.connect().await?;
     let (spans, mut options, grace) = (args.spans.start()?, args.node.options()?, args.node.shutdown_grace());
     let data_dir = args.data_dir()?;
     let name = first_start::name(args.name.as_deref(), &data_dir)?;
@@ -82,28 +82,33 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     config.spans = spans.tracer.clone();
     args.node.give_machine(&mut config, &mut options)?;
     (options.updates, options.move_ports) = (updates, !args.node.has_fixed_address());
+    options.inherited = restarts.inherited();
     let node = args.node.start(config, options).await?;
     let serve = async {
         ready(&node, &name).await;
         let metrics = node.metrics_addr().map(|address| format!(", metrics at http://{address}/metrics"));
         let proxy = node.proxy_addr().map(|address| format!(", proxy at http://{address}"));
         output::announce(format!("ready: node {name}{}{}", metrics.unwrap_or_default(), proxy.unwrap_or_default()));
-        std::future::pending::<anyhow::Result<()>>().await
+        std::future::pending().await
     };
-    let replaced = OptionFuture::from(link.as_ref().map(StarterLink::replaced));
+    let replaced = OptionFuture::from(restarts.starter().map(StarterLink::replaced));
     let ended = tokio::select! {
         biased;
-        signal = signals::stop_requested() => Some(signal.context("waiting for signals")),
+        signal = signals::stop_signal() => Some(signal.context("waiting for signals")),
         Some(()) = replaced => None,
         why = node.revoked() => Some(Err(Permanent(anyhow::anyhow!(why)).into())),
         failed = serve => Some(failed),
     };
     if let Some(result) = ended {
-        stop(vec![node], grace).await;
+        let nodes = vec![node];
+        if let Ok(signal) = result {
+            restarts.handle_signal(signal, &nodes, grace).await;
+        }
+        stop(nodes, grace).await;
         spans.stop().await;
-        return result;
+        return result.map(drop);
     }
-    args.updates.make_way(node, link.clone(), grace).await;
+    args.updates.make_way(node, &restarts, grace).await;
     let _in_time = tokio::time::timeout(LAST_SPANS, spans.stop()).await;
     // Dropping the runtime would wait for its blocking tasks, while the Pods are down.
     std::process::exit(0)

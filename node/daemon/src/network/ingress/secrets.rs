@@ -159,6 +159,11 @@ impl Secrets {
         }
     }
 
+    /// Returns whether each one has been read, or is known to be missing.
+    pub(super) fn are_known(&self) -> bool {
+        self.known.values().all(|known| known.found.is_some())
+    }
+
     /// Their contents, with an empty table.
     pub(super) fn found(&self) -> Routes {
         let all = || self.known.iter();

@@ -7,7 +7,9 @@ use anyhow::Context as _;
 use dhow_fleet::Unable;
 use dhow_image::release::{ReleaseKey, Variant};
 use dhow_node::Node;
-use dhow_node::update::{self, Invocation, Role, StarterLink, Updates};
+use dhow_node::update::{self, Invocation, Role, Updates, systemd};
+
+use crate::verbs::serve::restart::Restarts;
 
 /// Added to the grace period at a switch, for killing containers and writing their statuses.
 const LAST_WRITES: Duration = Duration::from_millis(400);
@@ -60,22 +62,25 @@ impl UpdateArgs {
         }
     }
 
-    pub(super) async fn connect(&self) -> anyhow::Result<(Updates, Option<StarterLink>)> {
+    pub(super) async fn connect(&self) -> anyhow::Result<(Updates, Restarts)> {
+        let without_starter = |unable| (Updates::Off(unable), Restarts::new(systemd::take_sockets(), None));
         if self.update_keys.is_empty() {
-            return Ok((Updates::Off(Unable::NoKey), None));
+            return Ok(without_starter(Unable::NoKey));
         }
         if Role::of_process() != Role::Child {
             tracing::warn!("this node cannot be updated: {}", Unable::Emulated.explain());
-            return Ok((Updates::Off(Unable::Emulated), None));
+            return Ok(without_starter(Unable::Emulated));
         }
-        let link = StarterLink::connect().await.context("connecting to the starter")?;
-        Ok((Updates::On(link.clone(), VARIANT, self.keys()?), Some(link)))
+        let (link, sockets) = update::StarterLink::connect().await.context("connecting to the starter")?;
+        let restarts = Restarts::new(sockets, Some(link.clone()));
+        Ok((Updates::On(link, VARIANT, self.keys()?), restarts))
     }
 
     /// Stops the node for its successor, as a signal would, but does not wait for a lost control node.
-    pub(super) async fn make_way(&self, node: Node, link: Option<StarterLink>, usual: Duration) {
-        let is_old = link.is_some_and(|link| link.protocol() == 1);
+    pub(super) async fn make_way(&self, node: Node, restarts: &Restarts, usual: Duration) {
+        let is_old = restarts.starter().is_some_and(|link| link.protocol() == 1);
         let grace = self.grace(if is_old { usual.min(OLD_STARTER_GRACE) } else { usual });
+        restarts.hand_over(std::slice::from_ref(&node), grace).await;
         let _in_time = tokio::time::timeout(grace + LAST_WRITES, node.stop_containers(grace)).await;
         node.stop_now().await;
     }

@@ -13,6 +13,64 @@ impl Sim {
         self.agent.shut_down(self.now, grace_ms, &mut out);
         self.fulfil(out);
     }
+
+    fn stop_slow_pods(&mut self, listens: bool) {
+        let mut out = Vec::new();
+        self.agent.stop_slow_pods(self.now, 30_000, &|_| listens, &mut out);
+        self.fulfil(out);
+    }
+
+    fn is_routed_locally(&self) -> bool {
+        self.agent.readiness().values().all(|pod| pod.ready)
+    }
+}
+
+#[test]
+fn a_restart_stops_workers_and_runs_hooks_first_and_stops_servers_last() {
+    let with_hook = || hooked(json!({"preStop": exec(&["cool"])}));
+    for (pod, listens, first, ready, last) in [
+        (pod(json!({})), false, &["stop c 0 30000"][..], "False AgentStopped", &[][..]),
+        (pod(json!({})), true, &[], "True -", &["stop c 0 30000"]),
+        (with_hook(), true, &["PreStop c 0 30000"], "False AgentStopped", &["stop c 0 30000"]),
+    ] {
+        let mut sim = Sim::new(pod);
+        sim.apply();
+        sim.wishes();
+        sim.stop_slow_pods(listens);
+        sim.pass(1_000);
+        assert_eq!(sim.wishes(), first);
+        assert_eq!(sim.condition("Ready"), ready);
+        assert_eq!(sim.agent.is_stopping_pods(), !first.is_empty());
+
+        // The hook hangs, and is given up.
+        sim.pass(30_000);
+        assert_eq!(sim.agent.is_stopping_pods(), !listens);
+        let mut out = Vec::new();
+        sim.agent.withdraw_pods(sim.now, 30_000, &mut out);
+        sim.fulfil(out);
+        sim.pass(1_000);
+        assert_eq!(sim.wishes(), [""; 0]);
+        assert_eq!(sim.condition("Ready"), "False AgentStopped");
+        assert_eq!(sim.is_routed_locally(), listens);
+
+        sim.shut_down(30_000);
+        assert_eq!(sim.wishes(), last);
+        assert!(!sim.is_routed_locally());
+    }
+}
+
+#[test]
+fn a_held_pod_that_is_deleted_stops_at_once() {
+    let mut sim = Sim::new(hooked(json!({"preStop": exec(&["cool"])})));
+    sim.hooks = Some(Ok(()));
+    sim.apply();
+    sim.wishes();
+    sim.stop_slow_pods(true);
+    assert_eq!(sim.wishes(), ["PreStop c 0 30000"]);
+    assert!(!sim.agent.is_stopping_pods());
+    sim.delete(10);
+    assert_eq!(sim.wishes(), ["stop c 0 10000"]);
+    assert!(sim.agent.is_stopping_pods());
 }
 
 #[test]
